@@ -33,15 +33,17 @@ CROSS JOIN LATERAL {_RELATIONSHIPS}
 
 # For each center: the first subject that its relation holds directly; the ids of up to MOST_BESIDE entities that hold
 # it, too, none if there are more; and then the relationships of all of them. Each step is one descent into an index.
+# OFFSET 0 keeps the planner from inlining the list of ids, which it would then read once for each use. Usersets
+# sort last and are left out behind the limit: else tuples_by_subject has the order too, and the tenant may be scanned.
 SURROUNDINGS = f"""
 SELECT line.place, line.is_beside, line.entity_type, line.entity_id, found.*
 FROM unnest($3::text[], $4::text[], $5::text[]) WITH ORDINALITY AS center (type, id, relation, place)
 LEFT JOIN LATERAL (
-  SELECT subject_type AS type, subject_id AS id FROM ringward.tuples
+  SELECT subject_type AS type, subject_id AS id, subject_relation AS relation FROM ringward.tuples
   WHERE tenant = $2 AND entity_type = center.type AND entity_id = center.id AND relation = center.relation
-    AND subject_relation = '' AND {_VISIBLE}
+    AND {_VISIBLE}
   ORDER BY subject_relation, subject_type, subject_id LIMIT 1
-) AS holds ON true
+) AS holds ON holds.relation = ''
 CROSS JOIN LATERAL (
   SELECT CASE WHEN cardinality(ids) <= {MOST_BESIDE} THEN ids ELSE '{{}}' END AS ids FROM (
     SELECT ARRAY(
@@ -49,7 +51,7 @@ CROSS JOIN LATERAL (
       WHERE tenant = $2 AND subject_type = holds.type AND subject_id = holds.id AND subject_relation = ''
         AND entity_type = center.type AND relation = center.relation AND {_VISIBLE}
       ORDER BY entity_id LIMIT {MOST_BESIDE + 1}
-    ) AS ids
+    ) AS ids OFFSET 0
   ) AS held
 ) AS beside
 CROSS JOIN LATERAL (

@@ -233,7 +233,7 @@ async def test_what_lies_around_an_entity_is_found_by_descents_into_indexes(
 ) -> None:
     watch = await any_store.surroundings(Center(EntityRef("doc", entity_id), "viewer"))
     looks = await watch.looks(mode)
-    assert {look.index for look in looks} == {"tuples_by_entity", "tuples_by_subject"}
+    assert sorted(look.index for look in looks) == ["tuples_by_entity", "tuples_by_entity", "tuples_by_subject"]
     assert all("(tenant" in look.condition and look.removed_rows < 100 for look in looks)
     assert await watch.blocks() < 400
 
