@@ -19,46 +19,36 @@ from ringward.model.snapshot import Snapshot
 from ringward.model.tuples import EntityRef, SubjectRef
 from ringward.storage.reads import Center, EntityRead, EntityReader, Facts, Relationships, Surroundings, Wanted
 
-_NONE: frozenset[str] = frozenset()
-
 
 class CachedEntity(IntervalEntry):
-    """The relationships of one entity, arranged to be looked up for any subject.
+    """The relationships of one entity. They are few, so a scan costs less than an index would.
 
-    held: relations by the subject that they hold. usersets, subjects: as in Facts, for all relations. is_wide: there
-    are too many to keep them. size: how many there are; the entity itself takes as much memory as some.
+    is_wide: there are too many to keep them. size: how many there are; the entity itself takes as much memory as some.
     """
 
-    __slots__ = ("held", "is_wide", "size", "subjects", "usersets")
+    __slots__ = ("_relationships", "is_wide", "size")
 
     def __init__(
         self, relationships: Relationships | None, key: int, snapshot: Snapshot, invalidations: InvalidationLog
     ) -> None:
         IntervalEntry.__init__(self, (key,), snapshot, invalidations)
+        self._relationships = relationships or ()
         self.is_wide = relationships is None
-        self.size = 3 + len(relationships or ())
-        self.held: dict[SubjectRef, tuple[str, ...]] = {}
-        self.usersets: dict[str, list[SubjectRef]] = {}
-        self.subjects: dict[str, list[SubjectRef]] = {}
-        for relation, subject in relationships or ():
-            self.held[subject] = (*self.held.get(subject, ()), relation)
-            self.subjects.setdefault(relation, []).append(subject)
-            if subject.relation:
-                self.usersets.setdefault(relation, []).append(subject)
+        self.size = 3 + len(self._relationships)
 
     def facts(self, subject: SubjectRef, wanted: Wanted) -> Facts:
         """What a read of the entity gives."""
-        held = self.held.get(subject)
-        return Facts(
-            {name for name in held if name in wanted.memberships} if held else _NONE,
-            _selected(self.usersets, wanted.usersets),
-            _selected(self.subjects, wanted.subjects),
-            {},
-        )
-
-
-def _selected(found: dict[str, list[SubjectRef]], names: tuple[str, ...]) -> dict[str, list[SubjectRef]]:
-    return {name: found[name] for name in names if name in found} if found and names else {}
+        memberships: set[str] = set()
+        usersets: dict[str, list[SubjectRef]] = {}
+        subjects: dict[str, list[SubjectRef]] = {}
+        for relation, held in self._relationships:
+            if held == subject and relation in wanted.memberships:
+                memberships.add(relation)
+            if held.relation and relation in wanted.usersets:
+                usersets.setdefault(relation, []).append(held)
+            if relation in wanted.subjects:
+                subjects.setdefault(relation, []).append(held)
+        return Facts(memberships, usersets, subjects, {})
 
 
 class EntityCache:

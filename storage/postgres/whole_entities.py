@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
+from itertools import groupby
+from operator import itemgetter
 from sys import intern
 
 from ringward.model.snapshot import Snapshot
@@ -105,9 +107,8 @@ class WholeEntityReader:
         columns = map(list, zip(*searchable, strict=True))
         found: list[list[tuple[str, SubjectRef]]] = [[] for _ in entities]
         rows = await self._reads.fetch_of_tenant(snapshot, ENTITIES, tenant, *columns)
-        for place, relation, subject_type, subject_id, subject_relation, *_ in rows:
-            subject = SubjectRef(intern(subject_type), subject_id, intern(subject_relation))
-            found[place - 1].append((intern(relation), subject))  # kept for long, and names are few
+        for row in rows:
+            found[row[0] - 1].append(_relationship(*row[1:5]))
         return [_unless_wide(one) for one in found]
 
     async def _read_surroundings(
@@ -119,13 +120,17 @@ class WholeEntityReader:
         found: list[dict[EntityRef, list[tuple[str, SubjectRef]]]] = [{center.entity: []} for center in centers]
         beside: list[dict[str, None]] = [{} for _ in centers]
         rows = await self._reads.fetch_of_tenant(snapshot, SURROUNDINGS, tenant, *columns)
-        for place, is_beside, entity_type, entity_id, relation, subject_type, subject_id, subject_relation, *_ in rows:
-            subject = SubjectRef(intern(subject_type), subject_id, intern(subject_relation))
-            entity = EntityRef(intern(entity_type), entity_id)
-            found[place - 1].setdefault(entity, []).append((intern(relation), subject))
+        for (place, is_beside, entity_type, entity_id), of_entity in groupby(rows, itemgetter(0, 1, 2, 3)):
+            entity = EntityRef(entity_type, entity_id)
+            found[place - 1].setdefault(entity, []).extend([_relationship(*row[4:8]) for row in of_entity])
             if is_beside:
                 beside[place - 1][entity_id] = None
         return [_surroundings(*one) for one in zip(centers, found, map(tuple, beside), strict=True)]
+
+
+def _relationship(relation: str, subject_type: str, subject_id: str, subject_relation: str) -> tuple[str, SubjectRef]:
+    """Names are interned: they are few, and kept for long."""
+    return intern(relation), SubjectRef(intern(subject_type), subject_id, intern(subject_relation))
 
 
 def _surroundings(
