@@ -72,6 +72,10 @@ class CheckRequest:
     schema_version: str = ""
     context: Context = NO_CONTEXT
 
+    def with_questions(self, *questions: Question) -> CheckRequest:
+        """The same request for other questions, in half the time of ``dataclasses.replace``."""
+        return CheckRequest(self.tenant, questions, self.depth, self.snap_token, self.schema_version, self.context)
+
 
 @dataclass(frozen=True, slots=True)
 class PermissionsRequest:

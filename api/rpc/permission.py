@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from collections.abc import AsyncGenerator, Awaitable, Callable, Mapping, Sequence
 from contextlib import aclosing
-from dataclasses import replace
 from functools import lru_cache
 from time import perf_counter
 from typing import TYPE_CHECKING, TypeVar
@@ -281,11 +280,12 @@ class CachedCheckAnswers:
 
         def tell(request: CheckRequest, answered: Mapping[CacheKey, Question], log: InvalidationLog) -> None:
             message = _message_of(request)
+            entity = message.entity
             for key, question in answered.items():
                 answer = self._checks.look_at(key, request.depth, log)
                 if answer is not None:
-                    message.entity.id = question.entity.id
-                    mark = GivenCheck(key, replace(request, questions=(question,)))
+                    entity.id = question.entity.id
+                    mark = GivenCheck(key, request.with_questions(question))
                     put(message.SerializeToString(), _answer_bytes(answer), request.tenant, log.head, mark)
 
         self._checks.ahead.tell = tell

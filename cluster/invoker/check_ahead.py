@@ -10,7 +10,6 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from contextlib import suppress
-from dataclasses import replace
 from functools import partial
 from typing import NamedTuple
 
@@ -142,7 +141,7 @@ class CheckAhead:
             return
         series.sample = list(missing)[:: max(1, len(missing) // _SAMPLE)]
         self.made += len(missing)
-        await evaluate(resolved, replace(request, questions=tuple(missing.values())), tally)
+        await evaluate(resolved, request.with_questions(*missing.values()), tally)
         latest = resolved.invalidations.head.schema_version  # another one may have been written meanwhile
         if self.tell is not None and resolved.schema_version == (request.schema_version or latest):
             self.tell(request, missing, resolved.invalidations)

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Sequence
-from dataclasses import replace
 from functools import partial
 from time import perf_counter
 from typing import NamedTuple
@@ -251,7 +250,7 @@ class LocalChecker:
                 found[key], reasons[key] = entry.answer, entry.reason
         set_attribute("ringward.cache.hits", len(found))
         if missing:
-            rest = replace(request, questions=tuple(missing.values()))
+            rest = request.with_questions(*missing.values())
             answers, tally = await self._evaluate(resolved, rest)
             for key, answer in zip(missing, answers, strict=True):
                 found[key] = answer

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
-from dataclasses import replace
 from functools import partial
 from typing import Protocol
 
@@ -81,7 +80,7 @@ async def check(
     failed = [number for number, answer in enumerate(walked) if isinstance(answer.outcome, AuthzError)]
     if failed and walk.relies_on_others:
         # Evaluated again without cache, so that neither a failure nor its text depends on what was cached.
-        again = replace(request, questions=tuple(request.questions[number] for number in failed))
+        again = request.with_questions(*(request.questions[number] for number in failed))
         for number, answer in zip(failed, await check(reader, plan, snapshot, again, tally), strict=True):
             walked[number] = answer
     return tuple(walked)

@@ -12,6 +12,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Iterable, Sequence
+from typing import NamedTuple
 
 from ringward.engine.check.reads import Member, follow
 from ringward.engine.check.reasons import MOST_FACTS
@@ -23,6 +24,7 @@ from ringward.engine.decisions import (
     Decision,
     DecisionCache,
     Outcome,
+    Reason,
     SubCheckCache,
 )
 from ringward.engine.dependencies import MOST_KEYS, keys_of_read
@@ -51,6 +53,20 @@ _EXPLORES_FROM = 2  # batches; from then on, a walk explores where unknown entit
 _DEEPEST = 40  # levels, each of which takes some of Python's stack
 
 
+class _Derivation(NamedTuple):
+    """What a member's plan makes of some facts, whichever entity has them.
+
+    used: the decisions of sub-checks that it rests on. reason: if wanted; it alone names the entity.
+    """
+
+    plan: MemberPlan
+    facts: Facts
+    outcome: Outcome
+    levels: int
+    used: Sequence[CachedDecision]
+    reason: Reason | None
+
+
 class DirectChecks:
     """The questions of a request without context, about one subject that is no userset.
 
@@ -75,6 +91,7 @@ class DirectChecks:
         self._tells = sub_checks.keeps_reasons
         self._told: list[str] = []  # the stored facts that decided it, if they are wanted
         self._lowest = 0  # level that what is being evaluated has come to
+        self._previous: _Derivation | None = None  # of a question; the documents of a folder mostly have equal facts
         self._count = 0
         self._steps = 0
 
@@ -97,11 +114,9 @@ class DirectChecks:
             undecided = await self._undecided(undecided)
         if undecided:
             return None
+        allowed, denied = CheckAnswer(Verdict.ALLOWED, self._count), CheckAnswer(Verdict.DENIED, self._count)
         decisions = [self._decided[(*each.entity, each.permission)] for each in self._questions]
-        return tuple(
-            CheckAnswer(Verdict.ALLOWED if decision.outcome == ALLOWED else Verdict.DENIED, self._count)
-            for decision in decisions
-        )
+        return tuple(allowed if decision.outcome == ALLOWED else denied for decision in decisions)
 
     def close(self) -> None:
         """Wake those that wait for a sub-check: a walk that goes on may not come to it."""
@@ -173,30 +188,40 @@ class DirectChecks:
         facts = self._facts_of(member, plan)
         if facts is None:
             return None
+        derived = self._previous
+        if level or self._tells or derived is None or derived.plan is not plan or derived.facts != facts:
+            derived = self._derived(member, plan, facts, level)
+        if derived is None:
+            return None
+        if not level:
+            self._previous = derived
+        keys = set(keys_of_read(entity_type, entity_id, self._subject, plan.wanted))
+        for decision in derived.used:
+            keys.update(decision.keys)
+        if len(keys) > MOST_KEYS:
+            keys = set(self._plan.type_keys(self._target, (entity_type, name)))
+        decided = Decision(derived.outcome, derived.levels, keys, derived.reason)
+        self._sub_checks.keep(entity_type, entity_id, name, decided)
+        return decided
+
+    def _derived(self, member: Member, plan: MemberPlan, facts: Facts, level: int) -> _Derivation | None:
+        name = member[2]
         used, self._used = self._used, []
         told, self._told = self._told, []
         lowest, self._lowest = self._lowest, level + plan.levels
-        match plan:
-            case PermissionPlan(gate):
-                outcome = self._gate(gate, member, facts, level)
-            case RelationPlan():
-                outcome = self._relation(name, member, facts, level)
-            case _:
-                outcome = self._attribute(name, member, facts)
+        if isinstance(plan, PermissionPlan):
+            outcome = self._gate(plan.gate, member, facts, level)
+        elif isinstance(plan, RelationPlan):
+            outcome = self._relation(name, member, facts, level)
+        else:
+            outcome = self._attribute(name, member, facts)
         used, self._used = self._used, used
         told, self._told = self._told, told
         lowest, self._lowest = self._lowest, lowest
         if outcome is None:
             return None
-        keys = set(keys_of_read(entity_type, entity_id, self._subject, plan.wanted))
-        for decision in used:
-            keys.update(decision.keys)
-        if len(keys) > MOST_KEYS:
-            keys = set(self._plan.type_keys(self._target, (entity_type, name)))
         reason = tuple(dict.fromkeys(told))[:MOST_FACTS] if self._tells else None
-        decided = Decision(outcome, lowest - level, keys, reason)
-        self._sub_checks.keep(entity_type, entity_id, name, decided)
-        return decided
+        return _Derivation(plan, facts, outcome, lowest - level, used, reason)
 
     def _facts_of(self, member: Member, plan: MemberPlan) -> Facts | None:
         if (known := self.facts.get(member)) is not None:
@@ -233,22 +258,20 @@ class DirectChecks:
 
     def _operand(self, operand: GatePlan | Leaf, member: Member, facts: Facts, level: int) -> Outcome | None:
         self._steps += 1
-        match operand:
-            case ArrowLeaf(relation, name, targets):
-                ends = facts.subjects.get(relation, ())
-                held = [(end, name) for end in ends if (end.type, end.relation) in targets]
-                return self._any(relation, held, member, level + 1)
-            case PermissionLeaf(name):
-                return self._permission(name, member, facts, level + 1)
-            case RelationLeaf(name):
-                return self._relation(name, member, facts, level + 1)
-            case GatePlan():
-                return self._gate(operand, member, facts, level)
-            case AttributeLeaf(name):
-                self._lowest = max(self._lowest, level + 1)
-                return self._attribute(name, member, facts)
-            case _:  # a rule
-                return None
+        if isinstance(operand, ArrowLeaf):  # class patterns of ``match`` take several times as long
+            ends = facts.subjects.get(operand.relation, ())
+            held = [(end, operand.name) for end in ends if (end.type, end.relation) in operand.targets]
+            return self._any(operand.relation, held, member, level + 1)
+        if isinstance(operand, RelationLeaf):
+            return self._relation(operand.name, member, facts, level + 1)
+        if isinstance(operand, GatePlan):
+            return self._gate(operand, member, facts, level)
+        if isinstance(operand, PermissionLeaf):
+            return self._permission(operand.name, member, facts, level + 1)
+        if isinstance(operand, AttributeLeaf):
+            self._lowest = max(self._lowest, level + 1)
+            return self._attribute(operand.name, member, facts)
+        return None  # a rule
 
     def _permission(self, name: str, member: Member, facts: Facts, level: int) -> Outcome | None:
         """The outcome of another permission of the entity, which lies at this level; the facts are for it as well."""
@@ -268,10 +291,9 @@ class DirectChecks:
             if self._tells:
                 self._tell(member, name, self._subject)
             return ALLOWED
-        plan = self._members.get((member[0], name))
-        if not isinstance(plan, RelationPlan):
+        usersets = facts.usersets.get(name)
+        if not usersets or not isinstance(plan := self._members.get((member[0], name)), RelationPlan):
             return DENIED
-        usersets = facts.usersets.get(name, ())
         held = [(each, each.relation) for each in usersets if each[::2] in plan.targets]
         return self._any(name, held, member, level + 1)
 

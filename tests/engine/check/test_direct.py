@@ -3,6 +3,7 @@
 import asyncio
 from dataclasses import replace
 from functools import lru_cache
+from unittest.mock import patch
 
 import pytest
 from hypothesis import assume, given, settings
@@ -10,6 +11,7 @@ from hypothesis import strategies as st
 
 from ringward.engine.check import check as checking
 from ringward.engine.check.check import check
+from ringward.engine.check.direct import DirectChecks
 from ringward.engine.dependencies import keys_changed_by
 from ringward.engine.plan import Plan
 from ringward.model.check import NO_CONTEXT, CheckRequest, Question, Verdict
@@ -112,6 +114,42 @@ def test_what_is_cached_holds_until_something_it_depends_on_is_changed(runner, c
         assert outcome_of(walked) == decision.outcome  # at the depth that it says is enough
         if changed.isdisjoint(decision.keys):
             assert _naive(replace(case, tuples=rest), [question]) == [decision.outcome]
+
+
+@settings(max_examples=100)
+@given(case=cases(), depth=st.sampled_from([1, 3, DEEP]), keeps_reasons=st.booleans())
+def test_entities_with_equal_facts_get_the_decisions_that_each_gets_alone(runner, case, depth, keeps_reasons):
+    first = case.questions[0]
+    assume(not first.subject.relation and not first.arguments)
+    twin = [row._replace(entity_id="twin") for row in case.tuples if row[:2] == first.entity]
+    plan, reader = Plan(_compiled(case.schema)), MemoryReader([*case.tuples, *twin], case.attributes)
+    ids = list(dict.fromkeys((first.entity.id, "twin", *IDS)))
+    questions = [replace(first, entity=first.entity._replace(id=each)) for each in ids]
+
+    def decided(*requests):
+        memory = Memory(reader, ids)
+        sub_checks = memory.for_subject(first.subject)
+        sub_checks.keeps_reasons = keeps_reasons
+        for asked in requests:
+            direct = DirectChecks(plan, CheckRequest("t1", asked, depth), memory, sub_checks)
+            assume(runner.run(direct.answers(None)))
+        return memory.kept
+
+    assert decided(questions) == decided(*([question] for question in questions))
+
+
+async def test_documents_of_one_folder_are_evaluated_once_and_depend_on_their_own_relationships():
+    rows = [RelationTuple("document", name, "folder", "folder", "top") for name in "abc"]
+    reader = MemoryReader([*rows, RelationTuple.parse("folder:top#viewer@user:ann")])
+    memory = Memory(reader, {*"abcd", "top"})
+    ann = SubjectRef("user", "ann")
+    request = CheckRequest("t1", [Question(EntityRef("document", name), "view", ann) for name in "abcd"], 20)
+    with patch.object(DirectChecks, "_derived", autospec=True, side_effect=DirectChecks._derived) as derived:
+        answers = await check(reader, Plan(_compiled(DRIVE)), Snapshot.at_commit(1), request, cache=memory)
+    assert [answer.outcome for answer in answers] == [*3 * [Verdict.ALLOWED], Verdict.DENIED]
+    assert [call.args[1][1] for call in derived.call_args_list] == ["a", "top", "d"]
+    changed = keys_changed_by([rows[1]])
+    assert [name for name in "abcd" if changed & memory.kept[ann, "document", name, "view"].keys] == ["b"]
 
 
 async def test_what_is_at_hand_is_not_read(monkeypatch):
