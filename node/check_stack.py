@@ -24,7 +24,7 @@ _CACHE_BYTES_PER_LINK = 4_000
 """An entity's links are remembered for so much memory of the answer cache: they take some 400 bytes, a tenth more."""
 
 _CACHE_BYTES_PER_RELATIONSHIP = 2_000
-"""Relationships are kept for so much memory of the answer cache: they take some 250 bytes, an eighth more."""
+"""Relationships are kept for so much memory of the answer cache: they take some 160 bytes, a twelfth more."""
 
 
 @dataclass(frozen=True, slots=True)

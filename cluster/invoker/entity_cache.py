@@ -14,6 +14,7 @@ from collections.abc import Sequence
 from ringward.cluster.invoker.cache import IntervalEntry
 from ringward.cluster.invoker.invalidation_log import InvalidationLog
 from ringward.engine.check.check import FactReader
+from ringward.engine.check.reads import side_by_side
 from ringward.engine.dependencies import key_of_entity
 from ringward.model.snapshot import Snapshot
 from ringward.model.tuples import EntityRef, SubjectRef
@@ -83,15 +84,21 @@ class EntityCache:
 
 
 class CachedFactReader:
-    """Reads facts for evaluations at one snapshot: of cached entities at once, of others from the store.
+    """Reads facts for evaluations: of cached entities at once, of others from the store.
 
-    invalidations: the tenant's log, to whose history the snapshot belongs.
+    invalidations: the tenant's log, to whose history the snapshot belongs. is_for_one_check: an entity that turns out
+    to be wide costs a second round trip, which a single check pays once at most. From then on it reads for its subject
+    alone, and leaves the caching to later checks.
     """
 
-    def __init__(self, cache: EntityCache, reader: FactReader, invalidations: InvalidationLog) -> None:
+    def __init__(
+        self, cache: EntityCache, reader: FactReader, invalidations: InvalidationLog, *, is_for_one_check: bool = False
+    ) -> None:
         self._cache = cache
         self._reader = reader
         self._invalidations = invalidations
+        self._is_for_one_check = is_for_one_check
+        self._has_found_wide = False
 
     def at_hand(self, tenant: str, snapshot: Snapshot, read: EntityRead) -> Facts | None:
         """What a read would give, if the entity is cached."""
@@ -108,28 +115,24 @@ class CachedFactReader:
 
     async def read(self, tenant: str, snapshot: Snapshot, reads: Sequence[EntityRead]) -> Sequence[Facts]:
         """See ``SnapshotReader.read``."""
-        facts: dict[int, Facts] = {}
-        unknown: dict[EntityRef, list[int]] = {}
-        others: list[int] = []
-        for place, read in enumerate(reads):
-            entity = self._cache.find(tenant, read.entity_type, read.entity_id)
-            if read.wanted.attributes or (entity is not None and entity.is_wide):
-                others.append(place)
-            elif entity is not None and entity.invalidations is self._invalidations and entity.holds_at(snapshot):
-                facts[place] = entity.facts(read.subject, read.wanted)
+        facts: dict[EntityRead, Facts] = {}
+        unknown: list[EntityRead] = []
+        others: list[EntityRead] = []
+        for read in reads:
+            if (found := self.at_hand(tenant, snapshot, read)) is not None:
+                facts[read] = found
             else:
-                unknown.setdefault(EntityRef(read.entity_type, read.entity_id), []).append(place)
-        if unknown:
-            found = await self._read_whole(tenant, snapshot, list(unknown))
-            for places, entity in zip(unknown.values(), found, strict=True):
-                if entity.is_wide:
-                    others += places
-                else:
-                    facts.update((place, entity.facts(reads[place].subject, reads[place].wanted)) for place in places)
-        if others:
-            rest = await self._reader.read(tenant, snapshot, [reads[place] for place in others])
-            facts.update(zip(others, rest, strict=True))
-        return [facts[place] for place in range(len(reads))]
+                (unknown if self._may_read_whole(tenant, read) else others).append(read)
+        if unknown and others:
+            whole, rest = await side_by_side(
+                self._read_whole(tenant, snapshot, unknown), self._read_for_subject(tenant, snapshot, others)
+            )
+            facts |= whole | rest
+        elif unknown:
+            facts |= await self._read_whole(tenant, snapshot, unknown)
+        elif others:
+            facts |= await self._read_for_subject(tenant, snapshot, others)
+        return [facts[read] for read in reads]
 
     def has(self, tenant: str, snapshot: Snapshot, ref: EntityRef) -> bool:
         """Whether an entity is cached, be it only that it is wide."""
@@ -143,9 +146,36 @@ class CachedFactReader:
             self._keep(tenant, snapshot, ref, relationships)
         return found
 
-    async def _read_whole(self, tenant: str, snapshot: Snapshot, refs: Sequence[EntityRef]) -> Sequence[CachedEntity]:
-        found = await self._cache.reader.read_entities(tenant, snapshot, refs)
-        return [self._keep(tenant, snapshot, *one) for one in zip(refs, found, strict=True)]
+    def _may_read_whole(self, tenant: str, read: EntityRead) -> bool:
+        if read.wanted.attributes or (self._is_for_one_check and self._has_found_wide):
+            return False
+        entity = self._cache.find(tenant, read.entity_type, read.entity_id)
+        return entity is None or not entity.is_wide
+
+    async def _read_whole(
+        self, tenant: str, snapshot: Snapshot, reads: Sequence[EntityRead]
+    ) -> dict[EntityRead, Facts]:
+        by_entity: dict[EntityRef, list[EntityRead]] = {}
+        for read in reads:
+            by_entity.setdefault(EntityRef(read.entity_type, read.entity_id), []).append(read)
+        found = await self._cache.reader.read_entities(tenant, snapshot, list(by_entity))
+        facts: dict[EntityRead, Facts] = {}
+        wide: list[EntityRead] = []
+        for (ref, of_entity), relationships in zip(by_entity.items(), found, strict=True):
+            entity = self._keep(tenant, snapshot, ref, relationships)
+            if entity.is_wide:
+                wide += of_entity
+            else:
+                facts |= {read: entity.facts(read.subject, read.wanted) for read in of_entity}
+        if wide:
+            self._has_found_wide = True
+            facts |= await self._read_for_subject(tenant, snapshot, wide)
+        return facts
+
+    async def _read_for_subject(
+        self, tenant: str, snapshot: Snapshot, reads: Sequence[EntityRead]
+    ) -> dict[EntityRead, Facts]:
+        return dict(zip(reads, await self._reader.read(tenant, snapshot, reads), strict=True))
 
     def _keep(
         self, tenant: str, snapshot: Snapshot, ref: EntityRef, relationships: Relationships | None

@@ -285,7 +285,7 @@ class LocalChecker:
         memory = self.memory_of(resolved, request.tenant, request.context)
         tally = tally or Tally()
         try:
-            facts = self._fact_reader(resolved)
+            facts = self._fact_reader(resolved, request)
             if by_lookup and len(request.questions) >= MANY:
                 answers = await check_many(self._reader, plan, snapshot, request, tally, cache=memory, facts=facts)
             else:
@@ -294,11 +294,12 @@ class LocalChecker:
         finally:
             self.tallies.add(tally)
 
-    def _fact_reader(self, resolved: ResolvedRequest) -> FactReader:
+    def _fact_reader(self, resolved: ResolvedRequest, request: CheckRequest) -> FactReader:
         """Reads from the cached entities if they belong to the history of the snapshot."""
         if self._entities is None or resolved.invalidations is None:
             return self._reader
-        return CachedFactReader(self._entities, self._reader, resolved.invalidations)
+        is_one = len(request.questions) == 1
+        return CachedFactReader(self._entities, self._reader, resolved.invalidations, is_for_one_check=is_one)
 
 
 class BatchKey(NamedTuple):

@@ -111,7 +111,7 @@ async def _decided(direct: DirectChecks, read: Read, tally: Tally) -> tuple[Chec
         return await read(reads)
 
     try:
-        answers = await direct.answers(read_all)
+        answers = await direct.answers(read_all, batches_before=before)
     finally:
         direct.close()
     if answers is not None:

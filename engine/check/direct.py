@@ -14,7 +14,7 @@ import asyncio
 from collections.abc import Iterable, Sequence
 from typing import NamedTuple
 
-from ringward.engine.check.reads import Member, follow
+from ringward.engine.check.reads import Member, follow, side_by_side
 from ringward.engine.check.reasons import MOST_FACTS
 from ringward.engine.check.walk import Read
 from ringward.engine.decisions import (
@@ -49,7 +49,7 @@ from ringward.storage.reads import EntityRead, Facts
 _MOST_STEPS = 1_000  # operands and members looked at for one request, in some milliseconds
 _STEPS_PER_TURN = 50  # without letting other tasks run
 _MOST_BATCHES = 10
-_EXPLORES_FROM = 2  # batches; from then on, a walk explores where unknown entities lead
+_EXPLORES_FROM = 2  # batches; from then on, the store is asked where unknown entities lead
 _DEEPEST = 40  # levels, each of which takes some of Python's stack
 
 
@@ -95,18 +95,25 @@ class DirectChecks:
         self._count = 0
         self._steps = 0
 
-    async def answers(self, read_all: Read) -> tuple[CheckAnswer, ...] | None:
-        """The answers if all questions can be decided, else None. What is decided is cached in any case."""
+    async def answers(self, read_all: Read, *, batches_before: int = 0) -> tuple[CheckAnswer, ...] | None:
+        """The answers if all questions can be decided, else None. What is decided is cached in any case.
+
+        batches_before: how many were read for the request already.
+        """
         if any((each.entity.type, each.permission) not in self._members or each.arguments for each in self._questions):
             return None
         undecided = await self._undecided(self._questions)
         for batches in range(_MOST_BATCHES):
             if not undecided:
                 break
-            reads = self._reads(may_explore=batches >= _EXPLORES_FROM)
+            reads, unknown = self._reads()
             if not reads or self._steps > _MOST_STEPS:
                 return None
-            found = await read_all(list(reads.values()))
+            reading = read_all(list(reads.values()))
+            if self._links is not None and unknown and batches_before + batches >= _EXPLORES_FROM:
+                found, _ = await side_by_side(reading, self._links.explore(unknown, self._plan.followed))
+            else:
+                found = await reading
             for (member, read), facts in zip(reads.items(), found, strict=True):
                 self.facts[member] = read, facts
                 if self._links is not None:
@@ -122,11 +129,11 @@ class DirectChecks:
         """Wake those that wait for a sub-check: a walk that goes on may not come to it."""
         self._sub_checks.close()
 
-    def _reads(self, *, may_explore: bool) -> dict[Member, EntityRead]:
-        """What is missing, with what it probably leads to; nothing if a walk is to explore where it leads."""
+    def _reads(self) -> tuple[dict[Member, EntityRead], Sequence[tuple[str, str]]]:
+        """What is missing, with what it probably leads to; and the entities whose links are unknown."""
         reads = dict(self._missing)
         if self._links is None:
-            return reads
+            return reads, ()
         visited = set(reads)
 
         def add(member: Member, plan: MemberPlan) -> bool:
@@ -140,7 +147,7 @@ class DirectChecks:
 
         starts = [(member[0], member[1], self._members[member[0], member[2]]) for member in reads]
         unknown = follow(starts, self._links, self._members, add, levels=self._depth)
-        return {} if unknown and may_explore else reads
+        return reads, unknown
 
     def _read_for(self, member: Member, plan: MemberPlan) -> EntityRead:
         return EntityRead(member[0], member[1], self._subject, plan.wanted)

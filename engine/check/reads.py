@@ -10,18 +10,20 @@ from __future__ import annotations
 
 import asyncio
 from collections import deque
-from collections.abc import Awaitable, Callable, Collection, Iterable, Mapping
-from typing import TYPE_CHECKING, NamedTuple
+from collections.abc import Awaitable, Callable, Collection, Coroutine, Iterable, Mapping
+from typing import TYPE_CHECKING, NamedTuple, TypeVar
 
 from ringward.engine.decisions import LinkHints
 from ringward.engine.dependencies import keys_of_read
 from ringward.engine.rewrites import MemberPlan, NodePlan
-from ringward.model.errors import AuthzError
 from ringward.storage.reads import EntityRead, Facts
 
 if TYPE_CHECKING:
     from ringward.engine.check.nodes import SubCheck
     from ringward.engine.check.subject_walk import SubjectWalk
+
+T = TypeVar("T")
+U = TypeVar("U")
 
 Member = tuple[str, str, str]
 """Entity type, entity id, and the name of a relation, permission or attribute."""
@@ -105,16 +107,23 @@ async def read_ahead(
     """Read a batch and what it probably leads to, and remember the links that were read."""
     unknown = _add_following(batch, links, levels_left)
     if unknown and level >= _EXPLORES_FROM:
-        try:
-            async with asyncio.TaskGroup() as group:
-                group.create_task(links.explore(unknown, batch.waiting[0].subject_walk.walk.plan.followed))
-                await read_all(batch)
-        except* AuthzError as failed:  # the reading alone can fail
-            raise failed.exceptions[0] from None
+        followed = batch.waiting[0].subject_walk.walk.plan.followed
+        await side_by_side(read_all(batch), links.explore(unknown, followed))
     else:
         await read_all(batch)
     for read, known in zip(batch.reads, batch.readers, strict=True):
         links.learn(read.entity_type, read.entity_id, known.facts)
+
+
+async def side_by_side(first: Awaitable[T], second: Coroutine[None, None, U]) -> tuple[T, U]:
+    """The results of two reads, in the time of one round trip. Raises what they raise; neither outlives the call."""
+    task = asyncio.create_task(second)  # a TaskGroup would cancel the caller if this fails, and wrap the error
+    try:
+        return await first, await task
+    except BaseException:
+        task.cancel()
+        await asyncio.gather(task, return_exceptions=True)
+        raise
 
 
 def _add_following(batch: Batch, links: LinkHints, levels_left: int) -> list[tuple[str, str]]:

@@ -11,6 +11,7 @@ from hypothesis import strategies as st
 
 from ringward.cluster.invoker.link_cache import LinkCache, TenantLinks
 from ringward.engine.check.check import check
+from ringward.engine.check.reads import side_by_side
 from ringward.engine.check.walk import Tally
 from ringward.engine.plan import Plan
 from ringward.model.check import CheckRequest, Question, Verdict
@@ -134,6 +135,24 @@ async def test_a_read_that_fails_fails_the_check_as_it_is(node: Node, batches: i
     node.reader.most_batches = batches
     with pytest.raises(Unavailable, match="no facts of t1"):
         await node.reads("a", "ann")
+
+
+async def _failing_read():
+    await asyncio.sleep(0)
+    raise Unavailable("no facts")
+
+
+async def test_a_read_beside_one_that_fails_is_cancelled():
+    before = asyncio.all_tasks()
+    with pytest.raises(Unavailable, match="no facts"):
+        await side_by_side(_failing_read(), asyncio.Event().wait())
+    assert asyncio.all_tasks() == before
+
+
+async def test_a_second_read_that_fails_raises_its_error_and_cancels_nobody():
+    with pytest.raises(Unavailable, match="no facts"):
+        await side_by_side(asyncio.sleep(0), _failing_read())
+    assert not asyncio.current_task().cancelling()
 
 
 @pytest.fixture(scope="module")
