@@ -83,8 +83,8 @@ async def test_it_is_told_nothing_if_another_schema_was_written_meanwhile(stack,
     evaluated = asyncio.Event()
     evaluate = stack.local.evaluate
 
-    async def evaluate_and_write(resolved, request):
-        await evaluate(resolved, request)
+    async def evaluate_and_write(*arguments):
+        await evaluate(*arguments)
         await stack.catalog._store.write_schema("t1", SCHEMA.replace("view = viewer", "view = viewer not viewer"))
         await answers.latest("t1", 1)
         evaluated.set()
