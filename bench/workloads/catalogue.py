@@ -24,21 +24,15 @@ def choose_workloads(options: BenchOptions) -> Sequence[Workload]:
 
     Where repeated checks are measured, h2load measures their highest rate, too, once for each dataset.
     """
-    workloads = list(all_workloads(options))
+    workloads = list(_with_peaks(options))
     for pattern in options.workloads:
-        if not any(_fits(workload, pattern) for workload in workloads):
+        if not any(_fits(workload, pattern) for workload, _ in workloads):
             raise ValueError(f"no workload fits {pattern!r}; ringward bench --list shows them")
-    chosen: list[Workload] = []
-    for workload in workloads:
-        if options.workloads and not any(_fits(workload, pattern) for pattern in options.workloads):
-            continue
-        chosen.append(workload)
-        if workload.name == "cached" and options.peaks:
-            parameters = {"tuples": workload.parameters["tuples"]}
-            peak = replace(workload, name=PEAK, parameters=parameters, uses_h2load=True)
-            if not any((each.name, each.dataset) == (PEAK, peak.dataset) for each in chosen):
-                chosen.append(peak)
-    return chosen
+    chosen: dict[str, Workload] = {}
+    for workload, origin in workloads:
+        if any(_fits(workload, pattern) or _fits(origin, pattern) for pattern in options.workloads or ("*",)):
+            chosen.setdefault(str(workload), workload)
+    return list(chosen.values())
 
 
 def all_workloads(options: BenchOptions) -> Iterator[Workload]:
@@ -55,6 +49,15 @@ def all_workloads(options: BenchOptions) -> Iterator[Workload]:
         yield Workload("wide-group", {"members": members}, shapes, ShapeChecks(shapes, "wide-group", members))
     for width in options.widths:
         yield Workload("fan-out", {"width": width}, shapes, ShapeChecks(shapes, "fan-out", width))
+
+
+def _with_peaks(options: BenchOptions) -> Iterator[tuple[Workload, Workload]]:
+    """All workloads and peaks, each with the workload whose requests it sends."""
+    for workload in all_workloads(options):
+        yield workload, workload
+        if workload.name == "cached" and options.peaks:
+            parameters = {"tuples": workload.parameters["tuples"]}
+            yield replace(workload, name=PEAK, parameters=parameters, uses_h2load=True), workload
 
 
 def _drive_workloads(size: int) -> Iterator[Workload]:
