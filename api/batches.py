@@ -152,7 +152,7 @@ class CheckBatches:
         if key.accepted.usual_s or not self.cached.confirm(key.tenant, count, known.confirmed):
             known.join_batch()
         elif not known.is_told:
-            self.transport.hold_known()  # others could only wait, too
+            self.transport.hold_known(count)  # others could only wait, too
 
     def batch_of(self, key: BatchKey) -> _Batch:
         """The batch that takes calls now."""

@@ -188,10 +188,13 @@ class NativeTransport:
             *(waiting.task for waiting in self._waiting if waiting.task and waiting.calls.method in methods),
         }
 
-    def hold_known(self) -> None:
-        """Let further calls with known answers wait, without waking the event loop, until ``release_known``."""
+    def hold_known(self, calls: int) -> None:
+        """Let further calls with known answers wait, without waking the event loop, until ``release_known``.
+
+        calls: how many share the round trip that is waited for, which tells the transport of bursts.
+        """
         self._is_holding = True
-        self._native.hold()
+        self._native.hold(calls)
 
     def release_known(self) -> None:
         """Handle the calls that wait since ``hold_known``, if there was one."""

@@ -11,7 +11,9 @@ use bytes::Bytes;
 use http::HeaderMap;
 use pyo3::Py;
 use tokio::sync::Notify;
+use tokio::task::yield_now;
 
+use crate::burst::{self, Bursts};
 use crate::call::Call;
 use crate::framing::Status;
 use crate::known::KnownAnswers;
@@ -52,6 +54,7 @@ struct Queue {
     has_rung: bool,
     /// Calls with known answers wait until the event loop comes by itself.
     is_held: bool,
+    bursts: Bursts,
 }
 
 impl Arrivals {
@@ -89,8 +92,11 @@ impl Arrivals {
     }
 
     /// Let calls with known answers wait, without waking the event loop, until `release`.
-    pub fn hold(&self) {
-        self.queue().is_held = true;
+    /// `calls`: how many share the round trip that the event loop waits for.
+    pub fn hold(&self, calls: usize) {
+        let mut queue = self.queue();
+        queue.is_held = true;
+        queue.bursts.note_round_trip(calls);
         self.is_held.store(true, Ordering::Relaxed);
     }
 
@@ -99,6 +105,10 @@ impl Arrivals {
     pub async fn wake_loop(&self) {
         loop {
             self.is_filled.notified().await;
+            let expects_burst = self.queue().bursts.note_waking();
+            if expects_burst {
+                self.gather().await;
+            }
             // A full socket wakes as well; nothing else can go wrong with a pair this process holds both ends of.
             let _ = (&self.bell).write(&[1]);
         }
@@ -122,6 +132,25 @@ impl Arrivals {
             return Vec::new(); // it is about to wake
         }
         std::mem::take(&mut queue.events)
+    }
+
+    /// Wait a moment while the queue has nothing but the first known calls of a burst.
+    async fn gather(&self) {
+        for pause in burst::PAUSES {
+            if !self.has_few_known_calls() {
+                return;
+            }
+            // The whole thread sleeps, so that one read of each socket finds all that came meanwhile. The timers of the
+            // runtime would take a millisecond at least.
+            std::thread::sleep(pause);
+            yield_now().await; // the sockets are polled
+            yield_now().await; // their calls have begun
+        }
+    }
+
+    fn has_few_known_calls(&self) -> bool {
+        let events = &self.queue().events;
+        (1..burst::ENOUGH_CALLS).contains(&events.len()) && events.iter().all(|event| self.has_answer(event))
     }
 
     fn has_answer(&self, event: &Event) -> bool {

@@ -8,6 +8,7 @@
 mod answer;
 mod arrivals;
 mod budget;
+mod burst;
 mod call;
 mod client;
 mod client_stream;

@@ -362,8 +362,8 @@ impl Transport {
         self.0.told(py, self.0.arrivals.take())
     }
 
-    fn hold(&self) {
-        self.0.arrivals.hold();
+    fn hold(&self, calls: usize) {
+        self.0.arrivals.hold(calls);
     }
 
     fn release<'py>(&self, py: Python<'py>) -> PyResult<Bound<'py, PyList>> {

@@ -177,8 +177,12 @@ class Transport:
     def drain(self) -> list[tuple[int, Any, Any]]:
         """What has happened since, in order: what it is; the call, or the id of call or listener; what comes along."""
 
-    def hold(self) -> None:
-        """Until ``release``, let calls that come as ``KnownCalls`` wait without making ``fileno`` readable."""
+    def hold(self, calls: int) -> None:
+        """Until ``release``, let calls that come as ``KnownCalls`` wait without making ``fileno`` readable.
+
+        calls: how many share the round trip that is waited for. After many, the first calls of the next burst wait a
+        moment for the others (``native/src/burst.rs``).
+        """
 
     def release(self) -> list[tuple[int, Any, Any]]:
         """What has happened since the last ``drain``. Nothing if ``fileno`` is readable: it comes with that."""

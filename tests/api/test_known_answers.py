@@ -50,6 +50,18 @@ async def test_an_answer_is_searched_once_while_nothing_changes(answers: Answers
     assert (onlooker.begun, onlooker.codes, admission.calls.taken) == (10, ["OK"] * 10, 0)
 
 
+async def test_a_single_call_after_a_burst_is_answered_at_the_newest_state(answers: Answers) -> None:
+    async with serving(answers, onlooker=Counter()) as (wire, _, _):
+        for streams in ([1], range(3, 103, 2), [103]):
+            await wire.send(*(create(stream, "cached") for stream in streams))
+            assert {told(await wire.answer(stream)) for stream in streams} == {("head of t1", "cached")}
+        assert len(answers.searched) == 1
+        answers.state = object()
+        await wire.send(create(105, "cached"))
+        await wire.answer(105)
+    assert len(answers.searched) == 2
+
+
 async def test_after_a_change_it_is_searched_again(answers: Answers) -> None:
     async with serving(answers, onlooker=Counter()) as (wire, onlooker, admission):
         await wire.send(create(1, "cached"))
