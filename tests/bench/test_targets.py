@@ -148,8 +148,3 @@ def test_each_of_our_targets_selects_something_a_run_measures() -> None:
 def test_our_targets_are_shipped_beside_the_benchmarks() -> None:
     assert TARGETS.name == "targets.toml"
     assert TARGETS.parent.name == "bench"
-
-
-def test_each_listed_workload_can_be_chosen_by_what_the_list_says():
-    for listed in choose_workloads(BenchOptions()):
-        assert listed in choose_workloads(BenchOptions(workloads=(str(listed),)))

@@ -166,3 +166,8 @@ def test_lookups_are_of_all_users_before_they_repeat() -> None:
     assert all(isinstance(each, LookupEntities) for each in lookups)
     assert len(set(lookups)) == users
     assert lookups[users] == lookups[0]
+
+
+def test_each_listed_workload_can_be_chosen_by_what_the_list_says():
+    for listed in choose_workloads(BenchOptions()):
+        assert listed in choose_workloads(BenchOptions(workloads=(str(listed),)))
