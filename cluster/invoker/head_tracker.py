@@ -266,6 +266,7 @@ class HeadTracker:
         news = await self._source.head_since(tenant, since)
         self._succeeded(began_at)
         log = await self._advanced(tenant, since, news)
+        log.take_schema_version(news.head, began_at)
         log.confirm(began_at, state)
         return log
 

@@ -94,13 +94,14 @@ class InvalidationLog:
         return (self._heads[count - 1], self._read_at[count - 1]) if count else None
 
     def includes(self, news: HeadUpdate) -> bool:
-        """True if the present head already covers the news; takes over a newer schema version."""
+        """True if the present head already covers the news."""
+        return news.history == self.history and self.head.snapshot.covers(news.head.snapshot)
+
+    def take_schema_version(self, head: Head, read_at: float) -> None:
+        """Take over the version of a head with the present snapshot, unless a reading that began later has ended."""
         present = self.head.snapshot
-        if news.history != self.history or not present.covers(news.head.snapshot):
-            return False
-        if news.head.snapshot == present and news.head.schema_version != self.head.schema_version:
-            self.head = Head(present, news.head.schema_version)  # the same snapshot object: entries compare identity
-        return True
+        if head.schema_version != self.head.schema_version and head.snapshot == present and read_at >= self.read_at:
+            self.head = Head(present, head.schema_version)  # the same snapshot object: entries compare identity
 
     def can_advance_to(self, news: HeadUpdate) -> bool:
         """True if the head of the news covers the present one, in the same history."""

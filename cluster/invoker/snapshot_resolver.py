@@ -28,7 +28,7 @@ class ResolvedRequest:
     invalidations: the tenant's log, with a head read for this request, or as old as the call accepts. The head covers
     the snapshot, unless the token is of another database. None if the request named a token and no head was read for
     it: it is then unknown whether the token belongs to the history of the log, and no cached answer may be used. None
-    also for a token that names very many transactions.
+    also for a token that names very many transactions, or some beyond the head: their ids may be used again.
     """
 
     snapshot: Snapshot
@@ -64,7 +64,7 @@ class SnapshotResolver:
         plan = await self._catalog.plan(tenant, version, known.log.incarnation)
         if snapshot is None:
             return ResolvedRequest(known.snapshot, version, plan, known.log)
-        may_cache = known.is_new and len(snapshot.in_progress) <= _MOST_IDS_COMPARED
+        may_cache = known.is_new and len(snapshot.in_progress) <= _MOST_IDS_COMPARED and known.snapshot.covers(snapshot)
         return ResolvedRequest(snapshot, version, plan, known.log if may_cache else None)
 
     async def resolve_at_known_head(self, request: CheckRequest) -> ResolvedRequest | None:
