@@ -16,10 +16,9 @@ from ringward.api.health import NodeStatus
 from ringward.api.tls import ListenerTls
 from ringward.cluster.hashring.ring import Ring
 from ringward.cluster.invoker.local_checker import CachedChecks
-from ringward.cluster.invoker.results import NoAnswer, OwnChecker, PeerChecker
+from ringward.cluster.invoker.results import KeptAnswer, NoAnswer, OwnChecker, PeerChecker
 from ringward.cluster.invoker.routed_checker import RoutedChecker
 from ringward.cluster.invoker.traced import TracedOwnChecker, TracedPeerChecker
-from ringward.cluster.invoker.warm_up import KeptAnswer
 from ringward.cluster.member import Member
 from ringward.cluster.membership.base import Membership, PeerTls, membership_of
 from ringward.cluster.membership.member_tracker import MemberTracker

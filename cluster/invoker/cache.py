@@ -20,7 +20,7 @@ from functools import lru_cache
 from typing import Self
 
 from ringward.cluster.invoker.invalidation_log import InvalidationLog
-from ringward.cluster.invoker.results import Validity
+from ringward.cluster.invoker.results import KeptAnswer, Validity
 from ringward.engine.decisions import ALLOWED, DENIED, CachedDecision, Decision, Outcome, Reason
 from ringward.model.check import CheckAnswer, Question, Verdict
 from ringward.model.snapshot import Snapshot
@@ -157,6 +157,10 @@ class CacheEntry(IntervalEntry):
     def validity(self) -> Validity:
         """What another node needs to keep this answer too."""
         return Validity(self.since, self.until, self.invalidations.history, self.keys)
+
+    def for_peer(self, key: CacheKey) -> KeptAnswer:
+        """The entry under a key, as it is sent to another node."""
+        return KeptAnswer(key, self.levels, self.answer, self.validity())
 
 
 @dataclass(frozen=True, slots=True)

@@ -3,6 +3,9 @@
 Where a series of checks leads to expect others (``series.py``), all that lies in the same place is checked together.
 The answers are cached like those of sub-checks, so they are as exact as any. Guesses are made after callers got their
 answers, one at a time, and only while they prove right.
+
+In a cluster the series often arrives at another node than its owner. A peer that asks for one of the answers gets the
+others with it, each with its validity, and need not pass the rest of the series on.
 """
 
 from __future__ import annotations
@@ -10,15 +13,17 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from contextlib import suppress
+from dataclasses import dataclass
 from functools import partial
 from typing import NamedTuple
 
 import structlog
 from cachetools import LRUCache
 
-from ringward.cluster.invoker.cache import AnswerCache, CacheKey, IntervalEntry, cache_key
+from ringward.cluster.invoker.cache import AnswerCache, CacheEntry, CacheKey, IntervalEntry, cache_key, entity_of
 from ringward.cluster.invoker.entity_cache import CachedFactReader, EntityCache
 from ringward.cluster.invoker.invalidation_log import InvalidationLog
+from ringward.cluster.invoker.results import CheckResults, KeptAnswer
 from ringward.cluster.invoker.series import Place, Series, SeriesLog
 from ringward.cluster.invoker.snapshot_resolver import ResolvedRequest, SnapshotResolver
 from ringward.engine.check.walk import Tally
@@ -41,6 +46,8 @@ _MOST_LISTS = 10_000
 _MOST_WAITING = 100  # guesses; more are left out, since the node has enough to do
 _MOST_PLACES = 5  # of one entity that are compared
 _SAMPLE = 3  # of the answers found ahead, that tell whether somebody asked for them
+_MOST_FOUND = 5_000  # answers of which it is remembered what was found with them
+_MOST_COPIES = 2  # of the answers of one guess: where a series is spread over more peers, few would be asked for
 
 Tell = Callable[[CheckRequest, Mapping[CacheKey, Question], InvalidationLog], None]
 """Takes questions that were answered ahead, each by the key of its answer.
@@ -56,6 +63,15 @@ class _Guess(NamedTuple):
     request: CheckRequest
     place: Place
     series: Series
+
+
+@dataclass(slots=True)
+class _Found:
+    """The keys of the answers of one guess. copies: how often they were sent to a peer."""
+
+    keys: Sequence[CacheKey]
+    series: Series
+    copies: int = 0
 
 
 class _List(IntervalEntry):
@@ -87,6 +103,7 @@ class CheckAhead:
         self._entities = entities
         self._series = SeriesLog(self._was_given)
         self._lists: LRUCache[tuple[str, str, Place], _List] = LRUCache(_MOST_LISTS)
+        self._found: dict[CacheKey, _Found] = {}
         self._guesses: asyncio.Queue[_Guess] = asyncio.Queue(_MOST_WAITING)
 
     def __repr__(self) -> str:
@@ -113,6 +130,28 @@ class CheckAhead:
             series, place = found
             with suppress(asyncio.QueueFull):
                 self._guesses.put_nowait(_Guess(request, place, series))
+
+    def found_with(self, request: CheckRequest, schema_version: str) -> Sequence[KeptAnswer]:
+        """For a peer that gets a cached answer: those that were found ahead with it, and not asked for here since."""
+        asked = cache_key(request.tenant, schema_version, request.context.digest, request.questions[0])
+        found = self._found.get(asked)
+        if found is None or found.copies == _MOST_COPIES:
+            return ()
+        found.copies += 1
+        found.series.sample = (asked,)  # the guess was right, though this node may hear of no other check
+        entries = [(key, self._cache.look_at(key)) for key in found.keys]
+        return [entry.for_peer(key) for key, entry in entries if entry and not entry.times_given and entry.holds_now()]
+
+    def adopt(self, request: CheckRequest, results: CheckResults, invalidations: InvalidationLog) -> None:
+        """Keep the answers that a peer has found ahead, as if they were found here."""
+        (question,) = request.questions
+        adopted = {}
+        for kept in results.ahead:
+            if kept.validity.history == invalidations.history:
+                entry = CacheEntry.of_peer(kept.answer, kept.depth, kept.validity, invalidations)
+                self._cache.keep(kept.key, entry, is_sub_check=True)
+                adopted[kept.key] = Question(entity_of(kept.key), question.permission, question.subject)
+        self._tell(request, results.schema_version, adopted, invalidations)
 
     async def run(self, evaluate: Evaluate) -> None:
         """Make checks whenever there is reason to. Never ends."""
@@ -142,9 +181,17 @@ class CheckAhead:
         series.sample = list(missing)[:: max(1, len(missing) // _SAMPLE)]
         self.made += len(missing)
         await evaluate(resolved, request.with_questions(*missing.values()), tally)
-        latest = resolved.invalidations.head.schema_version  # another one may have been written meanwhile
-        if self.tell is not None and resolved.schema_version == (request.schema_version or latest):
-            self.tell(request, missing, resolved.invalidations)
+        if len(self._found) > _MOST_FOUND:
+            self._found.clear()
+        self._found.update(dict.fromkeys(missing, _Found(tuple(missing), series)))
+        self._tell(request, resolved.schema_version, missing, resolved.invalidations)
+
+    def _tell(
+        self, request: CheckRequest, version: str, answered: Mapping[CacheKey, Question], invalidations: InvalidationLog
+    ) -> None:
+        latest = invalidations.head.schema_version  # another one may have been written meanwhile
+        if self.tell is not None and version == (request.schema_version or latest):
+            self.tell(request, answered, invalidations)
 
     async def _ids_in(
         self, place: Place, entity: EntityRef, resolved: ResolvedRequest, tenant: str, tally: Tally

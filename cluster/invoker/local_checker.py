@@ -192,6 +192,11 @@ class LocalChecker:
         (key,) = _keys_of(request, results.schema_version)
         self._cache.adopt(key, request.depth, results.answers[0], validity, log, results.reason())
 
+    def adopt_ahead(self, request: CheckRequest, results: CheckResults) -> None:
+        """Keep the answers that another node sent ahead, if a head of the tenant is known. None is read for that."""
+        if self.ahead is not None and (log := self._heads.known(request.tenant)) is not None:
+            self.ahead.adopt(request, results, log)
+
     def may_recall(self, request: CheckRequest, schema_version: str) -> bool:
         """True if the cache has anything for a single question under a schema version."""
         return self._cache.has(_keys_of(request, schema_version)[0])
@@ -360,6 +365,11 @@ class CachedChecks:
         if found is not None and self._count is not None:
             self._count(request)
         return found
+
+    def with_answers_ahead(self, request: CheckRequest, found: CheckResults) -> CheckResults:
+        """What ``find`` gave, for a peer; see ``CheckAhead.found_with``."""
+        ahead = self.ahead.found_with(request, found.schema_version) if self.ahead else ()
+        return found._replace(ahead=ahead) if ahead else found
 
     def count_given(self, checks: Sequence[GivenCheck]) -> None:
         """Count answers that were found before and given again, since the head was still the same."""

@@ -28,12 +28,23 @@ class Validity:
     keys: Sequence[int]
 
 
+@dataclass(frozen=True, slots=True)
+class KeptAnswer:
+    """A cached answer as another node can keep it: the question's key, the depth it was found within, its validity."""
+
+    key: str
+    depth: int
+    answer: CheckAnswer
+    validity: Validity
+
+
 class CheckResults(NamedTuple):
     """Answers in the order of a request's questions, and the snapshot and schema version all of them are given at.
 
     validity: of the answer to a single question, if it was asked for and is known. reasons: what decided each answer,
     None where that is not known; empty if it was not wanted. cached: which answers were; empty for none. tally: what
-    the evaluation of the others took on this node.
+    the evaluation of the others took on this node. ahead: answers to the checks that will probably follow, for the peer
+    that asked.
     """
 
     answers: Sequence[CheckAnswer]
@@ -43,6 +54,7 @@ class CheckResults(NamedTuple):
     reasons: Sequence[Reason | None] = ()
     cached: Sequence[bool] = ()
     tally: Tally | None = None
+    ahead: Sequence[KeptAnswer] = ()
 
     def reason(self, number: int = 0) -> Reason | None:
         """What decided the answer to a question; None if that is not known."""

@@ -115,6 +115,8 @@ class RoutedChecker:
         results = await self._owners.ask(owner, request, timeout_s=_patience_s(), wants_validity=is_hot)
         if not request.schema_version:
             self._latest_versions[request.tenant] = results.schema_version
+        if results.ahead:
+            self._local.adopt_ahead(request, results)
         if results.validity is not None:
             # The answer is right whether or not it can be kept, and a head used for keeping it makes it no older.
             with suppress(AuthzError), CallStaleness(staleness_bound()):

@@ -7,26 +7,14 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Callable, Sequence
-from dataclasses import dataclass
 from heapq import nlargest
 
 from ringward.cluster.invoker.cache import AnswerCache, CacheEntry, CacheKey, tenant_of
 from ringward.cluster.invoker.head_tracker import HeadTracker
 from ringward.cluster.invoker.invalidation_log import InvalidationLog
-from ringward.cluster.invoker.results import Validity
-from ringward.model.check import CheckAnswer
+from ringward.cluster.invoker.results import KeptAnswer
 
 _KEYS_PER_TURN = 100  # looked at between two turns of the loop; some 5 µs each
-
-
-@dataclass(frozen=True, slots=True)
-class KeptAnswer:
-    """A cached answer as another node can keep it: the question's key, the depth it was found within, its validity."""
-
-    key: CacheKey
-    depth: int
-    answer: CheckAnswer
-    validity: Validity
 
 
 class WarmUp:
@@ -47,7 +35,7 @@ class WarmUp:
             await asyncio.sleep(0)
         hottest = nlargest(most, found, key=lambda item: item[1].times_given)
         self.given += len(hottest)
-        return [KeptAnswer(key, entry.levels, entry.answer, entry.validity()) for key, entry in hottest]
+        return [entry.for_peer(key) for key, entry in hottest]
 
     async def take_over(self, answers: Sequence[KeptAnswer]) -> None:
         """Keep the answers of another node. Raises as ``HeadTracker.latest``."""

@@ -10,8 +10,7 @@ from contextlib import asynccontextmanager
 from google.protobuf.message import DecodeError
 from grpc import StatusCode
 
-from ringward.cluster.invoker.results import NoAnswer
-from ringward.cluster.invoker.warm_up import KeptAnswer
+from ringward.cluster.invoker.results import KeptAnswer, NoAnswer
 from ringward.cluster.member import Member
 from ringward.cluster.peers.handshake import Handshake, HandshakeResult
 from ringward.cluster.peers.node_info import CARD, CONVERSE, WARM, NodeInfo, PeerRefused, node_info_from_proto

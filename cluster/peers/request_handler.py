@@ -172,8 +172,10 @@ class PeerRequestHandler:
             if found is None or (ask.wants_reason and found.reason() is None):
                 timer = self._running[ask.id].timer
                 self._running[ask.id] = _Running(group.create_task(self._answer(ask)), timer)
-            else:
+            elif ask.wants_reason:  # answers that are sent ahead have none
                 self._end(ask, found, staleness.age_s)
+            else:
+                self._end(ask, self._cached.with_answers_ahead(request, found), staleness.age_s)
 
     def _drop(self, ask_id: int) -> None:
         """Cancel a check that the peer has given up, or whose time is over."""
@@ -257,6 +259,9 @@ class PeerRequestHandler:
         frame = pb.Frame(taken=self._frames_taken, farewell=self._owes_leave)
         self._frames_acknowledged = self._frames_taken
         self._owes_acknowledgement = self._owes_leave = False
+        if self._acknowledgement_timer is not None:  # else it would acknowledge the next frame early, by itself
+            self._acknowledgement_timer.cancel()
+            self._acknowledgement_timer = None
         room_bytes = self._settings.most_frame_bytes
         while self._ready and len(frame.answers) < self._settings.most_asks_per_frame:
             room_bytes -= self._ready[0].size_bytes

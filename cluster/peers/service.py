@@ -15,8 +15,7 @@ from google.protobuf.message import DecodeError
 from grpc import StatusCode
 
 from ringward.cluster.invoker.local_checker import CachedChecks
-from ringward.cluster.invoker.results import OwnChecker
-from ringward.cluster.invoker.warm_up import KeptAnswer
+from ringward.cluster.invoker.results import KeptAnswer, OwnChecker
 from ringward.cluster.member import Member
 from ringward.cluster.peers.admin import ClusterAdmin, admin_methods
 from ringward.cluster.peers.handshake import Handshake, HandshakeResult, UsedProofs, WrongKey

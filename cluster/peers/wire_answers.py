@@ -11,8 +11,7 @@ from functools import lru_cache
 from google.protobuf.message import DecodeError
 
 from ringward.cluster.invoker.cache import key_from_wire, key_to_wire
-from ringward.cluster.invoker.results import CheckResults, Validity
-from ringward.cluster.invoker.warm_up import KeptAnswer
+from ringward.cluster.invoker.results import CheckResults, KeptAnswer, Validity
 from ringward.engine.decisions import Reason
 from ringward.model.check import CheckAnswer, Verdict
 from ringward.model.errors import (
@@ -66,7 +65,7 @@ def outcome_from_proto(answer: pb.Answer) -> CheckResults | AuthzError:
 
 
 def _bytes_of(answered: CheckResults) -> bytes:
-    if answered.validity is None and len(answered.answers) == 1:
+    if answered.validity is None and not answered.ahead and len(answered.answers) == 1:
         (answer,) = answered.answers
         if isinstance(answer.outcome, Verdict):
             reason = answered.reason()
@@ -100,6 +99,7 @@ def _message_of(answered: CheckResults) -> pb.Finding:
             finding.outcomes[number].cached = bool(answered.cached and answered.cached[number])
     if answered.validity is not None:
         put_validity(finding.evidence, answered.validity)
+    finding.ahead.extend(map(kept_to_proto, answered.ahead))
     return finding
 
 
@@ -127,6 +127,7 @@ def _read(finding: pb.Finding) -> CheckResults:
         validity=validity_from_proto(finding.evidence) if finding.HasField("evidence") else None,
         reasons=tuple(map(_reason_of, finding.outcomes)) if has_reasons else (),
         cached=tuple(one.cached for one in finding.outcomes) if has_reasons else (),
+        ahead=tuple(map(kept_from_proto, finding.ahead)),
     )
 
 
@@ -248,7 +249,7 @@ def _valid_text(text: str) -> str:
     return text.encode(errors="replace").decode()
 
 
-# --- cached entries, for nodes that join ---
+# --- cached entries, for nodes that join and for checks that are expected ---
 
 
 def kept_to_proto(kept: KeptAnswer) -> pb.KeptAnswer:

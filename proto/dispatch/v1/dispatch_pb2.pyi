@@ -138,16 +138,18 @@ class Answer(_message.Message):
     def __init__(self, id: _Optional[int] = ..., finding: _Optional[bytes] = ..., error: _Optional[_Union[Error, _Mapping[str, object]]] = ..., staleness_s: _Optional[float] = ...) -> None: ...
 
 class Finding(_message.Message):
-    __slots__ = ("outcomes", "snapshot", "schema_version", "evidence")
+    __slots__ = ("outcomes", "snapshot", "schema_version", "evidence", "ahead")
     OUTCOMES_FIELD_NUMBER: _ClassVar[int]
     SNAPSHOT_FIELD_NUMBER: _ClassVar[int]
     SCHEMA_VERSION_FIELD_NUMBER: _ClassVar[int]
     EVIDENCE_FIELD_NUMBER: _ClassVar[int]
+    AHEAD_FIELD_NUMBER: _ClassVar[int]
     outcomes: _containers.RepeatedCompositeFieldContainer[Outcome]
     snapshot: Snapshot
     schema_version: str
     evidence: Evidence
-    def __init__(self, outcomes: _Optional[_Iterable[_Union[Outcome, _Mapping[str, object]]]] = ..., snapshot: _Optional[_Union[Snapshot, _Mapping[str, object]]] = ..., schema_version: _Optional[str] = ..., evidence: _Optional[_Union[Evidence, _Mapping[str, object]]] = ...) -> None: ...
+    ahead: _containers.RepeatedCompositeFieldContainer[KeptAnswer]
+    def __init__(self, outcomes: _Optional[_Iterable[_Union[Outcome, _Mapping[str, object]]]] = ..., snapshot: _Optional[_Union[Snapshot, _Mapping[str, object]]] = ..., schema_version: _Optional[str] = ..., evidence: _Optional[_Union[Evidence, _Mapping[str, object]]] = ..., ahead: _Optional[_Iterable[_Union[KeptAnswer, _Mapping[str, object]]]] = ...) -> None: ...
 
 class Outcome(_message.Message):
     __slots__ = ("verdict", "error", "check_count", "reason", "cached")

@@ -2,10 +2,12 @@
 
 import asyncio
 from contextlib import asynccontextmanager
+from dataclasses import replace
 
 import pytest
 
 from ringward.cluster.invoker import local_checker
+from ringward.cluster.peers.wire_answers import answer_to_proto, outcome_from_proto
 from ringward.model.check import CheckRequest, Question, Verdict
 from ringward.model.errors import StorageFailed
 from ringward.model.tuples import EntityRef, RelationTuple, SubjectRef
@@ -25,6 +27,10 @@ entity document { relation parent @folder  relation owner @user  permission view
 FOLDERS = {"plans": 8, "bills": 8, "attic": 60}
 
 
+def request_for(document):
+    return CheckRequest("t1", (Question(EntityRef("document", document), "view", SubjectRef("user", "ann")),), 20)
+
+
 class Node:
     """Answers checks of ``ann``, who may view the folder of plans."""
 
@@ -37,8 +43,7 @@ class Node:
         return self.stack.local.ahead
 
     async def view(self, *documents):
-        questions = [Question(EntityRef("document", each), "view", SubjectRef("user", "ann")) for each in documents]
-        asked = (self.stack.local.answer(CheckRequest("t1", (question,), 20)) for question in questions)
+        asked = (self.stack.local.answer(request_for(document)) for document in documents)
         return [results.answers[0].outcome is Verdict.ALLOWED for results in await asyncio.gather(*asked)]
 
     async def made(self, checks):
@@ -159,3 +164,54 @@ async def test_a_document_is_read_with_its_folder_and_the_others_there(node):
     await node.view("bills0")
     await node.made(13)
     assert (reads.count - evaluations, reads.sum - made) == (2, 1)
+
+
+class TestPeers:
+    @pytest.fixture
+    async def peer(self, node):
+        """Another node over the same store; the first one has checked the plans ahead."""
+        is_done = asyncio.Event()
+        node.ahead.tell = lambda *_: is_done.set()
+        await node.evaluations("plans0", "plans1")
+        await is_done.wait()
+        peer = Node(node.storage)
+        await peer.stack.heads.latest("t1")
+        return peer
+
+    async def sent(self, node, document):
+        """The results of a cached check, as they arrive at a peer."""
+        cached, request = local_checker.CachedChecks(node.stack.heads, node.stack.local), request_for(document)
+        found = cached.with_answers_ahead(request, cached.find(request, await cached.latest("t1", 1)))
+        return outcome_from_proto(answer_to_proto(1, found))
+
+    async def test_with_one_answer_a_peer_gets_the_rest_of_the_folder(self, node, peer):
+        told = []
+        peer.ahead.tell = lambda _request, answered, _log: told.extend(each.entity.id for each in answered.values())
+        peer.stack.local.adopt_ahead(request_for("plans2"), await self.sent(node, "plans2"))
+        assert told == [f"plans{n}" for n in range(3, 8)]
+        assert (peer.stack.cache.counts.answers, peer.stack.cache.counts.sub_checks) == (0, 5)
+        assert await peer.evaluations(*told) == 0
+
+    @pytest.mark.usefixtures("peer")
+    async def test_they_are_sent_twice_at_most(self, node):
+        assert [len((await self.sent(node, f"plans{n}")).ahead) for n in range(1, 5)] == [0, 5, 4, 0]
+
+    @pytest.mark.usefixtures("peer")
+    async def test_the_series_is_expected_to_go_on_though_the_peer_answers_it(self, node):
+        await self.sent(node, "plans3")
+        await node.view("bills0")
+        await node.made(13)
+
+    async def test_a_write_that_overtakes_them_ends_them(self, node, peer):
+        results = await self.sent(node, "plans2")
+        revoked = Changeset(tuples_deleted=[RelationTuple.parse("folder:plans#viewer@user:ann")])
+        await node.storage.write("t1", [revoked])
+        await peer.stack.heads.latest("t1")
+        peer.stack.local.adopt_ahead(request_for("plans2"), results)
+        assert await peer.view("plans3") == [False]
+
+    async def test_those_of_another_history_are_not_kept(self, node, peer):
+        results = await self.sent(node, "plans2")
+        foreign = [replace(each, validity=replace(each.validity, history="other")) for each in results.ahead]
+        peer.stack.local.adopt_ahead(request_for("plans2"), results._replace(ahead=foreign))
+        assert len(peer.stack.cache) == 0

@@ -13,6 +13,7 @@ from collections.abc import Awaitable, Callable, Iterator, Sequence
 from dataclasses import replace
 from functools import lru_cache, partial
 from typing import TypeVar
+from unittest import mock
 
 import pytest
 from hypothesis import given, settings
@@ -26,7 +27,7 @@ from ringward.cluster.invoker.check_ahead import CheckAhead
 from ringward.cluster.invoker.entity_cache import EntityCache
 from ringward.cluster.invoker.head_tracker import HeadTracker
 from ringward.cluster.invoker.invalidation_log import InvalidationLog
-from ringward.cluster.invoker.local_checker import LocalChecker
+from ringward.cluster.invoker.local_checker import CachedChecks, LocalChecker
 from ringward.cluster.invoker.placement import Placement
 from ringward.cluster.invoker.results import CheckResults, NoAnswer
 from ringward.cluster.invoker.routed_checker import RoutedChecker
@@ -39,7 +40,7 @@ from ringward.engine.plan import Plan, SchemaCatalog
 from ringward.model.attributes import Attribute, AttributeKind, AttributeValue
 from ringward.model.check import NO_CONTEXT, CheckRequest, Question
 from ringward.model.snapshot import Snapshot, encode_snap_token
-from ringward.model.tuples import EntityRef, RelationTuple
+from ringward.model.tuples import EntityRef, RelationTuple, SubjectRef
 from ringward.schema.compiled import CompiledSchema
 from ringward.schema.compiler import compile_schema
 from ringward.storage.base import HeadListener
@@ -231,6 +232,9 @@ class History:
             raise NoAnswer("gone")
         node = next(node for node in self.nodes if node.me == address)
         answered = await node.local.answer(request, wants_validity=wants_validity or self.chance.random() < 0.5)
+        cached = CachedChecks(node.heads, node.local)
+        if cached.is_simple(request):
+            answered = cached.with_answers_ahead(request, answered)
         await self._pause()
         if self.chance.random() < 0.05:
             raise NoAnswer("gone meanwhile")
@@ -368,6 +372,41 @@ def test_so_it_is_where_little_is_remembered(runner: asyncio.Runner, case: Case,
         patch.setattr(head_tracker, "InvalidationLog", partial(InvalidationLog, most_keys=8))
         for one in range(seed, seed + HISTORIES_PER_CASE):
             runner.run(History(case, case.schema, one).run())
+
+
+class FolderHistory(History):
+    """Users check the documents of folders, so that answers are found ahead and sent to peers, while grants change."""
+
+    SCHEMA = """
+    entity user {}
+    entity folder { relation viewer @user  permission view = viewer }
+    entity document { relation parent @folder  relation blocked @user  permission view = parent.view not blocked }
+    """
+
+    def __init__(self, seed: int) -> None:
+        questions = [Question(EntityRef("document", name), "view", SubjectRef("user", "ann")) for name in "abcdef"]
+        case = Case(schema=self.SCHEMA, tuples=[], attributes=[], context=NO_CONTEXT, questions=questions)
+        super().__init__(case, self.SCHEMA.replace(" not ", " or "), seed)
+        grants = [RelationTuple.parse(f"folder:{number}#viewer@user:ann") for number in range(2)]
+        parents = [RelationTuple.parse(f"document:{name}#parent@folder:{ord(name) % 2}") for name in "abcdef"]
+        self.items = [*grants, *parents]
+        self.changing = [*self.items[:3], *(RelationTuple.parse(f"document:{name}#blocked@user:ann") for name in "ef")]
+        self.asked = questions
+
+    def _questions_of_one_sort(self, _question: Question) -> list[Question]:
+        return []
+
+    async def _transact(self) -> None:
+        for _ in range(10):  # for answers to travel between two writes
+            await self._pause()
+        await super()._transact()
+
+
+def test_so_it_is_where_answers_found_ahead_travel_between_nodes(runner: asyncio.Runner) -> None:
+    with mock.patch.object(CheckAhead, "adopt", autospec=True, side_effect=CheckAhead.adopt) as adopt:
+        for seed in range(300):
+            runner.run(FolderHistory(seed).run())
+    assert adopt.call_count > 50
 
 
 @lru_cache(maxsize=4)

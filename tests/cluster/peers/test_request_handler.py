@@ -71,6 +71,17 @@ async def test_answers_that_took_a_turn_of_the_loop_at_most_leave_in_one_frame_a
         assert outcome_from_proto(frame.answers[0]) == answered(request("view", "3"))
 
 
+async def test_a_frame_that_was_answered_does_not_hurry_the_acknowledgement_of_the_next(monkeypatch) -> None:
+    wire = Wire()
+    async with over(wire, new(wire, FakeOwn())):
+        wire.says(an_ask(1))
+        assert (await wire.frame()).taken == 1
+        monkeypatch.setattr("ringward.cluster.peers.request_handler.WORD_WITHIN_S", 1_000)
+        wire.says(an_ask(2, "wait"))
+        with pytest.raises(TimeoutError):
+            await asyncio.wait_for(wire.frame(), 0.05)
+
+
 async def test_one_that_takes_long_holds_up_no_other() -> None:
     wire, own = Wire(), FakeOwn()
     async with over(wire, new(wire, own)):

@@ -12,8 +12,7 @@ from enum import Enum
 import grpc
 import trustme
 
-from ringward.cluster.invoker.results import CheckResults
-from ringward.cluster.invoker.warm_up import KeptAnswer
+from ringward.cluster.invoker.results import CheckResults, KeptAnswer
 from ringward.cluster.member import Member
 from ringward.cluster.peers.breaker import BreakerSettings
 from ringward.cluster.peers.client import PeerClient

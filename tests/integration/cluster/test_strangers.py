@@ -7,8 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from ringward.cluster.invoker.results import CheckResults
-from ringward.cluster.invoker.warm_up import KeptAnswer
+from ringward.cluster.invoker.results import CheckResults, KeptAnswer
 from ringward.cluster.member import Member
 from ringward.cluster.peers.handshake import ClusterKey, Handshake
 from ringward.cluster.peers.node_info import NodeInfo, NodeState, Protocols
