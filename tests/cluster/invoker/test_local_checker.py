@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 from collections.abc import AsyncIterator, Sequence
 from dataclasses import replace
+from unittest.mock import AsyncMock
 
 import pytest
 
@@ -20,7 +21,7 @@ from ringward.model.check import CheckRequest, Context, Question, Verdict
 from ringward.model.errors import DepthExhausted
 from ringward.model.snapshot import Snapshot, encode_snap_token
 from ringward.model.tuples import EntityRef, RelationTuple, SubjectRef
-from ringward.storage.base import Changeset
+from ringward.storage.base import Changeset, Head, HeadUpdate
 from ringward.storage.reads import EntityRead, Facts
 from ringward.storage.sqlite import SqliteStorage
 
@@ -246,7 +247,9 @@ def _subject(key: CacheKey) -> str:
 
 
 async def test_the_cache_is_not_used_for_a_token_that_names_thousands_of_transactions(storage: CountingStorage) -> None:
-    resolver = SnapshotResolver(HeadTracker(storage), SchemaCatalog(storage, 10))
+    head = Head(Snapshot.at_commit(10_000), (await storage.head("t1")).schema_version)  # covers both tokens
+    source = AsyncMock(head_since=AsyncMock(return_value=HeadUpdate(head, "history", None)))
+    resolver = SnapshotResolver(HeadTracker(source), SchemaCatalog(storage, 10))
     tokens = [encode_snap_token(Snapshot(1, count + 2, frozenset(range(1, count + 1)))) for count in (10, 5_000)]
     resolved = [await resolver.resolve("t1", token, "") for token in tokens]
     assert [one.invalidations is None for one in resolved] == [False, True]
