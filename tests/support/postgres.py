@@ -52,6 +52,9 @@ SELECT pg_advisory_lock(1, 1);
 @contextmanager
 def replica_of(primary: PostgresServer) -> Iterator[PostgresServer]:
     """A hot standby that streams from a running server, taken by pg_basebackup."""
+    # Each backup makes a checkpoint, which would remove log that a lagging standby needs to catch up.
+    primary.execute("ALTER SYSTEM SET wal_keep_size = '256MB'")
+    primary.execute("SELECT pg_reload_conf()")
     folder = Path(tempfile.mkdtemp(prefix="ringward-pg-", dir="/tmp"))
     try:
         give_to_plain_user(folder)

@@ -29,7 +29,7 @@ BEN = "doc:1#viewer@user:ben"
 
 @pytest.fixture(scope="module")
 def primary() -> Iterator[PostgresServer]:
-    with postgres_server(wal_level="replica", max_wal_senders="4", hot_standby="on", full_page_writes="on") as server:
+    with postgres_server(full_page_writes="on") as server:
         migrate(server.uri())
         yield server
 
@@ -138,6 +138,18 @@ async def test_a_dead_replica_is_left_alone_and_comes_back_when_it_lives(primary
             pause_of(store)._until = 0.001  # as if it had rested long enough
             assert await tuples_at(store, snapshot, tenant="dead") == [ANN]
             assert pause_of(store)._until == 0.0
+
+
+async def test_a_replica_that_lagged_while_another_was_set_up_catches_up_and_answers(primary: PostgresServer) -> None:
+    with replica_of(primary) as lagging:
+        async with opened(primary, lagging.uri()) as store:
+            lagging.stop()
+            snapshot = await store.write("lagged", [Changeset(tuples(ANN))])
+            with replica_of(primary):
+                lagging.start()
+            await replayed(primary, lagging)
+            assert await tuples_at(store, snapshot, tenant="lagged") == [ANN]
+            assert store.counts.replica_reads["answered"] == 1
 
 
 async def test_a_replica_that_hangs_costs_one_reader_its_patience_and_the_rest_nothing(primary: PostgresServer) -> None:
