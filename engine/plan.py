@@ -6,10 +6,9 @@ never allow such a subject are left out.
 
 from __future__ import annotations
 
-import asyncio
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass
-from functools import cached_property
+from functools import cached_property, partial
 from itertools import chain
 
 from cachetools import LRUCache
@@ -17,10 +16,11 @@ from cachetools import LRUCache
 from ringward.engine.dependencies import keys_of_type
 from ringward.engine.planner import joined_wanted, plan_members
 from ringward.engine.rewrites import MemberPlan, WholePlan
+from ringward.engine.thread_jobs import ThreadJobs
 from ringward.model.errors import ErrorCode, NotFound
 from ringward.schema.compiled import Arrow, CompiledSchema, RelationTarget, leaves_of
 from ringward.schema.compiler import compile_schema
-from ringward.storage.base import SchemaRecord, SchemaStore
+from ringward.storage.base import SchemaStore
 from ringward.storage.reads import FollowedRelation
 
 _MOST_MEMBERS_AT_ONCE = 200  # of a schema that is planned on the event loop, in some 20 ms
@@ -36,6 +36,7 @@ class Plan:
     def __init__(self, schema: CompiledSchema) -> None:
         self.schema = schema
         self._members: dict[_PlanKey, Mapping[tuple[str, str], MemberPlan]] = {}
+        self._planning: ThreadJobs[_PlanKey, Mapping[tuple[str, str], MemberPlan]] = ThreadJobs()
         self._whole: dict[tuple[RelationTarget, bool, str], WholePlan] = {}
         self._type_keys: dict[tuple[RelationTarget, bool, tuple[str, str]], frozenset[int]] = {}
         self._declared = frozenset(
@@ -70,12 +71,14 @@ class Plan:
     async def prepare(self, targets: Iterable[RelationTarget], *, fits_schema: bool = True) -> None:
         """Make the member plans for these types of subject; those of a long schema on a thread."""
         for target in targets:
-            if (self._declared_or_not(target), fits_schema) in self._members:
+            key = (self._declared_or_not(target), fits_schema)
+            if key in self._members:
                 continue
             if len(self.schema.reach) <= _MOST_MEMBERS_AT_ONCE:
                 self.members_for(target, fits_schema=fits_schema)
             else:
-                await asyncio.to_thread(self.members_for, target, fits_schema=fits_schema)
+                work = partial(plan_members, self.schema, key[0], leave_out=fits_schema)
+                await self._planning.join(key, work, self._members.setdefault)
 
     def members_for(self, target: RelationTarget, *, fits_schema: bool = True) -> Mapping[tuple[str, str], MemberPlan]:
         """Member plans by (entity type, name) for one type of subject; members that can never allow it have none.
@@ -143,20 +146,24 @@ class _CachedPlan:
 class SchemaCatalog:
     """Plans by tenant and schema version. A version never changes; it disappears only when its tenant is deleted.
 
-    entries: how many plans are kept, least recently used first out; each takes a few hundred kilobytes. compiled: how
-    many were made.
+    entries: how many plans are kept, least recently used first out; each takes a few hundred kilobytes.
     """
 
     def __init__(self, store: SchemaStore, entries: int) -> None:
         self._store = store
         self._plans: LRUCache[tuple[str, str], _CachedPlan] = LRUCache(entries)
-        self.compiled = 0
+        self._compiling: ThreadJobs[tuple[str, str], _CachedPlan] = ThreadJobs()
 
     def __repr__(self) -> str:
         return f"<SchemaCatalog {len(self._plans)} of {self._plans.maxsize:.0f} plans>"
 
     def __len__(self) -> int:
         return len(self._plans)
+
+    @property
+    def compiled(self) -> int:
+        """How many compilations were started."""
+        return self._compiling.started
 
     async def plan(
         self, tenant: str, version: str, incarnation: object = None, *, must_still_exist: bool = False
@@ -166,16 +173,21 @@ class SchemaCatalog:
         incarnation: a new object whenever the tenant may have been deleted; then the store is asked whether it still
         has the version. None if the caller does not know. must_still_exist: the store is asked in any case.
         """
-        cached = self._plans.get((tenant, version))
+        key = (tenant, version)
+        cached = self._plans.get(key)
         if cached is not None and incarnation in (None, cached.incarnation) and not must_still_exist:
             return cached.plan
         record = await self._store.read_schema(tenant, version)
         if record is None:
-            self._plans.pop((tenant, version), None)
+            self._plans.pop(key, None)
             raise NotFound(f"tenant {tenant!r} has no schema version {version!r}", ErrorCode.SCHEMA_NOT_FOUND)
-        plan = await self._compile(record) if cached is None else cached.plan
-        self._plans[tenant, version] = _CachedPlan(plan, incarnation)
-        return plan
+        cached = cached or self._plans.get(key)  # another call may have compiled it during the read
+        if cached is None:
+            cached = await self._compiling.join(
+                key, lambda: _CachedPlan(Plan(compile_schema(record.text)), incarnation), self._plans.setdefault
+            )
+        self._plans[key] = _CachedPlan(cached.plan, incarnation)
+        return cached.plan
 
     def has(self, tenant: str, version: str) -> bool:
         """True if a plan is kept; its version may have been deleted since."""
@@ -185,7 +197,3 @@ class SchemaCatalog:
         """Drop the plans of a deleted tenant."""
         for key in [key for key in self._plans if key[0] == tenant]:
             del self._plans[key]
-
-    async def _compile(self, record: SchemaRecord) -> Plan:
-        self.compiled += 1
-        return Plan(await asyncio.to_thread(compile_schema, record.text))

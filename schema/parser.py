@@ -45,7 +45,7 @@ def parse_schema(text: str) -> SchemaNode:
     text longer than source.MAX_SCHEMA_BYTES.
     """
     source = SchemaText.of(text)
-    return SchemaNode(source, cast("tuple[EntityNode | RuleNode, ...]", _parser().parse(source, "start")))
+    return SchemaNode(source, cast("tuple[EntityNode | RuleNode, ...]", _parse(source, "start")))
 
 
 def parse_member(text: str) -> Member:
@@ -54,7 +54,7 @@ def parse_member(text: str) -> Member:
     if not text.strip(" \t\r\n;"):
         hint = "a statement begins with relation, attribute or permission"
         raise source.fault(0, "no valid statement found", code=ErrorCode.SCHEMA_PARSE, hint=hint)
-    return cast("Member", _parser().parse(source, "statement"))
+    return cast("Member", _parse(source, "statement"))
 
 
 class _Parser:
@@ -63,20 +63,23 @@ class _Parser:
     def __init__(self) -> None:
         grammar = files("ringward.schema").joinpath("grammar.lark").read_text(encoding="utf-8")
         self._builder = _TreeBuilder()
-        self._lock = Lock()
         starts = ["start", "statement"]
         self._lark = Lark(grammar, parser="lalr", lexer=TokenLexer, transformer=self._builder, start=starts)
 
     def parse(self, source: SchemaText, start: str) -> object:
         """What the builder makes of the start symbol."""
-        with self._lock:
-            self._builder.begin(source)
-            try:
-                return self._lark.parse(cast("str", source), start=start)  # our lexer reads a Source, lark says str
-            except UnexpectedToken as error:
-                raise unexpected(source, error) from None
-            finally:
-                self._builder.begin(_NOTHING)
+        self._builder.begin(source)
+        try:
+            return self._lark.parse(cast("str", source), start=start)  # our lexer reads a Source, lark says str
+        except UnexpectedToken as error:
+            raise unexpected(source, error) from None
+        finally:
+            self._builder.begin(_NOTHING)
+
+
+def _parse(source: SchemaText, start: str) -> object:
+    with _LOCK:  # also while the parser is built, or each thread that comes meanwhile would build one
+        return _parser().parse(source, start)
 
 
 @cache
@@ -84,6 +87,7 @@ def _parser() -> _Parser:
     return _Parser()
 
 
+_LOCK = Lock()
 _NOTHING = SchemaText("", (0,))
 
 

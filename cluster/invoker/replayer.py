@@ -14,6 +14,7 @@ from ringward.cluster.invoker.dated_checks import DatedCheck, DatedChecks, Dated
 from ringward.cluster.invoker.invoker import Invoker
 from ringward.engine.explain.explain import explain
 from ringward.engine.plan import Plan
+from ringward.engine.thread_jobs import ThreadJobs
 from ringward.model.check import CheckRequest, Context, Question, Verdict
 from ringward.model.errors import AuthzError, InvalidRequest, LimitExceeded, NotFound
 from ringward.model.explanation import ExplainRequest
@@ -64,6 +65,7 @@ class Replayer:
         self._invoker = invoker
         self._mark = mark
         self._candidates: LRUCache[str, Plan] = LRUCache(_MOST_CANDIDATES)
+        self._compiling: ThreadJobs[str, Plan] = ThreadJobs()
 
     def __repr__(self) -> str:
         return f"<Replayer with {len(self._candidates)} schemas>"
@@ -154,7 +156,7 @@ class Replayer:
     async def _candidate(self, text: str) -> Plan:
         plan = self._candidates.get(text)
         if plan is None:
-            plan = self._candidates[text] = Plan(await asyncio.to_thread(compile_schema, text))
+            plan = await self._compiling.join(text, lambda: Plan(compile_schema(text)), self._candidates.setdefault)
         return plan
 
     def _readable(self, snap_token: str) -> str:

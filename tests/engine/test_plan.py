@@ -2,14 +2,20 @@
 
 from __future__ import annotations
 
+import asyncio
+import threading
 from collections.abc import AsyncIterator
 
 import pytest
 
-from ringward.engine.plan import SchemaCatalog
-from ringward.model.errors import ErrorCode, NotFound
+import ringward.engine.plan
+from ringward.engine.plan import Plan, SchemaCatalog
+from ringward.model.errors import ErrorCode, InvalidSchema, NotFound
+from ringward.schema.compiled import RelationTarget
+from ringward.schema.compiler import compile_schema
 from ringward.storage.base import SchemaRecord
 from ringward.storage.sqlite import SqliteStorage
+from tests.support.eventually import eventually
 
 SCHEMA = "entity user {} entity doc { relation viewer @user }"
 
@@ -84,3 +90,84 @@ async def test_a_catalog_shows_how_full_it_is_in_one_line(storage: CountingStora
     catalog = SchemaCatalog(storage, entries=7)
     await catalog.plan("t1", await storage.write_schema("t1", SCHEMA))
     assert repr(catalog) == "<SchemaCatalog 1 of 7 plans>"
+
+
+# --- many callers at once ---
+
+
+class HeldFunction:
+    """Replaces a function of engine/plan.py: counts its calls, and holds them until ``release`` is set."""
+
+    def __init__(self, monkeypatch, name):
+        self.calls = 0
+        self.release = threading.Event()
+        self._function = getattr(ringward.engine.plan, name)
+        monkeypatch.setattr(ringward.engine.plan, name, self)
+
+    def __call__(self, *arguments, **options):
+        self.calls += 1
+        assert self.release.wait(30)
+        return self._function(*arguments, **options)
+
+    async def was_called(self):
+        return self.calls > 0
+
+
+async def test_callers_share_one_compilation_though_the_first_gives_up(storage, monkeypatch):
+    version = await storage.write_schema("t1", SCHEMA)
+    catalog, compiler = SchemaCatalog(storage, entries=10), HeldFunction(monkeypatch, "compile_schema")
+    first, *others = [asyncio.create_task(catalog.plan("t1", version)) for _ in range(20)]
+    await eventually(compiler.was_called)
+    first.cancel()
+    compiler.release.set()
+    assert len(set(await asyncio.gather(*others))) == 1
+    assert compiler.calls == catalog.compiled == 1
+
+
+async def test_a_plan_is_kept_though_all_callers_gave_up(storage, monkeypatch):
+    version = await storage.write_schema("t1", SCHEMA)
+    catalog, compiler = SchemaCatalog(storage, entries=10), HeldFunction(monkeypatch, "compile_schema")
+    caller = asyncio.create_task(catalog.plan("t1", version))
+    await eventually(compiler.was_called)
+    caller.cancel()
+    compiler.release.set()
+
+    async def is_kept():
+        return catalog.has("t1", version)
+
+    await eventually(is_kept)
+    await catalog.plan("t1", version)
+    assert compiler.calls == 1
+
+
+async def test_a_caller_whose_read_is_slow_takes_the_plan_made_meanwhile(storage, monkeypatch):
+    version = await storage.write_schema("t1", SCHEMA)
+    catalog, meanwhile = SchemaCatalog(storage, entries=10), []
+
+    async def read_slowly(tenant, version):
+        monkeypatch.undo()
+        meanwhile.append(await catalog.plan(tenant, version))
+        return await storage.read_schema(tenant, version)
+
+    monkeypatch.setattr(storage, "read_schema", read_slowly)
+    assert [await catalog.plan("t1", version)] == meanwhile
+
+
+async def test_a_failed_compilation_reaches_all_callers_and_is_not_kept(storage):
+    version = await storage.write_schema("t1", "entity {")
+    catalog = SchemaCatalog(storage, entries=10)
+    for attempt in (1, 2):
+        errors = await asyncio.gather(*(catalog.plan("t1", version) for _ in range(3)), return_exceptions=True)
+        assert [type(error) for error in errors] == [InvalidSchema] * 3
+        assert (len(catalog), catalog.compiled) == (0, attempt)
+
+
+async def test_a_long_schema_is_planned_once_for_all_callers(monkeypatch):
+    monkeypatch.setattr(ringward.engine.plan, "_MOST_MEMBERS_AT_ONCE", 0)
+    plan, planner = Plan(compile_schema(SCHEMA)), HeldFunction(monkeypatch, "plan_members")
+    callers = asyncio.gather(*(plan.prepare([RelationTarget("user")]) for _ in range(20)))
+    await eventually(planner.was_called)
+    planner.release.set()
+    await callers
+    assert ("doc", "viewer") in plan.members_for(RelationTarget("user"))
+    assert planner.calls == 1

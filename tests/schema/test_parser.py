@@ -2,13 +2,15 @@
 
 from __future__ import annotations
 
+from concurrent.futures import ThreadPoolExecutor
+
 import pytest
 from hypothesis import example, given
 from hypothesis import strategies as st
 
 from ringward.model.errors import ErrorCode, InvalidSchema, LimitExceeded
 from ringward.schema.ast import Binary, EntityNode, Expression, Path, RuleCallNode, RuleNode, SchemaNode
-from ringward.schema.parser import parse_member, parse_schema
+from ringward.schema.parser import _parser, parse_member, parse_schema
 from ringward.schema.source import MAX_SCHEMA_BYTES
 from ringward.schema.tokens import MAX_NESTING
 
@@ -295,3 +297,10 @@ def test_any_text_parses_or_is_a_fault(text: str) -> None:
         assert 1 <= tree.column <= len(tree.source_line) + 1
     else:
         assert all(node.span.start < node.span.end for node in tree.definitions)
+
+
+def test_threads_that_begin_together_build_the_parser_once():
+    _parser.cache_clear()
+    with ThreadPoolExecutor(4) as threads:
+        list(threads.map(parse_schema, ["entity user {}"] * 4))
+    assert _parser.cache_info().misses == 1
