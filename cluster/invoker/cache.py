@@ -284,16 +284,18 @@ class AnswerCache:
 
     def adopt(
         self,
-        key: CacheKey,
-        levels: int,
-        answer: CheckAnswer,
-        validity: Validity,
+        kept: KeptAnswer,
         invalidations: InvalidationLog,
         reason: Reason | None = None,
-    ) -> None:
-        """Keep another node's answer, unless its validity is of another history than the log, or it is a failure."""
-        if validity.history == invalidations.history and isinstance(answer.outcome, Verdict):
-            self.keep(key, CacheEntry.of_peer(answer, levels, validity, invalidations, reason))
+        *,
+        is_sub_check: bool = False,
+    ) -> bool:
+        """Keep another node's answer. False if it is refused: it is a failure, or of another history than the log."""
+        if kept.validity.history != invalidations.history or not isinstance(kept.answer.outcome, Verdict):
+            return False
+        entry = CacheEntry.of_peer(kept.answer, kept.depth, kept.validity, invalidations, reason)
+        self.keep(kept.key, entry, is_sub_check=is_sub_check)
+        return True
 
     def has(self, key: CacheKey) -> bool:
         """True if there is any entry for a check; it need not hold any more."""

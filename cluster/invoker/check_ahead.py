@@ -20,7 +20,7 @@ from typing import NamedTuple
 import structlog
 from cachetools import LRUCache
 
-from ringward.cluster.invoker.cache import AnswerCache, CacheEntry, CacheKey, IntervalEntry, cache_key, entity_of
+from ringward.cluster.invoker.cache import AnswerCache, CacheKey, IntervalEntry, cache_key, entity_of
 from ringward.cluster.invoker.entity_cache import CachedFactReader, EntityCache
 from ringward.cluster.invoker.invalidation_log import InvalidationLog
 from ringward.cluster.invoker.results import CheckResults, KeptAnswer
@@ -147,9 +147,7 @@ class CheckAhead:
         (question,) = request.questions
         adopted = {}
         for kept in results.ahead:
-            if kept.validity.history == invalidations.history:
-                entry = CacheEntry.of_peer(kept.answer, kept.depth, kept.validity, invalidations)
-                self._cache.keep(kept.key, entry, is_sub_check=True)
+            if self._cache.adopt(kept, invalidations, is_sub_check=True):
                 adopted[kept.key] = Question(entity_of(kept.key), question.permission, question.subject)
         self._tell(request, results.schema_version, adopted, invalidations)
 

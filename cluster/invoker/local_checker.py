@@ -13,7 +13,7 @@ from ringward.cluster.invoker.entity_cache import CachedFactReader, EntityCache
 from ringward.cluster.invoker.head_tracker import HeadTracker
 from ringward.cluster.invoker.invalidation_log import InvalidationLog
 from ringward.cluster.invoker.link_cache import LinkCache
-from ringward.cluster.invoker.results import CheckResults
+from ringward.cluster.invoker.results import CheckResults, KeptAnswer
 from ringward.cluster.invoker.single_flight import SingleFlight
 from ringward.cluster.invoker.snapshot_resolver import ResolvedRequest, SnapshotResolver
 from ringward.cluster.invoker.sub_checks import RequestMemory, SubCheckRegistry
@@ -190,7 +190,7 @@ class LocalChecker:
         assert validity, "an answer without validity can't be kept"
         log = await self._heads.latest(request.tenant)
         (key,) = _keys_of(request, results.schema_version)
-        self._cache.adopt(key, request.depth, results.answers[0], validity, log, results.reason())
+        self._cache.adopt(KeptAnswer(key, request.depth, results.answers[0], validity), log, results.reason())
 
     def adopt_ahead(self, request: CheckRequest, results: CheckResults) -> None:
         """Keep the answers that another node sent ahead, if a head of the tenant is known. None is read for that."""

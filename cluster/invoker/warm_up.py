@@ -45,4 +45,4 @@ class WarmUp:
             tenant = tenant_of(answer.key)
             if (invalidations := invalidation_logs.get(tenant)) is None:
                 invalidations = invalidation_logs[tenant] = await self._heads.latest(tenant)
-            self._cache.adopt(answer.key, answer.depth, answer.answer, answer.validity, invalidations)
+            self._cache.adopt(answer, invalidations)

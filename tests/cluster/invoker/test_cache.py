@@ -9,7 +9,7 @@ import pytest
 
 from ringward.cluster.invoker.cache import AnswerCache, CacheEntry, CacheKey, cache_key, size_of
 from ringward.cluster.invoker.invalidation_log import InvalidationLog
-from ringward.cluster.invoker.results import Validity
+from ringward.cluster.invoker.results import KeptAnswer, Validity
 from ringward.engine import decisions
 from ringward.engine.decisions import Decision
 from ringward.model.check import CheckAnswer, Question, Verdict
@@ -158,7 +158,7 @@ def test_an_answer_is_for_requests_that_allow_as_much_depth(
 
 def test_a_failure_is_not_kept(cache: AnswerCache, invalidations: InvalidationLog) -> None:
     failure = replace(ALLOWED, outcome=Unavailable("no"))
-    cache.adopt(KEY, 20, failure, Validity(at(10), at(10), "here", ()), invalidations)
+    assert not cache.adopt(KeptAnswer(KEY, 20, failure, Validity(at(10), at(10), "here", ())), invalidations)
     assert len(cache) == 0
 
 
