@@ -47,6 +47,8 @@ class SetClock:
             "FAKETIME_TIMESTAMP_FILE": str(self.file),
             "FAKETIME_NO_CACHE": "1",
             "FAKETIME_DONT_FAKE_MONOTONIC": "1",
+            # With this workaround of libfaketime, Python threads that share the GIL are over 60 times slower.
+            "FAKETIME_FORCE_MONOTONIC_FIX": "0",
         }
 
     def set(self, ahead_s: int) -> None:

@@ -212,7 +212,8 @@ async def test_consul_may_ask_the_node_itself(consul: OwnConsul) -> None:
             servicer.set("", HealthCheckResponse.SERVING)
             await wait_until(lambda: views[-1] == {me})
             await asyncio.to_thread(consul.ask, "PUT", f"agent/service/deregister/ringward-{me.address}")
-            await wait_until(lambda: views[-1] == frozenset())
+            # The node may register again so soon that no view lacks it, so the agent is asked.
+            await wait_until(lambda: f"ringward-{me.address}" in consul.ask("GET", "agent/services"))
             await wait_until(lambda: views[-1] == {me})
 
 

@@ -101,9 +101,10 @@ class Load:
 
     def ensure_exact(self, *, may_fail: Sequence[str] = ()) -> None:
         """No answer was wrong, many were given, and no call failed but on nodes that may."""
-        assert not self.wrong
-        assert sum(self.answers.values()) > 50
-        assert not [failure for failure in self.failures if failure.node not in may_fail]
+        assert not self.wrong, self.wrong
+        assert sum(self.answers.values()) > 50, self.answers
+        unexpected = [failure for failure in self.failures if failure.node not in may_fail]
+        assert not unexpected, unexpected
 
     async def outcome(self, node: str, what: str, call: Awaitable[T]) -> T | None:
         """What a call gives; None if it fails. It must end in its time."""
