@@ -2,10 +2,11 @@
 
 from __future__ import annotations
 
-from collections.abc import AsyncGenerator, Awaitable, Callable
+import asyncio
+from collections.abc import AsyncGenerator, Awaitable, Callable, Collection, Coroutine, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, replace
-from typing import Protocol, TypeVar
+from typing import Any, Protocol, TypeVar
 
 from ringward.cluster.invoker.local_checker import LocalChecker
 from ringward.cluster.invoker.results import CheckResults
@@ -15,7 +16,7 @@ from ringward.engine.lookup.entities import lookup_entities
 from ringward.engine.lookup.subjects import lookup_subjects
 from ringward.engine.plan import Plan
 from ringward.model.check import CheckRequest, PermissionsRequest, Question
-from ringward.model.current_call import note_token_replaced
+from ringward.model.current_call import note_token_replaced, wants_reasons
 from ringward.model.errors import ErrorCode, InvalidRequest, SnapshotExpired
 from ringward.model.expand import ExpandRequest, Expansion
 from ringward.model.lookup import EntitiesRequest, SubjectsRequest
@@ -86,6 +87,31 @@ class Invoker:
         if not request.snap_token:
             return await self._checks.answer(request)
         return await self.at_least_as_new(request, self._checks.answer)
+
+    def now(self) -> float:
+        """The time by the clock that ``submit`` compares arrivals with."""
+        return self._resolver.heads.now()
+
+    async def refresh(self, tenants: Collection[str]) -> None:
+        """Read the head once for all calls that have arrived, unless the staleness bound accepts a known one."""
+        await asyncio.gather(*map(self._resolver.heads.latest, tenants))
+
+    def submit(self, request: CheckRequest, arrived: float) -> CheckResults | Coroutine[Any, Any, CheckResults]:
+        """Answer a request at once, or return a coroutine that does if that takes I/O."""
+        log = self._resolver.heads.known(request.tenant)
+        found = self._local.find_cached(request, log) if log and log.read_at > arrived else None
+        return found if found and not wants_reasons() else self.check(request)
+
+    def revision(self, tenant: str, arrived: float) -> object | None:
+        """An object that is replaced whenever an answer may change; None if no head was read after ``arrived``."""
+        log = self._resolver.heads.known(tenant)
+        return log.head if log and log.read_at > arrived else None
+
+    def count_replayed(self, requests: Sequence[CheckRequest]) -> None:
+        """Count requests whose responses were sent again for an unchanged ``revision``."""
+        self._resolver.heads.requests += len(requests)
+        logs = ((request, self._resolver.heads.known(request.tenant)) for request in requests)
+        self._local.count_given([self._local.mark_of(request, log) for request, log in logs if log])
 
     async def permissions(self, request: PermissionsRequest) -> tuple[CheckRequest, CheckResults]:
         """An answer for each permission, then each relation if wanted, all at one snapshot; in order of declaration.

@@ -45,7 +45,7 @@ class SnapshotResolver:
     """
 
     def __init__(self, heads: HeadTracker, catalog: SchemaCatalog) -> None:
-        self._heads = heads
+        self.heads = heads
         self._catalog = catalog
 
     async def resolve(self, tenant: str, snap_token: str, schema_version: str) -> ResolvedRequest:
@@ -56,10 +56,10 @@ class SnapshotResolver:
         """
         snapshot = decode_snap_token(snap_token) if snap_token else None
         if snapshot and schema_version:
-            self._heads.spare_writer()
+            self.heads.spare_writer()
             await self._notice_deletion(tenant, schema_version, snapshot)
             return ResolvedRequest(snapshot, schema_version, await self._plan_of(tenant, schema_version), None)
-        known = await self._heads.known_head(tenant, is_pinned=snapshot is not None)
+        known = await self.heads.known_head(tenant, is_pinned=snapshot is not None)
         version = schema_version or latest_version(tenant, known.log.head)
         plan = await self._catalog.plan(tenant, version, known.log.incarnation)
         if snapshot is None:
@@ -69,7 +69,7 @@ class SnapshotResolver:
 
     async def resolve_at_known_head(self, request: CheckRequest) -> ResolvedRequest | None:
         """The request at the newest head known, without reading one; None if that cannot do, or there is none."""
-        log = self._heads.known(request.tenant)
+        log = self.heads.known(request.tenant)
         if log is None or request.snap_token or staleness_bound() != EXACT:
             return None
         head = log.head
@@ -81,20 +81,20 @@ class SnapshotResolver:
 
     def despite_outage(self, work: Callable[[], Awaitable[T]]) -> Awaitable[T]:
         """See ``HeadTracker.despite_outage``."""
-        return self._heads.despite_outage(work)
+        return self.heads.despite_outage(work)
 
     async def snapshot(self, tenant: str, snap_token: str) -> Snapshot:
         """The snapshot of the token, or head, as in ``resolve``."""
         if snap_token:
-            self._heads.spare_writer()
+            self.heads.spare_writer()
             return decode_snap_token(snap_token)
         if staleness_bound() == EXACT:
-            return (await self._heads.head(tenant)).snapshot
-        return (await self._heads.known_head(tenant)).snapshot
+            return (await self.heads.head(tenant)).snapshot
+        return (await self.heads.known_head(tenant)).snapshot
 
     async def plan(self, tenant: str, schema_version: str) -> Plan:
         """The plan of the version, or of the latest when it is called: what is written is held to no older one."""
-        version = schema_version or latest_version(tenant, await self._heads.head(tenant))
+        version = schema_version or latest_version(tenant, await self.heads.head(tenant))
         return await self._plan_of(tenant, version)
 
     async def plan_for_write(self, tenant: str, schema_version: str) -> Plan:
@@ -102,9 +102,9 @@ class SnapshotResolver:
 
         A version that is the latest now has not been; of others the store tells.
         """
-        head = await self._heads.head(tenant)
+        head = await self.heads.head(tenant)
         version = schema_version or latest_version(tenant, head)
-        known = self._heads.known(tenant)
+        known = self.heads.known(tenant)
         return await self._catalog.plan(
             tenant, version, known.incarnation if known else None, must_still_exist=version != head.schema_version
         )
@@ -115,17 +115,17 @@ class SnapshotResolver:
 
     async def _notice_deletion(self, tenant: str, version: str, snapshot: Snapshot) -> None:
         """Read the head if the tenant may have been deleted, with this version, before a snapshot newer than known."""
-        known = self._heads.known(tenant)
+        known = self.heads.known(tenant)
         if (
             self._catalog.has(tenant, version)
             and not (known and known.head.snapshot.covers(snapshot))
-            and not self._heads.is_writer_lost
+            and not self.heads.is_writer_lost
         ):
-            await self._heads.latest(tenant)
+            await self.heads.latest(tenant)
 
     def _plan_of(self, tenant: str, version: str) -> Awaitable[Plan]:
         """The plan of a version. That its tenant was deleted by another node is known once a head has been read."""
-        known = self._heads.known(tenant)
+        known = self.heads.known(tenant)
         return self._catalog.plan(tenant, version, known.incarnation if known else None)
 
 

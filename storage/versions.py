@@ -1,0 +1,97 @@
+"""The interface for keeping a copy of tenants in memory: scan their row versions once, then follow the changes."""
+
+from __future__ import annotations
+
+from collections.abc import AsyncGenerator, Collection, Mapping, Sequence
+from typing import NamedTuple, Protocol
+
+from ringward.model.attributes import AttributeValue
+from ringward.model.snapshot import Snapshot
+from ringward.model.tuples import EntityRef
+
+TupleVersion = tuple[str, str, str, str, str, str, int, int]
+"""The six fields of a ``RelationTuple``, then the transactions that created and expired it.
+
+The last is 0 if the snapshot of the read does not see an expiry. A store may return its driver's rows, which unpack and
+index like tuples.
+"""
+
+AttributeVersion = tuple[str, str, str, AttributeValue, int, int]
+"""The four fields of an ``Attribute``, then the transactions that created and expired it, as in ``TupleVersion``."""
+
+MAX_CHANGED_ROWS = 20_000
+"""The most row versions in one ``TenantUpdate``."""
+
+
+class Versions(NamedTuple):
+    """Row versions of one tenant, each at most once."""
+
+    tuples: Sequence[TupleVersion] = ()
+    attributes: Sequence[AttributeVersion] = ()
+
+
+class StoreHead(NamedTuple):
+    """The newest state of a store.
+
+    history: identifies the sequence of transaction ids. It changes after a failover, restore or restart, and snapshots
+    of different histories can't be compared. horizon: snapshots that don't cover it have expired. position: opaque; two
+    heads with equal history and position, from any node, show the same data, schemas and horizon.
+    """
+
+    history: str
+    snapshot: Snapshot
+    horizon: Snapshot
+    position: str
+
+
+class TenantUpdate(NamedTuple):
+    """The state of one tenant at a head.
+
+    schema_version: the latest; empty if there is none. deleted_by: the newest transaction that deleted the tenant; 0 if
+    there is none or the horizon has passed it. changes: the versions whose creation or expiry the head sees and the
+    given snapshot does not, in any order. None if no snapshot was given, it has expired or is not covered by the head,
+    the tenant was deleted after it, or there are too many.
+    """
+
+    schema_version: str
+    deleted_by: int
+    changes: Versions | None
+
+
+class StoreUpdate(NamedTuple):
+    """The result of one head read; all parts show the same moment.
+
+    changed: includes every tenant whose data or schemas changed since the previous head; None if any may have. tenants:
+    one update for each tenant that was asked for.
+    """
+
+    head: StoreHead
+    changed: Collection[str] | None
+    tenants: Mapping[str, TenantUpdate]
+
+
+class VersionReader(Protocol):
+    """Reads row versions. Methods that take a snapshot raise as those of ``SnapshotReader``."""
+
+    async def read_head(self, previous: StoreHead | None, tenants: Mapping[str, Snapshot | None]) -> StoreUpdate:
+        """Read the newest state in one round trip. It includes every write acknowledged before the call.
+
+        Returns ``previous`` itself as the head if nothing was committed since. tenants: those to read an update for,
+        each with the snapshot at which the caller knows it. Raises Unavailable if the server does not accept writes,
+        since another server may.
+        """
+
+    async def count_versions(self, tenant: str, limit: int) -> int:
+        """Count the live tuples and attributes of a tenant, up to a limit."""
+
+    def scan_versions(self, tenant: str, snapshot: Snapshot) -> AsyncGenerator[Versions]:
+        """Yield all versions whose creation a snapshot sees, expired ones included, in pages of a few thousand.
+
+        Tuples are sorted by entity type, entity id, relation, subject relation, subject type and subject id; attributes
+        by entity type and entity id. Versions that expired behind the horizon may be missing.
+        """
+
+    async def read_versions(
+        self, tenant: str, snapshot: Snapshot, entities: Sequence[EntityRef]
+    ) -> Sequence[Versions | None]:
+        """Return the versions of each entity that are visible at a snapshot; None for an entity with too many."""
