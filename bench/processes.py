@@ -1,4 +1,4 @@
-"""Measures processes by what the kernel says of them, finds free ports, and describes the machine."""
+"""Measures processes by what the kernel says of them, reserves ports, and describes the machine."""
 
 from __future__ import annotations
 
@@ -9,15 +9,18 @@ import random
 import resource
 import socket
 import subprocess
-from collections.abc import Iterable, Mapping, Sequence
+import threading
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from importlib.metadata import version
+from itertools import islice
 from pathlib import Path
 
 from ringward.bench.results import ProcessUse
 
-_PORTS = (12_000, 32_000)  # below those that systems assign by themselves
-_CHANCE = random.SystemRandom()  # tests that run side by side have the same seed
+_PORTS = range(12_000, 32_000)  # below the default ephemeral ranges of Linux and macOS
+_BLOCK_SIZE = 50
+_EPHEMERAL_RANGE = Path("/proc/sys/net/ipv4/ip_local_port_range")
 _TICKS_PER_S = os.sysconf("SC_CLK_TCK")
 _ROOT = Path(__file__).resolve().parents[1]
 
@@ -94,20 +97,55 @@ def peak_bytes(pids: Iterable[int]) -> int:
     return (own_kb + shared_kb) * 1024
 
 
-def free_ports(count: int) -> list[int]:
-    """Different ports of the loopback interface that are free for TCP and UDP.
+def is_port_free(port: int) -> bool:
+    """Whether a server could bind this loopback port now, for both TCP and UDP."""
+    with socket.socket() as stream, socket.socket(type=socket.SOCK_DGRAM) as datagram, suppress(OSError):
+        stream.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)  # as servers do, to ignore TIME_WAIT
+        stream.bind(("127.0.0.1", port))
+        datagram.bind(("127.0.0.1", port))
+        return True
+    return False
 
-    They are outside the range from which the system assigns ports to outgoing connections and to port 0.
+
+def _ephemeral_ports() -> range:
+    """The ports that the kernel assigns to outgoing connections and to port 0; empty if unknown."""
+    try:
+        low, high = map(int, _EPHEMERAL_RANGE.read_text().split())
+    except OSError:
+        return range(0)
+    return range(low, high + 1)
+
+
+def _reserve_ports() -> Iterator[int]:
+    """Yield free ports, block by block. A UDP socket on a block's first port locks it against other processes."""
+    blocks = [range(first, first + _BLOCK_SIZE) for first in _PORTS[::_BLOCK_SIZE]]
+    random.SystemRandom().shuffle(blocks)  # avoids the ports of a process that has just ended
+    ephemeral = _ephemeral_ports()
+    for block in sorted(blocks, key=lambda block: block[0] in ephemeral or block[-1] in ephemeral):
+        with socket.socket(type=socket.SOCK_DGRAM) as lock:
+            try:
+                lock.bind(("127.0.0.1", block[0]))
+            except OSError:
+                continue
+            lock.detach()  # stays bound until the process ends
+        yield from filter(is_port_free, block[1:])
+
+
+_reserved_ports = _reserve_ports()
+_reserving = threading.Lock()
+
+
+def free_ports(count: int) -> list[int]:
+    """Reserve loopback ports for TCP and UDP until this process ends. Raises OSError if too few are left.
+
+    No other call returns them, in any process, so a server can start late or restart on its port. They are outside the
+    kernel's ephemeral range as long as such ports are left.
     """
-    found: list[int] = []
-    while len(found) < count:
-        port = _CHANCE.randint(*_PORTS)
-        with socket.socket() as stream, socket.socket(type=socket.SOCK_DGRAM) as datagram, suppress(OSError):
-            stream.bind(("127.0.0.1", port))
-            datagram.bind(("127.0.0.1", port))
-            if port not in found:
-                found.append(port)
-    return found
+    with _reserving:
+        ports = list(islice(_reserved_ports, count))
+    if len(ports) < count:
+        raise OSError(f"no free port left between {_PORTS[0]} and {_PORTS[-1]}")
+    return ports
 
 
 def free_port() -> int:

@@ -3,17 +3,16 @@
 from __future__ import annotations
 
 import json
-import random
 import secrets
-import socket
 from collections.abc import Sequence
-from contextlib import suppress
 from dataclasses import dataclass
 from pathlib import Path
 
+from ringward.bench.processes import free_port, free_ports, is_port_free
+
 _HOST = "127.0.0.1"
 _ZONES = ("east", "east", "west")
-_USUAL_GRPC, _USUAL_REST, _USUAL_BALANCER_PAGE = 3478, 3476, 3480
+USUAL_PORTS = (3478, 3476, 3480)  # gRPC, REST, the balancer's page
 
 
 @dataclass(frozen=True, slots=True)
@@ -56,12 +55,11 @@ class Layout:
     @classmethod
     def of(cls, folder: Path) -> Layout:
         """A layout with the usual ports if these are free."""
-        ports = Ports()
-        front = [ports.usual(port) for port in (_USUAL_GRPC, _USUAL_REST, _USUAL_BALANCER_PAGE)]
+        front = [port if is_port_free(port) else free_port() for port in USUAL_PORTS]
         nodes = [
-            NodeLayout(f"node-{number}", zone, NodePorts(*ports.some(5))) for number, zone in enumerate(_ZONES, start=1)
+            NodeLayout(f"node-{number}", zone, NodePorts(*free_ports(5))) for number, zone in enumerate(_ZONES, start=1)
         ]
-        return cls(folder, nodes, *ports.some(2), *front)
+        return cls(folder, nodes, *free_ports(2), *front)
 
     def file_of(self, node: NodeLayout) -> Path:
         """The configuration a node is started with."""
@@ -148,37 +146,3 @@ frontend page
   stats uri /
   stats refresh 1s
 """
-
-
-_LASTING = (20_000, 32_000)  # Linux does not use these for outgoing connections
-
-
-class Ports:
-    """Finds free ports, and gives each once."""
-
-    def __init__(self) -> None:
-        self._given: set[int] = set()
-
-    def some(self, count: int) -> Sequence[int]:
-        """A number of ports that are free for TCP and UDP."""
-        return [self.usual(random.randint(*_LASTING)) for _ in range(count)]  # noqa: S311 - any will do
-
-    def usual(self, port: int) -> int:
-        """The usual port, or another one if it is taken."""
-        while port in self._given or not _is_free(port):
-            port = random.randint(*_LASTING)  # noqa: S311 - as above
-        self._given.add(port)
-        return port
-
-
-def _is_free(port: int) -> bool:
-    with (
-        socket.socket(type=socket.SOCK_STREAM) as stream,
-        socket.socket(type=socket.SOCK_DGRAM) as datagram,
-        suppress(OSError),
-    ):
-        stream.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)  # one that was used a moment ago is free
-        stream.bind(("127.0.0.1", port))
-        datagram.bind(("127.0.0.1", port))
-        return True
-    return False

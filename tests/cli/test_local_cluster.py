@@ -5,20 +5,23 @@ from __future__ import annotations
 import os
 import shutil
 import signal
+import socket
 import subprocess
 import tempfile
 import time
 from collections.abc import Iterator
+from contextlib import ExitStack, suppress
 from pathlib import Path
 
 import click
 import pytest
 
-from ringward.cli.local_cluster.layout import Ports
+from ringward.cli.local_cluster.layout import USUAL_PORTS
 from ringward.cli.local_cluster.processes import Programs, run_to_end, running
 from ringward.cli.main import main
 from ringward.model.errors import Misconfigured, Unavailable
 from tests.cli.program import ROOT, read_until, started
+from tests.support.processes import free_port
 
 PATIENCE_S = 180
 
@@ -30,6 +33,18 @@ def place() -> Iterator[Path]:
     folder.chmod(0o755)
     yield folder
     shutil.rmtree(folder)
+
+
+@pytest.fixture(autouse=True)
+def _usual_ports_taken() -> Iterator[None]:
+    """Make clusters fall back to reserved ports: parallel tests would race for the usual ones."""
+    with ExitStack() as stack:
+        for port in USUAL_PORTS:
+            taken = stack.enter_context(socket.socket(type=socket.SOCK_DGRAM))
+            taken.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
+            with suppress(OSError):  # taken already
+                taken.bind(("127.0.0.1", port))
+        yield
 
 
 def _left_over(mark: str) -> list[str]:
@@ -87,7 +102,7 @@ def test_all_programs_that_are_missing_are_named_at_once(monkeypatch: pytest.Mon
 
 
 async def test_a_process_that_ends_early_is_quoted(tmp_path: Path) -> None:
-    (port,) = Ports().some(1)
+    port = free_port()
     async with running("noisy", ["/bin/sh", "-c", "echo no room; exit 3"], tmp_path) as noisy:
         with pytest.raises(Unavailable, match="noisy has ended: no room"):
             await noisy.wait_until_listening(port, within_s=30)
@@ -96,17 +111,11 @@ async def test_a_process_that_ends_early_is_quoted(tmp_path: Path) -> None:
 
 
 async def test_a_process_that_never_listens_is_not_waited_for_for_ever(tmp_path: Path) -> None:
-    (port,) = Ports().some(1)
+    port = free_port()
     async with running("mute", ["/bin/sleep", "60"], tmp_path) as mute:
         with pytest.raises(Unavailable, match=r"mute is not there after 0\.1 s: it has said nothing"):
             await mute.wait_until_listening(port, within_s=0.1)
     assert mute.process.returncode == -signal.SIGINT
-
-
-async def test_a_port_is_given_once() -> None:
-    ports = Ports()
-    (port,) = ports.some(1)
-    assert ports.usual(port) != port
 
 
 def test_it_is_no_command_that_users_are_shown() -> None:

@@ -17,6 +17,7 @@ from click.testing import CliRunner, Result
 from ringward.cli.main import main
 from tests.cli.program import RINGWARD, ROOT, TIMEOUT_S, finished, started
 from tests.support.postgres import PostgresServer, postgres_server
+from tests.support.processes import free_port
 
 NAMES = itertools.count(1)
 STEPS = ("0001_tables.py", "0002_writer.py", "0003_decisions.py")
@@ -91,8 +92,8 @@ def test_wait_gives_up_in_time_and_has_changed_nothing(uri: str) -> None:
     assert pending(f"--database-uri={uri}") == list(STEPS)
 
 
-def test_wait_says_that_nobody_answers(unused_tcp_port: int) -> None:
-    nowhere = run("migrate", "wait", f"--database-uri=postgres://localhost:{unused_tcp_port}/x", "--timeout=0.1")
+def test_wait_says_that_nobody_answers() -> None:
+    nowhere = run("migrate", "wait", f"--database-uri=postgres://localhost:{free_port()}/x", "--timeout=0.1")
     assert nowhere.exit_code == 1
     assert "cannot be reached" in nowhere.stderr
 

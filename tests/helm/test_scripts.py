@@ -20,6 +20,7 @@ from tests.cli.program import TIMEOUT_S, read_until, started
 from tests.helm.chart import CHART, rendered
 from tests.helm.nodes import arguments_of, variables_of, written
 from tests.support.certificates import issue
+from tests.support.processes import free_port
 
 ZONE = "topology.kubernetes.io/zone"
 
@@ -176,7 +177,7 @@ def test_a_node_as_the_chart_has_it_serves_and_passes_helm_test(tmp_path: Path) 
         assert (healthy.returncode, healthy.stdout) == (0, "health: {'status': 'SERVING'}\n")
 
 
-def test_a_release_that_does_not_answer_fails_helm_test(unused_tcp_port: int) -> None:
-    asked = ask(f"http://127.0.0.1:{unused_tcp_port}", TENANT="helm-test")
+def test_a_release_that_does_not_answer_fails_helm_test() -> None:
+    asked = ask(f"http://127.0.0.1:{free_port()}", TENANT="helm-test")
     assert asked.returncode == 1
     assert asked.stderr == "/healthz: <urlopen error [Errno 111] Connection refused>\n"

@@ -33,6 +33,8 @@ from opentelemetry.proto.logs.v1.logs_pb2 import LogRecord
 from opentelemetry.proto.metrics.v1.metrics_pb2 import Metric
 from opentelemetry.proto.trace.v1.trace_pb2 import Span
 
+from tests.support.processes import free_port
+
 __all__ = ("RETRY_AFTER_S", "Collector", "Manner", "values_of")
 
 _KINDS: Mapping[str, tuple[type[Any], type[Any], str]] = {
@@ -93,12 +95,12 @@ class Collector:
         app.router.add_route("*", "/{path:.*}", self._over_http)
         self._runner = aiohttp.web.AppRunner(app, shutdown_timeout=0.1)
         await self._runner.setup()
+        self.http_port, self.grpc_port = self.http_port or free_port(), self.grpc_port or free_port()
         site = aiohttp.web.TCPSite(self._runner, "127.0.0.1", self.http_port)
         await site.start()
-        self.http_port = self._runner.addresses[0][1]
         self._server = grpc.aio.server(options=(("grpc.so_reuseport", 0),))
         self._server.add_generic_rpc_handlers(tuple(self._handlers()))
-        self.grpc_port = self._server.add_insecure_port(f"127.0.0.1:{self.grpc_port}")
+        self._server.add_insecure_port(f"127.0.0.1:{self.grpc_port}")
         await self._server.start()
 
     async def stop(self) -> None:

@@ -37,9 +37,9 @@ def pooled(server: PostgresServer, *, connections: int = 2, ignored: str = "") -
             f"ignore_startup_parameters = {ignored}\n",
             encoding="ascii",
         )
-        with subprocess.Popen(
-            [_PROGRAM, "-q", settings], user=plain_user(), stderr=subprocess.DEVNULL, cwd="/tmp"
-        ) as process:
+        # Popen(user=...) would fork, and gRPC's fork handlers can crash the child.
+        as_user = ("-u", user) if (user := plain_user()) else ()
+        with subprocess.Popen([_PROGRAM, "-q", *as_user, settings], stderr=subprocess.DEVNULL, cwd="/tmp") as process:
             try:
                 _wait_until_listening(port)
                 yield replace(server, port=port)
@@ -50,7 +50,7 @@ def pooled(server: PostgresServer, *, connections: int = 2, ignored: str = "") -
 
 
 def _wait_until_listening(port: int) -> None:
-    for _ in range(250):
+    for _ in range(3_000):
         with socket.socket() as attempt:
             if attempt.connect_ex(("127.0.0.1", port)) == 0:
                 return

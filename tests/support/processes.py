@@ -64,7 +64,7 @@ class OwnProcess:
 
     def wait_until_listening(self, port: int) -> None:
         """Return once the port of loopback takes connections; fails with the program's own words if it does not."""
-        for _ in range(500):
+        for _ in range(3_000):
             with socket.socket() as attempt:
                 if attempt.connect_ex(("127.0.0.1", port)) == 0:
                     return

@@ -16,6 +16,7 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from tests.cluster.peers.two_nodes import FakeOwn, ask, asking, request, serving
+from tests.support.processes import free_port
 
 ROOT = Path(__file__).parents[3]
 
@@ -38,6 +39,7 @@ class PeerProcess:
 @contextmanager
 def peer_process(port: int = 0, asks: str = "") -> Iterator[PeerProcess]:
     """Such a node, killed at the end."""
+    port = port or free_port()  # reserved here, so that it outlasts the process
     with subprocess.Popen(
         [sys.executable, "-m", "tests.cluster.peers.peer_process", str(port), *([asks] if asks else [])],
         cwd=ROOT,
