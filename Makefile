@@ -61,11 +61,10 @@ servers: ## install the servers that tests start
 ready: setup servers
 	@:
 
-# Tests wait for servers about half of their time: three at once keep two cores busy. A machine that is busier still can
-# make one of them fail, so each gets two more tries; what failed at first is listed at the end as RERUN.
+# Tests wait for servers about half of their time: three at once keep two cores busy.
 test: ## run all tests; ARGS="tests/cli -k config" runs some
 	@$(MAKE) --no-print-directory -j 2 ready
-	@$(BIN)/python -m pytest -n 3 --dist worksteal --reruns 2 -rR $(ARGS)
+	@$(BIN)/python -m pytest -n 3 --dist worksteal $(ARGS)
 
 bench: setup ## measure how fast it is, in a quarter of an hour; ARGS="--openfga PATH --check" measures more
 	@.ci/install-servers postgresql nghttp2-client

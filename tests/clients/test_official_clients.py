@@ -65,6 +65,7 @@ def reached(script: str, request: pytest.FixtureRequest) -> Reached:
 
 
 @pytest.mark.parametrize("script", ["scenario.py", "guarded.py"])
+@pytest.mark.timeout(900)  # downloads and builds
 def test_all_that_the_python_client_does_works(script: str, reached: Reached) -> None:
     path = HERE / "python" / script
     result = _run(str(python_client()), str(path), node=reached, PYTHONPATH=str(ROOT))
@@ -76,6 +77,7 @@ def test_all_that_the_python_client_does_works(script: str, reached: Reached) ->
 
 
 @pytest.mark.parametrize("script", ["scenario.js", "guarded.js"])
+@pytest.mark.timeout(900)  # downloads and builds
 def test_all_that_the_node_client_does_works(script: str, reached: Reached) -> None:
     path = HERE / "node" / script
     node, modules = node_client()

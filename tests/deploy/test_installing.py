@@ -10,6 +10,8 @@ import pytest
 
 _ROOT = Path(__file__).parents[2]
 
+pytestmark = pytest.mark.timeout(900)  # downloads and builds
+
 
 def _run(*command, **environment):
     done = subprocess.run(command, capture_output=True, text=True, env=os.environ | environment, cwd="/", check=False)

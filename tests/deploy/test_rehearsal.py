@@ -12,6 +12,8 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
 
+import pytest
+
 from tests.cli.program import ROOT
 
 PYTHON = "/usr/bin/python3"  # one that user 10001 may run too, wherever the one of the tests is
@@ -33,6 +35,7 @@ def rehearsed() -> Iterator[Path]:
         shutil.rmtree(folder)
 
 
+@pytest.mark.timeout(900)  # downloads and builds
 def test_the_steps_of_the_image_give_a_program_that_serves_and_a_bill_of_all_that_is_in_it() -> None:
     """One test, since there is one build for all of it."""
     with rehearsed() as built:

@@ -10,6 +10,7 @@ import sys
 from dataclasses import dataclass
 from pathlib import Path
 
+import pytest
 import yaml
 
 from ringward.cli.version import installed_version
@@ -150,6 +151,7 @@ def test_names_and_contents_of_files_command_nobody(tmp_path: Path) -> None:
     ]
 
 
+@pytest.mark.timeout(900)  # downloads and builds
 def test_the_program_of_the_same_commit_is_installed(tmp_path: Path) -> None:
     """From a checkout of the repository, as a runner makes one for the action; of its lock one package will do here."""
     checkout = tmp_path / "checkout"

@@ -12,6 +12,7 @@ NATIVE = Path(__file__).parents[2] / "native"
 
 
 @pytest.mark.skipif(shutil.which("cargo") is None, reason="there is no Rust toolchain")
+@pytest.mark.timeout(900)  # downloads and builds
 def test_the_tests_in_rust_pass() -> None:
     command = ["cargo", "test", "--locked", "--quiet", "--lib"]
     ran = subprocess.run(command, cwd=NATIVE, capture_output=True, text=True, check=False)

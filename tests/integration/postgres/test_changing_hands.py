@@ -3,7 +3,7 @@
 Two nodes serve from a primary and its standby, which change places, crash and lose their connections, while the name of
 the database and the address of the reader lag behind. Each grant belongs to one task, which knows what its answers must
 be. The normal test run plays a few histories; ``HISTORIES=1000`` before the command plays so many, and needs
-``--timeout=0``.
+``--timeout=0 -o faulthandler_timeout=0``.
 """
 
 from __future__ import annotations
