@@ -10,6 +10,7 @@ from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, replace
 from enum import Enum
 from pathlib import Path
+from typing import cast
 
 from ringward.api.settings import (
     AuthSettings,
@@ -38,6 +39,7 @@ from ringward.cli.config_sources import (
 from ringward.cli.postgres_uri import PostgresUri, is_postgres_address
 from ringward.cli.settings import Secrecy, Setting, Value
 from ringward.cli.settings_table import SETTINGS, SETTINGS_BY_KEY
+from ringward.cli.text_forms import usable_memory_bytes
 from ringward.cli.version import installed_version
 from ringward.cluster.redis_server import RedisServer
 from ringward.model.current_call import StalenessBound
@@ -55,6 +57,7 @@ from ringward.storage.postgres.settings import PostgresSettings
 from ringward.telemetry.sampling import Sampler
 from ringward.telemetry.settings import LogSettings, MeterSettings, TelemetrySettings, TraceSettings
 
+_INDEX_SIZE = "service.permission.index.max_size"
 _USUAL_CONNECTIONS = 20
 _USUAL_PROBE_PERIOD_S = 60.0
 _USUAL_CONNECT_TIMEOUT_S = 5.0
@@ -156,6 +159,8 @@ def load_configuration(
     _apply_address_options(values, origins, problems)
     if values["database.engine"] == "sqlite" and not values["database.uri"]:
         values["database.uri"] = str(_default_database(environment))
+    if origins[_INDEX_SIZE].source is ValueSource.DEFAULT:
+        values[_INDEX_SIZE] = min(cast("int", values[_INDEX_SIZE]), usable_memory_bytes() // 4)
     places = {key: origin.place for key, origin in origins.items() if origin.source is not ValueSource.DEFAULT}
     more_problems, more_warnings = check_together(values, places)
     return Configuration(values, origins, (*problems, *more_problems), (*warnings, *more_warnings))
@@ -176,6 +181,7 @@ def node_settings(configuration: Configuration) -> NodeSettings:
         schema_cache_entries=configuration.integer("service.schema.cache.number_of_counters"),
         answer_cache_entries=configuration.integer("service.permission.cache.number_of_counters"),
         answer_cache_bytes=configuration.integer("service.permission.cache.max_cost"),
+        index_bytes=configuration.integer(_INDEX_SIZE),
         database=_database_settings(configuration),
         auth=_auth_settings(configuration),
         insight=InsightSettings(configuration.items("insight.keys"), configuration.text("insight.scope")),

@@ -346,6 +346,13 @@ SETTINGS: tuple[Setting, ...] = (
         "2%",
     ),
     Setting(
+        "service.permission.index.max_size",
+        "Most memory for the tenant index, which holds relationships and attributes; 0 turns it off. "
+        "The default is limited to a quarter of the memory the node may use.",
+        ValueKind.SIZE,
+        "512MiB",
+    ),
+    Setting(
         "service.max_staleness",
         "How old an answer may be if the call does not say so (ringward-max-staleness); 0s means exact.",
         ValueKind.DURATION,

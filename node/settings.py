@@ -118,7 +118,7 @@ class NodeSettings:
     said that it goes, so that balancers hear of it before calls are refused. staleness: how old answers may be for
     calls that do not say it; exact unless told otherwise. telemetry: what is sent to collectors. operations: where
     metrics and health are served, profiler: where profiles are; None means nowhere. decisions: how checks are
-    recorded; None means not at all.
+    recorded; None means not at all. index_bytes: the memory budget of the tenant index; 0 turns it off.
     """
 
     host: str = ""
@@ -130,6 +130,7 @@ class NodeSettings:
     schema_cache_entries: int = 1000
     answer_cache_entries: int = 1_000_000
     answer_cache_bytes: int = 64 * 2**20
+    index_bytes: int = 256 * 2**20
     grace_s: float = 10.0
     database: DatabaseSettings = field(default_factory=DatabaseSettings)
     auth: AuthSettings | None = None

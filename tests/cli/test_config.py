@@ -482,3 +482,15 @@ def test_blanks_around_a_value_do_not_count() -> None:
     )
     assert configuration.problems == ()
     assert configuration.integer("server.grpc.port") == 4000
+
+
+@pytest.mark.parametrize(
+    ("usable_mib", "size", "expected_mib"),
+    [(256, "", 64), (2048, "", 512), (65536, "", 512), (256, "512MiB", 512), (256, "0", 0)],
+)
+def test_index_size_is_limited_by_usable_memory_unless_set(
+    monkeypatch: pytest.MonkeyPatch, usable_mib: int, size: str, expected_mib: int
+) -> None:
+    monkeypatch.setattr("ringward.cli.config.usable_memory_bytes", lambda: usable_mib << 20)
+    configuration = load(environment={"RINGWARD_SERVICE_PERMISSION_INDEX_MAX_SIZE": size})
+    assert node_settings(configuration).index_bytes == expected_mib << 20
