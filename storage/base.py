@@ -23,6 +23,7 @@ from ringward.model.errors import SnapshotExpired
 from ringward.model.snapshot import Snapshot
 from ringward.model.tuples import RelationTuple
 from ringward.storage.reads import AttributeFilter, Page, PageRequest, SnapshotReader, TupleFilter
+from ringward.storage.versions import VersionReader
 
 # --- writes ---
 
@@ -334,6 +335,7 @@ class CollectionReport:
 
 class Storage(
     SnapshotReader,
+    VersionReader,
     DataWriter,
     ChangeFeed,
     HeadSource,

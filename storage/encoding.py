@@ -13,6 +13,7 @@ from typing import Any
 
 from ringward.model.attributes import Attribute, AttributeKind, AttributeValue
 from ringward.storage.base import Bundle, BundleOperation
+from ringward.storage.versions import AttributeVersion
 
 
 def encode_value(value: AttributeValue) -> tuple[int, str]:
@@ -33,6 +34,11 @@ def attribute_of(row: Sequence[Any]) -> Attribute:
     """Return the attribute in a row of the table's columns. The driver types them as Any."""
     entity_type, entity_id, name, kind, value = row
     return Attribute(entity_type, entity_id, name, decode_value(kind, value))
+
+
+def attribute_version_of(row: Sequence[Any]) -> AttributeVersion:
+    """Return the version in a row that starts with the table's columns, the creation and the expiry."""
+    return row[0], row[1], row[2], decode_value(int(row[3]), row[4]), row[5], row[6]
 
 
 _parse_json = json.JSONDecoder().raw_decode  # a third of the cost of json.loads; the text has no blanks around it

@@ -22,6 +22,9 @@ AttributeVersion = tuple[str, str, str, AttributeValue, int, int]
 MAX_CHANGED_ROWS = 20_000
 """The most row versions in one ``TenantUpdate``."""
 
+MAX_ENTITY_ROWS = 200
+"""The most row versions of an entity that ``read_versions`` returns."""
+
 
 class Versions(NamedTuple):
     """Row versions of one tenant, each at most once."""
@@ -50,7 +53,7 @@ class TenantUpdate(NamedTuple):
     schema_version: the latest; empty if there is none. deleted_by: the newest transaction that deleted the tenant; 0 if
     there is none or the horizon has passed it. changes: the versions whose creation or expiry the head sees and the
     given snapshot does not, in any order. None if no snapshot was given, it has expired or is not covered by the head,
-    the tenant was deleted after it, or there are too many.
+    the tenant was deleted after it, the history is not that of the previous head, or there are too many.
     """
 
     schema_version: str
@@ -74,7 +77,7 @@ class VersionReader(Protocol):
     """Reads row versions. Methods that take a snapshot raise as those of ``SnapshotReader``."""
 
     async def read_head(self, previous: StoreHead | None, tenants: Mapping[str, Snapshot | None]) -> StoreUpdate:
-        """Read the newest state in one round trip. It includes every write acknowledged before the call.
+        """Read the newest state. It includes every write acknowledged before the call.
 
         Returns ``previous`` itself as the head if nothing was committed since. tenants: those to read an update for,
         each with the snapshot at which the caller knows it. Raises Unavailable if the server does not accept writes,
@@ -85,7 +88,7 @@ class VersionReader(Protocol):
         """Count the live tuples and attributes of a tenant, up to a limit."""
 
     def scan_versions(self, tenant: str, snapshot: Snapshot) -> AsyncGenerator[Versions]:
-        """Yield all versions whose creation a snapshot sees, expired ones included, in pages of a few thousand.
+        """Yield all versions whose creation a snapshot sees, expired ones included, in pages of up to 2000.
 
         Tuples are sorted by entity type, entity id, relation, subject relation, subject type and subject id; attributes
         by entity type and entity id. Versions that expired behind the horizon may be missing.

@@ -21,8 +21,7 @@ their database is replaced by one that counts from a lower id (``readiness.py``)
 
 from __future__ import annotations
 
-import asyncio
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from math import inf
 from time import perf_counter
 from typing import NamedTuple
@@ -32,10 +31,12 @@ import asyncpg
 from ringward.model.errors import AuthzError, ErrorCode, InvalidRequest, Unavailable
 from ringward.model.snapshot import Snapshot
 from ringward.storage.base import Head, HeadUpdate
+from ringward.storage.postgres.head_query import WRITABLE_HISTORY, HeadRows, head_query
 from ringward.storage.postgres.pools import Pool
 from ringward.storage.postgres.readiness import ensure_counter
 from ringward.storage.postgres.snapshots import LIVE, is_possible, raised, snapshot_of, text_of, trimmed
 from ringward.storage.postgres.statement_batcher import StatementBatcher
+from ringward.storage.versions import StoreHead, StoreUpdate, TenantUpdate, Versions
 
 HISTORY = "concat(extract(epoch FROM pg_postmaster_start_time()), ' ', pg_relation_filepath('ringward.horizon'))"
 """SQL: the history of the server that runs the statement."""
@@ -62,7 +63,7 @@ The range has an upper end, since without one the planner expects a third of the
 """
 
 _HEADS = f"""
-SELECT asked.place, pg_current_snapshot() AS snapshot, CASE WHEN NOT pg_is_in_recovery() THEN {HISTORY} END AS history,
+SELECT asked.place, pg_current_snapshot() AS snapshot, {WRITABLE_HISTORY} AS history,
     (SELECT id_offset FROM ringward.horizon) AS id_offset,
     (SELECT id FROM ringward.transactions ORDER BY id DESC LIMIT 1) AS newest,
     (SELECT version FROM ringward.schemas s WHERE s.tenant = asked.tenant ORDER BY sequence DESC LIMIT 1) AS version,
@@ -80,6 +81,11 @@ FROM (
 ) AS asked
 """  # noqa: S608 - names are constants
 # horizon_of_none: set if no unseen ids were found; there are none if the earlier snapshot covers this horizon
+
+_POSITION = f"SELECT {WRITABLE_HISTORY}, pg_current_snapshot()::text"
+_BUSY_MOVES = 3  # after so many reads in a row have found a new head, the next one is expected to
+_MAX_KNOWN_TENANTS = 10_000
+_NO_CHANGES = Versions()
 
 _MOST_QUESTIONS = 10_000  # in one statement; each is some descents into an index
 _RECENT_S = 0.1  # a write reads a head before it, which will do; a deletion mostly reads one for this
@@ -111,9 +117,69 @@ class HeadReader:
         self.reads_s = 0.0
         self._writer = writer
         self._joint = StatementBatcher(self._read, at_once=1, most=_MOST_QUESTIONS)
-        self._read_at = -inf  # the loop's time when the writer was last found usable
+        self._read_at = -inf  # when the writer was last found usable
         self._newest: Snapshot | None = None
         self._resting: Snapshot | None = None  # the newest head, if the statement before found the same
+        self._head: StoreHead | None = None  # the last one that read_head returned
+        self._unchanged: dict[str, TenantUpdate] = {}  # for callers that know a tenant at that head
+        self._moves = 0
+
+    async def read_head(self, previous: StoreHead | None, tenants: Mapping[str, Snapshot | None]) -> StoreUpdate:
+        """See VersionReader. Raises as ``read``."""
+        self.reads += 1
+        began_s = perf_counter()
+        try:
+            update = self._expected_update(previous, tenants)
+            if update is not None:
+                ((history, position),) = await self._writer.fetch(_POSITION)
+                if position == update.head.position and history == update.head.history:
+                    self._moves, self._read_at = 0, began_s
+                    return update
+            update = await self._query(previous, tenants)
+        except AuthzError:
+            self._read_at, self._head = -inf, None
+            raise
+        finally:
+            self.reads_s += perf_counter() - began_s
+        self._read_at = began_s
+        self._remember(update)
+        return update
+
+    def _expected_update(
+        self, previous: StoreHead | None, tenants: Mapping[str, Snapshot | None]
+    ) -> StoreUpdate | None:
+        """Return the update that holds if nothing was committed; None if it is unknown or unlikely to hold."""
+        if previous is None or previous is not self._head or self._moves >= _BUSY_MOVES:
+            return None
+        updates = {}
+        for tenant, since in tenants.items():
+            if since != previous.snapshot or tenant not in self._unchanged:
+                return None
+            updates[tenant] = self._unchanged[tenant]
+        return StoreUpdate(previous, (), updates)
+
+    def _remember(self, update: StoreUpdate) -> None:
+        self._moves = 0 if update.head is self._head else self._moves + 1
+        if self._moves or len(self._unchanged) > _MAX_KNOWN_TENANTS:
+            self._head, self._unchanged = update.head, {}
+        for tenant, (version, deleted_by, _) in update.tenants.items():
+            self._unchanged[tenant] = TenantUpdate(version, deleted_by, _NO_CHANGES)
+
+    async def _query(self, previous: StoreHead | None, tenants: Mapping[str, Snapshot | None]) -> StoreUpdate:
+        offset, tenants = self.id_offset, dict(tenants)
+        statement, arguments = head_query(previous, tenants, offset)
+        rows = HeadRows(await self._writer.fetch(statement, *arguments))
+        if rows.history is None:
+            raise self._read_only()
+        update = rows.update(previous, tenants if rows.id_offset == offset else dict.fromkeys(tenants))
+        self.history, self.id_offset = rows.history, rows.id_offset
+        return update
+
+    def _read_only(self) -> Unavailable:
+        self._writer.mark_read_only()
+        return Unavailable(
+            "the database that should take writes is a standby, or set to be read-only", ErrorCode.EXECUTION
+        )
 
     async def read(self, tenant: str, since: Snapshot | None = None) -> HeadReading:
         """Return the newest state of a tenant, by a statement that began after the call.
@@ -128,11 +194,11 @@ class HeadReader:
     def found_usable(self, id_offset: int) -> None:
         """Record that the writer was found usable in another way, and its ``id_offset``."""
         self.id_offset = id_offset
-        self._read_at = asyncio.get_running_loop().time()
+        self._read_at = perf_counter()
 
     async def ensure_usable(self) -> None:
         """Raise as ``read`` if the writer cannot be used; asks it unless it was found usable a moment ago."""
-        if asyncio.get_running_loop().time() - self._read_at > _RECENT_S:
+        if perf_counter() - self._read_at > _RECENT_S:
             await self.read("")
 
     def __repr__(self) -> str:
@@ -141,7 +207,7 @@ class HeadReader:
 
     async def _read(self, questions: Sequence[tuple[str, Snapshot | None]]) -> Sequence[HeadReading]:
         asked = list(dict.fromkeys(questions))
-        offset, began_at = self.id_offset, asyncio.get_running_loop().time()
+        offset, began_at = self.id_offset, perf_counter()
         self.reads += 1
         began_s = perf_counter()
         try:
@@ -167,7 +233,7 @@ class HeadReader:
     def _note(self, row: asyncpg.Record) -> Snapshot:
         """Record what a row says about the server; return the snapshot of the head."""
         if row["history"] is None:
-            raise Unavailable("the database that should take writes is a standby, so read-only", ErrorCode.EXECUTION)
+            raise self._read_only()
         view, newest = snapshot_of(row["snapshot"]), row["newest"] or 0
         ensure_counter(next_id=view.xmax, newest_id=newest)
         self.history, self.id_offset = row["history"], row["id_offset"]

@@ -95,6 +95,11 @@ class IdleConnections:
         if self._timer is None:
             self._set_timer()
 
+    def mark_read_only(self) -> None:
+        """Mark the idle connections as read-only, so that they are replaced."""
+        for connection in self._idle:
+            connection.refuses_writes = True
+
     def drop_idle(self) -> None:
         """Close the idle connections at once, after one like them was found dead."""
         while self._idle:

@@ -194,6 +194,10 @@ class Pool:
             refused=self._refused,
         )
 
+    def mark_read_only(self) -> None:
+        """Record that the last statement found the server read-only, so that its name is resolved again."""
+        self._connections.mark_read_only()
+
     def ensure_open(self, code: ErrorCode = ErrorCode.EXECUTION) -> None:
         """Raise Unavailable once ``close`` was called."""
         if self._is_closed:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from ringward.model.errors import ErrorCode, InvalidRequest, SnapshotExpired, Unavailable
 from ringward.model.snapshot import Snapshot
+from ringward.storage.versions import Versions
 
 Wire = tuple[int, int, tuple[int, ...]]
 """A ``pg_snapshot`` as the driver takes and gives it: xmin, xmax, ids in progress in ascending order."""
@@ -50,6 +51,12 @@ def snapshot_of(wire: Wire) -> Snapshot:
     return Snapshot(xmin, xmax, frozenset(in_progress))
 
 
+def parse_snapshot(text: str) -> Snapshot:
+    """Return the snapshot for the text form of a ``pg_snapshot``."""
+    xmin, xmax, in_progress = text.split(":")
+    return snapshot_of((int(xmin), int(xmax), tuple(map(int, in_progress.split(","))) if in_progress else ()))
+
+
 def snapshot_with(taken: Snapshot, own: int) -> Snapshot:
     """Return a snapshot that sees a transaction and all that the snapshot taken by it sees.
 
@@ -76,6 +83,16 @@ def raised(snapshot: Snapshot, by: int) -> Snapshot:
     xmin, xmax = (max(1, bound + by) for bound in snapshot[:2])
     moved = (max(1, xid + by) for xid in snapshot.in_progress)
     return Snapshot(xmin, xmax, frozenset(xid for xid in moved if xid < xmax))
+
+
+def raised_versions(versions: Versions, by: int) -> Versions:
+    """Return row versions with every transaction id raised by a number."""
+    if not by:
+        return versions
+    return Versions(
+        tuple((*row[:6], row[6] + by, row[7] and row[7] + by) for row in versions.tuples),
+        tuple((*row[:4], row[4] + by, row[5] and row[5] + by) for row in versions.attributes),
+    )
 
 
 def newest_seen(snapshot: Snapshot) -> int:

@@ -4,12 +4,12 @@ from __future__ import annotations
 
 import os
 import time
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import AsyncGenerator, Callable, Coroutine, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, replace
 from datetime import datetime
 from functools import partial
-from typing import Self
+from typing import Any, Self
 
 from ringward.model.attributes import Attribute
 from ringward.model.current_call import is_writer_lost
@@ -49,6 +49,7 @@ from ringward.storage.postgres.settings import PostgresSettings
 from ringward.storage.postgres.snapshots import raised
 from ringward.storage.postgres.state_source import PostgresStateSource
 from ringward.storage.postgres.times import PostgresTimeReader
+from ringward.storage.postgres.versions import PostgresVersionReader
 from ringward.storage.postgres.whole_entities import WholeEntityReader
 from ringward.storage.postgres.writer import PostgresWriter
 from ringward.storage.reads import (
@@ -66,6 +67,7 @@ from ringward.storage.reads import (
     TupleFilter,
 )
 from ringward.storage.tables import ATTRIBUTES, TUPLES, restriction_of
+from ringward.storage.versions import StoreHead, StoreUpdate, Versions
 
 _STATE = """
 SELECT pg_is_in_recovery() OR current_setting('transaction_read_only')::boolean AS is_read_only,
@@ -112,6 +114,7 @@ class PostgresStorage:
         self._entities = PostgresEntityReader(self._reads)
         self._whole_entities = WholeEntityReader(self._reads)
         self._lists = PostgresListReader(self._reads)
+        self._row_versions = PostgresVersionReader(pools.writer, self._reads, self._heads)
         self._times = PostgresTimeReader(pools.writer, self._reads)
         self._versions = XidSequence(clock, origin=os.urandom(5), first_counter=int.from_bytes(os.urandom(3), "big"))
 
@@ -184,6 +187,28 @@ class PostgresStorage:
         is_replica_used = self.replica is not None and not self.replica.trouble
         pool = self._pools.reader if is_replica_used else self._pools.writer
         return await follow_links(pool, tenant, entities, relations)
+
+    # --- row versions ---
+
+    def read_head(
+        self, previous: StoreHead | None, tenants: Mapping[str, Snapshot | None]
+    ) -> Coroutine[Any, Any, StoreUpdate]:
+        """See VersionReader."""
+        return self._heads.read_head(previous, tenants)
+
+    async def count_versions(self, tenant: str, limit: int) -> int:
+        """See VersionReader."""
+        return await self._row_versions.count(tenant, limit)
+
+    def scan_versions(self, tenant: str, snapshot: Snapshot) -> AsyncGenerator[Versions]:
+        """See VersionReader."""
+        return self._row_versions.scan(tenant, snapshot)
+
+    async def read_versions(
+        self, tenant: str, snapshot: Snapshot, entities: Sequence[EntityRef]
+    ) -> Sequence[Versions | None]:
+        """See VersionReader."""
+        return await self._row_versions.read(tenant, snapshot, entities)
 
     # --- changes ---
 

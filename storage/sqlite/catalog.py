@@ -29,15 +29,26 @@ WHERE tenant = ? AND sequence < ? ORDER BY sequence DESC LIMIT ?
 """
 
 
-def insert_schema(connection: sqlite3.Connection, *, tenant: str, record: SchemaRecord, replacing: str | None) -> None:
-    """Store a version, which becomes the latest. Raises Conflict if ``replacing`` is given and is not the latest."""
+def insert_schema(connection: sqlite3.Connection, *, tenant: str, record: SchemaRecord, replacing: str | None) -> int:
+    """Store a version, which becomes the latest; return its sequence number.
+
+    Raises Conflict if ``replacing`` is given and is not the latest.
+    """
     latest = _version_in(connection.execute(_LATEST, (tenant,)).fetchall())
     if replacing is not None and replacing != latest:
         raise Conflict(f"schema version {replacing!r} is not the latest any more, {latest!r} is")
-    connection.execute(
+    cursor = connection.execute(
         "INSERT INTO schemas (tenant, version, text, created_at_s) VALUES (?, ?, ?, ?)",
         (tenant, record.version, record.text, int(record.created_at.timestamp())),
     )
+    assert cursor.lastrowid is not None, "a row was inserted"
+    return cursor.lastrowid
+
+
+def last_schema_sequence(reader: Reader) -> int:
+    """Return the sequence number of the newest version of any tenant; 0 if there is none."""
+    ((sequence,),) = reader.rows("SELECT max(sequence) FROM schemas")
+    return sequence or 0
 
 
 def latest_version(reader: Reader, tenant: str) -> str:

@@ -51,7 +51,7 @@ class SqliteChangeReader:
 
     def has_commit_since(self, tenant: str, since: Snapshot) -> bool:
         """Return whether ``commits_since`` would return a commit. Raises as it does."""
-        return bool(self._numbers_between(tenant, self._timeline.number_of(since), self._timeline.head, 1))
+        return bool(self.numbers_between(tenant, self._timeline.number_of(since), self._timeline.head, 1))
 
     async def commits_since(self, tenant: str, since: Snapshot, most: int) -> list[Commit]:
         """See ChangeFeed. Within a commit, deleted tuples come before created ones, each in the order of writing.
@@ -61,7 +61,7 @@ class SqliteChangeReader:
         and SnapshotExpired for a snapshot from before the tenant was deleted.
         """
         first = self._timeline.number_of(since)
-        numbers = self._numbers_between(tenant, first, self._timeline.head, most)
+        numbers = self.numbers_between(tenant, first, self._timeline.head, most)
         commits: list[Commit] = []
 
         def steps_of(execute: Execute) -> Iterator[int]:
@@ -104,7 +104,19 @@ class SqliteChangeReader:
             )
         self._timeline.ensure_readable(first)  # last, since a deletion is forgotten once the horizon has passed it
 
-    def _numbers_between(self, tenant: str, first: int, last: int, most: int) -> list[int]:
+    async def ensure_kept(self, tenant: str, snapshot: Snapshot) -> None:
+        """Raise SnapshotExpired if the tenant was deleted after a snapshot, so that rows read at it are missing.
+
+        The head has passed the deletion by then, so a caller that reads again at the head finds the present data.
+        """
+        number = snapshot.xmax - 1
+        if number >= self._timeline.deletion:
+            return
+        while self._timeline.head < self.deletion_after(tenant, number):  # noqa: ASYNC110 - a thread's doing
+            await asyncio.sleep(0.001)  # it is published right after COMMIT
+        self.ensure_complete(tenant, number)
+
+    def numbers_between(self, tenant: str, first: int, last: int, most: int) -> list[int]:
         """Return up to ``most`` commits of the tenant after ``first``, up to ``last``. Raises as ``ensure_complete``.
 
         last: the published head at most. The file may have later commits, which must not be seen yet.
@@ -114,7 +126,7 @@ class SqliteChangeReader:
         return [number for (number,) in rows]
 
     async def _transactions_between(self, tenant: str, first: int, last: int) -> Sequence[TransactionChanges] | None:
-        numbers = self._numbers_between(tenant, first, last, MOST_COMMITS + 1)
+        numbers = self.numbers_between(tenant, first, last, MOST_COMMITS + 1)
         if not numbers or len(numbers) > MOST_COMMITS:
             return None if numbers else ()
         transactions: list[TransactionChanges] = []

@@ -27,18 +27,18 @@ class Timeline:
     is replaced by one assignment, so no lock is needed.
     """
 
-    __slots__ = ("_deletion", "_head", "_horizon", "_schemas_written")
+    __slots__ = ("_deletion", "_head", "_horizon", "_schema_sequence")
 
     def __init__(self, *, head: int, horizon: int) -> None:
         self._head = head
         self._horizon = horizon
         self._deletion = head  # what happened before the store was opened is not known
-        self._schemas_written = 0
+        self._schema_sequence = 0
 
     @property
     def state(self) -> tuple[int, int]:
-        """A value that changes with every write, except those of bundles and of the list of tenants."""
-        return self._head, self._schemas_written
+        """The number of the newest commit, and the sequence number of the newest schema version."""
+        return self._head, self._schema_sequence
 
     @property
     def head(self) -> int:
@@ -63,9 +63,9 @@ class Timeline:
         """Make a finished commit visible."""
         self._head = number
 
-    def publish_schema(self, _: object = None) -> None:
-        """Record that a schema version was stored. Called on the writer thread only."""
-        self._schemas_written += 1
+    def publish_schema(self, sequence: int) -> None:
+        """Make a stored schema version visible."""
+        self._schema_sequence = sequence
 
     def publish_horizon(self, number: int) -> None:
         """Reject snapshots older than a commit from now on. Must be called before anything they see is removed."""

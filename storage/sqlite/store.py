@@ -2,19 +2,18 @@
 
 from __future__ import annotations
 
-import asyncio
 import os
 import time
-from collections.abc import Callable, Sequence
+from collections.abc import AsyncGenerator, Callable, Coroutine, Mapping, Sequence
 from datetime import datetime
 from functools import partial
 from pathlib import Path
 from sqlite3 import Connection
-from typing import Self
+from typing import Any, Self
 
 from ringward.model.attributes import Attribute
 from ringward.model.snapshot import Snapshot
-from ringward.model.tuples import RelationTuple
+from ringward.model.tuples import EntityRef, RelationTuple
 from ringward.model.xid import XidSequence, time_of_xid
 from ringward.storage.base import (
     Bundle,
@@ -38,8 +37,10 @@ from ringward.storage.sqlite.lists import SqliteListReader
 from ringward.storage.sqlite.reader import Reader, SqliteStateSource
 from ringward.storage.sqlite.settings import SqliteSettings
 from ringward.storage.sqlite.times import SqliteTimeReader
+from ringward.storage.sqlite.versions import SqliteVersionReader
 from ringward.storage.sqlite.writer import SqliteWriter
 from ringward.storage.tables import ATTRIBUTES, TUPLES, restriction_of
+from ringward.storage.versions import StoreHead, StoreUpdate, Versions
 
 _MOST_VERSIONS_KEPT = 10_000  # one for each tenant
 
@@ -64,11 +65,13 @@ class SqliteStorage:
         self._timeline = changes.load_timeline(connections.writing)
         (self.mark,) = connections.writing.execute("SELECT mark FROM mark_of_tokens").fetchone()
         self._reader = Reader(connections.reading, gate=connections.reading_gate, place=place)
+        self._timeline.publish_schema(catalog.last_schema_sequence(self._reader))
         self._entities = SqliteEntityReader(self._reader, self._timeline)
         self._lists = SqliteListReader(self._reader, self._timeline)
         self._feed = SqliteChangeReader(self._reader, self._timeline)
+        self._row_versions = SqliteVersionReader(self._reader, self._timeline, self._feed)
         self._times = SqliteTimeReader(self._reader, self._timeline)
-        self._history = os.urandom(8).hex()
+        self._history = self._row_versions.history
         self.states = SqliteStateSource(self._reader, self._timeline, self._history)
         self._notifier = SqliteCommitNotifier()
         self._latest_versions: dict[str, str] = {}  # of tenants, for as long as nothing is written
@@ -117,7 +120,7 @@ class SqliteStorage:
     async def read(self, tenant: str, snapshot: Snapshot, reads: Sequence[EntityRead]) -> list[Facts]:
         """See SnapshotReader. About 90 reads that find little are answered without an await."""
         facts = await self._entities.read(tenant, snapshot, reads)
-        await self._ensure_kept(tenant, snapshot)
+        await self._feed.ensure_kept(tenant, snapshot)
         return facts
 
     def read_now(self, tenant: str, snapshot: Snapshot, read: EntityRead) -> Facts | None:
@@ -131,7 +134,7 @@ class SqliteStorage:
     ) -> list[IdRange]:
         """See SnapshotReader."""
         ranges = await self._lists.list_ids(tenant, snapshot, listings, beyond=beyond, about=about)
-        await self._ensure_kept(tenant, snapshot)
+        await self._feed.ensure_kept(tenant, snapshot)
         return ranges
 
     async def read_tuples(
@@ -142,7 +145,7 @@ class SqliteStorage:
         found = await pages.read_page(
             self._reader, self._timeline, selection=selection, page=page, make=RelationTuple._make
         )
-        await self._ensure_kept(tenant, snapshot)
+        await self._feed.ensure_kept(tenant, snapshot)
         return found
 
     async def read_attributes(
@@ -151,8 +154,30 @@ class SqliteStorage:
         """See SnapshotReader."""
         selection = pages.SqliteSelection(ATTRIBUTES, tenant, self._timeline.number_of(snapshot), restriction_of(where))
         found = await pages.read_page(self._reader, self._timeline, selection=selection, page=page, make=attribute_of)
-        await self._ensure_kept(tenant, snapshot)
+        await self._feed.ensure_kept(tenant, snapshot)
         return found
+
+    # --- row versions ---
+
+    def read_head(
+        self, previous: StoreHead | None, tenants: Mapping[str, Snapshot | None]
+    ) -> Coroutine[Any, Any, StoreUpdate]:
+        """See VersionReader."""
+        return self._row_versions.read_head(previous, tenants)
+
+    async def count_versions(self, tenant: str, limit: int) -> int:
+        """See VersionReader."""
+        return await self._row_versions.count(tenant, limit)
+
+    def scan_versions(self, tenant: str, snapshot: Snapshot) -> AsyncGenerator[Versions]:
+        """See VersionReader."""
+        return self._row_versions.scan(tenant, snapshot)
+
+    async def read_versions(
+        self, tenant: str, snapshot: Snapshot, entities: Sequence[EntityRef]
+    ) -> Sequence[Versions | None]:
+        """See VersionReader."""
+        return await self._row_versions.read(tenant, snapshot, entities)
 
     # --- changes ---
 
@@ -204,7 +229,7 @@ class SqliteStorage:
     ) -> list[StoredSince | None]:
         """See TimeReader."""
         found = await self._times.stored_since(tenant, snapshot, facts)
-        await self._ensure_kept(tenant, snapshot)
+        await self._feed.ensure_kept(tenant, snapshot)
         return found
 
     # --- schemas ---
@@ -332,18 +357,6 @@ class SqliteStorage:
         if version is None:
             version = self._latest_versions[tenant] = catalog.latest_version(self._reader, tenant)
         return version
-
-    async def _ensure_kept(self, tenant: str, snapshot: Snapshot) -> None:
-        """Raise SnapshotExpired if the tenant was deleted after a snapshot, so that rows read at it are missing.
-
-        The head has passed the deletion by then, so a caller that reads again at the head finds the present data.
-        """
-        number = snapshot.xmax - 1
-        if number >= self._timeline.deletion:
-            return
-        while self._timeline.head < self._feed.deletion_after(tenant, number):  # noqa: ASYNC110 - a thread's doing
-            await asyncio.sleep(0.001)  # it is published right after COMMIT
-        self._feed.ensure_complete(tenant, number)
 
     async def _commit(self, tenant: str, work: Callable[[Connection, int], object]) -> Snapshot:
         def numbered(connection: Connection) -> int:

@@ -1,0 +1,206 @@
+"""Builds the statement that reads a head with the changes before it, and interprets its rows.
+
+One statement has one view of the database, so all its parts show the same moment. The head's *position* is that view,
+``pg_current_snapshot()``. Its *snapshot* is the view cut off behind the newest transaction of the store.
+
+*Changed tenants.* Each transaction that changes data leaves a row with its id and tenant. Two positions give the number
+of transactions that ended between them. If as many rows lie between them, these name all changed tenants. Otherwise
+something else ended, which may have been a schema write, and any tenant may have changed.
+
+*Changes of a tenant* are the rows that its new transactions created or expired. They are complete unless the horizon
+has passed the earlier snapshot or the tenant was deleted since. Rows are collected only after the new horizon is
+committed, and a deletion is recorded by the transaction that removes the rows, so the statement sees either.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Mapping, Sequence
+from itertools import groupby
+from operator import itemgetter
+from typing import Any
+
+import asyncpg
+
+from ringward.model.errors import ErrorCode, StorageFailed
+from ringward.model.snapshot import Snapshot
+from ringward.storage.encoding import attribute_version_of
+from ringward.storage.postgres.readiness import ensure_counter
+from ringward.storage.postgres.snapshot_query import is_searchable
+from ringward.storage.postgres.snapshots import (
+    LIVE,
+    is_possible,
+    parse_snapshot,
+    raised,
+    raised_versions,
+    text_of,
+    trimmed,
+)
+from ringward.storage.versions import MAX_CHANGED_ROWS, StoreHead, StoreUpdate, TenantUpdate, Versions
+
+HISTORY = "concat(extract(epoch FROM pg_postmaster_start_time()), ' ', pg_relation_filepath('ringward.horizon'))"
+"""SQL: the history of the server that runs the statement."""
+
+WRITABLE_HISTORY = f"CASE WHEN current_setting('transaction_read_only') = 'off' THEN {HISTORY} END"
+"""SQL: the same, but null if the server refuses writes. The setting is always on during recovery."""
+
+_MAX_ROWS_TOGETHER = 3 * MAX_CHANGED_ROWS  # of all tenants; beyond that, none gets its changes
+_MAX_TRANSACTIONS_BETWEEN = 1000  # two heads; beyond that, any tenant may have changed
+
+# Each row has six texts, two transaction ids, its kind, and the place of its tenant among those asked for.
+_HEAD, _TRANSACTION, _TENANT, _TUPLE, _ATTRIBUTE = range(5)
+_kind_and_place = itemgetter(8, 9)
+
+# Ids that were in progress are looked up one by one, so that a transaction of hours does not cause a scan over hours.
+# The range has an upper end, since without one the planner expects a third of the table.
+_UNSEEN = f"""(
+    (
+        SELECT tenant, id FROM ringward.transactions
+        WHERE {{where}} AND id >= pg_snapshot_xmax({{since}}) AND id < '{LIVE}' ORDER BY id LIMIT {{limit}}
+    ) UNION ALL
+    SELECT found.* FROM pg_snapshot_xip({{since}}) AS late CROSS JOIN LATERAL (
+        SELECT tenant, id FROM ringward.transactions WHERE {{where}} AND id = late OFFSET 0
+    ) AS found
+) AS unseen"""  # noqa: S608 - names are constants
+_UNSEEN_OF_TENANT = _UNSEEN.format(
+    where="tenant = given.tenant", since="since::pg_snapshot", limit=MAX_CHANGED_ROWS + 1
+)
+
+# Parameters: $1 the previous position, $2 the tenants, $3 the snapshot of each.
+_HEAD_ROWS = f"""
+SELECT {WRITABLE_HISTORY}, pg_current_snapshot()::text, snapshot::text, id_offset::text, NULL, NULL,
+    (SELECT id FROM ringward.transactions ORDER BY id DESC LIMIT 1), NULL::xid8, {_HEAD}, 0::bigint
+FROM ringward.horizon
+UNION ALL
+SELECT tenant, NULL, NULL, NULL, NULL, NULL, id, NULL, {_TRANSACTION}, 0
+FROM {_UNSEEN.format(where="true", since="$1::text::pg_snapshot", limit=_MAX_TRANSACTIONS_BETWEEN)}
+"""  # noqa: S608 - names are constants
+_ASKED = f"""
+WITH asked AS MATERIALIZED (
+    SELECT place, tenant, since::pg_snapshot AS since, ARRAY(SELECT id FROM {_UNSEEN_OF_TENANT}) AS xids
+    FROM unnest($2::text[], $3::text[]) WITH ORDINALITY AS given (tenant, since, place)
+)
+"""  # noqa: S608 - names are constants
+_TENANT_ROWS = f"""
+SELECT (SELECT version FROM ringward.schemas WHERE tenant = asked.tenant ORDER BY sequence DESC LIMIT 1),
+    NULL, NULL, NULL, NULL, NULL,
+    (SELECT id FROM ringward.deletions_of_tenants WHERE tenant = asked.tenant ORDER BY id DESC LIMIT 1),
+    {{surplus_xid}}, {_TENANT}, place
+FROM {{asked}}
+"""  # noqa: S608 - names are constants
+
+# OFFSET keeps each SELECT one descent into an index. Two conditions with one meaning make the planner expect few rows.
+# With "=" alone it would read a whole table that was loaded by few transactions, with BETWEEN alone all rows of the
+# tenant if the table was empty when it was analysed.
+_ROWS_OF_XID = " UNION ALL ".join(
+    f"""(
+        SELECT entity_type, entity_id, {columns}, created,
+            CASE WHEN expired < '{LIVE}' THEN expired ELSE '0' END, {kind}
+        FROM ringward.{table} WHERE tenant = asked.tenant AND {condition} OFFSET 0
+    )"""  # noqa: S608 - names are constants
+    for kind, table, columns in (
+        (_TUPLE, "tuples", "relation, subject_type, subject_id, subject_relation"),
+        (_ATTRIBUTE, "attributes", "name, kind::text, value, NULL"),
+    )
+    for condition in (
+        "created = xid AND created BETWEEN xid AND xid",
+        (
+            f"expired = xid AND expired BETWEEN xid AND xid AND expired < '{LIVE}'"
+            " AND pg_visible_in_snapshot(created, asked.since)"
+        ),
+    )
+)
+_CHANGED_ROWS = f"""(
+    SELECT changed.*, place FROM asked CROSS JOIN LATERAL (
+        SELECT found.* FROM unnest(asked.xids) AS xid CROSS JOIN LATERAL ({_ROWS_OF_XID}) AS found
+        LIMIT {MAX_CHANGED_ROWS + 1}
+    ) AS changed
+    WHERE cardinality(asked.xids) <= {MAX_CHANGED_ROWS}
+    LIMIT {_MAX_ROWS_TOGETHER + 1}
+)"""  # noqa: S608 - names are constants
+
+# The server sets up every part of a plan, even one that reads nothing, so parts that are not needed are left out.
+_WITH_TENANTS = f"""{_HEAD_ROWS} UNION ALL
+{_TENANT_ROWS.format(surplus_xid="NULL", asked="unnest($2::text[]) WITH ORDINALITY AS asked (tenant, place)")}"""
+_WITH_CHANGES = f"""{_ASKED} {_HEAD_ROWS} UNION ALL
+{_TENANT_ROWS.format(surplus_xid=f"xids[{MAX_CHANGED_ROWS + 1}]", asked="asked")} UNION ALL {_CHANGED_ROWS}"""
+
+
+def head_query(
+    previous: StoreHead | None, tenants: Mapping[str, Snapshot | None], id_offset: int
+) -> tuple[str, Sequence[object]]:
+    """Return the statement and its arguments. A name that can't be stored is sent as null and finds nothing."""
+    position = previous.position if previous else None
+    if not tenants:
+        return _HEAD_ROWS, (position,)
+    names = [tenant if is_searchable(tenant) else None for tenant in tenants]
+    sinces = [
+        text_of(raised(since, -id_offset)) if since and is_possible(since) else None for since in tenants.values()
+    ]
+    return (_WITH_CHANGES, (position, names, sinces)) if any(sinces) else (_WITH_TENANTS, (position, names))
+
+
+class HeadRows:
+    """The rows of a head query. history: None if the server refuses writes. id_offset: as stored on the server."""
+
+    def __init__(self, rows: Sequence[asyncpg.Record]) -> None:
+        self._rows: dict[tuple[int, int], list[Any]] = {}  # the driver types columns as Any
+        for key, group in groupby(rows, _kind_and_place):
+            self._rows.setdefault(key, []).extend(group)
+        if (_HEAD, 0) not in self._rows:
+            raise StorageFailed("the database has lost its horizon; restore it from a backup", ErrorCode.DATASTORE)
+        (self._head,) = self._rows[_HEAD, 0]
+        self._count = len(rows)
+        self.history: str | None = self._head[0]
+        self.id_offset = int(self._head[3])
+
+    def update(self, previous: StoreHead | None, tenants: Mapping[str, Snapshot | None]) -> StoreUpdate:
+        """Return the update for the arguments of the query.
+
+        Raises StorageFailed if the server counts transactions from a lower id than the data has.
+        """
+        history, position, horizon, _, _, _, newest, *_ = self._head
+        changed: Collection[str] | None = None
+        if previous and (previous.history, previous.position) == (history, position):
+            head, changed = previous, ()
+        else:
+            view = parse_snapshot(position)
+            ensure_counter(next_id=view.xmax, newest_id=newest or 0)
+            snapshot = raised(trimmed(view, newest or 0), self.id_offset)
+            head = StoreHead(history, snapshot, raised(parse_snapshot(horizon), self.id_offset), position)
+            if previous and previous.history == history:
+                changed = self._changed_tenants(parse_snapshot(previous.position), view)
+        if self._count > _MAX_ROWS_TOGETHER or (previous and previous.history != history):
+            tenants = dict.fromkeys(tenants)
+        updates = {name: self._tenant(place, since, head) for place, (name, since) in enumerate(tenants.items(), 1)}
+        return StoreUpdate(head, changed, updates)
+
+    def _changed_tenants(self, before: Snapshot, view: Snapshot) -> Collection[str] | None:
+        rows = self._rows.get((_TRANSACTION, 0), ())
+        ended = view.xmax - before.xmax + len(before.in_progress) - len(view.in_progress)
+        if len(rows) >= _MAX_TRANSACTIONS_BETWEEN or len({row[6] for row in rows}) != ended:
+            return None
+        return {row[0] for row in rows}
+
+    def _tenant(self, place: int, since: Snapshot | None, head: StoreHead) -> TenantUpdate:
+        ((version, _, _, _, _, _, deletion, surplus_xid, _, _),) = self._rows[_TENANT, place]
+        deleted_by = deletion + self.id_offset if deletion else 0
+        if head.horizon.sees(deleted_by):
+            deleted_by = 0
+        is_complete = (
+            since is not None
+            and surplus_xid is None
+            and is_possible(since)
+            and since.sees(deleted_by)
+            and since.covers(head.horizon)
+            and head.snapshot.covers(since)
+        )
+        return TenantUpdate(version or "", deleted_by, self._changes(place) if is_complete else None)
+
+    def _changes(self, place: int) -> Versions | None:
+        tuples, attributes = self._rows.get((_TUPLE, place), ()), self._rows.get((_ATTRIBUTE, place), ())
+        if len(tuples) + len(attributes) > MAX_CHANGED_ROWS:
+            return None
+        changes = Versions(
+            tuple([row[:8] for row in tuples]), tuple([attribute_version_of(row[:5] + row[6:8]) for row in attributes])
+        )
+        return raised_versions(changes, self.id_offset)

@@ -1,0 +1,203 @@
+"""Reads heads and row versions of the embedded store.
+
+The head comes from the timeline in memory. The file may be ahead of it, so every statement is bounded by the head.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import os
+from collections.abc import AsyncGenerator, Collection, Iterator, Mapping, Sequence
+from contextlib import suppress
+from itertools import product
+
+from ringward.model.errors import InvalidRequest, SnapshotExpired
+from ringward.model.snapshot import Snapshot
+from ringward.model.tuples import EntityRef
+from ringward.storage.encoding import attribute_version_of
+from ringward.storage.sqlite.feed import SqliteChangeReader
+from ringward.storage.sqlite.layout import CREATED, LIVE, ROWS_PER_COMMIT
+from ringward.storage.sqlite.reader import STATEMENT_COST, Execute, Reader, Row, Timeline, run_in_turns
+from ringward.storage.tables import ATTRIBUTES, TUPLES, Table
+from ringward.storage.versions import MAX_CHANGED_ROWS, MAX_ENTITY_ROWS, StoreHead, StoreUpdate, TenantUpdate, Versions
+
+_ROWS_PER_STATEMENT = 500  # about a millisecond
+_ROWS_PER_COUNT = 5000
+_MAX_COMMITS_BETWEEN = 1000  # two heads; beyond that, any tenant may have changed
+
+_CHANGED_TENANTS = """
+SELECT tenant FROM commits WHERE number > ? AND number <= ?
+UNION SELECT tenant FROM schemas WHERE sequence > ? AND sequence <= ?
+"""
+_SCHEMA_VERSION = "SELECT version FROM schemas WHERE tenant = ? AND sequence <= ? ORDER BY sequence DESC LIMIT 1"
+
+
+class _Statements:
+    """The statements for one table. ?1 is the tenant; ?2 is the commit to read at, except in ``count``."""
+
+    def __init__(self, table: Table) -> None:
+        name, key = table.name, table.indexes[0].columns
+        order = f"{', '.join(key)}, expired"
+        select = f"SELECT {', '.join(table.columns)}, {CREATED}, CASE WHEN expired <= ?2 THEN expired ELSE 0 END"
+        self.key_places = [table.columns.index(column) for column in key]
+        self.page = f"""
+        {select}, expired FROM {name} INDEXED BY {name}_by_entity
+        WHERE tenant = ?1 AND ({order}) > ({", ".join(f"?{3 + place}" for place in range(len(key) + 1))})
+        ORDER BY {order} LIMIT {_ROWS_PER_STATEMENT}"""
+        self.entity = f"""
+        {select} FROM {name} INDEXED BY {name}_by_entity
+        WHERE tenant = ?1 AND entity_type = ?3 AND entity_id = ?4 AND {CREATED} <= ?2 AND expired > ?2
+        ORDER BY {order} LIMIT {MAX_ENTITY_ROWS + 1}"""
+        # ?3 a commit, ?4 the row id to start behind, ?5 the row id to end before. A commit has one tenant.
+        by_id = f"id > ?4 AND id < ?5 ORDER BY id LIMIT {_ROWS_PER_STATEMENT}"
+        self.created = f"{select}, id FROM {name} WHERE {by_id}"
+        self.expired = f"""
+        {select}, id FROM {name} INDEXED BY {name}_by_expiry WHERE expired = ?3 AND expired < {LIVE} AND {by_id}"""
+        self.count = f"""
+        SELECT max(id), total(expired = {LIVE}) FROM (
+            SELECT id, expired FROM {name} INDEXED BY {name}_by_tenant WHERE tenant = ?1 AND id > ?2
+            ORDER BY id LIMIT {_ROWS_PER_COUNT}
+        )"""  # noqa: S608 - names are constants
+
+
+_TABLES = _TUPLES, _ATTRIBUTES = _Statements(TUPLES), _Statements(ATTRIBUTES)
+
+
+class SqliteVersionReader:
+    """Implements ``VersionReader``. Each opening begins a new history, since the file may have been replaced."""
+
+    def __init__(self, reader: Reader, timeline: Timeline, feed: SqliteChangeReader) -> None:
+        self._reader = reader
+        self._timeline = timeline
+        self._feed = feed
+        self.history = os.urandom(8).hex()
+
+    async def read_head(self, previous: StoreHead | None, tenants: Mapping[str, Snapshot | None]) -> StoreUpdate:
+        """See VersionReader. Reads nothing from the file if nothing was committed and no tenant is asked for."""
+        self._reader.ensure_open()
+        if previous and previous.history != self.history:
+            previous, tenants = None, dict.fromkeys(tenants)
+        while (update := await self._try_head(previous, tenants)) is None:  # noqa: ASYNC110 - waits for a thread
+            await asyncio.sleep(0.001)
+        return update
+
+    async def count(self, tenant: str, limit: int) -> int:
+        """See ``VersionReader.count_versions``."""
+        count = 0
+        for table in _TABLES:
+            after = -1
+            while after is not None and count < limit:
+                ((after, live),) = self._reader.rows(table.count, (_or_null(tenant), after))
+                count += int(live)
+                await asyncio.sleep(0)
+        return min(count, limit)
+
+    async def scan(self, tenant: str, snapshot: Snapshot) -> AsyncGenerator[Versions]:
+        """See ``VersionReader.scan_versions``."""
+        number = self._timeline.number_of(snapshot)
+        for table in _TABLES:
+            after: list[object] = [*("" for _ in table.key_places), 0]
+            while True:
+                rows = self._reader.rows(table.page, (_or_null(tenant), number, *after))
+                await self._ensure_complete(tenant, snapshot)
+                if seen := [row[:-1] for row in rows if row[-3] <= number]:
+                    yield _versions(seen, ()) if table is _TUPLES else _versions((), seen)
+                if len(rows) < _ROWS_PER_STATEMENT:
+                    break
+                after = [rows[-1][place] for place in (*table.key_places, -1)]
+                await asyncio.sleep(0)
+
+    async def read(self, tenant: str, snapshot: Snapshot, entities: Sequence[EntityRef]) -> Sequence[Versions | None]:
+        """See ``VersionReader.read_versions``."""
+        number = self._timeline.number_of(snapshot)
+        found: list[Versions | None] = []
+
+        def steps_of(execute: Execute) -> Iterator[int]:
+            for entity in entities:
+                scope = (_or_null(tenant), number, *map(_or_null, entity))
+                tuples, attributes = (execute(table.entity, scope).fetchall() for table in _TABLES)
+                count = len(tuples) + len(attributes)
+                found.append(_versions(tuples, attributes) if count <= MAX_ENTITY_ROWS else None)
+                yield 2 * STATEMENT_COST + count
+
+        await run_in_turns(self._reader, self._timeline, number, steps_of)
+        await self._ensure_complete(tenant, snapshot)
+        return found
+
+    async def _ensure_complete(self, tenant: str, snapshot: Snapshot) -> None:
+        if _or_null(tenant) is not None:
+            await self._feed.ensure_kept(tenant, snapshot)
+        self._timeline.ensure_readable(snapshot.xmax - 1)
+
+    async def _try_head(self, previous: StoreHead | None, tenants: Mapping[str, Snapshot | None]) -> StoreUpdate | None:
+        """Return None if a tenant deletion or a garbage collection may have removed rows during the read."""
+        horizon = self._timeline.horizon
+        number, schema = self._timeline.state
+        position = f"{number}:{schema}:{horizon}"
+        changed: Collection[str] | None
+        if previous and previous.position == position:
+            head, changed = previous, ()
+        else:
+            head = StoreHead(self.history, Snapshot.at_commit(number), Snapshot.at_commit(horizon), position)
+            changed = self._changed_tenants(previous, number, schema) if previous else None
+        updates = {}
+        for tenant, since in tenants.items():
+            if _or_null(tenant) is None:
+                updates[tenant] = TenantUpdate("", 0, Versions() if since else None)
+                continue
+            versions = self._reader.rows(_SCHEMA_VERSION, (tenant, schema))
+            changes = None
+            with suppress(SnapshotExpired, InvalidRequest):
+                if since and head.snapshot.covers(since):
+                    changes = await self._changes(tenant, self._timeline.number_of(since), number)
+            deleted_by = self._feed.deletion_after(tenant, horizon)
+            if deleted_by > number:
+                return None
+            updates[tenant] = TenantUpdate(versions[0][0] if versions else "", deleted_by, changes)
+        return StoreUpdate(head, changed, updates) if horizon == self._timeline.horizon else None
+
+    def _changed_tenants(self, previous: StoreHead, number: int, schema: int) -> Collection[str] | None:
+        first, first_schema, _ = map(int, previous.position.split(":"))
+        if first < self._timeline.horizon or number - first + schema - first_schema > _MAX_COMMITS_BETWEEN:
+            return None
+        rows = self._reader.rows(_CHANGED_TENANTS, (first, number, first_schema, schema))
+        if schema != first_schema and self._timeline.deletion > number:  # it may have removed the new schemas
+            return None
+        return {tenant for (tenant,) in rows}
+
+    async def _changes(self, tenant: str, first: int, last: int) -> Versions | None:
+        """Return the changes after one commit up to another; None if there are too many. Raises SnapshotExpired."""
+        numbers = self._feed.numbers_between(tenant, first, last, MAX_CHANGED_ROWS + 1) if first < last else ()
+        if not numbers or len(numbers) > MAX_CHANGED_ROWS:
+            return None if numbers else Versions()
+        found: tuple[list[Row], list[Row]] = [], []
+
+        def steps_of(execute: Execute) -> Iterator[int]:
+            for number, (table, versions) in product(numbers, zip(_TABLES, found, strict=True)):
+                for statement, start, end in ((table.created, number, number + 1), (table.expired, 0, first + 1)):
+                    after = start * ROWS_PER_COMMIT - 1
+                    while True:
+                        rows = execute(statement, (tenant, last, number, after, end * ROWS_PER_COMMIT)).fetchall()
+                        versions.extend([row[:-1] if table is _TUPLES else attribute_version_of(row) for row in rows])
+                        if sum(map(len, found)) > MAX_CHANGED_ROWS:
+                            return
+                        yield STATEMENT_COST + len(rows)
+                        if len(rows) < _ROWS_PER_STATEMENT:
+                            break
+                        after = rows[-1][-1]
+
+        await run_in_turns(self._reader, self._timeline, first, steps_of)
+        return Versions(tuple(found[0]), tuple(found[1])) if sum(map(len, found)) <= MAX_CHANGED_ROWS else None
+
+
+def _versions(tuples: Sequence[Row], attributes: Sequence[Row]) -> Versions:
+    return Versions(tuples, [attribute_version_of(row) for row in attributes])
+
+
+def _or_null(text: str) -> str | None:
+    """Return None, which matches no row, for text that is not valid Unicode."""
+    try:
+        text.encode()
+    except UnicodeEncodeError:
+        return None
+    return text

@@ -1,0 +1,195 @@
+"""Heads, scans and reads of row versions."""
+
+from __future__ import annotations
+
+import asyncio
+
+import pytest
+
+from ringward.model.errors import SnapshotExpired, Unavailable
+from ringward.model.snapshot import Snapshot
+from ringward.model.tuples import EntityRef, RelationTuple
+from ringward.storage.base import Changeset, Storage
+from ringward.storage.versions import MAX_CHANGED_ROWS, MAX_ENTITY_ROWS, TenantUpdate, Versions
+from tests.conformance.examples import EVERY_TUPLE, attributes, tuples
+
+ANN, BOB, TEAM = tuples("doc:1#viewer@user:ann", "doc:1#viewer@user:bob", "doc:1#viewer@group:a#member")
+SMALL, LARGE = attributes("doc:1$size|integer:1", "doc:1$size|integer:2")
+DOC = EntityRef("doc", "1")
+
+
+def viewers(count: int, doc: str = "1") -> list[RelationTuple]:
+    return [RelationTuple("doc", doc, "viewer", "user", f"{number:06}", "") for number in range(count)]
+
+
+def xid(written: Snapshot) -> int:
+    return written.xmax - 1
+
+
+async def scanned(store: Storage, snapshot: Snapshot, tenant: str = "t1") -> Versions:
+    pages = [page async for page in store.scan_versions(tenant, snapshot)]
+    return Versions([row for page in pages for row in page.tuples], [row for page in pages for row in page.attributes])
+
+
+async def update_since(store: Storage, since: Snapshot | None) -> TenantUpdate:
+    return (await store.read_head(None, {"t1": since})).tenants["t1"]
+
+
+async def test_first_head_shows_all_writes_and_the_latest_schema(store: Storage) -> None:
+    await store.write_schema("t1", "first")
+    version = await store.write_schema("t1", "second")
+    written = await store.write("t1", [Changeset([ANN])])
+    head, changed, tenants = await store.read_head(None, {"t1": None, "other": None})
+    assert head.snapshot.covers(written)
+    assert changed is None
+    assert tenants == {"t1": TenantUpdate(version, 0, None), "other": TenantUpdate("", 0, None)}
+
+
+async def test_repeated_head_reads_notice_schema_and_data_writes(store: Storage) -> None:
+    head, version = (await store.read_head(None, {})).head, ""
+    for item in (ANN, BOB):
+        for _ in range(3):
+            head, _, tenants = await store.read_head(head, {"t1": head.snapshot})
+            assert tenants == {"t1": TenantUpdate(version, 0, Versions())}
+        await store.write("other", [Changeset([item])])
+        head, changed, _ = await store.read_head(head, {})
+        assert changed is None or "other" in changed
+        version = await store.write_schema("t1", "text")
+        head, changed, _ = await store.read_head(head, {})
+        assert changed is None or "t1" in changed
+
+
+async def test_changes_have_each_version_once(store: Storage) -> None:
+    first = await store.write("t1", [Changeset([ANN, TEAM], [SMALL])])
+    second = await store.write("t1", [Changeset([BOB, TEAM], [LARGE], [ANN])])
+    await store.write("other", [Changeset([ANN], [SMALL])])
+    third = await store.write("t1", [Changeset([ANN], tuples_deleted=[BOB])])
+    changes = (await update_since(store, first)).changes
+    assert changes is not None
+    one, two, three = map(xid, (first, second, third))
+    assert sorted(changes.tuples) == [(*ANN, one, two), (*ANN, three, 0), (*BOB, two, three)]
+    assert sorted(changes.attributes) == [(*SMALL, one, two), (*LARGE, two, 0)]
+
+
+async def test_too_many_changes_affect_only_their_tenant(store: Storage) -> None:
+    start = await store.write("t1", [])
+    second = await store.write("t1", [Changeset(attributes_written=[SMALL])])
+    await store.write("t1", [Changeset(viewers(MAX_CHANGED_ROWS))])
+    written = await store.write("other", [Changeset([ANN])])
+    tenants = (await store.read_head(None, {"t1": start, "other": start})).tenants
+    assert tenants["t1"].changes is None
+    assert tenants["other"].changes == Versions(((*ANN, xid(written), 0),))
+    changes = (await update_since(store, second)).changes
+    assert changes is not None
+    assert len(set(changes.tuples)) == MAX_CHANGED_ROWS
+
+
+@pytest.mark.parametrize(
+    "since",
+    [Snapshot(0, 0), Snapshot(2**40, 2**40), Snapshot(2**70, 2**70), Snapshot(5, 3), Snapshot(1, 2, frozenset({9}))],
+)
+async def test_foreign_snapshot_has_no_changes(store: Storage, since: Snapshot) -> None:
+    await store.write("t1", [Changeset([ANN])])
+    assert (await update_since(store, since)).changes is None
+
+
+async def test_head_of_another_history_has_no_changes(store: Storage) -> None:
+    head = (await store.read_head(None, {})).head
+    update = await store.read_head(head._replace(history="another"), {"t1": head.snapshot})
+    assert (update.head.history, update.changed, update.tenants["t1"].changes) == (head.history, None, None)
+
+
+@pytest.mark.parametrize("name", ["a\0b", "\ud800"], ids=["nul", "surrogate"])
+async def test_unstorable_name_finds_nothing_and_does_not_fail_others(store: Storage, name: str) -> None:
+    start = await store.write("t1", [])
+    written = await store.write("t1", [Changeset([ANN])])
+    tenants = (await store.read_head(None, {name: start, "t1": start})).tenants
+    assert tenants[name] == TenantUpdate("", 0, Versions())
+    assert tenants["t1"].changes == Versions(((*ANN, xid(written), 0),))
+    assert await store.count_versions(name, 10) == 0
+    assert await scanned(store, written, name) == ([], [])
+    found = await store.read_versions("t1", written, [EntityRef("doc", name), DOC])
+    assert found == [Versions([], []), Versions([(*ANN, xid(written), 0)], [])]
+
+
+async def test_tenant_deletion_is_reported_until_the_horizon_passes_it(store: Storage) -> None:
+    await store.write_schema("t1", "text")
+    before = await store.write("t1", [Changeset([ANN])])
+    await store.delete_tenant("t1")
+    head, _, tenants = await store.read_head(None, {"t1": before})
+    assert tenants["t1"] == TenantUpdate("", xid(head.snapshot), None)
+    assert await update_since(store, head.snapshot) == TenantUpdate("", xid(head.snapshot), Versions())
+    with pytest.raises(SnapshotExpired):
+        await store.read_versions("t1", before, [DOC])
+    report = await store.collect_garbage(0)
+    head, _, tenants = await store.read_head(head, {"t1": before})
+    assert head.horizon == report.horizon
+    assert tenants["t1"] == TenantUpdate("", 0, None)
+
+
+async def test_scan_is_sorted_and_hides_later_transactions(store: Storage) -> None:
+    one = xid(await store.write("t1", [Changeset([TEAM, BOB, ANN], [SMALL])]))
+    await store.write("t2", [Changeset([ANN], [SMALL])])
+    second = await store.write("t1", [Changeset([], [LARGE], [ANN])])
+    await store.write("t1", [Changeset([ANN], [SMALL], [BOB])])
+    assert await scanned(store, second) == (
+        [(*ANN, one, xid(second)), (*BOB, one, 0), (*TEAM, one, 0)],
+        [(*SMALL, one, xid(second)), (*LARGE, xid(second), 0)],
+    )
+
+
+async def test_scan_yields_each_version_once_while_rows_expire(store: Storage) -> None:
+    first, *items = viewers(2100)  # one version, then pairs: pages end between the versions of a tuple
+    sizes = [SMALL._replace(entity_id=item.subject_id) for item in items]
+    one = xid(await store.write("t1", [Changeset([first, *items], sizes)]))
+    at = await store.write("t1", [Changeset(tuples_deleted=items), Changeset(items)])
+    pages = []
+    async for page in store.scan_versions("t1", at):
+        pages.append(page)
+        await store.delete("t1", EVERY_TUPLE, None)
+    pairs = [(*item, *span) for item in items for span in ((one, xid(at)), (xid(at), 0))]
+    assert [row for page in pages for row in page.tuples] == [(*first, one, 0), *pairs]
+    assert [row for page in pages for row in page.attributes] == [(*size, one, 0) for size in sizes]
+
+
+@pytest.mark.parametrize("cause", ["collection", "deletion"])
+async def test_scan_fails_if_its_rows_are_removed(store: Storage, cause: str) -> None:
+    pages = store.scan_versions("t1", await store.write("t1", [Changeset(viewers(2100))]))
+    await anext(pages)
+    await store.delete("t1", EVERY_TUPLE, None)
+    await (store.collect_garbage(0) if cause == "collection" else store.delete_tenant("t1"))
+    with pytest.raises(SnapshotExpired):
+        await anext(pages)
+
+
+async def test_count_has_live_rows_up_to_the_limit(store: Storage) -> None:
+    await store.write("t1", [Changeset([ANN, *viewers(5100)], [SMALL])])
+    await store.write("t1", [Changeset([], [LARGE], [ANN])])
+    await store.write("t2", [Changeset([ANN])])
+    assert [await store.count_versions("t1", limit) for limit in (0, 7, 2**40)] == [0, 7, 5101]
+
+
+async def test_read_returns_the_visible_versions_to_each_caller(store: Storage) -> None:
+    one = xid(await store.write("t1", [Changeset([TEAM, BOB, ANN], [SMALL])]))
+    at = await store.write("t1", [Changeset([], [LARGE], [ANN])])
+    await store.write("t1", [Changeset([ANN], [SMALL], [BOB])])
+    missing = [EntityRef("doc", f"x{number}") for number in range(600)]
+    found = await asyncio.gather(
+        *(store.read_versions("t1", at, some) for some in ([DOC], [DOC, DOC], [*missing, DOC]))
+    )
+    doc = Versions([(*BOB, one, 0), (*TEAM, one, 0)], [(*LARGE, xid(at), 0)])
+    assert found == [[doc], [doc, doc], [*[Versions([], [])] * 600, doc]]
+
+
+async def test_read_returns_none_for_an_entity_with_too_many_rows(store: Storage) -> None:
+    at = await store.write("t1", [Changeset(viewers(MAX_ENTITY_ROWS) + viewers(MAX_ENTITY_ROWS, "2"), [SMALL])])
+    wide, full = await store.read_versions("t1", at, [DOC, EntityRef("doc", "2")])
+    assert wide is None
+    assert full == Versions([(*item, xid(at), 0) for item in viewers(MAX_ENTITY_ROWS, "2")], [])
+
+
+async def test_closed_store_reads_no_head(store: Storage) -> None:
+    head = (await store.read_head(None, {})).head
+    await store.close()
+    with pytest.raises(Unavailable):
+        await store.read_head(head, {})
