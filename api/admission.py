@@ -35,9 +35,6 @@ class CallOrigin(NamedTuple):
     authorization: str | None = None
 
 
-_ADMITTED = CallOrigin("")
-
-
 class AdmissionControl:
     """Authenticates and limits calls, except those of health: a load balancer has no key, and must reach a busy node.
 
@@ -79,58 +76,39 @@ class AdmissionControl:
         """Where calls of an RPC have their places."""
         return self.streams if rpc in self._streaming else self.calls
 
-    def admission_of(self, places: ConcurrencyLimit) -> Admission:
-        """The context of a call that was admitted at once to one of these places, which it gives back."""
-        return Admission(_ADMITTED, self, places, is_in=True)
-
-    def admit_at_once(self, rpc: str, call: CallHead, places: ConcurrencyLimit) -> bool:
-        """Admit a call if that takes no waiting; whoever ends it gives the place back. Raises LimitExceeded.
-
-        False if it has to wait, or if it is not known to be authenticated: nothing is counted then, and ``admitted``
-        decides. places: those of the RPC.
-        """
-        if not self._knows(call):
-            return False
+    def admit(self, rpc: str) -> None:
+        """Admit a unary call if ``can_decide``; the caller gives its place in ``calls`` back. Raises LimitExceeded."""
         if self.bucket.per_s > 0:
             self.bucket.take(rpc)
-        places.take(rpc)
-        return True
+        self.calls.take(rpc)
 
-    def admit_all_at_once(self, calls: int, call: CallHead, places: ConcurrencyLimit) -> bool:
-        """``admit_at_once`` for so many calls with the same ``authorization``; False if it is not possible for all."""
-        if not self._knows(call) or not places.take_all(calls):
+    def admit_all(self, calls: int) -> bool:
+        """``admit`` for several calls; False, and none is admitted, if there is no room for all."""
+        if not self.calls.take_all(calls):
             return False
         if self.bucket.take_all(calls):
             return True
-        places.give_back(calls)
+        self.calls.give_back(calls)
         return False
 
-    def _knows(self, call: CallHead) -> bool:
-        """True if a call is known to be authenticated, and only limits of this node can refuse it."""
+    def can_decide(self, call: CallHead) -> bool:
+        """True if admission takes no waiting: the call is known to be authenticated, and all limits are local."""
         if self.cluster_limit is not None:
             return False
         return self._lets_all_in or self.authenticator.knows(call.header("authorization"))
 
 
 class Admission:
-    """The admission of one call, as a context. A class takes 1.6 µs with all limits; an empty generator takes 2.2 µs.
+    """The admission of one call, as a context. A class takes 1.6 µs with all limits, an empty generator 2.2."""
 
-    is_in: it was admitted at once, and only its place is to be given back.
-    """
+    __slots__ = ("_call", "_control", "_places")
 
-    __slots__ = ("_call", "_control", "_is_in", "_places")
-
-    def __init__(
-        self, call: CallOrigin, control: AdmissionControl, places: ConcurrencyLimit, *, is_in: bool = False
-    ) -> None:
+    def __init__(self, call: CallOrigin, control: AdmissionControl, places: ConcurrencyLimit) -> None:
         self._call = call
         self._control = control
         self._places = places
-        self._is_in = is_in
 
     async def __aenter__(self) -> None:
-        if self._is_in:
-            return
         try:
             await self._control.authenticator.authenticate(self._call.authorization)
         except Unauthenticated:

@@ -8,12 +8,14 @@ from __future__ import annotations
 
 from typing import NamedTuple
 
+import structlog
 from google.protobuf.any_pb2 import Any as PackedAny
 from google.protobuf.message import Message
 from google.rpc.error_details_pb2 import ErrorInfo, RequestInfo, RetryInfo
 from google.rpc.status_pb2 import Status
 from grpc import StatusCode
 
+from ringward.api.observation import CallRecord
 from ringward.model.current_call import current_call
 from ringward.model.errors import (
     AuthzError,
@@ -30,6 +32,9 @@ from ringward.model.errors import (
     Unauthenticated,
     Unavailable,
 )
+from ringward.transport.calls import Call
+
+log = structlog.get_logger(__name__)
 
 ERROR_DOMAIN = "ringward"
 _MOST_EXPLAINED = 1_000  # characters, of up to four bytes each
@@ -123,6 +128,20 @@ def rich_status(error: AuthzError) -> Status:
         details += _where_to_look()
     number: int = status_of(error).grpc.value[0]
     return Status(code=number, message=message_of(error), details=details)
+
+
+def fail_call(rpc: str, call: Call, record: CallRecord, error: Exception) -> None:
+    """End a gRPC call with the status of an error. A bug is logged: its traceback is not for clients."""
+    if isinstance(error, AuthzError):
+        if isinstance(error, StorageFailed):
+            log.error("the store failed", method=rpc, error=str(error))
+        code, text, status = status_of(error).grpc, message_of(error), rich_status(error)
+    else:
+        log.error("call failed", method=rpc, exc_info=error)
+        status = status_of_bug()
+        code, text = StatusCode.INTERNAL, status.message
+    record.failed(code, error)
+    call.fail(code, text, status.SerializeToString())
 
 
 def status_of_bug() -> Status:

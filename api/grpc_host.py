@@ -9,29 +9,27 @@ from __future__ import annotations
 import math
 from collections.abc import AsyncIterator, Iterator, Mapping
 from contextlib import asynccontextmanager
+from functools import partial
 
-import structlog
 from google.protobuf.message import Message
-from grpc import StatusCode
 
 from ringward.api.addresses import local_address, wanted_address
 from ringward.api.admission import Admission, AdmissionControl, CallOrigin
-from ringward.api.batches import CheckBatches
+from ringward.api.batched_call import CheckRoute
+from ringward.api.check_handler import CheckHandler
 from ringward.api.context import REFLECTION_SERVICES, ApiContext
-from ringward.api.errors import message_of, rich_status, status_of, status_of_bug
+from ringward.api.errors import fail_call
+from ringward.api.grpc_checks import GrpcChecks
 from ringward.api.headers import reason_headers, staleness_bound_of, staleness_headers, want_reason
-from ringward.api.observation import CallRecord, EdgeTransport, Observation
+from ringward.api.observation import EdgeTransport, Observation
 from ringward.api.reflection import Reflection
 from ringward.api.services import StreamEndpoint, UnaryEndpoint
 from ringward.api.time_limits import TimeLimits
 from ringward.api.tls import ListenerTls
 from ringward.model.current_call import EXACT, CallStaleness, time_limited
-from ringward.model.errors import AuthzError, StorageFailed
 from ringward.transport.calls import SMALL_MESSAGE_BYTES, Bounds, Call, Handle, Method, MethodKind, Transport
 from ringward.transport.fair_limit import FairLimit
 from ringward.transport.health import CHECK_HEALTH, WATCH_HEALTH, HealthService
-
-log = structlog.get_logger(__name__)
 
 CALLS_PER_CONNECTION = 1_024
 """At once; more wait at the client. What is not admitted yet is bounded by nothing else."""
@@ -130,14 +128,10 @@ class GrpcHost:
     def _unary_method(self, endpoint: UnaryEndpoint) -> Method:
         name, admission, observation = endpoint.rpc.name, self._context.admission, self._context.observation
         handler = UnaryHandler(endpoint, admission, observation)
-        if (cached := endpoint.cached) is None:
+        if not isinstance(endpoint.handler, CheckHandler):
             return Method(name, handler.handle)
-        records = observation.of_batched(EdgeTransport.GRPC, name)
-        return Method(
-            name,
-            handler.handle,
-            batched=lambda transport: CheckBatches(endpoint, cached, admission, records, handler, transport),
-        )
+        route = CheckRoute(name, endpoint.handler, admission, observation.records_of(EdgeTransport.GRPC, name))
+        return Method(name, handler.handle, batched=partial(GrpcChecks, route, endpoint.read))
 
     def _open_method(self, name: str, handle: Handle, kind: MethodKind) -> Method:
         """A method of health or reflection.
@@ -167,7 +161,7 @@ class GrpcHost:
                 try:
                     await handle(call)
                 except Exception as error:
-                    fail(name, call, record, error)
+                    fail_call(name, call, record, error)
 
         return handle_observed
 
@@ -182,14 +176,10 @@ class UnaryHandler:
         self._admission = admission
 
     async def handle(self, call: Call) -> None:
-        """Handle a call from its beginning."""
-        await self.handle_observed(call, self._observe(call))
-
-    async def handle_observed(self, call: Call, record: CallRecord, admission: Admission | None = None) -> None:
-        """Handle a call that has a record. admission: if it was admitted, too. Raises nothing but cancellation."""
-        with record:
+        """Handle a call. Raises nothing but cancellation."""
+        with self._observe(call) as record:
             try:
-                async with admission or admitted(self._rpc, self._admission, call):
+                async with admitted(self._rpc, self._admission, call):
                     want_reason(call, self._admission.insight_right)
                     with time_limited(call.time_left_s()):
                         bound = staleness_bound_of(call, self._admission.staleness)
@@ -202,30 +192,12 @@ class UnaryHandler:
                                 metadata = staleness_headers()
                 call.reply(response.SerializeToString(), (*metadata, *reason_headers(call)))
             except Exception as error:
-                fail(self._rpc, call, record, error)
-
-    def fail(self, call: Call, record: CallRecord, error: Exception) -> None:
-        """End a call that has a record with the status of an error."""
-        fail(self._rpc, call, record, error)
+                fail_call(self._rpc, call, record, error)
 
 
 def admitted(rpc: str, admission: AdmissionControl, call: Call) -> Admission:
     """The admission of a call, see ``AdmissionControl.admitted``."""
     return admission.admitted(CallOrigin(rpc, call.header("authorization")))
-
-
-def fail(rpc: str, call: Call, record: CallRecord, error: Exception) -> None:
-    """End a call with the status of an error. A bug is logged: its traceback is not for clients."""
-    if isinstance(error, AuthzError):
-        if isinstance(error, StorageFailed):
-            log.error("the store failed", method=rpc, error=str(error))
-        code, text, status = status_of(error).grpc, message_of(error), rich_status(error)
-    else:
-        log.error("call failed", method=rpc, exc_info=error)
-        status = status_of_bug()
-        code, text = StatusCode.INTERNAL, status.message
-    record.failed(code, error)
-    call.fail(code, text, status.SerializeToString())
 
 
 def _streaming(endpoint: StreamEndpoint, admission: AdmissionControl) -> Handle:

@@ -6,7 +6,6 @@ Metrics and traces look on from here: they see calls that were turned away, stre
 from __future__ import annotations
 
 from collections.abc import Callable, Sequence
-from contextvars import Context, copy_context
 from enum import Enum
 from functools import partial
 from time import perf_counter
@@ -41,15 +40,13 @@ class CallHead(Protocol):
 class RpcObserver(Protocol):
     """Looks on at the calls of one RPC that come by one transport. Must not raise; each call waits for it.
 
-    An observer may have two attributes that spare calls in batches the making of a context. only_sets_context: if True,
-    ``began`` does nothing else. uses_context: if False, it neither sets nor reads anything there.
+    An observer whose ``began`` only sets context variables says so with ``only_sets_context = True``.
     """
 
     def began(self, call: CallHead) -> Ended | None:
         """A call has come, and nothing of it was looked at yet; gives what is to be called at its end, if anything.
 
-        What this sets in the context holds for all that is done for the call. The end is told in that context too, but
-        for calls that were answered together with others (``api.batches``).
+        What this sets in the context holds for all that is done for the call. The end is reported in that context too.
         """
 
 
@@ -109,38 +106,23 @@ class Observation:
         """What makes a record of each call of an RPC, when it begins."""
         return partial(CallRecord, tuple(observer.of(transport, rpc).began for observer in self._observers))
 
-    def of_batched(self, transport: EdgeTransport, rpc: str) -> BatchedRecords:
-        """The same for calls that have no task of their own, at least at first."""
-        return BatchedRecords([observer.of(transport, rpc) for observer in self._observers])
+    def records_of(self, transport: EdgeTransport, rpc: str) -> RpcRecords:
+        """The same for an RPC whose calls may also begin in groups."""
+        return RpcRecords([observer.of(transport, rpc) for observer in self._observers])
 
 
-class BatchedRecords:
-    """Makes the records of calls of an RPC that begin without a task, each with the context it is to be served in.
-
-    Most calls in a batch are answered without anything being done for them, so a context is made as late as possible:
-    for observers that need one (``uses_context``) when a call begins, else when it is served alone.
-    """
+class RpcRecords:
+    """Makes the records of an RPC's calls. begin: makes the record of a single call."""
 
     def __init__(self, observers: Sequence[RpcObserver]) -> None:
-        self._begins = tuple(observer.began for observer in observers)
+        self.begin = partial(CallRecord, tuple(observer.began for observer in observers))
         self._only_context = tuple(each.began for each in observers if getattr(each, "only_sets_context", False))
-        self._others = tuple(begin for begin in self._begins if begin not in self._only_context)
-        self._needs_context = any(
-            getattr(each, "uses_context", True) for each in observers if each.began not in self._only_context
-        )
         others = [each for each in observers if each.began not in self._only_context]
         self._groups = cast("Sequence[GroupObserver]", others)
         self.may_begin_together = all(hasattr(each, "began_together") for each in others)
         """False if an observer has to see each call."""
         self.tell_apart = tuple(name for each in others if (name := getattr(each, "tells_apart", None)))
         """Headers by which calls that begin together must not differ."""
-
-    def begin(self, call: CallHead) -> tuple[CallRecord, Context | None]:
-        """The record of a call that has come, and its context if there is one already."""
-        if not self._needs_context:
-            return CallRecord(self._others, call), None
-        context = copy_context()
-        return context.run(CallRecord, self._begins, call), context
 
     def must_see_each(self, call: CallHead, calls: int) -> bool:
         """True if each of so many calls, alike in their headers, has to ``begin`` by itself, at once."""
@@ -150,12 +132,11 @@ class BatchedRecords:
         """The record of so many calls that have come together."""
         return GroupRecord(self._groups, calls)
 
-    def context_of(self, call: CallHead) -> Context:
-        """The context for serving a call that began without one."""
-        context = copy_context()
+    def split(self, group: GroupRecord, call: CallHead) -> CallRecord:
+        """The record of a call that leaves its group and continues in the current context."""
         for begin in self._only_context:
-            context.run(begin, call)
-        return context
+            begin(call)
+        return group.of_one(call)
 
 
 class GroupRecord:

@@ -9,7 +9,7 @@ from __future__ import annotations
 
 import asyncio
 import re
-from collections.abc import AsyncGenerator, Awaitable, Callable, Iterator, Mapping, Sequence
+from collections.abc import AsyncGenerator, Awaitable, Callable, Iterator, Mapping
 from contextlib import aclosing
 from dataclasses import dataclass
 from functools import lru_cache, partial, wraps
@@ -19,7 +19,6 @@ from google.protobuf.descriptor import MethodDescriptor, ServiceDescriptor
 from google.protobuf.message import DecodeError, Message
 from google.protobuf.message_factory import GetMessageClass
 
-from ringward.api.observation import CallHead
 from ringward.api.streams import Responses, ResponseStream, StreamOpened, pour
 from ringward.api.traces import describe
 from ringward.api.validation import check_fields
@@ -30,7 +29,7 @@ from ringward.telemetry.spans import current_span
 
 REMEMBERED = 10_000  # requests of an RPC, about 1 KiB each
 MOST_BYTES_REMEMBERED = 512  # of one that is remembered; larger ones bring contexts along, which hardly come again
-_MOST_BYTES_AT_ONCE = 16 * 1024  # read without a thread, in five milliseconds at most
+MOST_BYTES_AT_ONCE = 16 * 1024  # read without a thread, in five milliseconds at most
 _VERBS_OF_WRITES = ("Write", "PartialWrite", "Delete", "Run", "Create")
 
 F = TypeVar("F", bound=Callable[..., Any])
@@ -65,55 +64,6 @@ class Rpc:
         except DecodeError as error:
             name = self.request_type.DESCRIPTOR.full_name
             raise InvalidRequest(f"the body is not a {name} message") from error
-
-
-class CachedAnswers(Protocol):
-    """Answers requests of an RPC from a cache, without awaiting, once a snapshot is read that many of them share.
-
-    sees_calls: whether ``given_again`` wants the calls, too, in which responses are given again.
-    """
-
-    sees_calls: bool
-
-    def tell_ahead(self, put: Callable[[bytes, bytes, str, object, object], None]) -> None:
-        """Have ``put`` called with answers found before somebody asked: see ``native.KnownAnswers.put``."""
-
-    def tenant_of(self, request: Any) -> str | None:
-        """The tenant whose newest snapshot a request is answered at; None if it takes more than a cached answer.
-
-        It depends on the request alone, and is remembered.
-        """
-
-    def may_know(self, request: Any) -> bool:
-        """False if nothing is cached for such a request, asked anew for each call."""
-
-    async def latest(self, tenant: str, callers: int) -> Any:
-        """What ``find`` needs of a tenant, read after the call, for so many requests. Raises AuthzError."""
-
-    def confirm(self, tenant: str, callers: int, tell: Callable[[Any | None], None]) -> bool:
-        """Find out whether the newest snapshot that is known still is the newest, for so many requests.
-
-        Calls ``tell``, at once or later, with the same as ``latest`` gives; with None if the snapshot has to be read.
-        False if that is so from the start: then ``tell`` is not called.
-        """
-
-    def find(self, request: Any, latest: Any, call: CallHead, began_s: float) -> bytes | None:
-        """The response in its wire form if the answer is cached, else None. began_s: of the call, by perf_counter."""
-
-    def state_of(self, latest: Any) -> object:
-        """What answers depend on: a response found before is still right while this is the same object."""
-
-    def mark_of(self, request: Any, latest: Any) -> object:
-        """What ``count_given`` needs to know of a request, for which ``find`` has just found an answer."""
-
-    def count_given(self, marks: Sequence[Any]) -> None:
-        """Count responses that were given again without looking for them, by the marks of their requests."""
-
-    def may_give_again(self, calls: int) -> bool:
-        """False if ``find`` has to be called for each of so many calls."""
-
-    def given_again(self, given: Sequence[tuple[Any, CallHead]], began_s: float) -> None:
-        """Note in which calls responses were given again, each with the mark of its request."""
 
 
 class _Taking(Protocol):
@@ -185,38 +135,35 @@ class Reading:
 
 async def parsed_off_loop(given: T, form: Callable[[T], R], size_bytes: int) -> R:
     """The result of ``form`` for (a part of) a request, computed on a thread if it is large. Raises as ``form``."""
-    return form(given) if size_bytes <= _MOST_BYTES_AT_ONCE else await asyncio.to_thread(form, given)
+    return form(given) if size_bytes <= MOST_BYTES_AT_ONCE else await asyncio.to_thread(form, given)
 
 
 class UnaryEndpoint:
     """An RPC with one response.
 
     handler: takes the message, or the result of its declared conversion (``takes``).
-    cached: takes the same and answers from the cache, or gives None.
     """
 
-    def __init__(
-        self, rpc: Rpc, handler: Callable[[Any], Awaitable[Message]], cached: CachedAnswers | None = None
-    ) -> None:
+    def __init__(self, rpc: Rpc, handler: Callable[[Any], Awaitable[Message]]) -> None:
         self.rpc = rpc
-        self.cached = cached
-        self._handler = handler
+        self.handler = handler
         self._reading = Reading(rpc.parse, handler)
         self.read = self._reading.of_bytes
+        self.read_message = self._reading.of_message
 
     async def answer(self, request: Message) -> Message:
         """Validate, then answer. Raises AuthzError, and nothing else but bugs and cancellation."""
         taken = await parsed_off_loop(request, self._reading.of_message, request.ByteSize())
         if (span := current_span()) is not None:
             describe(span, taken)
-        return await self._handler(taken)
+        return await self.handler(taken)
 
     async def answer_bytes(self, raw: bytes) -> Message:
         """The same for a request in its wire form."""
         taken = await parsed_off_loop(raw, self.read, len(raw))
         if (span := current_span()) is not None:
             describe(span, taken)
-        return await self._handler(taken)
+        return await self.handler(taken)
 
 
 @dataclass(frozen=True, slots=True)
@@ -278,10 +225,7 @@ class Services:
 
 
 def endpoints_of(service: ServiceDescriptor, handlers: object) -> Iterator[Endpoint]:
-    """The endpoints of one service: each RPC is answered by the method that is named like it.
-
-    What a service has in an attribute ``cached_<method>`` answers calls of that RPC that are cached.
-    """
+    """The endpoints of one service: each RPC is answered by the method that is named like it."""
     for method in service.methods:
         name = _handler_name(method)
         handler = getattr(handlers, name, None)
@@ -290,7 +234,7 @@ def endpoints_of(service: ServiceDescriptor, handlers: object) -> Iterator[Endpo
         if method.server_streaming:
             yield StreamEndpoint(Rpc.of(method), handler)
         else:
-            yield UnaryEndpoint(Rpc.of(method), handler, getattr(handlers, f"cached_{name}", None))
+            yield UnaryEndpoint(Rpc.of(method), handler)
 
 
 def _handler_name(method: MethodDescriptor) -> str:

@@ -168,6 +168,10 @@ class CallStaleness:
     def __exit__(self, *_: object) -> None:
         _staleness.reset(self._token)
 
+    def set_current(self) -> None:
+        """Apply the bound to the rest of the current ``Context``, which must belong to one call."""
+        _staleness.set(self)
+
 
 _staleness: ContextVar[CallStaleness | None] = ContextVar("staleness", default=None)
 

@@ -29,7 +29,6 @@ from ringward.api.tls import ListenerTls
 from ringward.api.traces import CallTraces
 from ringward.cluster.invoker.explainer import Explainer
 from ringward.cluster.invoker.invoker import Invoker
-from ringward.cluster.invoker.local_checker import CachedChecks
 from ringward.cluster.invoker.replayer import Replayer
 from ringward.cluster.task_group import kept_running
 from ringward.cluster.watch.tails import Tails
@@ -121,11 +120,8 @@ async def open_node(settings: NodeSettings, log_tap: LogTap | None = None) -> As
             if settings.cluster
             else None
         )
-        cached = CachedChecks(
-            answering.heads, answering.local, count=cluster.checks.count_known_here if cluster else None
-        )
         invoker = answering.invoker(cluster.checks if cluster else None)
-        services = _services(settings, storage, invoker, tails, cached, decisions)
+        services = _services(settings, storage, invoker, tails, decisions)
         admission = AdmissionControl(
             authenticator,
             settings.limits,
@@ -247,12 +243,11 @@ def _services(
     storage: Storage,
     invoker: Invoker,
     tails: Tails[WatchResponse],
-    cached: CachedChecks | None = None,
     decisions: DecisionLog = NO_DECISION_LOG,
 ) -> Services:
     return Services.of(
         {
-            "Permission": PermissionService(invoker, cached, decisions.recorder),
+            "Permission": PermissionService(invoker, decisions.recorder),
             "Schema": SchemaService(storage, invoker),
             "Data": DataService(storage, invoker, settings.database.max_data_per_write),
             "Bundle": BundleService(storage),

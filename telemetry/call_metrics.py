@@ -20,7 +20,6 @@ class RpcCalls:
 
     __slots__ = ("_begun", "_end", "_failures", "_span", "durations_s")
 
-    uses_context = False  # when a call begins
     tells_apart = None
 
     def __init__(self, span: PresentSpan | None = None) -> None:

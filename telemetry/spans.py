@@ -7,7 +7,7 @@ none, and adding to its trace costs one look at that variable.
 from __future__ import annotations
 
 from collections.abc import Callable
-from contextvars import Context, ContextVar
+from contextvars import ContextVar
 from enum import Enum
 from types import TracebackType
 from typing import Protocol
@@ -61,11 +61,6 @@ _span: ContextVar[Span | None] = ContextVar("span", default=None)
 
 current_span: Callable[[], Span | None] = _span.get
 """The current span; None if the call is not traced."""
-
-
-def is_traced(context: Context) -> bool:
-    """True if the context has a current span."""
-    return context.get(_span) is not None
 
 
 set_span = _span.set

@@ -124,12 +124,9 @@ class Call(Protocol):
 Handle = Callable[[Call], Awaitable[None]]
 """Handles a call. A streaming response ends when it returns. It must not raise anything but cancellation."""
 
-ArrivedCalls = Sequence[tuple["native.Call", bytes]]
-"""Calls of a unary method that arrived in one turn of the event loop, each with its message."""
-
 
 class BatchHandler(Protocol):
-    """Handles calls of a unary method that arrived in one turn of the event loop. It must not raise.
+    """Handles the calls of a unary method without a task for each. It must not raise.
 
     answers: to requests that may come again; None if nothing is remembered.
     """
@@ -137,8 +134,8 @@ class BatchHandler(Protocol):
     @property
     def answers(self) -> native.KnownAnswers | None: ...  # noqa: D102
 
-    def handle(self, arrived: ArrivedCalls) -> None:
-        """Have each of these calls handled."""
+    def handle(self, call: native.Call, message: bytes) -> None:
+        """Begin a call."""
 
     def handle_known(self, calls: native.KnownCalls) -> None:
         """The same for calls that ``answers`` has an answer to."""
@@ -159,8 +156,7 @@ class Method:
 
     max_message_bytes: the largest message it takes, if that is less than the listener's bound.
 
-    batched: where a transport can hand over all calls at once that arrived in one turn of the event loop, this makes
-    what takes them, in place of ``handle``.
+    batched: makes the handler that the native transport calls in place of ``handle``.
     """
 
     name: str

@@ -9,7 +9,6 @@ from __future__ import annotations
 import asyncio
 from collections.abc import AsyncIterator, Sequence
 from contextlib import asynccontextmanager, suppress
-from contextvars import Context
 from dataclasses import replace
 from typing import Any, NamedTuple, Protocol
 
@@ -25,6 +24,8 @@ from ringward.transport.open_files import most_open_files
 log = structlog.get_logger(__name__)
 
 _CLOSING_S = 1.0  # for the last responses to leave, once no call is in progress
+_DRAIN_POLL_S = 0.005
+_MOST_HOLD_S = 0.005  # a hanging head read must not delay calls that accept an older head
 
 _TAKES = {
     MethodKind.UNARY: native.ONE,
@@ -42,29 +43,42 @@ class _Served(NamedTuple):
     sends_stream: bool
 
 
-class WaitingCalls(Protocol):
-    """Calls that are answered together, and wait for that. task: answers them; None if a callback does."""
+class TasklessCall(Protocol):
+    """A call that a ``BatchHandler`` serves."""
+
+    @property
+    def native(self) -> native.Call: ...  # noqa: D102
+
+    def cancel(self) -> None:
+        """End the call: its client has left, its deadline has passed, or the node stops."""
+
+
+class CallGroup(Protocol):
+    """Calls that wait to be answered together."""
 
     @property
     def calls(self) -> native.KnownCalls: ...  # noqa: D102
-    @property
-    def task(self) -> asyncio.Task[None] | None: ...  # noqa: D102
 
-    def separate(self) -> None:
-        """Track each of the calls by itself from now on, and these no longer."""
+    def split(self) -> None:
+        """Replace the group with a ``TasklessCall`` for each call that still waits."""
 
 
 class NativeTransport:
-    """Fulfils ``Transport``. Used from one event loop; its thread runs from the first ``use`` to the last ``leave``."""
+    """Fulfils ``Transport``. Used from one event loop; its thread runs from the first ``use`` to the last ``leave``.
+
+    taskless (by call id), groups: a ``BatchHandler`` keeps its calls here until they end, to be cancelled or drained.
+    """
 
     def __init__(self) -> None:
         self._native = native.Transport()
         self._users = 0
-        self._is_holding = False
+        self._hold: asyncio.TimerHandle | None = None
+        self._replies: list[tuple[native.Call, bytes]] = []
         self._methods: list[_Served] = []
         self._batched: dict[int, BatchHandler] = {}
         self._served: dict[int, NativeCall] = {}
-        self._waiting: set[WaitingCalls] = set()
+        self.taskless: dict[int, TasklessCall] = {}
+        self.groups: set[CallGroup] = set()
         self._made: dict[int, NativeClientCall] = {}
         self._listeners: dict[int, NativeListener] = {}
 
@@ -128,110 +142,76 @@ class NativeTransport:
             _, made = self._made.popitem()
             made.end((StatusCode.CANCELLED.value[0], "the transport has ended"))
 
-    def start(self, call: NativeCall, handle: Handle, context: Context | None = None, *, streams: bool = False) -> None:
-        """Handle a call in a task of its own, in the context given or a copy of the present one.
-
-        streams: its response is a stream, which ends when ``handle`` returns.
-        """
-        running = self._handle(call, handle, streams=streams)
-        call.task = asyncio.get_running_loop().create_task(running, context=context)
-        self._served[call.native.id] = call
-
-    def track(self, calls: Sequence[NativeCall]) -> None:
-        """Cancel these calls if their clients leave, until ``untrack`` or ``start``. Each names its task."""
-        self._served.update([(call.native.id, call) for call in calls])
-
-    def untrack(self, calls: Sequence[NativeCall]) -> None:
-        """Forget calls that have ended."""
-        for call in calls:
-            self._served.pop(call.native.id, None)
+    def start(self, call: native.Call, message: bytes | None) -> None:
+        """Run the ``handle`` of the call's method in a task."""
+        handle, receives_stream, sends_stream = self._methods[call.method]
+        served = self._served[call.id] = NativeCall(call, message, is_stream=receives_stream)
+        served.task = asyncio.get_running_loop().create_task(self._handle(served, handle, streams=sends_stream))
 
     def known_answers(self, alike: Sequence[str], most: int) -> native.KnownAnswers:
         """A place for answers that may be given again, see there."""
         return native.KnownAnswers(alike, most)
 
-    def track_waiting(self, calls: WaitingCalls) -> None:
-        """Have the calls separated if a client of them leaves or the node stops, until ``untrack_waiting``."""
-        self._waiting.add(calls)
-
-    def untrack_waiting(self, calls: WaitingCalls) -> None:
-        """Forget calls that were answered or separated."""
-        self._waiting.discard(calls)
-
-    def reply(self, responses: Sequence[tuple[native.Call, bytes]]) -> None:
-        """End many unary calls at once. Raises as ``native.Call.reply``."""
-        self._native.reply_all(responses)
+    def reply_soon(self, call: native.Call, response: bytes) -> None:
+        """End a unary call. The replies of one turn of the event loop wake the transport's thread once."""
+        if not self._replies:
+            asyncio.get_running_loop().call_soon(self._send_replies)
+        self._replies.append((call, response))
 
     async def finished(self, methods: range) -> None:
         """Return once no call of these methods is in progress, including those that begin meanwhile."""
-        while tasks := self._tasks_of(methods):
-            await asyncio.wait(tasks)
+        while self._calls_of(methods):  # noqa: ASYNC110 - an event would cost every call something
+            await asyncio.sleep(_DRAIN_POLL_S)
 
     def end(self, methods: range) -> None:
         """Cancel all calls of these methods."""
-        for waiting in tuple(self._waiting):
-            if waiting.calls.method in methods:
-                waiting.separate()
-        for call_id, call in tuple(self._served.items()):
-            if call.native.method in methods:
-                self._cancel(call_id)
-                call.fail(StatusCode.UNAVAILABLE, "the node is stopping")
-
-    def _tasks_of(self, methods: range) -> set[asyncio.Task[None]]:
-        """The tasks that handle calls of these methods. Calls that wait for a callback are separated, to have one."""
-        self.release_known()
-        for waiting in tuple(self._waiting):
-            if waiting.task is None and waiting.calls.method in methods:
-                waiting.separate()
-        return {
-            *(call.task for call in self._served.values() if call.native.method in methods),
-            *(waiting.task for waiting in self._waiting if waiting.task and waiting.calls.method in methods),
-        }
+        for call in self._calls_of(methods):
+            self._cancel(call.id)
+            call.fail(StatusCode.UNAVAILABLE.value[0], "the node is stopping", b"")
 
     def hold_known(self, calls: int) -> None:
-        """Let further calls with known answers wait, without waking the event loop, until ``release_known``.
+        """Let further calls with known answers wait, without waking the event loop, until ``release_known`` or 5 ms.
 
         calls: how many share the round trip that is waited for, which tells the transport of bursts.
         """
-        self._is_holding = True
+        if self._hold is None:
+            self._hold = asyncio.get_running_loop().call_later(_MOST_HOLD_S, self.release_known)
         self._native.hold(calls)
 
     def release_known(self) -> None:
         """Handle the calls that wait since ``hold_known``, if there was one."""
-        if self._is_holding:
-            self._is_holding = False
+        if self._hold is not None:
+            self._hold.cancel()
+            self._hold = None
             self._handle_events(self._native.release())
+
+    def _send_replies(self) -> None:
+        replies, self._replies = self._replies, []
+        self._native.reply_all(replies)
+
+    def _calls_of(self, methods: range) -> list[native.Call]:
+        """The calls of these methods that are in progress. Their groups are split."""
+        self.release_known()
+        for group in tuple(self.groups):
+            if group.calls.method in methods:
+                group.split()
+        calls: list[TasklessCall] = [*self._served.values(), *self.taskless.values()]
+        return [call.native for call in calls if call.native.method in methods]
 
     def _drain(self) -> None:
         self._handle_events(self._native.drain())
 
     def _handle_events(self, events: Sequence[tuple[int, Any, Any]]) -> None:
-        arrived: dict[int, list[tuple[native.Call, bytes]]] = {}
         for kind, subject, value in events:
             try:
-                if kind == native.BEGAN:
-                    self._begin(subject, value, arrived)
-                else:
+                if kind != native.BEGAN:
                     self._dispatch(kind, subject, value)
+                elif batched := self._batched.get(subject.method):
+                    batched.handle(subject, value)
+                else:
+                    self.start(subject, value)
             except Exception:  # a bug in the handling of one call; the events of others follow
                 self._abort(subject)
-        for number, calls in arrived.items():
-            try:
-                self._batched[number].handle(calls)
-            except Exception:
-                for call, _ in calls:
-                    self._abort(call)
-
-    def _begin(self, call: native.Call, message: bytes | None, arrived: dict[int, list[Any]]) -> None:
-        """Start handling a call, or add it to those of its method that are handled in a batch."""
-        number = call.method
-        if number in arrived:
-            arrived[number].append((call, message))
-        elif number in self._batched:
-            arrived[number] = [(call, message)]
-        else:
-            handle, receives_stream, sends_stream = self._methods[number]
-            self.start(NativeCall(call, message, is_stream=receives_stream), handle, streams=sends_stream)
 
     def _dispatch(self, kind: int, subject: Any, value: Any) -> None:
         """Pass an event on to whom it concerns, who may be gone."""
@@ -296,12 +276,14 @@ class NativeTransport:
 
     def _cancel(self, call_id: int) -> None:
         """Stop handling a call. A task that has not begun yet ends without running ``_handle``."""
-        if call_id not in self._served and (waiting := next((w for w in self._waiting if w.calls.has(call_id)), None)):
-            waiting.separate()
-        if call := self._served.get(call_id):
+        if served := self._served.get(call_id):
+            served.cancel()
+            served.task.add_done_callback(lambda _: self._served.pop(call_id, None))
+            return
+        if call_id not in self.taskless and (group := next((g for g in self.groups if g.calls.has(call_id)), None)):
+            group.split()
+        if call := self.taskless.pop(call_id, None):
             call.cancel()
-            if call_id in self._served:
-                call.task.add_done_callback(lambda _: self._served.pop(call_id, None))
 
 
 class NativeListener:

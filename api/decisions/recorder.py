@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import json
 import random
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from functools import lru_cache
 from json.encoder import encode_basestring_ascii as quoted
 
@@ -61,20 +61,21 @@ class DecisionRecorder:
         self, method: str, request: CheckRequest, outcome: CheckResults | AuthzError, began_s: float
     ) -> None:
         """Record the answers to a request of the present call, those that are to be. began_s: by ``perf_counter``."""
-        rest = ""
-        for number, question in enumerate(request.questions):
-            verdict = outcome if isinstance(outcome, AuthzError) else outcome.answers[number].outcome
-            rate = self._rate(request.tenant, question.permission, verdict)
-            if rate < 1 and self._chance() >= rate:
-                continue
-            rest = rest or self._rest_of(request)
-            record = self._encoder.record(self._encoder.answer(method, request, number, outcome, rate), rest, began_s)
+        for record in self._records(method, request, outcome, began_s):
             if self._waits:
                 await self._queue.room()
             self._queue.put(record)
 
+    def try_record(self, method: str, request: CheckRequest, results: CheckResults, began_s: float) -> bool:
+        """``record`` without waiting; False, and nothing is recorded, if it might have to wait."""
+        if not self.has_room_for(len(request.questions)):
+            return False
+        for record in self._records(method, request, results, began_s):
+            self._queue.put(record)
+        return True
+
     def record_cached(self, request: CheckRequest, results: CheckResults, call: CallHead, began_s: float) -> bool:
-        """The same for a single check of a call that is answered from the cache, together with others.
+        """The same for a Check whose response is replayed.
 
         False if it would have to wait until other records are written; then nothing is recorded.
         """
@@ -85,8 +86,23 @@ class DecisionRecorder:
             return False
         encoder = self._encoder
         answer = encoder.cached_answer(request, results, rate)
-        self._queue.put(encoder.record(answer, self._call_text(call), began_s))
+        rest = self._call_text(call)
+        if request.context is not NO_CONTEXT:
+            rest += context_text(request.context, self._mask)
+        self._queue.put(encoder.record(answer, rest, began_s))
         return True
+
+    def _records(
+        self, method: str, request: CheckRequest, outcome: CheckResults | AuthzError, began_s: float
+    ) -> Iterator[str]:
+        rest = ""
+        for number, question in enumerate(request.questions):
+            verdict = outcome if isinstance(outcome, AuthzError) else outcome.answers[number].outcome
+            rate = self._rate(request.tenant, question.permission, verdict)
+            if rate < 1 and self._chance() >= rate:
+                continue
+            rest = rest or self._rest_of(request)
+            yield self._encoder.record(self._encoder.answer(method, request, number, outcome, rate), rest, began_s)
 
     def _rate(self, tenant: str, permission: str, outcome: Verdict | AuthzError) -> float:
         for rule in self._rules:

@@ -125,7 +125,7 @@ class _KnownAnswer:
             self._request is request
             and self._snapshot is results.snapshot
             and self._answer is results.answers[0]
-            and self._reason is results.reasons[0]
+            and self._reason is results.reason()
         )
 
 

@@ -1,0 +1,177 @@
+"""Serves one Check or BulkCheck call without a task, on any transport.
+
+    begin: observe, admit, parse ──▸ wait in a batch ──▸ submit ──▸ reply
+                                                           └─ needs I/O ──▸ a task awaits the results ──▸ reply
+
+Every step runs in the call's own ``Context``. A call that must wait before it is parsed (for authentication, the
+cluster's rate limit or a large body) has a task from the start, and enters the same batches through ``CheckHandler``.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from abc import ABC, abstractmethod
+from collections.abc import Awaitable
+from contextvars import Context
+from dataclasses import dataclass
+
+from ringward.api.admission import AdmissionControl
+from ringward.api.batches import Batch
+from ringward.api.check_handler import CheckHandler
+from ringward.api.headers import reason_headers, staleness_bound_of, staleness_headers, want_reason
+from ringward.api.observation import CallHead, CallRecord, GroupRecord, RpcRecords
+from ringward.api.traces import describe
+from ringward.cluster.invoker.results import CheckResults
+from ringward.model.check import CheckRequest
+from ringward.model.current_call import EXACT, CallStaleness, StalenessBound, time_limited
+from ringward.model.errors import AuthzError, Unavailable
+from ringward.telemetry.spans import current_span
+from ringward.transport.calls import Metadata
+
+
+@dataclass(frozen=True, slots=True)
+class CheckRoute:
+    """What the calls of one RPC on one transport share. rpc: its full name."""
+
+    rpc: str
+    handler: CheckHandler
+    admission: AdmissionControl
+    records: RpcRecords
+
+
+class BatchedCall(ABC):
+    """A call that ``AdmissionControl.can_decide``; a ``BatchMember``. A subclass connects it to its transport."""
+
+    __slots__ = ("_batch", "_context", "_head", "_is_open", "_record", "_request", "_route", "_task")
+
+    def begin(self, route: CheckRoute, head: CallHead) -> None:
+        """Observe, admit and parse the call, and join a batch."""
+        self._route, self._head = route, head
+        self._is_open = False
+        self._context = Context()
+        self._context.run(self._begin)
+
+    def begin_from_group(self, route: CheckRoute, head: CallHead, *, group: GroupRecord, batch: Batch) -> None:
+        """Continue a valid call that was observed and admitted with a group, in the batch of that group."""
+        self._route, self._head, self._batch = route, head, batch
+        self._context = Context()
+        self._record = self._context.run(route.records.split, group, head)
+        self._context.run(self._prepare)
+        batch.members[self] = self._request.tenant
+
+    def run(self, arrived: float) -> None:
+        """See ``BatchMember``."""
+        self._context.run(self._submit, arrived)
+
+    def cancel(self, error: AuthzError | None = None) -> None:
+        """End the call now, unless it has ended. error: sent to the client, if given."""
+        if not self._is_open:
+            return
+        self._batch.discard(self)
+        if self._task is not None:
+            # Deferred until the task has started, so that the coroutine it awaits is started and cleaned up too.
+            self._task.get_loop().call_soon(self._task.cancel)
+        if error is None:
+            self._context.run(self._end, "CANCELLED")
+        else:
+            self._context.run(self._fail, error)
+
+    @abstractmethod
+    def _read(self) -> CheckRequest:
+        """Parse and validate the request. Raises AuthzError."""
+
+    @abstractmethod
+    def _time_left_s(self) -> float | None:
+        """Seconds until the deadline, at which the transport calls ``cancel``; None without one."""
+
+    @abstractmethod
+    def _send(self, response: bytes, headers: Metadata) -> None:
+        """Send a response, given as serialized protobuf."""
+
+    @abstractmethod
+    def _send_error(self, error: Exception, record: CallRecord) -> None:
+        """Send the status of an error, and note it in the record."""
+
+    @abstractmethod
+    def _release(self) -> None:
+        """Remove the ended call from its transport."""
+
+    def _remember(self, response: bytes, results: CheckResults, arrived: float) -> None:  # noqa: B027 - optional
+        """Keep a response that came from the cache without I/O and has no headers, if the transport replays them."""
+
+    def _begin(self) -> None:
+        route = self._route
+        self._record = route.records.begin(self._head)
+        try:
+            route.admission.admit(route.rpc)
+        except AuthzError as error:
+            self._send_error(error, self._record)
+            self._release()
+            self._record.end("")
+            return
+        try:
+            bound = self._prepare()
+        except Exception as error:
+            self._fail(error)
+        else:
+            self._batch = route.handler.batches.join(self, self._request.tenant, bound)
+
+    def _prepare(self) -> StalenessBound:
+        """Read the headers and the request of an admitted call."""
+        self._is_open = True
+        self._task: asyncio.Task[None] | None = None
+        admission = self._route.admission
+        want_reason(self._head, admission.insight_right)
+        bound = staleness_bound_of(self._head, admission.staleness)
+        if bound != EXACT:
+            CallStaleness(bound).set_current()
+        self._request = self._read()
+        if (span := current_span()) is not None:
+            describe(span, self._request)
+        return bound
+
+    def _submit(self, arrived: float) -> None:
+        try:
+            results = self._route.handler.submit(self._request, arrived, self._record.began_s)
+            if isinstance(results, CheckResults):
+                self._reply(results, arrived)
+            else:
+                self._task = asyncio.get_running_loop().create_task(self._reply_later(results))
+        except Exception as error:
+            self._fail(error)
+
+    async def _reply_later(self, pending: Awaitable[CheckResults]) -> None:
+        try:
+            with time_limited(self._time_left_s()):
+                results = await pending
+            if self._is_open:
+                self._reply(results, None)
+        except Exception as error:
+            self._fail(error)
+        except asyncio.CancelledError:
+            self._fail(Unavailable("the call was broken off by the node"))
+            raise
+        finally:
+            self._task = None
+
+    def _reply(self, results: CheckResults, arrived: float | None) -> None:
+        """arrived: None if the results took I/O."""
+        response = self._route.handler.encode(results)
+        headers = staleness_headers()
+        if results.reasons:
+            headers = (*headers, *reason_headers(self._head))
+        if arrived is not None and not headers and results.cached and all(results.cached):
+            self._remember(response, results, arrived)
+        self._send(response, headers)
+        self._end("OK")
+
+    def _fail(self, error: Exception) -> None:
+        if self._is_open:
+            self._send_error(error, self._record)
+            self._end("")
+
+    def _end(self, code: str) -> None:
+        self._is_open = False
+        self._route.admission.calls.give_back()
+        self._release()
+        self._record.end(code)

@@ -1,0 +1,145 @@
+"""Handles Check and BulkCheck: submits a request to the invoker, logs the decisions and encodes the response."""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Callable, Sequence
+from functools import lru_cache
+from time import perf_counter
+from typing import TYPE_CHECKING, Any, ClassVar, Protocol
+
+from google.protobuf.message import Message
+
+from ringward.api.batches import CheckBatches
+from ringward.api.convert import RESULTS
+from ringward.api.headers import note_reason
+from ringward.cluster.invoker.results import CheckResults
+from ringward.model.check import CheckRequest, Verdict
+from ringward.model.current_call import set_wants_reasons
+from ringward.model.errors import AuthzError
+from ringward.proto.base.v1.service_pb2 import (
+    PermissionBulkCheckResponse,
+    PermissionCheckResponse,
+    PermissionCheckResponseMetadata,
+)
+
+if TYPE_CHECKING:
+    from ringward.api.decisions.recorder import DecisionRecorder
+
+_ALLOWED, _DENIED = Verdict.ALLOWED, Verdict.DENIED  # members of an enum are slow to look up
+
+
+class CheckPipeline(Protocol):
+    """The part of ``Invoker`` that answers checks."""
+
+    def submit(self, request: CheckRequest, arrived: float) -> CheckResults | Awaitable[CheckResults]:
+        """Answer at once, or return a coroutine if that takes I/O. Raises AuthzError."""
+
+    def revision(self, tenant: str, arrived: float) -> object | None:
+        """An object that is replaced whenever an answer may change; None if no head was read after ``arrived``."""
+
+    def count_replayed(self, requests: Sequence[CheckRequest]) -> None:
+        """Count requests whose responses were sent again."""
+
+
+class CheckHandler:
+    """The handler of Check. form: see ``services.takes``. recorder: of the decision log.
+
+    A call that has a task awaits the handler like any other. A ``BatchedCall`` takes the same steps without one.
+    """
+
+    method: ClassVar[str] = "Check"
+    response_type: ClassVar[type[Message]] = PermissionCheckResponse
+    is_replayable: ClassVar[bool] = True
+
+    def __init__(
+        self,
+        form: Callable[[Any], CheckRequest],
+        *,
+        batches: CheckBatches,
+        pipeline: CheckPipeline,
+        recorder: DecisionRecorder | None = None,
+    ) -> None:
+        self.form = form
+        self.batches = batches
+        self.pipeline = pipeline
+        self.recorder = recorder
+
+    async def __call__(self, request: CheckRequest) -> Message:
+        """Wait in a batch, then answer. Raises AuthzError."""
+        began_s = perf_counter()
+        results = self.submit(request, await self.batches.wait(request.tenant), began_s)
+        if not isinstance(results, CheckResults):
+            results = await results
+        return self.response_type.FromString(self.encode(results))
+
+    def submit(self, request: CheckRequest, arrived: float, began_s: float) -> CheckResults | Awaitable[CheckResults]:
+        """``CheckPipeline.submit`` with the decision log. began_s: when the call began, by ``perf_counter``."""
+        recorder = self.recorder
+        if recorder is None:
+            return self.pipeline.submit(request, arrived)
+        set_wants_reasons(True)
+        try:
+            results = self.pipeline.submit(request, arrived)
+        except AuthzError as error:
+            return self._record_later(request, error, began_s)
+        if isinstance(results, CheckResults) and recorder.try_record(self.method, request, results, began_s):
+            return results
+        return self._record_later(request, results, began_s)
+
+    def encode(self, results: CheckResults) -> bytes:
+        """The serialized response. Raises the error that kept the question from being decided."""
+        (answer,) = results.answers
+        if results.reasons:
+            note_reason(results.reasons[0])
+        return _encoded(answer.verdict() is _ALLOWED, answer.check_count)
+
+    async def _record_later(
+        self, request: CheckRequest, outcome: CheckResults | Awaitable[CheckResults] | AuthzError, began_s: float
+    ) -> CheckResults:
+        """Wait for the results and for room in the decision log."""
+        assert self.recorder is not None
+        try:
+            if isinstance(outcome, AuthzError):
+                raise outcome
+            results = outcome if isinstance(outcome, CheckResults) else await outcome
+        except AuthzError as error:
+            del outcome  # the error refers to this frame
+            await self.recorder.record(self.method, request, error, began_s)
+            raise
+        await self.recorder.record(self.method, request, results, began_s)
+        return results
+
+
+class BulkCheckHandler(CheckHandler):
+    """The handler of BulkCheck: up to a hundred questions at one snapshot, answered in order."""
+
+    method = "BulkCheck"
+    response_type = PermissionBulkCheckResponse
+    is_replayable = False
+
+    def encode(self, results: CheckResults) -> bytes:
+        """The serialized response.
+
+        It has no room for an item's error, so an item that cannot be decided is DENIED with a count of 1. What fails
+        all items (storage, an unknown schema) fails the call. Source: reference semantics §4, S-30.
+        """
+        items = []
+        for answer in results.answers:
+            is_allowed = answer.outcome is _ALLOWED
+            items.append(
+                _encoded_item(is_allowed, answer.check_count if is_allowed or answer.outcome is _DENIED else 1)
+            )
+        return b"".join(items)  # protobuf appends the repeated fields of concatenated messages
+
+
+@lru_cache(1_000)
+def _encoded(is_allowed: bool, check_count: int) -> bytes:
+    metadata = PermissionCheckResponseMetadata(check_count=check_count)
+    can = RESULTS[_ALLOWED if is_allowed else _DENIED]
+    return PermissionCheckResponse(can=can, metadata=metadata).SerializeToString()
+
+
+@lru_cache(1_000)
+def _encoded_item(is_allowed: bool, check_count: int) -> bytes:
+    item = PermissionCheckResponse.FromString(_encoded(is_allowed, check_count))
+    return PermissionBulkCheckResponse(results=[item]).SerializeToString()

@@ -1,0 +1,161 @@
+"""Brings the checks of the native gRPC transport into batches, and replays the responses to repeated requests.
+
+A response that came from the cache is remembered by the bytes of its request, with the tenant's revision
+(``native/src/known.rs``). Later calls with such bytes arrive as one group, which waits in a batch like any call. If the
+revision is the same after the head read, the transport sends the responses again and Python does nothing for each call.
+Otherwise the group is split into ordinary calls.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Callable
+from typing import TYPE_CHECKING
+
+from ringward.api.batched_call import BatchedCall, CheckRoute
+from ringward.api.errors import fail_call
+from ringward.api.headers import MAX_STALENESS, REASON, asks_for_reason, staleness_bound_of
+from ringward.api.observation import CallRecord
+from ringward.api.services import MOST_BYTES_AT_ONCE, MOST_BYTES_REMEMBERED, REMEMBERED
+from ringward.cluster.invoker.results import CheckResults
+from ringward.model.check import CheckRequest
+from ringward.model.current_call import StalenessBound
+from ringward.model.errors import InvalidRequest
+from ringward.transport.calls import Metadata
+from ringward.transport.native_calls import NativeCall
+
+if TYPE_CHECKING:
+    from ringward import _native as native
+    from ringward.transport.native import NativeTransport
+
+_GROUP_HEADERS = ("authorization", MAX_STALENESS, REASON)  # equal for all calls of a group
+
+
+class GrpcChecks:
+    """The ``BatchHandler`` of one RPC. read: parses and validates a request."""
+
+    def __init__(self, route: CheckRoute, read: Callable[[bytes], CheckRequest], transport: NativeTransport) -> None:
+        self.route = route
+        self.read = read
+        self.transport = transport
+        self.answers = None
+        if route.handler.is_replayable and route.records.may_begin_together:
+            self.answers = transport.known_answers((*_GROUP_HEADERS, *route.records.tell_apart), REMEMBERED)
+
+    def handle(self, call: native.Call, message: bytes) -> None:
+        """See ``BatchHandler``."""
+        if len(message) <= MOST_BYTES_AT_ONCE and self.route.admission.can_decide(call):
+            _GrpcCheck(self, call, message).begin(self.route, call)
+        else:
+            self.transport.start(call, message)
+
+    def handle_known(self, calls: native.KnownCalls) -> None:
+        """See ``BatchHandler``."""
+        admission, count = self.route.admission, len(calls)
+        try:
+            bound = staleness_bound_of(calls, admission.staleness)
+        except InvalidRequest:
+            bound = None  # raised again for each call
+        if (
+            bound is not None
+            and not asks_for_reason(calls)
+            and admission.can_decide(calls)
+            and not self.route.records.must_see_each(calls, count)
+            and admission.admit_all(count)
+        ):
+            self.transport.groups.add(_RepeatedChecks(self, calls, bound))
+            return
+        for call, message in calls.take():
+            self.handle(call, message)
+
+
+class _GrpcCheck(BatchedCall):
+    """A ``TasklessCall`` of the transport."""
+
+    __slots__ = ("_checks", "_message", "native")
+
+    def __init__(self, checks: GrpcChecks, call: native.Call, message: bytes) -> None:
+        self._checks = checks
+        self._message = message
+        self.native = call
+        checks.transport.taskless[call.id] = self
+
+    def _read(self) -> CheckRequest:
+        return self._checks.read(self._message)
+
+    def _time_left_s(self) -> float | None:
+        return self.native.time_left_s()
+
+    def _send(self, response: bytes, headers: Metadata) -> None:
+        if headers:
+            NativeCall(self.native, None).reply(response, headers)
+        else:
+            self._checks.transport.reply_soon(self.native, response)
+
+    def _send_error(self, error: Exception, record: CallRecord) -> None:
+        fail_call(self._route.rpc, NativeCall(self.native, None), record, error)
+
+    def _release(self) -> None:
+        self._checks.transport.taskless.pop(self.native.id, None)
+
+    def _remember(self, response: bytes, results: CheckResults, arrived: float) -> None:
+        answers, handler, request = self._checks.answers, self._route.handler, self._request
+        if answers is None or len(self._message) > MOST_BYTES_REMEMBERED:
+            return
+        if (revision := handler.pipeline.revision(request.tenant, arrived)) is not None:
+            mark = request if handler.recorder is None else (request, results)
+            answers.put(self._message, response, request.tenant, revision, mark)
+
+
+class _RepeatedChecks:
+    """Admitted calls of one tenant with remembered responses; a ``BatchMember`` and a ``CallGroup``."""
+
+    __slots__ = ("_batch", "_checks", "_record", "calls")
+
+    def __init__(self, checks: GrpcChecks, calls: native.KnownCalls, bound: StalenessBound) -> None:
+        self._checks = checks
+        self.calls = calls
+        self._record = checks.route.records.begin_together(len(calls))
+        self._batch = checks.route.handler.batches.join(self, calls.tenant, bound)
+        if len(self._batch.members) == 1:
+            asyncio.get_running_loop().call_soon(self._hold_others)
+
+    def run(self, arrived: float) -> None:
+        """See ``BatchMember``."""
+        try:
+            revision = self._checks.route.handler.pipeline.revision(self.calls.tenant, arrived)
+            if revision is not None:
+                self._replay(revision)
+        finally:
+            self.split()
+            self._checks.transport.release_known()
+
+    def split(self) -> None:
+        """See ``CallGroup``."""
+        checks = self._checks
+        for call, message in self.calls.take():
+            _GrpcCheck(checks, call, message).begin_from_group(
+                checks.route, call, group=self._record, batch=self._batch
+            )
+        self._batch.discard(self)
+        checks.transport.groups.discard(self)
+
+    def _hold_others(self) -> None:
+        """If the head read takes I/O, later repeated calls could only wait, so they need not wake the event loop."""
+        if waiting := len(self.calls):
+            self._checks.transport.hold_known(waiting)
+
+    def _replay(self, revision: object) -> None:
+        route = self._checks.route
+        recorder = route.handler.recorder
+        requests = []
+        if recorder is None:
+            requests = self.calls.reply(revision)
+        elif recorder.has_room_for(len(self.calls)):
+            for (request, results), call in self.calls.reply_to_each(revision):
+                recorder.record_cached(request, results, call, self._record.began_s)
+                requests.append(request)
+        if requests:
+            route.admission.calls.give_back(len(requests))
+            self._record.answered(len(requests))
+            route.handler.pipeline.count_replayed(requests)
