@@ -5,7 +5,7 @@ Messages must have passed ``api.validation``. What that does not cover, the Any 
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Sequence
 from datetime import UTC, datetime
 from typing import Any
 
@@ -54,21 +54,23 @@ _OPERATIONS = {
     Combination.EXCLUSION: pb.ExpandTreeNode.OPERATION_EXCLUSION,
 }
 
+_new_tuple = tuple.__new__  # creates a named tuple in half the time of its constructor
+
 
 def entity_from_proto(entity: pb.Entity) -> EntityRef:
     """The entity."""
-    return EntityRef(entity.type, entity.id)
+    return _new_tuple(EntityRef, (entity.type, entity.id))
 
 
 def subject_from_proto(subject: pb.Subject) -> SubjectRef:
     """The subject."""
-    return SubjectRef(subject.type, subject.id, subject.relation)
+    return _new_tuple(SubjectRef, (subject.type, subject.id, subject.relation))
 
 
 def tuple_from_proto(row: pb.Tuple) -> RelationTuple:
     """The relation tuple."""
     entity, subject = row.entity, row.subject
-    return RelationTuple(entity.type, entity.id, row.relation, subject.type, subject.id, subject.relation)
+    return _new_tuple(RelationTuple, (entity.type, entity.id, row.relation, subject.type, subject.id, subject.relation))
 
 
 def tuple_to_proto(row: RelationTuple) -> pb.Tuple:
@@ -122,14 +124,16 @@ def value_to_any(value: AttributeValue) -> PackedAny:
 
 def context_from_proto(context: pb.Context) -> Context:
     """The context. Raises InvalidRequest for very many items, and as ``attribute_from_proto`` does."""
-    if not (context.tuples or context.attributes or context.HasField("data")):
-        return NO_CONTEXT
-    items = len(context.tuples) + len(context.attributes)
+    tuples, attributes = context.tuples, context.attributes
+    if not (tuples or attributes):
+        data = _plain_struct(context.data) if context.HasField("data") else None
+        return Context((), (), data) if data else NO_CONTEXT
+    items = len(tuples) + len(attributes)
     if items > MOST_CONTEXTUAL:
         raise InvalidRequest(f"the context has {items} tuples and attributes; at most {MOST_CONTEXTUAL} are accepted")
     return Context(
-        tuples=tuple(tuple_from_proto(row) for row in context.tuples),
-        attributes=tuple(attribute_from_proto(attribute) for attribute in context.attributes),
+        tuples=tuple(map(tuple_from_proto, tuples[:])),  # a slice is faster to iterate than protobuf's container
+        attributes=tuple(map(attribute_from_proto, attributes[:])),
         data=_plain_struct(context.data),
     )
 
@@ -145,8 +149,10 @@ def context_to_proto(context: Context) -> pb.Context:
     )
 
 
-def arguments_from_proto(arguments: Iterable[pb.Argument]) -> tuple[str, ...]:
+def arguments_from_proto(arguments: Sequence[pb.Argument]) -> tuple[str, ...]:
     """The attribute names that arguments stand for. Raises InvalidRequest (INTERNAL) for an argument without one."""
+    if not arguments:
+        return ()
     names = tuple(argument.computed_attribute.name for argument in arguments)
     if "" in names:
         raise InvalidRequest("every argument must be a computed_attribute with a name", ErrorCode.INTERNAL)
@@ -218,7 +224,8 @@ def bundle_to_proto(bundle: Bundle) -> pb.DataBundle:
 
 
 def _plain_struct(struct: Struct) -> dict[str, Any]:  # JSON: any shape
-    return {key: _plain_value(value) for key, value in struct.fields.items()}
+    fields = struct.fields
+    return {key: _plain_value(fields[key]) for key in fields}
 
 
 def _plain_value(value: JsonValue) -> Any:

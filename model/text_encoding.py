@@ -11,6 +11,7 @@ _MARKS = (  # that of UTF-32 begins like that of UTF-16
     (codecs.BOM_UTF16_LE, "utf-16-le"),  # as PowerShell 5 writes
     (codecs.BOM_UTF16_BE, "utf-16-be"),
 )
+_MARK_BYTES = tuple(mark for mark, _ in _MARKS)
 
 
 def encoding_of(head: bytes) -> str:
@@ -46,4 +47,4 @@ def in_plain_utf8(content: bytes) -> bytes:
 
     Raises ValueError as ``decode_text`` does.
     """
-    return decode_text(content).encode() if content.startswith(tuple(mark for mark, _ in _MARKS)) else content
+    return decode_text(content).encode() if content.startswith(_MARK_BYTES) else content

@@ -1,6 +1,6 @@
-"""Finds names in a JSON request that its message does not have.
+"""Looks up the fields and types of messages for JSON, and rejects unknown field names.
 
-Permify drops them. In a request that writes that loses data: ``"value": 900`` where ``"data": 900`` belongs stores 0.
+Permify drops unknown names. In a write that loses data: ``"value": 900`` where ``"data": 900`` belongs stores 0.
 """
 
 from __future__ import annotations
@@ -9,7 +9,7 @@ import re
 from collections.abc import Mapping
 from functools import cache
 
-from google.protobuf.descriptor import Descriptor
+from google.protobuf.descriptor import Descriptor, FieldDescriptor
 from google.protobuf.descriptor_pool import Default
 
 from ringward.model.errors import InvalidRequest
@@ -30,8 +30,19 @@ def packed_type(type_url: str) -> Descriptor | None:
     """The message that an Any says it holds; None if it is not known."""
     try:
         return Default().FindMessageTypeByName(type_url.rpartition("/")[2])
-    except KeyError:
+    except (KeyError, TypeError):  # the latter for an unpaired surrogate
         return None
+
+
+def is_well_known(message: Descriptor) -> bool:
+    """Return whether a type is one of protobuf's own, which have special JSON forms."""
+    return message.full_name.startswith("google.protobuf.")
+
+
+def map_value_of(field: FieldDescriptor) -> FieldDescriptor | None:
+    """Return the field that describes the values of a map; None if the field is not a map."""
+    entry = field.message_type
+    return entry.fields_by_name["value"] if entry is not None and entry.GetOptions().map_entry else None
 
 
 @cache

@@ -1,8 +1,7 @@
 """Converts messages to JSON and back, as the contract's REST gateway does.
 
-protobuf's ``json_format`` does the work. Written, it leaves out messages that are not set: they are ``null`` here.
-Read, it takes a text or a list where a message belongs for a message without fields, as long as unknown fields are
-dropped: here that is refused. Both are done on the JSON itself, along a plan made once for each type of message.
+``json_printer`` prints, and ``json_reader`` reads plain JSON. Other JSON is read by protobuf's ``json_format``, after
+a check of its shape: ``json_format`` would take a string or a list where a message belongs for an empty message.
 Source: reference wire-api §3.
 """
 
@@ -21,12 +20,13 @@ from google.protobuf import json_format
 from google.protobuf.descriptor import Descriptor
 from google.protobuf.message import Message
 
-from ringward.api.rest.field_names import ensure_known, packed_type
+from ringward.api.rest.field_names import ensure_known, is_well_known, packed_type
+from ringward.api.rest.json_printer import print_value, printer_of
+from ringward.api.rest.json_reader import fill_plain
 from ringward.model.errors import InvalidRequest
 from ringward.model.text_encoding import in_plain_utf8
 
 M = TypeVar("M", bound=Message)
-_JUST_JSON = "google.protobuf."  # types of this package have JSON forms of their own, without fields
 _ANY = "google.protobuf.Any"
 _WAY = re.compile(r"^(Failed to parse \S+ field: )+")
 _MORE_THAN_PARSE_ERRORS = (json_format.ParseError, ArithmeticError, AttributeError, LookupError, TypeError, ValueError)
@@ -34,26 +34,17 @@ _MORE_THAN_PARSE_ERRORS = (json_format.ParseError, ArithmeticError, AttributeErr
 
 def to_json(message: Message) -> bytes:
     """The message in JSON: names as in the .proto file, fields that are not set included, those of a oneof not."""
-    fields = to_object(message).items()
-    return b"{%s}" % b",".join(b"%s:%s" % (print_json(name), _print_field(value)) for name, value in fields)
+    return printer_of(message.DESCRIPTOR)(message).encode()
 
 
 def print_json(value: object) -> bytes:
     """The text of a value, without blanks."""
-    return json.dumps(value, ensure_ascii=False, separators=(",", ":")).encode(errors="replace")
-
-
-def _print_field(value: Any) -> bytes:
-    """Lists are printed item by item: one item is one call into C, during which no other thread gets a turn."""
-    return b"[%s]" % b",".join(map(print_json, value)) if isinstance(value, list) else print_json(value)
+    return print_value(value).encode(errors="replace")
 
 
 def to_object(message: Message) -> dict[str, Any]:
-    """As ``to_json``, before it becomes text."""
-    written: dict[str, Any] = json_format.MessageToDict(
-        message, preserving_proto_field_name=True, always_print_fields_with_no_presence=True
-    )
-    _add_nulls(written, _type_of(message))
+    """The result of ``to_json``, parsed."""
+    written: dict[str, Any] = json.loads(to_json(message))
     return written
 
 
@@ -68,11 +59,18 @@ def from_json(body: bytes, kind: type[M], *, is_strict: bool = False) -> M:
     if not (body := _without_mark(body)):
         return message
     read = _load(body)
+    if fill_plain(message, read, is_strict=is_strict):
+        return message
+    message = kind()
     _check_shape(read, _type_of(message), kind.DESCRIPTOR.name, is_strict=is_strict)
     try:
         json_format.ParseDict(read, message, ignore_unknown_fields=True)
     except RecursionError as error:
         raise InvalidRequest("the body is nested too deep") from error
+    except SystemError as error:  # how protobuf fails to look up such a name of a field or an enum value
+        if not isinstance(error.__cause__, UnicodeEncodeError):
+            raise
+        raise InvalidRequest("the body has a name with an unpaired surrogate") from error
     except _MORE_THAN_PARSE_ERRORS as error:  # it lets through some of what its conversions raise
         raise InvalidRequest(f"the body is not a {kind.DESCRIPTOR.name}: {_cleaned(error)}") from error
     return message
@@ -88,9 +86,7 @@ def _without_mark(body: bytes) -> bytes:
 
 def _load(body: bytes) -> Any:
     try:
-        return json.loads(
-            body.decode(), object_pairs_hook=_unique, parse_constant=_refuse_constant, parse_float=_finite
-        )
+        return _DECODER.decode(body.decode())
     except UnicodeDecodeError as error:
         raise InvalidRequest(f"the body is not UTF-8: byte {error.start} is {body[error.start]:#04x}") from error
     except json.JSONDecodeError as error:
@@ -121,6 +117,9 @@ def _finite(text: str) -> float:
     return number
 
 
+_DECODER = json.JSONDecoder(object_pairs_hook=_unique, parse_constant=_refuse_constant, parse_float=_finite)
+
+
 class _Shape(Enum):
     """How a field holds messages."""
 
@@ -130,13 +129,12 @@ class _Shape(Enum):
 
 
 class _Part(NamedTuple):
-    """A field that holds messages; an Any has no plan of its own. nullable: written as null if it is not set."""
+    """A field that holds messages."""
 
     name: str
     json_name: str
     shape: _Shape
     message: Descriptor
-    nullable: bool
 
 
 @cache
@@ -153,47 +151,11 @@ def _message_fields(message: Descriptor) -> Iterator[_Part]:
         if held.GetOptions().map_entry:
             shape, held = _Shape.MAP, held.fields_by_name["value"].message_type
         if held is not None:
-            nullable = shape is _Shape.ONE and field.containing_oneof is None
-            yield _Part(field.name, field.json_name, shape, held, nullable)
+            yield _Part(field.name, field.json_name, shape, held)
 
 
 def _type_of(message: Message) -> Descriptor:
     return cast("Descriptor", message.DESCRIPTOR)  # the stubs have two types of the same for it
-
-
-@cache
-def _may_lack_messages(message: Descriptor) -> bool:
-    """True if a null can be missing in a message of this type or below."""
-    seen, waiting = set[Descriptor](), [message]
-    while waiting:
-        at = waiting.pop()
-        if at not in seen and not at.full_name.startswith(_JUST_JSON):
-            seen.add(at)
-            if any(part.nullable for part in _parts(at)):
-                return True
-            waiting.extend(part.message for part in _parts(at))
-    return False
-
-
-def _add_nulls(written: dict[str, Any], message: Descriptor) -> None:
-    for part in _parts(message):
-        value = written.get(part.name)
-        if value is None:
-            if part.nullable:
-                written[part.name] = None
-        elif _may_lack_messages(part.message):
-            for held in _each(value, part.shape):
-                _add_nulls(held, part.message)
-
-
-def _each(value: Any, shape: _Shape) -> Any:
-    match shape:
-        case _Shape.ONE:
-            return (value,)
-        case _Shape.LIST:
-            return value
-        case _Shape.MAP:
-            return value.values()
 
 
 def _check_shape(read: Any, message: Descriptor, place: str, *, is_strict: bool) -> None:
@@ -201,7 +163,7 @@ def _check_shape(read: Any, message: Descriptor, place: str, *, is_strict: bool)
 
     is_strict: also for a field that the message does not have.
     """
-    if message.full_name.startswith(_JUST_JSON) and message.full_name != _ANY:
+    if is_well_known(message) and message.full_name != _ANY:
         return
     if not isinstance(read, Mapping):
         raise InvalidRequest(f"expected an object at {place}, got {_quoted(read)}")

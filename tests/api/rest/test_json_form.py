@@ -130,6 +130,7 @@ REFUSED = {
     '{"permission": 5}': "permission: expected a string",
     '{"permission": "\\ud800"}': "Unpaired surrogate at PermissionCheckRequest.permission",
     '{"context": {"data": {"\\ud800": 1}}}': "surrogates not allowed",
+    '{"\\ud800": 1}': "a name with an unpaired surrogate",
     '{"permission": "a", "permission": "b"}': 'the name "permission" twice',
     '{"context": {"data": {"x": NaN}}}': "bare NaN",
     '{"context": {"data": {"x": 1e999}}}': "out of range: 1e999",
@@ -213,6 +214,11 @@ def test_a_request_that_writes_has_only_fields_there_are(body: str, complaint: s
     with pytest.raises(InvalidRequest) as refusal:
         from_json(body.encode(), pb.DataWriteRequest, is_strict=True)
     assert str(refusal.value).startswith(complaint)
+
+
+def test_a_write_with_an_unpaired_surrogate_in_a_type_url_is_refused() -> None:
+    with pytest.raises(InvalidRequest, match="the body is not a DataWriteRequest"):
+        from_json(b'{"attributes": [{"value": {"@type": "\\ud800"}}]}', pb.DataWriteRequest, is_strict=True)
 
 
 def test_a_write_may_bring_names_as_other_json_mappings_write_them() -> None:
