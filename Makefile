@@ -66,7 +66,7 @@ test: ## run all tests; ARGS="tests/cli -k config" runs some
 	@$(MAKE) --no-print-directory -j 2 ready
 	@$(BIN)/python -m pytest -n 3 --dist worksteal $(ARGS)
 
-bench: setup ## measure how fast it is, in a quarter of an hour; ARGS="--openfga PATH --check" measures more
+bench: setup ## measure how fast it is, in about 40 minutes; ARGS="--openfga PATH --check" measures more
 	@.ci/install-servers postgresql nghttp2-client
 	@$(BIN)/ringward bench --output build/bench $(ARGS)
 

@@ -1,12 +1,13 @@
 """Runs load generators as processes of their own, so that they compete neither with this process nor with each other.
 
-Each process receives its task once. For each measurement it then receives the schedule, warms up, reports that it is
-ready, waits for the start signal, generates the load and sends the result. It ends when its standard input closes.
+A process receives a task for each workload. For each measurement it then receives the schedule, warms up, reports that
+it is ready, waits for the start signal, generates the load and sends the result. It ends when its input closes.
 """
 
 from __future__ import annotations
 
 import asyncio
+import gc
 import os
 import pickle
 import subprocess
@@ -14,6 +15,7 @@ import sys
 from collections.abc import AsyncIterator, Iterator, Sequence
 from contextlib import ExitStack, asynccontextmanager, contextmanager, suppress
 from dataclasses import dataclass, replace
+from functools import lru_cache
 from itertools import chain, islice
 from typing import Any, BinaryIO
 
@@ -25,7 +27,8 @@ from ringward.bench.workloads.workload import OperationSource
 
 _CONNECTIONS = 4  # to each server, of all processes together
 _WARM_UP_CALLERS = 32
-_SPARE_RATIO = 1.2  # requests prepared for a closed loop, relative to the throughput of the warm-up
+_ENCODED = 1_024  # requests that are kept, so that repeated ones are encoded once
+_SPARE_RATIO = 2.0  # requests prepared for a closed loop, relative to the warm-up, which may have had to encode its own
 
 
 class GeneratorFailed(Exception):
@@ -46,9 +49,13 @@ class LoadGenerator:
         """Start the processes; they are killed at the end of the context."""
         with ExitStack() as stack:
             generator = cls([stack.enter_context(_process()) for _ in range(processes)])
-            for number, process in enumerate(generator._processes):
-                _send(process, _Task(source, endpoint, number, processes))
+            generator.assign(source, endpoint)
             yield generator
+
+    def assign(self, source: OperationSource, endpoint: BenchEndpoint) -> None:
+        """Switch to another workload. That saves starting the processes and generating their data again."""
+        for number, process in enumerate(self._processes):
+            _send(process, _Task(source, endpoint, number, len(self._processes)))
 
     async def warm_up(self, schedule: Schedule, warm_up_s: float) -> None:
         """Prepare a measurement. Raises GeneratorFailed."""
@@ -57,6 +64,11 @@ class LoadGenerator:
     async def measure(self) -> LoadResult:
         """Generate the load that was prepared. Raises GeneratorFailed."""
         return LoadResult.merge(await self._exchange(None))
+
+    def kill(self) -> None:
+        """End the processes before the end of the context."""
+        for process in self._processes:
+            process.kill()
 
     async def _exchange(self, message: object) -> list[Any]:
         """Send a message to all processes and return their answers."""
@@ -92,18 +104,24 @@ class _Worker:
         if self._task.process == 0:
             await self._send_once(self._encode(self._task.source.warm_up()))
         requests = None if schedule.requests is None else schedule.requests // 10
-        tried = await self._load(replace(schedule, duration_s=warm_up_s, requests=requests))
+        most = None if schedule.most_requests is None else schedule.most_requests // 10
+        tried = await self._load(replace(schedule, duration_s=warm_up_s, requests=requests, most_requests=most))
         if schedule.rate_per_s is not None:
             expected = int(schedule.rate_per_s * schedule.duration_s) // self._task.processes
         elif schedule.requests is not None:
             expected = schedule.requests // self._task.processes
         else:
-            expected = int(tried.sent * schedule.duration_s / warm_up_s * _SPARE_RATIO) if warm_up_s else 0
+            tried_s = tried.ended_s - tried.began_s
+            expected = int(tried.sent * schedule.duration_s / tried_s * _SPARE_RATIO) if tried_s else 0
+        if schedule.most_requests is not None:
+            expected = min(expected, schedule.most_requests // self._task.processes)
         self._calls = chain(list(islice(self._calls, expected)), self._calls)
 
     async def measure(self, schedule: Schedule) -> LoadResult | GeneratorFailed:
         """Generate the load."""
         result = await self._load(schedule)
+        if schedule.most_requests is not None and result.sent >= schedule.most_requests // self._task.processes:
+            return result
         if schedule.requests is None:
             is_short = result.ended_s - result.began_s < schedule.duration_s / 2
         else:
@@ -129,22 +147,26 @@ class _Worker:
                 group.create_task(send_some())
 
     def _encode(self, operations: Iterator[Operation]) -> Iterator[Call]:
-        return ((operation, self._task.endpoint.request(operation)) for operation in operations)
+        encode = lru_cache(_ENCODED)(self._task.endpoint.request)
+        return ((operation, encode(operation)) for operation in operations)
 
 
 async def _work(commands: BinaryIO, answers: BinaryIO) -> None:
-    task: _Task = pickle.load(commands)  # noqa: S301 - from the process that started this one
-    async with task.endpoint.connect(max(1, _CONNECTIONS // task.processes)) as connection:
-        worker = _Worker(task, connection)
+    async def receive() -> Any:
+        return await asyncio.to_thread(pickle.load, commands)
+
+    with suppress(EOFError):
+        message = await receive()
         while True:
-            try:
-                schedule, warm_up_s = await asyncio.to_thread(pickle.load, commands)
-            except EOFError:
-                return
-            await worker.warm_up(schedule, warm_up_s)
-            _write(answers, None)
-            await asyncio.to_thread(pickle.load, commands)
-            _write(answers, await worker.measure(schedule))
+            task: _Task = message
+            async with task.endpoint.connect(max(1, _CONNECTIONS // task.processes)) as connection:
+                worker = _Worker(task, connection)
+                while not isinstance(message := await receive(), _Task):
+                    schedule, warm_up_s = message
+                    await worker.warm_up(schedule, warm_up_s)
+                    _write(answers, None)
+                    await receive()
+                    _write(answers, await worker.measure(schedule))
 
 
 @contextmanager
@@ -189,5 +211,6 @@ def main() -> None:
     """Generate load as commanded on standard input."""
     answers = os.fdopen(os.dup(sys.stdout.fileno()), "wb")
     os.dup2(sys.stderr.fileno(), sys.stdout.fileno())  # whatever else is printed is no answer
+    gc.set_threshold(200_000)  # prepared requests are many objects without cycles
     with asyncio.Runner(loop_factory=uvloop.new_event_loop) as runner:
         runner.run(_work(sys.stdin.buffer, answers))

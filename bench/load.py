@@ -55,7 +55,7 @@ class Schedule:
     """When requests start: at ``rate_per_s`` (an open loop), or as answers arrive at ``callers`` (a closed loop).
 
     requests: send this number in a closed loop, however long it takes. seed: for the random arrivals. most_open: an
-    open loop drops requests while this many are unanswered.
+    open loop drops requests while this many are unanswered. most_requests: the load ends early after this many.
     """
 
     duration_s: float
@@ -65,6 +65,7 @@ class Schedule:
     arrivals: Arrivals = "poisson"
     seed: int = 0
     most_open: int = _MOST_OPEN
+    most_requests: int | None = None
 
     def __str__(self) -> str:
         if self.rate_per_s is not None:
@@ -133,6 +134,8 @@ async def generate_load(
     process, processes: the schedule is shared by this many processes, and this is the part of one of them.
     """
     recorder = _Recorder(connection)
+    if schedule.most_requests is not None:
+        calls = islice(calls, len(range(process, schedule.most_requests, processes)))
     duration_s = schedule.duration_s if schedule.requests is None else _COUNTED_S
     with suppress(TimeoutError), _no_garbage_collection():
         async with asyncio.timeout(duration_s + answer_timeout_s):
@@ -226,7 +229,6 @@ async def _closed_loop(recorder: _Recorder, calls: Iterator[Call], callers: int,
 @contextmanager
 def _no_garbage_collection() -> Iterator[None]:
     """Its pauses would count as the server's latency."""
-    gc.collect()
     gc.disable()
     try:
         yield

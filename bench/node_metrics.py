@@ -48,5 +48,6 @@ async def _read(address: str) -> str:
 
 
 def _sum(text: str, name: str, labels: dict[str, str]) -> float:
-    samples = (sample for family in text_string_to_metric_families(text) for sample in family.samples)
+    lines = "\n".join(line for line in text.splitlines() if line.startswith(name))  # parsing all takes milliseconds
+    samples = (sample for family in text_string_to_metric_families(lines) for sample in family.samples)
     return sum(sample.value for sample in samples if sample.name == name and labels.items() <= sample.labels.items())

@@ -2,17 +2,38 @@
 
 Workloads describe operations in Ringward's own terms; the endpoint of each system encodes them as its requests and
 decodes the replies. Operations, workloads and endpoints can be pickled: the processes that generate load receive them.
+The ``tenant`` of an operation is the number of one of its dataset's tenants.
 """
 
 from __future__ import annotations
 
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import AbstractAsyncContextManager
-from dataclasses import dataclass
-from typing import Literal, NamedTuple, Protocol, TypeAlias
+from dataclasses import dataclass, field
+from typing import Literal, NamedTuple, Protocol, TypeAlias, runtime_checkable
 
-from ringward.model.check import Question
-from ringward.model.tuples import RelationTuple, SubjectRef
+from ringward.model.attributes import Attribute
+from ringward.model.check import NO_CONTEXT, Context, Question
+from ringward.model.tuples import EntityRef, RelationTuple, SubjectRef
+
+BATCH = 500
+"""Tuples in each write of a dataset."""
+
+Feature: TypeAlias = Literal["permify-api", "rest", "restart", "index"]
+"""What only some systems offer. Without Permify's API, they get plain checks, entity lookups and writes of tuples."""
+
+
+@dataclass(frozen=True, slots=True)
+class RequestStyle:
+    """How operations are sent through Permify's API.
+
+    snapshot: checks have no snap token, that of the tenant's last write during loading, or that of the write that
+    created the checked entity. has_version: checks name the schema version.
+    """
+
+    transport: Literal["grpc", "http"] = "grpc"
+    snapshot: Literal["head", "tenant", "entity"] = "head"
+    has_version: bool = False
 
 
 @dataclass(frozen=True, slots=True)
@@ -21,6 +42,26 @@ class Check:
 
     question: Question
     expected: bool | None = None
+    tenant: int = 0
+    context: Context = field(default=NO_CONTEXT, hash=False)
+
+
+@dataclass(frozen=True, slots=True)
+class BulkCheck:
+    """Several checks in one request."""
+
+    questions: tuple[Question, ...]
+    tenant: int = 0
+
+
+@dataclass(frozen=True, slots=True)
+class SubjectPermission:
+    """A check of all permissions of an entity."""
+
+    entity: EntityRef
+    subject: SubjectRef
+    tenant: int = 0
+    context: Context = field(default=NO_CONTEXT, hash=False)
 
 
 @dataclass(frozen=True, slots=True)
@@ -30,22 +71,37 @@ class LookupEntities:
     entity_type: str
     permission: str
     subject: SubjectRef
+    tenant: int = 0
+
+
+@dataclass(frozen=True, slots=True)
+class LookupSubjects:
+    """A lookup of all subjects of a type that have the permission on the entity."""
+
+    entity: EntityRef
+    permission: str
+    subject_type: str
+    tenant: int = 0
 
 
 @dataclass(frozen=True, slots=True)
 class Write:
     """A write of tuples, some of which may be stored already.
 
-    in_background: the write accompanies the measured requests and is not measured itself.
+    in_background: the write accompanies the measured requests and is not measured itself. creates: an entity with
+    which the application stores the snap token of this write.
     """
 
     tuples: tuple[RelationTuple, ...]
     in_background: bool = False
+    attributes: tuple[Attribute, ...] = ()
+    tenant: int = 0
+    creates: EntityRef | None = None
 
 
-Operation: TypeAlias = Check | LookupEntities | Write
-Answer: TypeAlias = bool | frozenset[str] | None
-"""The result of a check, the ids that a lookup found, or None for a write."""
+Operation: TypeAlias = Check | BulkCheck | SubjectPermission | LookupEntities | LookupSubjects | Write
+Answer: TypeAlias = bool | tuple[bool, ...] | frozenset[str] | None
+"""The result of a check or bulk check, the ids or allowed permissions that were found, or None for a write."""
 
 Reply: TypeAlias = Sequence[bytes]
 """The messages of a response: several for a stream, one otherwise."""
@@ -108,6 +164,17 @@ class Dataset(Protocol):
         """Generate the tuples, without duplicates and always in the same order."""
 
     def __hash__(self) -> int: ...
+
+
+@runtime_checkable
+class TenantDataset(Protocol):
+    """A dataset that needs Permify's API: it may have attributes, several tenants, and entities with snap tokens."""
+
+    @property
+    def tenants(self) -> int: ...  # noqa: D102
+
+    def writes(self) -> Iterator[Write]:
+        """Generate the writes that store all data."""
 
 
 def is_expected(endpoint: BenchEndpoint, operation: Operation, reply: Reply) -> bool:

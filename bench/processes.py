@@ -10,6 +10,7 @@ import resource
 import socket
 import subprocess
 import threading
+import time
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from importlib.metadata import version
@@ -63,13 +64,17 @@ def family(pid: int) -> list[int]:
 
 
 def cpu_s(pids: Iterable[int]) -> float:
-    """User and system time of the processes and of their children that have ended."""
-    ticks = 0
+    """User and system time of the processes and of their children that have ended.
+
+    Their own time is read from their CPU clocks: ``/proc`` counts in ticks of 10 ms, too coarse for short samples.
+    """
+    total_s = 0.0
     for pid in pids:
         with suppress(OSError):
             fields = Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2].split()
-            ticks += sum(map(int, fields[11:15]))
-    return ticks / _TICKS_PER_S
+            clock = ~pid << 3 | 2  # what clock_getcpuclockid(3) returns; Python does not offer it
+            total_s += time.clock_gettime(clock) + sum(map(int, fields[13:15])) / _TICKS_PER_S
+    return total_s
 
 
 def resident_bytes(pids: Iterable[int]) -> int:

@@ -6,6 +6,7 @@ that an interrupted run has a report as well.
 
 from __future__ import annotations
 
+import asyncio
 from collections.abc import Mapping, Sequence
 from contextlib import AsyncExitStack, ExitStack
 from functools import cache
@@ -26,12 +27,20 @@ from ringward.bench.options import BenchOptions
 from ringward.bench.postgres_server import PostgresMissing, PostgresServer
 from ringward.bench.processes import CpuMeter
 from ringward.bench.results import BenchRun, ResultRow, Sample, SystemRecord
+from ringward.bench.systems.permify import PermifyEndpoint
 from ringward.bench.systems.system import BenchSystem, NotStarted, RunningSystem, durable_server
+from ringward.bench.tenant_index import (
+    IndexNotLoaded,
+    limited_index,
+    measure_loading,
+    wait_until_loaded,
+    warm_up_tenants,
+)
 from ringward.bench.workloads.workload import Workload
 
 _MOST_DIFFERENCES = 5  # shown for each workload
 _Endpoints: TypeAlias = Mapping[BenchSystem, BenchEndpoint]
-_FAILURES = (RequestFailed, GeneratorFailed, H2loadFailed, MetricsUnavailable)
+_FAILURES = (RequestFailed, GeneratorFailed, H2loadFailed, MetricsUnavailable, IndexNotLoaded)
 
 
 class Runner:
@@ -50,10 +59,11 @@ class Runner:
         self._task = progress.add_task("", total=None)
         self._folder = folder
         self._running: dict[BenchSystem, RunningSystem] = {}
+        self._generators: dict[BenchSystem, LoadGenerator] = {}
+        self._stack = AsyncExitStack()  # systems and load generators
 
     async def run(self, workloads: Sequence[Workload], systems: Sequence[BenchSystem]) -> None:
         """Measure everything. Failures are added to the problems."""
-        self._progress.update(self._task, total=self._options.runs * len(workloads) * len(systems))
         with ExitStack() as servers:
 
             @cache
@@ -61,11 +71,13 @@ class Runner:
                 return servers.enter_context(durable_server())
 
             try:
-                async with AsyncExitStack() as stack:
+                async with self._stack as stack:
                     for system in systems:
                         self._say(f"starting {_text(system)}")
                         started = system.start(self._new_folder(_text(system)), start_postgres)
                         self._add_system(system, await stack.enter_async_context(started))
+                    rows = sum(len(self._systems_for(each)) for each in workloads if not each.measures_loading)
+                    self._progress.update(self._task, total=self._options.runs * rows)
                     for _, group in groupby(workloads, key=lambda workload: workload.dataset):
                         await self._measure_group(list(group))
                     self._results.complete = True
@@ -79,16 +91,57 @@ class Runner:
             self._results.systems.append(SystemRecord(system.name, running.version, running.note))
         self._results.measures.update({f"{system.name}: {name}": value for name, value in running.measures.items()})
 
+    def _systems_for(self, *workloads: Workload) -> Sequence[BenchSystem]:
+        """The systems that can run at least one of the workloads."""
+        return [
+            system
+            for system, running in self._running.items()
+            if any(each.needs <= running.features for each in workloads)
+        ]
+
     async def _measure_group(self, workloads: Sequence[Workload]) -> None:
         """Load the dataset that the workloads share, and measure them."""
-        endpoints: dict[BenchSystem, BenchEndpoint] = {}
-        for system, running in self._running.items():
-            self._say(f"loading {_text(system)} for {workloads[0].name}")
-            try:
-                endpoints[system] = await running.load(workloads[0].dataset)
-            except (RequestFailed, ValueError) as error:
-                self._problems.append(f"{_text(system)} could not be loaded for {workloads[0].name}: {error}")
+        self._say(f"loading the data for {workloads[0]}")
+        async with asyncio.TaskGroup() as group:
+            loads = {each: group.create_task(self._load(each, workloads[0])) for each in self._systems_for(*workloads)}
         for workload in workloads:
+            endpoints = {
+                system: styled_endpoint(endpoint, workload)
+                for system in self._systems_for(workload)
+                if (endpoint := loads[system].result()) is not None
+            }
+            try:
+                if workload.measures_loading:
+                    await self._measure_loading(workload, endpoints)
+                elif endpoints:
+                    await self._compare_and_measure(workload, endpoints)
+            except _FAILURES as error:
+                self._problems.append(f"{workload}: {error}")
+
+    async def _load(self, system: BenchSystem, workload: Workload) -> BenchEndpoint | None:
+        running = self._running[system]
+        try:
+            endpoint = await running.load(workload.dataset)
+            if not workload.measures_loading:
+                await warm_up_tenants(running, endpoint, workload)
+        except (*_FAILURES, ValueError) as error:
+            self._problems.append(f"{_text(system)} could not be loaded for {workload.name}: {error}")
+            return None
+        return endpoint
+
+    async def _measure_loading(self, workload: Workload, endpoints: _Endpoints) -> None:
+        for system, endpoint in endpoints.items():
+            self._say(f"{workload} on {_text(system)}")
+            for figure, value in (await measure_loading(self._running[system], endpoint, workload)).items():
+                name = f"{_text(system)}: {workload}: {figure}"
+                self._results.measures[name] = value
+                self._progress.console.print(f"{name} {value:.1f}")
+
+    async def _compare_and_measure(self, workload: Workload, endpoints: _Endpoints) -> None:
+        async with AsyncExitStack() as stack:
+            if workload.index_share is not None:
+                for system, endpoint in endpoints.items():
+                    await stack.enter_async_context(limited_index(self._running[system], endpoint, workload))
             self._say(f"{workload}: comparing answers")
             if differences := await compare_answers(endpoints, workload):
                 self._problems += [f"{workload}: {difference}" for difference in differences[:_MOST_DIFFERENCES]]
@@ -97,34 +150,39 @@ class Runner:
 
     async def _measure(self, workload: Workload, endpoints: _Endpoints) -> None:
         """Take all samples of a workload. Systems take turns, and each time another one is first."""
-        async with AsyncExitStack() as stack:
-            generators: dict[BenchSystem, LoadGenerator | H2load] = {}
-            for system, endpoint in endpoints.items():
-                if workload.uses_h2load:
-                    folder = self._new_folder(f"{workload} {_text(system)}")
-                    generators[system] = H2load(endpoint, next(workload.source.warm_up()), folder)
+        generators = {system: await self._generator(system, workload, each) for system, each in endpoints.items()}
+        rows = {system: self._row(workload, system) for system in endpoints}
+        for turn in range(self._options.runs):
+            order = list(generators)
+            for system in order[turn % len(endpoints) :] + order[: turn % len(endpoints)]:
+                where = f"{workload} on {_text(system)}"
+                self._say(f"{where}, {turn + 1} of {self._options.runs}")
+                try:
+                    sample = await self._sample(system, generators[system], schedule_of(workload, self._options, turn))
+                except _FAILURES as error:
+                    self._problems.append(f"{where}: {error}")
+                    del generators[system]
+                    if failed := self._generators.pop(system, None):  # it may be in the middle of a measurement
+                        failed.kill()
                 else:
-                    started = LoadGenerator.start(workload.source, endpoint, self._options.generators)
-                    generators[system] = await stack.enter_async_context(started)
-            rows = {system: self._row(workload, system) for system in endpoints}
-            for turn in range(self._options.runs):
-                order = list(generators)
-                for system in order[turn % len(endpoints) :] + order[: turn % len(endpoints)]:
-                    where = f"{workload} on {_text(system)}"
-                    self._say(f"{where}, {turn + 1} of {self._options.runs}")
-                    try:
-                        sample = await self._sample(
-                            system, generators[system], schedule_of(workload, self._options, turn)
-                        )
-                    except _FAILURES as error:
-                        self._problems.append(f"{where}: {error}")
-                        del generators[system]
-                    else:
-                        self._add_sample(rows[system], sample)
+                    self._add_sample(rows[system], sample)
+
+    async def _generator(
+        self, system: BenchSystem, workload: Workload, endpoint: BenchEndpoint
+    ) -> LoadGenerator | H2load:
+        if workload.uses_h2load:
+            return H2load(endpoint, next(workload.source.warm_up()), self._new_folder(f"{workload} {_text(system)}"))
+        if system in self._generators:
+            self._generators[system].assign(workload.source, endpoint)
+        else:
+            started = LoadGenerator.start(workload.source, endpoint, self._options.generators)
+            self._generators[system] = await self._stack.enter_async_context(started)
+        return self._generators[system]
 
     async def _sample(self, system: BenchSystem, generator: LoadGenerator | H2load, schedule: Schedule) -> Sample:
         running = self._running[system]
         await generator.warm_up(schedule, self._options.warm_up)
+        await wait_until_loaded(running)
         before = await read_check_counts(running.metrics)
         meter = CpuMeter(running.processes)
         result = await generator.measure()
@@ -178,7 +236,10 @@ def schedule_of(workload: Workload, options: BenchOptions, turn: int = 0) -> Sch
     if rate_per_s is not None:
         return Schedule(options.duration, rate_per_s=rate_per_s, arrivals=options.arrivals, seed=turn)
     requests = None if workload.uses_h2load else workload.requests
-    return Schedule(options.duration, callers=options.callers or workload.callers, requests=requests)
+    most = None if workload.supply is None else max(1, int(workload.supply * 0.9) // options.runs)  # the rest warms up
+    return Schedule(
+        options.duration, callers=options.callers or workload.callers, requests=requests, most_requests=most
+    )
 
 
 async def compare_answers(endpoints: _Endpoints, workload: Workload) -> Sequence[str]:
@@ -206,6 +267,14 @@ async def _answers(endpoint: BenchEndpoint, operations: Sequence[Operation]) -> 
             except (RequestFailed, ValueError) as error:
                 answers.append(error)
     return answers
+
+
+def styled_endpoint(endpoint: BenchEndpoint, workload: Workload) -> BenchEndpoint:
+    """The endpoint that sends requests in the style of the workload."""
+    if workload.style is None:
+        return endpoint
+    assert isinstance(endpoint, PermifyEndpoint)  # a workload with a style needs that API
+    return endpoint.with_style(workload.style)
 
 
 def _short(answer: Answer | Exception) -> str:

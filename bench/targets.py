@@ -2,16 +2,16 @@
 
 A ``[[target]]`` applies to the rows of a workload and system; parameters, loop, rate and callers narrow it. ``at_most``
 and ``at_least`` limit the median of figures (see ``FIGURES``). ``against`` limits a figure relative to that of another
-system under the same load in the same run; if that system was not measured, ``otherwise`` is the limit, if given. An
-``is_optional`` target need not be measured. A ``[[measure]]`` limits a figure without load. ``source`` explains the
-limit.
+system under the same load in the same run, or under the load with other ``parameters``; if that system was not
+measured, ``otherwise`` is the limit, if given. The system or size of an ``is_optional`` target need not be in the run.
+A ``[[measure]]`` limits a figure that is taken once. ``source`` explains the limit.
 """
 
 from __future__ import annotations
 
 import tomllib
 from collections.abc import Iterator, Mapping, Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from enum import Enum
 from pathlib import Path
 from typing import Literal
@@ -29,12 +29,13 @@ class InvalidTargets(ValueError):
 
 @dataclass(frozen=True, slots=True)
 class RelativeLimit:
-    """A limit relative to another system."""
+    """A limit relative to another system, or to the same workload with other parameters."""
 
     system: str
     figure: str
     at_most: float
     otherwise: float | None = None
+    parameters: Mapping[str, Parameter] = field(default_factory=dict)
 
 
 @dataclass(frozen=True, slots=True)
@@ -137,6 +138,16 @@ def compare_with_targets(run: BenchRun, targets: Targets) -> Sequence[TargetResu
     return results
 
 
+def row_results(run: BenchRun, row: ResultRow, target: PerformanceTarget) -> Iterator[TargetResult]:
+    """The result of each limit of a target for one row."""
+    for name, limit in target.at_most.items():
+        yield _absolute(row, name, limit, is_maximum=True)
+    for name, limit in target.at_least.items():
+        yield _absolute(row, name, limit, is_maximum=False)
+    for relative in target.against:
+        yield from _relative(run, row, relative)
+
+
 def _entries(found: Mapping[str, object], key: str) -> Iterator[tuple[str, object]]:
     """The tables of an array, each with its name in messages."""
     entries = found.get(key, [])
@@ -186,20 +197,23 @@ def _check_limit(limit: float, place: str) -> None:
 def _results(run: BenchRun, target: PerformanceTarget) -> Iterator[TargetResult]:
     rows = [row for row in run.rows if target.applies_to(row)]
     for row in rows:
-        for name, limit in target.at_most.items():
-            yield _absolute(row, name, limit, is_maximum=True)
-        for name, limit in target.at_least.items():
-            yield _absolute(row, name, limit, is_maximum=False)
-        for relative in target.against:
-            yield from _relative(run, row, relative)
+        yield from row_results(run, row, target)
     if not rows:
         subject = f"{load_text(target.workload, target.parameters, target.rate_per_s)} on {target.system}"
         names = [*target.at_most, *target.at_least, *(relative.figure for relative in target.against)]
-        is_absent = target.is_optional and not _has_system(run, target.system)
-        outcome = Outcome.NOT_COMPARED if is_absent else Outcome.NOT_MEASURED
-        note = f"{target.system} was not in the run" if is_absent else ""
+        note = _absence(run, target) if target.is_optional else ""
+        outcome = Outcome.NOT_COMPARED if note else Outcome.NOT_MEASURED
         for name in names:
             yield TargetResult(outcome, subject, FIGURES[name].title, "a value within its limit", note=note)
+
+
+def _absence(run: BenchRun, target: PerformanceTarget) -> str:
+    """Says that the target's system or size was not chosen for the run; empty if both were."""
+    if not _has_system(run, target.system):
+        return f"{target.system} was not in the run"
+    if target.parameters and not any(target.parameters.items() <= row.parameters.items() for row in run.rows):
+        return "this size was not in the run"
+    return ""
 
 
 def _absolute(row: ResultRow, name: str, limit: float, *, is_maximum: bool) -> TargetResult:
@@ -213,13 +227,17 @@ def _absolute(row: ResultRow, name: str, limit: float, *, is_maximum: bool) -> T
 
 
 def _relative(run: BenchRun, row: ResultRow, relative: RelativeLimit) -> Iterator[TargetResult]:
-    name, wanted = relative.figure, f"at most {relative.at_most:.3g} times {relative.system}"
+    name, wanted = (
+        relative.figure,
+        f"at most {relative.at_most:.3g} times {load_text(relative.system, relative.parameters, None)}",
+    )
     if not _has_system(run, relative.system):
         yield _result(row, name, wanted, Outcome.NOT_COMPARED, note=f"{relative.system} was not in the run")
         if relative.otherwise is not None:
             yield _absolute(row, name, relative.otherwise, is_maximum=True)
         return
-    others = [other for other in run.rows if other.system == relative.system and is_same_load(row, other)]
+    load = replace(row, parameters={**row.parameters, **relative.parameters})
+    others = [other for other in run.rows if other.system == relative.system and is_same_load(load, other)]
     other = next((other for other in others if medians_of(other).get(name)), None)
     value = medians_of(row).get(name)
     if other is None or value is None:

@@ -14,11 +14,12 @@ from ringward.cli.terminal import give_up
 
 _EPILOG = """\b
 Examples:
-  ringward bench                                          all workloads, in a quarter of an hour
+  ringward bench                                          all workloads, in about 40 minutes
   ringward bench --list                                   show workloads and systems
   ringward bench -w cached -w 'nesting depth=*' --runs 5
   ringward bench --openfga ~/go/bin/openfga --check       with OpenFGA, and compare with bench/targets.toml
   ringward bench -s ringward-postgres-away -w sessions --baseline ../before/.venv/bin/ringward
+  ringward bench -s ringward-postgres -w '* schema=*'     all request shapes, on three schemas
   ringward bench compare before/ after/
 
 Exit code: 0 if everything was measured (and, with --check, every target is met), 1 if not, 130 after Ctrl-C. An

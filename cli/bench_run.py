@@ -18,6 +18,7 @@ from ringward.bench.options import BenchOptions
 from ringward.bench.processes import machine
 from ringward.bench.results import BenchRun
 from ringward.bench.runner import Runner, schedule_of
+from ringward.bench.shares import share_tables
 from ringward.bench.systems.choice import choose_systems
 from ringward.bench.systems.system import BenchSystem
 from ringward.bench.targets import TARGETS, TargetResult, compare_with_targets, read_targets
@@ -46,6 +47,9 @@ def run_bench(options: BenchOptions, *, output: Path, targets_file: Path | None,
     finally:
         compared = compare_with_targets(results, targets)
         _write_report(results, compared, output)
+    for table in share_tables(results, targets):
+        say(f"\n{table.title}")
+        TextTable(table.columns, table.rows, numbers=frozenset(range(2, len(table.columns) - 1))).print()
     if is_check:
         for result in compared:
             if not result.is_failure:

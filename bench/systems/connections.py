@@ -1,20 +1,22 @@
 """Sends encoded requests over gRPC and HTTP.
 
 gRPC uses the client of the native transport where it was built. It takes a tenth of the CPU time of ``grpc.aio``, which
-at a thousand requests a second delays them by about a millisecond.
+at a thousand requests a second delays them by about a millisecond. HTTP has a minimal client for the same reason: a
+client that is slower than the server cannot keep the intended number of requests open.
 """
 
 from __future__ import annotations
 
+import asyncio
 from collections.abc import AsyncIterator, Mapping, Sequence
 from contextlib import AsyncExitStack, asynccontextmanager
 from http import HTTPStatus
 from importlib.util import find_spec
 from itertools import cycle
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, cast
 
-import aiohttp
 import grpc.aio
+import httptools
 
 from ringward.bench.operations import BenchConnection, Reply, Request, RequestFailed
 from ringward.transport.calls import Bounds, StatusError
@@ -53,15 +55,13 @@ async def connect_grpc(
 
 
 @asynccontextmanager
-async def connect_http(address: str, headers: Mapping[str, str]) -> AsyncIterator[BenchConnection]:
-    """Open a session with as many connections as there are concurrent requests."""
-    async with aiohttp.ClientSession(
-        f"http://{address}",
-        connector=aiohttp.TCPConnector(limit=0),
-        timeout=aiohttp.ClientTimeout(total=None),
-        headers=headers,
-    ) as session:
-        yield _HttpConnection(session)
+async def connect_http(addresses: Sequence[str], headers: Mapping[str, str]) -> AsyncIterator[BenchConnection]:
+    """Send to the addresses in turn, over as many connections as there are concurrent requests."""
+    connection = _HttpConnection(addresses, headers)
+    try:
+        yield connection
+    finally:
+        connection.close()
 
 
 class _NativeConnection:
@@ -100,15 +100,77 @@ class _GrpcConnection:
 
 
 class _HttpConnection:
-    def __init__(self, session: aiohttp.ClientSession) -> None:
-        self._session = session
+    def __init__(self, addresses: Sequence[str], headers: Mapping[str, str]) -> None:
+        self._addresses = cycle(addresses)
+        self._headers = "".join(f"{name}: {value}\r\n" for name, value in headers.items())
+        self._idle: dict[str, list[_HttpSocket]] = {address: [] for address in addresses}
 
     async def call(self, request: Request) -> Reply:
+        address = next(self._addresses)
+        head = f"POST {request.method} HTTP/1.1\r\nhost: {address}\r\ncontent-length: {len(request.body)}\r\n"
         try:
-            async with self._session.post(request.method, data=request.body) as response:
-                reply = await response.read()
-        except aiohttp.ClientError as error:
+            socket = await self._socket(address)
+            status, body = await socket.exchange(f"{head}{self._headers}\r\n".encode() + request.body)
+        except OSError as error:
             raise RequestFailed("UNAVAILABLE", str(error)) from error
-        if response.status >= HTTPStatus.MULTIPLE_CHOICES:
-            raise RequestFailed(f"HTTP_{response.status}", reply.decode(errors="replace"))
-        return (reply,)
+        self._idle[address].append(socket)
+        if status >= HTTPStatus.MULTIPLE_CHOICES:
+            raise RequestFailed(f"HTTP_{status}", body.decode(errors="replace"))
+        return (body,)
+
+    def close(self) -> None:
+        for sockets in self._idle.values():
+            for socket in sockets:
+                socket.transport.close()
+
+    async def _socket(self, address: str) -> _HttpSocket:
+        while self._idle[address]:
+            if not (socket := self._idle[address].pop()).transport.is_closing():
+                return socket
+        host, _, port = address.rpartition(":")
+        return (await asyncio.get_running_loop().create_connection(_HttpSocket, host.strip("[]"), int(port)))[1]
+
+
+class _HttpSocket(asyncio.Protocol):
+    """One HTTP/1.1 connection, with one request at a time."""
+
+    transport: asyncio.Transport
+
+    def __init__(self) -> None:
+        self._parser = httptools.HttpResponseParser(self)
+        self._chunks: list[bytes] = []
+        self._response: asyncio.Future[tuple[int, bytes]] | None = None
+
+    async def exchange(self, request: bytes) -> tuple[int, bytes]:
+        if self.transport.is_closing():
+            raise ConnectionError("the server closed the connection")
+        self._chunks.clear()
+        self._response = asyncio.get_running_loop().create_future()
+        self.transport.write(request)
+        try:
+            return await self._response
+        except asyncio.CancelledError:
+            self.transport.abort()
+            raise
+
+    def connection_made(self, transport: asyncio.BaseTransport) -> None:
+        self.transport = cast("asyncio.Transport", transport)
+
+    def connection_lost(self, error: Exception | None) -> None:
+        if self._response is not None and not self._response.done():
+            self._response.set_exception(ConnectionError(error or "the connection ended without an HTTP response"))
+
+    def data_received(self, data: bytes) -> None:
+        try:
+            self._parser.feed_data(data)
+        except httptools.HttpParserError:
+            self.transport.abort()
+
+    def on_body(self, chunk: bytes) -> None:
+        self._chunks.append(chunk)
+
+    def on_message_complete(self) -> None:
+        if self._response is not None and not self._response.done():
+            self._response.set_result((self._parser.get_status_code(), b"".join(self._chunks)))
+        if not self._parser.should_keep_alive():
+            self.transport.close()

@@ -7,7 +7,7 @@ from collections.abc import AsyncIterator, Mapping, Sequence
 from contextlib import AbstractAsyncContextManager, asynccontextmanager
 from dataclasses import dataclass
 from pathlib import Path
-from typing import Any, Literal, assert_never
+from typing import Any, Literal
 
 import aiohttp
 from openfga_sdk import OpenFgaClient
@@ -114,7 +114,7 @@ class OpenFgaEndpoint:
 
     def connect(self, connections: int) -> AbstractAsyncContextManager[BenchConnection]:  # noqa: ARG002
         """HTTP/1.1 needs a connection for each concurrent request."""
-        return connect_http(self.addresses[0], self.headers)
+        return connect_http(self.addresses, self.headers)
 
     def request(self, operation: Operation) -> Request:
         """Encode an operation."""
@@ -134,7 +134,7 @@ class OpenFgaEndpoint:
                 case Write():
                     return None
                 case _:
-                    assert_never(operation)
+                    raise ValueError(f"{type(operation).__name__} is not measured on OpenFGA")
         except (KeyError, TypeError, AttributeError) as error:
             raise ValueError(f"expected a response of {type(operation).__name__}: {found!r:.80}") from error
 
@@ -150,7 +150,7 @@ def _body(operation: Operation) -> tuple[str, dict[str, Any]]:
             keys = [{"object": str(row.entity), "relation": row.relation, "user": str(row.subject)} for row in tuples]
             return "write", {"writes": {"tuple_keys": keys, "on_duplicate": "ignore"}}
         case _:
-            assert_never(operation)
+            raise ValueError(f"{type(operation).__name__} is not measured on OpenFGA")
 
 
 def openfga_model(schema: str) -> dict[str, Any]:

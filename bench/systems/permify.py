@@ -2,31 +2,39 @@
 
 from __future__ import annotations
 
+import json
 import time
-from collections.abc import AsyncIterator, Mapping, Sequence
+from collections.abc import AsyncIterator, Iterator, Mapping, Sequence
 from contextlib import AbstractAsyncContextManager, asynccontextmanager
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 from pathlib import Path
-from typing import Literal, assert_never
+from typing import Any, Literal, TypeVar, assert_never
 
+from google.protobuf import json_format
 from google.protobuf.message import DecodeError, Message
 
-from ringward.api.convert import tuple_to_proto
+from ringward.api.convert import attribute_to_proto, context_to_proto, tuple_to_proto
 from ringward.bench.operations import (
     Answer,
     BenchConnection,
+    BulkCheck,
     Check,
     Dataset,
     LookupEntities,
+    LookupSubjects,
     Operation,
     Reply,
     Request,
+    RequestStyle,
+    SubjectPermission,
+    TenantDataset,
     Write,
     only_message,
 )
-from ringward.bench.systems.connections import connect_grpc
-from ringward.bench.systems.system import BenchDatabase, Load, PeerProgram, store
-from ringward.model.tuples import SubjectRef
+from ringward.bench.systems.connections import connect_grpc, connect_http
+from ringward.bench.systems.system import BenchDatabase, Load, PeerProgram, send_writes, store
+from ringward.model.check import NO_CONTEXT, Context, Question
+from ringward.model.tuples import EntityRef
 from ringward.proto.base.v1 import base_pb2 as base
 from ringward.proto.base.v1 import service_pb2 as pb
 
@@ -38,6 +46,16 @@ CACHE_OPTIONS = (
 
 _DEPTH = 100  # more than any workload needs
 _PAGE = 10_000_000  # all results of a lookup
+_ROUTES = {
+    "Permission/Check": "permissions/check",
+    "Permission/BulkCheck": "permissions/bulk-check",
+    "Permission/SubjectPermission": "permissions/subject-permission",
+    "Permission/LookupEntity": "permissions/lookup-entity",
+    "Permission/LookupSubject": "permissions/lookup-subject",
+    "Data/Write": "data/write",
+}
+
+M = TypeVar("M", bound=Message)
 
 
 def permify(where: Path | str) -> PeerProgram:
@@ -53,6 +71,7 @@ def permify(where: Path | str) -> PeerProgram:
             *("--database-max-connections=20", "--service-permission-concurrency-limit=100", *CACHE_OPTIONS),
         ),
         connect=connect_permify,
+        features=frozenset({"permify-api"}),
     )
 
 
@@ -67,83 +86,186 @@ async def connect_permify(address: str, database: BenchDatabase | None) -> Async
 
 
 async def load_tenant(addresses: Sequence[str], dataset: Dataset, database: BenchDatabase | None) -> PermifyEndpoint:
-    """Store a dataset in a new tenant through the first address. Raises CallFailed."""
+    """Store a dataset in new tenants through the first address. Raises RequestFailed."""
     endpoint = PermifyEndpoint(addresses, f"bench-{time.time_ns()}")
+    versions: list[str] = []
+    tokens: dict[tuple[int, EntityRef | None], str] = {}
+    creations: list[Write] = []
+
+    def imports(writes: Iterator[Write]) -> Iterator[Request]:
+        for write in writes:
+            if write.creates is None:
+                yield endpoint.request(write)
+            else:
+                creations.append(write)
+
     async with replace(endpoint, addresses=addresses[:1]).connect(1) as connection:
-        schema = pb.SchemaWriteRequest(tenant_id=endpoint.tenant, schema=dataset.schema)
-        await connection.call(Request("/base.v1.Schema/Write", schema.SerializeToString()))
-        await store(endpoint, connection, dataset, database)
-    return endpoint
+        for tenant in range(dataset.tenants if isinstance(dataset, TenantDataset) else 1):
+            schema = pb.SchemaWriteRequest(tenant_id=endpoint.tenant_id(tenant), schema=dataset.schema)
+            reply = await connection.call(Request("/base.v1.Schema/Write", schema.SerializeToString()))
+            versions.append(pb.SchemaWriteResponse.FromString(only_message(reply)).schema_version)
+        if isinstance(dataset, TenantDataset):
+            await send_writes(connection, imports(dataset.writes()), database)
+        else:
+            await store(endpoint, connection, dataset, database)
+        for write in creations:  # one at a time, so that a token stands for the same data in each system
+            reply = await connection.call(endpoint.request(write))
+            token = pb.DataWriteResponse.FromString(only_message(reply)).snap_token
+            tokens[write.tenant, write.creates] = tokens[write.tenant, None] = token
+    return replace(endpoint, versions=versions, tokens=tokens)
 
 
 @dataclass(frozen=True, slots=True)
 class PermifyEndpoint:
-    """A tenant of Permify or Ringward."""
+    """The tenants of one dataset in Permify or Ringward.
+
+    tenant: the id of the first. versions: the schema version of each. tokens: by tenant and created entity, and under
+    None that of the tenant's last write.
+    """
 
     addresses: Sequence[str]
     tenant: str
-    transport: Literal["grpc", "http"] = "grpc"
+    style: RequestStyle = field(default_factory=RequestStyle)
+    rest_addresses: Sequence[str] = ()
+    versions: Sequence[str] = ()
+    tokens: Mapping[tuple[int, EntityRef | None], str] = field(default_factory=dict)
+
+    @property
+    def transport(self) -> Literal["grpc", "http"]:
+        """That of the style."""
+        return self.style.transport
 
     @property
     def headers(self) -> Mapping[str, str]:
-        """None."""
-        return {}
+        """The type of the bodies, for REST."""
+        return {"content-type": "application/json"} if self.transport == "http" else {}
+
+    def with_style(self, style: RequestStyle) -> PermifyEndpoint:
+        """An endpoint for the same data that sends requests in this style."""
+        return replace(
+            self, style=style, addresses=self.rest_addresses if style.transport == "http" else self.addresses
+        )
+
+    def tenant_id(self, number: int) -> str:
+        """The id of one of the tenants."""
+        return f"{self.tenant}-{number}" if number else self.tenant
 
     def connect(self, connections: int) -> AbstractAsyncContextManager[BenchConnection]:
-        """Connect by gRPC."""
+        """Connect by gRPC or HTTP."""
+        if self.transport == "http":
+            return connect_http(self.addresses, self.headers)
         return connect_grpc(self.addresses, connections, self.headers)
 
     def request(self, operation: Operation) -> Request:
         """Encode an operation."""
         method, message = self._message(operation)
-        return Request(f"/base.v1.{method}", message.SerializeToString())
+        if self.transport == "grpc":
+            return Request(f"/base.v1.{method}", message.SerializeToString())
+        body = json_format.MessageToDict(message, preserving_proto_field_name=True)
+        path = f"/v1/tenants/{body.pop('tenant_id')}/{_ROUTES[method]}"
+        return Request(path, json.dumps(body).encode())
 
     def answer(self, operation: Operation, reply: Reply) -> Answer:
         """Decode the reply to an operation. Raises ValueError if it is malformed."""
+        match operation:
+            case Check():
+                return _is_allowed(self._decode(pb.PermissionCheckResponse, reply).can)
+            case BulkCheck(questions):
+                results = self._decode(pb.PermissionBulkCheckResponse, reply).results
+                return tuple(_is_allowed(result.can) for result, _ in zip(results, questions, strict=True))
+            case SubjectPermission():
+                by_name = self._decode(pb.PermissionSubjectPermissionResponse, reply).results
+                return frozenset(name for name, result in by_name.items() if _is_allowed(result))
+            case LookupEntities():
+                return frozenset(self._decode(pb.PermissionLookupEntityResponse, reply).entity_ids)
+            case LookupSubjects():
+                return frozenset(self._decode(pb.PermissionLookupSubjectResponse, reply).subject_ids)
+            case Write():
+                self._decode(pb.DataWriteResponse, reply)
+                return None
+            case _:
+                assert_never(operation)
+
+    def _decode(self, kind: type[M], reply: Reply) -> M:
         body = only_message(reply)
         try:
-            match operation:
-                case Check():
-                    result = pb.PermissionCheckResponse.FromString(body).can
-                    if result not in {base.CHECK_RESULT_ALLOWED, base.CHECK_RESULT_DENIED}:
-                        raise ValueError(f"expected a result, got {result}")
-                    return result == base.CHECK_RESULT_ALLOWED
-                case LookupEntities():
-                    return frozenset(pb.PermissionLookupEntityResponse.FromString(body).entity_ids)
-                case Write():
-                    pb.DataWriteResponse.FromString(body)
-                    return None
-                case _:
-                    assert_never(operation)
-        except DecodeError as error:
-            raise ValueError(f"expected a response of {type(operation).__name__}: {body[:40]!r}") from error
+            return kind.FromString(body) if self.transport == "grpc" else json_format.Parse(body, kind())
+        except (DecodeError, json_format.ParseError) as error:
+            raise ValueError(f"expected a {kind.__name__}: {body[:40]!r}") from error
 
     def _message(self, operation: Operation) -> tuple[str, Message]:
+        tenant = self.tenant_id(operation.tenant)
         match operation:
             case Check(question):
                 return "Permission/Check", pb.PermissionCheckRequest(
-                    tenant_id=self.tenant,
-                    metadata=pb.PermissionCheckRequestMetadata(depth=_DEPTH),
-                    entity=base.Entity(type=question.entity.type, id=question.entity.id),
-                    permission=question.permission,
-                    subject=_subject(question.subject),
+                    tenant_id=tenant,
+                    metadata=self._metadata(operation),
+                    context=_context(operation.context),
+                    **_question(question),
+                )
+            case BulkCheck(questions):
+                return "Permission/BulkCheck", pb.PermissionBulkCheckRequest(
+                    tenant_id=tenant, metadata={"depth": _DEPTH}, items=map(_question, questions)
+                )
+            case SubjectPermission(entity, subject):
+                return "Permission/SubjectPermission", pb.PermissionSubjectPermissionRequest(
+                    tenant_id=tenant,
+                    metadata={"depth": _DEPTH, "only_permission": True},
+                    entity=entity._asdict(),
+                    subject=subject._asdict(),
+                    context=_context(operation.context),
                 )
             case LookupEntities(entity_type, permission, subject):
                 return "Permission/LookupEntity", pb.PermissionLookupEntityRequest(
-                    tenant_id=self.tenant,
-                    metadata=pb.PermissionLookupEntityRequestMetadata(depth=_DEPTH),
+                    tenant_id=tenant,
+                    metadata={"depth": _DEPTH},
                     entity_type=entity_type,
                     permission=permission,
-                    subject=_subject(subject),
+                    subject=subject._asdict(),
+                    page_size=_PAGE,
+                )
+            case LookupSubjects(entity, permission, subject_type):
+                return "Permission/LookupSubject", pb.PermissionLookupSubjectRequest(
+                    tenant_id=tenant,
+                    metadata={"depth": _DEPTH},
+                    entity=entity._asdict(),
+                    permission=permission,
+                    subject_reference={"type": subject_type},
                     page_size=_PAGE,
                 )
             case Write(tuples):
                 return "Data/Write", pb.DataWriteRequest(
-                    tenant_id=self.tenant, metadata=pb.DataWriteRequestMetadata(), tuples=map(tuple_to_proto, tuples)
+                    tenant_id=tenant,
+                    metadata=pb.DataWriteRequestMetadata(),
+                    tuples=map(tuple_to_proto, tuples),
+                    attributes=map(attribute_to_proto, operation.attributes),
                 )
             case _:
                 assert_never(operation)
 
+    def _metadata(self, check: Check) -> dict[str, Any]:
+        metadata: dict[str, Any] = {"depth": _DEPTH}
+        if self.style.snapshot != "head":
+            entity = check.question.entity if self.style.snapshot == "entity" else None
+            metadata["snap_token"] = self.tokens[check.tenant, entity]
+        if self.style.has_version:
+            metadata["schema_version"] = self.versions[check.tenant]
+        return metadata
 
-def _subject(subject: SubjectRef) -> base.Subject:
-    return base.Subject(type=subject.type, id=subject.id, relation=subject.relation)
+
+def _question(question: Question) -> dict[str, Any]:
+    return {
+        "entity": question.entity._asdict(),
+        "permission": question.permission,
+        "subject": question.subject._asdict(),
+    }
+
+
+def _context(context: Context) -> base.Context | None:
+    return None if context is NO_CONTEXT else context_to_proto(context)
+
+
+def _is_allowed(result: int) -> bool:
+    if result not in {base.CHECK_RESULT_ALLOWED, base.CHECK_RESULT_DENIED}:
+        raise ValueError(f"expected a result, got {result}")
+    return result == base.CHECK_RESULT_ALLOWED

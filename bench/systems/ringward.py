@@ -7,12 +7,12 @@ import sys
 import time
 from collections.abc import AsyncIterator, Mapping
 from contextlib import AsyncExitStack, asynccontextmanager
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from importlib.metadata import version
 from pathlib import Path
 
 from ringward.bench.node_metrics import MetricsUnavailable, read_metric
-from ringward.bench.operations import Dataset
+from ringward.bench.operations import Dataset, Feature
 from ringward.bench.processes import family, free_port, free_ports, resident_bytes
 from ringward.bench.results import Parameter
 from ringward.bench.systems.permify import CACHE_OPTIONS, PermifyEndpoint, load_tenant
@@ -29,6 +29,8 @@ from ringward.bench.systems.system import (
 
 _CLUSTER_KEY = "the key of a benchmark"
 _CLUSTER_START_S = 60.0
+_INDEX_SIZE = "--service-permission-index-max-size"
+_AMPLE_INDEX = f"{_INDEX_SIZE}=8GiB"  # holds all datasets of a run, also one of ten million tuples
 
 
 @dataclass(frozen=True, slots=True)
@@ -70,27 +72,52 @@ class RingwardSystem:
                 await run_program(command, log=folder / "migrate.log")
                 store = f"--database-uri={await stack.enter_async_context(self._delayed(database, folder))}"
                 processes["database"] = server.pid
-            ports, metrics_ports = free_ports(self.cluster_size or 1), []
-            peers = [f"127.0.0.1:{port}" for port in free_ports(self.cluster_size)]
-            measures = {}
-            for number, port in enumerate(ports):
-                metrics_ports.append(free_port())
-                options = (store, f"--metrics-port={metrics_ports[-1]}", *self._peer_options(peers, number))
-                began_s = time.monotonic()
-                pid = await stack.enter_async_context(self._node(folder, port, *options))
-                processes["server" if len(ports) == 1 else f"server-{number + 1}"] = pid
-                if len(ports) == 1 and not self.cluster_size:
-                    measures["start to ready, s"] = time.monotonic() - began_s
-                    measures["memory when idle, MB"] = resident_bytes(family(pid)) / 1e6
-            metrics = [f"127.0.0.1:{port}" for port in metrics_ports]
+            yield await stack.enter_async_context(self._nodes(folder, store, database, processes))
+
+    @asynccontextmanager
+    async def _nodes(
+        self, folder: Path, store: str, database: BenchDatabase | None, processes: dict[str, int]
+    ) -> AsyncIterator[RunningSystem]:
+        """Run the nodes over a store, and add them to the processes."""
+        features = await self._features(folder)
+        count = self.cluster_size or 1
+        ports = free_ports(4 * count)
+        grpc, rest, metrics, peers = ([f"127.0.0.1:{port}" for port in ports[kind::4]] for kind in range(4))
+
+        async def restart(index_bytes: int | None) -> None:
+            await nodes.aclose()
+            for number in range(count):
+                port, rest_port, metrics_port, _ = ports[4 * number : 4 * number + 4]
+                options = (
+                    *(store, f"--http-port={rest_port}", f"--metrics-port={metrics_port}"),
+                    *self._peer_options(peers, number),
+                    *((_AMPLE_INDEX,) if "index" in features else ()),
+                    *self.options,
+                    *(() if index_bytes is None else (f"{_INDEX_SIZE}={max(1, index_bytes // 1024)}KiB",)),
+                )
+                pid = await nodes.enter_async_context(self._node(folder, port, *options))
+                processes["server" if count == 1 else f"server-{number + 1}"] = pid
             if self.cluster_size:
                 await _wait_for_cluster(metrics)
-            addresses = [f"127.0.0.1:{port}" for port in ports]
 
-            async def load(dataset: Dataset) -> PermifyEndpoint:
-                return await load_tenant(addresses, dataset, database)
+        async def load(dataset: Dataset) -> PermifyEndpoint:
+            return replace(await load_tenant(grpc, dataset, database), rest_addresses=rest)
 
-            yield RunningSystem(version("ringward"), self._note(), load, processes, measures, metrics)
+        async with AsyncExitStack() as nodes:
+            measures, began_s = {}, time.monotonic()
+            await restart(None)
+            if not self.cluster_size:
+                measures["start to ready, s"] = time.monotonic() - began_s
+                measures["memory when idle, MB"] = resident_bytes(family(processes["server"])) / 1e6
+            yield RunningSystem(
+                version("ringward"), self._note(), load, processes, measures, metrics, features, restart
+            )
+
+    async def _features(self, folder: Path) -> frozenset[Feature]:
+        """Older builds have no index and refuse its option."""
+        await run_program((self._program, "serve", "--help"), log=folder / "help.log")
+        features: frozenset[Feature] = frozenset({"permify-api", "rest", "restart", "index"})
+        return features if _INDEX_SIZE in (folder / "help.log").read_text(encoding="utf-8") else features - {"index"}
 
     @property
     def _program(self) -> Path:
@@ -99,10 +126,10 @@ class RingwardSystem:
     @asynccontextmanager
     async def _node(self, folder: Path, port: int, *options: str) -> AsyncIterator[int]:
         command: Command = (
-            *(self._program, "serve", "--server-host=127.0.0.1", f"--grpc-port={port}", "--http-enabled=false"),
+            *(self._program, "serve", "--server-host=127.0.0.1", f"--grpc-port={port}"),
             f"--database-engine={'postgres' if self.has_postgres else 'sqlite'}",
             *("--metrics-enabled", "--log-level=error", "--server-rate-limit=0"),
-            *(*CACHE_OPTIONS, *options, *self.options),
+            *(*CACHE_OPTIONS, *options),
         )
         async with run_server(command, port=port, log=folder / f"ringward-{port}.log") as pid:
             yield pid
@@ -120,7 +147,7 @@ class RingwardSystem:
             yield database.uri.replace(f":{target}/", f":{port}/")
 
     def _peer_options(self, peers: list[str], number: int) -> tuple[str, ...]:
-        if not peers:
+        if not self.cluster_size:
             return ()
         return (
             *("--distributed-enabled", f"--distributed-address=static://{','.join(peers)}"),

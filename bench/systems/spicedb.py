@@ -8,7 +8,7 @@ from contextlib import AbstractAsyncContextManager, asynccontextmanager
 from dataclasses import dataclass
 from functools import partial
 from pathlib import Path
-from typing import Literal, assert_never
+from typing import Literal
 
 from google.protobuf.message import DecodeError, Message
 
@@ -139,7 +139,7 @@ class SpiceDbEndpoint:
                     v1.WriteRelationshipsResponse.FromString(only_message(reply))
                     return None
                 case _:
-                    assert_never(operation)
+                    raise ValueError(f"{type(operation).__name__} is not measured on SpiceDB")
         except DecodeError as error:
             raise ValueError(f"expected a response of {type(operation).__name__}") from error
 
@@ -173,7 +173,7 @@ def _message(operation: Operation) -> tuple[str, Message]:
             )
             return "WriteRelationships", v1.WriteRelationshipsRequest(updates=updates)
         case _:
-            assert_never(operation)
+            raise ValueError(f"{type(operation).__name__} is not measured on SpiceDB")
 
 
 def _object(entity: EntityRef) -> v1.ObjectReference:

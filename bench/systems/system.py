@@ -22,15 +22,21 @@ from pathlib import Path
 from typing import Protocol, TypeAlias, TypeVar
 
 from ringward import die_with_parent
-from ringward.bench.operations import BenchConnection, BenchEndpoint, Dataset, Request, RequestFailed, Write
+from ringward.bench.operations import (
+    BATCH,
+    BenchConnection,
+    BenchEndpoint,
+    Dataset,
+    Feature,
+    Request,
+    RequestFailed,
+    Write,
+)
 from ringward.bench.postgres_server import PostgresServer, postgres_server
 from ringward.bench.processes import free_port, port_open
 from ringward.bench.results import Parameter
 
-BATCH = 500
-"""Tuples in each write of a dataset."""
-
-_WRITERS = 4
+_CALLERS = 4
 _BATCHES_BEFORE_ANALYSIS = 4
 _START_S = 60.0
 _STOP_S = 15.0
@@ -54,7 +60,8 @@ class RunningSystem:
 
     note: its consistency, caches and other settings that matter for a comparison. load: stores a dataset in place of
     the one before; raises CallFailed. processes: ids of server and database, empty if they run elsewhere. measures:
-    figures of its start. metrics: addresses of Ringward's metrics.
+    figures of its start. metrics: addresses of Ringward's metrics. restart: starts the nodes again at the same
+    addresses, with a budget in bytes for their index if one is given, and updates ``processes``.
     """
 
     version: str
@@ -63,6 +70,8 @@ class RunningSystem:
     processes: Mapping[str, int] = field(default_factory=dict)
     measures: Mapping[str, float] = field(default_factory=dict)
     metrics: Sequence[str] = ()
+    features: frozenset[Feature] = frozenset()
+    restart: Callable[[int | None], Awaitable[None]] | None = None
 
 
 class BenchSystem(Protocol):
@@ -118,14 +127,18 @@ def new_database(server: PostgresServer, name: str) -> Iterator[BenchDatabase]:
 async def store(
     endpoint: BenchEndpoint, connection: BenchConnection, dataset: Dataset, database: BenchDatabase | None
 ) -> None:
-    """Write the tuples of a dataset, several batches at a time. Raises CallFailed.
+    """Write the tuples of a dataset. Raises RequestFailed."""
+    await send_writes(connection, (endpoint.request(Write(batch)) for batch in batches(dataset.tuples())), database)
+
+
+async def send_writes(connection: BenchConnection, requests: Iterator[Request], database: BenchDatabase | None) -> None:
+    """Send the writes that load a dataset, several at a time. Raises RequestFailed.
 
     The database is analysed early, too. Servers prepare statements while the tables are empty, and without statistics
     PostgreSQL keeps planning them for empty tables: each batch would take longer than the one before.
     """
-    requests = (endpoint.request(Write(batch)) for batch in batches(dataset.tuples()))
     for some in (islice(requests, _BATCHES_BEFORE_ANALYSIS), requests):
-        await _send_all(connection, some)
+        await send_all(connection, some)
         if database is not None:
             await database.analyse()
 
@@ -137,14 +150,16 @@ def batches(items: Iterable[T]) -> Iterator[tuple[T, ...]]:
         yield batch
 
 
-async def _send_all(connection: BenchConnection, requests: Iterator[Request]) -> None:
+async def send_all(connection: BenchConnection, requests: Iterator[Request]) -> None:
+    """Send the requests, several at a time. Raises RequestFailed."""
+
     async def send_some() -> None:
         for request in requests:
             await connection.call(request)
 
     try:
         async with asyncio.TaskGroup() as group:
-            for _ in range(_WRITERS):
+            for _ in range(_CALLERS):
                 group.create_task(send_some())
     except* RequestFailed as failed:
         raise failed.exceptions[0] from None
@@ -236,13 +251,14 @@ class PeerProgram:
     migrate: Sequence[str] = ()
     environment: Mapping[str, str] = field(default_factory=dict)
     parameters: Mapping[str, Parameter] = field(default_factory=dict)
+    features: frozenset[Feature] = frozenset()
 
     @asynccontextmanager
     async def start(self, folder: Path, start_postgres: StartPostgres) -> AsyncIterator[RunningSystem]:
         """Run the program over a new database, or use the server at the address. Raises NotStarted."""
         if isinstance(self.where, str):
             async with self.connect(self.where, None) as load:
-                yield RunningSystem("unknown", f"at {self.where}, with unknown settings", load)
+                yield RunningSystem("unknown", f"at {self.where}, with unknown settings", load, features=self.features)
             return
         server, port = start_postgres(), free_port()
         with new_database(server, self.name) as database:
@@ -260,7 +276,9 @@ class PeerProgram:
                 self.connect(f"127.0.0.1:{port}", database) as load,
             ):
                 processes = {"server": pid, "database": server.pid}
-                yield RunningSystem(_go_version(self.where, self.module), self.note, load, processes)
+                yield RunningSystem(
+                    _go_version(self.where, self.module), self.note, load, processes, features=self.features
+                )
 
 
 def _go_version(program: Path, module: str) -> str:

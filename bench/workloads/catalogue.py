@@ -5,13 +5,17 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 from dataclasses import replace
 from fnmatch import fnmatchcase
+from typing import Any
 
+from ringward.bench.operations import RequestStyle
 from ringward.bench.options import BenchOptions
+from ringward.bench.workloads.applications import Application, DriveApplication, ProjectsApplication, RolesApplication
 from ringward.bench.workloads.drive import DriveData
 from ringward.bench.workloads.drive_operations import DriveChecks, DriveLookups, DriveWrites
+from ringward.bench.workloads.requests import LookupRequests, NewRequests, RepeatedChecks, SingleWrites
 from ringward.bench.workloads.sessions import Sessions
 from ringward.bench.workloads.shapes import ShapeChecks, ShapesData
-from ringward.bench.workloads.workload import Workload
+from ringward.bench.workloads.workload import OperationSource, Workload
 
 PEAK = "cached-peak"
 
@@ -43,12 +47,47 @@ def all_workloads(options: BenchOptions) -> Iterator[Workload]:
         data = DriveData(size, _SESSIONS_SEED)
         yield Workload("sessions", {"tuples": size}, data, Sessions(data), callers=4, requests=1_500)
     shapes = ShapesData(tuple(options.depths), tuple(options.members), tuple(options.widths))
-    for depth in options.depths:
-        yield Workload("nesting", {"depth": depth}, shapes, ShapeChecks(shapes, "nesting", depth))
-    for members in options.members:
-        yield Workload("wide-group", {"members": members}, shapes, ShapeChecks(shapes, "wide-group", members))
-    for width in options.widths:
-        yield Workload("fan-out", {"width": width}, shapes, ShapeChecks(shapes, "fan-out", width))
+    for parameter, checks in (
+        *(("depth", ShapeChecks(shapes, "nesting", depth)) for depth in options.depths),
+        *(("members", ShapeChecks(shapes, "wide-group", members)) for members in options.members),
+        *(("width", ShapeChecks(shapes, "fan-out", width)) for width in options.widths),
+    ):
+        yield Workload(checks.shape, {parameter: checks.size}, shapes, checks, supply=checks.supply)
+    for size in options.tuples:
+        for application in (DriveApplication(size), ProjectsApplication(size), RolesApplication(size)):
+            yield from _request_shapes(application)
+    large = DriveApplication(10 * min(options.tuples))
+    yield Workload("index-load", {"tuples": large.size}, large, NewRequests(large, part=1), measures_loading=True)
+
+
+def _request_shapes(data: Application) -> Iterator[Workload]:
+    def shape(name: str, source: OperationSource, callers: int = 16, **others: Any) -> Workload:
+        return Workload(name, {"schema": data.name, "tuples": data.size}, data, source, callers=callers, **others)
+
+    if isinstance(data, DriveApplication):  # first, because its questions are not confined to a part
+        yield shape("folder-sessions", Sessions(DriveData(data.size)), requests=3_000)
+    yield shape("new-check", NewRequests(data, part=1))
+    yield shape("new-check-one-caller", NewRequests(data, part=2), callers=1)
+    yield shape("new-check-rest", NewRequests(data, part=3), style=RequestStyle("http"))
+    yield shape("repeated", RepeatedChecks(data))
+    yield shape("repeated-rest", RepeatedChecks(data), style=RequestStyle("http"))
+    yield shape("repeated-token", RepeatedChecks(data), style=RequestStyle(snapshot="tenant"))
+    yield shape("repeated-token-version", RepeatedChecks(data), style=RequestStyle(snapshot="tenant", has_version=True))
+    yield shape("stored-tokens", NewRequests(data, "created"), style=RequestStyle(snapshot="entity"))
+    yield shape("context-data", RepeatedChecks(data, has_context=True))
+    if isinstance(data, ProjectsApplication):
+        yield shape("context-rule", NewRequests(data, "rule"))
+    yield shape("contextual-tuples", NewRequests(data, "contextual-tuples", part=4))
+    yield shape("bulk-check", NewRequests(data, "bulk", part=5), supply=data.size // 20)
+    yield shape("subject-permission", NewRequests(data, "subject-permission", part=6))
+    # Results differ a hundredfold in size, so all systems must get the same lookups.
+    yield shape("entity-lookup", LookupRequests(data, "entities"), requests=160)
+    yield shape("subject-lookup", LookupRequests(data, "subjects"), requests=320)
+    yield shape("repeated-beside-writes", RepeatedChecks(data, writes=0.01))
+    yield shape("new-check-at-rate", NewRequests(data, part=7, writes=0.01), rate_per_s=3_000.0)
+    yield shape("one-write", SingleWrites(data))
+    if data.tenants == 1:  # last, because it restarts the nodes; then all questions are new again
+        yield shape("over-budget", NewRequests(data, part=1), index_share=0.1)
 
 
 def _with_peaks(options: BenchOptions) -> Iterator[tuple[Workload, Workload]]:

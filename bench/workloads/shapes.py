@@ -83,6 +83,16 @@ class ShapeChecks:
     shape: Shape
     size: int
 
+    @property
+    def supply(self) -> int:
+        """The number of operations."""
+        viewers = {
+            "nesting": _CHAINS * _VIEWERS_OF_CHAINS,
+            "wide-group": _FOLDERS_OF_GROUP * self.size,
+            "fan-out": _shared_folders(self.size) * self.size * _MEMBERS_OF_SMALL_TEAM,
+        }
+        return 2 * viewers[self.shape] - _SAMPLE
+
     def warm_up(self) -> Iterator[Operation]:
         """Nothing."""
         return iter(())

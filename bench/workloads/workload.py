@@ -8,7 +8,7 @@ from dataclasses import dataclass
 from itertools import accumulate
 from typing import Literal, Protocol
 
-from ringward.bench.operations import Dataset, Operation
+from ringward.bench.operations import Dataset, Feature, Operation, RequestStyle, TenantDataset
 from ringward.bench.results import Parameter
 
 Popularity = Literal["uniform", "zipf"]
@@ -35,7 +35,9 @@ class Workload:
 
     items: how many tuples or checks each operation has. rate_per_s: for an open loop; None for a closed one with this
     number of callers. requests: the length of a measurement, if all systems must get the same requests; else it is a
-    duration. uses_h2load: h2load sends the first operation of ``warm_up``, again and again.
+    duration. uses_h2load: h2load sends the first operation of ``warm_up``, again and again. supply: the number of
+    operations, if a fast system could use them up. index_share: the part of the dataset that fits into a node's index.
+    measures_loading: the loading of the index is measured instead of the operations.
     """
 
     name: str
@@ -47,6 +49,21 @@ class Workload:
     callers: int = 32
     requests: int | None = None
     uses_h2load: bool = False
+    supply: int | None = None
+    style: RequestStyle | None = None
+    index_share: float | None = None
+    measures_loading: bool = False
+
+    @property
+    def needs(self) -> frozenset[Feature]:
+        """The workload is skipped on systems that lack one of these."""
+        needed: dict[Feature, bool] = {
+            "permify-api": self.style is not None or isinstance(self.dataset, TenantDataset),
+            "rest": self.style is not None and self.style.transport == "http",
+            "restart": self.index_share is not None or self.measures_loading,
+            "index": self.measures_loading,
+        }
+        return frozenset(feature for feature, is_needed in needed.items() if is_needed)
 
     def __str__(self) -> str:
         return " ".join((self.name, *(f"{name}={value}" for name, value in self.parameters.items())))

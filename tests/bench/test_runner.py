@@ -14,7 +14,7 @@ from rich.progress import Progress
 
 from ringward.bench.latency import percentiles_ms
 from ringward.bench.load import Schedule
-from ringward.bench.operations import Dataset, RequestFailed
+from ringward.bench.operations import Dataset, RequestFailed, RequestStyle
 from ringward.bench.options import BenchOptions
 from ringward.bench.results import BenchRun, Parameter
 from ringward.bench.runner import Runner, schedule_of
@@ -200,3 +200,16 @@ def test_each_turn_has_other_arrivals() -> None:
         schedule_of(stub_workload(rate_per_s=90.0), BenchOptions(), turn) for turn in range(3)
     ]
     assert len({tuple(schedule.starts_s()) for schedule in schedules}) == 3
+
+
+async def test_samples_share_a_limited_supply_of_operations(tmp_path: Path) -> None:
+    session = Session(tmp_path, StubSystem("a"), options=BenchOptions(runs=3, duration=60, warm_up=60, generators=1))
+    await session.run(stub_workload(most=100, supply=100))
+    assert [sample.completed for sample in session.results.rows[0].samples] == [30, 30, 30]
+    assert session.problems == []
+
+
+async def test_a_system_skips_workloads_that_need_a_feature_it_lacks(tmp_path: Path) -> None:
+    session = Session(tmp_path, StubSystem("a", is_full=True))
+    await session.run(stub_workload(style=RequestStyle("http")))
+    assert (session.results.rows, session.problems, session.results.complete) == ([], [], True)

@@ -138,7 +138,7 @@ def test_each_of_our_targets_selects_something_a_run_measures() -> None:
             rate_per_s=each.rate_per_s,
             callers=each.callers,
         )
-        for each in choose_workloads(BenchOptions())
+        for each in choose_workloads(BenchOptions(tuples=(100_000, 10_000_000)))
         for target_system in RINGWARD
     ]
     idle = [target for target in read_targets().target if not any(map(target.applies_to, rows))]

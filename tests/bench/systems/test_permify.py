@@ -2,12 +2,14 @@
 
 from __future__ import annotations
 
+import json
+from dataclasses import replace
 from typing import TypeVar
 
 import pytest
 from google.protobuf.message import Message
 
-from ringward.bench.operations import Check, LookupEntities, Operation, Write, is_expected
+from ringward.bench.operations import Check, LookupEntities, Operation, RequestStyle, Write, is_expected
 from ringward.bench.systems.permify import PermifyEndpoint
 from ringward.model.check import Question
 from ringward.model.tuples import RelationTuple
@@ -90,3 +92,18 @@ def test_answers_are_read(operation: Operation, reply: Message, answer: object) 
 )
 def test_what_is_no_answer_or_the_wrong_one_is_not_taken_for_right(operation: Operation, reply: list[bytes]) -> None:
     assert not is_expected(ENDPOINT, operation, reply)
+
+
+@pytest.mark.parametrize(
+    ("style", "metadata"),
+    [
+        (RequestStyle("http"), {}),
+        (RequestStyle("http", "entity"), {"snap_token": "own"}),
+        (RequestStyle("http", "tenant", has_version=True), {"snap_token": "last", "schema_version": "v1"}),
+    ],
+)
+def test_the_style_chooses_transport_token_and_version(style: RequestStyle, metadata: dict[str, str]) -> None:
+    endpoint = replace(ENDPOINT, versions=("v0", "v1"), tokens={(1, PLAN): "own", (1, None): "last"})
+    request = endpoint.with_style(style).request(Check(QUESTION, tenant=1))
+    assert request.method == "/v1/tenants/bench-1-1/permissions/check"
+    assert json.loads(request.body)["metadata"] == {"depth": 100, **metadata}

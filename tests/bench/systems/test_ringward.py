@@ -8,6 +8,7 @@ import sys
 import time
 from collections.abc import Callable
 from contextlib import AsyncExitStack
+from itertools import islice
 from pathlib import Path
 
 import pytest
@@ -16,12 +17,12 @@ from ringward.bench.node_metrics import read_check_counts
 from ringward.bench.operations import BenchEndpoint, Check, Dataset
 from ringward.bench.options import BenchOptions
 from ringward.bench.postgres_server import PostgresServer
-from ringward.bench.runner import compare_answers
+from ringward.bench.runner import compare_answers, styled_endpoint
 from ringward.bench.systems.openfga import openfga
 from ringward.bench.systems.permify import permify
 from ringward.bench.systems.ringward import RingwardSystem
 from ringward.bench.systems.system import BenchSystem, NotStarted
-from ringward.bench.workloads.catalogue import all_workloads
+from ringward.bench.workloads.catalogue import all_workloads, choose_workloads
 from ringward.model.check import Question
 from ringward.model.tuples import EntityRef, RelationTuple, SubjectRef
 from tests.bench.systems.answering import ANN, agrees, answers_all, takes_writes
@@ -131,9 +132,27 @@ async def test_all_systems_give_the_same_answers_to_the_samples_of_all_workloads
             (folder := tmp_path / system.name).mkdir()
             running[system] = await stack.enter_async_context(system.start(folder, start_postgres))
         loaded: dict[Dataset, dict[BenchSystem, BenchEndpoint]] = {}
-        for workload in all_workloads(TINY):
+        for workload in (each for each in all_workloads(TINY) if not each.needs):
             if workload.dataset not in loaded:
                 loaded[workload.dataset] = {
                     system: await each.load(workload.dataset) for system, each in running.items()
                 }
             assert await compare_answers(loaded[workload.dataset], workload) == [], str(workload)
+
+
+async def test_a_restarted_node_answers_all_request_shapes_with_varied_results(tmp_path: Path) -> None:
+    workloads = choose_workloads(BenchOptions(("* schema=*",), tuples=(1_000,)))
+    async with RingwardSystem().start(tmp_path, no_postgres) as running:
+        loaded = {dataset: await running.load(dataset) for dataset in {each.dataset for each in workloads}}
+        first_pid = running.processes["server"]
+        assert running.restart is not None
+        await running.restart(2**20)
+        assert (is_running(first_pid), is_running(running.processes["server"])) == (False, True)
+        for workload in workloads:
+            endpoint, answers = styled_endpoint(loaded[workload.dataset], workload), set()
+            async with endpoint.connect(1) as connection:
+                for operation in islice(workload.source.operations(0, 1), 100):
+                    answers.add(endpoint.answer(operation, await connection.call(endpoint.request(operation))))
+                    if len(answers) > 1:
+                        break
+            assert len(answers) == (1 if workload.name == "one-write" else 2), str(workload)

@@ -11,11 +11,10 @@ from pathlib import Path
 import asyncpg
 import pytest
 
-from ringward.bench.operations import Reply, Request, RequestFailed
+from ringward.bench.operations import BATCH, Reply, Request, RequestFailed
 from ringward.bench.postgres_server import PostgresServer
 from ringward.bench.processes import free_port
 from ringward.bench.systems.system import (
-    BATCH,
     BenchDatabase,
     NotStarted,
     _go_version,

@@ -1,4 +1,4 @@
-"""All workloads: their data fits its schema, checks have the expected results, and processes send different ones."""
+"""Workloads for all systems: data fits its schema, checks have the expected results, and new ones are not repeated."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ from ringward.schema.compiler import compile_schema
 from tests.support.memory_reader import MemoryReader
 
 TINY = BenchOptions(tuples=(600,), depths=(1, 4), members=(10, 50), widths=(10, 20))
-ALL = list(all_workloads(TINY))
+ALL = [each for each in all_workloads(TINY) if not each.needs]  # test_requests.py has the others
 NEW_EACH_TIME = [each for each in ALL if each.name in {"never-seen", "sessions", "nesting", "wide-group", "fan-out"}]
 
 for_each = pytest.mark.parametrize("workload", ALL, ids=str)
@@ -171,3 +171,8 @@ def test_lookups_are_of_all_users_before_they_repeat() -> None:
 def test_each_listed_workload_can_be_chosen_by_what_the_list_says():
     for listed in choose_workloads(BenchOptions()):
         assert listed in choose_workloads(BenchOptions(workloads=(str(listed),)))
+
+
+def test_the_supply_is_the_number_of_operations() -> None:
+    (workload,) = choose_workloads(BenchOptions(("wide-group",), members=(2,)))
+    assert workload.supply == len(list(workload.source.operations(0, 1)))

@@ -1,0 +1,217 @@
+"""Generates the requests that applications send, in the same shapes for each application."""
+
+from __future__ import annotations
+
+import random
+from collections.abc import Iterator, Sequence
+from contextlib import suppress
+from dataclasses import dataclass, replace
+from itertools import cycle, islice
+from typing import Literal, TypeAlias
+
+from ringward.bench.operations import (
+    BulkCheck,
+    Check,
+    LookupEntities,
+    LookupSubjects,
+    Operation,
+    SubjectPermission,
+    Write,
+)
+from ringward.bench.workloads.applications import Application
+from ringward.bench.workloads.drive_operations import CACHED_CHECKS
+from ringward.bench.workloads.questions import NewQuestions, QuestionsExhausted
+from ringward.model.check import NO_CONTEXT, Context, Question
+from ringward.model.tuples import EntityRef, RelationTuple, SubjectRef
+
+BULK = 50
+"""Checks in a bulk check."""
+
+PARTS = 8
+"""Parts of an application's questions. Part 0 is for repeated checks, samples and the warm-up."""
+
+NewKind: TypeAlias = Literal["check", "created", "rule", "contextual-tuples", "bulk", "subject-permission"]
+
+_SAMPLE = 100
+_LARGE_SAMPLE = 10  # of requests with many results
+_FIRST_CHECKS = 2_000
+
+
+@dataclass(frozen=True, slots=True)
+class NewRequests:
+    """Requests whose questions were not asked before.
+
+    part: from 1 to ``PARTS`` - 1, a different one for each workload. ``created`` and ``rule`` need none, since no other
+    kind asks about their resources or permission. writes: the share of operations that are writes in the background.
+    """
+
+    data: Application
+    kind: NewKind = "check"
+    part: int | None = None
+    writes: float = 0.0
+
+    def warm_up(self) -> Iterator[Operation]:
+        """Nothing."""
+        return iter(())
+
+    def operations(self, process: int, processes: int) -> Iterator[Operation]:
+        """Ends when there are no new questions left."""
+        if self.part is None:
+            questions = self._questions(process, processes)
+            for check in self.sample():
+                assert isinstance(check, Check)
+                questions.exclude(check.tenant, check.question)
+        else:
+            questions = self._questions(self.part + PARTS * process, PARTS * processes)
+        chance = random.Random(f"{self} {process}")
+        return _with_writes(self._requests(questions, chance), self.data, self.writes, chance)
+
+    def sample(self) -> Iterator[Operation]:
+        """Other requests of the same kind."""
+        requests = self._requests(self._questions(0, PARTS), random.Random(0))
+        return islice(requests, _LARGE_SAMPLE if self.kind == "bulk" else _SAMPLE)
+
+    def _questions(self, part: int, parts: int) -> NewQuestions:
+        resources = self.data.created if self.kind == "created" else self.data.imported
+        permissions = {"rule": ("spend",), "subject-permission": ("view",)}.get(self.kind, self.data.permissions)
+        return NewQuestions(self.data, resources=resources, permissions=permissions, part=part, parts=parts)
+
+    def _requests(self, questions: NewQuestions, chance: random.Random) -> Iterator[Operation]:
+        with suppress(QuestionsExhausted):
+            while True:
+                yield self._request(questions, chance.randrange(self.data.tenants), chance)
+
+    def _request(self, questions: NewQuestions, tenant: int, chance: random.Random) -> Operation:
+        question = questions.draw(tenant)
+        match self.kind:
+            case "check" | "created":
+                return Check(question, tenant=tenant)
+            case "rule":
+                return Check(question, tenant=tenant, context=_amount(chance))
+            case "contextual-tuples":  # the user's groups, as an identity provider names them
+                groups = chance.sample(range(self.data.groups), 2)
+                rows = [RelationTuple(self.data.group_type, f"g{each}", "member", *question.subject) for each in groups]
+                return Check(question, tenant=tenant, context=Context(tuples=rows))
+            case "subject-permission":
+                context = _amount(chance) if "context.data" in self.data.schema else NO_CONTEXT
+                return SubjectPermission(question.entity, question.subject, tenant, context)
+            case "bulk":
+                drawn: dict[EntityRef, Question] = {question.entity: question}
+                while len(drawn) < BULK:
+                    question = questions.draw(tenant, other_than=drawn)
+                    drawn[question.entity] = question
+                return BulkCheck(tuple(drawn.values()), tenant)
+
+
+@dataclass(frozen=True, slots=True)
+class RepeatedChecks:
+    """The same checks again and again.
+
+    has_context: each brings new context data, which its permission does not read. writes: as for ``NewRequests``.
+    """
+
+    data: Application
+    has_context: bool = False
+    writes: float = 0.0
+
+    def warm_up(self) -> Iterator[Operation]:
+        """The checks that will be repeated."""
+        return islice(first_checks(self.data), CACHED_CHECKS)
+
+    def operations(self, process: int, processes: int) -> Iterator[Operation]:  # noqa: ARG002
+        """Endless."""
+        chance = random.Random(f"{self} {process}")
+        return _with_writes(self._checks(chance), self.data, self.writes, chance)
+
+    def sample(self) -> Iterator[Operation]:
+        """Some of the checks."""
+        return islice(self._checks(random.Random(0)), _SAMPLE)
+
+    def _checks(self, chance: random.Random) -> Iterator[Check]:
+        checks = list(islice(first_checks(self.data), CACHED_CHECKS))
+        while True:
+            check = chance.choice(checks)
+            yield replace(check, context=_amount(chance)) if self.has_context else check
+
+
+@dataclass(frozen=True, slots=True)
+class LookupRequests:
+    """Lookups of what each user can view, or of who can view each resource, in random order."""
+
+    data: Application
+    of: Literal["entities", "subjects"]
+
+    def warm_up(self) -> Iterator[Operation]:
+        """Nothing."""
+        return iter(())
+
+    def operations(self, process: int, processes: int) -> Iterator[Operation]:
+        """Endless; a lookup is repeated only after all others."""
+        return map(self._lookup, cycle(self._order()[process::processes]))
+
+    def sample(self) -> Iterator[Operation]:
+        """The last lookups."""
+        return map(self._lookup, self._order()[-2 * _LARGE_SAMPLE :])
+
+    def _order(self) -> Sequence[int]:
+        count = self.data.tenants * (self.data.users if self.of == "entities" else self.data.resources)
+        return random.Random(0).sample(range(count), count)
+
+    def _lookup(self, place: int) -> Operation:
+        number, tenant = divmod(place, self.data.tenants)
+        if self.of == "entities":
+            return LookupEntities(self.data.resource_type, "view", SubjectRef("user", f"u{number}"), tenant)
+        return LookupSubjects(self.data.resource(number), "view", "user", tenant)
+
+
+@dataclass(frozen=True, slots=True)
+class SingleWrites:
+    """Writes of one new tuple each."""
+
+    data: Application
+
+    def warm_up(self) -> Iterator[Operation]:
+        """Nothing."""
+        return iter(())
+
+    def operations(self, process: int, processes: int) -> Iterator[Operation]:  # noqa: ARG002
+        """Endless."""
+        chance = random.Random(f"{self} {process}")
+        while True:
+            yield _grant(self.data, chance, in_background=False)
+
+    def sample(self) -> Iterator[Operation]:
+        """Nothing: writes have no results to compare."""
+        return iter(())
+
+
+def first_checks(data: Application, each_tenant: int = 1) -> Iterator[Check]:
+    """Checks that warm up a system: of all tenants in turn, and at least ``each_tenant`` of each."""
+    questions = NewQuestions(data, resources=data.imported, permissions=data.permissions, part=0, parts=PARTS)
+    with suppress(QuestionsExhausted):
+        for tenant in islice(cycle(range(data.tenants)), max(_FIRST_CHECKS, each_tenant * data.tenants)):
+            yield Check(questions.draw(tenant), tenant=tenant)
+
+
+def _amount(chance: random.Random) -> Context:
+    return Context(data={"amount": chance.uniform(0, 1_000)})
+
+
+def _with_writes(
+    operations: Iterator[Operation], data: Application, share: float, chance: random.Random
+) -> Iterator[Operation]:
+    """Writes are evenly spaced, so that even a short sample has its share of them."""
+    for number, operation in enumerate(operations, 1):
+        yield operation
+        if share and number % (round(1 / share) - 1) == 0:
+            yield _grant(data, chance, in_background=True)
+
+
+def _grant(data: Application, chance: random.Random, *, in_background: bool) -> Write:
+    """Give access to a user who never asks, so that no check changes its answer; one time in five through a group."""
+    user = f"granted{chance.getrandbits(60)}"
+    if chance.random() < 0.2:
+        row = RelationTuple(data.group_type, f"g{chance.randrange(data.groups)}", "member", "user", user)
+    else:
+        row = RelationTuple(*data.resource(chance.randrange(data.resources)), "viewer", "user", user)
+    return Write((row,), in_background, tenant=chance.randrange(data.tenants))
