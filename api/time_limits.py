@@ -6,6 +6,7 @@ import asyncio
 import re
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
+from typing import Protocol
 
 from ringward.model.current_call import time_limited
 from ringward.model.errors import AuthzError, DeadlineExceeded, InvalidRequest, Unavailable
@@ -25,14 +26,26 @@ def parse_timeout(text: str) -> float:
     return int(found[1]) * _UNIT_S[found[2]]
 
 
+def timed_out() -> DeadlineExceeded:
+    """The error of a call whose ``Grpc-Timeout`` has passed."""
+    return DeadlineExceeded("the time given by Grpc-Timeout ran out")
+
+
+class Cancellable(Protocol):
+    """A call that can be ended early."""
+
+    def cancel(self, reason: AuthzError, /) -> None:
+        """End the call with this error."""
+
+
 class TimeLimit:
     """The time one call has. reason: what ends the call when its time is over."""
 
     def __init__(self, timeout_s: float | None) -> None:
         self.timeout = asyncio.timeout(timeout_s)
-        self.reason: AuthzError = DeadlineExceeded("the time given by Grpc-Timeout ran out")
+        self.reason: AuthzError = timed_out()
 
-    def end(self, reason: AuthzError) -> None:
+    def cancel(self, reason: AuthzError) -> None:
         """End the call now, for this reason. Does nothing if its time is over already."""
         if not self.timeout.expired():
             self.reason = reason
@@ -48,14 +61,14 @@ class TimeLimit:
 
 
 class TimeLimits:
-    """The limits of all calls that run."""
+    """The limits of all calls that run. A call without a task adds itself to ``running``, unless ``is_over``."""
 
     def __init__(self) -> None:
-        self._running: set[TimeLimit] = set()
-        self._is_over = False
+        self.running: set[Cancellable] = set()
+        self.is_over = False
 
     def __repr__(self) -> str:
-        return f"<TimeLimits of {len(self._running)} calls>"
+        return f"<TimeLimits of {len(self.running)} calls>"
 
     @asynccontextmanager
     async def limited(self, timeout_s: float | None) -> AsyncIterator[TimeLimit]:
@@ -63,10 +76,10 @@ class TimeLimits:
 
         timeout_s: None for a call that may take as long as it wants.
         """
-        if self._is_over:
+        if self.is_over:
             raise _stopping()
         limit = TimeLimit(timeout_s)
-        self._running.add(limit)
+        self.running.add(limit)
         try:
             async with limit.timeout:
                 with time_limited(timeout_s):
@@ -76,14 +89,14 @@ class TimeLimits:
                 raise
             raise limit.reason from error
         finally:
-            self._running.discard(limit)
+            self.running.discard(limit)
             limit.release()
 
     def end_all(self) -> None:
         """End what runs and what still begins, since the node stops."""
-        self._is_over = True
-        for limit in self._running:
-            limit.end(_stopping())
+        self.is_over = True
+        for limit in tuple(self.running):
+            limit.cancel(_stopping())
 
 
 def _stopping() -> Unavailable:

@@ -13,6 +13,7 @@ from starlette.responses import Response
 from starlette.routing import Route
 
 from ringward.api.health import Health
+from ringward.api.rest.asgi import asgi_handler
 from ringward.api.rest.health import health_routes
 from ringward.api.rest.server import HttpServer
 from ringward.api.settings import OperationsSettings
@@ -30,4 +31,4 @@ class OperationsHost(HttpServer):
             return Response(body, headers={"Content-Type": media_type})
 
         app = Starlette(routes=[Route("/metrics", metrics), *health_routes(health)])
-        super().__init__(app, host=host, port=settings.port, setting="metrics.port")
+        super().__init__(asgi_handler(app), host=host, port=settings.port, setting="metrics.port")

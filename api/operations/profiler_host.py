@@ -26,6 +26,7 @@ from starlette.routing import Route
 from starlette.types import ASGIApp, Receive, Scope, Send
 
 from ringward.api.operations import profiles
+from ringward.api.rest.asgi import asgi_handler
 from ringward.api.rest.server import HttpServer
 from ringward.api.settings import ProfilerSettings
 
@@ -78,7 +79,9 @@ class ProfilerHost(HttpServer):
             ],
             middleware=guards,
         )
-        super().__init__(app, host=host if settings.token else _LOOPBACK, port=settings.port, setting="profiler.port")
+        super().__init__(
+            asgi_handler(app), host=host if settings.token else _LOOPBACK, port=settings.port, setting="profiler.port"
+        )
 
     async def stop(self, grace_s: float, end_requests: Callable[[], None] = lambda: None) -> None:
         """See ``HttpServer``. What is being measured ends now."""

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import re
-from collections.abc import AsyncIterator, Callable, Mapping
+from collections.abc import AsyncIterator, Callable
 from contextlib import asynccontextmanager
 from dataclasses import dataclass
 from functools import partial
@@ -14,17 +14,16 @@ from google.api import annotations_pb2
 from google.protobuf.descriptor import MethodDescriptor
 from google.protobuf.message import Message
 from grpc import StatusCode
-from starlette.types import Receive, Scope, Send
 
 from ringward.api.admission import AdmissionControl, CallOrigin
 from ringward.api.errors import code_of
 from ringward.api.headers import reason_headers, staleness_bound_of, staleness_headers, want_reason
 from ringward.api.observation import EdgeTransport, Observation
-from ringward.api.rest.exchange import ClientLeft, ErrorResponse, Exchange
+from ringward.api.rest.exchange import ErrorResponse, Exchange, PathFields
 from ringward.api.rest.json_form import from_json, to_json
+from ringward.api.rest.request import ClientLeft
 from ringward.api.services import Rpc, StreamEndpoint, UnaryEndpoint
 from ringward.api.time_limits import TimeLimits
-from ringward.cluster.task_group import task_group
 from ringward.model.current_call import CallStaleness
 from ringward.transport.calls import Metadata
 
@@ -35,7 +34,7 @@ _PLAIN_PATH = re.compile(r"(/(\w[\w-]*|\{\w+\}))+")
 
 
 class UnaryCall:
-    """An RPC with one response, as an ASGI application."""
+    """An RPC with one response."""
 
     def __init__(
         self, endpoint: UnaryEndpoint, binding: Binding, context: HttpCallContext, observation: Observation
@@ -45,10 +44,9 @@ class UnaryCall:
         self._context = context
         self._observed = observation.of(EdgeTransport.HTTP, endpoint.rpc.name)
 
-    async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
+    async def __call__(self, exchange: Exchange) -> None:
         """Answer one request."""
-        exchange = Exchange(scope, receive, send)
-        with self._observed(exchange) as record:
+        with self._observed(exchange.request) as record:
             try:
                 body, headers = await self._answer(exchange)
             except ClientLeft:
@@ -56,20 +54,20 @@ class UnaryCall:
             except Exception as error:  # the edge: see ErrorResponse.of
                 refusal = ErrorResponse.of(error, self._endpoint.rpc.name)
                 record.failed(code_of(error), error)
-                await exchange.respond(refusal.body, refusal.http_status, refusal.headers)
+                exchange.respond(refusal.body, refusal.http_status, refusal.headers.items())
             else:
-                await exchange.respond(body, headers=headers)
+                exchange.respond(body, headers=headers)
 
-    async def _answer(self, exchange: Exchange) -> tuple[bytes, Mapping[str, str]]:
+    async def _answer(self, exchange: Exchange) -> tuple[bytes, Metadata]:
         async with self._context.opened(exchange, self._endpoint.rpc, self._binding) as request:
-            want_reason(exchange, self._context.admission.insight_right)
+            want_reason(exchange.request, self._context.admission.insight_right)
             response = await self._endpoint.answer(request)
-            headers = dict((*staleness_headers(), *reason_headers(exchange)))
+            headers = (*staleness_headers(), *reason_headers(exchange.request))
             return await aside(to_json, response, size_bytes=response.ByteSize()), headers
 
 
 class StreamCall:
-    """An RPC with a stream of responses, as an ASGI application: a line of JSON for each, sent as soon as it is known.
+    """An RPC with a stream of responses: a line of JSON for each, sent as soon as it is known.
 
     An error is the last line. If it is also the first, the response has the error's HTTP status.
     Source: reference wire-api §11.
@@ -83,10 +81,9 @@ class StreamCall:
         self._context = context
         self._observed = observation.of(EdgeTransport.HTTP, endpoint.rpc.name)
 
-    async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
+    async def __call__(self, exchange: Exchange) -> None:
         """Answer one request."""
-        exchange = Exchange(scope, receive, send)
-        with self._observed(exchange) as record:
+        with self._observed(exchange.request) as record:
             try:
                 await self._answer(exchange)
             except ClientLeft:
@@ -95,8 +92,9 @@ class StreamCall:
             except Exception as error:  # the edge: see ErrorResponse.of
                 refusal = ErrorResponse.of(error, self._endpoint.rpc.name)
                 record.failed(code_of(error), error)
-                await exchange.send_line(refusal.line, refusal.http_status, refusal.headers)
-            await exchange.end()
+                exchange.begin(refusal.http_status, refusal.headers.items())
+                await exchange.send_line(refusal.line)
+            exchange.end()
 
     async def _answer(self, exchange: Exchange) -> None:
         async with self._context.opened(exchange, self._endpoint.rpc, self._binding) as request:
@@ -110,7 +108,7 @@ class _Lines:
         self._exchange = exchange
 
     async def open(self, metadata: Metadata = ()) -> None:
-        await self._exchange.begin(headers=dict(metadata))
+        self._exchange.begin(headers=metadata)
 
     async def send(self, response: Message) -> None:
         await self._exchange.send_line(await aside(_line_of, response, size_bytes=response.ByteSize()))
@@ -136,25 +134,30 @@ class HttpCallContext:
         for what is no request, or has a header that cannot be read; and at any time ClientLeft, DeadlineExceeded, or
         Unavailable when the node stops.
         """
-        call = CallOrigin(rpc.name, exchange.header("authorization"))
+        call = CallOrigin(rpc.name, exchange.request.header("authorization"))
         async with self.limits.limited(exchange.timeout_s()) as limit, self.admission.admitted(call):
-            staleness = CallStaleness(staleness_bound_of(exchange, self.admission.staleness))
+            staleness = CallStaleness(staleness_bound_of(exchange.request, self.admission.staleness))
             request = await self._read(exchange, rpc, binding)
-            async with task_group() as group:
-                watching = group.create_task(exchange.watch_client(limit))
-                try:
-                    with staleness:
-                        yield request
-                finally:
-                    watching.cancel()
+            if exchange.request.is_disconnected:
+                raise ClientLeft("before it was answered")
+            exchange.request.on_disconnect = lambda: limit.cancel(ClientLeft("before it was answered"))
+            try:
+                with staleness:
+                    yield request
+            finally:
+                exchange.request.on_disconnect = None
 
     async def _read(self, exchange: Exchange, rpc: Rpc, binding: Binding) -> Message:
         body = await exchange.read_body(self.max_message_bytes) if binding.has_body else b""
-        read = partial(from_json, kind=rpc.request_type, is_strict=rpc.writes)
-        request = await aside(read, body, size_bytes=len(body))
-        for name, value in exchange.path_fields.items():
-            setattr(request, name, value)
-        return request
+        return await aside(partial(parse_request, rpc, exchange.path_fields), body, size_bytes=len(body))
+
+
+def parse_request(rpc: Rpc, fields: PathFields, body: bytes) -> Message:
+    """The message of a JSON body, overruled by the fields in the path. Raises InvalidRequest."""
+    request = from_json(body, rpc.request_type, is_strict=rpc.writes)
+    for name, value in fields:
+        setattr(request, name, value)
+    return request
 
 
 async def aside(convert: Callable[[T], R], value: T, *, size_bytes: int) -> R:

@@ -4,67 +4,45 @@ from __future__ import annotations
 
 import asyncio
 import math
-from collections.abc import Mapping
+from collections.abc import Collection, Mapping
 from typing import Any, NamedTuple
 
 import structlog
 from google.rpc.status_pb2 import Status
 from grpc import StatusCode
-from starlette.datastructures import Headers
-from starlette.responses import Response
-from starlette.types import Receive, Scope, Send
 
 from ringward.api.errors import rich_status, status_of, status_of_bug
 from ringward.api.rest.json_form import print_json, to_object
-from ringward.api.time_limits import TimeLimit, parse_timeout
-from ringward.model.current_call import REQUEST_ID, current_call
+from ringward.api.rest.request import HttpRequest, encode_headers
+from ringward.api.time_limits import parse_timeout
+from ringward.model.current_call import REQUEST_ID, usable_id
 from ringward.model.errors import AuthzError, DeadlineExceeded, LimitExceeded, StorageFailed, Unauthenticated
 
 RPC_HEADERS = {"Grpc-Metadata-Content-Type": "application/grpc"}
 BODY_TIMEOUT_S = 30.0
 """How long a body may take to arrive: its sender holds a place among the calls admitted."""
 
-_NO_HEADERS: Mapping[str, str] = {}
+PathFields = tuple[tuple[str, str], ...]
+"""The fields of a request that stand in its path, each with its value."""
+
+_JSON_HEADERS = encode_headers({**RPC_HEADERS, "Content-Type": "application/json"}.items())
 
 log = structlog.get_logger(__name__)
 
 
-class ClientLeft(AuthzError):
-    """The client has closed its connection, so nobody will hear the answer."""
-
-
 class Exchange:
-    """What a call needs of an ASGI request. Its body is read at most once, and before ``watch_client``."""
+    """The HTTP request of an RPC, and its response. cors_headers: encoded, for the response."""
 
-    def __init__(self, scope: Scope, receive: Receive, send: Send) -> None:
-        self._scope = scope
-        self._receive = receive
-        self._send = send
-        self._headers = Headers(scope=scope)
-        self._begun = False
+    __slots__ = ("_cors_headers", "path_fields", "request")
 
-    def __repr__(self) -> str:
-        return f"<Exchange {self._scope['method']} {self._scope['path']}>"
-
-    def header(self, name: str) -> str | None:
-        """A header, by its name in small letters."""
-        return self._headers.get(name)
-
-    @property
-    def peer(self) -> str:
-        """The address of the client's connection; empty if the server does not tell it."""
-        host, port = self._scope.get("client") or ("", 0)
-        return f"{host}:{port}" if host else ""
-
-    @property
-    def path_fields(self) -> dict[str, str]:
-        """The fields of the request that stand in its path."""
-        fields: dict[str, str] = self._scope["path_params"]
-        return fields
+    def __init__(self, request: HttpRequest, path_fields: PathFields, cors_headers: bytes) -> None:
+        self.request = request
+        self.path_fields = path_fields
+        self._cors_headers = cors_headers
 
     def timeout_s(self) -> float | None:
         """How long the client waits, if it says so. Raises InvalidRequest for a header that cannot be read."""
-        header = self.header("grpc-timeout")
+        header = self.request.headers.get("grpc-timeout")
         return None if header is None else parse_timeout(header)
 
     async def read_body(self, most_bytes: int) -> bytes:
@@ -72,9 +50,11 @@ class Exchange:
 
         Raises DeadlineExceeded for one that does not arrive in time, and ClientLeft.
         """
-        declared = self._headers.get("content-length", "0")
+        declared = self.request.headers.get("content-length", "0")
         if int(declared) > most_bytes:
             raise _too_large(most_bytes)
+        if self.request.is_complete:
+            return await self._read_pieces(most_bytes)
         try:
             async with asyncio.timeout(BODY_TIMEOUT_S):
                 return await self._read_pieces(most_bytes)
@@ -83,52 +63,37 @@ class Exchange:
 
     async def _read_pieces(self, most_bytes: int) -> bytes:
         body = bytearray()
-        while True:
-            piece = await self._receive()
-            if piece["type"] == "http.disconnect":
-                raise ClientLeft("while it was sending its request")
-            body += piece["body"]
+        while piece := await self.request.read():
+            body += piece
             if len(body) > most_bytes:
                 raise _too_large(most_bytes)
-            if not piece["more_body"]:
-                return bytes(body)
+        return bytes(body)
 
-    async def watch_client(self, limit: TimeLimit) -> None:
-        """End the call when its client leaves."""
-        while (await self._receive())["type"] != "http.disconnect":
-            pass
-        limit.end(ClientLeft("before it was answered"))
-
-    async def respond(self, body: bytes, http_status: int = 200, headers: Mapping[str, str] = _NO_HEADERS) -> None:
+    def respond(self, body: bytes, http_status: int = 200, headers: Collection[tuple[str, str]] = ()) -> None:
         """Send a whole response."""
-        response = Response(body, http_status, {**RPC_HEADERS, **_named(), **headers}, "application/json")
-        await response(self._scope, self._receive, self._send)
+        self.request.respond(http_status, self._encoded(headers), body)
 
-    async def send_line(self, line: bytes, http_status: int = 200, headers: Mapping[str, str] = _NO_HEADERS) -> None:
-        """Send a line of a response that has many; status and headers count with the first one.
-
-        Returns when the client has taken enough of what it was sent before.
-        """
-        await self.begin(http_status, headers)
-        await self._send({"type": "http.response.body", "body": line, "more_body": True})
-
-    async def end(self) -> None:
-        """Say that there are no more lines."""
-        await self.begin()
-        await self._send({"type": "http.response.body", "body": b"", "more_body": False})
-
-    async def begin(self, http_status: int = 200, headers: Mapping[str, str] = _NO_HEADERS) -> None:
+    def begin(self, http_status: int = 200, headers: Collection[tuple[str, str]] = ()) -> None:
         """Send the head of a response that has many lines, unless it is sent already."""
-        if not self._begun:
-            self._begun = True
-            head = Headers({"Content-Type": "application/json", **RPC_HEADERS, **_named(), **headers})
-            await self._send({"type": "http.response.start", "status": http_status, "headers": head.raw})
+        if not self.request.has_response:
+            self.request.begin_stream(http_status, self._encoded(headers))
 
+    async def send_line(self, line: bytes) -> None:
+        """Send a line, once the client has taken enough of the earlier ones."""
+        self.begin()
+        await self.request.send_chunk(line)
 
-def _named() -> Mapping[str, str]:
-    """The id the client gave its request, which it gets back."""
-    call = current_call()
-    return {REQUEST_ID: call.given_id} if call and call.given_id else _NO_HEADERS
+    def end(self) -> None:
+        """Say that there are no more lines."""
+        self.begin()
+        self.request.end_stream()
+
+    def _encoded(self, headers: Collection[tuple[str, str]]) -> bytes:
+        """All headers of the response. A client gets back the id that it gave its request."""
+        if given_id := usable_id(self.request.headers.get(REQUEST_ID)):
+            headers = ((REQUEST_ID, given_id), *headers)
+        common = _JSON_HEADERS + self._cors_headers
+        return common + encode_headers(headers) if headers else common
 
 
 def _too_large(most_bytes: int) -> LimitExceeded:

@@ -5,24 +5,29 @@ from __future__ import annotations
 import math
 import re
 import ssl
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Coroutine, Sequence
+from functools import lru_cache
+from typing import Any
 
 from grpc import StatusCode
 from starlette.applications import Starlette
 from starlette.datastructures import Headers
 from starlette.exceptions import HTTPException
-from starlette.middleware import Middleware
 from starlette.middleware.cors import CORSMiddleware
 from starlette.requests import Request
 from starlette.responses import Response
-from starlette.routing import BaseRoute, Route
+from starlette.routing import compile_path
 from starlette.types import ASGIApp
 
+from ringward.api.check_handler import CheckHandler
 from ringward.api.context import ApiContext
+from ringward.api.rest.asgi import asgi_handler
 from ringward.api.rest.calls import Binding, HttpCallContext, StreamCall, UnaryCall
+from ringward.api.rest.checks import RestChecks
 from ringward.api.rest.description import description_routes
-from ringward.api.rest.exchange import RPC_HEADERS, ErrorResponse
+from ringward.api.rest.exchange import RPC_HEADERS, ErrorResponse, Exchange, PathFields
 from ringward.api.rest.health import health_routes
+from ringward.api.rest.request import HttpRequest, encode_headers
 from ringward.api.rest.server import HttpServer
 from ringward.api.services import StreamEndpoint
 from ringward.api.settings import RestSettings
@@ -32,7 +37,12 @@ from ringward.transport.open_files import most_open_files
 MAX_CONNECTIONS = 20_000
 """At once, where the node may open enough files."""
 
+_PATHS_REMEMBERED = 10_000
+_MOST_PATH_REMEMBERED = 256  # characters
 _METHODS = ("GET", "POST", "HEAD", "PATCH", "DELETE", "PUT")
+_VARY = b"vary: Origin\r\n"
+
+_RpcHandler = Callable[[Exchange], Coroutine[Any, Any, None] | None]
 
 
 class RestHost:
@@ -53,9 +63,8 @@ class RestHost:
     ) -> None:
         self._limits = TimeLimits()
         context = HttpCallContext(edge.admission, self._limits, max_message_bytes)
-        app = rest_app(edge, context, cors_origins=settings.cors_origins, cors_headers=settings.cors_headers)
         self._server = HttpServer(
-            app,
+            _Router(edge, context, settings).handle,
             host=host,
             port=settings.port,
             ssl_context=ssl_context,
@@ -80,39 +89,55 @@ class RestHost:
         await self._server.stop(grace_s, self._limits.end_all)
 
 
-def rest_app(
-    edge: ApiContext, context: HttpCallContext, *, cors_origins: Sequence[str], cors_headers: Sequence[str]
-) -> Starlette:
-    """The application; it serves every RPC that has an endpoint."""
-    app = Starlette(
-        routes=[*_call_routes(edge, context), *health_routes(edge.health), *description_routes()],
-        middleware=[Middleware(Cors, cors_origins, cors_headers)],
-        exception_handlers={HTTPException: _refuse_path},
-    )
-    app.router.redirect_slashes = False
-    return app
+class _Router:
+    """Routes the calls of RPCs. Starlette serves the rest: health, the API's description, preflights, unknown paths."""
 
-
-def _call_routes(edge: ApiContext, context: HttpCallContext) -> Iterator[BaseRoute]:
-    """In the order of the services: a path is compared with one after the other, and Check comes first."""
-    for endpoint in edge.services.endpoints.values():
-        binding = Binding.of(endpoint.rpc.descriptor)
-        call = (
-            StreamCall(endpoint, binding, context, edge.observation)
-            if isinstance(endpoint, StreamEndpoint)
-            else UnaryCall(endpoint, binding, context, edge.observation)
+    def __init__(self, edge: ApiContext, context: HttpCallContext, settings: RestSettings) -> None:
+        self._routes: list[tuple[str, re.Pattern[str], _RpcHandler]] = []
+        for endpoint in edge.services.endpoints.values():
+            binding = Binding.of(endpoint.rpc.descriptor)
+            handler: _RpcHandler
+            if isinstance(endpoint, StreamEndpoint):
+                handler = StreamCall(endpoint, binding, context, edge.observation)
+            elif isinstance(endpoint.handler, CheckHandler):
+                handler = RestChecks(endpoint, binding, context, edge.observation)
+            else:
+                handler = UnaryCall(endpoint, binding, context, edge.observation)
+            self._routes.append((binding.method, compile_path(binding.path)[0], handler))
+        self._match_cached = lru_cache(_PATHS_REMEMBERED)(self._match)
+        app = Starlette(
+            routes=[*health_routes(edge.health), *description_routes()],
+            exception_handlers={HTTPException: self._refuse_path},
         )
-        yield Route(binding.path, call, methods=[binding.method], name=endpoint.rpc.name)
+        app.router.redirect_slashes = False
+        self._cors = Cors(app, settings.cors_origins, settings.cors_headers)
+        self._handle_other = asgi_handler(self._cors)
 
+    def handle(self, request: HttpRequest) -> Coroutine[Any, Any, None] | None:
+        """See ``HttpHandler``."""
+        match = self._match_cached if len(request.path) <= _MOST_PATH_REMEMBERED else self._match
+        found = match(request.method, request.path)
+        if found is None:
+            return self._handle_other(request)
+        handler, fields = found
+        return handler(Exchange(request, fields, self._cors.response_headers(request.headers.get("origin"))))
 
-async def _refuse_path(_request: Request, error: Exception) -> Response:
-    """Paths and methods that are not served, in the contract's words. Source: reference wire-api §2."""
-    assert isinstance(error, HTTPException)
-    if error.status_code == 405:
-        refusal = ErrorResponse.plain(501, StatusCode.UNIMPLEMENTED, "Method Not Allowed")
-    else:
-        refusal = ErrorResponse.plain(404, StatusCode.NOT_FOUND, "Not Found")
-    return Response(refusal.body, refusal.http_status, {**RPC_HEADERS, **(error.headers or {})}, "application/json")
+    def _match(self, method: str, path: str) -> tuple[_RpcHandler, PathFields] | None:
+        for allowed, pattern, handler in self._routes:
+            if allowed == method and (found := pattern.match(path)):
+                return handler, tuple(found.groupdict().items())
+        return None
+
+    async def _refuse_path(self, request: Request, error: Exception) -> Response:
+        """Paths and methods that are not served, in the contract's words. Source: reference wire-api §2."""
+        assert isinstance(error, HTTPException)
+        allowed = next((method for method, pattern, _ in self._routes if pattern.match(request.scope["path"])), None)
+        if allowed or error.status_code == 405:
+            refusal = ErrorResponse.plain(501, StatusCode.UNIMPLEMENTED, "Method Not Allowed")
+        else:
+            refusal = ErrorResponse.plain(404, StatusCode.NOT_FOUND, "Not Found")
+        headers = {"Allow": allowed} if allowed else error.headers or {}
+        return Response(refusal.body, refusal.http_status, {**RPC_HEADERS, **headers}, "application/json")
 
 
 class Cors(CORSMiddleware):
@@ -137,6 +162,15 @@ class Cors(CORSMiddleware):
         )
         for own_headers in (self.simple_headers, self.preflight_headers):
             own_headers["Access-Control-Allow-Credentials"] = "true"
+
+    def response_headers(self, origin: str | None) -> bytes:
+        """The encoded headers that this middleware would add to a response."""
+        if origin is None:
+            return _VARY
+        headers = self.simple_headers
+        if not self.allow_all_origins and self.is_allowed_origin(origin):
+            headers = {**headers, "Access-Control-Allow-Origin": origin}
+        return encode_headers(headers.items()) + _VARY
 
     def preflight_response(self, request_headers: Headers) -> Response:
         """Tell a browser what is allowed, and nothing more: it compares by itself, so a refusal needs no status."""

@@ -6,7 +6,7 @@ import asyncio
 import math
 import socket
 import ssl
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 
 import structlog
 
@@ -29,6 +29,9 @@ class OpenConnections:
 
     def __len__(self) -> int:
         return len(self._all)
+
+    def __iter__(self) -> Iterator[asyncio.Protocol]:
+        return iter(self._all)
 
     def set_idle(self, protocol: asyncio.Protocol, close: Callable[[], object]) -> None:
         """Note that a connection, new or known, waits for a request. One that did so before keeps its place."""

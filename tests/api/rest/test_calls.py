@@ -14,7 +14,7 @@ from structlog.testing import capture_logs
 
 from ringward.api.admission import AdmissionControl, CallOrigin
 from ringward.api.health import Health
-from ringward.api.rest import exchange, server
+from ringward.api.rest import connection, exchange
 from ringward.api.settings import RestSettings
 from ringward.model.errors import (
     AuthzError,
@@ -291,7 +291,7 @@ async def test_a_timeout_within_a_handler_is_a_bug_and_not_the_clients_time() ->
 @pytest.fixture
 def short_waits(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(exchange, "BODY_TIMEOUT_S", 0.05)
-    monkeypatch.setattr(server, "HEAD_TIMEOUT_S", 0.05)
+    monkeypatch.setattr(connection, "HEAD_TIMEOUT_S", 0.05)
 
 
 @pytest.mark.usefixtures("short_waits")

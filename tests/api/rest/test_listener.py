@@ -14,6 +14,7 @@ import pytest
 import trustme
 from starlette.types import Receive, Scope, Send
 
+from ringward.api.rest.asgi import asgi_handler
 from ringward.api.rest.server import HttpServer
 from tests.api.rest.serving import TIMEOUT_S
 from tests.support.certificates import issue
@@ -66,7 +67,7 @@ class Wire:
 
 @asynccontextmanager
 async def serving(app: App, context: ssl.SSLContext | None = None) -> AsyncIterator[HttpServer]:
-    server = HttpServer(app, host="127.0.0.1", port=0, ssl_context=context, most_connections=MOST)
+    server = HttpServer(asgi_handler(app), host="127.0.0.1", port=0, ssl_context=context, most_connections=MOST)
     await server.start()
     try:
         yield server
@@ -206,7 +207,7 @@ async def test_handshakes_that_come_together_leave_turns_to_others(
             turns += 1
             await asyncio.sleep(0)
 
-    server = HttpServer(App(), host="127.0.0.1", port=0, ssl_context=encrypted)
+    server = HttpServer(asgi_handler(App()), host="127.0.0.1", port=0, ssl_context=encrypted)
     await server.start()
     try:
         with ExitStack() as clients:

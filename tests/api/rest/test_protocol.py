@@ -69,7 +69,7 @@ async def answer_to(url: str, request: bytes) -> bytes:
 async def test_a_head_without_end_closes_the_connection(
     listener: int, request_head: bytes, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("ringward.api.rest.server.HEAD_TIMEOUT_S", 2 * TIMEOUT_S)
+    monkeypatch.setattr("ringward.api.rest.connection.HEAD_TIMEOUT_S", 2 * TIMEOUT_S)
     server = hosts()[listener]
     await server.start()
     try:

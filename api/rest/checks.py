@@ -1,0 +1,100 @@
+"""Brings the Check and BulkCheck calls of REST into batches."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Coroutine
+from functools import lru_cache
+from typing import Any
+
+from ringward.api.batched_call import BatchedCall, CheckRoute
+from ringward.api.check_handler import CheckHandler
+from ringward.api.errors import code_of
+from ringward.api.observation import CallRecord, EdgeTransport, Observation
+from ringward.api.rest.calls import Binding, HttpCallContext, UnaryCall, parse_request
+from ringward.api.rest.exchange import ErrorResponse, Exchange, PathFields
+from ringward.api.rest.json_form import to_json
+from ringward.api.services import MOST_BYTES_AT_ONCE, MOST_BYTES_REMEMBERED, REMEMBERED, UnaryEndpoint
+from ringward.api.time_limits import timed_out
+from ringward.model.check import CheckRequest
+from ringward.transport.calls import Metadata
+
+_RESPONSES_REMEMBERED = 256  # those of Check differ only in verdict and count
+
+
+class RestChecks:
+    """Serves the calls of an endpoint whose handler is a ``CheckHandler``."""
+
+    def __init__(
+        self, endpoint: UnaryEndpoint, binding: Binding, context: HttpCallContext, observation: Observation
+    ) -> None:
+        rpc, handler = endpoint.rpc.name, endpoint.handler
+        assert isinstance(handler, CheckHandler)
+        self.limits = context.limits
+        self.json_of = lru_cache(_RESPONSES_REMEMBERED)(lambda raw: to_json(handler.response_type.FromString(raw)))
+        self._endpoint = endpoint
+        self._route = CheckRoute(rpc, handler, context.admission, observation.records_of(EdgeTransport.HTTP, rpc))
+        self._in_task = UnaryCall(endpoint, binding, context, observation)
+        self._most_bytes = min(MOST_BYTES_AT_ONCE, context.max_message_bytes)
+        self._parse_cached = lru_cache(REMEMBERED)(self._parse)
+
+    def __call__(self, exchange: Exchange) -> Coroutine[Any, Any, None] | None:
+        """Begin a call. Returns a coroutine if the call must wait before it can be parsed."""
+        request = exchange.request
+        if (
+            not request.is_complete
+            or len(request.body) > self._most_bytes
+            or self.limits.is_over
+            or not self._route.admission.can_decide(request)
+        ):
+            return self._in_task(exchange)
+        _RestCheck(self, exchange).begin(self._route, request)
+        return None
+
+    def read(self, body: bytes, fields: PathFields) -> CheckRequest:
+        """Parse and validate a request; small ones are cached, as in ``services.Reading``. Raises InvalidRequest."""
+        return self._parse_cached(body, fields) if len(body) <= MOST_BYTES_REMEMBERED else self._parse(body, fields)
+
+    def _parse(self, body: bytes, fields: PathFields) -> CheckRequest:
+        request: CheckRequest = self._endpoint.read_message(parse_request(self._endpoint.rpc, fields, body))
+        return request
+
+
+class _RestCheck(BatchedCall):
+    __slots__ = ("_checks", "_deadline_s", "_exchange", "_timer")
+
+    def __init__(self, checks: RestChecks, exchange: Exchange) -> None:
+        self._checks = checks
+        self._exchange = exchange
+        self._timer: asyncio.TimerHandle | None = None
+        exchange.request.on_disconnect = self.cancel
+        checks.limits.running.add(self)
+
+    def _read(self) -> CheckRequest:
+        exchange = self._exchange
+        if (timeout_s := exchange.timeout_s()) is not None:
+            loop = asyncio.get_running_loop()
+            self._deadline_s = loop.time() + timeout_s
+            self._timer = loop.call_later(timeout_s, self._time_out)
+        return self._checks.read(bytes(exchange.request.body), exchange.path_fields)
+
+    def _time_out(self) -> None:
+        self.cancel(timed_out())
+
+    def _time_left_s(self) -> float | None:
+        return None if self._timer is None else max(0.0, self._deadline_s - asyncio.get_running_loop().time())
+
+    def _send(self, response: bytes, headers: Metadata) -> None:
+        self._exchange.respond(self._checks.json_of(response), 200, headers)
+
+    def _send_error(self, error: Exception, record: CallRecord) -> None:
+        refusal = ErrorResponse.of(error, self._route.rpc)
+        record.failed(code_of(error), error)
+        self._exchange.respond(refusal.body, refusal.http_status, refusal.headers.items())
+
+    def _release(self) -> None:
+        self._exchange.request.on_disconnect = None
+        self._checks.limits.running.discard(self)
+        if self._timer is not None:
+            self._timer.cancel()
+            self._timer = None

@@ -1,0 +1,151 @@
+"""Holds one HTTP request and writes its response."""
+
+from __future__ import annotations
+
+import asyncio
+import time
+from collections.abc import Callable, Coroutine, Iterable
+from email.utils import formatdate
+from functools import lru_cache
+from http import HTTPStatus
+from typing import TYPE_CHECKING, Any
+from urllib.parse import unquote
+
+import httptools
+
+from ringward.model.errors import AuthzError
+
+if TYPE_CHECKING:
+    from ringward.api.rest.connection import HttpConnection
+
+HttpHandler = Callable[["HttpRequest"], Coroutine[Any, Any, None] | None]
+"""Begins to answer a request. If it returns a coroutine, the server runs that in a task."""
+
+
+class ClientLeft(AuthzError):
+    """The client has closed its connection."""
+
+
+class HttpRequest:
+    """A request whose head has arrived; a ``CallHead``.
+
+    headers: by lower-case name. body: what has arrived and is unread. is_complete: all of the body has arrived.
+    on_disconnect: called if the connection is lost before the response has ended.
+    Headers of responses are given as ``encode_headers`` returns them. Writing to a closed connection does nothing.
+    """
+
+    def __init__(self, connection: HttpConnection, method: str, url: bytes, headers: dict[str, str]) -> None:
+        target = httptools.parse_url(url)
+        path = target.path.decode("ascii")
+        self.method = method
+        self.path = unquote(path) if "%" in path else path
+        self.query = target.query or b""
+        self.headers = headers
+        self.peer = connection.peer
+        self.body = bytearray()
+        self.keep_alive = True
+        self.is_complete = self.is_disconnected = self.has_response = self.is_answered = False
+        self.on_disconnect: Callable[[], None] | None = None
+        self._connection = connection
+        self._changed: asyncio.Event | None = None
+
+    def __repr__(self) -> str:
+        return f"<HttpRequest {self.method} {self.path}>"
+
+    def header(self, name: str) -> str | None:
+        """A header, by its lower-case name."""
+        return self.headers.get(name)
+
+    def add_body(self, piece: bytes) -> None:
+        """Append a piece that has arrived."""
+        self.body += piece
+        if self._changed is not None:
+            self._changed.set()
+
+    def end_body(self) -> None:
+        """Note that all of the body has arrived."""
+        self.is_complete = True
+        if self._changed is not None:
+            self._changed.set()
+
+    def set_disconnected(self) -> None:
+        """Note that the connection is lost."""
+        self.is_disconnected = True
+        if self._changed is not None:
+            self._changed.set()
+        if self.on_disconnect is not None:
+            self.on_disconnect()
+
+    async def read(self) -> bytes:
+        """The next piece of the body; empty at its end. Raises ClientLeft."""
+        while not self.body and not self.is_complete:
+            if self.is_disconnected:
+                raise ClientLeft("while it was sending its request")
+            if self.headers.pop("expect", "").lower() == "100-continue" and not self.has_response:
+                self._write(b"HTTP/1.1 100 Continue\r\n\r\n")
+            self._changed = asyncio.Event()
+            await self._changed.wait()
+        piece = bytes(self.body)
+        self.body.clear()
+        self._connection.update_reading()
+        return piece
+
+    def respond(self, status: int, headers: bytes, body: bytes, *, has_length: bool = False) -> None:
+        """Send a whole response. has_length: the headers include Content-Length."""
+        if not has_length and status not in (204, 304):
+            headers += b"content-length: %d\r\n" % len(body)
+        self._write(self._head(status, headers) + (b"" if self.method == "HEAD" else body))
+        self._end()
+
+    def begin_stream(self, status: int, headers: bytes) -> None:
+        """Send the head of a chunked response."""
+        self._write(self._head(status, headers + b"transfer-encoding: chunked\r\n"))
+
+    async def send_chunk(self, chunk: bytes) -> None:
+        """Send a chunk that is not empty, once the client has taken enough of the earlier ones."""
+        await self._connection.writable.wait()
+        self._write(b"%x\r\n%b\r\n" % (len(chunk), chunk))
+
+    def end_stream(self) -> None:
+        """End a chunked response."""
+        self._write(b"0\r\n\r\n")
+        self._end()
+
+    def abort(self) -> None:
+        """Close the connection unless the response is complete; with status 500 if none has begun."""
+        if self.is_answered:
+            return
+        self.keep_alive = False
+        if self.has_response:
+            self._end()
+        else:
+            self.respond(500, b"content-type: text/plain; charset=utf-8\r\n", b"Internal Server Error")
+
+    def _head(self, status: int, headers: bytes) -> bytes:
+        self.has_response = True
+        end = b"\r\n" if self.keep_alive else b"connection: close\r\n\r\n"
+        return _status_and_date(status, int(time.time())) + headers + end
+
+    def _write(self, data: bytes) -> None:
+        transport = self._connection.transport
+        if not self.is_disconnected and not transport.is_closing():
+            transport.write(data)
+
+    def _end(self) -> None:
+        self.is_answered = True
+        self._connection.end_response(self)
+
+
+def encode_headers(headers: Iterable[tuple[str, str]]) -> bytes:
+    """Header lines, each with its line break. Raises ValueError if a header contains one."""
+    lines = [f"{name.lower()}: {value}" for name, value in headers]
+    if any("\r" in line or "\n" in line for line in lines):
+        raise ValueError("an HTTP header contains a line break")
+    return "\r\n".join([*lines, ""]).encode("latin-1")
+
+
+@lru_cache(16)
+def _status_and_date(status: int, now_s: int) -> bytes:
+    """Every response has a Date. Source: RFC 9110 §6.6.1."""
+    phrase = next((known.phrase for known in HTTPStatus if known == status), "")
+    return f"HTTP/1.1 {status} {phrase}\r\ndate: {formatdate(now_s, usegmt=True)}\r\n".encode()
