@@ -3,9 +3,11 @@
 One statement has one view of the database, so all its parts show the same moment. The head's *position* is that view,
 ``pg_current_snapshot()``. Its *snapshot* is the view cut off behind the newest transaction of the store.
 
-*Changed tenants.* Each transaction that changes data leaves a row with its id and tenant. Two positions give the number
+*Changed tenants.* Each transaction that changes data leaves one row with its id and tenant. Positions give the number
 of transactions that ended between them. If as many rows lie between them, these name all changed tenants. Otherwise
-something else ended, which may have been a schema write, and any tenant may have changed.
+something else ended: usually a notification or the work of another database, but perhaps a schema write, which leaves
+no such row. Then the table of schemas is scanned for rows with a new ``xmin``. If it is too large for that, or the
+horizon has moved, any tenant may have changed.
 
 *Changes of a tenant* are the rows that its new transactions created or expired. They are complete unless the horizon
 has passed the earlier snapshot or the tenant was deleted since. Rows are collected only after the new horizon is
@@ -43,22 +45,25 @@ HISTORY = "concat(extract(epoch FROM pg_postmaster_start_time()), ' ', pg_relati
 WRITABLE_HISTORY = f"CASE WHEN current_setting('transaction_read_only') = 'off' THEN {HISTORY} END"
 """SQL: the same, but null if the server refuses writes. The setting is always on during recovery."""
 
-_MAX_ROWS_TOGETHER = 3 * MAX_CHANGED_ROWS  # of all tenants; beyond that, none gets its changes
+_MAX_ROWS_TOGETHER = 3 * MAX_CHANGED_ROWS  # of all tenants; beyond that, none with new transactions gets its changes
 _MAX_TRANSACTIONS_BETWEEN = 1000  # two heads; beyond that, any tenant may have changed
+_MAX_IDS_BETWEEN = 2**30  # the same; xmin has 32 bits
+_MAX_SCHEMA_BYTES = 2 * 2**20  # of the table without long texts: a few thousand versions
 
 # Each row has six texts, two transaction ids, its kind, and the place of its tenant among those asked for.
-_HEAD, _TRANSACTION, _TENANT, _TUPLE, _ATTRIBUTE = range(5)
+_HEAD, _CHANGED, _TENANT, _TUPLE, _ATTRIBUTE = range(5)
 _kind_and_place = itemgetter(8, 9)
 
 # Ids that were in progress are looked up one by one, so that a transaction of hours does not cause a scan over hours.
 # The range has an upper end, since without one the planner expects a third of the table.
+# The subquery hides the limit from the planner, which would sort the range if it expected fewer rows than that.
 _UNSEEN = f"""(
     (
         SELECT tenant, id FROM ringward.transactions
-        WHERE {{where}} AND id >= pg_snapshot_xmax({{since}}) AND id < '{LIVE}' ORDER BY id LIMIT {{limit}}
+        WHERE {{where}} AND id >= pg_snapshot_xmax({{since}}) AND id < '{LIVE}' ORDER BY id LIMIT (SELECT {{limit}})
     ) UNION ALL
     SELECT found.* FROM pg_snapshot_xip({{since}}) AS late CROSS JOIN LATERAL (
-        SELECT tenant, id FROM ringward.transactions WHERE {{where}} AND id = late OFFSET 0
+        SELECT tenant, id FROM ringward.transactions WHERE {{where}} AND id = late LIMIT 1
     ) AS found
 ) AS unseen"""  # noqa: S608 - names are constants
 _UNSEEN_OF_TENANT = _UNSEEN.format(
@@ -66,25 +71,44 @@ _UNSEEN_OF_TENANT = _UNSEEN.format(
 )
 
 # Parameters: $1 the previous position, $2 the tenants, $3 the snapshot of each.
-_HEAD_ROWS = f"""
+_BEFORE = "$1::text::pg_snapshot"
+_ENDED = "(SELECT pg_snapshot_xmax({0})::text::bigint - count(*) FROM pg_snapshot_xip({0}))"
+_RECORDED = f"""
+WITH recorded AS MATERIALIZED (
+    SELECT * FROM {_UNSEEN.format(where="true", since=_BEFORE, limit=_MAX_TRANSACTIONS_BETWEEN)}
+)"""  # noqa: S608 - names are constants
+_HEAD_ROW = f"""
 SELECT {WRITABLE_HISTORY}, pg_current_snapshot()::text, snapshot::text, id_offset::text, NULL, NULL,
     (SELECT id FROM ringward.transactions ORDER BY id DESC LIMIT 1), NULL::xid8, {_HEAD}, 0::bigint
 FROM ringward.horizon
-UNION ALL
-SELECT tenant, NULL, NULL, NULL, NULL, NULL, id, NULL, {_TRANSACTION}, 0
-FROM {_UNSEEN.format(where="true", since="$1::text::pg_snapshot", limit=_MAX_TRANSACTIONS_BETWEEN)}
+"""  # noqa: S608 - names are constants
+# A null stands for any tenant.
+_CHANGED_TENANTS = f"""
+SELECT tenant, NULL, NULL, NULL, NULL, NULL, NULL, NULL, {_CHANGED}, 0 FROM unnest(
+    ARRAY(SELECT tenant FROM recorded) || CASE
+        WHEN (SELECT count(*) FROM recorded)
+            = {_ENDED.format("pg_current_snapshot()")} - {_ENDED.format(_BEFORE)}
+            THEN '{{}}'
+        WHEN pg_relation_size('ringward.schemas') > {_MAX_SCHEMA_BYTES} THEN '{{NULL}}'
+        ELSE ARRAY(
+            SELECT tenant FROM ringward.schemas
+            WHERE age(xmin) <= (SELECT age(pg_snapshot_xmax({_BEFORE})::xid)) AND age(xmin) >= 0
+                OR xmin = ANY (ARRAY(SELECT pg_snapshot_xip({_BEFORE})::xid))
+        )
+    END
+) AS tenant
 """  # noqa: S608 - names are constants
 _ASKED = f"""
-WITH asked AS MATERIALIZED (
+asked AS MATERIALIZED (
     SELECT place, tenant, since::pg_snapshot AS since, ARRAY(SELECT id FROM {_UNSEEN_OF_TENANT}) AS xids
     FROM unnest($2::text[], $3::text[]) WITH ORDINALITY AS given (tenant, since, place)
 )
 """  # noqa: S608 - names are constants
 _TENANT_ROWS = f"""
 SELECT (SELECT version FROM ringward.schemas WHERE tenant = asked.tenant ORDER BY sequence DESC LIMIT 1),
-    NULL, NULL, NULL, NULL, NULL,
+    {{transactions}}::text, NULL, NULL, NULL, NULL,
     (SELECT id FROM ringward.deletions_of_tenants WHERE tenant = asked.tenant ORDER BY id DESC LIMIT 1),
-    {{surplus_xid}}, {_TENANT}, place
+    NULL, {_TENANT}, place
 FROM {{asked}}
 """  # noqa: S608 - names are constants
 
@@ -119,24 +143,26 @@ _CHANGED_ROWS = f"""(
 )"""  # noqa: S608 - names are constants
 
 # The server sets up every part of a plan, even one that reads nothing, so parts that are not needed are left out.
-_WITH_TENANTS = f"""{_HEAD_ROWS} UNION ALL
-{_TENANT_ROWS.format(surplus_xid="NULL", asked="unnest($2::text[]) WITH ORDINALITY AS asked (tenant, place)")}"""
-_WITH_CHANGES = f"""{_ASKED} {_HEAD_ROWS} UNION ALL
-{_TENANT_ROWS.format(surplus_xid=f"xids[{MAX_CHANGED_ROWS + 1}]", asked="asked")} UNION ALL {_CHANGED_ROWS}"""
+_ONLY_HEAD = f"{_RECORDED} {_HEAD_ROW} UNION ALL {_CHANGED_TENANTS}"
+_WITHOUT_CHANGES = f"""{_HEAD_ROW} UNION ALL
+{_TENANT_ROWS.format(transactions=0, asked="unnest($1::text[]) WITH ORDINALITY AS asked (tenant, place)")}"""
+_WITH_CHANGES = f"""{_RECORDED}, {_ASKED} {_HEAD_ROW} UNION ALL {_CHANGED_TENANTS} UNION ALL
+{_TENANT_ROWS.format(transactions="cardinality(xids)", asked="asked")} UNION ALL {_CHANGED_ROWS}"""
 
 
 def head_query(
     previous: StoreHead | None, tenants: Mapping[str, Snapshot | None], id_offset: int
 ) -> tuple[str, Sequence[object]]:
     """Return the statement and its arguments. A name that can't be stored is sent as null and finds nothing."""
-    position = previous.position if previous else None
-    if not tenants:
-        return _HEAD_ROWS, (position,)
+    if previous and not tenants:
+        return _ONLY_HEAD, (previous.position,)
     names = [tenant if is_searchable(tenant) else None for tenant in tenants]
     sinces = [
         text_of(raised(since, -id_offset)) if since and is_possible(since) else None for since in tenants.values()
     ]
-    return (_WITH_CHANGES, (position, names, sinces)) if any(sinces) else (_WITH_TENANTS, (position, names))
+    if previous or any(sinces):
+        return _WITH_CHANGES, (previous.position if previous else None, names, sinces)
+    return _WITHOUT_CHANGES, (names,)
 
 
 class HeadRows:
@@ -149,7 +175,7 @@ class HeadRows:
         if (_HEAD, 0) not in self._rows:
             raise StorageFailed("the database has lost its horizon; restore it from a backup", ErrorCode.DATASTORE)
         (self._head,) = self._rows[_HEAD, 0]
-        self._count = len(rows)
+        self._is_truncated = len(rows) > _MAX_ROWS_TOGETHER
         self.history: str | None = self._head[0]
         self.id_offset = int(self._head[3])
 
@@ -167,28 +193,28 @@ class HeadRows:
             ensure_counter(next_id=view.xmax, newest_id=newest or 0)
             snapshot = raised(trimmed(view, newest or 0), self.id_offset)
             head = StoreHead(history, snapshot, raised(parse_snapshot(horizon), self.id_offset), position)
-            if previous and previous.history == history:
+            if previous and previous.history == history and previous.horizon == head.horizon:
                 changed = self._changed_tenants(parse_snapshot(previous.position), view)
-        if self._count > _MAX_ROWS_TOGETHER or (previous and previous.history != history):
+        if previous and previous.history != history:
             tenants = dict.fromkeys(tenants)
         updates = {name: self._tenant(place, since, head) for place, (name, since) in enumerate(tenants.items(), 1)}
         return StoreUpdate(head, changed, updates)
 
     def _changed_tenants(self, before: Snapshot, view: Snapshot) -> Collection[str] | None:
-        rows = self._rows.get((_TRANSACTION, 0), ())
-        ended = view.xmax - before.xmax + len(before.in_progress) - len(view.in_progress)
-        if len(rows) >= _MAX_TRANSACTIONS_BETWEEN or len({row[6] for row in rows}) != ended:
+        rows = self._rows.get((_CHANGED, 0), ())
+        if len(rows) >= _MAX_TRANSACTIONS_BETWEEN or view.xmax - before.xmax > _MAX_IDS_BETWEEN:
             return None
-        return {row[0] for row in rows}
+        changed = {row[0] for row in rows}
+        return None if None in changed else changed
 
     def _tenant(self, place: int, since: Snapshot | None, head: StoreHead) -> TenantUpdate:
-        ((version, _, _, _, _, _, deletion, surplus_xid, _, _),) = self._rows[_TENANT, place]
+        ((version, transactions, _, _, _, _, deletion, _, _, _),) = self._rows[_TENANT, place]
         deleted_by = deletion + self.id_offset if deletion else 0
         if head.horizon.sees(deleted_by):
             deleted_by = 0
         is_complete = (
             since is not None
-            and surplus_xid is None
+            and int(transactions) <= (0 if self._is_truncated else MAX_CHANGED_ROWS)
             and is_possible(since)
             and since.sees(deleted_by)
             and since.covers(head.horizon)

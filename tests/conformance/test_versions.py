@@ -10,8 +10,9 @@ from ringward.model.errors import SnapshotExpired, Unavailable
 from ringward.model.snapshot import Snapshot
 from ringward.model.tuples import EntityRef, RelationTuple
 from ringward.storage.base import Changeset, Storage
-from ringward.storage.versions import MAX_CHANGED_ROWS, MAX_ENTITY_ROWS, TenantUpdate, Versions
+from ringward.storage.versions import MAX_CHANGED_ROWS, MAX_ENTITY_ROWS, StoreUpdate, TenantUpdate, Versions
 from tests.conformance.examples import EVERY_TUPLE, attributes, tuples
+from tests.conformance.factories import DURABLE_KINDS, StoreFactory
 
 ANN, BOB, TEAM = tuples("doc:1#viewer@user:ann", "doc:1#viewer@user:bob", "doc:1#viewer@group:a#member")
 SMALL, LARGE = attributes("doc:1$size|integer:1", "doc:1$size|integer:2")
@@ -35,6 +36,13 @@ async def update_since(store: Storage, since: Snapshot | None) -> TenantUpdate:
     return (await store.read_head(None, {"t1": since})).tenants["t1"]
 
 
+def changed_tuples(update: StoreUpdate, tenant: str = "t1") -> list[str]:
+    """Return the changed tuples of a tenant as sorted text."""
+    changes = update.tenants[tenant].changes
+    assert changes is not None
+    return sorted(str(RelationTuple(*row[:6])) for row in changes.tuples)
+
+
 async def test_first_head_shows_all_writes_and_the_latest_schema(store: Storage) -> None:
     await store.write_schema("t1", "first")
     version = await store.write_schema("t1", "second")
@@ -53,10 +61,10 @@ async def test_repeated_head_reads_notice_schema_and_data_writes(store: Storage)
             assert tenants == {"t1": TenantUpdate(version, 0, Versions())}
         await store.write("other", [Changeset([item])])
         head, changed, _ = await store.read_head(head, {})
-        assert changed is None or "other" in changed
+        assert changed == {"other"}
         version = await store.write_schema("t1", "text")
         head, changed, _ = await store.read_head(head, {})
-        assert changed is None or "t1" in changed
+        assert changed == {"t1"}
 
 
 async def test_changes_have_each_version_once(store: Storage) -> None:
@@ -193,3 +201,36 @@ async def test_closed_store_reads_no_head(store: Storage) -> None:
     await store.close()
     with pytest.raises(Unavailable):
         await store.read_head(head, {})
+
+
+async def test_transactions_without_effect_have_no_changes(store: Storage) -> None:
+    start = await store.write("t1", [Changeset([ANN])])
+    await store.write("t1", [Changeset([ANN])])
+    await store.write("t1", [Changeset([BOB], [SMALL], [BOB], [SMALL.key])])
+    await store.delete("t1", None, None)
+    assert (await update_since(store, start)).changes == Versions()
+
+
+async def test_head_read_during_a_collection_has_all_changes_or_none(store: Storage) -> None:
+    start = await store.write("t1", [])
+    await store.write("t1", [Changeset(viewers(6000))])
+    await store.delete("t1", EVERY_TUPLE, None)
+    collecting = asyncio.create_task(store.collect_garbage(0))
+    while not collecting.done():
+        changes = (await update_since(store, start)).changes
+        assert changes is None or len(changes.tuples) == 6000
+        await asyncio.sleep(0.001)
+    assert (await collecting).tuples_removed == 6000
+    assert (await update_since(store, start)).changes is None
+
+
+@pytest.mark.parametrize("factory", DURABLE_KINDS, indirect=True)
+async def test_reopened_store_has_earlier_changes_and_schemas(factory: StoreFactory) -> None:
+    store = await factory.open()
+    start = await store.write("t1", [])
+    version = await store.write_schema("t1", "text")
+    written = await store.write("t1", [Changeset([ANN])])
+    await store.close()
+    store = await factory.open()
+    assert await update_since(store, start) == TenantUpdate(version, 0, Versions(((*ANN, xid(written), 0),)))
+    await store.close()

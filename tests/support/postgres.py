@@ -33,7 +33,9 @@ __all__ = (
     "migrate",
     "plain_user",
     "postgres_server",
+    "rejoin",
     "replica_of",
+    "switch_over",
 )
 
 _TEMPLATE = "template_of_tests"
@@ -47,6 +49,18 @@ CREATE CONSTRAINT TRIGGER lingering AFTER INSERT ON ringward.transactions
 SELECT pg_advisory_lock(1, 1);
 """
 """Has each write wait within its commit, until the connection that runs this gives the advisory lock (1, 1) back."""
+
+# The server passes a reload on to all sessions before it accepts this one. Transactions from before may still write.
+_UNTIL_DRAINED = """DO $$ DECLARE written pg_lsn; BEGIN
+    ASSERT current_setting('transaction_read_only')::boolean;
+    WHILE EXISTS (SELECT FROM pg_stat_activity WHERE backend_type = 'client backend' AND xact_start < now()) LOOP
+        PERFORM pg_sleep(0.02), pg_stat_clear_snapshot();
+    END LOOP;
+    written := pg_current_wal_flush_lsn();
+    WHILE NOT EXISTS (SELECT FROM pg_stat_replication WHERE flush_lsn >= written) LOOP
+        PERFORM pg_sleep(0.02), pg_stat_clear_snapshot();
+    END LOOP;
+END $$"""
 
 
 @contextmanager
@@ -79,6 +93,24 @@ def change_places(primary: PostgresServer, standby: PostgresServer) -> None:
     primary.configure(primary_conninfo=f"host=127.0.0.1 port={standby.port} user=postgres")
     (primary.folder / "data" / "standby.signal").touch()
     primary.start()
+
+
+def switch_over(primary: PostgresServer, standby: PostgresServer) -> None:
+    """Make the primary read-only, and promote the standby once it has all writes. All connections stay open."""
+    primary.configure(default_transaction_read_only="on")
+    primary.execute("SELECT pg_reload_conf()")
+    primary.execute(_UNTIL_DRAINED)
+    standby.execute("SELECT pg_promote()")
+
+
+def rejoin(old: PostgresServer, primary: PostgresServer) -> None:
+    """Rebuild the old primary of a switchover as a standby of the new one."""
+    old.stop("immediate")
+    data = old.folder / "data"
+    shutil.rmtree(data)
+    primary.run("pg_basebackup", "-D", data, "-d", primary.uri(), "-R", "-X", "stream", "-c", "fast", "--no-sync")
+    old.configure(port=str(old.port))
+    old.start()
 
 
 class Databases:

@@ -18,7 +18,15 @@ from ringward.storage.postgres.settings import PostgresSettings
 from ringward.storage.postgres.store import PostgresStorage
 from tests.conformance.examples import head_of, tuples, tuples_at
 from tests.support.eventually import eventually
-from tests.support.postgres import HOLD_COMMITS, PostgresServer, change_places, migrate, postgres_server, replica_of
+from tests.support.postgres import (
+    HOLD_COMMITS,
+    PostgresServer,
+    change_places,
+    migrate,
+    postgres_server,
+    replica_of,
+    switch_over,
+)
 from tests.support.server_name import ServerName
 
 _ANN = "doc:1#viewer@user:ann"
@@ -147,6 +155,36 @@ async def test_a_refused_write_shows_that_a_connection_is_read_only_where_the_se
     await read_only.execute(f"ALTER DATABASE {_name_of(database)} RESET ALL")
     await eventually(writes)
     await pool.close()
+
+
+@pytest.mark.parametrize("is_reported", [True, False])
+async def test_heads_are_refused_by_a_read_only_primary_until_the_name_moves(
+    primary: PostgresServer,
+    standby: PostgresServer,
+    name: ServerName,
+    monkeypatch: pytest.MonkeyPatch,
+    is_reported: bool,
+) -> None:
+    """Poolers and servers before version 14 don't report the setting."""
+    if not is_reported:
+        monkeypatch.setattr(PooledConnection, "get_settings", lambda _: None)
+    store = await PostgresStorage.open(PostgresSettings(_uri_of(name)))
+    head = (await store.read_head(None, {})).head
+    await asyncio.to_thread(switch_over, primary, standby)
+    with pytest.raises(Unavailable, match="read-only"):
+        await store.read_head(head, {})
+    with pytest.raises(Unavailable, match="read-only"):
+        await store.head("t1")
+
+    async def reads_the_new_primary() -> bool:
+        try:
+            return (await store.read_head(head, {})).head.history != head.history
+        except Unavailable:
+            return False
+
+    name.server_port = standby.port
+    await eventually(reads_the_new_primary)
+    await store.close()
 
 
 def _uri_of(name: ServerName) -> str:

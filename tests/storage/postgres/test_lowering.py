@@ -17,6 +17,7 @@ from ringward.storage.postgres.repair import MARGIN, Counter, Repair
 from ringward.storage.postgres.settings import PostgresSettings
 from ringward.storage.postgres.store import PostgresStorage
 from tests.conformance.examples import head_of, tuples, tuples_at
+from tests.conformance.test_versions import DOC, update_since, xid
 from tests.storage.postgres.documented import statements_with
 from tests.support.eventually import eventually
 from tests.support.postgres import PostgresServer, migrate, postgres_server, replica_of
@@ -120,11 +121,12 @@ async def test_what_comes_after_the_repair_goes_on_from_there(
         assert written.xmax > snapshots[2].xmax + MARGIN, "tokens of what the dump lacks are not given again"
         assert await head_of(store) == written
         assert [await tuples_at(store, one) for one in (snapshots[2], written)] == [[BEN, EVE], [EVE, ANN]]
-        update = await store.head_since("t1", snapshots[2])
-        assert update.transactions
-        assert [sorted(map(str, transaction.items)) for transaction in update.transactions] == [[ANN, BEN]]
-        assert written.sees(update.transactions[0].xid)
-        assert not snapshots[2].sees(update.transactions[0].xid)
+        changes = (await update_since(store, snapshots[2])).changes
+        assert changes is not None
+        ann, ben, eve = tuples(ANN, BEN, EVE)
+        assert sorted(changes.tuples) == [(*ann, xid(written), 0), (*ben, xid(snapshots[1]), xid(written))]
+        found = await store.read_versions("t1", written, [DOC])
+        assert found == [([(*ann, xid(written), 0), (*eve, xid(snapshots[2]), 0)], [])]
         assert [one.snapshot for one in await store.commits_since("t1", snapshots[2], 9)] == [written]
         report = await store.collect_garbage(0)
         assert not snapshots[1].covers(report.horizon)

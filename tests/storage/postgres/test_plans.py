@@ -22,7 +22,6 @@ from ringward.storage.postgres.settings import PostgresSettings
 from ringward.storage.postgres.store import PostgresStorage
 from ringward.storage.reads import (
     AttributeFilter,
-    Center,
     EntitiesHolding,
     EntityRead,
     Facts,
@@ -36,6 +35,7 @@ from ringward.storage.reads import (
     WithAttribute,
 )
 from tests.conformance.examples import attributes, tuples
+from tests.conformance.test_versions import scanned
 
 _FILL = """
 INSERT INTO ringward.tuples (tenant, entity_type, entity_id, relation, subject_type, subject_id, subject_relation)
@@ -125,12 +125,12 @@ class WatchedStore:
 
     async def whole(self, *entities: EntityRef) -> Watch:
         watch = self._watch()
-        await self.store.read_entities("t1", self.snapshot, entities)
+        await self.store.read_versions("t1", self.snapshot, entities)
         return watch
 
-    async def surroundings(self, center: Center) -> Watch:
+    async def scan(self) -> Watch:
         watch = self._watch()
-        await self.store.read_surroundings("t1", self.snapshot, center)
+        await scanned(self.store, self.snapshot)
         return watch
 
     async def ids(self, listing: Listing, beyond: str, about: int) -> tuple[Sequence[str], Watch]:
@@ -220,22 +220,28 @@ async def test_a_whole_entity_is_one_descent_into_an_index_however_wide_it_is(
     any_store: WatchedStore, mode: str
 ) -> None:
     watch = await any_store.whole(EntityRef("doc", "narrow"), EntityRef("doc", "wide"))
-    (look,) = await watch.looks(mode)
-    assert (look.sort, look.index) in (("Index Scan", "tuples_by_entity"), ("Index Only Scan", "tuples_by_entity"))
-    assert all(f"({column}" in look.condition for column in ("tenant", "entity_type", "entity_id"))
+    looks = await watch.looks(mode)
+    assert [look.index for look in looks] == ["tuples_by_entity", "attributes_by_entity"]
+    assert all(f"({column}" in look.condition for look in looks for column in ("tenant", "entity_type", "entity_id"))
     assert await watch.blocks() < 100
 
 
 @MODES
-@pytest.mark.parametrize("entity_id", ["narrow", "wide", "h1"])
-async def test_what_lies_around_an_entity_is_found_by_descents_into_indexes(
-    any_store: WatchedStore, mode: str, entity_id: str
-) -> None:
-    watch = await any_store.surroundings(Center(EntityRef("doc", entity_id), "viewer"))
+async def test_scan_follows_the_index_by_entity_without_sorting(any_store: WatchedStore, mode: str) -> None:
+    watch = await any_store.scan()
     looks = await watch.looks(mode)
-    assert sorted(look.index for look in looks) == ["tuples_by_entity", "tuples_by_entity", "tuples_by_subject"]
-    assert all("(tenant" in look.condition and look.removed_rows < 100 for look in looks)
-    assert await watch.blocks() < 400
+    assert {look.index for look in looks} == {"tuples_by_entity", "attributes_by_entity"}
+    assert all("ROW(" in look.condition for look in looks)
+    assert not any("Sort" in node["Node Type"] for plan in await watch.explained(mode) for node in _nodes(plan))
+
+
+@MODES
+async def test_versions_are_read_by_entity_for_a_tenant_that_statistics_miss(watched: WatchedStore, mode: str) -> None:
+    await watched.connection.execute(_FILL.replace("'t1'", "'t' || n % 1000 + 2"))
+    await watched.connection.execute("VACUUM ANALYZE")
+    await watched.fill()
+    for watch in (await watched.scan(), await watched.whole(EntityRef("doc", "narrow"))):
+        assert {look.index for look in await watch.looks(mode)} == {"tuples_by_entity", "attributes_by_entity"}
 
 
 async def test_a_read_of_many_entities_is_one_statement(watched: WatchedStore) -> None:

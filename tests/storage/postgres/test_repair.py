@@ -124,7 +124,7 @@ async def test_an_open_store_refuses_everything_as_soon_as_its_data_is_from_a_hi
     beyond = Snapshot.at_commit(written.xmax + 10**6)
     calls: list[Callable[[], Awaitable[object]]] = [
         partial(store.head, "t1"),
-        partial(store.head_since, "t1", written),
+        partial(store.read_head, None, {"t1": written}),
         store.ping,
         partial(store.read_tuples, "t1", beyond, TupleFilter(), PageRequest(1)),
         partial(store.commits_since, "t1", beyond, 1),

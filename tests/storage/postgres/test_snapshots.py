@@ -26,7 +26,7 @@ from ringward.storage.postgres.snapshots import (
 from ringward.storage.postgres.store import PostgresStorage
 from tests.conformance.examples import head_of, tuples, tuples_at
 from tests.conformance.test_change_feed import changes_since
-from tests.conformance.test_head_updates import texts
+from tests.conformance.test_versions import changed_tuples
 from tests.support.postgres import PostgresServer, migrate, plain_user, postgres_server
 
 LAST = 2**32 - 1
@@ -87,7 +87,7 @@ async def test_a_write_with_the_last_id_of_an_epoch_is_seen_by_all_readers(
     head = await head_of(store)
     assert await tuples_at(store, head) == ["doc:1#viewer@user:1"]
     assert await tuples_at(store, decode_snap_token(encode_snap_token(written))) == ["doc:1#viewer@user:1"]
-    assert texts(await store.head_since("t1", before)) == [["doc:1#viewer@user:1"]]
+    assert changed_tuples(await store.read_head(None, {"t1": before})) == ["doc:1#viewer@user:1"]
     assert await changes_since(store, before) == [["+doc:1#viewer@user:1"]]
     assert await changes_since(store, written) == []
 
@@ -100,7 +100,7 @@ async def test_a_write_with_the_last_id_of_an_epoch_is_seen_by_all_readers(
     assert after.xmax - 1 > 2**32
     assert await tuples_at(store, head) == ["doc:1#viewer@user:1"]
     assert await tuples_at(store, await head_of(store)) == ["doc:1#viewer@user:1", "doc:1#viewer@user:2"]
-    assert texts(await store.head_since("t1", head)) == [["doc:1#viewer@user:2"]]
+    assert changed_tuples(await store.read_head(None, {"t1": head})) == ["doc:1#viewer@user:2"]
     assert await changes_since(store, head) == [["+doc:1#viewer@user:2"]]
 
 

@@ -1,10 +1,10 @@
-"""News of a database with many writers: late commits, what happens between two statements, other servers."""
+"""Head reads on PostgreSQL: late commits, changed tenants, statements, plans and other servers."""
 
 from __future__ import annotations
 
 import asyncio
 import json
-from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
+from collections.abc import AsyncIterator, Sequence
 from contextlib import asynccontextmanager
 from typing import Any
 
@@ -13,45 +13,38 @@ import pytest
 
 from ringward.model.errors import Unavailable
 from ringward.model.snapshot import Snapshot
-from ringward.model.tuples import RelationTuple
 from ringward.storage.base import Changeset
+from ringward.storage.postgres import head_query
 from ringward.storage.postgres.settings import PostgresSettings
 from ringward.storage.postgres.store import PostgresStorage
-from ringward.storage.reads import TupleFilter
+from ringward.storage.versions import MAX_CHANGED_ROWS
 from tests.conformance.examples import attributes, head_of, tuples
-from tests.conformance.test_head_updates import texts
+from tests.conformance.test_versions import DOC, changed_tuples, scanned, viewers
 from tests.storage.postgres.documented import statements_with
 from tests.storage.postgres.test_feed import SlowWriter
 from tests.support.pgbouncer import pooled
-from tests.support.postgres import Databases, PostgresServer, replica_of
+from tests.support.postgres import Databases, PostgresServer, migrate, postgres_server, replica_of
 
 TIMEOUT_S = 30.0
 
 
 class Watch:
-    """The statements a store runs, by sort: heads, a look along with them, what was touched."""
+    """Records the statements that read heads."""
 
     def __init__(self, store: PostgresStorage) -> None:
         self.ran: list[tuple[str, Sequence[object]]] = []
-        self.before_touched: Callable[[], Awaitable[object]] | None = None
         pool = store._pools.writer
         self._fetch = pool.fetch
         pool.fetch = self._watched  # type: ignore[method-assign]  # a mock would not know the connection
 
     @property
     def sorts(self) -> list[str]:
-        return [_sort_of(statement) for statement, _ in self.ran]
+        return ["tables" if arguments else "position" for _, arguments in self.ran]
 
     async def _watched(self, statement: str, *arguments: object) -> list[asyncpg.Record]:
-        if "pg_notify" not in statement:
+        if head_query.WRITABLE_HISTORY in statement:
             self.ran.append((statement, arguments))
-        if self.before_touched is not None and _sort_of(statement) == "touched":
-            await self.before_touched()
         return await self._fetch(statement, *arguments)
-
-
-def _sort_of(statement: str) -> str:
-    return "touched" if "ringward.tuples" in statement else "look" if "ringward.horizon) END" in statement else "heads"
 
 
 @asynccontextmanager
@@ -82,152 +75,118 @@ async def test_what_commits_late_is_told_late_and_once(store: PostgresStorage, d
     start = await head_of(store)
     old, undone = [await SlowWriter.begin(database, "t1", name) for name in ("old", "undone")]
     await one(store, "doc:young#viewer@user:1")
-    first = await store.head_since("t1", start)
-    assert texts(first) == [["doc:young#viewer@user:1"]]
-    assert texts(await store.head_since("t1", first.head.snapshot)) == []
+    first = await store.read_head(None, {"t1": start})
+    assert changed_tuples(first) == ["doc:young#viewer@user:1"]
+    assert changed_tuples(await store.read_head(None, {"t1": first.head.snapshot})) == []
     await old.end("COMMIT")
     await undone.end("ROLLBACK")
-    second = await store.head_since("t1", first.head.snapshot)
-    assert texts(second) == [["doc:old#viewer@user:1"]]
-    assert texts(await store.head_since("t1", second.head.snapshot)) == []
-    assert texts(await store.head_since("t1", start)) == [["doc:old#viewer@user:1"], ["doc:young#viewer@user:1"]]
-
-
-async def test_what_is_committed_between_the_statements_comes_with_the_next_head(
-    store: PostgresStorage, database: str
-) -> None:
-    """Both below the head's newest id and above it."""
-    start = await head_of(store)
-    late = await SlowWriter.begin(database, "t1", "late")
-    await one(store, "doc:1#viewer@user:1")
-    watch = Watch(store)
-
-    async def go_on() -> None:
-        watch.before_touched = None
-        await late.end("COMMIT")
-        await one(store, "doc:2#viewer@user:1")
-        await store.delete("t1", TupleFilter(entity_ids=["1"]), None)
-
-    watch.before_touched = go_on
-    first = await store.head_since("t1", start)
-    assert texts(first) == [["doc:1#viewer@user:1"]]
-    second = await store.head_since("t1", first.head.snapshot)
-    assert texts(second) == [["doc:late#viewer@user:1"], ["doc:2#viewer@user:1"], ["doc:1#viewer@user:1"]]
+    second = await store.read_head(None, {"t1": first.head.snapshot})
+    assert changed_tuples(second) == ["doc:old#viewer@user:1"]
+    assert changed_tuples(await store.read_head(None, {"t1": second.head.snapshot})) == []
+    assert changed_tuples(await store.read_head(None, {"t1": start})) == [
+        "doc:old#viewer@user:1",
+        "doc:young#viewer@user:1",
+    ]
 
 
 async def test_of_more_than_a_few_that_commit_late_each_is_told_once(store: PostgresStorage, database: str) -> None:
     """With heads in between, some of whose ids in progress belong to others or to nobody."""
     start = since = await head_of(store)
     slow = [await SlowWriter.begin(database, tenant, str(n)) for n in range(6) for tenant in ("t1", "other")]
-    told: list[list[str]] = []
+    told: list[str] = []
     for place, writer in enumerate(reversed(slow)):
         await writer.end("COMMIT" if place % 3 else "ROLLBACK")
-        update = await store.head_since("t1", since)
-        told += texts(update)
+        update = await store.read_head(None, {"t1": since})
+        told += changed_tuples(update)
         since = update.head.snapshot
-    assert sorted(told) == sorted(texts(await store.head_since("t1", start)))
+    assert sorted(told) == sorted(changed_tuples(await store.read_head(None, {"t1": start})))
     assert len(told) == 4
+
+
+# --- which tenants ---
+
+_WRITE_SCHEMA = "INSERT INTO ringward.schemas (tenant, version, text, created_at) VALUES ($1, 'v', '', now())"
+
+
+def _empty_writes(count: int) -> str:
+    return (
+        f"DO $$ BEGIN FOR i IN 1..{count} LOOP INSERT INTO ringward.transactions (tenant) VALUES ('t1'); COMMIT;"
+        " END LOOP; END $$"
+    )
+
+
+async def test_late_commits_change_only_their_tenants(
+    store: PostgresStorage, connection: asyncpg.Connection, database: str
+) -> None:
+    await store.write_schema("quiet", "")
+    late, undone = [await SlowWriter.begin(database, tenant, "1") for tenant in ("data", "undone")]
+    async with connection.transaction():
+        await connection.execute(_WRITE_SCHEMA, "schema")
+        await store.write_schema("early", "")
+        head = (await store.read_head(None, {})).head
+    await late.end("COMMIT")
+    head, changed, _ = await store.read_head(head, {})
+    assert changed == {"data", "schema"}
+    await undone.end("ROLLBACK")
+    await connection.execute("NOTIFY anything")
+    assert (await store.read_head(head, {})).changed == set()
+
+
+async def test_any_tenant_may_have_changed_if_there_are_too_many_schemas_to_scan(
+    store: PostgresStorage, connection: asyncpg.Connection
+) -> None:
+    await connection.execute(
+        "INSERT INTO ringward.schemas (tenant, version, text, created_at)"
+        " SELECT n, 'v', repeat('x', 1000), now() FROM generate_series(1, 3000) AS n"
+    )
+    head = (await store.read_head(None, {})).head
+    await store.write_schema("t1", "")
+    assert (await store.read_head(head, {})).changed is None
 
 
 # --- statements ---
 
 
-async def test_all_who_had_their_heads_together_share_one_statement(store: PostgresStorage) -> None:
-    snapshots = [await one(store, f"doc:{n}#viewer@user:1", tenant) for n in range(3) for tenant in ("t1", "t2", "t3")]
-    watch = Watch(store)
-    async with asyncio.TaskGroup() as group:
-        first = group.create_task(store.head_since("t1", snapshots[-1]))
-        await asyncio.sleep(0)
-        await asyncio.sleep(0)
-        asked = [
-            group.create_task(store.head_since(tenant, since))
-            for since in (snapshots[0], snapshots[3], snapshots[-1])
-            for tenant in ("t1", "t2", "t3") * 5
-        ]
-    assert watch.sorts == ["look", "look", "touched"]
-    assert first.result().transactions == ()
-    tenants, sinces, _ = watch.ran[-1][1]
-    assert isinstance(tenants, list)
-    assert isinstance(sinces, list)
-    assert len(tenants) == len({*zip(tenants, sinces, strict=True)}) == 6
-    assert [len(texts(task.result())) for task in asked] == [*(2, 3, 3) * 5, *(1, 2, 2) * 5, *(0, 0, 0) * 5]
-
-
-async def test_while_nothing_is_written_heads_are_all_that_is_read(store: PostgresStorage) -> None:
-    since = await one(store, "doc:1#viewer@user:1")
-    for _ in range(2):
-        await store.head_since("t1", since)
-    watch = Watch(store)
-    for _ in range(3):
-        assert (await store.head_since("t1", since)).transactions == ()
-    assert watch.sorts == ["heads"] * 3
-
-
-async def test_while_only_others_write_nothing_is_read_twice(store: PostgresStorage) -> None:
-    since = await one(store, "doc:1#viewer@user:1")
-    for n in range(3):
-        await one(store, f"doc:{n}#viewer@user:1", "other")
-        await store.head("t1")
-    watch = Watch(store)
-    for n in range(3):
-        await one(store, f"doc:{n}#viewer@user:2", "other")
-        assert texts(await store.head_since("t1", since)) == []
-    assert watch.sorts == ["look"] * 3
-
-
-# --- what happens between the two ---
-
-
-@pytest.mark.parametrize("event", ["deleted", "collected", "elsewhere"])
-async def test_what_cannot_be_proven_any_more_is_not_told(store: PostgresStorage, event: str) -> None:
-    await store.create_tenant("gone", "")
-    start = await one(store, "doc:1#viewer@user:1", "gone")
-    await store.delete("gone", TupleFilter(), None)
-    watch = Watch(store)
-
-    async def happen() -> None:
-        watch.before_touched = None
-        match event:
-            case "deleted":
-                await store.delete_tenant("gone")
-            case "collected":
-                await store.collect_garbage(0)
-            case _:  # a table of another history, as another server has
-                async with store._pools.writer.transaction() as connection:
-                    await connection.execute("CREATE TABLE kept AS SELECT * FROM ringward.horizon")
-                    await connection.execute("TRUNCATE ringward.horizon")
-                    await connection.execute("INSERT INTO ringward.horizon SELECT * FROM kept")
-
-    watch.before_touched = happen
-    assert (await store.head_since("gone", start)).transactions is None
+async def test_tables_are_read_only_after_commits() -> None:
+    with postgres_server(autovacuum="off") as server:  # any transaction of the server changes the position
+        migrate(server.uri())
+        async with opened(server.uri()) as store:
+            head = (await store.read_head(None, {"t1": None})).head
+            watch = Watch(store)
+            for tenants in ({}, {"t1": head.snapshot}, {"new": head.snapshot}, {"new": head.snapshot}):
+                assert (await store.read_head(head, tenants)).head is head
+            assert watch.sorts == ["position", "position", "tables", "position"]
+            watch.ran.clear()
+            for _ in range(5):
+                server.execute(_empty_writes(1))
+                head, changed, _ = await store.read_head(head, {})
+                assert changed == {"t1"}
+            assert watch.sorts == ["position", "tables"] * 3 + ["tables"] * 2
+            assert store.counts.head_reads == 10
 
 
 # --- how much ---
 
 
-async def test_a_tenant_with_too_much_to_tell_does_not_silence_another(store: PostgresStorage) -> None:
-    start = await head_of(store)
-    await store.write("huge", [Changeset([RelationTuple("doc", str(i), "viewer", "user", "1") for i in range(50_000)])])
+async def test_transactions_have_the_same_limit_as_rows(store: PostgresStorage, connection: asyncpg.Connection) -> None:
+    head = (await store.read_head(None, {})).head
+    await connection.execute(_empty_writes(MAX_CHANGED_ROWS - 1))
     await one(store, "doc:1#viewer@user:1")
-    await store.head("t1")
-    async with asyncio.TaskGroup() as group:
-        huge, small = (group.create_task(store.head_since(tenant, start)) for tenant in ("huge", "t1"))
-    assert huge.result().transactions is None
-    assert texts(small.result()) == [["doc:1#viewer@user:1"]]
+    update = await store.read_head(head, {"t1": head.snapshot})
+    assert (update.changed, changed_tuples(update)) == (None, ["doc:1#viewer@user:1"])
+    await store.write("t1", [])
+    assert (await store.read_head(head, {"t1": head.snapshot})).tenants["t1"].changes is None
 
 
-async def test_what_is_too_much_together_is_told_to_one_who_asks_alone(store: PostgresStorage) -> None:
+async def test_changes_of_all_tenants_together_are_limited(store: PostgresStorage) -> None:
     start = await head_of(store)
-    written = [RelationTuple("doc", str(i), "viewer", "user", "1") for i in range(16_000)]
-    tenants = ("a", "b", "c", "d")
-    for tenant in tenants:
-        await store.write(tenant, [Changeset(written)])
-    async with asyncio.TaskGroup() as group:
-        together = [group.create_task(store.head_since(tenant, start)) for tenant in tenants]
-    assert [task.result().transactions for task in together] == [None] * 4
-    alone = await store.head_since("a", start)
-    assert alone.transactions is not None
-    assert [set(transaction.items) for transaction in alone.transactions] == [set(written)]
+    for tenant in "abcd":
+        await store.write(tenant, [Changeset(viewers(16_000))])
+    await one(store, "doc:1#viewer@user:1")
+    together = await store.read_head(None, dict.fromkeys(["t1", *"abcd", "quiet"], start))
+    assert together.tenants["d"].changes is None
+    assert changed_tuples(together, "quiet") == []
+    assert len(changed_tuples(await store.read_head(None, {"d": start}), "d")) == 16_000
 
 
 # --- plans ---
@@ -249,7 +208,7 @@ async def test_transactions_and_rows_are_found_by_index(
     store: PostgresStorage, connection: asyncpg.Connection, state: str, mode: str
 ) -> None:
     """One tenant has them all, and few transactions wrote them."""
-    start = await head_of(store)
+    head = (await store.read_head(None, {})).head
     if state != "empty":
         await connection.execute(_FILL)
     if state == "analysed":
@@ -258,8 +217,8 @@ async def test_transactions_and_rows_are_found_by_index(
     await store.write("t1", [Changeset(tuples("doc:1#viewer@user:1"), attributes("doc:1$size|integer:1"))])
     await store.head("t1")
     watch = Watch(store)
-    assert len(texts(await store.head_since("t1", start))) == 1
-    assert watch.sorts == ["look", "touched"]
+    assert len(changed_tuples(await store.read_head(head, {"t1": head.snapshot}))) == 1
+    assert watch.sorts == ["tables"]
     for statement, arguments in watch.ran:
         await connection.execute(f"SET plan_cache_mode = '{mode}'; PREPARE watched AS {statement}")
         values = ", ".join(_literal(argument) for argument in arguments)
@@ -277,15 +236,13 @@ async def test_a_transaction_that_goes_on_for_hours_costs_no_search_through_them
 ) -> None:
     """Its id stays in progress in every head, far below the newest."""
     slow = await SlowWriter.begin(database, "other", "slow")
-    await connection.execute(
-        "DO $$ BEGIN FOR i IN 1..5000 LOOP INSERT INTO ringward.transactions (tenant) VALUES ('t1'); COMMIT;"
-        " END LOOP; END $$"
-    )
-    since = await head_of(store)
+    await connection.execute(_empty_writes(5000))
+    head = (await store.read_head(None, {})).head
+    since = head.snapshot
     assert since.xmax - since.xmin > 5000
     await one(store, "doc:1#viewer@user:1", "other")
     watch = Watch(store)
-    assert texts(await store.head_since("t1", since)) == []
+    assert changed_tuples(await store.read_head(head, {"t1": since})) == []
     ((statement, arguments),) = watch.ran
     await connection.execute(f"SET plan_cache_mode = 'force_generic_plan'; PREPARE watched AS {statement}")
     values = ", ".join(map(_literal, arguments))
@@ -299,24 +256,24 @@ async def test_a_transaction_that_goes_on_for_hours_costs_no_search_through_them
 
 async def test_a_server_started_again_has_another_history(own_server: PostgresServer) -> None:
     async with opened(own_server.uri()) as store:
-        before = await store.head_since("t1", await one(store, "doc:1#viewer@user:1"))
-        again = await store.head_since("t1", before.head.snapshot)
+        before = await store.read_head(None, {"t1": await one(store, "doc:1#viewer@user:1")})
+        again = await store.read_head(None, {"t1": before.head.snapshot})
         own_server.stop()
         own_server.start()
-        after = await store.head_since("t1", before.head.snapshot)
-        assert before.history == again.history != after.history
+        after = await store.read_head(before.head, {"t1": before.head.snapshot})
+        assert before.head.history == again.head.history != after.head.history
 
 
 async def test_a_replica_promoted_has_another_history(own_server: PostgresServer) -> None:
     async with opened(own_server.uri()) as store:
-        before = await store.head_since("t1", await one(store, "doc:1#viewer@user:1"))
+        before = await store.read_head(None, {"t1": await one(store, "doc:1#viewer@user:1")})
     with replica_of(own_server) as replica:
         async with opened(replica.uri()) as store:
             with pytest.raises(Unavailable, match="standby"):
-                await store.head_since("t1", before.head.snapshot)
+                await store.read_head(None, {"t1": before.head.snapshot})
             replica.run("pg_ctl", "-D", replica.folder / "data", "-w", "promote")
-            after = await store.head_since("t1", before.head.snapshot)
-            assert before.history != after.history == (await store.head_since("t1", None)).history
+            after = await store.read_head(before.head, {"t1": before.head.snapshot})
+            assert before.head.history != after.head.history == (await store.read_head(None, {"t1": None})).head.history
 
 
 async def test_a_database_put_back_while_the_server_runs_has_another_history(databases: Databases) -> None:
@@ -324,14 +281,14 @@ async def test_a_database_put_back_while_the_server_runs_has_another_history(dat
     name, kept = databases.new(), databases.new()
     uri, server = databases.server.uri(name), databases.server
     async with opened(uri) as store:
-        before = await store.head_since("t1", await one(store, "doc:lost#viewer@user:1"))
+        before = await store.read_head(None, {"t1": await one(store, "doc:lost#viewer@user:1")})
     databases.remove(name)
     server.execute(f"ALTER DATABASE {kept} RENAME TO {name}")
     async with opened(uri) as store:
         await one(store, "doc:1#viewer@user:1")
-        after = await store.head_since("t1", before.head.snapshot)
+        after = await store.read_head(before.head, {"t1": before.head.snapshot})
         assert after.head.snapshot.covers(before.head.snapshot)
-        assert before.history != after.history
+        assert before.head.history != after.head.history
     databases.remove(name)
 
 
@@ -339,8 +296,8 @@ async def test_of_a_head_that_has_lost_commits_nothing_is_told(store: PostgresSt
     seen = await one(store, "doc:1#viewer@user:1")
     ahead = Snapshot.at_commit(seen.xmax + 5)
     for _ in range(2):
-        assert (await store.head_since("t1", ahead)).transactions is None
-        assert (await store.head_since("other", ahead)).transactions is None
+        assert (await store.read_head(None, {"t1": ahead})).tenants["t1"].changes is None
+        assert (await store.read_head(None, {"other": ahead})).tenants["other"].changes is None
 
 
 # --- by way of others ---
@@ -355,13 +312,17 @@ async def test_head_updates_come_through_a_pooler_and_from_tables_in_partitions(
         store = await PostgresStorage.open(settings)
         try:
             await chain(store)
+            snapshot = await head_of(store)
+            rows = (await scanned(store, snapshot)).tuples
+            assert len(rows) == await store.count_versions("t1", 100) == 20
+            assert await store.read_versions("t1", snapshot, [DOC]) == [(rows[2:4], [])]
         finally:
             await store.close()
 
 
 async def chain(store: PostgresStorage) -> None:
     """Many writers and readers, from head to head; every history is the same."""
-    start = await store.head_since("t1", None)
+    start = await store.read_head(None, {"t1": None})
 
     async def write(name: int) -> None:
         for n in range(10):
@@ -370,9 +331,9 @@ async def chain(store: PostgresStorage) -> None:
     async def follow() -> list[str]:
         update, told = start, list[str]()
         while len(told) < 20:
-            update = await store.head_since("t1", update.head.snapshot)
-            assert update.history == start.history
-            told += [text for transaction in texts(update) for text in transaction]
+            update = await store.read_head(update.head, {"t1": update.head.snapshot})
+            assert update.head.history == start.head.history
+            told += changed_tuples(update)
         return told
 
     async with asyncio.timeout(TIMEOUT_S), asyncio.TaskGroup() as group:
@@ -388,5 +349,6 @@ def _nodes(plan: dict[str, Any]) -> list[dict[str, Any]]:
 
 
 def _literal(texts_: object) -> str:
-    assert isinstance(texts_, list)
+    if not isinstance(texts_, list):
+        return repr(texts_)
     return f"ARRAY[{', '.join('NULL' if text is None else repr(text) for text in texts_)}]"

@@ -1,4 +1,4 @@
-"""How news of a file are found, what they cost, and what happens while they are read."""
+"""Head reads and scans of a file: their cost, and commits that happen meanwhile."""
 
 from __future__ import annotations
 
@@ -12,10 +12,9 @@ import pytest
 from ringward.model.snapshot import Snapshot
 from ringward.model.tuples import RelationTuple
 from ringward.storage.base import Changeset
-from ringward.storage.reads import TupleFilter
 from ringward.storage.sqlite import SqliteStorage
 from tests.conformance.examples import attributes, head_of, tuples
-from tests.conformance.test_head_updates import texts
+from tests.conformance.test_versions import DOC, changed_tuples, scanned
 from tests.storage.sqlite.test_cancellation import cancelled_after
 from tests.storage.sqlite.test_plans import watching
 from tests.storage.sqlite.test_store import turns_during
@@ -24,10 +23,10 @@ _MANY = [RelationTuple("doc", str(i), "viewer", "user", "1") for i in range(5000
 
 
 async def test_at_an_unchanged_head_nothing_is_read(store: SqliteStorage) -> None:
-    head = await store.write("t1", [Changeset(tuples("doc:1#viewer@user:1"))])
-    await store.head("t1")
+    await store.write("t1", [Changeset(tuples("doc:1#viewer@user:1"))])
+    head = (await store.read_head(None, {})).head
     with watching(store) as watch:
-        assert (await store.head_since("t1", head)).transactions == ()
+        assert (await store.read_head(head, {})).head is head
     assert watch.statements == []
 
 
@@ -36,22 +35,24 @@ async def test_commits_and_their_rows_are_found_by_indexes_without_sorting(store
     await store.write("t1", [Changeset(tuples("doc:1#viewer@user:1"), attributes("doc:1$size|integer:1"))])
     await store.head("t1")
     with watching(store) as watch:
-        await store.head_since("t1", start)
+        head = (await store.read_head(None, {"t1": start})).head
+        await scanned(store, head.snapshot)
+        await store.read_versions("t1", head.snapshot, [DOC])
     plan = [
         str(detail)
         for statement in watch.statements
         if "SELECT" in statement
         for *_, detail in store._connections.writing.execute(f"EXPLAIN QUERY PLAN {statement}")
     ]
-    assert len(plan) == 7
+    assert len(plan) == 12
     assert all(step.startswith("SEARCH") for step in plan)
 
 
 async def test_a_huge_commit_leaves_the_loop_its_share(store: SqliteStorage) -> None:
     start = await head_of(store)
     await store.write("t1", [Changeset(_MANY)])
-    await store.delete("t1", TupleFilter(), None)
-    assert await turns_during(store.head_since("t1", start)) >= 6
+    await store.write("t1", [Changeset(tuples_deleted=_MANY), Changeset(_MANY)])
+    assert await turns_during(store.read_head(None, {"t1": start})) >= 6
 
 
 async def test_of_too_large_a_commit_no_more_is_read_than_shows_it(store: SqliteStorage) -> None:
@@ -59,7 +60,7 @@ async def test_of_too_large_a_commit_no_more_is_read_than_shows_it(store: Sqlite
     await store.write("t1", [Changeset([RelationTuple("doc", str(i), "v", "user", "1") for i in range(60_000)])])
     await store.head("t1")
     with watching(store) as watch:
-        assert (await store.head_since("t1", start)).transactions is None
+        assert (await store.read_head(None, {"t1": start})).tenants["t1"].changes is None
     assert sum("FROM tuples" in statement for statement in watch.statements) <= 41 + 1
 
 
@@ -67,7 +68,7 @@ async def test_a_reading_can_be_cancelled_at_every_await(store: SqliteStorage) -
     start = await head_of(store)
     await store.write("t1", [Changeset(_MANY)])
     turns = 0
-    while await cancelled_after(turns, store.head_since("t1", start)):
+    while await cancelled_after(turns, store.read_head(None, {"t1": start})):
         assert not store._connections.reading.in_transaction
         turns += 1
     assert turns > 2
@@ -81,31 +82,31 @@ async def test_a_commit_that_is_not_published_yet_is_not_told(store: SqliteStora
     for i in range(2):
         await store.write("t1", [Changeset(tuples(f"doc:{i}#viewer@user:1"))])
     store._timeline._head = 1  # the moment between COMMIT and its publication
-    update = await store.head_since("t1", start)
-    assert (update.head.snapshot, texts(update)) == (Snapshot.at_commit(1), [["doc:0#viewer@user:1"]])
+    update = await store.read_head(None, {"t1": start})
+    assert (update.head.snapshot, changed_tuples(update)) == (Snapshot.at_commit(1), ["doc:0#viewer@user:1"])
     store._timeline.publish_head(2)
-    assert texts(await store.head_since("t1", update.head.snapshot)) == [["doc:1#viewer@user:1"]]
+    assert changed_tuples(await store.read_head(None, {"t1": update.head.snapshot})) == ["doc:1#viewer@user:1"]
 
 
 async def test_a_commit_published_while_the_head_is_read_comes_with_the_next_head(store: SqliteStorage) -> None:
     start = await head_of(store)
     await store.write("t1", [Changeset(_MANY)])
-    reading = asyncio.create_task(store.head_since("t1", start))
+    reading = asyncio.create_task(store.read_head(None, {"t1": start}))
     await asyncio.sleep(0)  # the first turn is over
     await store.write("t1", [Changeset(tuples("doc:late#viewer@user:1"))])
     update = await reading
-    assert len(texts(update)) == 1
-    assert texts(await store.head_since("t1", update.head.snapshot)) == [["doc:late#viewer@user:1"]]
+    assert len(changed_tuples(update)) == len(_MANY)
+    assert changed_tuples(await store.read_head(None, {"t1": update.head.snapshot})) == ["doc:late#viewer@user:1"]
 
 
 @pytest.mark.parametrize("turns", range(1, 3))
 async def test_what_the_horizon_passes_between_two_turns_is_not_told(store: SqliteStorage, turns: int) -> None:
     await store.write("t1", [Changeset(_MANY)])
-    reading = asyncio.create_task(store.head_since("t1", Snapshot.at_commit(0)))
+    reading = asyncio.create_task(store.read_head(None, {"t1": Snapshot.at_commit(0)}))
     for _ in range(turns):
         await asyncio.sleep(0)
     store._timeline.publish_horizon(1)
-    assert (await reading).transactions is None
+    assert (await reading).tenants["t1"].changes is None
 
 
 async def test_nothing_is_told_of_a_tenant_that_is_deleted_meanwhile(store: SqliteStorage) -> None:
@@ -118,9 +119,11 @@ async def test_nothing_is_told_of_a_tenant_that_is_deleted_meanwhile(store: Sqli
             connection.execute("INSERT INTO deletions_of_tenants VALUES (2, 'gone')")
             connection.commit()
             connection.close()
+            asyncio.get_running_loop().call_soon(store._timeline.publish_head, 2)
 
     store._connections.reading.set_trace_callback(delete)
-    assert (await store.head_since("gone", Snapshot.at_commit(0))).transactions is None
+    head, _, tenants = await store.read_head(None, {"gone": Snapshot.at_commit(0)})
+    assert (head.snapshot, tenants["gone"]) == (Snapshot.at_commit(2), ("", 2, None))
 
 
 # --- history ---
@@ -138,7 +141,7 @@ async def test_every_opening_begins_a_history(tmp_path: Path) -> None:
             copy(path, kept)
             store = await SqliteStorage.open(path)
         await store.write("t1", [])
-        histories |= {(await store.head_since(tenant, None)).history for tenant in ("t1", "t2")}
+        histories |= {(await store.read_head(None, {tenant: None})).head.history for tenant in ("t1", "t2")}
         await store.close()
         copy(kept, path)
     assert len(histories) == 3
