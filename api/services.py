@@ -22,8 +22,7 @@ from google.protobuf.message_factory import GetMessageClass
 from ringward.api.streams import Responses, ResponseStream, StreamOpened, pour
 from ringward.api.traces import describe
 from ringward.api.validation import check_fields
-from ringward.model.current_call import EXACT, CallStaleness, answer_age_s
-from ringward.model.errors import InvalidRequest, NotFound, SnapshotExpired
+from ringward.model.errors import InvalidRequest
 from ringward.proto.served import SERVICE_FILES
 from ringward.telemetry.spans import current_span
 
@@ -81,27 +80,12 @@ def takes(form: Form) -> Callable[[F], F]:
 
 
 def answered_again(handler: Callable[[Any, Any], Awaitable[R]]) -> Callable[[Any, Any], Awaitable[R]]:
-    """A method of a service with an invoker, which takes a request. It runs a second time in two cases:
-
-    - The database that takes writes is lost; see ``HeadTracker.despite_outage``.
-    - The tenant was deleted since the node read its newest snapshot. Then a new one is read, whatever age the call
-      accepts. A request that names an expired snapshot itself fails both times.
-    """
+    """Runs a method of a service that has an invoker with ``Invoker.with_retry``."""
 
     @wraps(handler)
     async def answered(service: Any, request: Any) -> R:
-        work = partial(handler, service, request)
-        try:
-            answer: R = await service._invoker.despite_outage(work)  # noqa: SLF001
-        except SnapshotExpired:
-            pass
-        except NotFound:
-            if answer_age_s() is None:
-                raise
-        else:
-            return answer
-        with CallStaleness(EXACT):
-            return await work()
+        answer: R = await service._invoker.with_retry(partial(handler, service, request))  # noqa: SLF001
+        return answer
 
     return answered
 

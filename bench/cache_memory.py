@@ -13,12 +13,11 @@ import tracemalloc
 from collections.abc import Iterable, Iterator
 from itertools import islice
 
-from ringward.bench.engine_cost import DEPTH, TENANT, load, local_invoker
+from ringward.bench.engine_cost import DEPTH, TENANT, load, loaded_stack
 from ringward.bench.operations import Check
 from ringward.bench.processes import machine
 from ringward.bench.workloads.drive import DriveData
 from ringward.bench.workloads.sessions import Sessions
-from ringward.cluster.invoker.cache import AnswerCache
 from ringward.cluster.invoker.invoker import Invoker
 from ringward.model.check import CheckRequest, Question
 from ringward.storage.sqlite.store import SqliteStorage
@@ -39,13 +38,13 @@ async def bytes_per_answer(tuples: int = TUPLES, checks: int = CHECKS) -> float:
     try:
         await storage.write_schema(TENANT, drive.schema)
         await load(storage, drive.tuples())
-        cache = AnswerCache(max_bytes=2**30, max_entries=1_000_000)
-        invoker = local_invoker(storage, cache)
+        stack = await loaded_stack(storage)
+        cache, invoker = stack.cache, stack.invoker()
         questions = list(islice(_questions(drive), WARM_UP + checks))
         await _check(invoker, questions[:WARM_UP])
-        entries_before, bytes_before = len(cache), _traced_bytes()
+        entries_before, bytes_before = len(cache.answers) + len(cache.sub_checks), _traced_bytes()
         await _check(invoker, questions[WARM_UP:])
-        return (_traced_bytes() - bytes_before) / (len(cache) - entries_before)
+        return (_traced_bytes() - bytes_before) / (len(cache.answers) + len(cache.sub_checks) - entries_before)
     finally:
         tracemalloc.stop()
         await storage.close()

@@ -18,19 +18,16 @@ from pathlib import Path
 
 from ringward.bench.processes import machine
 from ringward.bench.workloads.drive import DRIVE_SCHEMA, DriveData, folder_chain, wide_group
-from ringward.cluster.invoker.cache import AnswerCache
 from ringward.cluster.invoker.explainer import Explainer
-from ringward.cluster.invoker.head_tracker import HeadTracker
 from ringward.cluster.invoker.invoker import Invoker
-from ringward.cluster.invoker.local_checker import LocalChecker
-from ringward.cluster.invoker.snapshot_resolver import SnapshotResolver
-from ringward.engine.plan import SchemaCatalog
+from ringward.cluster.task_group import kept_running
 from ringward.model.check import CheckRequest, Question, Verdict
 from ringward.model.explanation import ExplainRequest
 from ringward.model.tuples import EntityRef, RelationTuple, SubjectRef
+from ringward.node.check_stack import CheckStack
+from ringward.node.settings import NodeSettings
 from ringward.schema.compiler import compile_schema
 from ringward.storage.base import Changeset, Storage
-from ringward.storage.reads import NearReader
 from ringward.storage.sqlite.store import SqliteStorage
 
 TENANT = "bench"
@@ -40,15 +37,14 @@ SHAPES = 200  # questions of each shape
 EXPLAINED = 500
 
 
-def local_invoker(storage: Storage, cache: AnswerCache | None = None) -> Invoker:
-    """An invoker over a store, without transport or other nodes. cache: by default one of 10 000 answers."""
-    heads = HeadTracker(storage)
-    resolver = SnapshotResolver(heads, SchemaCatalog(storage, 10))
-    if cache is None:
-        cache = AnswerCache(max_bytes=16 * 2**20, max_entries=10_000)
-    near = storage if isinstance(storage, NearReader) else None
-    local = LocalChecker(storage, heads, resolver, cache, entities=near)
-    return Invoker(storage, resolver, local, local, mark=storage.mark)
+async def loaded_stack(storage: Storage) -> CheckStack:
+    """The check pipeline over a store, without transport or other nodes, with the tenant in its index."""
+    stack = CheckStack.over(storage, NodeSettings(index_bytes=2**40))
+    (tenant,) = await stack.heads.read([TENANT])
+    stack.indexes.find(tenant)
+    async with kept_running(stack.indexes.run):
+        await stack.indexes.settled()
+    return stack
 
 
 async def measure(size: int, checks: int, folder: Path) -> None:
@@ -65,11 +61,11 @@ async def measure(size: int, checks: int, folder: Path) -> None:
         rows.clear()  # a node does not hold them, and the garbage collector would visit them during the checks
         peak_mb = resource.getrusage(resource.RUSAGE_SELF).ru_maxrss / 1024
         _print("peak memory of the process after loading", peak_mb, "MB")
-        invoker = local_invoker(storage)
+        invoker = (await loaded_stack(storage)).invoker()
         questions = workload.questions()
         await _check_all(invoker, list(islice(questions, 2 * checks)))
         await _explain_some(storage, invoker, list(islice(questions, EXPLAINED)))
-        await _check_shapes(storage, invoker)
+        await _check_shapes(storage)
     finally:
         await storage.close()
 
@@ -114,12 +110,13 @@ async def _explain_some(storage: Storage, invoker: Invoker, questions: Sequence[
         _print("… in times of the check", statistics.median(ratios[verdict]), "")
 
 
-async def _check_shapes(storage: Storage, invoker: Invoker) -> None:
+async def _check_shapes(storage: Storage) -> None:
     """Each question is about other folders or another user, so that no part of its answer is cached."""
     chains = {depth: [f"deep{depth}-{number}-" for number in range(SHAPES)] for depth in (1, 5, 10, 20)}
     for depth, names in chains.items():
         await load(storage, (row for name in names for row in folder_chain(depth, name)))
     await load(storage, wide_group(100_000))
+    invoker = (await loaded_stack(storage)).invoker()
     for depth, names in chains.items():
         folders = [EntityRef("folder", f"{name}{depth}") for name in names]
         questions = [Question(folder, "view", SubjectRef("user", "top")) for folder in folders]

@@ -52,7 +52,7 @@ class ShortCollections:
 
     def __init__(self) -> None:
         self._kept = 0  # objects after the last look at all of them
-        self._young_collections = 0  # since then
+        self._survivors = 0  # since then
 
     async def __aenter__(self) -> Self:
         """Look at everything once, and then no more."""
@@ -73,13 +73,13 @@ class ShortCollections:
     @property
     def is_due(self) -> bool:
         """True if so many objects were added, less those that were freed, that it is time to look at all."""
-        return self._young_collections * _YOUNG_OBJECTS > max(self._kept, _LEAST_GROWTH)
+        return self._survivors > max(self._kept, _LEAST_GROWTH)
 
     def _keep_survivors(self, phase: str, _: dict[str, int]) -> None:
         """Called by the collector, which begins when so many objects more exist than after the last time."""
         if phase == "stop":
+            self._survivors += min(_YOUNG_OBJECTS, len(gc.get_objects()))  # the tenant index is not among them
             gc.freeze()
-            self._young_collections += 1
 
     async def _watch(self) -> None:
         while True:
@@ -92,4 +92,4 @@ class ShortCollections:
         gc.collect()
         gc.freeze()
         self._kept = gc.get_freeze_count()
-        self._young_collections = 0
+        self._survivors = 0

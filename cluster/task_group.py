@@ -3,8 +3,11 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import AsyncIterator, Awaitable, Callable
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Sequence
 from contextlib import asynccontextmanager
+from typing import TypeVar
+
+T = TypeVar("T")
 
 
 @asynccontextmanager
@@ -33,6 +36,15 @@ async def kept_running(*loops: Callable[[], Awaitable[None]]) -> AsyncIterator[N
         finally:
             for task in tasks:
                 task.cancel()
+
+
+async def all_results(work: Iterable[Awaitable[T]]) -> Sequence[T]:
+    """Run all concurrently. Raises the first error, once all have ended."""
+    results = await asyncio.gather(*work, return_exceptions=True)
+    for result in results:
+        if isinstance(result, BaseException):
+            raise result
+    return [result for result in results if not isinstance(result, BaseException)]
 
 
 async def _run(loop: Callable[[], Awaitable[None]]) -> None:

@@ -28,7 +28,7 @@ from ringward.schema.compiled import (
     RuleCall,
     SetOperation,
 )
-from ringward.storage.reads import EntityRead, Facts, SnapshotReader, Wanted
+from ringward.storage.reads import EntityRead, Facts, GraphReader, Wanted
 
 MOST_LEVELS = 40
 """Protobuf reads messages up to 100 deep, and a level of the tree takes two."""
@@ -49,9 +49,7 @@ Place = tuple[str, str, str]  # entity type, entity id, member
 Read = Callable[[Sequence[EntityRead]], Awaitable[Sequence[Facts]]]
 
 
-async def expand(
-    reader: SnapshotReader, schema: CompiledSchema, snapshot: Snapshot, request: ExpandRequest
-) -> Expansion:
+async def expand(reader: GraphReader, schema: CompiledSchema, snapshot: Snapshot, request: ExpandRequest) -> Expansion:
     """The tree of a permission, relation or attribute of an entity; for the name of a rule an empty leaf.
 
     Raises NotFound for an unknown type or name, LimitExceeded for a tree too deep or too large, and what the reader

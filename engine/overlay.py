@@ -58,16 +58,18 @@ class Overlay:
             )
         return bool(value.value)
 
-    def rule_holds(self, call: RuleLeaf, entity: EntityRef, facts: Facts) -> bool:
+    def rule_holds(self, call: RuleLeaf, entity: EntityRef, stored: Mapping[str, AttributeValue]) -> bool:
         """The result of a rule for the attributes of an entity and the context data.
 
         A missing attribute has the zero value of its kind. Raises InvalidRequest for a value of another kind than
-        declared, and what ``RuleRuns.holds`` raises. Source: reference semantics §3.2, S-6.
+        declared, and what ``RuleRuns.holds`` raises.
         """
         parameters = call.rule.parameters
         values: dict[str, PlainValue] = {name: kind.zero for name, kind in parameters.items()}
         for name in call.arguments:
-            value = self.attributes.get(EntityAttribute(*entity, name)) or facts.attributes.get(name)
+            value = (self.attributes.get(EntityAttribute(*entity, name)) if self.attributes else None) or stored.get(
+                name
+            )
             if value is None:
                 continue
             if value.kind is not parameters.get(name):

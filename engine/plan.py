@@ -6,28 +6,39 @@ never allow such a subject are left out.
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping, Sequence
+from collections import OrderedDict
+from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass
 from functools import cached_property, partial
 from itertools import chain
+from typing import NamedTuple
+from weakref import WeakValueDictionary
 
-from cachetools import LRUCache
-
-from ringward.engine.dependencies import keys_of_type
 from ringward.engine.planner import joined_wanted, plan_members
 from ringward.engine.rewrites import MemberPlan, WholePlan
 from ringward.engine.thread_jobs import ThreadJobs
+from ringward.engine.unions import Union, compile_unions
+from ringward.model.check import CheckRequest, Context
 from ringward.model.errors import ErrorCode, NotFound
-from ringward.schema.compiled import Arrow, CompiledSchema, RelationTarget, leaves_of
+from ringward.model.tuples import SubjectRef
+from ringward.schema.compiled import Arrow, CompiledSchema, ComputedUserset, RelationTarget, RuleCall, leaves_of
 from ringward.schema.compiler import compile_schema
 from ringward.storage.base import SchemaStore
-from ringward.storage.reads import FollowedRelation
 
 _MOST_MEMBERS_AT_ONCE = 200  # of a schema that is planned on the event loop, in some 20 ms
 
 _UNDECLARED = RelationTarget("")  # stands for all subjects that no relation mentions; no entity has an empty name
 
+_ANY_MEMBER = ("", "")
+
 _PlanKey = tuple[RelationTarget, bool]
+
+
+class _SubjectPlan(NamedTuple):
+    """The members of all entity types for one type of subject, by entity type and name."""
+
+    members: Mapping[tuple[str, str], MemberPlan]
+    unions: Mapping[tuple[str, str], Union]
 
 
 class Plan:
@@ -35,10 +46,11 @@ class Plan:
 
     def __init__(self, schema: CompiledSchema) -> None:
         self.schema = schema
-        self._members: dict[_PlanKey, Mapping[tuple[str, str], MemberPlan]] = {}
-        self._planning: ThreadJobs[_PlanKey, Mapping[tuple[str, str], MemberPlan]] = ThreadJobs()
+        self._members: dict[_PlanKey, _SubjectPlan] = {}
+        self._planning: ThreadJobs[_PlanKey, _SubjectPlan] = ThreadJobs()
         self._whole: dict[tuple[RelationTarget, bool, str], WholePlan] = {}
-        self._type_keys: dict[tuple[RelationTarget, bool, tuple[str, str]], frozenset[int]] = {}
+        self._unions: dict[tuple[str, str], Mapping[tuple[str, str], Union]] = {}
+        self._context_keys: dict[tuple[str, str], frozenset[str] | None] = {}
         self._declared = frozenset(
             target
             for entity in schema.entities.values()
@@ -52,21 +64,10 @@ class Plan:
         return f"<Plan of {len(self.schema.entities)} entity types for {len(self._members)} types of subject>"
 
     @cached_property
-    def followed(self) -> Sequence[FollowedRelation]:
-        """The relations that lead from one entity to others: those in arrows, and those that may hold usersets."""
-        arrows = {
-            (entity.name, leaf.relation)
-            for entity in self.schema.entities.values()
-            for rewrite in entity.permissions.values()
-            for leaf in leaves_of(rewrite)
-            if isinstance(leaf, Arrow)
-        }
-        return [
-            FollowedRelation(entity.name, name, only_usersets=(entity.name, name) not in arrows)
-            for entity in self.schema.entities.values()
-            for name, targets in entity.relations.items()
-            if (entity.name, name) in arrows or any(target.relation for target in targets)
-        ]
+    def arrow_relations(self) -> frozenset[str]:
+        """The names of all relations left of a dot. Their subjects matter to checks about other subjects too."""
+        rewrites = (rewrite for entity in self.schema.entities.values() for rewrite in entity.permissions.values())
+        return frozenset(leaf.relation for one in rewrites for leaf in leaves_of(one) if isinstance(leaf, Arrow))
 
     async def prepare(self, targets: Iterable[RelationTarget], *, fits_schema: bool = True) -> None:
         """Make the member plans for these types of subject; those of a long schema on a thread."""
@@ -77,7 +78,7 @@ class Plan:
             if len(self.schema.reach) <= _MOST_MEMBERS_AT_ONCE:
                 self.members_for(target, fits_schema=fits_schema)
             else:
-                work = partial(plan_members, self.schema, key[0], leave_out=fits_schema)
+                work = partial(self._compile, key)
                 await self._planning.join(key, work, self._members.setdefault)
 
     def members_for(self, target: RelationTarget, *, fits_schema: bool = True) -> Mapping[tuple[str, str], MemberPlan]:
@@ -85,11 +86,17 @@ class Plan:
 
         fits_schema: False for a request whose contextual tuples go beyond the schema. Then nothing is left out.
         """
-        key = (self._declared_or_not(target), fits_schema)
-        members = self._members.get(key)
-        if members is None:
-            members = self._members[key] = plan_members(self.schema, key[0], leave_out=fits_schema)
-        return members
+        return self._subject_plan((self._declared_or_not(target), fits_schema)).members
+
+    def unions_for(self, subject: SubjectRef) -> Mapping[tuple[str, str], Union]:
+        """The compiled members for the type of a subject; none for a long schema until ``prepare`` has made them."""
+        unions = self._unions.get((subject[0], subject[2]))
+        if unions is None:
+            target = self._declared_or_not(RelationTarget(subject.type, subject.relation))
+            if (target, True) not in self._members and len(self.schema.reach) > _MOST_MEMBERS_AT_ONCE:
+                return {}
+            unions = self._unions[target] = self._subject_plan((target, True)).unions
+        return unions
 
     def whole_for(self, target: RelationTarget, entity_type: str, *, fits_schema: bool = True) -> WholePlan:
         """What to read of an entity for all of its members."""
@@ -102,36 +109,53 @@ class Plan:
             whole = self._whole[key] = WholePlan(joined_wanted(plans), covers)
         return whole
 
-    def type_keys(self, target: RelationTarget, member: tuple[str, str], *, fits_schema: bool = True) -> frozenset[int]:
-        """Dependency keys of whole types for a check of (entity type, name): of all that it may ever read."""
-        key = (self._declared_or_not(target), fits_schema, member)
-        keys = self._type_keys.get(key)
-        if keys is None:
-            members = self.members_for(target, fits_schema=fits_schema)
-            reachable = self._reachable(member, members) if fits_schema else members.keys()
-            wanted = {(one[0], id(members[one].wanted)): members[one].wanted for one in reachable}
-            keys = frozenset(chain.from_iterable(keys_of_type(kind, each) for (kind, _), each in wanted.items()))
-            self._type_keys[key] = keys
-        return keys
+    def context_digest(self, request: CheckRequest) -> str:
+        """The digest of a request's context, without the data that its permissions can't read."""
+        context = request.context
+        if not context.data:
+            return context.digest
+        readable: set[str] = set()
+        for question in request.questions:
+            member = (question.entity.type, question.permission)
+            if context.tuples or member not in self.schema.reach:  # contextual tuples may lead anywhere
+                member = _ANY_MEMBER
+            if member not in self._context_keys:
+                keys = [self.schema.rules[name].context_keys for name in self._rules_below(member)]
+                self._context_keys[member] = None if None in keys else frozenset().union(*filter(None, keys))
+            if (found := self._context_keys[member]) is None:
+                return context.digest
+            readable |= found
+        data = {key: context.data[key] for key in readable if key in context.data}
+        return (context if len(data) == len(context.data) else Context(context.tuples, context.attributes, data)).digest
 
-    def _reachable(
-        self, member: tuple[str, str], members: Mapping[tuple[str, str], MemberPlan]
-    ) -> set[tuple[str, str]]:
-        found = {member} & members.keys()
-        followed: set[tuple[str, int]] = set()  # many members share one tuple of links, told apart by identity
-        stack = list(found)
+    def _rules_below(self, member: tuple[str, str]) -> Iterator[str]:
+        """The names of the rules that a member may call, directly or through other members."""
+        if member == _ANY_MEMBER:
+            yield from self.schema.rules
+        seen: set[tuple[str, str]] = set()
+        stack = [member]
         while stack:
-            kind, name = stack.pop()
-            leads = members[kind, name].leads
-            if (kind, id(leads)) in followed:
+            kind, name = member = stack.pop()
+            if member in seen or member not in self.schema.reach:
                 continue
-            followed.add((kind, id(leads)))
-            for relation, ahead in leads:
-                targets = self.schema.entities[kind].relations[relation]
-                following = {(target.type, ahead or target.relation) for target in targets} & members.keys()
-                stack += following - found
-                found |= following
-        return found
+            seen.add(member)
+            entity = self.schema.entities[kind]
+            stack += entity.relations.get(name, ())
+            for leaf in leaves_of(entity.permissions[name]) if name in entity.permissions else ():
+                if isinstance(leaf, RuleCall):
+                    yield leaf.rule
+                elif isinstance(leaf, Arrow):
+                    stack += [(target.type, leaf.name) for target in entity.relations[leaf.relation]]
+                elif isinstance(leaf, ComputedUserset):
+                    stack.append((kind, leaf.name))
+
+    def _subject_plan(self, key: _PlanKey) -> _SubjectPlan:
+        return self._members.get(key) or self._members.setdefault(key, self._compile(key))
+
+    def _compile(self, key: _PlanKey) -> _SubjectPlan:
+        target, fits_schema = key
+        members = plan_members(self.schema, target, leave_out=fits_schema)
+        return _SubjectPlan(members, compile_unions(members, target) if fits_schema else {})
 
     def _declared_or_not(self, target: RelationTarget) -> RelationTarget:
         return target if target in self._declared else _UNDECLARED
@@ -151,11 +175,13 @@ class SchemaCatalog:
 
     def __init__(self, store: SchemaStore, entries: int) -> None:
         self._store = store
-        self._plans: LRUCache[tuple[str, str], _CachedPlan] = LRUCache(entries)
-        self._compiling: ThreadJobs[tuple[str, str], _CachedPlan] = ThreadJobs()
+        self._plans: OrderedDict[tuple[str, str], _CachedPlan] = OrderedDict()
+        self._entries = entries
+        self._by_text: WeakValueDictionary[str, Plan] = WeakValueDictionary()  # tenants often share a schema
+        self._compiling: ThreadJobs[str, Plan] = ThreadJobs()
 
     def __repr__(self) -> str:
-        return f"<SchemaCatalog {len(self._plans)} of {self._plans.maxsize:.0f} plans>"
+        return f"<SchemaCatalog {len(self._plans)} of {self._entries} plans>"
 
     def __len__(self) -> int:
         return len(self._plans)
@@ -165,33 +191,39 @@ class SchemaCatalog:
         """How many compilations were started."""
         return self._compiling.started
 
-    async def plan(
-        self, tenant: str, version: str, incarnation: object = None, *, must_still_exist: bool = False
-    ) -> Plan:
+    async def plan(self, tenant: str, version: str, incarnation: object = None) -> Plan:
         """The plan of a stored version. Raises NotFound (SCHEMA_NOT_FOUND) if the tenant has none with that id.
 
         incarnation: a new object whenever the tenant may have been deleted; then the store is asked whether it still
-        has the version. None if the caller does not know. must_still_exist: the store is asked in any case.
+        has the version. None if the caller does not know.
         """
         key = (tenant, version)
-        cached = self._plans.get(key)
-        if cached is not None and incarnation in (None, cached.incarnation) and not must_still_exist:
-            return cached.plan
+        if plan := self.peek(tenant, version, incarnation):
+            return plan
         record = await self._store.read_schema(tenant, version)
         if record is None:
             self._plans.pop(key, None)
             raise NotFound(f"tenant {tenant!r} has no schema version {version!r}", ErrorCode.SCHEMA_NOT_FOUND)
-        cached = cached or self._plans.get(key)  # another call may have compiled it during the read
-        if cached is None:
-            cached = await self._compiling.join(
-                key, lambda: _CachedPlan(Plan(compile_schema(record.text)), incarnation), self._plans.setdefault
-            )
-        self._plans[key] = _CachedPlan(cached.plan, incarnation)
-        return cached.plan
 
-    def has(self, tenant: str, version: str) -> bool:
-        """True if a plan is kept; its version may have been deleted since."""
-        return (tenant, version) in self._plans
+        def keep(text: str, compiled: Plan) -> None:
+            self._by_text[text] = compiled
+            self._plans[key] = _CachedPlan(compiled, incarnation)
+            if len(self._plans) > self._entries:
+                self._plans.popitem(last=False)
+
+        text = record.text
+        plan = self._by_text.get(text) or await self._compiling.join(text, lambda: Plan(compile_schema(text)), keep)
+        keep(text, plan)
+        return plan
+
+    def peek(self, tenant: str, version: str, incarnation: object) -> Plan | None:
+        """The result of ``plan`` if it needs no read."""
+        key = (tenant, version)
+        cached = self._plans.get(key)
+        if cached is None or (incarnation is not None and incarnation is not cached.incarnation):
+            return None
+        self._plans.move_to_end(key)
+        return cached.plan
 
     def forget(self, tenant: str) -> None:
         """Drop the plans of a deleted tenant."""

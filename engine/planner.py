@@ -6,7 +6,7 @@ itself and for the permissions it refers to, so that one read serves them all.
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from itertools import chain
 from typing import NamedTuple
 
@@ -16,7 +16,6 @@ from ringward.engine.rewrites import (
     ArrowLeaf,
     AttributeLeaf,
     AttributePlan,
-    EntityLink,
     GatePlan,
     Leaf,
     MemberPlan,
@@ -26,7 +25,6 @@ from ringward.engine.rewrites import (
     RelationPlan,
     RuleLeaf,
 )
-from ringward.engine.shortcuts import Gates, with_shortcuts
 from ringward.schema.compiled import (
     Arrow,
     CompiledSchema,
@@ -91,8 +89,8 @@ class _Planner:
                 if self._can_allow(entity.name, name):
                     members[entity.name, name] = self._relation(entity, name)
         needs = _Needs(gates)
-        for (kind, name), gate in with_shortcuts(gates, self._can_allow).items():
-            members[kind, name] = PermissionPlan(gate, *needs.of(kind, name), gate.decisive, _levels(gate))
+        for (kind, name), gate in gates.items():
+            members[kind, name] = PermissionPlan(gate, *needs.of(kind, name), gate.decisive)
         return members
 
     def _relation(self, entity: EntityDefinition, name: str) -> RelationPlan:
@@ -101,7 +99,7 @@ class _Planner:
         wanted = Wanted(
             memberships=(name,) if self._target in targets else (), usersets=(name,) if has_usersets else ()
         )
-        return RelationPlan(targets, wanted, frozenset((name,)), (EntityLink(name, ""),) if has_usersets else ())
+        return RelationPlan(targets, wanted, frozenset((name,)))
 
     def _gate(self, entity: EntityDefinition, rewrite: Rewrite) -> GatePlan:
         match rewrite:
@@ -153,13 +151,7 @@ def _gate_of(
     if decisive == DENIED and None in operands:
         return NEVER
     kept, kept_out = ([operand for operand in side if operand is not None] for side in (operands, excluded))
-    return GatePlan.of(decisive, kept, kept_out)
-
-
-def _levels(gate: GatePlan) -> int:
-    """How many levels below a gate the facts of its entity may count."""
-    nested = [_levels(part) for part in (*gate.operands, *gate.excluded) if isinstance(part, GatePlan)]
-    return max(1, gate.shortcut.levels if gate.shortcut else 1, *nested)
+    return GatePlan(decisive, tuple(kept), tuple(kept_out))
 
 
 class _Need(NamedTuple):
@@ -167,13 +159,12 @@ class _Need(NamedTuple):
 
     wanted: Wanted
     covers: frozenset[str]
-    leads: tuple[EntityLink, ...]
 
     @classmethod
     def of(cls, names: Iterable[str], leaves: Sequence[Leaf]) -> _Need:
         """What permissions with these names and leaves need."""
         covers = frozenset((*names, *(leaf.name for leaf in leaves if not isinstance(leaf, ArrowLeaf))))
-        return cls(_wanted(leaves), covers, _leads(leaves))
+        return cls(_wanted(leaves), covers)
 
 
 class _Needs:
@@ -183,7 +174,7 @@ class _Needs:
     would take quadratic time, and they are read together anyway.
     """
 
-    def __init__(self, gates: Gates) -> None:
+    def __init__(self, gates: Mapping[tuple[str, str], GatePlan]) -> None:
         self._gates = gates
         self._of_types: dict[str, _Need] = {}
 
@@ -238,17 +229,3 @@ def _wanted(leaves: Iterable[Leaf]) -> Wanted:
             case PermissionLeaf():
                 pass
     return Wanted(*(tuple(sorted(names)) for names in (memberships, usersets, subjects, attributes)))
-
-
-def _leads(leaves: Iterable[Leaf]) -> tuple[EntityLink, ...]:
-    """In the order of the rewrite, without repetition."""
-    found: dict[EntityLink, None] = {}
-    for leaf in leaves:
-        match leaf:
-            case ArrowLeaf(relation, name):
-                found[EntityLink(relation, name)] = None
-            case RelationLeaf(name, wanted) if wanted.usersets:
-                found[EntityLink(name, "")] = None
-            case _:
-                pass
-    return tuple(found)

@@ -7,14 +7,12 @@ ALLOWED operand decides a union, one DENIED operand an intersection. An exclusio
 
 from __future__ import annotations
 
-from collections.abc import Iterable
 from dataclasses import dataclass
-from typing import NamedTuple
 
 from ringward.engine.decisions import ALLOWED, Outcome
 from ringward.schema.compiled import RelationTarget
 from ringward.schema.rules import Rule
-from ringward.storage.reads import Facts, Wanted
+from ringward.storage.reads import Wanted
 
 
 @dataclass(frozen=True, slots=True)
@@ -61,8 +59,6 @@ class RuleLeaf:
     wanted: Wanted
     covers: frozenset[str]
     decisive: Outcome = ALLOWED
-    levels: int = 0
-    leads: tuple[()] = ()
 
     @classmethod
     def of(cls, rule: Rule, arguments: tuple[str, ...]) -> RuleLeaf:
@@ -75,74 +71,19 @@ Leaf = RelationLeaf | PermissionLeaf | AttributeLeaf | ArrowLeaf | RuleLeaf
 
 
 @dataclass(frozen=True, slots=True)
-class Shortcut:
-    """An equivalent of a union with fewer operands; ``engine/planner.py`` finds them.
-
-    relations: all whose memberships decide the union. inlined: those of them that come from permissions left out.
-    others: the operands besides relations. levels: how deep the inlined relations lie.
-    """
-
-    relations: frozenset[str]
-    inlined: frozenset[str]
-    others: tuple[GatePlan | Leaf, ...]
-    levels: int
-
-
-@dataclass(frozen=True, slots=True)
 class GatePlan:
     """A union or intersection. decisive: the outcome of an operand that decides it. excluded: operands to complement.
 
-    A union without operands is DENIED. relations: names of the relations in a union, whose memberships are looked up
-    together; others: its other operands. Both, and the shortcut, save CPU (bench/engine_cost.py).
+    A union without operands is DENIED.
     """
 
     decisive: Outcome
     operands: tuple[GatePlan | Leaf, ...]
     excluded: tuple[GatePlan | Leaf, ...]
-    relations: frozenset[str]
-    others: tuple[GatePlan | Leaf, ...]
-    shortcut: Shortcut | None = None
-
-    @classmethod
-    def of(
-        cls, decisive: Outcome, operands: Iterable[GatePlan | Leaf], excluded: Iterable[GatePlan | Leaf] = ()
-    ) -> GatePlan:
-        """The plan of a gate, without shortcut."""
-        every = tuple(operands)
-        relations = [operand for operand in every if isinstance(operand, RelationLeaf)] if decisive == ALLOWED else []
-        return cls(
-            decisive=decisive,
-            operands=every,
-            excluded=tuple(excluded),
-            relations=frozenset(leaf.name for leaf in relations),
-            others=tuple(part for part in every if decisive != ALLOWED or not isinstance(part, RelationLeaf)),
-        )
-
-    def open_operands(self, facts: Facts, levels_left: int) -> tuple[frozenset[str], tuple[GatePlan | Leaf, ...]]:
-        """The relations of a union, whose memberships are looked up together, and what to evaluate if none decides it.
-
-        The shortcut is taken where it applies: if no usersets are stored that it would miss, and the levels suffice.
-        """
-        relations, others, shortcut = self.relations, self.others, self.shortcut
-        if shortcut is not None and shortcut.levels <= levels_left and shortcut.inlined.isdisjoint(facts.usersets):
-            relations, others = shortcut.relations, shortcut.others
-        if self.relations.isdisjoint(facts.usersets):
-            return relations, others
-        return relations, (*(part for part in self.operands if isinstance(part, RelationLeaf)), *others)
 
 
-NEVER = GatePlan.of(ALLOWED, ())
+NEVER = GatePlan(ALLOWED, (), ())
 """Allows nobody."""
-
-
-class EntityLink(NamedTuple):
-    """A way to other entities: the subjects of a relation, and which of their members is checked.
-
-    member: empty for usersets, which name their relation themselves.
-    """
-
-    relation: str
-    member: str
 
 
 @dataclass(frozen=True, slots=True)
@@ -152,9 +93,7 @@ class RelationPlan:
     targets: frozenset[RelationTarget]
     wanted: Wanted
     covers: frozenset[str]
-    leads: tuple[EntityLink, ...]
     decisive: Outcome = ALLOWED
-    levels: int = 0
 
 
 @dataclass(frozen=True, slots=True)
@@ -162,16 +101,13 @@ class PermissionPlan:
     """How to check a permission.
 
     wanted: what to read of its entity, for itself and for all members of the same entity that it refers to, so that one
-    read is enough. covers: the names of these members. leads: the ways to other entities. levels: how many levels below
-    the permission the facts of its entity may count.
+    read is enough. covers: the names of these members.
     """
 
     gate: GatePlan
     wanted: Wanted
     covers: frozenset[str]
-    leads: tuple[EntityLink, ...]
     decisive: Outcome
-    levels: int
 
 
 @dataclass(frozen=True, slots=True)
@@ -181,8 +117,6 @@ class AttributePlan:
     wanted: Wanted
     covers: frozenset[str]
     decisive: Outcome = ALLOWED
-    levels: int = 0
-    leads: tuple[EntityLink, ...] = ()
 
 
 MemberPlan = RelationPlan | PermissionPlan | AttributePlan

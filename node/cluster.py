@@ -15,10 +15,10 @@ from ringward.api.addresses import wanted_address
 from ringward.api.health import NodeStatus
 from ringward.api.tls import ListenerTls
 from ringward.cluster.hashring.ring import Ring
-from ringward.cluster.invoker.local_checker import CachedChecks
-from ringward.cluster.invoker.results import KeptAnswer, NoAnswer, OwnChecker, PeerChecker
+from ringward.cluster.invoker.results import NoAnswer, OwnChecker, PeerChecker
 from ringward.cluster.invoker.routed_checker import RoutedChecker
 from ringward.cluster.invoker.traced import TracedOwnChecker, TracedPeerChecker
+from ringward.cluster.invoker.warm_up import WarmUp
 from ringward.cluster.member import Member
 from ringward.cluster.membership.base import Membership, PeerTls, membership_of
 from ringward.cluster.membership.member_tracker import MemberTracker
@@ -31,6 +31,7 @@ from ringward.cluster.peers.service import PeerService
 from ringward.cluster.peers.settings import PeerSettings
 from ringward.cluster.service_url import joined_address
 from ringward.cluster.task_group import kept_running
+from ringward.model.check import CheckRequest
 from ringward.model.errors import AuthzError
 from ringward.node.check_stack import CheckStack
 from ringward.node.cluster_admin import NodeClusterAdmin
@@ -87,11 +88,11 @@ class Cluster:
             on_leave=self.member_tracker.member_left,
             on_suspect=self.member_tracker.suspect,
         )
-        own: OwnChecker = answering.local
+        own: OwnChecker = answering.invoker()
         owners: PeerChecker = self.peers
         if tracer is not None:
             own, owners = TracedOwnChecker(own, tracer, me.address), TracedPeerChecker(owners)
-        self.checks = RoutedChecker(answering.local, owners, self.member_tracker, me.address)
+        self.checks = RoutedChecker(answering.local, owners, self.member_tracker, me.address, answering.heads.now)
         overseeing = NodeClusterAdmin(
             card=self._shown_card,
             counts=self.counts,
@@ -103,7 +104,7 @@ class Cluster:
             is_zonal=settings.is_zonal,
             stop=stop,
         )
-        self._local = answering.local
+        self._cache = answering.cache
         self._service = PeerService(
             own,
             handshake,
@@ -112,9 +113,8 @@ class Cluster:
             on_leave=self.member_tracker.member_left,
             hot_entries=self._give,
             admin=overseeing,
-            cached=CachedChecks(answering.heads, answering.local),
         )
-        self.warm_up = answering.warm_up
+        self.warm_up = WarmUp(answering.cache, answering.invoker())
         self._transport = transport
         self._listener = transport.listener(self._service.methods())
 
@@ -192,13 +192,16 @@ class Cluster:
         else:
             log.info("answers were taken over", peer=address, answers=taken)
 
-    async def _give(self, newcomer: Member, most: int) -> Sequence[KeptAnswer]:
+    async def _give(self, newcomer: Member, most: int) -> Sequence[CheckRequest]:
         ring, me = self.member_tracker.ring, self._card.member
         if self._settings.is_zonal and newcomer.zone != me.zone:
             return []
         others = [member for member in ring.members if member.address != newcomer.address]
         after = await asyncio.to_thread(Ring.of, [*others, newcomer], known=ring)
-        is_needed = self.checks.placement.needed_by(newcomer.address, giver=me.address, before=ring, after=after)
+
+        def is_needed(request: CheckRequest) -> bool:
+            return self.checks.placement.owner(request.tenant, request.questions[0], after) == newcomer.address
+
         return await self.warm_up.hottest(is_needed, min(most, _MOST_TAKEN_OVER))
 
     async def _forget_who_has_gone(self) -> None:
@@ -219,7 +222,7 @@ class Cluster:
 
     def counts(self) -> NodeCounts:
         """What it has counted since it started."""
-        return NodeCounts(self._local.cached, self.checks.counts, self.member_tracker.counts, self._service.answered)
+        return NodeCounts(self._cache.counts, self.checks.counts, self.member_tracker.counts, self._service.answered)
 
     def __repr__(self) -> str:
         return f"<Cluster as {self.address}, {self._state.value}, {self.member_tracker!r}>"

@@ -133,7 +133,7 @@ async def open_node(settings: NodeSettings, log_tap: LogTap | None = None) -> As
         host = transports.clients(settings, edge, tls.get("grpc"))
         rest_host = _rest_host(settings, edge, tls.get("http"))
         hosts = (host, rest_host) if rest_host else (host,)
-        beside = [answering.heads.watch_writer, answering.check_ahead, *(some.follow_files for some in tls.values())]
+        beside = [answering.heads.watch_writer, answering.indexes.run, *(some.follow_files for some in tls.values())]
         if cluster_limit is not None:
             beside.append(cluster_limit.keep_filled)
         collections = CollectionCounts()
@@ -257,7 +257,7 @@ def _services(
             "Insight": InsightService(
                 invoker,
                 Explainer(storage, invoker),
-                Replayer(storage, invoker, mark=storage.mark),
+                Replayer(invoker, mark=storage.mark),
                 decisions.streams,
             ),
         }

@@ -89,6 +89,20 @@ def nodes_of(tree: Node) -> Iterator[Node]:
                 open_nodes += (fold.range, fold.init, fold.condition, fold.step, fold.result)
 
 
+def context_keys(tree: Node) -> frozenset[str] | None:
+    """The keys of ``context.data`` that an expression can read; None if it may read any."""
+    keys, uses = [], 0
+    for node in nodes_of(tree):
+        match node:
+            case Ident("context" | ".context"):
+                uses += 1
+            case Select(Select(Ident("context"), "data"), key):
+                keys.append(key)
+            case FunctionCall("_[_]", (Select(Ident("context"), "data"), Constant(str(key)))):
+                keys.append(key)
+    return frozenset(keys) if len(keys) == uses else None
+
+
 def _node(encoded: bytes) -> Node:
     for number, value in _fields(encoded):
         match number:

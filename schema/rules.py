@@ -18,7 +18,7 @@ from cel_expr_python import cel
 
 from ringward.model.attributes import AttributeKind, PlainValue
 from ringward.model.errors import ErrorCode, InvalidSchema, RuleFailed
-from ringward.schema.cel_tree import tree_of, unwrapped
+from ringward.schema.cel_tree import context_keys, tree_of, unwrapped
 from ringward.schema.rule_cost import LARGEST_INPUT, MAX_WORK, Estimate, RuleExpression, size_of_text
 from ringward.schema.time_zones import INVALID_TIME_ZONE, invalid_time_zone
 from ringward.schema.tokens import code_replaced, without_block_comments
@@ -40,13 +40,15 @@ class Rule:
     """A rule, ready to evaluate, from any thread. Equal when name, parameters and body are.
 
     parameters: in declared order. body: CEL as written, without the blanks around it. checked_expr: the serialised
-    google.api.expr.v1alpha1.CheckedExpr, positions counted in the body.
+    google.api.expr.v1alpha1.CheckedExpr, positions counted in the body. context_keys: the keys of the context data that
+    it can read, None for all; it is not given the others.
     """
 
     name: str
     parameters: Mapping[str, AttributeKind]
     body: str
     checked_expr: bytes = field(compare=False, repr=False)
+    context_keys: frozenset[str] | None = field(compare=False, repr=False)
     _expression: cel.Expression = field(compare=False, repr=False)
     _workload: RuleExpression = field(compare=False, repr=False)
     _largest_input: int = field(compare=False, repr=False)  # inputs that weigh less, all together, need no estimate
@@ -84,6 +86,7 @@ class Rule:
             parameters,
             body,
             checked_expr,
+            context_keys(workload.tree),
             _expression=expression,
             _workload=workload,
             _largest_input=largest,
@@ -104,7 +107,8 @@ class Rule:
                 value = arguments[name]
                 variables[name] = list(value) if isinstance(value, tuple) else value
         if self._reads_context:
-            variables["context"] = {"data": data}
+            keys = self.context_keys
+            variables["context"] = {"data": data if keys is None else {key: data[key] for key in keys if key in data}}
         self._require_bounded(variables)
         for name, alias in self._aliases.items():
             if name in variables:

@@ -166,8 +166,8 @@ class Page(Generic[T]):
     next_token: str
 
 
-class SnapshotReader(Protocol):
-    """Reads data as of a snapshot.
+class GraphReader(Protocol):
+    """Reads what the engine needs, as of a snapshot.
 
     Every method raises SnapshotExpired if the snapshot is behind the horizon. Every method that needs data also raises
     it if the tenant was deleted after the snapshot.
@@ -187,6 +187,10 @@ class SnapshotReader(Protocol):
         A range has about ``about`` ids unless the list ends before. It has at least one id if any is left, so repeated
         calls from ``through`` on reach the end of the list.
         """
+
+
+class SnapshotReader(GraphReader, Protocol):
+    """Reads data as of a snapshot. Raises as ``GraphReader``."""
 
     async def read_tuples(
         self, tenant: str, snapshot: Snapshot, where: TupleFilter, page: PageRequest

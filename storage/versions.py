@@ -8,6 +8,7 @@ from typing import NamedTuple, Protocol
 from ringward.model.attributes import AttributeValue
 from ringward.model.snapshot import Snapshot
 from ringward.model.tuples import EntityRef
+from ringward.storage.reads import GraphReader
 
 TupleVersion = tuple[str, str, str, str, str, str, int, int]
 """The six fields of a ``RelationTuple``, then the transactions that created and expired it.
@@ -73,7 +74,16 @@ class StoreUpdate(NamedTuple):
     tenants: Mapping[str, TenantUpdate]
 
 
-class VersionReader(Protocol):
+class IndexedStore(GraphReader, Protocol):
+    """The reads of a request for what is not in memory."""
+
+    async def read_versions(
+        self, tenant: str, snapshot: Snapshot, entities: Sequence[EntityRef]
+    ) -> Sequence[Versions | None]:
+        """Return the versions of each entity that are visible at a snapshot; None for an entity with too many."""
+
+
+class VersionReader(IndexedStore, Protocol):
     """Reads row versions. Methods that take a snapshot raise as those of ``SnapshotReader``."""
 
     async def read_head(self, previous: StoreHead | None, tenants: Mapping[str, Snapshot | None]) -> StoreUpdate:
@@ -93,8 +103,3 @@ class VersionReader(Protocol):
         Tuples are sorted by entity type, entity id, relation, subject relation, subject type and subject id; attributes
         by entity type and entity id. Versions that expired behind the horizon may be missing.
         """
-
-    async def read_versions(
-        self, tenant: str, snapshot: Snapshot, entities: Sequence[EntityRef]
-    ) -> Sequence[Versions | None]:
-        """Return the versions of each entity that are visible at a snapshot; None for an entity with too many."""

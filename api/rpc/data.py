@@ -119,7 +119,8 @@ class DataService:
         attributes = [attribute for changes in changesets for attribute in changes.attributes_written]
         if tuples or attributes:
             _admit((await self._invoker.plan_for_write(tenant, "")).schema, tuples, attributes)
-        snapshot = await self._storage.write(tenant, changesets)
+        async with self._invoker.writing(tenant):
+            snapshot = await self._storage.write(tenant, changesets)
         return BundleRunResponse(snap_token=self._token_of(snapshot))
 
     async def _write(
@@ -134,7 +135,8 @@ class DataService:
         attributes = tuple(first_values.values())
         self._bound(len(tuples) + len(attributes))
         _admit(schema, tuples, attributes)
-        snapshot = await self._storage.write(tenant, [Changeset(tuples, attributes)])
+        async with self._invoker.writing(tenant):
+            snapshot = await self._storage.write(tenant, [Changeset(tuples, attributes)])
         return self._token_of(snapshot)
 
     def _token_of(self, snapshot: Snapshot) -> str:
@@ -148,9 +150,10 @@ class DataService:
     async def _delete(self, tenant: str, tuples: TupleFilter, attributes: AttributeFilter) -> str:
         if tuples.is_empty and attributes.is_empty:
             raise InvalidRequest("a delete needs a filter that restricts something", ErrorCode.VALIDATION)
-        snapshot = await self._storage.delete(
-            tenant, None if tuples.is_empty else tuples, None if attributes.is_empty else attributes
-        )
+        async with self._invoker.writing(tenant):
+            snapshot = await self._storage.delete(
+                tenant, None if tuples.is_empty else tuples, None if attributes.is_empty else attributes
+            )
         return self._token_of(snapshot)
 
 

@@ -27,7 +27,9 @@ class SchemaService:
     async def write(self, request: pb.SchemaWriteRequest) -> pb.SchemaWriteResponse:
         """Store a schema as the new latest version. Raises InvalidSchema at the first fault."""
         text = (await asyncio.to_thread(compile_schema, request.schema)).text
-        return pb.SchemaWriteResponse(schema_version=await self._storage.write_schema(request.tenant_id, text))
+        async with self._invoker.writing(request.tenant_id):
+            version = await self._storage.write_schema(request.tenant_id, text)
+        return pb.SchemaWriteResponse(schema_version=version)
 
     async def partial_write(self, request: pb.SchemaPartialWriteRequest) -> pb.SchemaPartialWriteResponse:
         """Change members of entities and store the whole as a new version; all or nothing.
@@ -45,7 +47,8 @@ class SchemaService:
             plan = await self._invoker.plan_for_write(tenant, base or latest)
             text = await asyncio.to_thread(_merged, plan.schema.text, partials)
             try:
-                version = await self._storage.write_schema(tenant, text, replacing=None if base else latest)
+                async with self._invoker.writing(tenant):
+                    version = await self._storage.write_schema(tenant, text, replacing=None if base else latest)
             except Conflict:
                 continue
             return pb.SchemaPartialWriteResponse(schema_version=version)

@@ -35,7 +35,8 @@ class TenancyService:
     async def delete(self, request: pb.TenantDeleteRequest) -> pb.TenantDeleteResponse:
         """Remove a tenant and everything stored under it. Raises NotFound if it is not registered."""
         try:
-            await self._tenants.delete_tenant(request.id)
+            async with self._invoker.writing(request.id):
+                await self._tenants.delete_tenant(request.id)
         finally:  # the outcome may be unknown
             self._invoker.forget(request.id)
         return pb.TenantDeleteResponse(tenant_id=request.id)

@@ -1,46 +1,37 @@
-"""Reads the newest snapshot of a tenant and applies the changes since the last read to its invalidation log.
+"""Reads the newest snapshot and applies the changes since the last read. This is the node's one proof of freshness.
 
-A request at head must see every write acknowledged before it arrived, so each request asks the store anew; the store
-reads once for all who wait. The first caller that runs applies what was read, and the others find it applied.
+An exact answer shows every write acknowledged before its call arrived, so it needs a head read that began after that.
+One read runs at a time, for all waiting calls of all tenants, and tells which tenants changed. The unchanged ones share
+one ``HeadReading`` and advance with it at no cost. A changed tenant keeps its old reading until a call asks for it.
 
-Under load it is cheaper to ask whether anything was committed at all (``StateSource``). Each head is kept with a state
-of the store that was found before the head was read. If the same state is found again, nothing was committed between
-the two, so the head is still the newest. If the head was read after the state was found again, it is newer still.
-
-A call may accept an older head (``model/current_call.py``). It is then answered at the newest one known, without any
-reading, if the reading that found it began at most so long ago. Hence the promise: an answer that may be N seconds old
-shows every write that was acknowledged N seconds before the call arrived, or earlier. Heads known while the writer is
-lost are used in the same way, within a bound of their own.
+A call may accept an older head (docs/staleness.md). The age of a head counts from the start of its read. A head from
+before a write that this node acknowledged is never accepted.
 """
 
 from __future__ import annotations
 
 import asyncio
 import time
-from collections.abc import Awaitable, Callable, Sequence
-from contextlib import suppress
+from collections import deque
+from collections.abc import AsyncIterator, Callable, Collection, Sequence
+from contextlib import asynccontextmanager, suppress
+from dataclasses import dataclass, field, replace
 from functools import partial
-from itertools import chain
 from math import inf
-from typing import NamedTuple, Protocol, TypeVar
-
-from cachetools import LRUCache
+from typing import Protocol
 
 from ringward.cluster.invoker.invalidation_log import InvalidationLog
 from ringward.cluster.invoker.outage import WriterOutage
-from ringward.engine.dependencies import keys_changed_by
-from ringward.model.attributes import EntityAttribute
-from ringward.model.current_call import EXACT, note_staleness, staleness_bound
-from ringward.model.errors import AuthzError, Unavailable
+from ringward.model.current_call import EXACT, staleness_bound
+from ringward.model.errors import AuthzError, ErrorCode, OutcomeUnknown, Unavailable
 from ringward.model.snapshot import Snapshot
-from ringward.model.tuples import RelationTuple
-from ringward.storage.base import Head, HeadListener, HeadSource, HeadUpdate, StateSource, StoreState
-from ringward.telemetry.spans import current_span
+from ringward.storage.statement_batcher import StatementBatcher
+from ringward.storage.versions import StoreHead, StoreUpdate, TenantUpdate, VersionReader, Versions
 
-T = TypeVar("T")
+MAX_TENANTS = 50_000
+"""Tenants that a node follows. Beyond that the least recently used lose their index and their cached answers."""
 
-_MOST_TENANTS = 10_000  # with an invalidation log; a tenant that loses its log loses its cached answers too
-_ITEMS_PER_TURN = 100  # whose keys are computed without yielding; some 3 µs each
+_MAX_PAST_READINGS = 10_000  # for a replica that lags
 _PROBE_PAUSE_S = 0.25  # between two attempts to reach a lost writer
 _PROBE_TIMEOUT_S = 1.0
 
@@ -59,147 +50,134 @@ class Replica(Protocol):
         """Ask it what it shows now. Raises Unavailable or StorageFailed."""
 
 
-class KnownHead(NamedTuple):
-    """What a request is answered at.
+@dataclass(slots=True)
+class HeadReading:
+    """A head, and when the last read that found it began."""
 
-    log: of the tenant. snapshot: its newest head, or an older one that the replica shows. is_new: the head was read for
-    this request.
+    head: StoreHead
+    read_at: float
+
+
+@dataclass(slots=True, eq=False)
+class TenantHead:
+    """What is known of a tenant. Replaced by a new object, with a new log, whenever changes may have been missed.
+
+    changed_at: every snapshot between this one and the head shows the same data. revision: replaced whenever an answer
+    may change. written_at: when this node last acknowledged a write. serves_stale: a call has accepted an older head.
+    is_busy: the last update had changes, so the next read asks for one right away.
     """
 
-    log: InvalidationLog
-    snapshot: Snapshot
-    is_new: bool
+    name: str
+    reading: HeadReading
+    changed_at: Snapshot
+    used_at: float
+    schema_version: str = ""
+    deleted_by: int = 0
+    log: InvalidationLog = field(default_factory=InvalidationLog)
+    revision: object = field(default_factory=object)
+    written_at: float = -inf
+    serves_stale: bool = False
+    is_busy: bool = False
 
 
 class HeadTracker:
-    """The invalidation logs of all tenants this node is asked about. Used from one event loop.
+    """The heads of all tenants this node is asked about. Used from one event loop.
 
-    replica: where data is read, if not from the writer. states: tell whether anything was committed; without them heads
-    are always read. clock: gives seconds that never go back. requests: how many heads were asked for. reused,
-    reused_in_outage: how many of these were known already and accepted, at any time and since the writer was lost.
+    replica: where data is read, if not from the writer. clock: seconds that never go back; also ``now``. on_change:
+    called with the changes of each step, and with None when a tenant is dropped.
     """
 
     def __init__(
-        self,
-        source: HeadSource,
-        *,
-        replica: Replica | None = None,
-        states: StateSource | None = None,
-        clock: Callable[[], float] = _clock,
+        self, store: VersionReader, *, replica: Replica | None = None, clock: Callable[[], float] = _clock
     ) -> None:
-        self._source = source
-        self._states = states
+        self.now = clock
+        self.outage = WriterOutage()
+        self.on_change: Callable[[TenantHead, Versions | None], None] = lambda _tenant, _changes: None
+        self._store = store
         self._replica = replica
-        self._clock = clock
-        self._outage = WriterOutage()
-        self._read_at = -inf  # when the latest successful reading for any tenant began
-        self.reused = self.reused_in_outage = 0
-        self.requests = 0
-        self._logs: LRUCache[str, InvalidationLog] = LRUCache(_MOST_TENANTS)
-        self._bulk = asyncio.Lock()
+        self._reading: HeadReading | None = None
+        self._past: deque[HeadReading] = deque(maxlen=_MAX_PAST_READINGS if replica else 0)
+        self._tenants: dict[str, TenantHead] = {}
+        self._written_at = -inf  # for tenants that were not known when they were written
+        self._batcher = StatementBatcher(self._read_for_all, at_once=1, most=MAX_TENANTS // 10)
 
-    @property
-    def is_writer_lost(self) -> bool:
-        """True while calls that accept an older head are answered without the writer."""
-        return self._outage.is_lost
+    def __repr__(self) -> str:
+        return f"HeadTracker({len(self._tenants)} tenants)"
 
     def age_within(self, limit_s: float) -> float | None:
-        """The age of the newest head known of any tenant; None if it is above the limit, or there is none."""
-        age_s = self._clock() - self._read_at
+        """The age of the newest head; None if it is above the limit, or there is none."""
+        age_s = self.now() - self._reading.read_at if self._reading else inf
         return age_s if limit_s and age_s <= limit_s else None
 
-    async def head(self, tenant: str) -> Head:
-        """The tenant's head, read after the call, for callers that need no cached answer. Raises as ``latest``."""
-        self.requests += 1
-        began_at = self._clock()
-        news = await self._source.head_since(tenant, None)
-        self._succeeded(began_at)
-        return news.head
+    def known(self, name: str) -> TenantHead | None:
+        """The tenant, however old its head is."""
+        return self._tenants.get(name)
 
-    async def latest(self, tenant: str) -> InvalidationLog:
-        """The tenant's log, with a head that was read after the call, or is as young as the call accepts.
+    def accepted(self, name: str, arrived: float) -> TenantHead | None:
+        """The tenant, if its head was read after a call arrived or is within the call's staleness bound."""
+        tenant = self._tenants.get(name)
+        if tenant is None:
+            return None
+        usual_s, outage_s = staleness_bound()
+        if usual_s or outage_s:
+            tenant.serves_stale = True
+        limit_s = max(usual_s, outage_s) if self.outage.is_lost else usual_s
+        return tenant if tenant.reading.read_at > arrived or self._is_within(tenant, tenant.reading, limit_s) else None
 
-        Raises as ``HeadSource.head_since``.
+    async def read(self, names: Sequence[str]) -> Sequence[TenantHead]:
+        """The tenants, with heads that were read after this call. Raises as ``VersionReader.read_head``."""
+        tenants = await self._batcher.ask(names) or ()
+        if staleness_bound() != EXACT:
+            for tenant in tenants:
+                tenant.serves_stale = True
+        return tenants
+
+    async def read_unless_lost(self, names: Sequence[str]) -> Sequence[TenantHead] | None:
+        """As ``read``; None if the writer is lost and the current call accepts a known head of one of the tenants."""
+        if self._has_fallback(names):
+            if not self.outage.is_lost:
+                with suppress(Unavailable):
+                    return await self.outage.read(self.read(names))
+            if self._has_fallback(names):  # the heads may have become too old meanwhile
+                return None
+        return await self.read(names)
+
+    def shown_by_replica(self, tenant: TenantHead) -> HeadReading:
+        """The newest reading that the current call accepts and the replica shows; else the tenant's own."""
+        view, newest = self._replica.view if self._replica else None, tenant.reading
+        if view is None or view.covers(newest.head.snapshot):
+            return newest
+        bound = staleness_bound()
+        for reading in reversed(self._past):
+            if not self._is_within(tenant, reading, max(bound) if self.outage.is_lost else bound.usual_s):
+                break
+            if view.covers(reading.head.snapshot):
+                return reading
+        return newest
+
+    @asynccontextmanager
+    async def writing(self, name: str) -> AsyncIterator[None]:
+        """Wraps a write, so that no later answer of this node is older than it.
+
+        If calls accept older heads of the tenant, the head is read before the write is acknowledged. If that fails it
+        raises OutcomeUnknown: acknowledging the write would leave no head to answer at during the outage.
         """
-        log, limit_s = await self._accepted(tenant, accepts_known=True)
-        if limit_s is not None:
-            self._note_age(log.read_at, limit_s)
-        return log
-
-    def confirm(self, tenant: str, callers: int, tell: Callable[[InvalidationLog | None], None]) -> bool:
-        """Have it found out whether the head known is still the newest, for so many callers that want an exact answer.
-
-        Calls ``tell``, at once or later, with the tenant's log if its head is the newest, or was read after the call;
-        with None if it may not be. False if it doesn't pay to find out: then ``tell`` is not called.
-        """
-        states = self._states
-        if states is None or self._outage.is_lost or not states.expects_same_state():
-            return False
-        log = self._logs.get(tenant)
-        if log is None or log.state is None or log.state != states.state:
-            return False
-        began_at = self._clock()
-
-        def found(state: StoreState | None) -> None:
-            if state is None or state != log.state:
-                tell(None)
-                return
-            self.requests += callers
-            self._succeeded(began_at)
-            log.confirm(began_at)
-            tell(log)
-
-        states.find_state(found)
-        return True
-
-    async def known_head(self, tenant: str, *, is_pinned: bool = False) -> KnownHead:
-        """As ``latest``, with the snapshot to answer at: where an older head is accepted, one that the replica shows.
-
-        is_pinned: the request names its snapshot. Then a head that is known already is used in an outage only: the
-        snapshot may be of a history that began since.
-        """
-        log, limit_s = await self._accepted(tenant, accepts_known=not is_pinned)
-        if limit_s is None:
-            return KnownHead(log, log.head.snapshot, is_new=True)
-        snapshot, read_at = self._readable(log, limit_s)
-        self._note_age(read_at, limit_s)
-        return KnownHead(log, snapshot, is_new=False)
-
-    def now(self) -> float:
-        """The time by which ``InvalidationLog.read_at`` is told."""
-        return self._clock()
-
-    def known(self, tenant: str) -> InvalidationLog | None:
-        """The tenant's log, however old its head is."""
-        return self._logs.get(tenant)
-
-    def see(self, tenant: str) -> HeadListener:
-        """Take note that a statement begins which will show the tenant's head; see ``storage.base.HeadReporter``."""
-        began_at, state = self._clock(), self._states.state if self._states else None
-
-        def seen(head: Head, history: str) -> None:
-            log = self._logs.get(tenant)
-            if log is not None and log.history == history and log.head == head:
-                log.confirm(began_at, state)
-
-        return seen
-
-    def despite_outage(self, work: Callable[[], Awaitable[T]]) -> Awaitable[T]:
-        """What the work gives; done again, at a head known before, if the writer is lost meanwhile.
-
-        Only for calls that accept such a head. The work must change nothing.
-        """
-        return self._outage.done_despite(work) if staleness_bound().outage_s else work()
-
-    def spare_writer(self) -> None:
-        """If the writer is lost, have the reads of the present call not wait for it; for calls that need no head."""
-        if self._outage.is_lost and staleness_bound() != EXACT:
-            note_staleness(None, is_writer_lost=True)
+        yield
+        committed_at = self.now()
+        if (tenant := self._tenants.get(name)) is not None and tenant.serves_stale:
+            try:
+                (tenant,) = await self.read([name])
+            except AuthzError as error:
+                message = f"the write was committed, but reading it back failed, so checks may not show it yet: {error}"
+                raise OutcomeUnknown(message, ErrorCode.DATASTORE) from error
+        self._written_at = max(self._written_at, committed_at)
+        if (tenant := self._tenants.get(name)) is not None:
+            tenant.written_at = max(tenant.written_at, committed_at)
 
     async def watch_writer(self) -> None:
-        """Find out, whenever the writer is lost, when it is back, and meanwhile what the replica shows. Never ends."""
+        """While the writer is lost, probe it and the replica. Never ends."""
         while True:
-            await self._outage.begins()
+            await self.outage.begins()
             with suppress(AuthzError, TimeoutError):
                 async with asyncio.timeout(_PROBE_TIMEOUT_S):
                     if self._replica is not None:
@@ -207,120 +185,84 @@ class HeadTracker:
             await asyncio.sleep(_PROBE_PAUSE_S)
             with suppress(AuthzError, TimeoutError):
                 async with asyncio.timeout(_PROBE_TIMEOUT_S):
-                    await self.head("")
+                    await self.read([])
 
-    def __repr__(self) -> str:
-        return f"HeadTracker({len(self._logs)} tenants)"
+    def _is_within(self, tenant: TenantHead, reading: HeadReading, limit_s: float) -> bool:
+        return limit_s > 0 and reading.read_at >= max(tenant.written_at, self.now() - limit_s)
 
-    async def _accepted(self, tenant: str, *, accepts_known: bool) -> tuple[InvalidationLog, float | None]:
-        """The log to answer by, and how old its head may be; None if that was read for this call."""
-        self.requests += 1
-        usual_s, outage_s = staleness_bound()
-        if not usual_s and not outage_s:
-            return await self._read(tenant), None
-        if accepts_known and (known := self._known_within(tenant, usual_s)):
-            self.reused += 1
-            return known, usual_s
-        known = self._known_within(tenant, outage_s)
-        if known and not self._outage.is_lost:
-            try:
-                return await self._outage.read(self._read(tenant)), None
-            except Unavailable:
-                known = self._known_within(tenant, outage_s)  # it may have become too old meanwhile
-        if known is None:
-            return await self._read(tenant), None
-        self.reused_in_outage += 1
-        return known, outage_s
+    def _has_fallback(self, names: Sequence[str]) -> bool:
+        limit_s = staleness_bound().outage_s
+        known = filter(None, map(self._tenants.get, names))
+        return limit_s > 0 and any(self._is_within(tenant, tenant.reading, limit_s) for tenant in known)
 
-    def _known_within(self, tenant: str, limit_s: float) -> InvalidationLog | None:
-        """The tenant's log if its head is at most so old."""
-        known = self._logs.get(tenant)
-        return known if known and limit_s and self._clock() - known.read_at <= limit_s else None
+    async def _read_for_all(self, names: Sequence[str]) -> Sequence[TenantHead]:
+        """One statement; a second one if it shows that some of the tenants have changed."""
+        tenants = self._tenants
+        if len(tenants) > MAX_TENANTS:
+            self._drop(sorted(tenants.values(), key=lambda tenant: tenant.used_at)[: MAX_TENANTS // 10])
+        await self._read_once([name for name in names if self._is_behind(name) or tenants[name].is_busy])
+        behind = [name for name in names if self._is_behind(name)]
+        while behind:
+            await self._read_once(behind)
+            behind = [name for name in names if name not in tenants]  # if another history has begun
+        return [tenants[name] for name in names]
 
-    def _readable(self, log: InvalidationLog, limit_s: float) -> tuple[Snapshot, float]:
-        """The newest head within the limit that the replica was seen to show, else the newest; and its ``read_at``."""
-        view = self._replica.view if self._replica else None
-        if view and not view.covers(log.head.snapshot):
-            shown = log.newest_shown_by(view)
-            if shown and self._clock() - shown[1] <= limit_s:
-                return shown
-        return log.head.snapshot, log.read_at
+    def _is_behind(self, name: str) -> bool:
+        return name not in self._tenants or self._tenants[name].reading is not self._reading
 
-    def _note_age(self, read_at: float, limit_s: float) -> None:
-        """Note how old the head was when it was found to be young enough, a moment ago."""
-        note_staleness(min(self._clock() - read_at, limit_s), is_writer_lost=self._outage.is_lost)
+    async def _read_once(self, names: Collection[str]) -> None:
+        tenants = self._tenants
+        since = {name: tenants[name].reading.head.snapshot if name in tenants else None for name in names}
+        began_at = self.now()
+        update = await self._store.read_head(self._reading.head if self._reading else None, since)
+        reading = self._advance(update, began_at)
+        for name, of_tenant in update.tenants.items():
+            self._update(name, of_tenant, reading)
+        if self.outage.is_lost:
+            self.outage.ended()
 
-    def _succeeded(self, began_at: float) -> None:
-        self._read_at = max(self._read_at, began_at)
-        if self._outage.is_lost:
-            self._outage.ended()
+    def _advance(self, update: StoreUpdate, began_at: float) -> HeadReading:
+        """Move the shared reading to a new head, leaving the tenants behind that may have changed."""
+        shared, head = self._reading, update.head
+        if shared is not None and head is not shared.head:
+            before = replace(shared)
+            self._past.append(before)
+            if head.history != before.head.history or not head.snapshot.covers(before.head.snapshot):
+                self._drop(list(self._tenants.values()))
+                self._past.clear()
+                shared = None
+            elif update.changed is None or head.horizon != before.head.horizon:
+                shared = None
+            else:
+                for name in update.changed:
+                    if not self._is_behind(name):
+                        self._tenants[name].reading = before
+        if shared is None:
+            shared = self._reading = HeadReading(head, began_at)
+        shared.head, shared.read_at = head, began_at
+        return shared
 
-    async def _read(self, tenant: str) -> InvalidationLog:
-        """The tenant's log, with a head that was read or confirmed after the call."""
-        if (confirmed := await self._confirmed(tenant)) is not None:
-            return confirmed
-        began_at = self._clock()
-        known = self._logs.get(tenant)
-        since = known.head.snapshot if known else None
-        state = self._states.state if self._states else None
-        news = await self._source.head_since(tenant, since)
-        self._succeeded(began_at)
-        log = await self._advanced(tenant, since, news)
-        log.take_schema_version(news.head, began_at)
-        log.confirm(began_at, state)
-        return log
+    def _update(self, name: str, update: TenantUpdate, reading: HeadReading) -> None:
+        tenant, changes, head = self._tenants.get(name), update.changes, reading.head
+        if tenant is None or changes is None:
+            serves_stale = tenant is not None and tenant.serves_stale
+            self._drop([tenant] if tenant else [])
+            tenant = TenantHead(name, reading, head.snapshot, reading.read_at, serves_stale=serves_stale)
+            tenant.written_at = self._written_at
+            self._tenants[name], changes = tenant, Versions()
+        tenant.is_busy = bool(changes.tuples or changes.attributes)
+        known = tenant.schema_version, tenant.reading.head.horizon
+        if tenant.is_busy or known != (update.schema_version, head.horizon):
+            tenant.revision = object()
+        tenant.reading, tenant.schema_version, tenant.deleted_by = reading, update.schema_version, update.deleted_by
+        if tenant.is_busy:
+            tenant.changed_at = head.snapshot
+            tenant.log.advance(changes)
+            self.on_change(tenant, changes)
 
-    async def _confirmed(self, tenant: str) -> InvalidationLog | None:
-        """The tenant's log if its head was found to be the newest; None if that was not tried, or may not be so."""
-        if current_span() is not None:  # a trace shows how the head is read
-            return None
-        found: asyncio.Future[InvalidationLog | None] = asyncio.get_running_loop().create_future()
-
-        def tell(log: InvalidationLog | None) -> None:
-            if not found.done():
-                found.set_result(log)
-
-        return await found if self.confirm(tenant, 0, tell) else None
-
-    async def _advanced(self, tenant: str, since: Snapshot | None, news: HeadUpdate) -> InvalidationLog:
-        """The tenant's log, whose head covers that of the news."""
-        known = self._logs.get(tenant)
-        if known and known.includes(news):
-            return known
-        if known is None or not known.is_relied_on or news.transactions is None:
-            return self._apply(tenant, since, news, None)  # no cached answer depends on what was changed
-        items = list(chain.from_iterable(touch.items for touch in news.transactions))
-        if len(items) <= _ITEMS_PER_TURN:
-            return self._apply(tenant, since, news, keys_changed_by(items))
-        async with self._bulk:  # one caller computes the keys; those that wait for the same find it done
-            known = self._logs.get(tenant)
-            if known and known.includes(news):
-                return known
-            return self._apply(tenant, since, news, await _keys_in_turns(items))
-
-    def _apply(
-        self, tenant: str, since: Snapshot | None, news: HeadUpdate, changed: set[int] | None
-    ) -> InvalidationLog:
-        """Advance the log to the news, whatever other callers have applied since these were asked for."""
-        known = self._logs.get(tenant)
-        if known and known.includes(news):
-            return known
-        if known and known.can_advance_to(news):
-            present = known.head.snapshot
-            # Read since an earlier head, they repeat some changes, which does no harm. Read since a later one, they
-            # lack some.
-            is_whole = since is not None and present.covers(since)
-            known.advance(news.head, changed if is_whole else None)
-            if not is_whole or news.transactions is None:
-                known.incarnation = object()
-            return known
-        log = self._logs[tenant] = InvalidationLog(news.head, news.history)
-        return log
-
-
-async def _keys_in_turns(items: Sequence[RelationTuple | EntityAttribute]) -> set[int]:
-    keys: set[int] = set()
-    for start in range(0, len(items), _ITEMS_PER_TURN):
-        keys |= keys_changed_by(items[start : start + _ITEMS_PER_TURN])
-        await asyncio.sleep(0)
-    return keys
+    def _drop(self, tenants: Collection[TenantHead]) -> None:
+        for tenant in tenants:
+            del self._tenants[tenant.name]
+            tenant.reading = replace(tenant.reading)  # requests in progress still use it
+            tenant.log.close()
+            self.on_change(tenant, None)

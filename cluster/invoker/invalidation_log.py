@@ -1,153 +1,85 @@
-"""The invalidation log of one tenant: which dependency keys were changed, and up to which snapshot that is known.
+"""Records which entities of a tenant were changed recently, so that cached results survive unrelated writes.
 
-The log moves on in *steps*, from one head to the next, each head covering the one before. Step n holds the keys that
-are changed by transactions which head n sees and head n-1 does not. Cached answers rest on one consequence:
-
-    What head m sees and a snapshot S does not was changed in the steps after k, if S covers head k.
-
-Proof: S sees every transaction that head k sees. So a transaction that S does not see came in one of the steps k+1 to
-m. Hence an answer that holds up to S, and depends on no key changed in those steps, holds up to head m.
-
-Memory is bounded: older steps are forgotten, and no answer is carried on from there. A bulk change, a garbage
-collection that overtook the reader, or the deletion of the tenant is a step that may have changed anything.
+The log moves in *steps*, one for each head read that brings changes. A result found at one step holds at a later one if
+no step in between changed an entity that it read, in an *aspect* that it can see. A direct subject matters only to
+checks about that subject and to arrows over its relation: a group may gain a thousand members without invalidating what
+is known about the others. See docs/adr/0010-the-exact-cache.md.
 """
 
 from __future__ import annotations
 
-from bisect import bisect_right
-from collections import deque
-from collections.abc import Collection
-from math import inf
+from collections import OrderedDict
+from collections.abc import Iterable
 
-from ringward.model.snapshot import Snapshot
-from ringward.storage.base import Head, HeadUpdate, StoreState
+from ringward.engine.records import EntityKey
+from ringward.storage.versions import Versions
 
-MOST_KEYS_REMEMBERED = 200_000
-"""Changed keys that a log remembers, some 150 bytes each; a written tuple changes about eight.
+ANY_ENTITY: EntityKey = ""
+"""Changes with every entity. Results that read very many entities depend on this one instead."""
 
-Answers that nobody asks for while so many keys change are given up; a higher value keeps them longer.
-"""
-_MOST_HEADS = 10_000  # steps whose heads are remembered
+MAX_KEYS = 100_000
+"""Changes that a log remembers, at about 200 bytes each; a tuple makes up to four. Older results become invalid."""
+
+MAX_ROWS_PER_STEP = 1_000
+"""A step with more rows invalidates everything, since recording it would block the event loop."""
+
+_ALL_CHECKS = ""  # the aspect of usersets and attributes
+
+_Key = EntityKey | tuple[EntityKey, str]
+"""An entity, alone or with an aspect."""
 
 
 class InvalidationLog:
-    """The log of one tenant. It never awaits: changes are read elsewhere and applied in one go.
+    """The log of one tenant in one history. is_closed: the tenant is no longer followed by this log."""
 
-    head: the newest head read. history: see ``storage.base.HeadUpdate``; a log belongs to one history. steps: how many
-    steps there were. is_relied_on: True once a cached answer may be carried on from a step; until then changed keys
-    need not be remembered. read_at: when the reading of the first head began, in seconds of the clock that ages are
-    told by. incarnation: of the tenant; another object once it may have been deleted and begun anew. state: one of the
-    store at which the head was the newest, or older than that; None if none is known.
-    """
+    __slots__ = ("_changes", "_forgotten", "is_closed", "step")
 
-    __slots__ = (
-        "_forgotten",
-        "_heads",
-        "_most_keys",
-        "_older",
-        "_older_end",
-        "_read_at",
-        "_recent",
-        "head",
-        "history",
-        "incarnation",
-        "is_relied_on",
-        "state",
-        "steps",
-    )
+    def __init__(self) -> None:
+        self.step = 0
+        self.is_closed = False
+        self._forgotten = 0  # changes up to this step may be missing
+        self._changes: OrderedDict[_Key, int] = OrderedDict()  # oldest first
 
-    def __init__(
-        self, head: Head, history: str, *, read_at: float = -inf, most_keys: int = MOST_KEYS_REMEMBERED
-    ) -> None:
-        self.head = head
-        self.history = history
-        self.incarnation = object()
-        self.state: StoreState | None = None
-        self.steps = 0
-        self.is_relied_on = False
-        self._most_keys = most_keys
-        self._heads: deque[Snapshot] = deque([head.snapshot])  # the last is that of the present step
-        self._read_at: deque[float] = deque([read_at])  # aligned with the heads
-        # The last step that changed a key, in two generations: when the recent one is full, the older one is dropped.
-        self._recent: dict[int, int] = {}
-        self._older: dict[int, int] = {}
-        self._older_end = 0  # the last step in the older generation
-        self._forgotten = 0  # keys changed up to this step may be missing
-
-    @property
-    def read_at(self) -> float:
-        """When the latest reading began that found no more than the present head: it shows all writes until then."""
-        return self._read_at[-1]
-
-    def confirm(self, read_at: float, state: StoreState | None = None) -> None:
-        """Note that the present head covers the state found by a reading that began at this time.
-
-        state: of the store, found before the reading began. If it is found again, nothing was committed in between.
-        """
-        self._read_at[-1] = max(self._read_at[-1], read_at)
-        if state is not None and state.history == self.history:
-            self.state = state
-
-    def newest_shown_by(self, view: Snapshot) -> tuple[Snapshot, float] | None:
-        """The newest head that a view covers, and its ``read_at``; None if that is too long ago to tell."""
-        count = self._count_covered_by(view)
-        return (self._heads[count - 1], self._read_at[count - 1]) if count else None
-
-    def includes(self, news: HeadUpdate) -> bool:
-        """True if the present head already covers the news."""
-        return news.history == self.history and self.head.snapshot.covers(news.head.snapshot)
-
-    def take_schema_version(self, head: Head, read_at: float) -> None:
-        """Take over the version of a head with the present snapshot, unless a reading that began later has ended."""
-        present = self.head.snapshot
-        if head.schema_version != self.head.schema_version and head.snapshot == present and read_at >= self.read_at:
-            self.head = Head(present, head.schema_version)  # the same snapshot object: entries compare identity
-
-    def can_advance_to(self, news: HeadUpdate) -> bool:
-        """True if the head of the news covers the present one, in the same history."""
-        return news.history == self.history and news.head.snapshot.covers(self.head.snapshot)
-
-    def advance(self, head: Head, changed: Collection[int] | None) -> None:
-        """Make a step to a head that covers the present one. changed: None if anything may have changed."""
-        self.steps += 1
-        self.head = head
-        self._heads.append(head.snapshot)
-        self._read_at.append(self._read_at[-1])
-        if len(self._heads) > _MOST_HEADS:
-            self._heads.popleft()
-            self._read_at.popleft()
-        if changed is None:
-            self._recent, self._older = {}, {}
-            self._forgotten = self._older_end = self.steps
-            self.is_relied_on = False
+    def advance(self, changes: Versions) -> None:
+        """Add a step."""
+        self.step += 1
+        if len(changes.tuples) + len(changes.attributes) > MAX_ROWS_PER_STEP:
+            self._forget()
             return
-        self._recent.update(dict.fromkeys(changed, self.steps))
-        if len(self._recent) > self._most_keys // 2:
-            self._forgotten, self._older_end = self._older_end, self.steps
-            self._older, self._recent = self._recent, {}
+        for row in changes.tuples:
+            self._record(f"{row[0]}:{row[1]}", (_ALL_CHECKS,) if row[5] else (row[2], f"{row[3]}:{row[4]}"))
+        for attribute in changes.attributes:
+            self._record(f"{attribute[0]}:{attribute[1]}", (_ALL_CHECKS,))
+        while len(self._changes) > MAX_KEYS:
+            _, self._forgotten = self._changes.popitem(last=False)
 
-    def step_at(self, snapshot: Snapshot) -> int | None:
-        """The last step whose head the snapshot covers; None if that is too long ago to tell."""
-        if snapshot is self.head.snapshot:
-            return self.steps
-        count = self._count_covered_by(snapshot)
-        return self.steps - len(self._heads) + count if count else None
+    def close(self) -> None:
+        """Free the memory; cache entries may refer to the log for a long time."""
+        self.is_closed = True
+        self._forget()
 
-    def is_unchanged_since(self, step: int, keys: Collection[int]) -> bool:
-        """True if none of the keys was changed after a step, as far as the log remembers."""
-        if step == self.steps:
-            return True
+    def last_change(self, entity: EntityKey) -> int:
+        """The last step that may have changed an entity."""
+        return self._changes.get(entity, self._forgotten)
+
+    def is_unchanged(self, step: int, entities: Iterable[EntityKey], subject: EntityKey, arrows: Iterable[str]) -> bool:
+        """True if no later step changed the entities for a subject. arrows: see ``Plan.arrow_relations``."""
         if step < self._forgotten:
             return False
-        return _is_unchanged(self._recent, step, keys) and _is_unchanged(self._older, step, keys)
+        last = self._changes.get
+        for entity in entities:
+            if last(entity, 0) > step and any(last((entity, one), 0) > step for one in (_ALL_CHECKS, subject, *arrows)):
+                return False
+        return True
 
-    def _count_covered_by(self, snapshot: Snapshot) -> int:
-        """How many of the heads remembered a snapshot covers: the first ones, since each head covers those before."""
-        return bisect_right(self._heads, False, key=lambda head: not snapshot.covers(head))
+    def _record(self, entity: EntityKey, aspects: Iterable[str]) -> None:
+        changes = self._changes
+        for changed in (entity, ANY_ENTITY):
+            keys: list[_Key] = [(changed, aspect) for aspect in aspects]
+            for key in (*keys, changed):
+                changes[key] = self.step
+                changes.move_to_end(key)
 
-    def __repr__(self) -> str:
-        return f"InvalidationLog(step {self.steps}, {len(self._recent) + len(self._older)} changed keys)"
-
-
-def _is_unchanged(changed: dict[int, int], step: int, keys: Collection[int]) -> bool:
-    return changed.keys().isdisjoint(keys) or all(changed.get(key, 0) <= step for key in keys)
+    def _forget(self) -> None:
+        self._changes.clear()
+        self._forgotten = self.step

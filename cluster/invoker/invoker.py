@@ -1,27 +1,40 @@
-"""Answers all requests about permissions: checks, lists of permissions, lookups and expansions."""
+"""Answers all requests about permissions: checks, lists of permissions, lookups and expansions.
+
+Every check takes one path: snapshot and schema version (``snapshot_resolver.py``), owner (``routed_checker.py``), then
+cache, single flight and evaluation (``stages.py``). A transport calls ``refresh`` once for the calls that have arrived,
+then ``submit`` for each.
+"""
 
 from __future__ import annotations
 
-import asyncio
 from collections.abc import AsyncGenerator, Awaitable, Callable, Collection, Coroutine, Sequence
-from contextlib import suppress
+from contextlib import AbstractAsyncContextManager, suppress
 from dataclasses import dataclass, replace
-from typing import Any, Protocol, TypeVar
+from functools import partial
+from math import inf
+from typing import Any, TypeVar
 
-from ringward.cluster.invoker.local_checker import LocalChecker
-from ringward.cluster.invoker.results import CheckResults
-from ringward.cluster.invoker.snapshot_resolver import ResolvedRequest, SnapshotResolver
+from ringward.cluster.invoker.cache import AnswerCache, scope_of
+from ringward.cluster.invoker.results import Checker, CheckResults, Pending, completed
+from ringward.cluster.invoker.routed_checker import RoutedChecker
+from ringward.cluster.invoker.snapshot_resolver import Location, ResolvedRequest, SnapshotResolver
+from ringward.cluster.invoker.stages import EvaluatingChecker, RequestMemory
 from ringward.engine.expand import expand
 from ringward.engine.lookup.entities import lookup_entities
 from ringward.engine.lookup.subjects import lookup_subjects
 from ringward.engine.plan import Plan
 from ringward.model.check import CheckRequest, PermissionsRequest, Question
-from ringward.model.current_call import note_token_replaced, wants_reasons
-from ringward.model.errors import ErrorCode, InvalidRequest, SnapshotExpired
+from ringward.model.current_call import (
+    EXACT,
+    CallStaleness,
+    answer_age_s,
+    note_token_replaced,
+    staleness_bound,
+)
+from ringward.model.errors import ErrorCode, InvalidRequest, NotFound, SnapshotExpired
 from ringward.model.expand import ExpandRequest, Expansion
 from ringward.model.lookup import EntitiesRequest, SubjectsRequest
 from ringward.model.snapshot import Snapshot, encode_snap_token, is_of_store
-from ringward.storage.reads import SnapshotReader
 
 T = TypeVar("T")
 R = TypeVar("R", CheckRequest, PermissionsRequest, ExpandRequest, EntitiesRequest, SubjectsRequest)
@@ -36,31 +49,104 @@ class Lookup:
     ids: AsyncGenerator[str]
 
 
-class Checks(Protocol):
-    """Answers checks, on this node alone or with its peers."""
-
-    async def answer(self, request: CheckRequest) -> CheckResults:
-        """Answer at the request's token and version, else at head and the latest."""
-
-
 class Invoker:
-    """Answers requests. checks: who answers checks; all else is answered from the store, on this node.
+    """Answers requests. local: the stages on this node. router: the stage before them, in a cluster.
 
-    mark: see ``Storage.mark``.
+    now: the clock by which ``submit`` takes the arrival of calls.
     """
 
     def __init__(
-        self, reader: SnapshotReader, resolver: SnapshotResolver, local: LocalChecker, checks: Checks, *, mark: int
+        self,
+        resolver: SnapshotResolver,
+        local: Checker,
+        evaluator: EvaluatingChecker,
+        cache: AnswerCache,
+        router: RoutedChecker | None = None,
     ) -> None:
-        self._mark = mark
-        self._reader = reader
+        self.now = resolver.heads.now
+        self._mark = resolver.mark
+        self._heads = resolver.heads
         self._resolver = resolver
         self._local = local
-        self._checks = checks
+        self._evaluator = evaluator
+        self._cache = cache
+        self._router = router
+        self._checker = router or local
 
-    def despite_outage(self, work: Callable[[], Awaitable[T]]) -> Awaitable[T]:
-        """See ``HeadTracker.despite_outage``."""
-        return self._resolver.despite_outage(work)
+    async def refresh(self, tenants: Collection[str]) -> None:
+        """Read the head once for all calls that have arrived, unless the staleness bound accepts known ones."""
+        if wanted := [tenant for tenant in tenants if self._heads.accepted(tenant, inf) is None]:
+            await self._heads.read_unless_lost(wanted)
+
+    def submit(self, request: CheckRequest, arrived: float) -> CheckResults | Coroutine[Any, Any, CheckResults]:
+        """One answer per question, in order, all at one snapshot; or a coroutine for that, if it has to wait.
+
+        Raises as ``SnapshotResolver.resolve`` and ``CheckRun.finish``.
+        """
+        if request.snap_token and not self._resolver.parse_token(request.snap_token)[1]:
+            request = _without_token(request)
+        try:
+            at = self._resolver.resolve_now(request.tenant, request.snap_token, request.schema_version, arrived)
+        except SnapshotExpired:
+            if request.snap_token:
+                return self.submit(_without_token(request), arrived)
+            at = None
+        results = None if at is None else self._checker.check(request, at)
+        return results if isinstance(results, CheckResults) else self._finish(request, results)
+
+    async def check(self, request: CheckRequest) -> CheckResults:
+        """As ``submit``, for a call that is in no batch."""
+        results = self.submit(request, self.now())
+        return results if isinstance(results, CheckResults) else await results
+
+    async def _finish(self, request: CheckRequest, pending: Pending | None) -> CheckResults:
+        begun = [pending] if pending else []  # the first attempt continues it; later ones start again
+
+        async def attempt(wanted: CheckRequest) -> CheckResults:
+            if begun:
+                return await begun.pop()()
+            at = await self._resolver.resolve(wanted.tenant, wanted.snap_token, wanted.schema_version)
+            return await completed(self._checker.check(wanted, at))
+
+        return await self.with_retry(partial(self.at_least_as_new, request, attempt))
+
+    def revision(self, tenant: str, arrived: float) -> object | None:
+        """An object that is replaced whenever an answer may change; None if no head was read after ``arrived``."""
+        known = self._heads.known(tenant)
+        if known is None or known.reading.read_at <= arrived:
+            return None
+        known.used_at = arrived
+        return known.revision
+
+    def count_replayed(self, requests: Sequence[CheckRequest]) -> None:
+        """Count requests whose responses were sent again for an unchanged ``revision``."""
+        self._resolver.requests += len(requests)
+        questions = sum([len(request.questions) for request in requests])
+        self._cache.answers.asked += questions
+        self._cache.answers.given += questions
+        if self._router is not None:
+            for request in requests:
+                self._router.count_replayed(request)
+
+    def writing(self, tenant: str) -> AbstractAsyncContextManager[None]:
+        """See ``HeadTracker.writing``."""
+        return self._heads.writing(tenant)
+
+    async def with_retry(self, work: Callable[[], Awaitable[T]]) -> T:
+        """The result of work that changes nothing. It runs again in two cases:
+
+        - The writer is lost meanwhile, and the call accepts an older head then.
+        - The tenant was deleted since the head was read. Then a new one is read, whatever age the call accepts.
+        """
+        try:
+            return await (self._heads.outage.done_despite(work) if staleness_bound().outage_s else work())
+        except SnapshotExpired:
+            pass
+        except NotFound:
+            if answer_age_s() is None:
+                raise
+        with CallStaleness(EXACT):
+            return await work()
 
     async def at_least_as_new(self, request: R, answer: Callable[[R], Awaitable[T]]) -> T:
         """The result of ``answer`` at a state that is at least as new as the request's snap token.
@@ -70,7 +156,7 @@ class Invoker:
         """
         if not request.snap_token:
             return await answer(request)
-        is_ours = is_of_store(request.snap_token, self._mark)
+        is_ours = self._resolver.parse_token(request.snap_token)[1]
         if getattr(request, "beyond", ""):
             if not is_ours:
                 message = "the continuous token was given by another database; begin the list anew"
@@ -79,39 +165,7 @@ class Invoker:
         if is_ours:
             with suppress(SnapshotExpired):
                 return await answer(request)
-        note_token_replaced()
-        return await answer(replace(request, snap_token=""))
-
-    async def check(self, request: CheckRequest) -> CheckResults:
-        """One answer per question, in order, all at one snapshot. Raises as ``LocalChecker.answer``."""
-        if not request.snap_token:
-            return await self._checks.answer(request)
-        return await self.at_least_as_new(request, self._checks.answer)
-
-    def now(self) -> float:
-        """The time by the clock that ``submit`` compares arrivals with."""
-        return self._resolver.heads.now()
-
-    async def refresh(self, tenants: Collection[str]) -> None:
-        """Read the head once for all calls that have arrived, unless the staleness bound accepts a known one."""
-        await asyncio.gather(*map(self._resolver.heads.latest, tenants))
-
-    def submit(self, request: CheckRequest, arrived: float) -> CheckResults | Coroutine[Any, Any, CheckResults]:
-        """Answer a request at once, or return a coroutine that does if that takes I/O."""
-        log = self._resolver.heads.known(request.tenant)
-        found = self._local.find_cached(request, log) if log and log.read_at > arrived else None
-        return found if found and not wants_reasons() else self.check(request)
-
-    def revision(self, tenant: str, arrived: float) -> object | None:
-        """An object that is replaced whenever an answer may change; None if no head was read after ``arrived``."""
-        log = self._resolver.heads.known(tenant)
-        return log.head if log and log.read_at > arrived else None
-
-    def count_replayed(self, requests: Sequence[CheckRequest]) -> None:
-        """Count requests whose responses were sent again for an unchanged ``revision``."""
-        self._resolver.heads.requests += len(requests)
-        logs = ((request, self._resolver.heads.known(request.tenant)) for request in requests)
-        self._local.count_given([self._local.mark_of(request, log) for request, log in logs if log])
+        return await answer(_without_token(request))
 
     async def permissions(self, request: PermissionsRequest) -> tuple[CheckRequest, CheckResults]:
         """An answer for each permission, then each relation if wanted, all at one snapshot; in order of declaration.
@@ -127,7 +181,7 @@ class Invoker:
         names = (*definition.permissions, *(definition.relations if request.with_relations else ()))
         questions = tuple(Question(request.entity, name, request.subject) for name in names)
         together = CheckRequest(request.tenant, questions, request.depth + 1, context=request.context)
-        return together, await self._local.answer_at(resolved, together)
+        return together, await completed(self._local.check(together, resolved))
 
     async def expand(self, request: ExpandRequest) -> Expansion:
         """The tree of a permission. For errors see ``engine.expand`` and ``SnapshotResolver.resolve``."""
@@ -135,7 +189,7 @@ class Invoker:
 
     async def _expand(self, request: ExpandRequest) -> Expansion:
         resolved = await self._resolver.resolve(request.tenant, request.snap_token, request.schema_version)
-        return await expand(self._reader, resolved.plan.schema, resolved.snapshot, request)
+        return await expand(self.memory(resolved, request), resolved.plan.schema, resolved.snapshot, request)
 
     async def entities(self, request: EntitiesRequest, *, about: int) -> Lookup:
         """Ids of entities at the snapshot of the request. about: how many the caller expects to take.
@@ -143,16 +197,20 @@ class Invoker:
         Raises as ``engine.lookup.entities``.
         """
         resolved = await self._resolver.resolve(request.tenant, request.snap_token, request.schema_version)
-        memory = self._local.memory_of(resolved, request.tenant, request.context)
-        ids = lookup_entities(self._reader, resolved.plan, resolved.snapshot, request, about=about, cache=memory)
+        memory = self.memory(resolved, request)
+        ids = lookup_entities(memory, resolved.plan, resolved.snapshot, request, about=about, memory=memory)
         return self._lookup(resolved, ids)
 
     async def subjects(self, request: SubjectsRequest, *, about: int) -> Lookup:
         """Ids of subjects, as in ``entities``. Raises as ``engine.lookup.subjects``."""
         resolved = await self._resolver.resolve(request.tenant, request.snap_token, request.schema_version)
-        memory = self._local.memory_of(resolved, request.tenant, request.context)
-        ids = lookup_subjects(self._reader, resolved.plan, resolved.snapshot, request, about=about, cache=memory)
+        memory = self.memory(resolved, request)
+        ids = lookup_subjects(memory, resolved.plan, resolved.snapshot, request, about=about, memory=memory)
         return self._lookup(resolved, ids)
+
+    def memory(self, resolved: ResolvedRequest, request: R) -> RequestMemory:
+        """The facts and cached sub-checks for evaluating a request on this node."""
+        return self._evaluator.memory(resolved, scope_of(request.tenant, resolved, request.context.digest))
 
     def _lookup(self, resolved: ResolvedRequest, ids: AsyncGenerator[str]) -> Lookup:
         return Lookup(encode_snap_token(resolved.snapshot, self._mark), resolved.schema_version, ids)
@@ -166,6 +224,10 @@ class Invoker:
         """See ``SnapshotResolver.resolve``. Raises InvalidRequest for a token of another store."""
         self._ensure_ours(snap_token)
         return await self._resolver.resolve(tenant, snap_token, schema_version)
+
+    async def locator(self, tenant: str) -> Callable[[str], Location]:
+        """See ``SnapshotResolver.locator``."""
+        return await self._resolver.locator(tenant)
 
     def _ensure_ours(self, snap_token: str) -> None:
         if snap_token and not is_of_store(snap_token, self._mark, accepts_short=True):
@@ -182,3 +244,8 @@ class Invoker:
     async def plan_for_write(self, tenant: str, schema_version: str) -> Plan:
         """See ``SnapshotResolver.plan_for_write``."""
         return await self._resolver.plan_for_write(tenant, schema_version)
+
+
+def _without_token(request: R) -> R:
+    note_token_replaced()
+    return replace(request, snap_token="")

@@ -8,13 +8,10 @@ many parts leave half of the questions where they are, and a change of members m
 
 from __future__ import annotations
 
-from collections.abc import Callable
-from functools import cache
 from typing import Protocol
 
 from ringward.cluster.hashring.ring import Ring, position_of
-from ringward.cluster.invoker.cache import CacheKey, entity_of, subject_of, tenant_of
-from ringward.cluster.invoker.subject_spread import EVERYWHERE, SubjectSpread
+from ringward.cluster.invoker.subject_spread import SubjectSpread
 from ringward.model.check import Question
 from ringward.model.tuples import EntityRef, SubjectRef
 
@@ -50,29 +47,6 @@ class Placement:
     def owner(self, tenant: str, question: Question, ring: Ring) -> str:
         """The address of the member of a ring that owns a question."""
         return self._owner(routing_key(tenant, question.subject), question.entity, ring)
-
-    def needed_by(self, newcomer: str, *, giver: str, before: Ring, after: Ring) -> Callable[[CacheKey], bool]:
-        """Tells which answers in the cache of one node another one needs that joins; both are given by address.
-
-        These are the answers to questions that the newcomer will own. Sub-checks are answered where the question is, so
-        of a divided subject it also needs those found by the giver, if it will own any part. They are recognised by
-        having another owner than the giver.
-        """
-
-        @cache
-        def will_own_a_part(subject: bytes) -> bool:
-            parts = self._parts(subject, after)
-            return parts == EVERYWHERE or newcomer in {_owner_of_part(after, subject, part) for part in range(parts)}
-
-        def is_needed(key: CacheKey) -> bool:
-            subject, entity = routing_key(tenant_of(key), subject_of(key)), entity_of(key)
-            if self._owner(subject, entity, after) == newcomer:
-                return True
-            if self._parts(subject, after) == 1 or self._owner(subject, entity, before) == giver:
-                return False
-            return will_own_a_part(subject)
-
-        return is_needed
 
     def _owner(self, subject: bytes, entity: EntityRef, ring: Ring) -> str:
         return _owner_of_part(ring, subject, _part_of(entity, self._parts(subject, ring)))

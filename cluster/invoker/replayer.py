@@ -2,27 +2,32 @@
 
 from __future__ import annotations
 
-import asyncio
-from collections import defaultdict
-from collections.abc import Collection, Mapping, Sequence
+from collections.abc import Collection, Sequence
+from contextlib import suppress
 from dataclasses import dataclass
+from hashlib import sha256
 from typing import NamedTuple
 
 from cachetools import LRUCache
 
-from ringward.cluster.invoker.dated_checks import DatedCheck, DatedChecks, DatedReader, Moment, all_results
 from ringward.cluster.invoker.invoker import Invoker
+from ringward.cluster.invoker.snapshot_resolver import ResolvedRequest
+from ringward.cluster.task_group import all_results
+from ringward.engine.check.check import check
 from ringward.engine.explain.explain import explain
 from ringward.engine.plan import Plan
 from ringward.engine.thread_jobs import ThreadJobs
 from ringward.model.check import CheckRequest, Context, Question, Verdict
-from ringward.model.errors import AuthzError, InvalidRequest, LimitExceeded, NotFound
+from ringward.model.errors import AuthzError, InvalidRequest, LimitExceeded, NotFound, SnapshotExpired
 from ringward.model.explanation import ExplainRequest
-from ringward.model.snapshot import Snapshot, decode_snap_token, is_of_store
+from ringward.model.snapshot import is_of_store
 from ringward.schema.compiler import compile_schema
 
 _MOST_CANDIDATES = 8  # plans of schemas that are not stored
-_REASONS_AT_ONCE = 16
+_CHECKS_AT_ONCE = 32
+
+_Plans = dict[str, tuple[str, Plan] | NotFound]
+"""By recorded version: the name and plan of the schema to answer under."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -49,19 +54,10 @@ class ReplayedCheck(NamedTuple):
     sentence: str = ""
 
 
-class _Answer(NamedTuple):
-    """The outcome of a check, and where it was found."""
-
-    outcome: Verdict | AuthzError
-    snapshot: Snapshot
-    is_at_present: bool
-
-
 class Replayer:
-    """Replays recorded checks over one store."""
+    """Replays recorded checks on this node. The tenant index has older row versions, so most need no read."""
 
-    def __init__(self, store: DatedReader, invoker: Invoker, *, mark: int) -> None:
-        self._store = store
+    def __init__(self, invoker: Invoker, *, mark: int) -> None:
         self._invoker = invoker
         self._mark = mark
         self._candidates: LRUCache[str, Plan] = LRUCache(_MOST_CANDIDATES)
@@ -78,77 +74,56 @@ class Replayer:
         Each check is answered at its own moment while that can be read, otherwise at the newest state, which is the
         same for all. explains: whether to tell the reasons of answers that differ. Raises InvalidSchema for the text.
         """
-        tokens = [self._readable(one.snap_token) for one in checks]
-        versions = ["" if schema else one.schema_version for one in checks]
-        plans = {"": await self._candidate(schema)} if schema else await self._plans(tenant, set(versions))
-        dated: dict[int, DatedCheck] = {}
-        found: dict[int, ReplayedCheck] = {}
-        for number, (one, version) in enumerate(zip(checks, versions, strict=True)):
-            plan = plans[version]
-            if isinstance(plan, Plan):
-                dated[number] = DatedCheck(version, plan, one.question, one.depth, one.context)
-            else:
-                found[number] = ReplayedCheck(plan, is_at_present=not tokens[number])
-        answers = await self._answers(tenant, dated, tokens)
-        differing = [number for number, answer in answers.items() if answer.outcome is not checks[number].recorded]
-        reasons = await self._reasons(tenant, dated, answers, differing) if explains else {}
-        for number, (outcome, _, is_at_present) in answers.items():
-            found[number] = ReplayedCheck(outcome, is_at_present, reasons.get(number, ""))
-        return [found[number] for number in range(len(checks))]
+        if schema:
+            name = f"unstored {sha256(schema.encode()).hexdigest()}"  # for the keys of cached sub-checks
+            plans: _Plans = dict.fromkeys((one.schema_version for one in checks), (name, await self._candidate(schema)))
+        else:
+            plans = await self._plans(tenant, {one.schema_version for one in checks})
+        locate = await self._invoker.locator(tenant)
+        present = locate("")
 
-    async def _answers(
-        self, tenant: str, checks: Mapping[int, DatedCheck], tokens: Sequence[str]
-    ) -> Mapping[int, _Answer]:
-        """The answers to all checks, by number. tokens: of all numbers; empty for the newest state."""
-        numbers_at: dict[str, list[int]] = defaultdict(list)
-        for number in checks:
-            numbers_at[tokens[number]].append(number)
-        at_present = numbers_at.pop("", [])
-        moments = [Moment(decode_snap_token(token), numbers) for token, numbers in numbers_at.items()]
-        evaluation = DatedChecks(self._store, tenant, checks)
-        outcomes = await evaluation.outcomes(moments)
-        answers: dict[int, _Answer] = {}
-        for snapshot, numbers in moments:
-            for number in numbers:
-                if number in outcomes:
-                    answers[number] = _Answer(outcomes[number], snapshot, is_at_present=False)
-                else:
-                    at_present.append(number)
-        if at_present:
-            present = await self._invoker.snapshot(tenant, "")
-            outcomes = await evaluation.outcomes([Moment(present, at_present)])
-            answers |= {number: _Answer(outcomes[number], present, is_at_present=True) for number in at_present}
-        return answers
+        async def replay_one(one: RecordedCheck) -> ReplayedCheck:
+            token, plan = self._readable(one.snap_token), plans[one.schema_version]
+            if isinstance(plan, NotFound):
+                return ReplayedCheck(plan, is_at_present=not token)
+            version, compiled = plan
+            if token:
+                with suppress(SnapshotExpired):
+                    return await self._replay_at(
+                        tenant, one, ResolvedRequest(version, compiled, *locate(token)), explains=explains
+                    )
+            replayed = await self._replay_at(
+                tenant, one, ResolvedRequest(version, compiled, *present), explains=explains
+            )
+            return replayed._replace(is_at_present=True)
 
-    async def _reasons(
-        self,
-        tenant: str,
-        checks: Mapping[int, DatedCheck],
-        answers: Mapping[int, _Answer],
-        numbers: Sequence[int],
-    ) -> Mapping[int, str]:
-        """Why some checks are answered as they are; empty where that takes too much to tell."""
-        slots = asyncio.Semaphore(_REASONS_AT_ONCE)
+        found: list[ReplayedCheck] = []
+        for start in range(0, len(checks), _CHECKS_AT_ONCE):
+            found += await all_results(map(replay_one, checks[start : start + _CHECKS_AT_ONCE]))
+        return found
 
-        async def reason(number: int) -> str:
-            _, plan, question, depth, context = checks[number]
-            if not isinstance(answers[number].outcome, Verdict):
-                return ""
-            request = ExplainRequest(CheckRequest(tenant, (question,), depth, context=context))
-            async with slots:
-                try:
-                    return (await explain(self._store, plan, answers[number].snapshot, request)).sentence
-                except LimitExceeded:
-                    return ""
+    async def _replay_at(
+        self, tenant: str, one: RecordedCheck, at: ResolvedRequest, *, explains: bool
+    ) -> ReplayedCheck:
+        request = CheckRequest(tenant, (one.question,), one.depth, context=one.context)
+        memory = self._invoker.memory(at, request)
+        try:
+            (answer,) = await check(memory, at.plan, at.snapshot, request, memory=memory)
+        except LimitExceeded as error:
+            return ReplayedCheck(error, is_at_present=False)
+        sentence = ""
+        if explains and isinstance(answer.outcome, Verdict) and answer.outcome is not one.recorded:
+            with suppress(LimitExceeded):
+                sentence = (await explain(memory, at.plan, at.snapshot, ExplainRequest(request))).sentence
+        return ReplayedCheck(answer.outcome, is_at_present=False, sentence=sentence)
 
-        return dict(zip(numbers, await all_results(map(reason, numbers)), strict=True))
-
-    async def _plans(self, tenant: str, versions: Collection[str]) -> Mapping[str, Plan | NotFound]:
+    async def _plans(self, tenant: str, versions: Collection[str]) -> _Plans:
         """The plans of stored versions, or why there is none; the empty version is the latest."""
-        plans: dict[str, Plan | NotFound] = {}
+        plans: _Plans = {}
         for version in versions:
             try:
-                plans[version] = await self._invoker.plan(tenant, version)
+                resolved = await self._invoker.resolve(tenant, "", version)
+                plans[version] = resolved.schema_version, resolved.plan
             except NotFound as error:
                 plans[version] = error
         return plans

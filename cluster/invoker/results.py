@@ -1,70 +1,59 @@
-"""The results of checks, with what makes them hold, and the two ports by which nodes exchange them."""
+"""The results of checks, the port between the stages of the pipeline, and the ports between nodes."""
 
 from __future__ import annotations
 
-from collections.abc import Sequence
-from dataclasses import dataclass
+from collections.abc import Awaitable, Callable, Sequence
 from typing import NamedTuple, Protocol
 
-from ringward.engine.check.walk import Tally
-from ringward.engine.decisions import Reason
+from ringward.cluster.invoker.snapshot_resolver import ResolvedRequest
+from ringward.engine.check.reads import Tally
+from ringward.engine.decisions import Decision, Reason
 from ringward.model.check import CheckAnswer, CheckRequest
-from ringward.model.errors import InvalidRequest, NotFound
+from ringward.model.errors import AuthzError, InvalidRequest, NotFound
 from ringward.model.snapshot import Snapshot
-
-
-@dataclass(frozen=True, slots=True)
-class Validity:
-    """Where an answer holds: at every snapshot that covers ``since`` and is covered by ``until``.
-
-    A node that knows that nothing the answer depends on was changed later may move ``until`` on. history: the one both
-    snapshots belong to, see ``storage.base.HeadUpdate``. keys: what the answer depends on, see
-    ``engine/dependencies.py``.
-    """
-
-    since: Snapshot
-    until: Snapshot
-    history: str
-    keys: Sequence[int]
-
-
-@dataclass(frozen=True, slots=True)
-class KeptAnswer:
-    """A cached answer as another node can keep it: the question's key, the depth it was found within, its validity."""
-
-    key: str
-    depth: int
-    answer: CheckAnswer
-    validity: Validity
 
 
 class CheckResults(NamedTuple):
     """Answers in the order of a request's questions, and the snapshot and schema version all of them are given at.
 
-    validity: of the answer to a single question, if it was asked for and is known. reasons: what decided each answer,
-    None where that is not known; empty if it was not wanted. cached: which answers were; empty for none. tally: what
-    the evaluation of the others took on this node. ahead: answers to the checks that will probably follow, for the peer
-    that asked.
+    reasons: what decided each answer, None where that is not known; empty if it was not wanted. cached: which answers
+    were; empty for none. tally: what the evaluation of the others took on this node. decisions: the answers with what
+    they depend on; empty for those of a peer.
     """
 
     answers: Sequence[CheckAnswer]
     snapshot: Snapshot
     schema_version: str
-    validity: Validity | None = None
     reasons: Sequence[Reason | None] = ()
     cached: Sequence[bool] = ()
     tally: Tally | None = None
-    ahead: Sequence[KeptAnswer] = ()
+    decisions: Sequence[Decision | AuthzError] = ()
 
     def reason(self, number: int = 0) -> Reason | None:
         """What decided the answer to a question; None if that is not known."""
         return self.reasons[number] if self.reasons else None
 
 
+Pending = Callable[[], Awaitable[CheckResults]]
+"""The rest of a check that has to wait for the store or a peer. Call it at most once; it holds nothing until then."""
+
+
+class Checker(Protocol):
+    """A stage of the pipeline."""
+
+    def check(self, request: CheckRequest, at: ResolvedRequest) -> CheckResults | Pending:
+        """Answer at the resolved snapshot and version: at once if possible, so that most checks need no task."""
+
+
+async def completed(results: CheckResults | Pending) -> CheckResults:
+    """Wait for the results of a stage if necessary."""
+    return results if isinstance(results, CheckResults) else await results()
+
+
 class OwnChecker(Protocol):
     """What a node answers itself, from its cache or by evaluation. It never passes a request on."""
 
-    async def answer(self, request: CheckRequest, *, wants_validity: bool) -> CheckResults:
+    async def check(self, request: CheckRequest) -> CheckResults:
         """Answer at the request's token and version, else at head and the latest. Raises AuthzError for the whole."""
 
 
@@ -79,7 +68,7 @@ OF_THE_REQUEST = (InvalidRequest, NotFound)
 class PeerChecker(Protocol):
     """The other nodes, each of which answers checks about the subjects it owns."""
 
-    async def ask(self, address: str, request: CheckRequest, *, timeout_s: float, wants_validity: bool) -> CheckResults:
+    async def ask(self, address: str, request: CheckRequest, *, timeout_s: float) -> CheckResults:
         """Have a peer answer. Raises NoAnswer, and the AuthzError the peer raised if that is about the request.
 
         Such are InvalidRequest, NotFound and SnapshotExpired. NoAnswer stands for all errors that concern the peer

@@ -6,18 +6,17 @@ answer, this node does. So owners that are gone, or about which nodes disagree, 
 
 from __future__ import annotations
 
-from contextlib import suppress
+from collections.abc import Callable
 from dataclasses import dataclass
+from functools import partial
 
-from cachetools import LRUCache
-
-from ringward.cluster.invoker.local_checker import CACHE, LocalChecker
 from ringward.cluster.invoker.placement import Placement, RingSource
 from ringward.cluster.invoker.recent_counts import RecentCounts
-from ringward.cluster.invoker.results import OF_THE_REQUEST, CheckResults, NoAnswer, PeerChecker
+from ringward.cluster.invoker.results import Checker, CheckResults, NoAnswer, PeerChecker, Pending, completed
+from ringward.cluster.invoker.snapshot_resolver import ResolvedRequest
+from ringward.cluster.invoker.stages import CACHE
 from ringward.model.check import CheckRequest, Verdict
 from ringward.model.current_call import CallStaleness, note_staleness, staleness_bound, time_left_s, wants_reasons
-from ringward.model.errors import AuthzError
 from ringward.telemetry.spans import set_attribute
 
 PATIENCE_S = 1.0
@@ -26,15 +25,14 @@ PATIENCE_S = 1.0
 Longer spares work when owners are slow under load, shorter spares callers waiting for an owner that hangs.
 """
 _HOT_AT = 4
-"""How often a question is recently passed on before its answer is kept here, too. Fewer means more copies."""
-_MOST_TENANTS = 10_000  # whose schema versions are remembered
+"""How often a question is recently passed on before it is answered and cached here. Fewer means more copies."""
 
 
 @dataclass(frozen=True, slots=True)
 class RoutingCounts:
     """What became of requests since the node started; each is in one of the first three.
 
-    owned: this node is the owner. near: another one is, and the answer was known here. passed_on: another one was
+    owned: this node is the owner. near: another one is, but the question is hot. passed_on: another one was
     asked; unanswered: how many of these it gave no answer to, so that this node did.
     """
 
@@ -49,16 +47,18 @@ class RoutedChecker:
 
     Questions asked together go together, to the owner of the first. Mostly they are about one subject, whose sub-checks
     are there. If they are about several, dividing them would take a request to each owner, and before that a snapshot
-    for all of them to answer at. me: the address of this node.
+    for all of them to answer at. me: the address of this node. clock: that of the head tracker.
     """
 
-    def __init__(self, local: LocalChecker, owners: PeerChecker, rings: RingSource, me: str) -> None:
+    def __init__(
+        self, local: Checker, owners: PeerChecker, rings: RingSource, me: str, clock: Callable[[], float]
+    ) -> None:
         self.placement = Placement(rings)
         self._local = local
         self._owners = owners
         self._me = me
         self._passed_on_recently = RecentCounts[int]()
-        self._latest_versions: LRUCache[str, str] = LRUCache(_MOST_TENANTS)
+        self._clock = clock
         self._owned = self._near = self._passed_on = self._unanswered = 0
 
     @property
@@ -66,61 +66,40 @@ class RoutedChecker:
         """The figures at this moment."""
         return RoutingCounts(self._owned, self._near, self._passed_on, self._unanswered)
 
-    async def answer(self, request: CheckRequest) -> CheckResults:
-        """Answer at the request's token and version, else at head and the latest. Raises as ``LocalChecker.answer``."""
+    def check(self, request: CheckRequest, at: ResolvedRequest) -> CheckResults | Pending:
+        """See ``Checker``."""
         owner = self.placement.place(request.tenant, request.questions[0])
         if owner == self._me:
             self._owned += 1
-            return await self._local.answer(request)
-        if (known := await self._known_here(request)) is not None:
+            return self._local.check(request, at)
+        if len(request.questions) == 1 and self._is_hot(request):
             self._near += 1
+            results = self._local.check(request, at)
             set_attribute(CACHE, "near")
-            return known
+            return results
         self._passed_on += 1
-        try:
-            results = await self._ask(owner, request)
-        except NoAnswer:
-            self._unanswered += 1
-            return await self._local.answer(request)
-        if wants_reasons() and _lacks_reasons(results):  # the peer runs an older release
-            return await self._local.answer(request)
-        return results
+        return partial(self._forward, owner, request, at)
 
-    def count_known_here(self, request: CheckRequest) -> None:
-        """Note a request that was answered from this node's cache without ``answer``."""
+    def count_replayed(self, request: CheckRequest) -> None:
+        """Count a request whose response was sent again without ``check``."""
         if self.placement.place(request.tenant, request.questions[0]) == self._me:
             self._owned += 1
         else:
             self._near += 1
 
-    async def _known_here(self, request: CheckRequest) -> CheckResults | None:
-        """The answer in this node's cache; None also if the head cannot be read, since the owner may be better off."""
-        version = request.schema_version or self._latest_versions.get(request.tenant, "")
-        if len(request.questions) > 1 or not self._local.may_recall(request, version):
-            return None
+    async def _forward(self, owner: str, request: CheckRequest, at: ResolvedRequest) -> CheckResults:
+        asked_at = self._clock()
         try:
-            with CallStaleness(staleness_bound()) as staleness:  # of no account unless the answer is known
-                recalled = await self._local.recall(request)
-        except AuthzError as error:
-            if isinstance(error, OF_THE_REQUEST):
-                raise
-            return None
-        if recalled is not None:
-            note_staleness(staleness.age_s)
-        return recalled
-
-    async def _ask(self, owner: str, request: CheckRequest) -> CheckResults:
-        """The owner's answer, which is kept here, too, if the question is hot. Raises NoAnswer."""
-        is_hot = len(request.questions) == 1 and self._is_hot(request)
-        results = await self._owners.ask(owner, request, timeout_s=_patience_s(), wants_validity=is_hot)
-        if not request.schema_version:
-            self._latest_versions[request.tenant] = results.schema_version
-        if results.ahead:
-            self._local.adopt_ahead(request, results)
-        if results.validity is not None:
-            # The answer is right whether or not it can be kept, and a head used for keeping it makes it no older.
-            with suppress(AuthzError), CallStaleness(staleness_bound()):
-                await self._local.adopt(request, results)
+            with CallStaleness(staleness_bound()) as staleness:
+                results = await self._owners.ask(owner, request, timeout_s=_patience_s())
+        except NoAnswer:
+            self._unanswered += 1
+            return await completed(self._local.check(request, at))
+        age_s = staleness.age_s
+        may_miss_own_write = age_s is not None and at.tenant is not None and asked_at - age_s < at.tenant.written_at
+        if may_miss_own_write or (wants_reasons() and _lacks_reasons(results)):  # the first release sends no reasons
+            return await completed(self._local.check(request, at))
+        note_staleness(age_s)
         return results
 
     def _is_hot(self, request: CheckRequest) -> bool:

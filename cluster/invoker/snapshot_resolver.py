@@ -1,136 +1,178 @@
-"""Resolves the snapshot and the schema version at which a request is answered."""
+"""Resolves the snapshot and the schema version at which a request is answered: the first stage of the pipeline."""
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable
+from collections.abc import Callable
 from dataclasses import dataclass
-from typing import TypeVar
+from functools import lru_cache
+from math import inf
 
-from ringward.cluster.invoker.head_tracker import HeadTracker
-from ringward.cluster.invoker.invalidation_log import InvalidationLog
+from ringward.cluster.invoker.head_tracker import HeadTracker, TenantHead
 from ringward.engine.plan import Plan, SchemaCatalog
-from ringward.model.check import CheckRequest
-from ringward.model.current_call import EXACT, staleness_bound
-from ringward.model.errors import ErrorCode, NotFound
-from ringward.model.snapshot import Snapshot, decode_snap_token
+from ringward.model.current_call import EXACT, note_staleness, staleness_bound
+from ringward.model.errors import ErrorCode, NotFound, SnapshotExpired, Unavailable
+from ringward.model.snapshot import Snapshot, decode_snap_token, is_of_store
 from ringward.storage.base import Head
+from ringward.telemetry.spans import SpanKind, child_span
 
-T = TypeVar("T")
+_MAX_CACHED_TOKEN = 200  # characters
 
-_MOST_IDS_COMPARED = 1_000
-"""How many transactions in progress a snap token may name for cached answers to be used: each is compared with all."""
+Location = tuple[Snapshot, TenantHead | None, int | None]
+"""The snapshot, tenant and step of a ``ResolvedRequest``."""
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(slots=True)
 class ResolvedRequest:
-    """The snapshot and schema that a request is answered at; resolved once, and used by everything below.
+    """The snapshot and schema of a request; resolved once.
 
-    invalidations: the tenant's log, with a head read for this request, or as old as the call accepts. The head covers
-    the snapshot, unless the token is of another database. None if the request named a token and no head was read for
-    it: it is then unknown whether the token belongs to the history of the log, and no cached answer may be used. None
-    also for a token that names very many transactions, or some beyond the head: their ids may be used again.
+    tenant: None if the snapshot may be of another history, so that only the store can answer. step: of the tenant's
+    invalidation log, whose data the snapshot shows; None for an older snapshot. scope: of its cache keys, if computed.
     """
 
-    snapshot: Snapshot
     schema_version: str
     plan: Plan
-    invalidations: InvalidationLog | None
+    snapshot: Snapshot
+    tenant: TenantHead | None = None
+    step: int | None = None
+    scope: str = ""
 
 
 class SnapshotResolver:
-    """Resolves snap tokens and schema versions.
+    """Resolves snap tokens and schema versions. mark: see ``Storage.mark``. is_in_memory: whether a tenant is loaded.
 
-    Heads are read after the call, so they see all acknowledged writes, unless the call accepts older ones
-    (``model/current_call.py``).
+    requests: how many needed a head. reused, reused_in_outage: how many of these accepted an older one.
     """
 
-    def __init__(self, heads: HeadTracker, catalog: SchemaCatalog) -> None:
+    def __init__(
+        self, heads: HeadTracker, catalog: SchemaCatalog, *, mark: int, is_in_memory: Callable[[TenantHead], object]
+    ) -> None:
         self.heads = heads
+        self.mark = mark
+        self.requests = self.reused = self.reused_in_outage = 0
         self._catalog = catalog
+        self._is_in_memory = is_in_memory
 
-    async def resolve(self, tenant: str, snap_token: str, schema_version: str) -> ResolvedRequest:
+    def resolve_now(self, name: str, snap_token: str, schema_version: str, arrived: float) -> ResolvedRequest | None:
+        """The result of ``resolve`` if it needs no read. Raises as ``resolve``."""
+        tenant = self.heads.accepted(name, arrived)
+        if tenant is None:
+            return None
+        is_fresh = tenant.reading.read_at > arrived
+        version = schema_version or tenant.schema_version
+        plan = self._catalog.peek(name, version, tenant.log)
+        if plan is None or (snap_token and not is_fresh):
+            return None
+        token = self.parse_token(snap_token)[0] if snap_token else None
+        snapshot, known, step = self._locate(tenant, token, is_fresh=is_fresh)
+        return ResolvedRequest(version, plan, snapshot, known, step)
+
+    async def resolve(self, name: str, snap_token: str, schema_version: str) -> ResolvedRequest:
         """The snapshot of the token, or head if it is empty; the plan of the version, or of the latest.
 
-        Raises InvalidRequest for a malformed token, NotFound (SCHEMA_NOT_FOUND) if there is no such schema, and as
-        ``HeadSource.head_since``.
+        Raises InvalidRequest for a malformed token, SnapshotExpired, NotFound (SCHEMA_NOT_FOUND), and as
+        ``VersionReader.read_head``.
         """
-        snapshot = decode_snap_token(snap_token) if snap_token else None
-        if snapshot and schema_version:
-            self.heads.spare_writer()
-            await self._notice_deletion(tenant, schema_version, snapshot)
-            return ResolvedRequest(snapshot, schema_version, await self._plan_of(tenant, schema_version), None)
-        known = await self.heads.known_head(tenant, is_pinned=snapshot is not None)
-        version = schema_version or latest_version(tenant, known.log.head)
-        plan = await self._catalog.plan(tenant, version, known.log.incarnation)
-        if snapshot is None:
-            return ResolvedRequest(known.snapshot, version, plan, known.log)
-        may_cache = known.is_new and len(snapshot.in_progress) <= _MOST_IDS_COMPARED and known.snapshot.covers(snapshot)
-        return ResolvedRequest(snapshot, version, plan, known.log if may_cache else None)
+        token = self.parse_token(snap_token)[0] if snap_token else None
+        try:
+            tenant, is_fresh = await self._tenant(name, has_token=token is not None)
+        except Unavailable:
+            if token is None or not schema_version:
+                raise
+            self._spare_writer()  # the request needs no head, and a replica may answer it
+            return ResolvedRequest(schema_version, await self.plan(name, schema_version), token)
+        snapshot, known, step = self._locate(tenant, token, is_fresh=is_fresh)
+        version = schema_version or latest_version(name, tenant)
+        return ResolvedRequest(version, await self._catalog.plan(name, version, tenant.log), snapshot, known, step)
 
-    async def resolve_at_known_head(self, request: CheckRequest) -> ResolvedRequest | None:
-        """The request at the newest head known, without reading one; None if that cannot do, or there is none."""
-        log = self.heads.known(request.tenant)
-        if log is None or request.snap_token or staleness_bound() != EXACT:
-            return None
-        head = log.head
-        version = request.schema_version or head.schema_version
-        if not version:
-            return None
-        plan = await self._catalog.plan(request.tenant, version, log.incarnation)
-        return ResolvedRequest(head.snapshot, version, plan, log)
-
-    def despite_outage(self, work: Callable[[], Awaitable[T]]) -> Awaitable[T]:
-        """See ``HeadTracker.despite_outage``."""
-        return self.heads.despite_outage(work)
-
-    async def snapshot(self, tenant: str, snap_token: str) -> Snapshot:
-        """The snapshot of the token, or head, as in ``resolve``."""
+    async def snapshot(self, name: str, snap_token: str) -> Snapshot:
+        """The snapshot of the token, or head, for reading from the store."""
         if snap_token:
-            self.heads.spare_writer()
+            self._spare_writer()
             return decode_snap_token(snap_token)
-        if staleness_bound() == EXACT:
-            return (await self.heads.head(tenant)).snapshot
-        return (await self.heads.known_head(tenant)).snapshot
+        tenant, is_fresh = await self._tenant(name, has_token=False)
+        self.requests += 1
+        return tenant.reading.head.snapshot if is_fresh else self._stale_snapshot(tenant, reads_store=True)
 
-    async def plan(self, tenant: str, schema_version: str) -> Plan:
-        """The plan of the version, or of the latest when it is called: what is written is held to no older one."""
-        version = schema_version or latest_version(tenant, await self.heads.head(tenant))
-        return await self._plan_of(tenant, version)
+    async def locator(self, name: str) -> Callable[[str], Location]:
+        """Read the head, and return a function that resolves many tokens by it. That raises SnapshotExpired."""
+        (tenant,) = await self.heads.read([name])
+        return lambda token: self._locate(tenant, self.parse_token(token)[0] if token else None, is_fresh=True)
 
-    async def plan_for_write(self, tenant: str, schema_version: str) -> Plan:
-        """As ``plan``, but never of a version that was deleted with its tenant, by whichever node.
+    def parse_token(self, snap_token: str) -> tuple[Snapshot, bool]:
+        """The snapshot of a token, and whether this store issued it. Raises InvalidRequest if it is malformed."""
+        return (_parse if len(snap_token) <= _MAX_CACHED_TOKEN else _parse.__wrapped__)(snap_token, self.mark)
 
-        A version that is the latest now has not been; of others the store tells.
+    async def plan(self, name: str, schema_version: str) -> Plan:
+        """The plan of the version, or of the latest at the time of the call."""
+        if not schema_version:
+            return await self.plan_for_write(name, "")
+        tenant = self.heads.known(name)
+        return await self._catalog.plan(name, schema_version, tenant.log if tenant else None)
+
+    async def plan_for_write(self, name: str, schema_version: str) -> Plan:
+        """As ``plan``, but never of a version that was deleted with its tenant, by whichever node."""
+        self.requests += 1
+        (tenant,) = await self.heads.read([name])
+        return await self._catalog.plan(name, schema_version or latest_version(name, tenant), tenant.log)
+
+    def forget(self, name: str) -> None:
+        """Drop the plans of a tenant that was deleted."""
+        self._catalog.forget(name)
+
+    async def _tenant(self, name: str, *, has_token: bool) -> tuple[TenantHead, bool]:
+        """The tenant, and whether its head was read after the call arrived.
+
+        With a token an older head is used in an outage only: the token may be of a history that began since.
         """
-        head = await self.heads.head(tenant)
-        version = schema_version or latest_version(tenant, head)
-        known = self.heads.known(tenant)
-        return await self._catalog.plan(
-            tenant, version, known.incarnation if known else None, must_still_exist=version != head.schema_version
-        )
+        tenant = self.heads.accepted(name, inf)
+        if tenant is not None and not has_token:
+            return tenant, False
+        with child_span("storage.head", SpanKind.CLIENT):
+            read = await self.heads.read_unless_lost([name])
+        tenant = read[0] if read else self.heads.known(name)
+        assert tenant is not None, "only a known head spares the read"
+        return tenant, read is not None
 
-    def forget(self, tenant: str) -> None:
-        """Drop what is kept of the schemas of a tenant that was deleted."""
-        self._catalog.forget(tenant)
+    def _locate(self, tenant: TenantHead, token: Snapshot | None, *, is_fresh: bool) -> Location:
+        head, tenant.used_at = tenant.reading.head, tenant.reading.read_at
+        self.requests += 1
+        if not is_fresh:
+            snapshot = self._stale_snapshot(tenant, reads_store=token is None and not self._is_in_memory(tenant))
+        elif token is None:
+            return head.snapshot, tenant, tenant.log.step
+        if token is not None:
+            if not is_fresh or not head.snapshot.covers(token):
+                return token, None, None
+            snapshot = token
+        if not snapshot.covers(head.horizon) or (tenant.deleted_by and not snapshot.sees(tenant.deleted_by)):
+            cause = "the tenant was deleted since" if snapshot.covers(head.horizon) else "its state has been collected"
+            raise SnapshotExpired(f"the snap token for transaction {snapshot.xmax - 1} is too old: {cause}")
+        return snapshot, tenant, tenant.log.step if snapshot.covers(tenant.changed_at) else None
 
-    async def _notice_deletion(self, tenant: str, version: str, snapshot: Snapshot) -> None:
-        """Read the head if the tenant may have been deleted, with this version, before a snapshot newer than known."""
-        known = self.heads.known(tenant)
-        if (
-            self._catalog.has(tenant, version)
-            and not (known and known.head.snapshot.covers(snapshot))
-            and not self.heads.is_writer_lost
-        ):
-            await self.heads.latest(tenant)
+    def _stale_snapshot(self, tenant: TenantHead, *, reads_store: bool) -> Snapshot:
+        """A known head that the call accepts; notes its age."""
+        reading = self.heads.shown_by_replica(tenant) if reads_store else tenant.reading
+        bound, is_lost = staleness_bound(), self.heads.outage.is_lost
+        age_s = min(self.heads.now() - reading.read_at, max(bound) if is_lost else bound.usual_s)
+        if bound.usual_s and age_s <= bound.usual_s:
+            self.reused += 1
+        else:
+            self.reused_in_outage += 1
+        note_staleness(age_s, is_writer_lost=is_lost)
+        return reading.head.snapshot
 
-    def _plan_of(self, tenant: str, version: str) -> Awaitable[Plan]:
-        """The plan of a version. That its tenant was deleted by another node is known once a head has been read."""
-        known = self.heads.known(tenant)
-        return self._catalog.plan(tenant, version, known.incarnation if known else None)
+    def _spare_writer(self) -> None:
+        if self.heads.outage.is_lost and staleness_bound() != EXACT:
+            note_staleness(None, is_writer_lost=True)
 
 
-def latest_version(tenant: str, head: Head) -> str:
+def latest_version(tenant: str, head: Head | TenantHead) -> str:
     """The tenant's latest schema version. Raises NotFound (SCHEMA_NOT_FOUND) if it never wrote one."""
     if not head.schema_version:
         raise NotFound(f"tenant {tenant!r} has no schema", ErrorCode.SCHEMA_NOT_FOUND)
     return head.schema_version
+
+
+@lru_cache(4_096)
+def _parse(snap_token: str, mark: int) -> tuple[Snapshot, bool]:
+    return decode_snap_token(snap_token), is_of_store(snap_token, mark)

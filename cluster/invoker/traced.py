@@ -30,23 +30,19 @@ class TracedPeerChecker:
     def __repr__(self) -> str:
         return f"<TracedPeerChecker of {self._owners!r}>"
 
-    def ask(
-        self, address: str, request: CheckRequest, *, timeout_s: float, wants_validity: bool
-    ) -> Coroutine[Any, Any, CheckResults]:
+    def ask(self, address: str, request: CheckRequest, *, timeout_s: float) -> Coroutine[Any, Any, CheckResults]:
         """See ``PeerChecker``."""
         if current_span() is None:
-            return self._owners.ask(address, request, timeout_s=timeout_s, wants_validity=wants_validity)
-        return self._ask(address, request, timeout_s, wants_validity=wants_validity)
+            return self._owners.ask(address, request, timeout_s=timeout_s)
+        return self._ask(address, request, timeout_s)
 
-    async def _ask(
-        self, address: str, request: CheckRequest, timeout_s: float, *, wants_validity: bool
-    ) -> CheckResults:
+    async def _ask(self, address: str, request: CheckRequest, timeout_s: float) -> CheckResults:
         with child_span("peer.ask", SpanKind.CLIENT) as span:
             assert span, "only what is traced comes here"
             span.set_attribute("network.peer.address", address)
             span.set_attribute("ringward.questions", len(request.questions))
             try:
-                answered = await self._owners.ask(address, request, timeout_s=timeout_s, wants_validity=wants_validity)
+                answered = await self._owners.ask(address, request, timeout_s=timeout_s)
             except NoAnswer as reason:
                 span.set_attribute("ringward.outcome", "no answer")
                 span.set_error(str(reason))
@@ -66,10 +62,10 @@ class TracedOwnChecker:
     def __repr__(self) -> str:
         return f"<TracedOwnChecker of {self._own!r}>"
 
-    def answer(self, request: CheckRequest, *, wants_validity: bool) -> Coroutine[Any, Any, CheckResults]:
+    def check(self, request: CheckRequest) -> Coroutine[Any, Any, CheckResults]:
         """See ``OwnChecker``."""
         call = current_call()
-        answer = self._own.answer(request, wants_validity=wants_validity)
+        answer = self._own.check(request)
         if call is None or not call.traceparent:
             return answer
         return self._answer(answer, self._traces.resume("peer.answer", call.traceparent, tracestate=call.tracestate))

@@ -1,48 +1,50 @@
-"""Copies hot answers to a node that joins: those for the keys it will own, from the nodes that own them now.
-
-Answers are sent with their validity, so they stay exact on the new node, however old they are by then.
-"""
+"""Warms up a node that joins: it evaluates the hottest questions that it will own, which also loads their tenants."""
 
 from __future__ import annotations
 
 import asyncio
 from collections.abc import Callable, Sequence
+from contextlib import suppress
 from heapq import nlargest
+from operator import itemgetter
 
-from ringward.cluster.invoker.cache import AnswerCache, CacheEntry, CacheKey, tenant_of
-from ringward.cluster.invoker.head_tracker import HeadTracker
-from ringward.cluster.invoker.invalidation_log import InvalidationLog
-from ringward.cluster.invoker.results import KeptAnswer
+from ringward.cluster.invoker.cache import AnswerCache, request_of
+from ringward.cluster.invoker.invoker import Invoker
+from ringward.cluster.invoker.results import OF_THE_REQUEST
+from ringward.cluster.task_group import all_results
+from ringward.model.check import CheckRequest
 
-_KEYS_PER_TURN = 100  # looked at between two turns of the loop; some 5 µs each
+_KEYS_PER_TURN = 100  # some 10 µs each
+_CHECKS_AT_ONCE = 50
 
 
 class WarmUp:
-    """Gives and takes answers of one node's cache. given and taken: how many so far."""
+    """Gives and takes hot questions. invoker: answers on this node. given and taken: how many so far."""
 
-    def __init__(self, cache: AnswerCache, heads: HeadTracker) -> None:
+    def __init__(self, cache: AnswerCache, invoker: Invoker) -> None:
         self.given = self.taken = 0
         self._cache = cache
-        self._heads = heads
+        self._invoker = invoker
 
-    async def hottest(self, is_wanted: Callable[[CacheKey], bool], most: int) -> Sequence[KeptAnswer]:
-        """Of the answers that still hold, those to wanted keys that were given most often, at most so many."""
-        found: list[tuple[CacheKey, CacheEntry]] = []
-        keys = self._cache.keys()
-        for start in range(0, len(keys), _KEYS_PER_TURN):
-            wanted = (key for key in keys[start : start + _KEYS_PER_TURN] if is_wanted(key))
-            found += [(key, entry) for key in wanted if (entry := self._cache.look_at(key)) and entry.holds_now()]
-            await asyncio.sleep(0)
-        hottest = nlargest(most, found, key=lambda item: item[1].times_given)
+    async def hottest(self, is_wanted: Callable[[CheckRequest], bool], most: int) -> Sequence[CheckRequest]:
+        """The wanted questions with the most cache hits, one in each request."""
+        found: list[tuple[int, CheckRequest]] = []
+        for number, key in enumerate(list(self._cache.answers)):
+            entry = self._cache.answers.get(key)
+            if entry and (request := request_of(key, entry.decision.levels)) and is_wanted(request):
+                found.append((entry.hits, request))
+            if number % _KEYS_PER_TURN == 0:
+                await asyncio.sleep(0)
+        hottest = [request for _, request in nlargest(most, found, key=itemgetter(0))]
         self.given += len(hottest)
-        return [entry.for_peer(key) for key, entry in hottest]
+        return hottest
 
-    async def take_over(self, answers: Sequence[KeptAnswer]) -> None:
-        """Keep the answers of another node. Raises as ``HeadTracker.latest``."""
-        self.taken += len(answers)
-        invalidation_logs: dict[str, InvalidationLog] = {}
-        for answer in answers:
-            tenant = tenant_of(answer.key)
-            if (invalidations := invalidation_logs.get(tenant)) is None:
-                invalidations = invalidation_logs[tenant] = await self._heads.latest(tenant)
-            self._cache.adopt(answer, invalidations)
+    async def take_over(self, requests: Sequence[CheckRequest]) -> None:
+        """Evaluate and cache the questions of another node. Raises the errors of the store."""
+        for start in range(0, len(requests), _CHECKS_AT_ONCE):
+            await all_results(map(self._evaluate, requests[start : start + _CHECKS_AT_ONCE]))
+
+    async def _evaluate(self, request: CheckRequest) -> None:
+        with suppress(*OF_THE_REQUEST):  # its schema version may be gone
+            await self._invoker.check(request)
+            self.taken += 1

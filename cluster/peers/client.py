@@ -10,12 +10,13 @@ from contextlib import asynccontextmanager
 from google.protobuf.message import DecodeError
 from grpc import StatusCode
 
-from ringward.cluster.invoker.results import KeptAnswer, NoAnswer
+from ringward.cluster.invoker.results import NoAnswer
 from ringward.cluster.member import Member
 from ringward.cluster.peers.handshake import Handshake, HandshakeResult
 from ringward.cluster.peers.node_info import CARD, CONVERSE, WARM, NodeInfo, PeerRefused, node_info_from_proto
 from ringward.cluster.peers.settings import PeerSettings
-from ringward.cluster.peers.wire_answers import kept_from_proto
+from ringward.cluster.peers.wire_answers import hot_question_from_proto
+from ringward.model.check import CheckRequest
 from ringward.proto.dispatch.v1 import dispatch_pb2 as pb
 from ringward.transport.calls import BidiStream, Client, ClientCall, StatusError
 
@@ -57,13 +58,13 @@ class PeerClient:
         async with self._in_time(address, extra_s), self._call(address, method, message) as (call, _):
             return await _only_message(call, address)
 
-    async def fetch_hot_entries(self, address: str, me: Member, most: int) -> AsyncGenerator[Sequence[KeptAnswer]]:
+    async def fetch_hot_entries(self, address: str, me: Member, most: int) -> AsyncGenerator[Sequence[CheckRequest]]:
         """The most used cached answers of a peer that this node will own, in parts. Close the iterator."""
         wanted = pb.WarmRequest(address=me.address, zone=me.zone, weight=me.weight, most=most)
         async with self._call(address, WARM, wanted.SerializeToString()) as (call, _):
             while (raw := await call.next()) is not None:
                 try:
-                    entries = [kept_from_proto(kept) for kept in pb.WarmAnswers.FromString(raw).answers]
+                    entries = list(filter(None, map(hot_question_from_proto, pb.WarmAnswers.FromString(raw).answers)))
                 except (DecodeError, ValueError) as error:
                     raise NoAnswer(f"{address} has sent answers that cannot be read") from error
                 yield entries

@@ -110,11 +110,11 @@ class Peer:
             given_up=self._given_up,
         )
 
-    async def ask(self, request: CheckRequest, *, timeout_s: float, wants_validity: bool) -> CheckResults:
+    async def ask(self, request: CheckRequest, *, timeout_s: float) -> CheckResults:
         """See ``PeerChecker.ask``."""
         stream = self._admitted()
         try:
-            pending = stream.ask(_message_of(request, wants_validity=wants_validity), timeout_s)
+            pending = stream.ask(_message_of(request), timeout_s)
         except (NoAnswer, ValueError) as error:
             self._breaker.left()
             raise NoAnswer(f"{self._address} is not asked this: {error}") from error
@@ -301,9 +301,9 @@ async def _end_once_settled(stream: PeerStream, attempt: asyncio.Task[None]) -> 
     attempt.cancel()
 
 
-def _message_of(request: CheckRequest, *, wants_validity: bool) -> pb.Ask:
+def _message_of(request: CheckRequest) -> pb.Ask:
     """The message of a request, with the ids for the peer's logs and traces, and how old the answer may be."""
-    message = ask_to_proto(request, wants_validity=wants_validity)
+    message = ask_to_proto(request)
     if (call := current_call()) is not None:
         message.request_id = call.request_id
     if (span := current_span()) is not None:

@@ -56,9 +56,9 @@ class Peers:
                 self._group = None
                 self.keep_only(())
 
-    async def ask(self, address: str, request: CheckRequest, *, timeout_s: float, wants_validity: bool) -> CheckResults:
+    async def ask(self, address: str, request: CheckRequest, *, timeout_s: float) -> CheckResults:
         """See ``PeerChecker``."""
-        return await self._peer(address).ask(request, timeout_s=timeout_s, wants_validity=wants_validity)
+        return await self._peer(address).ask(request, timeout_s=timeout_s)
 
     async def fetch_node_info(self, address: str) -> NodeInfo:
         """See ``PeerClient``."""

@@ -16,12 +16,10 @@ from typing import NamedTuple
 
 import structlog
 
-from ringward.cluster.invoker.local_checker import BatchKey, CachedChecks
 from ringward.cluster.invoker.results import CheckResults, OwnChecker
 from ringward.cluster.peers.settings import WORD_WITHIN_S, PeerSettings
 from ringward.cluster.peers.wire_answers import answer_to_proto
 from ringward.cluster.peers.wire_requests import request_from_proto
-from ringward.model.check import CheckRequest
 from ringward.model.current_call import CallStaleness, CurrentCall, StalenessBound, set_call, set_wants_reasons
 from ringward.model.errors import AuthzError, LimitExceeded, Unavailable
 from ringward.proto.dispatch.v1 import dispatch_pb2 as pb
@@ -37,9 +35,6 @@ class _Running(NamedTuple):
     timer: asyncio.TimerHandle
 
 
-_Batch = list[tuple[pb.Ask, CheckRequest]]
-
-
 class _Ready(NamedTuple):
     message: pb.Answer
     size_bytes: int
@@ -48,7 +43,6 @@ class _Ready(NamedTuple):
 class PeerRequestHandler:
     """Answers one peer. frames: of its stream. on_leave: called when the peer announces its leave.
 
-    cached: looks up checks that arrive together; without it each check goes to ``own``.
     answered: how many checks were answered, also with an error, while the peer still waited.
     """
 
@@ -58,10 +52,7 @@ class PeerRequestHandler:
         frames: BidiStream,
         settings: PeerSettings,
         on_leave: Callable[[], None],
-        cached: CachedChecks | None = None,
     ) -> None:
-        self._cached = cached
-        self._batches: set[asyncio.Task[None]] = set()
         self._own = own
         self._frames = frames
         self._settings = settings
@@ -97,8 +88,6 @@ class PeerRequestHandler:
                 receiving.cancel()
                 for ask_id in tuple(self._running):
                     self._drop(ask_id)
-                for task in self._batches:
-                    task.cancel()
         except ExceptionGroup as broken:
             raise broken.exceptions[0] from None
 
@@ -119,63 +108,21 @@ class PeerRequestHandler:
         self._frames_taken += 1
         for ask_id in frame.cancellations:
             self._drop(ask_id)
-        batches: dict[BatchKey, _Batch] = {}
         for ask in frame.asks:
-            self._start(ask, group, batches)
-        for shared, asks in batches.items():
-            task = group.create_task(self._answer_batch(shared, asks, group))
-            self._batches.add(task)
-            task.add_done_callback(self._batches.discard)
+            self._start(ask, group)
         if frame.farewell:
             self._on_leave()
         if self._acknowledgement_timer is None:
             self._acknowledgement_timer = self._loop.call_later(WORD_WITHIN_S, self._acknowledge)
 
-    def _start(self, ask: pb.Ask, group: asyncio.TaskGroup, batches: dict[BatchKey, _Batch]) -> None:
+    def _start(self, ask: pb.Ask, group: asyncio.TaskGroup) -> None:
         if self._is_leaving:
             self._put(ask.id, Unavailable("this node is leaving the cluster"))
         elif len(self._running) + len(self._ready) >= self._settings.most_asks:
             self._put(ask.id, LimitExceeded(f"{self._settings.most_asks} asks are in flight already"))
         else:
             timer = self._loop.call_later(ask.timeout_ms / 1000, self._drop, ask.id)
-            request = self._cacheable(ask)
-            if request is not None:
-                batches.setdefault(BatchKey(request.tenant, _accepted_by(ask)), []).append((ask, request))
-            self._running[ask.id] = _Running(None if request else group.create_task(self._answer(ask)), timer)
-
-    def _cacheable(self, ask: pb.Ask) -> CheckRequest | None:
-        """The request of a check if a cached answer may be enough for it, else None."""
-        if self._cached is None or ask.wants_evidence or ask.traceparent:
-            return None
-        try:
-            request = request_from_proto(ask)
-        except Exception:  # which is raised again where the check is answered alone
-            return None
-        return request if self._cached.is_simple(request) and self._cached.may_know(request) else None
-
-    async def _answer_batch(self, shared: BatchKey, asks: _Batch, group: asyncio.TaskGroup) -> None:
-        """Answer those that are cached, and start a task for each of the others."""
-        assert self._cached, "else no checks are batched"
-        staleness = CallStaleness(shared.accepted)
-        try:
-            with staleness:
-                latest = await self._cached.latest(shared.tenant, len(asks))
-        except Exception:  # as above
-            latest = None
-        for ask, request in asks:
-            if ask.id not in self._running:
-                continue  # it was given up
-            try:
-                found = None if latest is None else self._cached.find(request, latest)
-            except Exception:  # as above
-                found = None
-            if found is None or (ask.wants_reason and found.reason() is None):
-                timer = self._running[ask.id].timer
-                self._running[ask.id] = _Running(group.create_task(self._answer(ask)), timer)
-            elif ask.wants_reason:  # answers that are sent ahead have none
-                self._end(ask, found, staleness.age_s)
-            else:
-                self._end(ask, self._cached.with_answers_ahead(request, found), staleness.age_s)
+            self._running[ask.id] = _Running(group.create_task(self._answer(ask)), timer)
 
     def _drop(self, ask_id: int) -> None:
         """Cancel a check that the peer has given up, or whose time is over."""
@@ -193,7 +140,7 @@ class PeerRequestHandler:
         try:
             request = request_from_proto(ask)
             with staleness:
-                outcome = await self._own.answer(request, wants_validity=ask.wants_evidence)
+                outcome = await self._own.check(request)
         except AuthzError as error:
             outcome = error
         except Exception as error:  # the edge: a peer must not see a traceback either

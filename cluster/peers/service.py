@@ -14,8 +14,7 @@ from cachetools import TTLCache
 from google.protobuf.message import DecodeError
 from grpc import StatusCode
 
-from ringward.cluster.invoker.local_checker import CachedChecks
-from ringward.cluster.invoker.results import KeptAnswer, OwnChecker
+from ringward.cluster.invoker.results import OwnChecker
 from ringward.cluster.member import Member
 from ringward.cluster.peers.admin import ClusterAdmin, admin_methods
 from ringward.cluster.peers.handshake import Handshake, HandshakeResult, UsedProofs, WrongKey
@@ -31,7 +30,8 @@ from ringward.cluster.peers.node_info import (
 )
 from ringward.cluster.peers.request_handler import PeerRequestHandler
 from ringward.cluster.peers.settings import PeerSettings
-from ringward.cluster.peers.wire_answers import kept_to_proto
+from ringward.cluster.peers.wire_answers import hot_question_to_proto
+from ringward.model.check import CheckRequest
 from ringward.model.errors import AuthzError, InvalidRequest, LimitExceeded, NotFound
 from ringward.proto.dispatch.v1 import dispatch_pb2 as pb
 from ringward.transport.calls import SMALL_MESSAGE_BYTES, Call, Handle, Method, MethodKind, StatusError
@@ -40,7 +40,7 @@ from ringward.transport.health import CHECK_HEALTH, WATCH_HEALTH, HealthService
 
 log = structlog.get_logger(__name__)
 
-HotEntries = Callable[[Member, int], Awaitable[Sequence[KeptAnswer]]]
+HotEntries = Callable[[Member, int], Awaitable[Sequence[CheckRequest]]]
 """The most used cached answers, at most so many, that a node which joins will own."""
 
 _BY_OWN_ADDRESS = frozenset({CONVERSE, WARM})  # by the other methods nodes and people learn the address
@@ -59,11 +59,10 @@ class PeerService:
     """Answers the peers of a node.
 
     info: what the node says of itself now. on_leave: called with the address of a peer that is about to leave.
-    hot_entries: for nodes that join. admin: for ``ringward cluster``, if it is served. cached: looks up checks that
-    arrive together.
+    hot_entries: for nodes that join. admin: for ``ringward cluster``, if it is served.
     """
 
-    def __init__(  # noqa: PLR0913 - all that peers may ask for
+    def __init__(
         self,
         own: OwnChecker,
         handshake: Handshake,
@@ -73,7 +72,6 @@ class PeerService:
         on_leave: Callable[[str], None],
         hot_entries: HotEntries,
         admin: ClusterAdmin | None = None,
-        cached: CachedChecks | None = None,
     ) -> None:
         self._own = own
         self._handshake = handshake
@@ -82,7 +80,6 @@ class PeerService:
         self._on_leave = on_leave
         self._hot_entries = hot_entries
         self._admin = admin
-        self._cached = cached
         self._answered_on_closed = 0
         self._open: set[PeerRequestHandler] = set()
         self._is_leaving = False
@@ -126,7 +123,7 @@ class PeerService:
     async def _answer_stream(self, call: Call) -> None:
         peer = await self._verify(call, CONVERSE)
         on_leave = partial(self._peer_leaves, peer.address)
-        handler = PeerRequestHandler(self._own, call.stream(), self._settings, on_leave, self._cached)
+        handler = PeerRequestHandler(self._own, call.stream(), self._settings, on_leave)
         self._open.add(handler)
         if self._is_leaving:
             handler.leave()
@@ -148,7 +145,7 @@ class PeerService:
         joining = Member(request.address, request.zone, request.weight)
         entries = await self._hot_entries(joining, request.most)
         for start in range(0, len(entries), _ANSWERS_PER_MESSAGE):
-            part = map(kept_to_proto, entries[start : start + _ANSWERS_PER_MESSAGE])
+            part = map(hot_question_to_proto, entries[start : start + _ANSWERS_PER_MESSAGE])
             await call.send(pb.WarmAnswers(answers=part).SerializeToString())
         log.info("gave answers to a node that joins", peer=joining.address, answers=len(entries))
 

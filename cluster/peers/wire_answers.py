@@ -1,4 +1,4 @@
-"""Converts answers, errors and cached entries to messages between nodes and back.
+"""Converts answers, errors and hot questions to messages between nodes and back.
 
 Answers to one question are cached in both forms, as in ``wire_requests``. An error whose class is not in ``KINDS`` is
 sent as the nearest of its base classes that is.
@@ -10,10 +10,9 @@ from functools import lru_cache
 
 from google.protobuf.message import DecodeError
 
-from ringward.cluster.invoker.cache import key_from_wire, key_to_wire
-from ringward.cluster.invoker.results import CheckResults, KeptAnswer, Validity
+from ringward.cluster.invoker.results import CheckResults
 from ringward.engine.decisions import Reason
-from ringward.model.check import CheckAnswer, Verdict
+from ringward.model.check import CheckAnswer, CheckRequest, Question, Verdict
 from ringward.model.errors import (
     AuthzError,
     Conflict,
@@ -35,6 +34,7 @@ from ringward.model.errors import (
     Unavailable,
 )
 from ringward.model.snapshot import Snapshot
+from ringward.model.tuples import EntityRef, SubjectRef
 from ringward.proto.dispatch.v1 import dispatch_pb2 as pb
 
 _REMEMBERED = 1_024  # findings, about 500 bytes each
@@ -65,7 +65,7 @@ def outcome_from_proto(answer: pb.Answer) -> CheckResults | AuthzError:
 
 
 def _bytes_of(answered: CheckResults) -> bytes:
-    if answered.validity is None and not answered.ahead and len(answered.answers) == 1:
+    if len(answered.answers) == 1:
         (answer,) = answered.answers
         if isinstance(answer.outcome, Verdict):
             reason = answered.reason()
@@ -97,9 +97,6 @@ def _message_of(answered: CheckResults) -> pb.Finding:
         if reason is not None:
             finding.outcomes[number].reason.facts.extend(reason)
             finding.outcomes[number].cached = bool(answered.cached and answered.cached[number])
-    if answered.validity is not None:
-        put_validity(finding.evidence, answered.validity)
-    finding.ahead.extend(map(kept_to_proto, answered.ahead))
     return finding
 
 
@@ -107,7 +104,7 @@ def _message_of(answered: CheckResults) -> pb.Finding:
 def _decoded_plain(raw: bytes) -> CheckResults | None:
     """The results, if they can be shared: not with errors in them, since an exception may be raised only once."""
     finding = _parsed(raw)
-    is_plain = not finding.HasField("evidence") and not any(each.HasField("error") for each in finding.outcomes)
+    is_plain = not any(each.HasField("error") for each in finding.outcomes)
     return _read(finding) if is_plain else None
 
 
@@ -124,33 +121,13 @@ def _read(finding: pb.Finding) -> CheckResults:
         answers=tuple(map(outcome_of, finding.outcomes)),
         snapshot=_snapshot_from_proto(finding.snapshot),
         schema_version=finding.schema_version,
-        validity=validity_from_proto(finding.evidence) if finding.HasField("evidence") else None,
         reasons=tuple(map(_reason_of, finding.outcomes)) if has_reasons else (),
         cached=tuple(one.cached for one in finding.outcomes) if has_reasons else (),
-        ahead=tuple(map(kept_from_proto, finding.ahead)),
     )
 
 
 def _reason_of(outcome: pb.Outcome) -> Reason | None:
     return tuple(outcome.reason.facts) if outcome.HasField("reason") else None
-
-
-def put_validity(message: pb.Evidence, validity: Validity) -> None:
-    """Fill in the message with the validity of answers."""
-    _put_snapshot(message.since, validity.since)
-    _put_snapshot(message.until, validity.until)
-    message.history = validity.history
-    message.keys.extend(validity.keys)
-
-
-def validity_from_proto(validity: pb.Evidence) -> Validity:
-    """The validity of answers."""
-    return Validity(
-        since=_snapshot_from_proto(validity.since),
-        until=_snapshot_from_proto(validity.until),
-        history=validity.history,
-        keys=tuple(validity.keys),
-    )
 
 
 def outcome_message(answer: CheckAnswer) -> pb.Outcome:
@@ -249,18 +226,20 @@ def _valid_text(text: str) -> str:
     return text.encode(errors="replace").decode()
 
 
-# --- cached entries, for nodes that join and for checks that are expected ---
+# --- hot questions, for nodes that join ---
 
 
-def kept_to_proto(kept: KeptAnswer) -> pb.KeptAnswer:
-    """The message of a cached answer."""
-    message = pb.KeptAnswer(key=key_to_wire(kept.key), depth=kept.depth, outcome=outcome_message(kept.answer))
-    put_validity(message.evidence, kept.validity)
-    return message
+def hot_question_to_proto(request: CheckRequest) -> pb.KeptAnswer:
+    """The message of a hot question. Earlier releases expect a verdict, and ignore it since it has no evidence."""
+    (question,) = request.questions
+    scope = (request.tenant, request.schema_version, "")
+    key = (*scope, *question.entity, question.permission, *question.subject, *question.arguments)
+    return pb.KeptAnswer(key=key, depth=request.depth, outcome=pb.Outcome(verdict=pb.Outcome.VERDICT_DENIED))
 
 
-def kept_from_proto(message: pb.KeptAnswer) -> KeptAnswer:
-    """The cached answer. Raises ValueError for a message that no node sends."""
-    return KeptAnswer(
-        key_from_wire(message.key), message.depth, outcome_of(message.outcome), validity_from_proto(message.evidence)
-    )
+def hot_question_from_proto(message: pb.KeptAnswer) -> CheckRequest | None:
+    """The request for a hot question; None if it had a context. Raises ValueError for a key with too few parts."""
+    tenant, version, digest, entity_type, entity_id, permission, kind, subject_id, relation, *arguments = message.key
+    subject = SubjectRef(kind, subject_id, relation)
+    question = Question(EntityRef(entity_type, entity_id), permission, subject, tuple(arguments))
+    return None if digest else CheckRequest(tenant, (question,), message.depth, schema_version=version)

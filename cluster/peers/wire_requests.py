@@ -32,9 +32,9 @@ _FIELDS = {  # of the elements, by their kind
 }
 
 
-def ask_to_proto(request: CheckRequest, *, wants_validity: bool) -> pb.Ask:
+def ask_to_proto(request: CheckRequest) -> pb.Ask:
     """The message of a request, without id and timeout. Raises ValueError if no message can hold it."""
-    return pb.Ask(request=_bytes_of(request), wants_evidence=wants_validity)
+    return pb.Ask(request=_bytes_of(request))
 
 
 def request_from_proto(ask: pb.Ask) -> CheckRequest:

@@ -1,34 +1,44 @@
-"""Checks whether subjects have permissions on entities; one walk answers all questions of a request."""
+"""Checks whether subjects have permissions on entities.
+
+Each question is first searched over the records in memory (``search.py``). If records are missing, they are read for
+all questions in one batch, and the search is repeated. What stays undecided goes to the walk (``walk.py``), which also
+finds the error of a question that fails. A result depends on the question, its depth and the data alone: never on what
+is in memory or cached, or on the other questions.
+"""
 
 from __future__ import annotations
 
+import asyncio
 from collections.abc import Mapping, Sequence
-from functools import partial
-from typing import Protocol
+from functools import lru_cache, partial
+from typing import cast
 
-from ringward.engine.check.direct import DirectChecks
-from ringward.engine.check.gates import Gate
-from ringward.engine.check.nodes import SubCheck
-from ringward.engine.check.subject_walk import SubjectWalk
-from ringward.engine.check.walk import Read, Tally, Walk
-from ringward.engine.decisions import ALLOWED, FAILED, DecisionCache, SubCheckCache
+from ringward.engine.check.reads import FactBatcher, FactReader, Tally
+from ringward.engine.check.search import Search
+from ringward.engine.check.walk import walk_question
+from ringward.engine.decisions import ALLOWED, CheckMemory, Decision, Outcome
 from ringward.engine.overlay import overlay_of
 from ringward.engine.plan import Plan
-from ringward.engine.rewrites import RuleLeaf
+from ringward.engine.records import EntityKey, Peek, Record, contextual_records
+from ringward.engine.unions import Union
 from ringward.model.check import NO_CONTEXT, CheckAnswer, CheckRequest, Question, Verdict
-from ringward.model.errors import AuthzError, DepthExhausted
+from ringward.model.errors import AuthzError, LimitExceeded
 from ringward.model.snapshot import Snapshot
-from ringward.model.tuples import SubjectRef
+from ringward.model.tuples import EntityRef, SubjectRef
 from ringward.schema.compiled import RelationTarget
-from ringward.storage.reads import EntityRead, Facts
-from ringward.telemetry.spans import current_span
+from ringward.telemetry.spans import child_span, current_span
 
+STEPS_PER_TURN = 2_000
+"""Unions that the search of one question may visit, in two or three milliseconds. The walk takes larger checks."""
 
-class FactReader(Protocol):
-    """The part of ``SnapshotReader`` that checks need."""
+MIN_CACHED_COST = 4
+"""Entities from which on a sub-check costs more to evaluate than to cache."""
 
-    async def read(self, tenant: str, snapshot: Snapshot, reads: Sequence[EntityRead]) -> Sequence[Facts]:
-        """Return the facts for each read, in the same order."""
+_MAX_ROUNDS = 24  # of reads for searches, each of which starts again
+_MAX_WALKED_SUB_CHECKS = 4  # of one question; for more, one walk of the question reads in larger batches
+_NO_RECORDS: Mapping[EntityKey, Record] = {}
+
+_SubCheck = tuple[SubjectRef, Union, EntityKey]
 
 
 async def check(
@@ -36,144 +46,159 @@ async def check(
     plan: Plan,
     snapshot: Snapshot,
     request: CheckRequest,
-    tally: Tally | None = None,
     *,
-    cache: DecisionCache | None = None,
+    memory: CheckMemory | None = None,
 ) -> tuple[CheckAnswer, ...]:
-    """One answer per question, in order, all at the given snapshot and schema. tally: the cost is added to it.
-
-    A question that cannot be decided (unknown name, depth, a failing rule) has its error in its answer. Errors that end
-    the whole walk are raised: SnapshotExpired, StorageFailed, Unavailable, LimitExceeded. A cancelled check stops at
-    its next read or after some hundred nodes.
-    """
-    overlay = overlay_of(request.context, plan.schema)
-    subjects = {question.subject for question in request.questions}
-    await plan.prepare(
-        {RelationTarget(subject.type, subject.relation) for subject in subjects}, fits_schema=overlay.fits_schema
-    )
-    read = partial(reader.read, request.tenant, snapshot)
-    tally = tally or Tally()
-    links = cache.links if cache else None
-    sub_checks = {subject: cache.for_subject(subject) if cache else None for subject in subjects}
-    direct = _direct(plan, request, cache, sub_checks)
-    if direct is not None and (answers := await _decided(direct, read, tally)) is not None:
-        return answers
-    walk = Walk(plan, read, overlay, request.depth, tally, links)
-    subject_walks = {subject: SubjectWalk(walk, subject, each) for subject, each in sub_checks.items()}
-    try:
-        for (_, _, name), (entity_read, found) in direct.facts.items() if direct else ():
-            subject_walks[entity_read.subject].learn(name, entity_read, found)
-        roots = [_root(plan, subject_walks[question.subject], question) for question in request.questions]
-        await walk.run(
-            [root for root in roots if isinstance(root, Gate)], tuple(subject_walks.values()) if cache else ()
-        )
-        if cache:
-            _cache_decisions(subject_walks, roots, request)
-        walked = [
-            _answer(root, subject_walks[question.subject].count)
-            for root, question in zip(roots, request.questions, strict=True)
-        ]
-    finally:
-        for subject_walk in subject_walks.values():
-            subject_walk.close()
-        walk.close()
-    failed = [number for number, answer in enumerate(walked) if isinstance(answer.outcome, AuthzError)]
-    if failed and walk.relies_on_others:
-        # Evaluated again without cache, so that neither a failure nor its text depends on what was cached.
-        again = request.with_questions(*(request.questions[number] for number in failed))
-        for number, answer in zip(failed, await check(reader, plan, snapshot, again, tally), strict=True):
-            walked[number] = answer
-    return tuple(walked)
+    """One answer per question, in order, all at the given snapshot and schema. Raises as ``CheckRun.finish``."""
+    run = CheckRun(reader, plan, snapshot, request, memory)
+    return tuple(map(answer_of, run.start() or await run.finish()))
 
 
-def _direct(
-    plan: Plan,
-    request: CheckRequest,
-    cache: DecisionCache | None,
-    sub_checks: Mapping[SubjectRef, SubCheckCache | None],
-) -> DirectChecks | None:
-    """What may decide a request without a walk; None for a request that takes one."""
-    if cache is None or len(sub_checks) != 1 or request.context is not NO_CONTEXT or current_span() is not None:
-        return None  # a trace shows the rounds of a walk
-    ((subject, decisions),) = sub_checks.items()
-    if subject.relation or decisions is None or not decisions.keeps_sub_checks:
-        return None
-    return DirectChecks(plan, request, cache, decisions)
+def answer_of(result: Decision | AuthzError) -> CheckAnswer:
+    """The result of a question as callers get it."""
+    return CheckAnswer(result, 1) if isinstance(result, AuthzError) else _answer(result.outcome, result.count)
 
 
-async def _decided(direct: DirectChecks, read: Read, tally: Tally) -> tuple[CheckAnswer, ...] | None:
-    """The answers; None if it takes a walk."""
-    before = tally.reads
-
-    async def read_all(reads: Sequence[EntityRead]) -> Sequence[Facts]:
-        tally.reads += 1
-        tally.entities_read += len(reads)
-        return await read(reads)
-
-    try:
-        answers = await direct.answers(read_all, batches_before=before)
-    finally:
-        direct.close()
-    if answers is not None:
-        tally.rounds += tally.reads - before or (0 if tally.rounds else 1)
-    return answers
+@lru_cache(1_000)
+def _answer(outcome: Outcome, count: int) -> CheckAnswer:
+    return CheckAnswer(Verdict.ALLOWED if outcome == ALLOWED else Verdict.DENIED, max(1, count))
 
 
-def _root(plan: Plan, subject_walk: SubjectWalk, question: Question) -> Gate | AuthzError:
-    """The node of a question: a member of the entity, or a rule over its attributes."""
-    entity, name = question.entity, question.permission
-    schema = plan.schema
-    try:
-        if schema.definition(entity.type).has_member(name) or question.subject == (*entity, name):
-            return subject_walk.sub_check(entity.type, entity.id, name) or _settled(question)
-    except AuthzError as error:
-        return error
-    if name in schema.rules:
-        call = RuleLeaf.of(schema.rules[name], tuple(question.arguments))
-        return subject_walk.rule_call(entity.type, entity.id, call)
-    return schema.unknown_member(entity.type, name)
+class CheckRun:
+    """The evaluation of one request: call ``start``, then ``finish`` if necessary. Implements ``SearchScope``."""
 
+    def __init__(
+        self,
+        reader: FactReader,
+        plan: Plan,
+        snapshot: Snapshot,
+        request: CheckRequest,
+        memory: CheckMemory | None = None,
+        *,
+        wants_reasons: bool = False,
+    ) -> None:
+        context = request.context
+        self.tally = Tally()
+        self.overlay = overlay_of(context, plan.schema)
+        self.contextual = _NO_RECORDS if context is NO_CONTEXT else contextual_records(context)
+        self.wants_reasons = wants_reasons
+        self.peek: Peek = _NO_RECORDS.get
+        self.steps_left = 0
+        self._reader = reader
+        self._plan = plan
+        self._snapshot = snapshot
+        self._request = request
+        self._memory = memory
+        self._batcher: FactBatcher | None = None
+        self._results: list[Decision | AuthzError | None] = [None] * len(request.questions)
+        self._searched = 0  # questions in this round
+        self._sub_checks: dict[_SubCheck, Decision] = {}
+        self._undecided: dict[_SubCheck, int] = {}  # sub-checks of the last search, with their depth
 
-def _settled(question: Question) -> Gate:
-    """A decided gate where no walk is needed: a userset contains itself, and a subject out of reach is denied."""
-    gate = Gate(ALLOWED)
-    if question.subject == (*question.entity, question.permission):
-        gate.settle(ALLOWED)
-    gate.close()
-    return gate
+    def start(self) -> Sequence[Decision | AuthzError] | None:
+        """The result of each question, if memory decides all of them within one turn of the event loop."""
+        self.tally.rounds += 1
+        self._search_some()
+        return None if None in self._results else cast("Sequence[Decision]", self._results)
 
+    async def finish(self) -> Sequence[Decision | AuthzError]:
+        """The result of each question; its error for an unknown name, too little depth or a failing rule.
 
-def _cache_decisions(
-    subject_walks: Mapping[SubjectRef, SubjectWalk], roots: Sequence[Gate | AuthzError], request: CheckRequest
-) -> None:
-    for subject_walk in subject_walks.values():
-        subject_walk.cache_sub_checks()
-    for root, question in zip(roots, request.questions, strict=True):
-        if isinstance(root, Gate):
-            subject_walks[question.subject].cache_answer(question, root)
+        Errors of the whole request are raised: SnapshotExpired, StorageFailed, Unavailable, LimitExceeded.
+        """
+        questions = self._request.questions
+        targets = {RelationTarget(question.subject.type, question.subject.relation) for question in questions}
+        await self._plan.prepare(targets, fits_schema=self.overlay.fits_schema)
+        for _ in range(_MAX_ROUNDS):
+            while self._searched < len(questions):
+                await asyncio.sleep(0)
+                self._search_some()
+            if None not in self._results or not self._facts().pending:
+                break
+            await self._facts().read_pending()
+            self._searched = 0
+            self.start()
+        return [result or await self._walk(question) for result, question in zip(self._results, questions, strict=True)]
 
+    def fetched_record(self, subject: SubjectRef, union: Union, entity: EntityKey) -> Record | None:
+        """See ``SearchScope``."""
+        entity_id = entity[len(union.entity_type) + 1 :]
+        known = self._facts().want(subject, (union.entity_type, entity_id, union.name), union.plan)
+        return None if known.is_being_read else known.record(subject)
 
-def _answer(root: Gate | AuthzError, count: int) -> CheckAnswer:
-    if isinstance(root, AuthzError):
-        return CheckAnswer(root, 1)
-    if root.outcome == FAILED:
-        return CheckAnswer(_failure_of(root), max(1, count))
-    return CheckAnswer(Verdict.ALLOWED if root.outcome == ALLOWED else Verdict.DENIED, max(1, count))
+    def sub_check(self, subject: SubjectRef, union: Union, entity: EntityKey, depth: int) -> Decision | None:
+        """See ``SearchScope``."""
+        node = (subject, union, entity)
+        decision = self._sub_checks.get(node)
+        if decision is None and self._memory is not None:
+            decision = self._memory.find(subject, entity, union.name)
+        if decision is not None and decision.levels <= depth:
+            self.steps_left -= 1
+            return decision
+        decision = Search(self, subject, depth, delegates=False).decide(union, entity)
+        if decision is None:
+            self._undecided[node] = depth
+        else:
+            self._keep(node, decision)
+        return decision
 
+    def _keep(self, node: _SubCheck, decision: Decision) -> None:
+        self._sub_checks[node] = decision
+        if self._memory is not None and (len(decision.entities) >= MIN_CACHED_COST or self.tally.reads):
+            subject, union, entity = node
+            self._memory.keep(subject, entity, union.name, decision)
 
-def _failure_of(root: Gate) -> AuthzError:
-    """The error of a gate that FAILED: the first in schema order, whichever arrived first.
+    def _search_some(self) -> None:
+        """Search the next undecided questions, for about one turn of the event loop."""
+        if current_span() is None:
+            self._search_turn()
+            return
+        with child_span("engine.round") as span:
+            assert span, "the call is traced"
+            span.set_attribute("ringward.round", self.tally.rounds - 1)
+            span.set_attribute("ringward.nodes", self._search_turn())
+            span.set_attribute("ringward.entities", self._facts().pending)
 
-    A gate without any failed because it depends on its own exclusion, which no depth is enough to decide.
-    """
-    visited = {root}
-    stack = [root]
-    while stack:
-        gate = stack.pop()
-        if gate.error is not None:
-            return gate.error
-        failed = [child for child in gate.operands() if child.outcome == FAILED]
-        stack += [child for child in reversed(failed) if child not in visited]
-        visited.update(failed)
-    name = f"{root} " if isinstance(root, SubCheck) else ""
-    return DepthExhausted(f"{name}depends on its own exclusion; no depth is enough to decide it")
+    def _search_turn(self) -> int:
+        questions, results, steps = self._request.questions, self._results, 0
+        while self._searched < len(questions) and steps < STEPS_PER_TURN:
+            if results[self._searched] is None:
+                results[self._searched] = self._search(questions[self._searched])
+                steps += STEPS_PER_TURN - self.steps_left
+            self._searched += 1
+        return steps
+
+    def _search(self, question: Question) -> Decision | None:
+        self.steps_left = STEPS_PER_TURN
+        self._undecided.clear()
+        (entity_type, entity_id), subject = question.entity, question.subject
+        union = self._plan.unions_for(subject).get((entity_type, question.permission))
+        if union is None or not self.overlay.fits_schema:
+            return None
+        if self._memory is not None:
+            self.peek = self._memory.records()
+        return Search(self, subject, self._request.depth, delegates=True).decide(union, f"{entity_type}:{entity_id}")
+
+    async def _walk(self, question: Question) -> Decision | AuthzError:
+        """Walk the undecided sub-checks of a question, which other questions may share; else the question itself."""
+        await asyncio.sleep(0)
+        walk = partial(walk_question, self._facts(), wants_reason=self.wants_reasons)
+        decision = self._search(question)
+        undecided = list(self._undecided.items()) if len(self._undecided) <= _MAX_WALKED_SUB_CHECKS else []
+        for (subject, union, entity), depth in undecided:
+            if decision is not None:
+                break
+            try:
+                found = await walk(Question(EntityRef._make(entity.split(":", 1)), union.name, subject), depth)
+            except LimitExceeded:
+                break  # another branch may decide the question
+            if isinstance(found, Decision):
+                self._keep((subject, union, entity), found)
+                decision = self._search(question)
+        return decision or await walk(question, self._request.depth)
+
+    def _facts(self) -> FactBatcher:
+        if self._batcher is None:
+            read = partial(self._reader.read, self._request.tenant, self._snapshot)
+            self._batcher = FactBatcher(read, self._plan, self.overlay, self.tally)
+        return self._batcher

@@ -7,14 +7,15 @@ all paths to it share its outcome.
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Sequence, Set
+from collections.abc import Iterable, Mapping, Sequence, Set
 from typing import TYPE_CHECKING
 
 from ringward.engine.check.gates import Gate
-from ringward.engine.decisions import ALLOWED, DENIED, CachedDecision, Outcome
+from ringward.engine.decisions import ALLOWED, DENIED, Outcome
 from ringward.engine.rewrites import (
     ArrowLeaf,
     AttributeLeaf,
+    AttributePlan,
     GatePlan,
     Leaf,
     NodePlan,
@@ -32,27 +33,25 @@ from ringward.storage.reads import Facts
 
 if TYPE_CHECKING:
     from ringward.engine.check.reads import KnownFacts
-    from ringward.engine.check.subject_walk import SubjectWalk
+    from ringward.engine.check.walk import Walk
 
 
 class SubCheck(Gate):
     """A member or rule call of one entity.
 
-    known: the facts it was evaluated with; None for a node that needed none. decision: what it came to and depends on,
-    once that is known.
+    known: the facts it was evaluated with; None for a node that needed none.
     """
 
-    __slots__ = ("decision", "entity_id", "entity_type", "known", "name", "plan", "subject_walk")
+    __slots__ = ("entity_id", "entity_type", "known", "name", "plan", "walk")
 
-    def __init__(self, subject_walk: SubjectWalk, entity_type: str, entity_id: str, name: str, plan: NodePlan) -> None:
+    def __init__(self, walk: Walk, entity_type: str, entity_id: str, name: str, plan: NodePlan) -> None:
         Gate.__init__(self, plan.decisive)  # a call less than super(), for every node (bench/engine_cost.py)
-        self.subject_walk = subject_walk
+        self.walk = walk
         self.entity_type = entity_type
         self.entity_id = entity_id
         self.name = name
         self.plan: NodePlan = plan
         self.known: KnownFacts | None = None
-        self.decision: CachedDecision | None = None
 
     def evaluate(self, facts: Facts) -> None:
         """Add the operands that the facts of the entity call for; the gate is closed or decided afterwards."""
@@ -61,14 +60,14 @@ class SubCheck(Gate):
     @property
     def is_subject(self) -> bool:
         """True if the node checks the subject ``x:1#r`` for ``r`` on ``x:1``, which it has by definition."""
-        return (self.entity_type, self.entity_id, self.name) == self.subject_walk.subject
+        return (self.entity_type, self.entity_id, self.name) == self.walk.subject
 
     def subjects_of(
         self, relation: str, stored: Sequence[SubjectRef], targets: Set[RelationTarget]
     ) -> Sequence[SubjectRef]:
         """The subjects of a relation of this entity: contextual ones, then stored ones that the schema still admits."""
         found = [subject for subject in stored if (subject.type, subject.relation) in targets]
-        if overlaid := self.subject_walk.walk.overlay.subjects:
+        if overlaid := self.walk.overlay.subjects:
             return [*overlaid.get(EntityRelation(self.entity_type, self.entity_id, relation), ()), *found]
         return found
 
@@ -99,10 +98,10 @@ class RelationSubCheck(SubCheck):
         plan = self.plan
         assert isinstance(plan, RelationPlan)
         subjects = self.subjects_of(self.name, facts.usersets.get(self.name, ()), plan.targets)
-        if self.name in facts.memberships or self.subject_walk.subject in subjects:
+        if self.name in facts.memberships or self.walk.subject in subjects:
             self.settle(ALLOWED, self)
         else:
-            _add_sub_checks(self, self.subject_walk, [subject for subject in subjects if subject.relation])
+            _add_sub_checks(self, self.walk, [subject for subject in subjects if subject.relation])
 
 
 class AttributeSubCheck(SubCheck):
@@ -114,7 +113,7 @@ class AttributeSubCheck(SubCheck):
         """Settle by the value; one that is not a boolean fails."""
         key = EntityAttribute(self.entity_type, self.entity_id, self.name)
         try:
-            self.settle(ALLOWED if self.subject_walk.walk.overlay.is_true(key, facts) else DENIED)
+            self.settle(ALLOWED if self.walk.overlay.is_true(key, facts) else DENIED)
         except AuthzError as error:
             self.fail(error)
 
@@ -129,20 +128,28 @@ class RuleSubCheck(SubCheck):
         call, entity = self.plan, EntityRef(self.entity_type, self.entity_id)
         assert isinstance(call, RuleLeaf)
         try:
-            self.settle(ALLOWED if self.subject_walk.walk.overlay.rule_holds(call, entity, facts) else DENIED)
+            self.settle(ALLOWED if self.walk.overlay.rule_holds(call, entity, facts.attributes) else DENIED)
         except AuthzError as error:
             self.fail(error)
 
 
+NODE_TYPES: Mapping[type[NodePlan], type[SubCheck]] = {
+    PermissionPlan: PermissionSubCheck,
+    RelationPlan: RelationSubCheck,
+    AttributePlan: AttributeSubCheck,
+    RuleLeaf: RuleSubCheck,
+}
+
+
 def _combine(plan: GatePlan, gate: Gate, node: SubCheck, facts: Facts) -> None:
     """Evaluate a union, intersection or exclusion: add its operands to a gate until one decides it, then close it."""
-    for operand in _open_operands(plan, gate, node, facts):
+    for operand in plan.operands:
         found = _evaluated(operand, node, facts)
         if isinstance(found, Gate):
             gate.add(found)
         else:
             gate.add_settled(found)
-        if gate.outcome is not None:
+        if gate.outcome is not None and not node.walk.is_exhaustive:
             return
     for operand in plan.excluded:
         found = _evaluated(operand, node, facts)
@@ -150,24 +157,10 @@ def _combine(plan: GatePlan, gate: Gate, node: SubCheck, facts: Facts) -> None:
             gate.exclude(found)
         else:
             gate.add_settled(ALLOWED - found)
-        if gate.outcome is not None:
+        if gate.outcome is not None and not node.walk.is_exhaustive:
             return
     if gate.outcome is None:
         gate.close()
-
-
-def _open_operands(plan: GatePlan, gate: Gate, node: SubCheck, facts: Facts) -> Iterable[GatePlan | Leaf]:
-    """The operands to evaluate one by one. The relations of a union are looked up in the facts together."""
-    subject_walk = node.subject_walk
-    if not subject_walk.is_plain or subject_walk.walk.is_last_level:
-        return plan.operands
-    relations, others = plan.open_operands(facts, subject_walk.walk.levels_left)
-    if not relations.isdisjoint(facts.memberships):
-        subject_walk.count += 1
-        gate.add_settled(ALLOWED)
-        return ()
-    subject_walk.count += len(relations)
-    return others
 
 
 def _evaluated(operand: GatePlan | Leaf, node: SubCheck, facts: Facts) -> Gate | Outcome:
@@ -176,7 +169,7 @@ def _evaluated(operand: GatePlan | Leaf, node: SubCheck, facts: Facts) -> Gate |
         case ArrowLeaf():
             return _tuple_to_userset(operand, node, facts)
         case PermissionLeaf(name):
-            return node.subject_walk.member(node.entity_type, node.entity_id, name) or DENIED
+            return node.walk.node(node.entity_type, node.entity_id, name) or DENIED
         case RelationLeaf(name):
             return _relation(name, node, facts)
         case GatePlan():
@@ -186,7 +179,7 @@ def _evaluated(operand: GatePlan | Leaf, node: SubCheck, facts: Facts) -> Gate |
         case AttributeLeaf(name):
             return _attribute(name, node, facts)
         case RuleLeaf():  # a node, so that the rule runs only if nothing else decides first
-            return node.subject_walk.rule_call(node.entity_type, node.entity_id, operand)
+            return node.walk.node(node.entity_type, node.entity_id, operand.name, operand) or DENIED
 
 
 def _tuple_to_userset(arrow: ArrowLeaf, node: SubCheck, facts: Facts) -> Gate | Outcome:
@@ -194,45 +187,44 @@ def _tuple_to_userset(arrow: ArrowLeaf, node: SubCheck, facts: Facts) -> Gate | 
     ends = node.subjects_of(arrow.relation, facts.subjects.get(arrow.relation, ()), arrow.targets)
     if len(ends) == 1:
         (end,) = ends
-        return node.subject_walk.sub_check(end.type, end.id, arrow.name) or DENIED
+        return node.walk.node(end.type, end.id, arrow.name) or DENIED
     if not ends:
         return DENIED
     gate = Gate(ALLOWED)
-    _add_sub_checks(gate, node.subject_walk, [(end.type, end.id, arrow.name) for end in ends])
+    _add_sub_checks(gate, node.walk, [(end.type, end.id, arrow.name) for end in ends])
     return gate
 
 
 def _relation(name: str, node: SubCheck, facts: Facts) -> Gate | Outcome:
     """Settled by the facts, unless usersets or contextual tuples have to be checked."""
-    subject_walk = node.subject_walk
-    if not subject_walk.walk.is_last_level:
+    walk = node.walk
+    if walk.settles_leaves:
         if name in facts.memberships:
-            subject_walk.count += 1
+            walk.count += 1
             return ALLOWED
-        if subject_walk.is_plain and name not in facts.usersets:
-            subject_walk.count += 1
+        if walk.is_plain and name not in facts.usersets:
+            walk.count += 1
             return DENIED
-    return subject_walk.member(node.entity_type, node.entity_id, name) or DENIED
+    return walk.node(node.entity_type, node.entity_id, name) or DENIED
 
 
 def _attribute(name: str, node: SubCheck, facts: Facts) -> Gate | Outcome:
     """Settled if there is neither a stored nor a contextual value."""
-    subject_walk = node.subject_walk
-    walk = subject_walk.walk
-    if not walk.is_last_level and not walk.overlay.attributes and name not in facts.attributes:
-        subject_walk.count += 1
+    walk = node.walk
+    if walk.settles_leaves and not walk.overlay.attributes and name not in facts.attributes:
+        walk.count += 1
         return DENIED
-    return subject_walk.member(node.entity_type, node.entity_id, name) or DENIED
+    return walk.node(node.entity_type, node.entity_id, name) or DENIED
 
 
-def _add_sub_checks(gate: Gate, subject_walk: SubjectWalk, members: Iterable[tuple[str, str, str]]) -> None:
+def _add_sub_checks(gate: Gate, walk: Walk, members: Iterable[tuple[str, str, str]]) -> None:
     """Add the sub-checks of members, by (type, id, name), to a union until one decides it, then close it."""
     for entity_type, entity_id, name in members:
-        node = subject_walk.sub_check(entity_type, entity_id, name)
+        node = walk.node(entity_type, entity_id, name)
         if node is None:
             gate.add_settled(DENIED)
         else:
             gate.add(node)
-        if gate.outcome is not None:
+        if gate.outcome is not None and not walk.is_exhaustive:
             return
     gate.close()

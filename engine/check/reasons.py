@@ -40,9 +40,6 @@ def reason_of(node: SubCheck) -> Reason:
     while nodes and len(facts) < MOST_FACTS and len(seen) < _MOST_NODES:
         below: list[SubCheck] = []
         for one in nodes:
-            if one.decision is not None and one is not node:
-                facts.update(dict.fromkeys(one.decision.reason or ()))
-                continue
             found, deciders = _Facts(one).decisive()
             facts.update(dict.fromkeys(found))
             below += [decider for decider in deciders if decider not in seen]
@@ -64,9 +61,6 @@ class _Facts:
         self._node = node
         self._facts = node.known.facts if node.known else NO_FACTS
         self._deciders = {(one.entity_type, one.entity_id, one.name): one for one in _deciding_nodes(node)}
-        self._proofs: dict[str, _Proof] = {}  # of members without a node
-        self._open: set[str] = set()  # those being looked at: permissions may refer to each other
-        self._budget = _MOST_NODES
 
     def decisive(self) -> _Proof:
         """The facts and nodes that decided the node."""
@@ -120,27 +114,14 @@ class _Facts:
                 return None
 
     def _member(self, name: str) -> _Proof | None:
-        """Why another member of the entity is ALLOWED; it may have been looked up without a node of its own."""
+        """Why another member of the entity is ALLOWED."""
         node = self._node
         found = self._deciders.get((node.entity_type, node.entity_id, name))
-        if found is not None:
-            return ([], [found]) if found.outcome == ALLOWED else None
-        if name in self._proofs:
-            return self._proofs[name]
-        plan = node.subject_walk.members.get((node.entity_type, name))
-        if not isinstance(plan, PermissionPlan) or name in self._open or not self._budget:
-            return None
-        self._budget -= 1
-        self._open.add(name)
-        proof = self._allowed(plan.gate)
-        self._open.discard(name)
-        if proof is not None:
-            self._proofs[name] = proof
-        return proof
+        return ([], [found]) if found is not None and found.outcome == ALLOWED else None
 
     def _relation(self, name: str) -> _Proof | None:
         node = self._node
-        subject = node.subject_walk.subject
+        subject = node.walk.subject
         if name in self._facts.memberships or subject in self._ends(name, {}):
             return [str(RelationTuple(node.entity_type, node.entity_id, name, *subject))], []
         if name != node.name and (found := self._deciders.get((node.entity_type, node.entity_id, name))):
@@ -159,7 +140,7 @@ class _Facts:
     def _ends(self, relation: str, stored: Mapping[str, Sequence[SubjectRef]]) -> Sequence[SubjectRef]:
         """The subjects of a relation, those that the request brings first."""
         node = self._node
-        overlaid = node.subject_walk.walk.overlay.subjects
+        overlaid = node.walk.overlay.subjects
         contextual = overlaid.get(EntityRelation(node.entity_type, node.entity_id, relation), ()) if overlaid else ()
         return [*contextual, *stored.get(relation, ())]
 
@@ -168,7 +149,7 @@ class _Facts:
         found = []
         for name in names:
             key = EntityAttribute(node.entity_type, node.entity_id, name)
-            value = node.subject_walk.walk.overlay.attributes.get(key) or self._facts.attributes.get(name)
+            value = node.walk.overlay.attributes.get(key) or self._facts.attributes.get(name)
             if value is not None:
                 found.append(str(Attribute(*key, value)))
         return found, []

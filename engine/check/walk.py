@@ -1,34 +1,30 @@
-"""Evaluates checks breadth first: rounds of batched reads over a frontier of open nodes.
+"""Evaluates checks breadth first, in rounds of batched reads. Defines the meaning of cycles, depth and failures.
 
 A round takes the nodes of the frontier, reads in one batch what is not known of their entities, and evaluates them.
 Facts settle what they can, and the members they lead to are the next frontier, one level deeper. The walk ends when
-every question is decided or no open node is left. So the level of a node is its shortest distance from a question over
-undecided branches, and the result depends on the data alone, never on the order in which reads arrive.
+every question is decided or no open node is left.
 
-Sub-checks that another walk is evaluating are left to it: this walk continues with everything else, then waits.
+A node is within the depth if its shortest path from the question is. A walk skips branches that are decided already, so
+it may reach a node by a longer path only. If it then fails, an exhaustive walk, which skips nothing, gives the result.
 """
 
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Awaitable, Callable, Sequence
-from dataclasses import dataclass
-from functools import partial
-from typing import TYPE_CHECKING
+from collections.abc import Callable, Sequence
+from contextlib import closing, suppress
 
-from ringward.engine.check.gates import Gate, settle_cycles
-from ringward.engine.check.reads import Batch, read_ahead
-from ringward.engine.decisions import ALLOWED, LinkHints
-from ringward.engine.overlay import Overlay
-from ringward.engine.plan import Plan
-from ringward.model.errors import DepthExhausted, LimitExceeded
-from ringward.storage.reads import EntityRead, Facts
-from ringward.telemetry.histogram import Histogram
-from ringward.telemetry.spans import Span, child_span
-
-if TYPE_CHECKING:
-    from ringward.engine.check.nodes import SubCheck
-    from ringward.engine.check.subject_walk import SubjectWalk
+from ringward.engine.check.gates import Gate, release, settle_cycles
+from ringward.engine.check.nodes import NODE_TYPES, SubCheck
+from ringward.engine.check.reads import FactBatcher, Member
+from ringward.engine.check.reasons import reason_of
+from ringward.engine.decisions import ALLOWED, DENIED, FAILED, Decision, Outcome
+from ringward.engine.rewrites import RuleLeaf
+from ringward.model.check import Question
+from ringward.model.errors import AuthzError, DepthExhausted, LimitExceeded, NotFound
+from ringward.model.tuples import SubjectRef
+from ringward.schema.compiled import RelationTarget
+from ringward.telemetry.spans import child_span
 
 NODES_PER_BATCH = 200
 """Nodes evaluated between two awaits, in two or three milliseconds; also the size of a frontier's first batch."""
@@ -43,137 +39,143 @@ NODES_PER_TURN = 100
 MOST_NODES = 250_000
 """Nodes one request may visit, at about 500 bytes each. Beyond that it fails instead of exhausting the memory."""
 
-Read = Callable[[Sequence[EntityRead]], Awaitable[Sequence[Facts]]]
-"""``SnapshotReader.read`` for one tenant at one snapshot."""
 
-
-_FEW = (0, 1, 2, 3, 4, 6, 8, 12, 16, 24, 50)
-_MANY = (0, 1, 2, 5, 10, 20, 50, 100, 200, 500, 1_000, 5_000, 20_000, 100_000)
-
-
-@dataclass(slots=True)
-class Tally:
-    """The cost of one evaluation so far. reads: batches; entities_read: the reads within them."""
-
-    rounds: int = 0
-    reads: int = 0
-    entities_read: int = 0
-
-
-class Tallies:
-    """The costs of many evaluations."""
-
-    def __init__(self) -> None:
-        self.rounds = Histogram(_FEW)
-        self.reads = Histogram(_FEW)
-        self.entities_read = Histogram(_MANY)
-
-    def __repr__(self) -> str:
-        return f"<Tallies of {self.rounds.count} evaluations>"
-
-    def add(self, tally: Tally) -> None:
-        """Count an evaluation that has ended, successfully or not."""
-        self.rounds.observe(tally.rounds)
-        self.reads.observe(tally.reads)
-        self.entities_read.observe(tally.entities_read)
+async def walk_question(
+    facts: FactBatcher,
+    question: Question,
+    depth: int,
+    *,
+    wants_reason: bool = False,
+    decided: dict[Member, Outcome] | None = None,
+) -> Decision | AuthzError:
+    """The decision of a question, or its error. decided: see ``Walk``. Raises as ``Walk.run``."""
+    with closing(Walk(facts, question.subject, depth, decided=decided)) as walk:
+        result = await walk.decide(question, wants_reason=wants_reason)
+    if isinstance(result, AuthzError) and walk.has_exceeded_depth:
+        exhaustive = Walk(facts, question.subject, depth, is_exhaustive=True)
+        with closing(exhaustive), suppress(LimitExceeded):
+            return await exhaustive.decide(question, wants_reason=wants_reason)
+    return result
 
 
 class Walk:
-    """One evaluation of the questions of a request.
+    """One evaluation of questions about one subject. Close it afterwards.
 
-    tally: the cost of the walk is added to it. links: makes it read ahead. frontier: the nodes of the next round.
-    levels_left: how much deeper the nodes evaluated now may lead. revives: whether an abandoned node is needed again.
-    awaited: sub-checks that other walks evaluate. relies_on_others: whether an outcome may depend on a cached decision
-    or another walk. Then a failure may result from the order of events, and needs a walk without cache to confirm it.
+    decided: outcomes of earlier walks, which are used at any level; this walk adds its own when it is closed.
+    is_plain: the subject is not a userset and there are no contextual tuples, so that the stored tuples of a relation
+    tell all about it. count: members and rule calls visited so far.
     """
 
     def __init__(
         self,
-        plan: Plan,
-        read: Read,
-        overlay: Overlay,
+        facts: FactBatcher,
+        subject: SubjectRef,
         depth: int,
-        tally: Tally | None = None,
-        links: LinkHints | None = None,
+        *,
+        is_exhaustive: bool = False,
+        decided: dict[Member, Outcome] | None = None,
     ) -> None:
-        self.plan = plan
-        self.overlay = overlay
-        self.depth = depth
-        self.levels_left = depth
-        self.revives = False
-        self.relies_on_others = False
-        self.frontier: list[SubCheck] = []
-        self.awaited: dict[SubCheck, asyncio.Future[None]] = {}
-        self._read = read
-        self._links = links
+        self.subject = subject
+        self.overlay = facts.overlay
+        self.is_exhaustive = is_exhaustive
+        self.is_plain = not subject.relation and not self.overlay.subjects
+        target = RelationTarget(subject.type, subject.relation)
+        self.members = facts.plan.members_for(target, fits_schema=self.overlay.fits_schema)
+        self.count = 0
+        self.has_exceeded_depth = False
+        self._facts = facts
+        self._depth = depth
+        self._decided = decided
         self._level = 0
+        self._nodes: dict[Member, SubCheck] = {}
+        self._frontier: list[SubCheck] = []
+        self._waiting: list[SubCheck] = []  # for the next batch of reads
         self._abandoned: list[SubCheck] = []
-        self._visited = 0
-        self._tally = tally or Tally()
-        self._entities_described = 0
+        self._revives = False  # whether an abandoned node may be needed again
 
     @property
-    def is_last_level(self) -> bool:
-        """True if the nodes evaluated now may not lead any deeper."""
-        return self.levels_left <= 0
+    def settles_leaves(self) -> bool:
+        """True if a permission may settle its relations and attributes by its own facts, without nodes for them."""
+        return self._level < self._depth and not self.is_exhaustive
 
-    async def run(self, roots: Sequence[Gate], subject_walks: Sequence[SubjectWalk] = ()) -> None:
-        """Decide every root. Raises what the reader raises, and LimitExceeded for too many nodes.
+    def node(self, entity_type: str, entity_id: str, name: str, call: RuleLeaf | None = None) -> SubCheck | None:
+        """The node of a member or rule call; None if there is no such member or it can never allow the subject."""
+        key = (entity_type, entity_id, name)
+        if (node := self._nodes.get(key)) is not None:
+            self._revives |= not node.needed and node.outcome is None
+            return node
+        plan = call or self.members.get((entity_type, name))
+        if plan is None:
+            return None
+        node = self._nodes[key] = NODE_TYPES[type(plan)](self, entity_type, entity_id, name, plan)
+        self.count += 1
+        if self._decided and key in self._decided:
+            node.settle(self._decided[key])
+        else:
+            self._frontier.append(node)
+        return node
 
-        subject_walks: those whose sub-checks other walks may wait for.
-        """
-        next_turn = NODES_PER_TURN
+    async def decide(self, question: Question, *, wants_reason: bool) -> Decision | AuthzError:
+        """The decision of one question, or its error. Raises as ``run``."""
+        try:
+            root = self._root(question)
+        except NotFound as error:
+            return error.with_traceback(None)
+        if root is None:  # a userset contains itself, and a subject out of reach is denied
+            return Decision(
+                ALLOWED if self.subject == (*question.entity, question.permission) else DENIED, 0, (), 1, ()
+            )
+        await self.run([root])
+        if root.outcome is None or root.outcome == FAILED:
+            return _failure_of(root)
+        entities = {f"{kind}:{entity_id}" for (kind, entity_id, _), node in self._nodes.items() if node.known}
+        reason = reason_of(root) if wants_reason else None
+        return Decision(root.outcome, min(self._level, self._depth), tuple(entities), self.count, reason)
+
+    async def run(self, roots: Sequence[Gate]) -> None:
+        """Decide every root. Raises what the reader raises, and LimitExceeded for too many nodes."""
+        visited, next_turn, tally = 0, NODES_PER_TURN, self._facts.tally
         for root in roots:
             root.needed += 1
-        while roots := [root for root in roots if root.outcome is None]:
-            if not self.frontier:
-                if not await self._wait_for_others():
-                    break
-                continue
-            frontier, self.frontier = self.frontier, []
-            self._visited += len(frontier)
-            self._tally.rounds += 1
-            if self._visited > MOST_NODES:
+        while (roots := [root for root in roots if root.outcome is None]) and self._frontier:
+            frontier, self._frontier = self._frontier, []
+            visited += len(frontier)
+            if visited > MOST_NODES:
                 raise LimitExceeded(f"the check visits more than {MOST_NODES} relations and permissions")
             with child_span("engine.round") as span:
+                read_before = tally.entities_read
                 await self._round(frontier, roots)
                 if span:
-                    self._describe(span, len(frontier))
-            for subject_walk in subject_walks:
-                subject_walk.cache_awaited()
-            if self._visited >= next_turn:
-                next_turn = self._visited + NODES_PER_TURN
+                    span.set_attribute("ringward.round", tally.rounds)
+                    span.set_attribute("ringward.nodes", len(frontier))
+                    span.set_attribute("ringward.entities", tally.entities_read - read_before)
+            tally.rounds += 1
+            if visited >= next_turn:
+                next_turn = visited + NODES_PER_TURN
                 await asyncio.sleep(0)
-            if self.revives:
+            if self._revives:
                 self._revive()
             self._level += 1
-            self.levels_left -= 1
         settle_cycles(roots)
 
     def close(self) -> None:
-        """Release the nodes that were not evaluated."""
-        self.frontier.clear()
-        self._abandoned.clear()
-        self.awaited.clear()
+        """Release the nodes."""
+        if self._decided is not None:
+            outcomes = ((key, node.outcome) for key, node in self._nodes.items())
+            self._decided.update((key, outcome) for key, outcome in outcomes if outcome in (ALLOWED, DENIED))
+        release(list(self._nodes.values()))
+        for nodes in (self._nodes, self._frontier, self._waiting, self._abandoned):
+            nodes.clear()
 
-    async def _wait_for_others(self) -> bool:
-        """Wait until another walk has ended a sub-check that is needed here; False if there is none."""
-        awaited = {node: future for node, future in self.awaited.items() if node.needed and node.outcome is None}
-        if not awaited:
-            return False
-        await asyncio.wait(set(awaited.values()), return_when=asyncio.FIRST_COMPLETED)
-        for node, future in awaited.items():
-            if future.done():
-                del self.awaited[node]
-                if not node.subject_walk.is_decided_elsewhere(node, self.levels_left):
-                    self.frontier.append(node)
-        return True
-
-    def _describe(self, span: Span, nodes: int) -> None:
-        span.set_attribute("ringward.round", self._level)
-        span.set_attribute("ringward.nodes", nodes)
-        span.set_attribute("ringward.entities", self._tally.entities_read - self._entities_described)
-        self._entities_described = self._tally.entities_read
+    def _root(self, question: Question) -> SubCheck | None:
+        """The node of a question: a member of the entity, or a rule over its attributes. Raises NotFound."""
+        entity, name, schema = question.entity, question.permission, self._facts.plan.schema
+        if schema.definition(entity.type).has_member(name) or self.subject == (*entity, name):
+            return self.node(*entity, name)
+        if name not in schema.rules:
+            raise schema.unknown_member(entity.type, name)
+        call = RuleLeaf.of(schema.rules[name], tuple(question.arguments))
+        return self.node(*entity, call.name, call)
 
     async def _round(self, nodes: Sequence[SubCheck], roots: Sequence[Gate]) -> None:
         if len(nodes) <= NODES_PER_BATCH:
@@ -190,15 +192,11 @@ class Walk:
 
     async def _evaluate(self, nodes: Sequence[SubCheck]) -> None:
         """Evaluate the nodes whose facts are known, read the rest in one batch, then evaluate these."""
-        batch = Batch([], [], [])
-        await self._in_turns(nodes, partial(self._evaluate_if_known, batch=batch))
-        if not batch.reads:
-            return
-        if self._links is not None:
-            await read_ahead(batch, self._links, self._read_all, levels_left=self.levels_left, level=self._level)
-        else:
-            await self._read_all(batch)
-        await self._in_turns(batch.waiting, self._evaluate_read)
+        await self._in_turns(nodes, self._evaluate_if_known)
+        if self._waiting:
+            await self._facts.read_pending()
+            waiting, self._waiting = self._waiting, []
+            await self._in_turns(waiting, self._evaluate_if_known)
 
     async def _in_turns(self, nodes: Sequence[SubCheck], evaluate: Callable[[SubCheck], None]) -> None:
         """Evaluate node after node; other tasks run after many nodes, and whenever rules have run for a while."""
@@ -208,46 +206,50 @@ class Walk:
             if number % NODES_PER_BATCH == 0 or rules.is_turn_over:
                 await asyncio.sleep(0)
 
-    async def _read_all(self, batch: Batch) -> None:
-        self._tally.reads += 1
-        self._tally.entities_read += len(batch.reads)
-        for known, read, facts in zip(batch.readers, batch.reads, await self._read(batch.reads), strict=True):
-            known.learn(read, facts)
-
-    def _evaluate_if_known(self, node: SubCheck, batch: Batch) -> None:
-        """Evaluate a node whose facts are known; add another to the batch."""
+    def _evaluate_if_known(self, node: SubCheck) -> None:
         if not self._is_open(node):
             return
-        node.known = known = node.subject_walk.known(node.entity_type, node.entity_id)
-        if node.name not in known.covered:
-            batch.read(node.subject_walk, known, (node.entity_type, node.entity_id), node.plan)
-        if known.is_being_read:
-            batch.waiting.append(node)
+        if node.known is None:
+            node.known = self._facts.want(self.subject, (node.entity_type, node.entity_id, node.name), node.plan)
+        if node.known.is_being_read:
+            self._waiting.append(node)
         else:
-            node.evaluate(known.facts)
-
-    def _evaluate_read(self, node: SubCheck) -> None:
-        """Evaluate a node whose facts were in the batch."""
-        if self._is_open(node):
-            assert node.known is not None, "set when the node was added to the batch"
             node.evaluate(node.known.facts)
 
     def _is_open(self, node: SubCheck) -> bool:
         """True if the node is undecided and needed; one that needs no facts is settled here."""
         if node.outcome is not None:
             return False
-        if not node.needed:
+        if not node.needed and not self.is_exhaustive:
             self._abandoned.append(node)
             return False
-        if self._level > self.depth:
-            node.fail(DepthExhausted(f"depth {self.depth} is not enough: {node} lies {self._level} levels down"))
+        if self._level > self._depth:
+            self.has_exceeded_depth = True
+            node.fail(DepthExhausted(f"depth {self._depth} is not enough: {node} lies {self._level} levels down"))
             return False
-        if node.name == node.subject_walk.subject.relation and node.is_subject:
+        if node.name == self.subject.relation and node.is_subject:
             node.settle(ALLOWED)
             return False
         return True
 
     def _revive(self) -> None:
-        self.revives = False
-        self.frontier += [node for node in self._abandoned if node.needed]
+        self._revives = False
+        self._frontier += [node for node in self._abandoned if node.needed]
         self._abandoned = [node for node in self._abandoned if not node.needed]
+
+
+def _failure_of(root: SubCheck) -> AuthzError:
+    """The error of a node that FAILED: the first in schema order, whichever arrived first.
+
+    A node without any failed because it depends on its own exclusion, which no depth is enough to decide.
+    """
+    visited: set[Gate] = {root}
+    stack: list[Gate] = [root]
+    while stack:
+        gate = stack.pop()
+        if gate.error is not None:
+            return gate.error
+        failed = [child for child in gate.operands() if child.outcome == FAILED]
+        stack += [child for child in reversed(failed) if child not in visited]
+        visited.update(failed)
+    return DepthExhausted(f"{root} depends on its own exclusion; no depth is enough to decide it")

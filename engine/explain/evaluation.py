@@ -2,21 +2,21 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterable, Sequence, Set
+from collections.abc import Collection, Iterable, Sequence
+from contextlib import closing
 from dataclasses import replace
+from functools import partial
 from typing import cast
 
-from ringward.engine.check.check import FactReader, check
-from ringward.engine.check.reads import NO_FACTS
-from ringward.engine.check.walk import Tally
-from ringward.engine.decisions import ALLOWED, DENIED, FAILED, CachedDecision, Outcome
-from ringward.engine.dependencies import keys_changed_by
+from ringward.engine.check.check import answer_of, check
+from ringward.engine.check.reads import NO_FACTS, FactBatcher, FactReader, Member, Tally
+from ringward.engine.check.walk import Walk, walk_question
+from ringward.engine.decisions import ALLOWED, DENIED, Outcome
 from ringward.engine.overlay import Overlay, overlay_of
 from ringward.engine.plan import Plan
 from ringward.engine.rewrites import RuleLeaf
 from ringward.model.attributes import Attribute, EntityAttribute
-from ringward.model.check import CheckAnswer, CheckRequest, Context, Question, Verdict
-from ringward.model.errors import AuthzError
+from ringward.model.check import CheckAnswer, CheckRequest, Context, Question
 from ringward.model.explanation import Fact, FactChange
 from ringward.model.snapshot import Snapshot
 from ringward.model.tuples import EntityRef, RelationTuple, SubjectRef
@@ -37,8 +37,6 @@ class Evaluation:
         snapshot: Snapshot,
         request: CheckRequest,
         without: Iterable[Fact] = (),
-        *,
-        decisions: _Decisions | None = None,
     ) -> None:
         (question,) = request.questions
         self.plan = plan
@@ -48,35 +46,39 @@ class Evaluation:
         self.tally = Tally()
         self._snapshot = snapshot
         self._reader = _EditedReader(reader, frozenset(_key_of(fact) for fact in without), {})
-        self._decisions = decisions or _Decisions()
+        self._facts = FactBatcher(partial(self._reader.read, request.tenant, snapshot), plan, self.overlay, self.tally)
+        self._decided: dict[Member, Outcome] = {}
 
     def __repr__(self) -> str:
         return f"<Evaluation for {self.subject}, {self.tally}>"
 
     async def answer(self) -> CheckAnswer:
-        """The answer to the request's own question."""
-        (answer,) = await self._check(self.request.questions)
-        return answer
+        """The answer to the request's own question. Walks it, so that the members nearest to it are decided too."""
+        target = RelationTarget(self.subject.type, self.subject.relation)
+        await self.plan.prepare([target], fits_schema=self.overlay.fits_schema)
+        (question,) = self.request.questions
+        return answer_of(await walk_question(self._facts, question, self.request.depth, decided=self._decided))
 
     async def answer_about(self, member: tuple[EntityRef, str]) -> CheckAnswer:
         """Whether the subject has a relation, permission or attribute."""
-        (answer,) = await self._check([Question(*member, self.subject)])
+        request = self.request.with_questions(Question(*member, self.subject))
+        (answer,) = await check(self._reader, self.plan, self._snapshot, request)
         return answer
 
     async def outcomes(self, members: Sequence[tuple[EntityRef, str]]) -> Sequence[Outcome]:
         """Whether the subject has each of these relations, permissions and attributes, given as (entity, name)."""
-        found = {member: self.known_outcome(member) for member in members}
-        unknown = [member for member, outcome in found.items() if outcome is None]
-        if unknown:
-            answers = await self._check([Question(entity, name, self.subject) for entity, name in unknown])
-            found.update(zip(unknown, map(_outcome_of, answers), strict=True))
-        return [cast(Outcome, found[member]) for member in members]
+        with closing(Walk(self._facts, self.subject, self.request.depth, decided=self._decided)) as walk:
+            nodes = [walk.node(*entity, name) for entity, name in members]
+            await walk.run([node for node in nodes if node])
+        return [
+            cast(Outcome, node.outcome) if node else ALLOWED if self.subject == (*entity, name) else DENIED
+            for node, (entity, name) in zip(nodes, members, strict=True)
+        ]
 
     def known_outcome(self, member: tuple[EntityRef, str]) -> Outcome | None:
         """What a member came to in an evaluation before; None if it was not needed."""
         (entity_type, entity_id), name = member
-        decision = self._decisions.find(entity_type, entity_id, name)
-        return decision.outcome if decision else None
+        return self._decided.get((entity_type, entity_id, name))
 
     async def facts(self, members: Sequence[tuple[EntityRef, str]]) -> Sequence[Facts]:
         """What is stored of the entity of each member, as far as it may count for the member and the subject.
@@ -111,8 +113,7 @@ class Evaluation:
             attributes=(*(fact for fact in added if isinstance(fact, Attribute)), *context.attributes),
             data=context.data,
         )
-        changed = keys_changed_by(_key_of(change.fact) for change in changes)
-        return self._other(laid_over, self._reader.without(removed), self._decisions.but_for(changed))
+        return self._other(laid_over, self._reader.without(removed))
 
     def reduced_to(self, facts: Collection[Fact]) -> Evaluation:
         """The same question as if nothing but these facts were stored."""
@@ -122,21 +123,11 @@ class Evaluation:
             attributes=(*(fact for fact in facts if isinstance(fact, Attribute)), *context.attributes),
             data=context.data,
         )
-        return self._other(laid_over, _NothingStored(), _Decisions())
+        return self._other(laid_over, _NothingStored())
 
-    def _other(self, context: Context, reader: FactReader, decisions: _Decisions) -> Evaluation:
+    def _other(self, context: Context, reader: FactReader) -> Evaluation:
         request = replace(self.request, context=context)
-        return Evaluation(reader, self.plan, self._snapshot, request, decisions=decisions)
-
-    async def _check(self, questions: Sequence[Question]) -> Sequence[CheckAnswer]:
-        request = replace(self.request, questions=tuple(questions))
-        return await check(self._reader, self.plan, self._snapshot, request, self.tally, cache=self._decisions)
-
-
-def _outcome_of(answer: CheckAnswer) -> Outcome:
-    if isinstance(answer.outcome, AuthzError):
-        return FAILED
-    return ALLOWED if answer.outcome is Verdict.ALLOWED else DENIED
+        return Evaluation(reader, self.plan, self._snapshot, request)
 
 
 _FactKey = RelationTuple | EntityAttribute
@@ -160,7 +151,7 @@ class _EditedReader:
         return _EditedReader(self._reader, self._left_out.union(facts), self._remembered)
 
     async def read(self, tenant: str, snapshot: Snapshot, reads: Sequence[EntityRead]) -> Sequence[Facts]:
-        """As ``SnapshotReader.read``."""
+        """As ``GraphReader.read``."""
         unknown = [read for read in dict.fromkeys(reads) if read not in self._remembered]
         if unknown:
             found = await self._reader.read(tenant, snapshot, unknown)
@@ -189,53 +180,5 @@ class _EditedReader:
 
 class _NothingStored:
     async def read(self, tenant: str, snapshot: Snapshot, reads: Sequence[EntityRead]) -> Sequence[Facts]:  # noqa: ARG002
-        """As ``SnapshotReader.read``."""
+        """As ``GraphReader.read``."""
         return [Facts(frozenset(), {}, {}, {}) for _ in reads]
-
-
-class _Decisions:
-    """The decisions of one explanation, as a cache of checks. Nobody else evaluates, so nobody waits.
-
-    before: decisions that hold as well, unless they depend on what was changed since, given as dependency keys.
-    """
-
-    links = at_hand = None
-    keeps_reasons = False
-    keeps_sub_checks = True
-
-    def __init__(self, before: _Decisions | None = None, changed: Set[int] = frozenset()) -> None:
-        self._kept: dict[tuple[str, str, str], CachedDecision] = {}
-        self._before = before
-        self._changed = changed
-
-    def but_for(self, changed: Set[int]) -> _Decisions:
-        """The decisions that do not depend on these keys, and room for new ones."""
-        return _Decisions(self, changed)
-
-    def for_subject(self, subject: SubjectRef) -> _Decisions:  # noqa: ARG002 - there is but one
-        """The decisions about the subject."""
-        return self
-
-    def find(self, entity_type: str, entity_id: str, name: str) -> CachedDecision | None:
-        """As ``SubCheckCache.find``."""
-        found = self._kept.get((entity_type, entity_id, name))
-        if found is None and self._before is not None:
-            found = self._before.find(entity_type, entity_id, name)
-            if found is not None and not self._changed.isdisjoint(found.keys):
-                return None
-        return found
-
-    def has(self, entity_type: str, entity_id: str, name: str) -> bool:
-        """As ``SubCheckCache.has``."""
-        return self.find(entity_type, entity_id, name) is not None
-
-    def keep(self, entity_type: str, entity_id: str, name: str, decision: CachedDecision) -> None:
-        """As ``SubCheckCache.keep``."""
-        self._kept[entity_type, entity_id, name] = decision
-
-    def awaited(self) -> Sequence[tuple[str, str, str]]:
-        """As ``SubCheckCache.awaited``."""
-        return ()
-
-    def close(self) -> None:
-        """As ``SubCheckCache.close``."""

@@ -6,7 +6,7 @@ from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import replace
 from time import perf_counter
 
-from ringward.engine.check.check import FactReader
+from ringward.engine.check.reads import FactReader
 from ringward.engine.decisions import ALLOWED
 from ringward.engine.explain.barriers import Barrier, nearest_barrier
 from ringward.engine.explain.changes import changes_to_allow

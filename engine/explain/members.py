@@ -296,7 +296,7 @@ class Members:
         )
         attributes = [Attribute(*entity, one, value) for one, value in values if value is not None]
         try:
-            outcome, message = (ALLOWED if overlay.rule_holds(call, entity, facts) else DENIED), ""
+            outcome, message = (ALLOWED if overlay.rule_holds(call, entity, facts.attributes) else DENIED), ""
         except AuthzError as error:
             outcome, message = FAILED, str(error)
         return RuleResult(call, entity, outcome, message, attributes)

@@ -27,7 +27,7 @@ MOST_IDS = 1_000_000
 _IDS_PER_READ = 10_000
 
 ListIds = Callable[[Sequence[Listing], str, int], Awaitable[Sequence[IdRange]]]
-"""``SnapshotReader.list_ids`` for one tenant at one snapshot: listings, beyond, about."""
+"""``GraphReader.list_ids`` for one tenant at one snapshot: listings, beyond, about."""
 
 Decide = Callable[[str, str, Sequence[str]], Awaitable[KnownIds]]
 """Checks an entity type, a member's name and ids: allowed ids are sure, those whose check fails are unsure."""

@@ -7,15 +7,13 @@ long the list is.
 
 from __future__ import annotations
 
-from collections.abc import AsyncGenerator, Iterable, Iterator, Sequence, Set
+from collections.abc import AsyncGenerator, Iterator, Sequence
 
 from ringward.engine.check.check import check
-from ringward.engine.check.walk import Tally
-from ringward.engine.decisions import DecisionCache
-from ringward.engine.dependencies import keys_of_listings
+from ringward.engine.decisions import CheckMemory
 from ringward.engine.lookup.candidates import CandidateSources, KnownIds
 from ringward.engine.lookup.closure import MOST_IDS, Closure
-from ringward.engine.lookup.reverse_expand import all_leaves, is_plain, reverse_expand
+from ringward.engine.lookup.reverse_expand import all_leaves, reverse_expand
 from ringward.engine.lookup.windows import GivenWindows, Windows
 from ringward.engine.overlay import overlay_of
 from ringward.engine.plan import Plan
@@ -25,20 +23,20 @@ from ringward.model.lookup import EntitiesRequest
 from ringward.model.snapshot import Snapshot
 from ringward.model.tuples import EntityRef
 from ringward.schema.compiled import RelationTarget
-from ringward.storage.reads import IdRange, Listing, SnapshotReader
+from ringward.storage.reads import GraphReader, IdRange, Listing
 
 _CHECKS_TOGETHER = 200
 _FEW_GIVEN = 1_000  # ids of a scope that are checked one by one
 
 
 async def lookup_entities(
-    reader: SnapshotReader,
+    reader: GraphReader,
     plan: Plan,
     snapshot: Snapshot,
     request: EntitiesRequest,
     *,
     about: int,
-    cache: DecisionCache | None = None,
+    memory: CheckMemory | None = None,
 ) -> AsyncGenerator[str]:
     """Ids in byte order, without repetition, each exactly if a check of it allows; about: how many are awaited.
 
@@ -49,7 +47,7 @@ async def lookup_entities(
     """
     if not plan.schema.definition(request.entity_type).has_member(request.permission):
         raise plan.schema.unknown_member(request.entity_type, request.permission)
-    search = EntitySearch(reader, plan, snapshot, request, most_ids=MOST_IDS, cache=cache)
+    search = _EntitySearch(reader, plan, snapshot, request, memory)
     windows = await search.windows()
     through: str | None = request.beyond
     while through is not None:
@@ -62,38 +60,23 @@ async def lookup_entities(
                     yield found
 
 
-class EntitySearch:
-    """The listings and checks of one request at one snapshot.
+class _EntitySearch:
+    """The listings and checks of one request at one snapshot."""
 
-    most_ids: see ``Closure``. named: see ``CandidateSources``. tally: the cost is added to it; a batch of listings
-    counts as a round and a read. may_exclude_on_the_way: once there are windows, whether a ``not`` may have kept
-    anything out of the intermediate sets.
-    """
-
-    def __init__(  # noqa: PLR0913 - all that a search consists of, half of it by name
+    def __init__(
         self,
-        reader: SnapshotReader,
+        reader: GraphReader,
         plan: Plan,
         snapshot: Snapshot,
         request: EntitiesRequest,
-        *,
-        most_ids: int,
-        named: Iterable[EntityRef] = (),
-        tally: Tally | None = None,
-        cache: DecisionCache | None = None,
+        memory: CheckMemory | None,
     ) -> None:
         self._reader = reader
         self._plan = plan
         self._snapshot = snapshot
         self._request = request
-        self._most_ids = most_ids
-        self._named = named
-        self._tally = tally or Tally()
-        self._cache = cache
+        self._memory = memory
         self._overlay = overlay_of(request.context, plan.schema)
-        self._listings: list[Listing] = []
-        self._checked: set[tuple[str, str]] = set()
-        self.may_exclude_on_the_way = False
 
     async def windows(self) -> Windows | GivenWindows:
         """The windows over the permission, once all intermediate sets are found."""
@@ -102,17 +85,14 @@ class EntitySearch:
         overlay, subject = self._overlay, request.subject
         await self._plan.prepare([RelationTarget(subject.type, subject.relation)], fits_schema=overlay.fits_schema)
         expansion = reverse_expand(self._plan, goal, request.subject, overlay)
-        self.may_exclude_on_the_way = not all(map(is_plain, expansion.intermediate.values()))
         given = request.scope.get(request.entity_type, frozenset())
         on_the_way = {kind for kind, _ in expansion.intermediate}
         only_goal_scoped = request.scope.keys() == {goal[0]} and goal[0] not in on_the_way
         if only_goal_scoped and len(given) <= _FEW_GIVEN:
             return GivenWindows(given)
-        named = [*self._named, *(EntityRef(request.entity_type, one) for one in given if only_goal_scoped)]
+        named = [EntityRef(request.entity_type, one) for one in given if only_goal_scoped]
         sources = CandidateSources(self._plan.schema, request.subject, overlay, named)
-        closure = Closure(
-            expansion, sources, self._list_ids, self._decide, scope=request.scope, most_ids=self._most_ids
-        )
+        closure = Closure(expansion, sources, self._list_ids, self._decide, scope=request.scope, most_ids=MOST_IDS)
         try:
             intermediate = await closure.sets()
         except LimitExceeded:
@@ -134,18 +114,10 @@ class EntitySearch:
         request = self._request
         questions = [Question(EntityRef(entity_type, found), name, request.subject) for found in ids]
         together = CheckRequest(request.tenant, questions, request.depth + 1, context=request.context)
-        answers = await check(self._reader, self._plan, self._snapshot, together, self._tally, cache=self._cache)
+        answers = await check(self._reader, self._plan, self._snapshot, together, memory=self._memory)
         return dict(zip(ids, answers, strict=True))
 
-    def keys(self) -> Set[int]:
-        """Dependency keys of everything that was listed, and of everything that the checks may have read."""
-        subject = self._request.subject
-        target, fits = RelationTarget(subject.type, subject.relation), self._overlay.fits_schema
-        checked = [self._plan.type_keys(target, member, fits_schema=fits) for member in self._checked]
-        return keys_of_listings(self._listings).union(*checked)
-
     async def _decide(self, entity_type: str, name: str, ids: Sequence[str]) -> KnownIds:
-        self._checked.add((entity_type, name))
         decided = KnownIds()
         for part in _parts(ids):
             answers = await self.check(entity_type, name, part)
@@ -155,10 +127,6 @@ class EntitySearch:
 
     async def _list_ids(self, listings: Sequence[Listing], beyond: str, about: int) -> Sequence[IdRange]:
         tenant = self._request.tenant
-        self._listings += listings
-        self._tally.rounds += 1
-        self._tally.reads += 1
-        self._tally.entities_read += len(listings)
         return await self._reader.list_ids(tenant, self._snapshot, listings, beyond=beyond, about=about)
 
 

@@ -11,8 +11,7 @@ from collections.abc import Iterable, Mapping, Sequence, Set
 from dataclasses import dataclass, field
 from typing import NamedTuple
 
-from ringward.engine.check.reads import KnownFacts
-from ringward.engine.check.walk import Read
+from ringward.engine.check.reads import KnownFacts, Read
 from ringward.engine.decisions import ALLOWED
 from ringward.engine.overlay import Overlay
 from ringward.engine.plan import Plan
@@ -185,8 +184,8 @@ class _Builder:
                 reads.append(EntityRead(kind, entity_id, _NO_SUBJECT, plan.wanted))
                 readers.append(known)
         if reads:
-            for known, read, facts in zip(readers, reads, await self._read(reads), strict=True):
-                known.learn(read, facts)
+            for known, facts in zip(readers, await self._read(reads), strict=True):
+                known.learn(facts)
         for place, plan in part:
             if self._overlay.rules.is_turn_over:
                 await asyncio.sleep(0)
@@ -261,6 +260,6 @@ class _Builder:
 
     def _rule(self, entity: EntityRef, call: RuleLeaf, facts: Facts) -> Extent:
         try:
-            return ALL if self._overlay.rule_holds(call, entity, facts) else NONE
+            return ALL if self._overlay.rule_holds(call, entity, facts.attributes) else NONE
         except AuthzError:
             return UNDECIDED

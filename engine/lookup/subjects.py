@@ -12,7 +12,7 @@ from functools import partial
 from typing import NamedTuple
 
 from ringward.engine.check.check import check
-from ringward.engine.decisions import DecisionCache
+from ringward.engine.decisions import CheckMemory
 from ringward.engine.lookup.equations import DirectSubjects, Equations, Extent, Place, equations_for
 from ringward.engine.lookup.solver import Solver
 from ringward.engine.overlay import overlay_of
@@ -22,7 +22,7 @@ from ringward.model.lookup import SubjectsRequest
 from ringward.model.snapshot import Snapshot
 from ringward.model.tuples import SubjectRef
 from ringward.schema.compiled import RelationTarget
-from ringward.storage.reads import IdRange, KnownSubjects, Listing, SnapshotReader, SubjectsHeld
+from ringward.storage.reads import GraphReader, IdRange, KnownSubjects, Listing, SubjectsHeld
 
 _LEAST_WINDOW = 64
 _MOST_WINDOW = 1000
@@ -30,13 +30,13 @@ _DEEP = 100_000  # the contract does not limit the depth of this lookup; engine/
 
 
 async def lookup_subjects(
-    reader: SnapshotReader,
+    reader: GraphReader,
     plan: Plan,
     snapshot: Snapshot,
     request: SubjectsRequest,
     *,
     about: int,
-    cache: DecisionCache | None = None,
+    memory: CheckMemory | None = None,
 ) -> AsyncGenerator[str]:
     """Ids in byte order, without repetition, each exactly if a check of it allows; about: how many are awaited.
 
@@ -51,7 +51,7 @@ async def lookup_subjects(
     target = RelationTarget(request.subject_type, request.subject_relation)
     overlay = overlay_of(request.context, plan.schema)
     equations = await equations_for(read, plan, target, overlay, _place(request))
-    lookup = _Lookup(reader, plan, snapshot, request, equations, cache)
+    lookup = _Lookup(reader, plan, snapshot, request, equations, memory)
     through: str | None = request.beyond
     while through is not None:
         window = await lookup.window(through, min(max(about, _LEAST_WINDOW), _MOST_WINDOW))
@@ -73,12 +73,12 @@ class _Window(NamedTuple):
 class _Lookup:
     def __init__(
         self,
-        reader: SnapshotReader,
+        reader: GraphReader,
         plan: Plan,
         snapshot: Snapshot,
         request: SubjectsRequest,
         equations: Equations,
-        cache: DecisionCache | None,
+        memory: CheckMemory | None,
     ) -> None:
         self._reader = reader
         self._plan = plan
@@ -86,7 +86,7 @@ class _Lookup:
         self._request = request
         self._direct = equations.direct
         self._solver = Solver(equations)
-        self._cache = cache
+        self._memory = memory
 
     async def window(self, beyond: str, about: int) -> _Window:
         """The subjects of the next window."""
@@ -114,7 +114,7 @@ class _Lookup:
         subject = SubjectRef(request.subject_type, subject_id, request.subject_relation)
         question = Question(request.entity, request.permission, subject)
         alone = CheckRequest(request.tenant, (question,), _DEEP, context=request.context)
-        (answer,) = await check(self._reader, self._plan, self._snapshot, alone, cache=self._cache)
+        (answer,) = await check(self._reader, self._plan, self._snapshot, alone, memory=self._memory)
         return answer.verdict() is Verdict.ALLOWED
 
     def _named_by_context(self) -> set[str]:

@@ -43,13 +43,6 @@ class Window(NamedTuple):
     through: str | None
 
 
-class DecidedIds(NamedTuple):
-    """What is known of given ids. excluded: those that a ``not`` of the expression keeps out, or may."""
-
-    ids: KnownIds
-    excluded: Set[str]
-
-
 class Windows:
     """Windows over the set of one expression.
 
@@ -104,18 +97,13 @@ class Windows:
         short = [leaf for leaf in self._along if not listed[leaf].reaches(last)]
         open_leaves = [leaf for leaf in self._testing if leaf in short or leaf not in listed]
         listed |= await self._tested(open_leaves, candidates, beyond)
-        return Window(self._evaluated(listed, candidates).ids, through)
+        return Window(self._evaluated(listed, candidates), through)
 
-    async def over(self, candidates: set[str]) -> DecidedIds:
-        """What is known of given ids after listing at most a few ids for each."""
-        listed = await self._tested((*self._driving, *self._testing), candidates, "")
-        return self._evaluated(listed, candidates)
-
-    def _evaluated(self, listed: Mapping[SetLeaf, _Listed], candidates: set[str]) -> DecidedIds:
+    def _evaluated(self, listed: Mapping[SetLeaf, _Listed], candidates: set[str]) -> KnownIds:
         known = {leaf: _bounds(self._sources[leaf], found, candidates) for leaf, found in listed.items()}
         evaluation = _Evaluation(known, candidates, is_restricted=self._is_restricted)
         bounds = evaluation.of(self._goal)
-        return DecidedIds(KnownIds(bounds.certain, bounds.possible - bounds.certain), evaluation.excluded)
+        return KnownIds(bounds.certain, bounds.possible - bounds.certain)
 
     async def _tested(self, testing: Iterable[SetLeaf], candidates: Set[str], beyond: str) -> dict[SetLeaf, _Listed]:
         affordable = self._affordable(testing, len(candidates))
@@ -255,14 +243,13 @@ class _Evaluation:
     """Set algebra over the candidates; a leaf that was not listed may contain any of them.
 
     is_restricted: see ``Windows``. An id missing in such a set may be in it all the same, so a difference with one has
-    no certain ids. excluded: what is or may be in an excluded set.
+    no certain ids.
     """
 
     def __init__(self, known: Mapping[SetLeaf, _Bounds], candidates: set[str], *, is_restricted: bool) -> None:
         self._known = known
         self._candidates = candidates
         self._is_restricted = is_restricted
-        self.excluded: set[str] = set()
         self._done: dict[int, _Bounds] = {}
 
     def of(self, expression: Expression) -> _Bounds:
@@ -288,7 +275,6 @@ class _Evaluation:
                 )
             case DifferenceOfSets(base, excluded):
                 left, right = self.of(base), self.of(excluded)
-                self.excluded |= right.possible
                 certain = set() if self._is_restricted else left.certain - right.possible
                 return _Bounds(certain, left.possible - right.certain)
             case _:

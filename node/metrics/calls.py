@@ -84,22 +84,34 @@ def _declare_cluster_limit(metrics: Metrics, limit: ClusterLimit) -> None:
 def declare_checks(metrics: Metrics, answering: CheckStack) -> None:
     """Evaluations, the cache before them, and what they share."""
     _declare_evaluations(metrics, answering)
+    _declare_index(metrics, answering)
     _declare_cache(metrics, answering)
     _declare_sharing(metrics, answering)
 
 
 def _declare_evaluations(metrics: Metrics, answering: CheckStack) -> None:
-    tallies = answering.local.tallies
+    tallies = answering.evaluator
     metrics.histogram("ringward_check_rounds", "Rounds of an evaluation.", lambda: tallies.rounds)
     metrics.histogram("ringward_check_reads", "Batches of reads of an evaluation.", lambda: tallies.reads)
     metrics.histogram(
         "ringward_check_entities_read", "Entities an evaluation read facts of.", lambda: tallies.entities_read
     )
-    ahead = answering.local.ahead
-    if ahead is not None:
-        metrics.counter(
-            "ringward_checks_ahead_total", "Checks made before somebody asked for them.", lambda: ahead.made
-        )
+    metrics.counter("ringward_checks_ahead_total", "Always 0; kept for existing dashboards.", lambda: 0)
+
+
+def _declare_index(metrics: Metrics, answering: CheckStack) -> None:
+    indexes = answering.indexes
+    metrics.gauge("ringward_index_bytes", "Estimated memory of the tenant index.", lambda: indexes.size_bytes)
+    metrics.gauge("ringward_index_limit_bytes", "The memory budget of the tenant index.", lambda: indexes.max_bytes)
+    metrics.gauge("ringward_index_relationships", "Relationships of loaded tenants.", lambda: indexes.relationships)
+    metrics.gauges(
+        "ringward_index_tenants",
+        "Tenants in memory.",
+        ("state",),
+        lambda: {(state,): count for state, count in indexes.tenants.items()},
+    )
+    metrics.counter("ringward_index_loads_total", "Tenants loaded completely.", lambda: indexes.loads)
+    metrics.counter("ringward_index_evictions_total", "Tenants dropped for lack of memory.", lambda: indexes.evictions)
 
 
 def _declare_cache(metrics: Metrics, answering: CheckStack) -> None:
@@ -130,15 +142,10 @@ def _declare_cache(metrics: Metrics, answering: CheckStack) -> None:
 
 
 def _declare_sharing(metrics: Metrics, answering: CheckStack) -> None:
-    flights, heads, catalog = answering.local.flights, answering.heads, answering.catalog
-    sub_checks = answering.local.sub_checks
+    flights, heads, catalog = answering.single_flight.flights, answering.resolver, answering.catalog
     metrics.counter("ringward_flights_total", "Questions looked into on their own.", lambda: flights.flown)
     metrics.counter("ringward_flights_joined_total", "Questions that waited for an equal one.", lambda: flights.joined)
-    metrics.counter(
-        "ringward_sub_checks_joined_total",
-        "Sub-checks for which an evaluation waited for another one.",
-        lambda: sub_checks.joined,
-    )
+    metrics.counter("ringward_sub_checks_joined_total", "Always 0; kept for existing dashboards.", lambda: 0)
     metrics.gauge("ringward_flights_in_progress", "Questions being looked into.", lambda: len(flights))
     metrics.counter("ringward_head_requests_total", "Requests that needed the newest snapshot.", lambda: heads.requests)
     metrics.counters(

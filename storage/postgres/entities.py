@@ -24,8 +24,8 @@ from ringward.storage.encoding import decode_value
 from ringward.storage.postgres.reading import SnapshotReads
 from ringward.storage.postgres.snapshot_query import NO_ROWS, is_searchable
 from ringward.storage.postgres.snapshots import visible
-from ringward.storage.postgres.statement_batcher import KeyedStatementBatcher
 from ringward.storage.reads import EntityRead, Facts, Wanted
+from ringward.storage.statement_batcher import KeyedStatementBatcher
 
 _MEMBERSHIP, _USERSET, _SUBJECT, _ATTRIBUTE = range(4)
 _LISTED = {_USERSET, _SUBJECT}

@@ -34,7 +34,7 @@ from ringward.storage.base import HeadUpdate, TransactionChanges
 from ringward.storage.postgres.heads import HISTORY, MOST_TRANSACTIONS, UNSEEN, HeadReader
 from ringward.storage.postgres.pools import Pool
 from ringward.storage.postgres.snapshots import LIVE, is_possible, raised, snapshot_of, text_of
-from ringward.storage.postgres.statement_batcher import StatementBatcher
+from ringward.storage.statement_batcher import StatementBatcher
 
 MOST_ROWS = 20_000
 """An update has at most so many changed rows."""

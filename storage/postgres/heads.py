@@ -35,7 +35,7 @@ from ringward.storage.postgres.head_query import WRITABLE_HISTORY, HeadRows, hea
 from ringward.storage.postgres.pools import Pool
 from ringward.storage.postgres.readiness import ensure_counter
 from ringward.storage.postgres.snapshots import LIVE, is_possible, raised, snapshot_of, text_of, trimmed
-from ringward.storage.postgres.statement_batcher import StatementBatcher
+from ringward.storage.statement_batcher import StatementBatcher
 from ringward.storage.versions import StoreHead, StoreUpdate, TenantUpdate, Versions
 
 HISTORY = "concat(extract(epoch FROM pg_postmaster_start_time()), ' ', pg_relation_filepath('ringward.horizon'))"

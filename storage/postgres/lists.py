@@ -19,11 +19,11 @@ from ringward.storage.lists import ListStatements, Merge, RunQuery, SortedRun
 from ringward.storage.postgres.reading import SnapshotReads
 from ringward.storage.postgres.snapshot_query import NO_ROWS, is_searchable
 from ringward.storage.postgres.snapshots import visible
-from ringward.storage.postgres.statement_batcher import KeyedStatementBatcher
 from ringward.storage.reads import (
     IdRange,
     Listing,
 )
+from ringward.storage.statement_batcher import KeyedStatementBatcher
 
 _TRUE_KIND, _TRUE_VALUE = encode_value(AttributeValue(AttributeKind.BOOLEAN, True))
 

@@ -18,7 +18,7 @@ from ringward.storage.postgres.pools import Pool
 from ringward.storage.postgres.reading import SnapshotReads
 from ringward.storage.postgres.snapshot_query import is_searchable
 from ringward.storage.postgres.snapshots import LIVE, raised_versions, visible
-from ringward.storage.postgres.statement_batcher import KeyedStatementBatcher
+from ringward.storage.statement_batcher import KeyedStatementBatcher
 from ringward.storage.tables import ATTRIBUTES, TUPLES, Table
 from ringward.storage.versions import MAX_ENTITY_ROWS, AttributeVersion, TupleVersion, Versions
 

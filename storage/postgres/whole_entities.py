@@ -12,8 +12,8 @@ from ringward.model.tuples import EntityRef, SubjectRef
 from ringward.storage.postgres.reading import SnapshotReads
 from ringward.storage.postgres.snapshot_query import is_searchable
 from ringward.storage.postgres.snapshots import visible
-from ringward.storage.postgres.statement_batcher import KeyedStatementBatcher
 from ringward.storage.reads import Center, Relationships, Surroundings
+from ringward.storage.statement_batcher import KeyedStatementBatcher
 
 MOST_RELATIONSHIPS = 50
 """Of an entity that is read as a whole. More are seldom needed together, and take longer to read than to look for."""

@@ -8,26 +8,15 @@ from __future__ import annotations
 
 import asyncio
 import random
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Iterable
 from datetime import UTC, datetime
 
 from ringward.model.attributes import Attribute, EntityAttribute
+from ringward.model.errors import SnapshotExpired
 from ringward.model.snapshot import Snapshot
-from ringward.model.tuples import EntityRef, RelationTuple
-from ringward.storage.base import Head, HeadUpdate, SchemaRecord, StoreState, TransactionChanges
-from ringward.storage.reads import (
-    AttributeFilter,
-    Center,
-    EntityRead,
-    Facts,
-    IdRange,
-    Listing,
-    Page,
-    PageRequest,
-    Relationships,
-    Surroundings,
-    TupleFilter,
-)
+from ringward.model.tuples import RelationTuple
+from ringward.storage.base import SchemaRecord
+from ringward.storage.versions import StoreHead, StoreUpdate, TenantUpdate, Versions
 from tests.support.memory_reader import MemoryReader
 
 Item = RelationTuple | Attribute
@@ -46,18 +35,21 @@ class ItemVersion:
 class ConcurrentStore:
     """One tenant's data. chance decides how long calls take, in turns of the loop.
 
-    news_told: at most so many transactions are told of; more are too much. histories: how often the past was lost.
+    max_changes: the most rows in an update. histories: how often the past was lost. reads: of facts and listings.
     """
 
-    def __init__(self, chance: random.Random, *, news_told: int = 1000) -> None:
+    mark = 0
+
+    def __init__(self, chance: random.Random, *, max_changes: int = 1000) -> None:
         self._chance = chance
-        self._news_told = news_told
+        self._max_changes = max_changes
         self._rows: list[ItemVersion] = []
         self._next = 1
         self._running: set[int] = set()
-        self._touched: dict[int, list[RelationTuple | EntityAttribute]] = {}
         self._schemas: list[str] = []
-        self.histories = 0
+        self._first_schema = 0  # earlier ones were deleted with the tenant
+        self.horizon = Snapshot(1, 1)
+        self.histories = self.deleted_by = self.reads = 0
 
     # --- writing: the items a running transaction is about are nobody else's meanwhile, as locks see to in earnest ---
 
@@ -65,21 +57,18 @@ class ConcurrentStore:
         """A transaction's id."""
         xid, self._next = self._next, self._next + 1
         self._running.add(xid)
-        self._touched[xid] = []
         return xid
 
     def put(self, xid: int, item: Item) -> None:
         """Write an item, in place of what has its key."""
         self.take_away(xid, item)
         self._rows.append(ItemVersion(item, xid))
-        self._touched[xid].append(_key_of(item))
 
     def take_away(self, xid: int, item: Item) -> None:
         """Delete the item that has this one's key, if there is any."""
         for row in self._rows:
             if _key_of(row.item) == _key_of(item) and row.expired is None:
                 row.expired = xid
-                self._touched[xid].append(_key_of(item))
 
     def commit(self, xid: int) -> Snapshot:
         """End a transaction; the snapshot that sees it."""
@@ -93,14 +82,32 @@ class ConcurrentStore:
 
     def lose_past(self) -> None:
         """Fall back to an earlier state, as after a failover to a replica that lagged: ids will be used again."""
-        first_lost = max(1, self._next - 3)
+        first_lost = max(1, self._next - 3, self.horizon.xmax, self.deleted_by + 1)
         self._rows = [row for row in self._rows if row.created < first_lost]
         for row in self._rows:
             if row.expired is not None and row.expired >= first_lost:
                 row.expired = None
-        self._touched = {xid: items for xid, items in self._touched.items() if xid < first_lost}
         self._next = first_lost
         self.histories += 1
+
+    def collect(self, horizon: Snapshot) -> None:
+        """Move the horizon. Rows that expired behind it stay visible to ``state_at`` alone."""
+        if horizon.covers(self.horizon):
+            self.horizon = horizon
+
+    def delete_tenant(self) -> Snapshot:
+        """Delete all data and schemas, while no transaction runs."""
+        self.deleted_by = self.begin()
+        for row in self._rows:
+            row.expired = row.expired or self.deleted_by
+        self._first_schema = len(self._schemas)
+        return self.commit(self.deleted_by)
+
+    def has_expired(self, snapshot: Snapshot) -> bool:
+        return not (snapshot.covers(self.horizon) and snapshot.sees(self.deleted_by))
+
+    def has_schema(self, version: str) -> bool:
+        return self._first_schema <= int(version) < len(self._schemas)
 
     # --- what can be known ---
 
@@ -109,10 +116,6 @@ class ConcurrentStore:
         newest = max((xid for xid in range(1, self._next) if xid not in self._running), default=0)
         in_progress = frozenset(xid for xid in self._running if xid < newest)
         return Snapshot(min(in_progress, default=newest + 1), newest + 1, in_progress)
-
-    def head(self) -> Head:
-        """The newest snapshot and schema version."""
-        return Head(self.snapshot(), str(len(self._schemas) - 1) if self._schemas else "")
 
     def state_at(self, snapshot: Snapshot) -> tuple[list[RelationTuple], list[Attribute]]:
         """All that a snapshot sees."""
@@ -127,125 +130,76 @@ class ConcurrentStore:
 
     # --- the ports ---
 
-    async def head_since(self, tenant: str, since: Snapshot | None) -> HeadUpdate:  # noqa: ARG002
+    async def read_head(self, previous, tenants):
         await self._pause()
-        head, history = self.head(), str(self.histories)
-        transactions = None if since is None or not head.snapshot.covers(since) else self._touches(since, head.snapshot)
+        snapshot = self.snapshot()
+        head = StoreHead(str(self.histories), snapshot, self.horizon, str((snapshot, self.horizon, len(self._schemas))))
+        version = str(len(self._schemas) - 1) if len(self._schemas) > self._first_schema else ""
+        updates = {
+            name: TenantUpdate(version, self.deleted_by, self._changes(since)) for name, since in tenants.items()
+        }
         await self._pause()
-        return HeadUpdate(head, history, transactions)
+        if head == previous:
+            return StoreUpdate(previous, (), updates)
+        return StoreUpdate(head, self._chance.choice((None, {"t1"})), updates)
 
-    async def transactions_between(
-        self,
-        tenant: str,  # noqa: ARG002
-        since: Snapshot,
-        until: Snapshot,
-    ) -> Sequence[TransactionChanges] | None:
+    async def count_versions(self, _tenant, limit):
         await self._pause()
-        return self._touches(since, until) if until.covers(since) else None
+        return min(limit, sum(row.expired is None for row in self._rows))
 
-    async def read(self, tenant: str, snapshot: Snapshot, reads: Sequence[EntityRead]) -> Sequence[Facts]:
+    async def scan_versions(self, _tenant, snapshot):
+        for entity in sorted({row.item[:2] for row in self._rows}):
+            await self._pause()
+            self._ensure_readable(snapshot)
+            rows = [row for row in self._kept() if row.item[:2] == entity and snapshot.sees(row.created)]
+            yield _versions(rows, snapshot)
+
+    async def read_versions(self, _tenant, snapshot, entities):
+        """Entities with more than four rows have too many."""
+        self.reads += 1
+        self._ensure_readable(snapshot)
+        rows = [[row for row in self._rows if row.item[:2] == one and _sees(snapshot, row)] for one in entities]
+        found = [_versions(some, snapshot) if len(some) <= 4 else None for some in rows]
+        await self._pause()
+        return found
+
+    async def read(self, tenant, snapshot, reads):
+        return await (await self._reader(snapshot)).read(tenant, snapshot, reads)
+
+    async def list_ids(self, tenant, snapshot, listings, *, beyond, about):
+        return await (await self._reader(snapshot)).list_ids(tenant, snapshot, listings, beyond=beyond, about=about)
+
+    async def read_schema(self, _tenant, version):
+        await self._pause()
+        return SchemaRecord(version, self._schemas[int(version)], _NOW) if self.has_schema(version) else None
+
+    async def _reader(self, snapshot):
+        self.reads += 1
+        self._ensure_readable(snapshot)
         reader = MemoryReader(*self.state_at(snapshot))
         await self._pause()
-        return await reader.read(tenant, snapshot, reads)
+        return reader
 
-    async def read_entities(
-        self,
-        tenant: str,  # noqa: ARG002
-        snapshot: Snapshot,
-        entities: Sequence[EntityRef],
-    ) -> Sequence[Relationships | None]:
-        """Entities with more than three relationships count as wide."""
-        tuples, _ = self.state_at(snapshot)
-        await self._pause()
-        return [_unless_wide(_relationships(tuples, entity)) for entity in entities]
+    def _ensure_readable(self, snapshot):
+        if self.has_expired(snapshot):
+            raise SnapshotExpired(f"{snapshot} has expired")
 
-    async def read_surroundings(
-        self,
-        tenant: str,  # noqa: ARG002
-        snapshot: Snapshot,
-        center: Center,
-    ) -> Surroundings:
-        """More than three entities in one place are too many."""
-        tuples, _ = self.state_at(snapshot)
-        await self._pause()
-        entity, relation = center
-        held = [subject for name, subject in _relationships(tuples, entity) if name == relation]
-        if not held or held[0].relation:
-            return Surroundings(None, (), {entity: _unless_wide(_relationships(tuples, entity))})
-        place = held[0]
-        beside = sorted(
-            row.entity_id
-            for row in tuples
-            if (row.entity_type, row.relation, row.subject) == (entity.type, relation, place)
-        )
-        beside = beside if len(beside) <= 3 else []
-        found = {entity, EntityRef(*place[:2]), *(EntityRef(entity.type, one) for one in beside)}
-        return Surroundings(
-            EntityRef(*place[:2]), beside, {one: _unless_wide(_relationships(tuples, one)) for one in found}
-        )
+    def _kept(self):
+        """The rows that neither garbage collection nor a deletion of the tenant has removed."""
+        rows = (row for row in self._rows if row.created > self.deleted_by)
+        return [row for row in rows if not (row.expired and self.horizon.sees(row.expired))]
 
-    async def list_ids(
-        self, tenant: str, snapshot: Snapshot, listings: Sequence[Listing], *, beyond: str, about: int
-    ) -> Sequence[IdRange]:
-        reader = MemoryReader(*self.state_at(snapshot))
-        await self._pause()
-        return await reader.list_ids(tenant, snapshot, listings, beyond=beyond, about=about)
-
-    async def read_tuples(
-        self, tenant: str, snapshot: Snapshot, where: TupleFilter, page: PageRequest
-    ) -> Page[RelationTuple]:
-        raise NotImplementedError
-
-    async def read_attributes(
-        self, tenant: str, snapshot: Snapshot, where: AttributeFilter, page: PageRequest
-    ) -> Page[Attribute]:
-        raise NotImplementedError
-
-    async def read_schema(self, tenant: str, version: str) -> SchemaRecord | None:  # noqa: ARG002
-        return SchemaRecord(version, self._schemas[int(version)], _NOW)
-
-    def _touches(self, since: Snapshot, snapshot: Snapshot) -> list[TransactionChanges] | None:
-        new = [xid for xid in self._touched if snapshot.sees(xid) and not since.sees(xid)]
-        return [TransactionChanges(xid, self._touched[xid]) for xid in new] if len(new) <= self._news_told else None
+    def _changes(self, since):
+        head = self.snapshot()
+        if since is None or self.has_expired(since) or not head.covers(since):
+            return None
+        new = {xid for xid in range(since.xmin, head.xmax) if head.sees(xid) and not since.sees(xid)}
+        rows = [row for row in self._kept() if row.created in new or row.expired in new]
+        self._chance.shuffle(rows)
+        return _versions(rows, head) if len(rows) <= self._max_changes else None
 
     async def _pause(self) -> None:
         for _ in range(self._chance.choice((0, 0, 1, 2, 5))):
-            await asyncio.sleep(0)
-
-
-class ConcurrentStates:
-    """Fulfils ``StateSource`` for one node, with one question after another. chance decides how long each takes."""
-
-    def __init__(self, store: ConcurrentStore, chance: random.Random) -> None:
-        self._store = store
-        self._chance = chance
-        self._turns = asyncio.Lock()
-        self._asking: set[asyncio.Task[None]] = set()
-        self.state: StoreState | None = None
-
-    def expects_same_state(self) -> bool:
-        if self.state is None or self._chance.random() < 0.3:
-            self.find_state(lambda _: None)
-        return self._chance.random() < 0.9
-
-    def find_state(self, tell: Callable[[StoreState | None], None]) -> None:
-        if self._chance.random() < 0.1:
-            tell(None)
-            return
-        asking = asyncio.create_task(self._find(tell))
-        self._asking.add(asking)
-        asking.add_done_callback(self._asking.discard)
-
-    async def _find(self, tell: Callable[[StoreState | None], None]) -> None:
-        async with self._turns:
-            await self._pause()
-            found = StoreState(str(self._store.histories), self._store.head())
-            await self._pause()
-            self.state = found
-            tell(found)
-
-    async def _pause(self) -> None:
-        for _ in range(self._chance.choice((0, 1, 2, 5))):
             await asyncio.sleep(0)
 
 
@@ -257,10 +211,11 @@ def _sees(snapshot: Snapshot, row: ItemVersion) -> bool:
     return snapshot.sees(row.created) and not (row.expired is not None and snapshot.sees(row.expired))
 
 
-def _relationships(tuples: Iterable[RelationTuple], entity: EntityRef) -> Relationships:
-    held = [(row.relation, row.subject) for row in tuples if (row.entity_type, row.entity_id) == entity]
-    return sorted(held, key=lambda one: (one[0], one[1].relation, one[1]))
-
-
-def _unless_wide(relationships: Relationships) -> Relationships | None:
-    return relationships if len(relationships) <= 3 else None
+def _versions(rows: Iterable[ItemVersion], snapshot: Snapshot) -> Versions:
+    found = Versions([], [])
+    for row in rows:
+        expired = row.expired if row.expired and snapshot.sees(row.expired) else 0
+        (found.attributes if isinstance(row.item, Attribute) else found.tuples).append(
+            (*row.item, row.created, expired)
+        )
+    return found

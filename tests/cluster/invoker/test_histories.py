@@ -1,53 +1,53 @@
-"""No stale answer, ever: random concurrent histories, every answer compared with the naive evaluator at its snapshot.
+"""Runs random concurrent histories through the real pipeline, and compares every answer with the naive evaluator.
 
-A history is a handful of writers, of schema writes and of askers over one store, all overlapping at random points, on
-nodes that join and leave the ring, pass questions on and fail to. Nodes place questions by different rules, as during
-an upgrade, and spread busy subjects over several owners. Hypothesis prints what it takes to replay one.
+Writes, bulk writes, schema writes, garbage collection, tenant deletion and failover overlap at random points with
+checks and lookups, at head and at old tokens. Nodes have different memory budgets, load and evict their index, join and
+leave the ring, and place questions by different rules, as during an upgrade.
 """
 
 from __future__ import annotations
 
 import asyncio
 import random
-from collections.abc import Awaitable, Callable, Iterator, Sequence
+from collections import Counter
+from collections.abc import Iterator, Sequence
 from dataclasses import replace
 from functools import lru_cache, partial
+from itertools import count
+from operator import attrgetter
 from typing import TypeVar
-from unittest import mock
 
 import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-import ringward.engine.lookup.bulk_check
 from ringward.cluster.hashring.ring import Ring
-from ringward.cluster.invoker import check_ahead, head_tracker, invalidation_log, local_checker, placement
-from ringward.cluster.invoker.cache import AnswerCache
-from ringward.cluster.invoker.check_ahead import CheckAhead
-from ringward.cluster.invoker.entity_cache import EntityCache
-from ringward.cluster.invoker.head_tracker import HeadTracker
-from ringward.cluster.invoker.invalidation_log import InvalidationLog
-from ringward.cluster.invoker.local_checker import CachedChecks, LocalChecker
+from ringward.cluster.invoker import cache, invalidation_log, placement
+from ringward.cluster.invoker.index import indexes, reader, tenant_index, versioned_records
 from ringward.cluster.invoker.placement import Placement
 from ringward.cluster.invoker.results import CheckResults, NoAnswer
 from ringward.cluster.invoker.routed_checker import RoutedChecker
-from ringward.cluster.invoker.series import Place, Series, SeriesLog
-from ringward.cluster.invoker.snapshot_resolver import SnapshotResolver
 from ringward.cluster.invoker.subject_spread import SubjectSpread
 from ringward.cluster.member import Member
+from ringward.cluster.task_group import kept_running
+from ringward.engine.check import check as engine
 from ringward.engine.decisions import FAILED
-from ringward.engine.plan import Plan, SchemaCatalog
+from ringward.engine.lookup.entities import lookup_entities
+from ringward.engine.lookup.subjects import lookup_subjects
+from ringward.engine.plan import Plan
 from ringward.model.attributes import Attribute, AttributeKind, AttributeValue
 from ringward.model.check import NO_CONTEXT, CheckRequest, Question
-from ringward.model.snapshot import Snapshot, encode_snap_token
+from ringward.model.errors import InvalidRequest, NotFound, SnapshotExpired
+from ringward.model.lookup import EntitiesRequest, SubjectsRequest
+from ringward.model.snapshot import Snapshot, decode_snap_token, encode_snap_token
 from ringward.model.tuples import EntityRef, RelationTuple, SubjectRef
+from ringward.node.check_stack import CheckStack
+from ringward.node.settings import NodeSettings
 from ringward.schema.compiled import CompiledSchema
 from ringward.schema.compiler import compile_schema
-from ringward.storage.base import HeadListener
-from ringward.storage.reads import Center, EntityRead, Facts, Relationships, Surroundings
-from tests.support.cases import IDS, RELATIONS, TYPES, Case, cases
-from tests.support.concurrent_store import ConcurrentStates, ConcurrentStore, Item
-from tests.support.confirmed import confirmed_answer
+from tests.support.cases import IDS, TYPES, Case, cases
+from tests.support.concurrent_store import ConcurrentStore, Item
+from tests.support.memory_reader import MemoryReader
 from tests.support.naive import NaiveEvaluator, outcome_of
 
 DEEP = 10_000
@@ -74,24 +74,13 @@ def runner() -> Iterator[asyncio.Runner]:
 
 
 @pytest.fixture(autouse=True, scope="module")
-def questions_asked_together_are_soon_looked_into_together() -> Iterator[None]:
-    with pytest.MonkeyPatch.context() as patch:
-        patch.setattr(local_checker, "MANY", 4)
-        patch.setattr(ringward.engine.lookup.bulk_check, "MANY", 2)
-        yield
-
-
-@pytest.fixture(autouse=True, scope="module")
-def one_more_entity_in_a_place_is_checked_ahead() -> Iterator[None]:
-    with pytest.MonkeyPatch.context() as patch:
-        patch.setattr(check_ahead, "_FEWEST", 1)
-        yield
-
-
-@pytest.fixture(autouse=True, scope="module")
-def subjects_are_soon_spread() -> Iterator[None]:
+def thresholds_for_small_data() -> Iterator[None]:
     with pytest.MonkeyPatch.context() as patch:
         patch.setattr(placement, "SubjectSpread", partial(SubjectSpread, 100))
+        patch.setattr(engine, "MIN_CACHED_COST", 1)
+        patch.setattr(indexes, "ROWS_PER_TURN", 3)
+        patch.setattr(versioned_records, "MAX_NARROW", 1)
+        patch.setattr(tenant_index, "_ROWS_PER_SHARD", 5)
         yield
 
 
@@ -103,86 +92,25 @@ class PlacementByQuestion(Placement):
         return self._rings.ring.owner("\0".join(parts).encode())
 
 
-class Catalog(SchemaCatalog):
-    """Compiles on the spot, and for all histories of a case once."""
-
-    async def plan(self, tenant: str, version: str, incarnation: object = None) -> Plan:  # noqa: ARG002 - as it is called
-        record = await self._store.read_schema(tenant, version)
-        assert record
-        return _plan(record.text)
-
-
-class ReadsShowingHeads:
-    """Reads entities of a store, each time showing what its head was meanwhile."""
-
-    def __init__(self, store: ConcurrentStore, begins: Callable[[str], HeadListener]) -> None:
-        self._store = store
-        self._begins = begins
-        self.list_ids = store.list_ids
-        self.read_tuples = store.read_tuples
-        self.read_attributes = store.read_attributes
-
-    async def read(self, tenant: str, snapshot: Snapshot, reads: Sequence[EntityRead]) -> Sequence[Facts]:
-        return await self._shown(tenant, partial(self._store.read, tenant, snapshot, reads))
-
-    async def read_entities(
-        self, tenant: str, snapshot: Snapshot, entities: Sequence[EntityRef]
-    ) -> Sequence[Relationships | None]:
-        return await self._shown(tenant, partial(self._store.read_entities, tenant, snapshot, entities))
-
-    async def read_surroundings(self, tenant: str, snapshot: Snapshot, center: Center) -> Surroundings:
-        return await self._shown(tenant, partial(self._store.read_surroundings, tenant, snapshot, center))
-
-    async def _shown(self, tenant: str, read: Callable[[], Awaitable[T]]) -> T:
-        seen = self._begins(tenant)
-        await asyncio.sleep(0)
-        head, history = self._store.head(), str(self._store.histories)
-        found = await read()
-        seen(head, history)
-        return found
-
-
-class AnySeries(SeriesLog):
-    """Expects more checks after any, in any place."""
-
-    def __init__(self, chance: random.Random) -> None:
-        super().__init__(lambda _: True)
-        self._chance = chance
-
-    def expected_relation(self, request: CheckRequest) -> str:  # noqa: ARG002 - as it is called
-        return self._chance.choice(("", *RELATIONS))
-
-    def note(
-        self,
-        request: CheckRequest,
-        expected: str,  # noqa: ARG002
-        places_of: Callable[[EntityRef], Sequence[Place]],
-        began_s: float,  # noqa: ARG002
-    ) -> tuple[Series, Place] | None:
-        entity = request.questions[0].entity
-        places = places_of(entity)
-        return (Series(entity.id, 0), self._chance.choice(places)) if places else None
-
-
 class Node:
-    """A node's part that answers checks; ``ring`` is what it believes at the moment."""
+    """The pipeline of one node; ``ring`` is what it believes at the moment."""
 
     def __init__(self, history: History, address: str) -> None:
-        self.heads = own_heads = HeadTracker(history.store, states=ConcurrentStates(history.store, history.chance))
-        resolver = SnapshotResolver(own_heads, history.catalog)
-        cache = AnswerCache(max_bytes=40_000, max_entries=history.chance.choice((3, 30)))
+        chance = history.chance
+        limits = NodeSettings(
+            index_bytes=chance.choice((0, 3_000, 9_000, 2**30, 2**30)),
+            answer_cache_bytes=40_000,
+            answer_cache_entries=chance.choice((1, 30)),
+        )
+        self.stack = stack = CheckStack.over(history.store, limits)
+        stack.heads.now = count().__next__  # so that a history can be replayed
+        stack.catalog._by_text.update({text: _plan(text) for text in history.schemas})  # no threads, for the same
         self.me = address
         self.ring = _ring_of(frozenset({address}))
-        shows_heads = history.chance.random() < 0.5
-        reader = ReadsShowingHeads(history.store, own_heads.see) if shows_heads else history.store
-        entities = EntityCache(reader, history.chance.choice((10, 1000))) if history.chance.random() < 0.7 else None
-        self.local = LocalChecker(reader, own_heads, resolver, cache, entities=entities, reads_show_heads=shows_heads)
-        if entities is not None:
-            self.local.ahead = CheckAhead(reader, resolver, cache, entities)
-            self.local.ahead._series = AnySeries(history.chance)
-        self.routed = RoutedChecker(self.local, history, self, address)
-        if history.chance.random() < 0.3:
-            self.routed.placement = PlacementByQuestion(self)
+        router = RoutedChecker(stack.local, history, self, address, stack.heads.now)
+        if chance.random() < 0.3:
+            router.placement = PlacementByQuestion(self)
+        self.local, self.routed = stack.invoker(), stack.invoker(router)
 
 
 class History:
@@ -190,8 +118,8 @@ class History:
 
     def __init__(self, case: Case, other_schema: str, seed: int) -> None:
         self.chance = random.Random(seed)
-        self.store = ConcurrentStore(self.chance, news_told=self.chance.choice((2, 1000)))
-        self.catalog = Catalog(self.store, 10)  # type: ignore[arg-type]  # of a store only what checks need
+        self.store = ConcurrentStore(self.chance, max_changes=self.chance.choice((4, 1000, 1000)))
+        self.seen: Counter[str] = Counter()
         self.case = case
         self.schemas = (case.schema, other_schema)
         tuples: list[Item] = self._some_of(_fitting(case.schema), 24)
@@ -208,33 +136,28 @@ class History:
         self._write_schema()
         self._write(self._some_of(self.items, 14))
         self._change_rings()
-        checking = [
-            asyncio.create_task(node.local.ahead.run(node.local.evaluate)) for node in self.nodes if node.local.ahead
-        ]
-        async with asyncio.TaskGroup() as group:
-            for _ in range(3):
-                group.create_task(self._keep_writing())
-            for _ in range(5):
-                group.create_task(self._keep_asking())
-        for task in checking:
-            assert not task.done()
-            task.cancel()
-        for node in self.nodes:  # all is quiet: now head is one and the same for everybody
-            for question in self.case.questions:
-                await self._ask(node, question)
+        async with kept_running(*(node.stack.indexes.run for node in self.nodes)):
+            async with asyncio.TaskGroup() as group:
+                for _ in range(3):
+                    group.create_task(self._keep_writing())
+                for _ in range(5):
+                    group.create_task(self._keep_asking())
+            for node in self.nodes:  # all is quiet: now head is the same for everybody
+                for question in self.case.questions:
+                    await self._ask(node, question)
+                held = node.stack.indexes
+                assert held.size_bytes <= held.max_bytes
+                self.seen.update(loads=held.loads, evictions=held.evictions, hits=node.stack.cache.counts.given)
 
     # --- PeerChecker: what nodes do when a question is somebody else's ---
 
-    async def ask(self, address: str, request: CheckRequest, *, timeout_s: float, wants_validity: bool) -> CheckResults:
+    async def ask(self, address: str, request: CheckRequest, *, timeout_s: float) -> CheckResults:
         assert timeout_s > 0
         await self._pause()
         if self.chance.random() < 0.1:
             raise NoAnswer("gone")
         node = next(node for node in self.nodes if node.me == address)
-        answered = await node.local.answer(request, wants_validity=wants_validity or self.chance.random() < 0.5)
-        cached = CachedChecks(node.heads, node.local)
-        if cached.is_simple(request):
-            answered = cached.with_answers_ahead(request, answered)
+        answered = await node.local.check(request)
         await self._pause()
         if self.chance.random() < 0.05:
             raise NoAnswer("gone meanwhile")
@@ -258,9 +181,18 @@ class History:
 
     async def _keep_writing(self) -> None:
         for _ in range(8):
-            await self._pause()
+            for _ in range(10):
+                await self._pause()
             if self.chance.random() < 0.1:
                 self._write_schema()
+            elif self.chance.random() < 0.05 and self.store.is_quiet:
+                self.acknowledged.append(self.store.delete_tenant())
+                self._write_schema()
+                self._write(self._some_of(self.items, 14))
+            elif self.chance.random() < 0.1 and self.store.is_quiet:
+                self._write(self._some_of(self.items, 10))
+            elif self.chance.random() < 0.1 and self.acknowledged:
+                self.store.collect(self.chance.choice(self.acknowledged))
             elif self.chance.random() < 0.05 and self.store.is_quiet:
                 self.store.lose_past()
                 self.acknowledged.clear()
@@ -270,7 +202,7 @@ class History:
                 await self._transact()
 
     async def _transact(self) -> None:
-        free = [item for item in self.changing if item not in self.locked]
+        free = [item for item in self.changing if all(item[:3] != other[:3] for other in self.locked)]
         mine = self._some_of(free, self.chance.randint(0, 2))
         self.locked.update(mine)
         xid = self.store.begin()
@@ -296,7 +228,7 @@ class History:
     # --- asking ---
 
     async def _keep_asking(self) -> None:
-        for _ in range(8):
+        for _ in range(16):
             await self._pause()
             asking = asyncio.create_task(self._ask(self.chance.choice(self.nodes), self.chance.choice(self.asked)))
             if self.chance.random() < 0.2:
@@ -320,19 +252,78 @@ class History:
             context=self.case.context if self.chance.random() < 0.3 else NO_CONTEXT,
         )
         histories, promised, versions = self.store.histories, list(self.acknowledged), len(self.written)
-        answered = None
-        if len(together) == 1 and token is None and self.chance.random() < 0.5:
-            answered = await confirmed_answer(node.heads, node.local, request)
-        if answered is None:
-            answered = await (node.routed if self.chance.random() < 0.8 else node.local).answer(request)
+        expired_before = token is not None and self.store.has_expired(token)
+        removals = self.store.deleted_by, self.store.horizon
+        try:
+            snapshot, version, verify = await (self._check if self.chance.random() < 0.8 else self._lookup)(
+                node, request
+            )
+        except (NotFound, SnapshotExpired):
+            is_deleted = request.schema_version and not self.store.has_schema(request.schema_version)
+            assert is_deleted or (histories, *removals) != (
+                self.store.histories,
+                self.store.deleted_by,
+                self.store.horizon,
+            )
+            return
         if self.store.histories != histories:
-            return  # the past was lost while the question was looked into
-        self._verify(request, answered)
-        if token is None:
-            assert all(answered.snapshot.covers(snapshot) for snapshot in promised), "an acknowledged write is missing"
+            return  # the past was lost during the call
+        await verify()
+        if snapshot == token:
+            assert not expired_before
         else:
-            assert answered.snapshot == token
-        assert int(answered.schema_version) >= versions - 1 or request.schema_version == answered.schema_version
+            assert token is None or self.store.has_expired(token)
+            assert all(snapshot.covers(one) for one in promised), "an acknowledged write is missing"
+            self.seen["replaced tokens"] += token is not None
+        assert request.schema_version == version if request.schema_version else int(version) >= versions - 1
+
+    async def _check(self, node: Node, request: CheckRequest):
+        invoker = node.routed if self.chance.random() < 0.6 else node.local
+        arrived = invoker.now()
+        if self.chance.random() < 0.8:  # as in a batch
+            await invoker.refresh(["t1"])
+            await self._pause()
+        answered = invoker.submit(request, arrived)
+        if not isinstance(answered, CheckResults):
+            answered = await answered
+        elif not any(answered.cached):
+            self.seen["old tokens from memory" if request.snap_token else "from memory"] += 1
+        return answered.snapshot, answered.schema_version, partial(self._verify, request, answered)
+
+    async def _lookup(self, node: Node, request: CheckRequest):
+        """Compares with the same lookup over plain lists, which its own tests hold equal to the naive evaluator."""
+        entity, permission, subject = attrgetter("entity", "permission", "subject")(request.questions[0])
+        pinned = {
+            "snap_token": request.snap_token,
+            "schema_version": request.schema_version,
+            "context": request.context,
+        }
+        ask, plainly, wanted = self.chance.choice(
+            (
+                (
+                    node.local.entities,
+                    lookup_entities,
+                    EntitiesRequest("t1", entity.type, permission, subject, DEEP, **pinned),
+                ),
+                (
+                    node.local.subjects,
+                    lookup_subjects,
+                    SubjectsRequest("t1", entity, permission, *subject[::2], **pinned),
+                ),
+            )
+        )
+
+        async def listed(attempt):
+            lookup = await ask(attempt, about=1)
+            return decode_snap_token(lookup.snap_token), lookup.schema_version, await _ids(lookup.ids)
+
+        snapshot, version, ids = await node.local.at_least_as_new(wanted, listed)
+
+        async def verify():
+            lists = MemoryReader(*self.store.state_at(snapshot))
+            assert ids == await _ids(plainly(lists, _plan(self.written[int(version)]), snapshot, wanted, about=1))
+
+        return snapshot, version, verify
 
     def _questions_of_one_sort(self, question: Question) -> list[Question]:
         """None most of the time; else about other entities, and one of another sort."""
@@ -341,13 +332,17 @@ class History:
         entities = [EntityRef(question.entity.type, entity_id) for entity_id in (*IDS, "unheard-of")]
         return [*(replace(question, entity=entity) for entity in entities), self.chance.choice(self.case.questions)]
 
-    def _verify(self, request: CheckRequest, answered: CheckResults) -> None:
+    async def _verify(self, request: CheckRequest, answered: CheckResults) -> None:
         schema = _compiled(self.written[int(answered.schema_version)])
         naive = NaiveEvaluator(schema, *self.store.state_at(answered.snapshot), request.context)
         expected = [naive.outcome(question) for question in request.questions]
         found = [outcome_of(answer) for answer in answered.answers]
-        if request.depth < DEEP:  # a bound on depth may turn an answer into an error, never into another answer
-            expected = [FAILED if one == FAILED else other for one, other in zip(found, expected, strict=True)]
+        if request.depth < DEEP:  # it fails exactly if it fails alone and without any cache
+            lists = MemoryReader(*self.store.state_at(answered.snapshot))
+            plan = _plan(self.written[int(answered.schema_version)])
+            for number, question in enumerate(request.questions):
+                (alone,) = await engine.check(lists, plan, answered.snapshot, request.with_questions(question))
+                expected[number] = FAILED if outcome_of(alone) == FAILED else expected[number]
         assert found == expected, (request, answered)
 
     async def _pause(self) -> None:
@@ -355,7 +350,7 @@ class History:
             await asyncio.sleep(0)
 
 
-@settings(max_examples=150, deadline=None)
+@settings(max_examples=100, deadline=None)
 @given(case=cases(), other=cases(), seed=st.integers(0, 2**32))
 def test_every_answer_is_what_the_naive_evaluator_says_at_its_snapshot(
     runner: asyncio.Runner, case: Case, other: Case, seed: int
@@ -364,18 +359,23 @@ def test_every_answer_is_what_the_naive_evaluator_says_at_its_snapshot(
         runner.run(History(case, other.schema, one).run())
 
 
-@settings(max_examples=60, deadline=None)
+@settings(max_examples=40, deadline=None)
 @given(case=cases(), seed=st.integers(0, 2**32))
-def test_so_it_is_where_little_is_remembered(runner: asyncio.Runner, case: Case, seed: int) -> None:
+def test_answers_are_exact_when_all_limits_are_tiny(runner: asyncio.Runner, case: Case, seed: int) -> None:
     with pytest.MonkeyPatch.context() as patch:
-        patch.setattr(invalidation_log, "_MOST_HEADS", 2)
-        patch.setattr(head_tracker, "InvalidationLog", partial(InvalidationLog, most_keys=8))
+        patch.setattr(invalidation_log, "MAX_KEYS", 8)
+        patch.setattr(invalidation_log, "MAX_ROWS_PER_STEP", 3)
+        patch.setattr(cache, "MAX_ENTITIES", 1)
+        patch.setattr(versioned_records, "MAX_EXPIRED", 1)
+        patch.setattr(tenant_index, "MIN_EXPIRED_ROWS", 1)
+        patch.setattr(reader, "_WORK_PER_TURN", 1)
+        patch.setattr(engine, "STEPS_PER_TURN", 5)
         for one in range(seed, seed + HISTORIES_PER_CASE):
             runner.run(History(case, case.schema, one).run())
 
 
 class FolderHistory(History):
-    """Users check the documents of folders, so that answers are found ahead and sent to peers, while grants change."""
+    """Users check the documents of folders while grants change, so that most writes change some answer."""
 
     SCHEMA = """
     entity user {}
@@ -396,17 +396,27 @@ class FolderHistory(History):
     def _questions_of_one_sort(self, _question: Question) -> list[Question]:
         return []
 
-    async def _transact(self) -> None:
-        for _ in range(10):  # for answers to travel between two writes
-            await self._pause()
-        await super()._transact()
+
+def test_answers_are_exact_while_grants_change(runner: asyncio.Runner) -> None:
+    seen: Counter[str] = Counter()
+    for seed in range(200):
+        history = FolderHistory(seed)
+        runner.run(history.run())
+        seen += history.seen
+    for event in ("loads", "evictions", "hits", "from memory", "old tokens from memory", "replaced tokens"):
+        assert seen[event] > 20, seen
 
 
-def test_so_it_is_where_answers_found_ahead_travel_between_nodes(runner: asyncio.Runner) -> None:
-    with mock.patch.object(CheckAhead, "adopt", autospec=True, side_effect=CheckAhead.adopt) as adopt:
-        for seed in range(300):
-            runner.run(FolderHistory(seed).run())
-    assert adopt.call_count > 50
+async def _ids(lookup) -> list[str]:
+    ids = []
+    try:
+        async for found in lookup:
+            ids.append(found)  # noqa: PERF401 - those before an error count
+    except SnapshotExpired:
+        raise
+    except InvalidRequest as error:
+        ids.append(str(error))
+    return ids
 
 
 @lru_cache(maxsize=4)

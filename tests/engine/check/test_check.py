@@ -4,11 +4,15 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Sequence
+from functools import partial
 
 import pytest
 
 import ringward.engine.check.walk
-from ringward.engine.check.check import check
+from ringward.engine.check.check import answer_of, check
+from ringward.engine.check.reads import FactBatcher, Tally
+from ringward.engine.check.walk import walk_question
+from ringward.engine.overlay import Overlay
 from ringward.engine.plan import Plan
 from ringward.model.attributes import Attribute
 from ringward.model.check import CheckAnswer, CheckRequest, Context, Question, Verdict
@@ -290,7 +294,7 @@ class TestWork:
         rows = [f"folder:f{n}#parent@folder:f{n + 1}" for n in range(8)]
         answer = await _answer("folder:f0#view@user:u", *rows, schema=HIERARCHY)
         assert answer.verdict() is DENIED
-        assert answer.check_count == 9 * 4  # on each folder: view, and the three relations
+        assert answer.check_count == 9 * 5  # on each folder: view, edit, and the three relations
 
     async def test_an_answer_found_ends_the_walk(self) -> None:
         rows = [f"folder:f{n}#parent@folder:f{n + 1}" for n in range(8)]
@@ -319,7 +323,7 @@ class TestWork:
         chains = [f"folder:{kind}{n}#parent@folder:{kind}{n + 1}" for kind in ("l", "s") for n in range(20)]
         rows = ["doc:a#long@folder:l0", "doc:a#short@folder:s0", "doc:a#team@group:g#member", *chains]
         reader = MemoryReader(_rows(*rows))
-        assert (await _ask(reader, "doc:a#view@user:u", schema=schema)).verdict() is DENIED
+        assert (await _walk(reader, "doc:a#view@user:u", schema=schema)).verdict() is DENIED
         read = {entity_read.entity_id for batch in reader.batches for entity_read in batch}
         assert {f"s{n}" for n in range(20)} <= read
         assert "l5" not in read
@@ -341,7 +345,7 @@ class TestWork:
         monkeypatch.setattr(ringward.engine.check.walk, "MOST_NODES_PER_READ", 30)
         rows = [f"doc:a#viewer@group:g{n:03}#member" for n in range(200)]
         reader = MemoryReader(_rows(*rows, "group:g055#member@user:u"))
-        assert (await _ask(reader, "doc:a#viewer@user:u")).verdict() is ALLOWED
+        assert (await _walk(reader, "doc:a#viewer@user:u")).verdict() is ALLOWED
         assert [len(batch) for batch in reader.batches] == [1, 10, 20, 30]
 
     async def test_a_batch_is_built_in_turns_and_only_as_far_as_needed(self, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -349,7 +353,7 @@ class TestWork:
         rows = [f"doc:a#viewer@group:g{n:03}#member" for n in range(200)]
         deeper = [f"group:g{n:03}#member@group:h{n:03}#member" for n in range(200)]
         reader = MemoryReader(_rows(*rows, *deeper, "group:g055#member@user:u"))
-        answer = asyncio.ensure_future(_ask(reader, "doc:a#viewer@user:u"))
+        answer = asyncio.ensure_future(_walk(reader, "doc:a#viewer@user:u"))
         turns = 0
         while not answer.done():
             await asyncio.sleep(0)
@@ -438,6 +442,14 @@ async def _ask_all(
 ) -> tuple[CheckAnswer, ...]:
     request = CheckRequest("t1", tuple(map(_question, questions)), depth, context=context or Context())
     return await check(reader, Plan(compile_schema(schema)), Snapshot.at_commit(1), request)
+
+
+async def _walk(reader: MemoryReader, question: str, *, schema: str = SCHEMA) -> CheckAnswer:
+    plan = Plan(compile_schema(schema))
+    facts = FactBatcher(
+        partial(reader.read, "t1", Snapshot.at_commit(1)), plan, Overlay(Context(), plan.schema), Tally()
+    )
+    return answer_of(await walk_question(facts, _question(question), 100_000))
 
 
 def _rows(*texts: str) -> tuple[RelationTuple, ...]:

@@ -3,35 +3,36 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Awaitable, Callable, Iterator
+from collections.abc import Iterator
 from dataclasses import replace
-from functools import lru_cache
+from functools import lru_cache, partial
 
 import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
+import ringward.engine.check.check
 import ringward.engine.check.walk
-import ringward.engine.lookup.bulk_check
 import ringward.engine.plan
 import ringward.engine.planner
-import ringward.engine.shortcuts
-from ringward.engine.check.check import check
+import ringward.engine.unions
+from ringward.engine.check.check import answer_of, check
+from ringward.engine.check.reads import FactBatcher, Tally
+from ringward.engine.check.walk import walk_question
 from ringward.engine.decisions import FAILED, Outcome
-from ringward.engine.lookup.bulk_check import check_many
+from ringward.engine.overlay import overlay_of
 from ringward.engine.plan import Plan
 from ringward.model.check import CheckAnswer, CheckRequest
 from ringward.model.snapshot import Snapshot
 from ringward.model.tuples import EntityRef
 from ringward.schema.compiled import CompiledSchema
 from ringward.schema.compiler import compile_schema
-from ringward.storage.reads import SnapshotReader
 from tests.support.cases import IDS, TYPES, Case, cases
+from tests.support.check_memory import DictMemory
 from tests.support.memory_reader import MemoryReader
 from tests.support.naive import NaiveEvaluator, outcome_of
 
 DEEP = 10_000
-Ask = Callable[[SnapshotReader, Plan, Snapshot, CheckRequest], Awaitable[tuple[CheckAnswer, ...]]]
 
 
 @pytest.fixture(scope="module")
@@ -72,10 +73,8 @@ def test_questions_asked_together_are_answered_as_if_asked_alone(runner: asyncio
 def test_questions_of_one_sort_are_answered_as_if_asked_alone(runner: asyncio.Runner, case: Case) -> None:
     entities = [EntityRef(kind, entity_id) for kind in TYPES for entity_id in (*IDS, "unheard-of")]
     questions = tuple(replace(question, entity=entity) for question in case.questions for entity in entities)
-    with pytest.MonkeyPatch.context() as patch:
-        patch.setattr(ringward.engine.lookup.bulk_check, "MANY", 2)
-        together = replace(case, questions=questions)
-        answers = runner.run(_answers(together, DEEP, check_many))
+    together = replace(case, questions=questions)
+    answers = runner.run(_answers(together, DEEP))
     assert [outcome_of(answer) for answer in answers] == _naive(together, depth=None)
 
 
@@ -85,7 +84,7 @@ def test_a_schema_that_is_planned_as_a_long_one_means_the_same(runner: asyncio.R
     with pytest.MonkeyPatch.context() as patch:
         patch.setattr(ringward.engine.planner, "_MOST_LEAVES", 1)
         patch.setattr(ringward.engine.plan, "_MOST_MEMBERS_AT_ONCE", 0)
-        patch.setattr(ringward.engine.shortcuts, "_MOST_PERMISSIONS", 1)
+        patch.setattr(ringward.engine.unions, "_MAX_INLINED", 1)
         assert runner.run(_outcomes(case, DEEP)) == _naive(case, depth=None)
 
 
@@ -99,15 +98,34 @@ def test_the_failure_that_speaks_does_not_depend_on_what_is_read_together(runner
     assert [str(answer.outcome) for answer in one_by_one] == [str(answer.outcome) for answer in in_big_batches]
 
 
+@settings(max_examples=400, deadline=None)
+@given(case=cases())
+def test_search_and_walk_agree_at_every_depth_whatever_is_cached(runner: asyncio.Runner, case: Case) -> None:
+    plan, memory = Plan(_compiled(case.schema)), DictMemory(case.tuples, case.attributes)
+    reader, snapshot = MemoryReader(case.tuples, case.attributes), Snapshot.at_commit(1)
+
+    async def compare(depth: int) -> None:
+        request = CheckRequest("t1", case.questions, depth, context=case.context)
+        facts = FactBatcher(partial(reader.read, "t1", snapshot), plan, overlay_of(case.context, plan.schema), Tally())
+        walked = [answer_of(await walk_question(facts, question, depth)) for question in case.questions]
+        searched = await check(reader, plan, snapshot, request, memory=memory)
+        assert [str(one.outcome) for one in searched] == [str(one.outcome) for one in walked]
+
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr(ringward.engine.check.check, "MIN_CACHED_COST", 0)
+        for depth in (DEEP, *range(7)):
+            runner.run(compare(depth))
+
+
 async def _outcomes(case: Case, depth: int) -> list[Outcome]:
     return [outcome_of(answer) for answer in await _answers(case, depth)]
 
 
-async def _answers(case: Case, depth: int, ask: Ask = check) -> tuple[CheckAnswer, ...]:
+async def _answers(case: Case, depth: int) -> tuple[CheckAnswer, ...]:
     plan = Plan(_compiled(case.schema))
     reader = MemoryReader(case.tuples, case.attributes)
     request = CheckRequest("t1", case.questions, depth, context=case.context)
-    return await ask(reader, plan, Snapshot.at_commit(1), request)
+    return await check(reader, plan, Snapshot.at_commit(1), request)
 
 
 def _naive(case: Case, depth: int | None) -> list[Outcome]:

@@ -8,7 +8,7 @@ from collections.abc import Sequence
 import pytest
 
 from ringward.model.errors import Unavailable
-from ringward.storage.postgres.statement_batcher import KeyedStatementBatcher, StatementBatcher
+from ringward.storage.statement_batcher import KeyedStatementBatcher, StatementBatcher
 
 
 class Database:

@@ -1,0 +1,80 @@
+"""Keeps recently used entities of tenants that are not loaded completely."""
+
+from __future__ import annotations
+
+from collections import Counter, OrderedDict
+from sys import intern
+from typing import Any, NamedTuple
+
+from ringward.cluster.invoker.index.versioned_records import MAX_NARROW, record_bytes, untrack
+from ringward.cluster.invoker.invalidation_log import InvalidationLog
+from ringward.engine.records import EntityKey, Record, slot_of
+from ringward.storage.versions import Versions
+
+_ENTRY_BYTES = 300  # the entry, its key, and its place in the table
+_SUBJECT_BYTES = 56  # a key without its characters
+
+
+class _Entry(NamedTuple):
+    """record: None for an entity with too many rows. step: of the tenant's log, at which it was read."""
+
+    record: Record | None
+    step: int
+    size_bytes: int
+
+
+class HotEntities:
+    """Whole entities of all tenants, least recently used first. A tenant is identified by its invalidation log."""
+
+    def __init__(self) -> None:
+        self.size_bytes = 0
+        self.tenants: Counter[InvalidationLog] = Counter()
+        self._entries: OrderedDict[tuple[InvalidationLog, EntityKey], _Entry] = OrderedDict()
+
+    def record(self, log: InvalidationLog, step: int, entity: EntityKey) -> Record | None:
+        """The record at a step of the log; None unless it is kept and was not changed in between."""
+        key = (log, entity)
+        entry = self._entries.get(key)
+        if entry is None:
+            return None
+        self._entries.move_to_end(key)
+        return entry.record if entry.step == step or log.last_change(entity) <= min(step, entry.step) else None
+
+    def is_wide(self, log: InvalidationLog, entity: EntityKey) -> bool:
+        """True if the entity had too many rows to be kept."""
+        entry = self._entries.get((log, entity))
+        return entry is not None and entry.record is None
+
+    def keep(self, log: InvalidationLog, step: int, entity: EntityKey, versions: Versions | None) -> Record | None:
+        """Keep the result of ``VersionReader.read_versions``, and return it as a record."""
+        record, size = None, _ENTRY_BYTES + len(entity)
+        if versions is not None:
+            record = _record_of(versions)
+            size += record_bytes(record) + sum([_SUBJECT_BYTES + len(row[3]) + len(row[4]) for row in versions.tuples])
+            size += 32 * len(versions.tuples) if len(versions.tuples) > MAX_NARROW else 0
+        if (before := self._entries.get((log, entity))) is None:
+            self.tenants[log] += 1
+        self.size_bytes += size - (before.size_bytes if before else 0)
+        self._entries[log, entity] = _Entry(record, step, size)
+        return record
+
+    def shrink(self, max_bytes: int) -> None:
+        """Evict entities until the rest fits."""
+        while self._entries and self.size_bytes > max_bytes:
+            (log, _), entry = self._entries.popitem(last=False)
+            self.size_bytes -= entry.size_bytes
+            self.tenants[log] -= 1
+            if not self.tenants[log]:
+                del self.tenants[log]
+
+
+def _record_of(versions: Versions) -> Record:
+    record: dict[str, Any] = {}
+    for row in versions.tuples:
+        record.setdefault(slot_of(row[2], row[3], row[5]), []).append(f"{row[3]}:{row[4]}")
+    for slot, held in record.items():
+        record[slot] = tuple(held) if len(held) <= MAX_NARROW else dict.fromkeys(held)
+    for attribute in versions.attributes:
+        record[intern(attribute[2])] = attribute[3]
+    untrack(record)
+    return record

@@ -1,0 +1,132 @@
+"""Reads facts for one request: from the tenant index if it has them, else from the store.
+
+The index moves on while a request awaits. So the reader decides again after each await what the index can answer at the
+request's snapshot.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from bisect import bisect_right
+from collections.abc import Sequence
+from functools import partial
+
+from ringward.cluster.invoker.index.indexes import Indexes
+from ringward.cluster.invoker.index.tenant_index import IndexedListing, TenantIndex
+from ringward.cluster.invoker.snapshot_resolver import ResolvedRequest
+from ringward.engine.records import EntityKey, Peek, facts_from_record
+from ringward.model.snapshot import Snapshot
+from ringward.model.tuples import EntityRef
+from ringward.storage.reads import EntityRead, Facts, IdRange, Listing, SubjectsHeld
+from ringward.storage.versions import IndexedStore
+
+_WORK_PER_TURN = 1_000  # in units of about a microsecond
+_WORK_PER_READ = 5
+
+
+class IndexReader:
+    """Implements ``GraphReader`` for the tenant and snapshot of a resolved request."""
+
+    __slots__ = ("_at", "_indexes", "_store", "_work")
+
+    def __init__(self, store: IndexedStore, indexes: Indexes, at: ResolvedRequest) -> None:
+        self._store = store
+        self._indexes = indexes
+        self._at = at
+        self._work = 0
+
+    def records(self) -> Peek:
+        """See ``CheckMemory``."""
+        at = self._at
+        if at.tenant is None:
+            return _not_in_memory
+        loaded = self._indexes.find(at.tenant)
+        if loaded is None:
+            return _not_in_memory if at.step is None else partial(self._indexes.hot.record, at.tenant.log, at.step)
+        if at.step == at.tenant.log.step:
+            return loaded.index.record
+        if loaded.horizon is not None and at.snapshot.covers(loaded.horizon):
+            return partial(loaded.index.record_at, at.snapshot)
+        return _not_in_memory
+
+    async def read(self, tenant: str, snapshot: Snapshot, reads: Sequence[EntityRead]) -> Sequence[Facts]:
+        """See ``GraphReader``."""
+        found: dict[int, Facts] = {}
+        peek = self.records()
+        for number, (entity_type, entity_id, subject, wanted) in enumerate(reads):
+            if (record := peek(f"{entity_type}:{entity_id}")) is not None:
+                found[number] = facts_from_record(record, subject, wanted)
+            if self._is_turn_over(_WORK_PER_READ):
+                await asyncio.sleep(0)
+                peek = self.records()
+        if len(found) < len(reads):
+            await self._read_whole_entities(reads, found)
+        if missing := [number for number in range(len(reads)) if number not in found]:
+            facts = await self._store.read(tenant, snapshot, [reads[number] for number in missing])
+            found.update(zip(missing, facts, strict=True))
+        return [found[number] for number in range(len(reads))]
+
+    async def list_ids(
+        self, tenant: str, snapshot: Snapshot, listings: Sequence[Listing], *, beyond: str, about: int
+    ) -> Sequence[IdRange]:
+        """See ``GraphReader``. The reverse index has no versions, so older snapshots are listed by the store."""
+        found = [await self._list(one, beyond, about) if isinstance(one, IndexedListing) else None for one in listings]
+        missing = [listing for listing, ids in zip(listings, found, strict=True) if ids is None]
+        read = iter(
+            await self._store.list_ids(tenant, snapshot, missing, beyond=beyond, about=about) if missing else ()
+        )
+        return [ids or next(read) for ids in found]
+
+    async def _read_whole_entities(self, reads: Sequence[EntityRead], found: dict[int, Facts]) -> None:
+        """Read and keep the entities of the reads that are not found yet, except those with many rows."""
+        tenant, step, hot = self._at.tenant, self._at.step, self._indexes.hot
+        if tenant is None or step is None or not self._indexes.max_bytes:
+            return
+        numbers: dict[EntityRef, list[int]] = {}
+        for number, read in enumerate(reads):
+            if number not in found and not hot.is_wide(tenant.log, f"{read.entity_type}:{read.entity_id}"):
+                numbers.setdefault(EntityRef(read.entity_type, read.entity_id), []).append(number)
+        if not numbers:
+            return
+        rows = await self._store.read_versions(tenant.name, self._at.snapshot, list(numbers))
+        for (entity, of_entity), versions in zip(numbers.items(), rows, strict=True):
+            if (record := hot.keep(tenant.log, step, str(entity), versions)) is not None:
+                for number in of_entity:
+                    found[number] = facts_from_record(record, reads[number].subject, reads[number].wanted)
+            self._indexes.shrink_hot()
+            if self._is_turn_over(2 * _WORK_PER_READ):
+                await asyncio.sleep(0)
+
+    async def _list(self, listing: IndexedListing, beyond: str, about: int) -> IdRange | None:
+        """Merge the runs of a listing, keeping about the smallest keys; None if the index can't answer."""
+        index = self._current_index()
+        if index is None:
+            return None
+        prefix = f"{listing.subject_type if isinstance(listing, SubjectsHeld) else listing.entity_type}:"
+        keys: set[EntityKey] = set()
+        last: EntityKey | None = None  # greater keys are left for the next call
+        for run, first in index.runs(listing):
+            start = bisect_right(run, prefix + beyond, first)
+            part = run[start : start + about + 1]
+            keys.update(part if last is None else part[: bisect_right(part, last)])
+            if len(keys) > (about if last is None else 2 * about) or (len(part) > about and last and part[-1] < last):
+                smallest = sorted(keys)[: max(1, about)]
+                keys, last = set(smallest), smallest[-1]
+            if self._is_turn_over(2 + len(part) // 8):
+                await asyncio.sleep(0)
+                if self._current_index() is not index:
+                    return None
+        return IdRange([key[len(prefix) :] for key in sorted(keys)], last and last[len(prefix) :])
+
+    def _current_index(self) -> TenantIndex | None:
+        tenant = self._at.tenant
+        loaded = self._indexes.find(tenant) if tenant and self._at.step == tenant.log.step else None
+        return loaded.index if loaded else None
+
+    def _is_turn_over(self, work: int) -> bool:
+        turns, self._work = divmod(self._work + work, _WORK_PER_TURN)
+        return turns > 0
+
+
+def _not_in_memory(_: EntityKey) -> None:
+    return None

@@ -1,0 +1,194 @@
+"""All relationships and attributes of one tenant in memory: by entity for checks, and by subject for lookups.
+
+Loading and following the store are the same operation: apply row versions. Large tables are split into shards, since a
+dict of a million entries blocks the event loop for 50 ms when it grows.
+"""
+
+from __future__ import annotations
+
+from bisect import bisect_left, insort
+from collections.abc import Callable, Iterable, Iterator, Sequence
+from functools import lru_cache
+from itertools import groupby
+from operator import itemgetter
+from sys import intern
+from typing import Any
+
+from ringward.cluster.invoker.index.versioned_records import RecordEditor, WideSlot, record_at, record_bytes, untrack
+from ringward.engine.records import EMPTY_RECORD, EntityKey, Record, slot_of
+from ringward.model.snapshot import Snapshot
+from ringward.storage.reads import EntitiesHolding, SubjectsHeld, WithAttribute
+from ringward.storage.versions import AttributeVersion, TupleVersion, Versions
+
+IndexedListing = EntitiesHolding | SubjectsHeld | WithAttribute
+"""The listings that the index answers."""
+
+MIN_EXPIRED_ROWS = 10_000
+"""A tenant keeps this many expired rows, or as many as it has live ones."""
+
+_ROWS_PER_SHARD = 30_000
+_FREED_PER_STEP = 1_000
+_ENTRY_BYTES = 90  # a string without its characters, and its place in a dict
+_LIST_BYTES = 150  # a short list, and the copy of the subject's key in it
+_TABLE_BYTES = 400
+_HAS_VALUE, _IS_TRUE = "", "true"  # stand for subjects in the reverse index of attributes
+_ENTITY = itemgetter(0, 1)
+
+_Holders = dict[str, EntityKey | list[str]]
+"""By subject: the one entity that holds it, or a list of the subject, whose key records share, and sorted entities."""
+
+
+class TenantIndex:
+    """The rows of a tenant. expected_rows: about how many live ones there will be.
+
+    size_bytes: an estimate. dropped: the newest transaction whose expired rows were not kept for lack of room.
+    """
+
+    def __init__(self, expected_rows: int) -> None:
+        self.size_bytes = 0
+        self.relationships = 0
+        self.dropped = 0
+        self._expected_rows = expected_rows
+        self._expired_rows = 0
+        self._shards = expected_rows // _ROWS_PER_SHARD + 1
+        self._records: list[dict[EntityKey, Record]] = [{} for _ in range(self._shards)]
+        self._holders: dict[tuple[str, str, int], _Holders] = {}  # by entity type, slot and shard
+
+    def record(self, entity: EntityKey) -> Record:
+        """The record of an entity after all versions applied so far."""
+        return self._records[hash(entity) % self._shards].get(entity, EMPTY_RECORD)
+
+    def record_at(self, snapshot: Snapshot, entity: EntityKey) -> Record | None:
+        """The record at an older snapshot; None if the versions for that are not kept."""
+        return record_at(self.record(entity), snapshot) if self.dropped < snapshot.xmin else None
+
+    def runs(self, listing: IndexedListing) -> Iterator[tuple[Sequence[EntityKey], int]]:
+        """Sorted sequences of keys that together make up a listing, each with the position at which it starts."""
+        subjects: Iterable[str]
+        if isinstance(listing, WithAttribute):
+            slot, subjects = listing.name, (_IS_TRUE if listing.is_true else _HAS_VALUE,)
+        else:
+            slot = slot_of(listing.relation, listing.subject_type, listing.subject_relation)
+            if isinstance(listing, SubjectsHeld):
+                held = self.record(f"{listing.entity_type}:{listing.entity_id}").get(slot, ())
+                yield held.ordered if isinstance(held, WideSlot) else sorted(held), 0
+                return
+            subjects = map(f"{listing.subject_type}:".__add__, listing.subject_ids)
+        for subject in subjects:
+            table = self._holders.get((listing.entity_type, slot, hash(subject) % self._shards))
+            holders = table.get(subject, ()) if table else ()
+            yield ((holders,), 0) if isinstance(holders, str) else (holders, 1)
+
+    def apply(self, versions: Versions) -> None:
+        """Apply row versions. Those of one scan or one update may come in any order and in any number of calls."""
+        self._apply(versions.tuples, self._apply_tuple)
+        self._apply(versions.attributes, self._apply_attribute)
+
+    def clear(self) -> Iterator[None]:
+        """Free the memory, in steps of about a millisecond."""
+        tables: list[dict[str, Any]] = [*self._holders.values(), *self._records]
+        for table in tables:
+            while table:
+                for _ in range(min(len(table), _FREED_PER_STEP)):
+                    table.popitem()
+                yield
+
+    def _apply(self, rows: Iterable[Any], apply_row: Callable[[RecordEditor, EntityKey, Any], None]) -> None:
+        for (entity_type, entity_id), of_entity in groupby(rows, _ENTITY):
+            entity = f"{entity_type}:{entity_id}"
+            shard = self._records[hash(entity) % self._shards]
+            if (before := shard.get(entity)) is not None:
+                self.size_bytes -= _ENTRY_BYTES + len(entity) + record_bytes(before)
+            editor = RecordEditor(before)
+            self._expired_rows -= len(editor.expired)
+            for row in of_entity:
+                apply_row(editor, entity, row)
+            record = editor.pack()
+            self._expired_rows += len(editor.expired)
+            if len(record) > 1 or editor.expired:
+                shard[entity] = record
+                untrack(shard)
+                self.size_bytes += _ENTRY_BYTES + len(entity) + record_bytes(record)
+            else:
+                shard.pop(entity, None)
+
+    def _apply_tuple(self, editor: RecordEditor, entity: EntityKey, row: TupleVersion) -> None:
+        entity_type, _, relation, subject_type, subject_id, subject_relation, created, expired = row
+        slot, subject = slot_of(relation, subject_type, subject_relation), f"{subject_type}:{subject_id}"
+        held = editor.live.setdefault(slot, {})
+        if expired:
+            if held.get(subject) == created:
+                del held[subject]
+                self._unlink(entity_type, slot, subject, entity)
+                self.relationships -= 1
+            self._keep_expired(editor, slot, subject, created, expired)
+            return
+        if subject not in held:
+            subject = self._link(entity_type, slot, subject, entity)
+            self.relationships += 1
+        held[subject] = created = _shared(created)
+        editor.changed = max(editor.changed, created)
+
+    def _apply_attribute(self, editor: RecordEditor, entity: EntityKey, row: AttributeVersion) -> None:
+        entity_type, _, name, value, created, expired = row
+        untrack(value)
+        held = editor.live.setdefault(intern(name), {})
+        if held and (not expired or created in held.values()):
+            self._unlink(entity_type, name, _HAS_VALUE, entity)
+            if held.popitem()[0].value is True:
+                self._unlink(entity_type, name, _IS_TRUE, entity)
+        if expired:
+            self._keep_expired(editor, name, value, created, expired)
+            return
+        held[value] = created = _shared(created)
+        editor.changed = max(editor.changed, created)
+        self._link(entity_type, name, _HAS_VALUE, entity)
+        if value.value is True:
+            self._link(entity_type, name, _IS_TRUE, entity)
+
+    def _keep_expired(self, editor: RecordEditor, slot: str, item: object, created: int, expired: int) -> None:
+        editor.changed = max(editor.changed, created, expired)
+        if self._expired_rows < max(MIN_EXPIRED_ROWS, self._expected_rows, self.relationships):
+            editor.expired.append((slot, item, created, expired))
+        else:
+            self.dropped = max(self.dropped, expired)
+
+    def _link(self, entity_type: str, slot: str, subject: str, entity: EntityKey) -> str:
+        """Add a row to the reverse index; returns the copy of the subject's key that records share."""
+        place = (entity_type, slot, hash(subject) % self._shards)
+        table = self._holders.get(place)
+        if table is None:
+            table = self._holders[place] = {}
+            self.size_bytes += _TABLE_BYTES
+        holders = table.get(subject)
+        if holders is None:
+            table[subject] = entity
+            self.size_bytes += _ENTRY_BYTES + len(subject)
+            return subject
+        if isinstance(holders, str):
+            holders = table[subject] = [subject, holders]
+            untrack(holders)
+            untrack(table)
+            self.size_bytes += _LIST_BYTES + len(subject)
+        insort(holders, entity, 1)
+        self.size_bytes += 10
+        return holders[0]
+
+    def _unlink(self, entity_type: str, slot: str, subject: str, entity: EntityKey) -> None:
+        table = self._holders[entity_type, slot, hash(subject) % self._shards]
+        holders = table[subject]
+        if isinstance(holders, str):
+            del table[subject]
+            self.size_bytes -= _ENTRY_BYTES + len(subject)
+            return
+        del holders[bisect_left(holders, entity, 1)]
+        self.size_bytes -= 10
+        if len(holders) == 2:
+            table[subject] = holders[1]
+            self.size_bytes -= _LIST_BYTES + len(subject)
+
+
+@lru_cache(4_096)
+def _shared(xid: int) -> int:
+    """One int object for the rows of a transaction."""
+    return xid

@@ -1,0 +1,175 @@
+"""Entity records with row versions, so that they can be read at older snapshots too.
+
+Beside its slots and attributes (``engine/records.py``) a record has its history under the empty key. For an entity that
+one transaction wrote, that is the transaction id. Otherwise it is a tuple: the newest transaction that changed the
+entity, the newest whose expired rows were dropped, the expired rows, then the creating transaction of each live row in
+the order of the record. Slots are tuples, or ``WideSlot`` with versions of their own.
+"""
+
+from __future__ import annotations
+
+import ctypes
+from bisect import bisect_left, insort
+from collections.abc import Callable, Iterable, Iterator
+from itertools import chain, repeat
+from operator import itemgetter
+from sys import getsizeof
+from typing import Any
+
+from ringward.engine.records import EMPTY_RECORD, EntityKey, Record
+from ringward.model.attributes import AttributeValue
+from ringward.model.snapshot import Snapshot
+
+MAX_NARROW = 16
+"""Subjects in a slot up to which it is a tuple."""
+
+MAX_EXPIRED = 32
+"""Expired rows kept for one entity. Snapshots that need older ones read the entity from the store."""
+
+_HISTORY = ""
+_EXPIRED_ROW_BYTES = 200
+
+ExpiredRow = tuple[str, Any, int, int]
+"""A slot and subject, or an attribute name and value, with the transactions that created and expired the row."""
+
+untrack: Callable[[object], None] = ctypes.PYFUNCTYPE(None, ctypes.py_object)(("PyObject_GC_UnTrack", ctypes.pythonapi))
+"""Hide a dict, list or tuple from the cycle collector, which would pause for 0.5 s to scan a million relationships."""
+
+
+class WideSlot(dict[EntityKey, int]):
+    """Many subjects, each with the transaction that created it; changed in place. ordered: the keys, sorted."""
+
+    __slots__ = ("ordered",)
+
+    def __init__(self, subjects: dict[EntityKey, int]) -> None:
+        super().__init__(subjects)
+        self.ordered = sorted(subjects)
+        untrack(self)
+        untrack(self.ordered)
+
+    def __setitem__(self, subject: EntityKey, created: int) -> None:
+        if subject not in self:
+            insort(self.ordered, subject)
+        super().__setitem__(subject, created)
+
+    def __delitem__(self, subject: EntityKey) -> None:
+        del self.ordered[bisect_left(self.ordered, subject)]
+        super().__delitem__(subject)
+
+
+class RecordEditor:
+    """An unpacked record. live: by slot or attribute name, the creating transaction of each subject or value."""
+
+    __slots__ = ("changed", "dropped", "expired", "live")
+
+    def __init__(self, record: Record | None) -> None:
+        self.live: dict[str, dict[Any, int]] = {}
+        self.expired: list[ExpiredRow] = []
+        self.changed = self.dropped = 0
+        if record is None:
+            return
+        history = record[_HISTORY]
+        created: Iterator[int]
+        if isinstance(history, int):
+            self.changed, created = history, repeat(history)
+        else:
+            self.changed, self.dropped, self.expired[:] = history[:3]
+            created = iter(history[3:])
+        for slot, held in record.items():
+            if isinstance(held, WideSlot):
+                self.live[slot] = held
+            elif slot != _HISTORY:
+                self.live[slot] = dict(zip(held if "@" in slot else (held,), created, strict=False))
+
+    def pack(self) -> Record:
+        """The record as it is now."""
+        record: dict[str, Any] = {}
+        created: list[int] = []
+        is_narrow = True
+        for slot, held in self.live.items():
+            if len(held) > MAX_NARROW:
+                record[slot] = held if isinstance(held, WideSlot) else WideSlot(held)
+                is_narrow = False
+            elif held:
+                record[slot] = tuple(held) if "@" in slot else next(iter(held))
+                created += held.values()
+        if len(self.expired) > MAX_EXPIRED:
+            self.expired.sort(key=itemgetter(3), reverse=True)
+            self.dropped = max(self.dropped, self.expired[MAX_EXPIRED][3])
+            del self.expired[MAX_EXPIRED:]
+        if is_narrow and not (self.expired or self.dropped) and created.count(self.changed) == len(created):
+            record[_HISTORY] = self.changed
+        else:
+            record[_HISTORY] = (self.changed, self.dropped, tuple(self.expired), *created)
+        untrack(record)
+        return record
+
+
+def record_at(record: Record, snapshot: Snapshot) -> Record | None:
+    """The record as a snapshot sees it; None if rows that it may see were dropped."""
+    history = record.get(_HISTORY, 0)
+    if isinstance(history, int):
+        return record if snapshot.sees(history) else EMPTY_RECORD
+    if history[0] < snapshot.xmin:
+        return record
+    if history[1] >= snapshot.xmin:
+        return None
+    sees, created = snapshot.sees, iter(history[3:])
+    visible: dict[str, Any] = {}
+    for slot, held in record.items():
+        if isinstance(held, WideSlot):
+            visible[slot] = _WideSlotAt(held, snapshot)
+        elif "@" in slot:
+            visible[slot] = [subject for subject in held if sees(next(created))]
+        elif slot != _HISTORY and sees(next(created)):
+            visible[slot] = held
+    for slot, item, _, _ in (row for row in history[2] if sees(row[2]) and not sees(row[3])):
+        if "@" in slot:
+            visible.setdefault(slot, []).append(item)
+        else:
+            visible[slot] = item
+    return visible
+
+
+def record_bytes(record: Record) -> int:
+    """The memory of a record, without the keys of its subjects."""
+    size = getsizeof(record)
+    for held in record.values():
+        if type(held) is tuple:
+            size += 44 + 8 * len(held)
+        elif isinstance(held, WideSlot):
+            size += getsizeof(held) + getsizeof(held.ordered)
+        elif isinstance(held, AttributeValue):
+            size += _value_bytes(held)
+    history = record.get(_HISTORY, 0)
+    if not isinstance(history, int):
+        size += sum([_EXPIRED_ROW_BYTES + (0 if "@" in row[0] else _value_bytes(row[1])) for row in history[2]])
+    return size
+
+
+def _value_bytes(value: AttributeValue) -> int:
+    items: Iterable[object] = value.value if isinstance(value.value, tuple) else ()
+    return 64 + getsizeof(value.value) + sum(map(getsizeof, items))
+
+
+class _WideSlotAt:
+    """A wide slot at an older snapshot, without a copy. Its length is an upper bound."""
+
+    __slots__ = ("_expired", "_live", "_sees")
+
+    def __init__(self, live: WideSlot, snapshot: Snapshot) -> None:
+        self._live = live
+        self._sees = snapshot.sees
+        self._expired: list[EntityKey] = []
+
+    def append(self, subject: EntityKey) -> None:
+        self._expired.append(subject)
+
+    def __contains__(self, subject: EntityKey) -> bool:
+        return (subject in self._live and self._sees(self._live[subject])) or subject in self._expired
+
+    def __iter__(self) -> Iterator[EntityKey]:
+        return chain((subject for subject, created in self._live.items() if self._sees(created)), self._expired)
+
+    def __len__(self) -> int:
+        return len(self._live) + len(self._expired)

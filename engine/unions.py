@@ -1,0 +1,161 @@
+"""Compiles each relation and permission to a flat union, once for a schema version and a type of subject.
+
+Relations and union permissions of the same entity are inlined. With ``edit = owner or parent.edit``, the permission
+``view = viewer or edit or parent.view`` becomes: look for the subject in two slots, then continue with ``view`` at the
+parents. ``parent.edit`` is dropped, since ``view`` contains ``edit``. ``engine/check/search.py`` evaluates this form.
+"""
+
+from __future__ import annotations
+
+from collections import deque
+from collections.abc import Mapping
+from dataclasses import dataclass, field
+from typing import NamedTuple
+
+from ringward.engine.decisions import ALLOWED
+from ringward.engine.records import slot_of
+from ringward.engine.rewrites import (
+    ArrowLeaf,
+    GatePlan,
+    Leaf,
+    MemberPlan,
+    PermissionLeaf,
+    PermissionPlan,
+    RelationPlan,
+    RuleLeaf,
+)
+from ringward.schema.compiled import RelationTarget
+
+_MAX_INLINED = 32  # members in one union after which permissions are not inlined, or chains would take quadratic time
+
+
+@dataclass(slots=True, eq=False, repr=False)
+class Union:
+    """A member of an entity type, or an operand of an intersection in it.
+
+    direct: slots that may hold the subject. hops: slots that lead to other entities, each with the union to evaluate
+    there and the levels of depth that this takes. conditions: all other operands. contains_subject: includes the
+    member that a userset subject names, so the subject's own entity allows it. levels: of depth within the entity.
+    members: how many are inlined.
+    """
+
+    entity_type: str
+    name: str
+    plan: MemberPlan
+    direct: list[str] = field(default_factory=list)
+    hops: list[tuple[str, Union, int]] = field(default_factory=list)
+    conditions: list[Condition] = field(default_factory=list)
+    contains_subject: bool = False
+    levels: int = 0
+    members: int = 0
+
+
+@dataclass(frozen=True, slots=True, eq=False)
+class Intersection:
+    """An ``and`` or ``not``. operands: each with True if it is excluded. level: below the union that contains it."""
+
+    operands: tuple[tuple[Union, bool], ...]
+    level: int
+
+
+Condition = str | RuleLeaf | Intersection
+"""The name of a boolean attribute, a rule call, or an intersection."""
+
+
+def compile_unions(
+    members: Mapping[tuple[str, str], MemberPlan], target: RelationTarget
+) -> Mapping[tuple[str, str], Union]:
+    """The union of each member plan, by entity type and name."""
+    return _Compiler(members, target).compile()
+
+
+class _Operand(NamedTuple):
+    """A part of a rewrite, and the level of the permission that it belongs to."""
+
+    part: GatePlan | Leaf
+    level: int
+
+
+class _Compiler:
+    def __init__(self, members: Mapping[tuple[str, str], MemberPlan], target: RelationTarget) -> None:
+        self._members = members
+        self._target = target
+        self._unions = {member: Union(*member, plan) for member, plan in members.items()}
+        self._inlined: dict[Union, set[str]] = {}
+        self._operands: dict[int, tuple[tuple[Union, bool], ...]] = {}  # of intersections, by the id of their plan
+        self._pending = [(union, _Operand(PermissionLeaf(union.name), -1)) for union in self._unions.values()]
+
+    def compile(self) -> Mapping[tuple[str, str], Union]:
+        while self._pending:
+            self._fill(*self._pending.pop())
+        for union in self._inlined:
+            self._drop_contained_hops(union)
+            union.conditions.sort(key=lambda condition: not isinstance(condition, str))  # attributes cost least
+        return self._unions
+
+    def _fill(self, union: Union, first: _Operand) -> None:
+        """Add operands breadth first, so that each member is inlined at its lowest level."""
+        self._inlined[union] = set()
+        queue = deque([first])
+        while queue:
+            part, level = queue.popleft()
+            if isinstance(part, GatePlan) and part.decisive == ALLOWED:
+                queue.extendleft(_Operand(operand, level) for operand in reversed(part.operands))
+            elif isinstance(part, GatePlan):
+                union.conditions.append(Intersection(self._operands_of(part, union), level))
+            elif isinstance(part, ArrowLeaf):
+                for target in sorted(part.targets):
+                    self._add_hop(union, slot_of(part.relation, *target), (target.type, part.name), level + 1)
+            elif isinstance(part, RuleLeaf):
+                union.conditions.append(part)
+                union.levels = max(union.levels, level + 1)
+            elif gate := self._inline(union, part.name, level + 1):
+                queue.append(_Operand(gate, level + 1))
+
+    def _inline(self, union: Union, name: str, level: int) -> GatePlan | None:
+        """Add a member of the same entity; returns the rewrite of a permission, which is still to be added."""
+        member, inlined = (union.entity_type, name), self._inlined[union]
+        plan = self._members.get(member)
+        if plan is None or name in inlined:
+            return None
+        if isinstance(plan, PermissionPlan) and len(inlined) >= _MAX_INLINED:
+            union.conditions.append(Intersection(((self._unions[member], False),), level))
+            return None
+        inlined.add(name)
+        union.members += 1
+        union.levels = max(union.levels, level)
+        union.contains_subject |= member == self._target
+        if isinstance(plan, PermissionPlan):
+            return plan.gate
+        if not isinstance(plan, RelationPlan):
+            union.conditions.append(name)
+            return None
+        if self._target in plan.targets:
+            union.direct.append(slot_of(name, *self._target))
+        for target in sorted(plan.targets):
+            self._add_hop(union, slot_of(name, *target), target, level + 1)
+        return None
+
+    def _add_hop(self, union: Union, slot: str, member: tuple[str, str], levels: int) -> None:
+        if member in self._unions:
+            union.hops.append((slot, self._unions[member], levels))
+
+    def _operands_of(self, gate: GatePlan, owner: Union) -> tuple[tuple[Union, bool], ...]:
+        if id(gate) not in self._operands:
+            operands = []
+            for parts, is_excluded in ((gate.operands, False), (gate.excluded, True)):
+                for part in parts:
+                    union = Union(owner.entity_type, owner.name, owner.plan)
+                    self._pending.append((union, _Operand(part, 0)))
+                    operands.append((union, is_excluded))
+            self._operands[id(gate)] = tuple(operands)
+        return self._operands[id(gate)]
+
+    def _drop_contained_hops(self, union: Union) -> None:
+        """Drop each hop whose member is inlined in that of an earlier hop through the same slot."""
+        covered: dict[str, set[str]] = {}
+        hops, union.hops = union.hops, []
+        for slot, following, levels in hops:
+            if following.name not in covered.setdefault(slot, set()):
+                covered[slot] |= self._inlined[following]
+                union.hops.append((slot, following, levels))
