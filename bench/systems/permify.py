@@ -7,6 +7,7 @@ import time
 from collections.abc import AsyncIterator, Iterator, Mapping, Sequence
 from contextlib import AbstractAsyncContextManager, asynccontextmanager
 from dataclasses import dataclass, field, replace
+from itertools import groupby
 from pathlib import Path
 from typing import Any, Literal, TypeVar, assert_never
 
@@ -92,10 +93,10 @@ async def load_tenant(addresses: Sequence[str], dataset: Dataset, database: Benc
     tokens: dict[tuple[int, EntityRef | None], str] = {}
     creations: list[Write] = []
 
-    def imports(writes: Iterator[Write]) -> Iterator[Request]:
+    def imports(writes: Iterator[Write]) -> Iterator[Write]:
         for write in writes:
             if write.creates is None:
-                yield endpoint.request(write)
+                yield write
             else:
                 creations.append(write)
 
@@ -105,7 +106,9 @@ async def load_tenant(addresses: Sequence[str], dataset: Dataset, database: Benc
             reply = await connection.call(Request("/base.v1.Schema/Write", schema.SerializeToString()))
             versions.append(pb.SchemaWriteResponse.FromString(only_message(reply)).schema_version)
         if isinstance(dataset, TenantDataset):
-            await send_writes(connection, imports(dataset.writes()), database)
+            # Attributes have their own table, which needs its early analysis when they begin.
+            for _, writes in groupby(imports(dataset.writes()), lambda write: bool(write.attributes)):
+                await send_writes(connection, map(endpoint.request, writes), database)
         else:
             await store(endpoint, connection, dataset, database)
         for write in creations:  # one at a time, so that a token stands for the same data in each system

@@ -81,7 +81,8 @@ def _request_shapes(data: Application) -> Iterator[Workload]:
     yield shape("bulk-check", NewRequests(data, "bulk", part=5), supply=data.size // 20)
     yield shape("subject-permission", NewRequests(data, "subject-permission", part=6))
     # Results differ a hundredfold in size, so all systems must get the same lookups.
-    yield shape("entity-lookup", LookupRequests(data, "entities"), requests=160)
+    lookups = 48 if isinstance(data, ProjectsApplication) else 160  # rules make these ten times as expensive
+    yield shape("entity-lookup", LookupRequests(data, "entities"), requests=lookups)
     yield shape("subject-lookup", LookupRequests(data, "subjects"), requests=320)
     yield shape("repeated-beside-writes", RepeatedChecks(data, writes=0.01))
     yield shape("new-check-at-rate", NewRequests(data, part=7, writes=0.01), rate_per_s=3_000.0)
