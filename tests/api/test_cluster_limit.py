@@ -35,7 +35,7 @@ from ringward.node.node import open_node
 from ringward.node.settings import NodeSettings
 from ringward.proto.base.v1 import service_pb2 as pb
 from tests.support.client import Client
-from tests.support.eventually import eventually
+from tests.support.eventually import wait_until
 from tests.support.leaping_loop import leaping
 from tests.support.redis import OwnRedis, redis_cluster, redis_server
 
@@ -97,13 +97,6 @@ def leaps(test: Callable[..., Coroutine[Any, Any, None]]) -> Callable[..., None]
 def redis() -> Iterator[OwnRedis]:
     with redis_server() as redis:
         yield redis
-
-
-async def wait_until(claim: Callable[[], bool]) -> None:
-    async def holds() -> bool:
-        return claim()
-
-    await eventually(holds)
 
 
 @asynccontextmanager

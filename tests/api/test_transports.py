@@ -389,7 +389,7 @@ async def test_a_call_that_was_given_up_is_freed_without_the_garbage_collector(
         gc.disable()
         try:
             call.cancel()
-            await eventually(is_freed, patience_s=2)
+            await eventually(is_freed)
         finally:
             gc.enable()
 
@@ -413,7 +413,7 @@ async def test_a_call_that_failed_is_freed_without_the_garbage_collector() -> No
         try:
             with pytest.raises(grpc.aio.AioRpcError):
                 await ask(channel, LIST, pb.TenantListRequest())
-            await eventually(is_freed, patience_s=2)
+            await eventually(is_freed)
         finally:
             gc.enable()
 

@@ -16,3 +16,12 @@ async def eventually(claim: Callable[[], Awaitable[bool]], *, patience_s: float 
             return
         await asyncio.sleep(_PAUSE_S)
     raise AssertionError("it never became true")
+
+
+async def wait_until(claim: Callable[[], bool]) -> None:
+    """``eventually`` for a synchronous claim."""
+
+    async def holds() -> bool:
+        return claim()
+
+    await eventually(holds)

@@ -275,7 +275,7 @@ async def test_answers_that_nobody_takes_are_bounded_over_all_connections() -> N
             pass  # one of them was hung up on while it asked
         assert await asked(good, 1, b"and others are served") == b"and others are served"
         ends = [asyncio.ensure_future(hog.until_closed()) for hog in hogs]
-        await asyncio.wait(ends, timeout=1)
+        await asyncio.wait(ends, timeout=TIMEOUT_S, return_when=asyncio.FIRST_COMPLETED)
         assert any(end.done() for end in ends)
         for end in ends:
             end.cancel()

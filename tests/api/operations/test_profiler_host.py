@@ -9,6 +9,7 @@ import shutil
 import socket
 import subprocess
 import sys
+import tracemalloc
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 from pathlib import Path
@@ -22,6 +23,7 @@ from ringward.api.settings import ProfilerSettings
 from ringward.model.errors import Unavailable
 from ringward.proto.pprof.profile_pb2 import Profile
 from tests.api.rest.serving import Rest, client_of
+from tests.support.eventually import wait_until
 
 TOKEN = "open-sesame-hush"
 INDEX = "/debug/pprof/"
@@ -36,6 +38,10 @@ async def served(token: str = "") -> AsyncIterator[Rest]:
             yield client
     finally:
         await host.stop(0.1)
+
+
+def is_profiling() -> bool:
+    return sys.getprofile() is not None
 
 
 def functions_in(profile: Profile) -> set[str]:
@@ -163,7 +169,7 @@ async def test_a_heap_shows_what_is_taken_meanwhile_and_still_held() -> None:
     held: list[bytearray] = []
 
     async def take() -> None:
-        await asyncio.sleep(0.3)
+        await wait_until(tracemalloc.is_tracing)
         held.append(bytearray(1_000_000))
 
     async with served() as rest, asyncio.TaskGroup() as group:
@@ -210,7 +216,7 @@ async def test_a_format_nobody_knows_is_refused() -> None:
 async def test_one_profile_is_made_at_a_time() -> None:
     async with served() as rest, asyncio.TaskGroup() as group:
         first = group.create_task(fetched(rest, f"{INDEX}profile?seconds=1"))
-        await asyncio.sleep(0.3)
+        await wait_until(is_profiling)
         other = f"{INDEX}profile?seconds=1&format=text"
         assert (await rest.call("GET", other)).status == 409
         assert (await rest.call("GET", f"{INDEX}heap?seconds=1")).status == 409
@@ -221,7 +227,7 @@ async def test_one_profile_is_made_at_a_time() -> None:
 async def test_a_profile_nobody_waits_for_is_given_up() -> None:
     async with served() as rest:
         asking = asyncio.create_task(fetched(rest, f"{INDEX}profile?seconds=100"))
-        await asyncio.sleep(0.3)
+        await wait_until(is_profiling)
         asking.cancel()
         for _ in range(100):
             answer = await rest.call("GET", f"{INDEX}profile?seconds=1&format=text")
@@ -236,7 +242,7 @@ async def test_a_node_that_stops_ends_a_profile_at_once() -> None:
     await host.start()
     async with asyncio.timeout(10), client_of(host.url) as rest, asyncio.TaskGroup() as group:
         asking = group.create_task(fetched(rest, f"{INDEX}profile?seconds=100"))
-        await asyncio.sleep(0.3)
+        await wait_until(is_profiling)
         await host.stop(1.0)
         assert gzip.decompress(await asking)
 

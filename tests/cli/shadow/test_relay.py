@@ -1,7 +1,6 @@
 from __future__ import annotations
 
 import asyncio
-import socket
 import ssl
 from collections import Counter
 from collections.abc import AsyncIterator
@@ -14,6 +13,7 @@ import trustme
 
 from ringward.cli.shadow.observed import ObservedCall
 from ringward.cli.shadow.relay import Relay, RelayRoute
+from tests.support.processes import free_port
 
 CHECK = "/base.v1.Permission/Check"
 
@@ -106,8 +106,7 @@ async def test_a_call_in_progress_ends_before_the_relay_does() -> None:
 
 
 async def test_a_target_that_leads_back_is_noticed(capsys: pytest.CaptureFixture[str]) -> None:
-    with socket.create_server(("127.0.0.1", 0)) as free:
-        port = free.getsockname()[1]
+    port = free_port()
     async with Relay(RelayRoute("127.0.0.1", port, "127.0.0.1", port), Recorder()).serving():
         reader, writer = await asyncio.open_connection("127.0.0.1", port)
         assert await reader.read() == b""

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import asyncio
 import os
+import signal
 import subprocess
 import sys
 from collections.abc import Iterator, Sequence
@@ -34,6 +35,8 @@ class PeerProcess:
 
     def signal(self, number: int) -> None:
         self.process.send_signal(number)
+        if number == signal.SIGSTOP:  # its other threads run on until the kernel has stopped each
+            os.waitpid(self.process.pid, os.WUNTRACED)
 
 
 @contextmanager

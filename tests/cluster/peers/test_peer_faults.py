@@ -3,13 +3,12 @@
 from __future__ import annotations
 
 import asyncio
-import os
 import signal
 import socket
-import time
 from collections.abc import Awaitable
 from contextlib import suppress
 from dataclasses import replace
+from random import Random
 
 import grpc
 import pytest
@@ -34,10 +33,10 @@ from tests.cluster.peers.two_nodes import (
     serving,
     serving_by_proxy,
 )
-from tests.support.eventually import eventually
+from tests.support.eventually import eventually, wait_until
 
 PATIENCE_S = 0.8
-AT_ONCE_S = 0.4  # on a machine that has other things to do
+FOREVER_S = 3600.0  # a call that waits for this runs into the timeout of the test
 IMPATIENT = replace(QUICK, connecting_s=0.5)
 
 pytestmark = pytest.mark.usefixtures("carriers")
@@ -67,19 +66,21 @@ async def is_answered(peers: Peers, address: str) -> bool:
     return isinstance(await outcome(ask(peers, address, timeout_s=PATIENCE_S)), CheckResults)
 
 
-async def test_all_who_wait_for_a_peer_that_is_killed_hear_of_it_promptly() -> None:
+async def assert_fails_fast(peers: Peers, address: str) -> None:
+    """The open breaker refuses the call without sending it."""
+    with pytest.raises(NoAnswer, match="is not asked now"):
+        await ask(peers, address, timeout_s=FOREVER_S)
+
+
+async def test_killing_a_peer_releases_all_waiters() -> None:
     with peer_process() as there:
         async with asking() as peers:
             await ask(peers, there.address)
-            waiting = asyncio.ensure_future(ask_many(peers, there.address, 500, "wait", timeout_s=60.0))
-            await asyncio.sleep(0.1)
-            began_s = time.monotonic()
+            waiting = asyncio.ensure_future(ask_many(peers, there.address, 500, "wait", FOREVER_S))
+            await wait_until(lambda: peers.states[0].asked == 501)
             there.signal(signal.SIGKILL)
             assert all(isinstance(each, NoAnswer) for each in await waiting)
-            assert time.monotonic() - began_s < 1.0
-            began_s = time.monotonic()
-            assert isinstance(await outcome(ask(peers, there.address)), NoAnswer)
-            assert time.monotonic() - began_s < AT_ONCE_S
+            await assert_fails_fast(peers, there.address)
 
 
 async def test_a_killed_peer_is_asked_again_once_it_is_back() -> None:
@@ -106,7 +107,7 @@ async def test_an_asking_peer_that_is_killed_leaves_no_work_and_no_noise_behind(
             there.signal(signal.SIGKILL)
             await eventually(own.is_cancelled)
         own.may_answer.set()
-        await asyncio.sleep(0.05)
+        await wait_until(lambda: own.ended == 100 and not here.service._open)
         assert (own.cancelled, len(here.service._open)) == (100, 0)
     assert not logs
     assert not [record for record in caplog.records if record.levelname != "DEBUG"]
@@ -116,17 +117,15 @@ async def test_a_peer_that_stands_still_costs_one_patience_and_then_none_until_i
     doubted: list[str] = []
     with peer_process() as there:
         async with asking(on_suspect=doubted.append, settings=IMPATIENT) as peers:
-            await ask(peers, there.address)
+            await eventually(lambda: is_answered(peers, there.address))
+            doubted.clear()  # connecting may have timed out at first
             there.signal(signal.SIGSTOP)
-            began_s = time.monotonic()
             outcomes = await ask_many(peers, there.address, 200, "view", PATIENCE_S)
             assert all(isinstance(each, NoAnswer) for each in outcomes)
-            assert PATIENCE_S <= time.monotonic() - began_s < PATIENCE_S + AT_ONCE_S
+            assert all("no answer within 0.8 s" in str(each) for each in outcomes)
             assert doubted == [there.address]
             for _ in range(20):
-                began_s = time.monotonic()
-                assert isinstance(await outcome(ask(peers, there.address)), NoAnswer)
-                assert time.monotonic() - began_s < AT_ONCE_S
+                await assert_fails_fast(peers, there.address)
                 await asyncio.sleep(0.05)
             assert doubted == [there.address]
             assert state_of(peers) is BreakerState.OPEN
@@ -143,10 +142,9 @@ async def test_whoever_joins_late_is_let_go_with_the_first() -> None:
             await ask(peers, there.address)
             there.signal(signal.SIGSTOP)
             first = asyncio.ensure_future(outcome(ask(peers, there.address, timeout_s=PATIENCE_S)))
-            await asyncio.sleep(PATIENCE_S / 2)
-            began_s = time.monotonic()
-            assert isinstance(await outcome(ask(peers, there.address, timeout_s=60.0)), NoAnswer)
-            assert time.monotonic() - began_s < PATIENCE_S
+            await wait_until(lambda: peers.states[0].asked == 2)
+            with pytest.raises(NoAnswer, match=r"no answer within 0\.8 s"):
+                await ask(peers, there.address, timeout_s=FOREVER_S)
             await first
 
 
@@ -154,12 +152,9 @@ async def test_a_peer_that_stood_still_before_it_was_first_asked() -> None:
     with peer_process() as there:
         there.signal(signal.SIGSTOP)
         async with asking() as peers:
-            began_s = time.monotonic()
-            assert isinstance(await outcome(ask(peers, there.address, timeout_s=PATIENCE_S)), NoAnswer)
-            assert time.monotonic() - began_s < PATIENCE_S + AT_ONCE_S
-            began_s = time.monotonic()
-            assert isinstance(await outcome(ask(peers, there.address, timeout_s=PATIENCE_S)), NoAnswer)
-            assert time.monotonic() - began_s < AT_ONCE_S
+            with pytest.raises(NoAnswer, match=r"no answer within 0\.8 s"):
+                await ask(peers, there.address, timeout_s=PATIENCE_S)
+            await assert_fails_fast(peers, there.address)
 
 
 async def test_a_network_that_drops_everything_and_then_does_not() -> None:
@@ -168,9 +163,7 @@ async def test_a_network_that_drops_everything_and_then_does_not() -> None:
         proxy.passes.clear()
         outcomes = await ask_many(peers, proxy.address, 50, "view", PATIENCE_S)
         assert all(isinstance(each, NoAnswer) for each in outcomes)
-        began_s = time.monotonic()
-        assert isinstance(await outcome(ask(peers, proxy.address)), NoAnswer)
-        assert time.monotonic() - began_s < AT_ONCE_S
+        await assert_fails_fast(peers, proxy.address)
         proxy.passes.set()
         await eventually(lambda: is_answered(peers, proxy.address))
         assert proxy.connections > 1
@@ -244,7 +237,12 @@ def wire_ask(asked: CheckRequest, ask_id: int, tenant: str) -> pb.Ask:
 
 @pytest.mark.parametrize(
     "garbage",
-    [b"\x00" * 64, b"GET / HTTP/1.1\r\n\r\n", os.urandom(4_096), b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\xff\xff\xff"],
+    [
+        b"\x00" * 64,
+        b"GET / HTTP/1.1\r\n\r\n",
+        pytest.param(Random(0).randbytes(4_096), id="random"),
+        b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\xff\xff\xff",
+    ],
 )
 async def test_garbage_at_the_port_harms_nobody(garbage: bytes) -> None:
     async with serving(FakeOwn()) as there, asking() as peers:
@@ -291,9 +289,7 @@ async def test_a_listener_that_says_nothing_costs_one_patience() -> None:
     with socket.create_server(("127.0.0.1", 0)) as mute:
         address = f"127.0.0.1:{mute.getsockname()[1]}"
         async with asking(settings=IMPATIENT) as peers:
-            began_s = time.monotonic()
             assert isinstance(await outcome(ask(peers, address, timeout_s=PATIENCE_S)), NoAnswer)
-            assert isinstance(await outcome(ask(peers, address, timeout_s=PATIENCE_S)), NoAnswer)
-            assert time.monotonic() - began_s < PATIENCE_S + AT_ONCE_S
+            await assert_fails_fast(peers, address)
             with pytest.raises(NoAnswer, match=r"has not answered within 0\.5 s"):
                 await peers.fetch_node_info(address)

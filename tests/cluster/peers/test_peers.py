@@ -54,7 +54,7 @@ from tests.cluster.peers.two_nodes import (
     serving,
     serving_by_proxy,
 )
-from tests.support.eventually import eventually
+from tests.support.eventually import eventually, wait_until
 from tests.support.processes import free_port
 
 pytestmark = pytest.mark.usefixtures("carriers")
@@ -271,8 +271,9 @@ async def test_a_doubted_peer_that_leaves_while_one_ask_tries_it_is_asked_again_
                 return state_of(peers) is BreakerState.HALF_OPEN
 
             await eventually(is_tried)
+            began = own.began
             trying = asyncio.ensure_future(ask(peers, there.address, request("wait")))
-            await asyncio.sleep(0.05)
+            await wait_until(lambda: own.began > began)
         with pytest.raises(NoAnswer):
             await trying
         async with serving(FakeOwn(), port=there.port):
@@ -507,14 +508,14 @@ async def test_a_node_that_stops_answers_what_was_asked_and_is_not_sought() -> N
     async with serving(own) as there, asking() as peers:
         await ask(peers, there.address)
         running = asyncio.ensure_future(ask(peers, there.address, request("wait")))
-        await asyncio.sleep(0.05)
-        stopping = asyncio.ensure_future(there.stop(5.0))
+        await wait_until(lambda: own.began == 2)
+        stopping = asyncio.ensure_future(there.stop(3600.0))
         await asyncio.sleep(0.05)
         with pytest.raises(NoAnswer):
             await ask(peers, there.address)
         own.may_answer.set()
         assert await running == answered(request("wait"))
-        async with asyncio.timeout(1.0):
+        async with asyncio.timeout(PATIENCE_S):
             await stopping
 
         async def is_idle() -> bool:
@@ -528,8 +529,8 @@ async def test_a_node_that_stops_answers_what_was_asked_and_is_not_sought() -> N
 async def test_an_idle_peer_that_is_connected_lets_the_other_stop_at_once() -> None:
     async with serving(FakeOwn()) as there, asking() as peers:
         await ask(peers, there.address)
-        async with asyncio.timeout(1.0):
-            await there.stop(10.0)
+        async with asyncio.timeout(PATIENCE_S):
+            await there.stop(3600.0)
 
 
 async def test_huge_asks_travel_up_to_a_bound_and_break_nothing_beyond() -> None:

@@ -17,6 +17,7 @@ from ringward.model.snapshot import Snapshot
 from ringward.model.tuples import RelationTuple
 from ringward.storage.base import Changeset, Commit
 from ringward.storage.sqlite import SqliteStorage
+from tests.support.eventually import wait_until
 
 TIMEOUT_S = 10.0
 PATIENCE_S = 5.0
@@ -380,12 +381,11 @@ async def test_a_tail_that_cannot_read_what_it_knows_of_lags(
     async with tails.following("t1", None) as cursor:
         waiting = asyncio.ensure_future(cursor.next(PATIENCE_S))
         await asyncio.sleep(0.01)
-        assert tails.lag_s == 0
+        await wait_until(lambda: tails.lag_s == 0)
         monkeypatch.setattr(storage, "commits_since", read_slowly)
         await write(storage)
-        await asyncio.sleep(0.05)
-        assert tails.lag_s >= 0.03
+        await wait_until(lambda: tails.lag_s >= 0.03)
         may_read.set()
         assert await waiting == 1
         await asyncio.sleep(0.01)
-        assert tails.lag_s == 0
+        await wait_until(lambda: tails.lag_s == 0)

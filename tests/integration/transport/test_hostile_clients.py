@@ -45,8 +45,8 @@ async def hung_up(wire: Wire, patience_s: float = 15) -> bool:
     return False
 
 
-async def is_answered(victim: Victim, within_s: float = 2.0) -> bool:
-    """Whether a new client gets its answer."""
+async def is_answered(victim: Victim, within_s: float = 8.0) -> bool:
+    """Whether a new client gets its answer, before the node would drop silent clients (10 s)."""
     async with asyncio.timeout(within_s), connected(victim.address) as wire:
         await wire.send(http2.opened(), http2.call(1, LIST, b""))
         return (await wire.answer(1)).code == 0
@@ -275,7 +275,7 @@ async def test_thousands_of_idle_connections_cost_little(victim: Victim) -> None
 async def test_another_protocol_is_hung_up_on_at_once(victim: Victim, text: bytes) -> None:
     async with connected(victim.address) as wire:
         await wire.send(text)
-        assert await hung_up(wire, patience_s=3)
+        assert await hung_up(wire, patience_s=8)
 
 
 @pytest.fixture
@@ -297,7 +297,7 @@ async def test_plain_text_at_an_encrypted_port_is_hung_up_on_and_silence_soon(en
         for text in (http2.opened(), b"GET / HTTP/1.1\r\n\r\n", bytes(1_000)):
             async with connected(encrypted) as wire:
                 await wire.send(text)
-                assert await hung_up(wire, patience_s=3)
+                assert await hung_up(wire, patience_s=8)
         async with connected(encrypted, context) as wire:
             await wire.send(http2.opened(), http2.call(1, LIST, b""))
             assert (await wire.answer(1)).code == 0

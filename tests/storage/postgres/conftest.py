@@ -13,9 +13,15 @@ from tests.support.postgres import PostgresServer, migrate, postgres_server
 
 
 @pytest.fixture
-async def pool(database: str) -> AsyncIterator[Pool]:
-    """Five connections at most, three may wait for half a second."""
-    settings = PostgresSettings(database, most_connections=5, most_waiting=3, acquire_timeout_s=0.5)
+def acquire_timeout_s() -> float:
+    """How long ``pool`` waits for a connection; tests of that timeout override it."""
+    return 30.0
+
+
+@pytest.fixture
+async def pool(database: str, acquire_timeout_s: float) -> AsyncIterator[Pool]:
+    """Five connections at most, three may wait."""
+    settings = PostgresSettings(database, most_connections=5, most_waiting=3, acquire_timeout_s=acquire_timeout_s)
     opened = await Pool.open(database, place="PostgreSQL", settings=settings)
     yield opened
     await opened.close()

@@ -16,6 +16,7 @@ from ringward.storage.postgres.pools import Pool
 from ringward.storage.postgres.settings import PostgresSettings
 from ringward.storage.postgres.store import PostgresStorage
 from tests.conformance.examples import head_of, tuples, tuples_at
+from tests.support.eventually import eventually, wait_until
 from tests.support.postgres import PostgresServer
 
 ANN = "doc:1#viewer@user:ann"
@@ -80,14 +81,18 @@ async def test_crashes_under_load_lose_nothing_acknowledged(own_server: Postgres
                     acknowledged.append(f"doc:{n}#viewer@user:{name}")
                 await asyncio.sleep(0.005)
 
+        async def until_more_are_written() -> None:
+            wanted = len(acknowledged) + 20
+            await wait_until(lambda: len(acknowledged) >= wanted)
+
         async with asyncio.TaskGroup() as group:
             for name in "abc":
                 group.create_task(write(name))
             for _ in range(3):
-                await asyncio.sleep(0.3)
+                await until_more_are_written()
                 await asyncio.to_thread(own_server.stop, "immediate")
                 await asyncio.to_thread(own_server.start)
-            await asyncio.sleep(0.2)
+            await until_more_are_written()
             is_over.set()
         assert len(acknowledged) > 20
         assert set(acknowledged) <= set(await tuples_at(store, await head_of(store)))
@@ -127,11 +132,11 @@ async def test_a_wrong_password_is_for_the_operator(own_server: PostgresServer) 
     own_server.execute("CREATE ROLE guarded LOGIN PASSWORD 'right'")
     rules = own_server.folder / "data" / "pg_hba.conf"
     rules.write_text("host all guarded all scram-sha-256\n" + rules.read_text())
-    own_server.execute("SELECT pg_reload_conf()")
+    own_server.stop()
+    own_server.start()
     own_server.execute(
         "GRANT USAGE ON SCHEMA ringward TO guarded; GRANT SELECT ON ALL TABLES IN SCHEMA ringward TO guarded"
     )
-    await asyncio.sleep(0.2)
     uri = own_server.uri().replace("postgres@", "guarded:{}@", 1)
     with pytest.raises(StorageFailed, match="refuses the user or the password") as caught:
         await PostgresStorage.open(PostgresSettings(uri.format("wrong-secret")))
@@ -188,8 +193,13 @@ async def test_a_statement_the_operator_cancels_fails_alone(own_server: Postgres
     settings = PostgresSettings(own_server.uri())
     pool = await Pool.open(settings.writer_uri, place="PostgreSQL", settings=settings)
     sleeping = asyncio.create_task(pool.fetch("SELECT pg_sleep(30)"))
-    await asyncio.sleep(0.1)
-    own_server.execute("SELECT pg_cancel_backend(pid) FROM pg_stat_activity WHERE query = 'SELECT pg_sleep(30)'")
+
+    async def is_cancelled() -> bool:
+        return bool(
+            await pool.fetch("SELECT pg_cancel_backend(pid) FROM pg_stat_activity WHERE wait_event = 'PgSleep'")
+        )
+
+    await eventually(is_cancelled)
     with pytest.raises(Unavailable, match="ended the statement"):
         await sleeping
     assert await pool.fetch("SELECT 1")

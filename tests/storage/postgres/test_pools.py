@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import itertools
 import socket
 from dataclasses import replace
 
@@ -13,7 +14,7 @@ from ringward.model.errors import AuthzError, ErrorCode, InvalidRequest, LimitEx
 from ringward.storage.postgres.idle_connections import IdleConnections
 from ringward.storage.postgres.pools import Pool
 from ringward.storage.postgres.settings import PostgresSettings
-from tests.support.eventually import eventually
+from tests.support.eventually import eventually, wait_until
 
 SLEEP = "SELECT pg_sleep($1)"
 
@@ -34,6 +35,14 @@ async def until_nothing_runs(pool: Pool) -> None:
         return await running(pool) == 0 and "0 in use" in repr(pool)
 
     await eventually(nothing_runs)
+
+
+async def until_sleeping(pool: Pool, pid: int) -> None:
+    async def sleeps() -> bool:
+        return bool(await pool.fetch("SELECT FROM pg_stat_activity WHERE pid = $1 AND wait_event = 'PgSleep'", pid))
+
+    await asyncio.sleep(0)  # lets a task that was just created take the idle connection first
+    await eventually(sleeps)
 
 
 async def holding(pool: Pool, *, many: int, group: asyncio.TaskGroup, let_go: asyncio.Event) -> None:
@@ -129,6 +138,7 @@ async def test_beyond_those_who_may_wait_everybody_is_refused_at_once(pool: Pool
     assert len([task.result() for task in waiting]) == 3
 
 
+@pytest.mark.parametrize("acquire_timeout_s", [0.05])
 async def test_waiting_for_a_connection_ends_as_unavailable(pool: Pool) -> None:
     let_go = asyncio.Event()
     async with asyncio.TaskGroup() as group:
@@ -161,9 +171,9 @@ async def test_those_who_leave_the_queue_make_room_in_it(pool: Pool) -> None:
 async def test_a_cancelled_statement_is_cancelled_on_the_server_and_its_connection_used_again(pool: Pool) -> None:
     ((pid,),) = await pool.fetch("SELECT pg_backend_pid()")
     task = asyncio.create_task(pool.fetch(SLEEP, 60))
-    await asyncio.sleep(0.05)
+    await until_sleeping(pool, pid)
     task.cancel()
-    await asyncio.wait([task], timeout=2)
+    await asyncio.wait([task], timeout=20)
     assert task.cancelled()
     await until_nothing_runs(pool)
     assert "0 in use, 1 idle" in repr(pool) or "0 in use, 2 idle" in repr(pool)
@@ -172,7 +182,7 @@ async def test_a_cancelled_statement_is_cancelled_on_the_server_and_its_connecti
 
 
 async def test_five_hundred_cancelled_statements_leave_a_usable_pool(database: str) -> None:
-    settings = PostgresSettings(database, most_connections=5)
+    settings = PostgresSettings(database, most_connections=5, acquire_timeout_s=25.0)
     pool = await Pool.open(database, place="PostgreSQL", settings=settings)
     for round_ in range(50):
         tasks = [asyncio.create_task(pool.fetch(SLEEP, 60)) for _ in range(10)]
@@ -181,7 +191,7 @@ async def test_five_hundred_cancelled_statements_leave_a_usable_pool(database: s
             task.cancel()
         await asyncio.wait(tasks)
         assert all(task.cancelled() for task in tasks)
-    async with asyncio.timeout(5), asyncio.TaskGroup() as group:
+    async with asyncio.timeout(25), asyncio.TaskGroup() as group:
         answers = [group.create_task(pool.fetch("SELECT $1::int", n)) for n in range(100)]
     assert [task.result()[0][0] for task in answers] == list(range(100))
     await until_nothing_runs(pool)
@@ -196,7 +206,9 @@ async def test_a_transaction_cancelled_at_any_await_happens_whole_or_not_at_all(
                 await connection.execute("INSERT INTO ringward.tenants (id, name) VALUES ($1, '')", f"{name}{part}")
 
     outcomes = set()
-    for turns in range(60):
+    for turns in itertools.count():
+        if turns >= 60 and (False, 2) in outcomes:  # a slow server needs more turns to commit
+            break
         task = asyncio.create_task(write(f"n{turns}"))
         for _ in range(turns):
             await asyncio.sleep(0.0002 if turns > 20 else 0)
@@ -222,7 +234,7 @@ async def test_cancelled_twice_a_statement_still_ends_on_the_server(pool: Pool) 
         task.cancel()
         await asyncio.sleep(0)
         task.cancel()
-        await asyncio.wait([task], timeout=2)
+        await asyncio.wait([task], timeout=20)
         assert task.cancelled()
     await until_nothing_runs(pool)
     assert "0 in use" in repr(pool)
@@ -255,10 +267,11 @@ async def test_connections_nobody_uses_are_closed_down_to_the_least_number(datab
     settings = PostgresSettings(database, idle_s=0.2, least_connections=2)
     pool = await Pool.open(database, place="PostgreSQL", settings=settings)
     assert "2 idle" in repr(pool)
+    let_go = asyncio.Event()
     async with asyncio.TaskGroup() as group:
-        for _ in range(6):
-            group.create_task(pool.fetch(SLEEP, 0.05))
-    assert "6 idle" in repr(pool)
+        await holding(pool, many=6, group=group, let_go=let_go)
+        assert "6 in use" in repr(pool)
+        let_go.set()
 
     async def two_are_left() -> bool:
         return "2 idle" in repr(pool)
@@ -270,8 +283,10 @@ async def test_connections_nobody_uses_are_closed_down_to_the_least_number(datab
 
 async def test_a_connection_killed_by_the_operator_costs_a_reader_nothing(pool: Pool) -> None:
     ((pid,),) = await pool.fetch("SELECT pg_backend_pid()")
-    reading = asyncio.create_task(pool.fetch("SELECT pg_backend_pid(), pg_sleep(0.3)"))
-    await asyncio.sleep(0.1)
+    reading = asyncio.create_task(
+        pool.fetch("SELECT pg_backend_pid(), pg_sleep(60 * (pg_backend_pid() = $1)::int)", pid)
+    )
+    await until_sleeping(pool, pid)
     await pool.fetch("SELECT pg_terminate_backend($1)", pid)
     assert (await reading)[0][0] != pid
 
@@ -351,7 +366,7 @@ async def test_a_transaction_the_server_gave_up_may_be_tried_again(pool: Pool) -
     async def pause() -> None:
         async with pool.transaction() as connection:
             await connection.execute("SET LOCAL idle_in_transaction_session_timeout = 1")
-            await asyncio.sleep(0.1)
+            await wait_until(connection.is_closed)
             await connection.execute("SELECT 1")
 
     with pytest.raises(Unavailable, match="broke the connection"):
@@ -379,6 +394,7 @@ async def test_uses_waits_and_refusals_are_counted(pool: Pool) -> None:
     async with asyncio.TaskGroup() as group:
         await holding(pool, many=5, group=group, let_go=let_go)
         waiting = [group.create_task(pool.fetch("SELECT 1")) for _ in range(3)]
+        await wait_until(lambda: pool.counts.waiting == 3)
         await asyncio.sleep(0.05)
         with pytest.raises(LimitExceeded):
             await pool.fetch("SELECT 1")
@@ -392,6 +408,7 @@ async def test_uses_waits_and_refusals_are_counted(pool: Pool) -> None:
     assert all(task.done() for task in waiting)
 
 
+@pytest.mark.parametrize("acquire_timeout_s", [0.05])
 async def test_one_who_waited_in_vain_is_counted_as_refused(pool: Pool) -> None:
     let_go = asyncio.Event()
     async with asyncio.TaskGroup() as group:

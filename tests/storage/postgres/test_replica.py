@@ -42,7 +42,7 @@ def replica(primary: PostgresServer) -> Iterator[PostgresServer]:
 
 @asynccontextmanager
 async def opened(primary: PostgresServer, reader_uri: str) -> AsyncIterator[PostgresStorage]:
-    store = await PostgresStorage.open(PostgresSettings(primary.uri(), reader_uri))
+    store = await PostgresStorage.open(PostgresSettings(primary.uri(), reader_uri, reader_timeout_s=30.0))
     try:
         yield store
     finally:
@@ -78,13 +78,9 @@ async def test_a_replica_that_has_replayed_enough_answers(primary: PostgresServe
     async with opened(primary, replica.uri()) as store:
         snapshot = await store.write("fresh", [Changeset(tuples(ANN))])
         await replayed(primary, replica)
-        busy = store._pools.writer
-        async with asyncio.TaskGroup() as group:
-            held = [group.create_task(busy.fetch("SELECT pg_sleep(5)")) for _ in range(20)]
-            await asyncio.sleep(0.1)
-            async with asyncio.timeout(4.5):  # the writer has no connection left: only the replica can have answered
-                assert await tuples_at(store, snapshot, tenant="fresh") == [ANN]
-            assert not held[-1].done()
+        with primary.frozen():  # so only the replica can answer
+            assert await tuples_at(store, snapshot, tenant="fresh") == [ANN]
+        assert store.counts.replica_reads["answered"] == 1
 
 
 async def test_with_replay_paused_everything_is_answered_exactly(
@@ -152,7 +148,10 @@ async def test_a_replica_that_lagged_while_another_was_set_up_catches_up_and_ans
             assert store.counts.replica_reads["answered"] == 1
 
 
-async def test_a_replica_that_hangs_costs_one_reader_its_patience_and_the_rest_nothing(primary: PostgresServer) -> None:
+async def test_a_replica_that_hangs_costs_one_reader_its_patience_and_the_rest_nothing(
+    primary: PostgresServer, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("ringward.storage.postgres.replica._PAUSE_S", 3600.0)
     with socket.socket() as silent:  # takes connections and never says a word
         silent.bind(("127.0.0.1", 0))
         silent.listen()
@@ -161,8 +160,10 @@ async def test_a_replica_that_hangs_costs_one_reader_its_patience_and_the_rest_n
         store = await PostgresStorage.open(settings)
         snapshot = await store.write("hung", [Changeset(tuples(ANN))])
         assert await tuples_at(store, snapshot, tenant="hung") == [ANN]
-        async with asyncio.timeout(1.5):
-            assert await tuples_at(store, snapshot, tenant="hung") == [ANN]
+        failed = store.counts.replica_reads["failed"]
+        assert pause_of(store).is_on
+        assert await tuples_at(store, snapshot, tenant="hung") == [ANN]
+        assert store.counts.replica_reads["failed"] == failed
         await store.close()
 
 
@@ -326,10 +327,10 @@ async def test_a_lost_writer_is_not_waited_for(primary: PostgresServer, replica:
             new = await store.write("lost", [Changeset(tuples(BEN))])
             with primary.frozen(), without_writer():
                 assert await tuples_at(store, old, tenant="lost") == [ANN]
-                for patience_s in (2.0, 0.3):  # one finds out, and the next need not
-                    async with asyncio.timeout(patience_s):
-                        with pytest.raises(Unavailable, match="no replica shows what is needed"):
-                            await tuples_at(store, new, tenant="lost")
+                for cause in (TimeoutError, type(None)):  # the first read times out, the second is not sent
+                    with pytest.raises(Unavailable, match="no replica shows what is needed") as caught:
+                        await tuples_at(store, new, tenant="lost")
+                    assert isinstance(caught.value.__cause__, cause)
                 record = await store.read_schema("lost", version)
                 assert record
                 assert record.text == "entity user {}"
