@@ -4,12 +4,15 @@ from __future__ import annotations
 
 import json
 import os
+import re
 import shutil
+import signal
 import subprocess
 import sys
 import tempfile
 from collections.abc import Iterator
-from contextlib import contextmanager
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import contextmanager, suppress
 from pathlib import Path
 
 import pytest
@@ -17,19 +20,59 @@ import pytest
 from tests.cli.program import ROOT
 
 PYTHON = "/usr/bin/python3"  # one that user 10001 may run too, wherever the one of the tests is
+DOWNLOADS = 8  # at once
+STEP_TIMEOUT_S = 600
+
+
+def run(*command: str | Path, **environment: str) -> str:
+    """Return the output. On a timeout, kill all processes of the command and show how far it came."""
+    with subprocess.Popen(
+        command,
+        env=os.environ | environment,
+        stdin=subprocess.DEVNULL,
+        stdout=subprocess.PIPE,
+        stderr=subprocess.STDOUT,
+        text=True,
+        start_new_session=True,
+    ) as process:
+        try:
+            output, _ = process.communicate(timeout=STEP_TIMEOUT_S)
+        except subprocess.TimeoutExpired as error:
+            pytest.fail(f"{error}: {(error.output or b'')[-6000:].decode(errors='replace')}")
+        finally:
+            with suppress(ProcessLookupError):
+                os.killpg(process.pid, signal.SIGKILL)
+    assert process.returncode == 0, output[-9000:]
+    return output
+
+
+def download_wheels(folder: Path) -> None:
+    """Fetch the image's packages in parallel: pip alone makes some 200 requests in a row to a slow registry.
+
+    The build verifies their hashes.
+    """
+    locks = "".join((place / "requirements.txt").read_text(encoding="utf-8") for place in (ROOT, ROOT / "deploy/image"))
+    pins = sorted(set(re.findall(r"^(\w.*==.*) \\$", locks, re.MULTILINE)))
+    pip = (sys.executable, "-m", "pip", "--python", PYTHON, "download", "--no-deps", "--dest", folder)
+    with ThreadPoolExecutor(DOWNLOADS) as pool:
+        list(pool.map(lambda first: run(*pip, *pins[first::DOWNLOADS]), range(DOWNLOADS)))
 
 
 @contextmanager
 def rehearsed() -> Iterator[Path]:
     """What the rehearsal leaves in its folder."""
     folder = Path(tempfile.mkdtemp(prefix="ringward-rehearsal-", dir="/var/tmp"))
-    environment = {**os.environ, "PYTHON": PYTHON, "PYO3_PYTHON": sys.executable}  # compiled for it are the crates here
     try:
-        result = subprocess.run(
-            [ROOT / "deploy" / "rehearse", folder], env=environment, capture_output=True, text=True, check=False
+        download_wheels(folder / "downloads")
+        output = run(
+            ROOT / "deploy" / "rehearse",
+            folder,
+            PYTHON=PYTHON,
+            PYO3_PYTHON=sys.executable,  # reuses the crates that `make setup` compiled
+            PIP_NO_INDEX="1",
+            PIP_FIND_LINKS=str(folder / "downloads"),
         )
-        assert result.returncode == 0, result.stdout[-3000:] + result.stderr[-6000:]
-        assert "all is well" in result.stderr
+        assert "all is well" in output
         yield folder
     finally:
         shutil.rmtree(folder)
