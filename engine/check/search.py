@@ -72,7 +72,8 @@ class Search:
         self._entities: list[EntityKey] = []
         self._facts: list[str] = []  # the reason so far; stays empty unless reasons are wanted
         self._intersections: dict[tuple[Intersection, EntityKey], tuple[Outcome, list[str]]] = {}
-        self._count = self._levels = self._nesting = 0
+        self._count = self._nesting = 0
+        self._levels = -1  # the deepest level visited
 
     def decide(self, union: Union, entity: EntityKey) -> Decision | None:
         """The decision; None if it is undecided."""

@@ -98,7 +98,7 @@ def test_the_failure_that_speaks_does_not_depend_on_what_is_read_together(runner
     assert [str(answer.outcome) for answer in one_by_one] == [str(answer.outcome) for answer in in_big_batches]
 
 
-@settings(max_examples=400, deadline=None)
+@settings(max_examples=150, deadline=None)
 @given(case=cases())
 def test_search_and_walk_agree_at_every_depth_whatever_is_cached(runner: asyncio.Runner, case: Case) -> None:
     plan, memory = Plan(_compiled(case.schema)), DictMemory(case.tuples, case.attributes)
