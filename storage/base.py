@@ -19,7 +19,7 @@ from enum import Enum
 from typing import NamedTuple, Protocol, runtime_checkable
 
 from ringward.model.attributes import Attribute, EntityAttribute
-from ringward.model.errors import SnapshotExpired
+from ringward.model.errors import ErrorCode, NotFound, SnapshotExpired
 from ringward.model.snapshot import Snapshot
 from ringward.model.tuples import RelationTuple
 from ringward.storage.reads import AttributeFilter, Page, PageRequest, SnapshotReader, TupleFilter
@@ -42,11 +42,28 @@ class Changeset:
     attributes_deleted: Sequence[EntityAttribute] = ()
 
 
+class RequiredSchema(NamedTuple):
+    """The schema version that admitted a write. The tenant must still have it, as its latest if ``must_be_latest``."""
+
+    version: str
+    must_be_latest: bool = False
+
+    def not_found(self, tenant: str) -> NotFound:
+        """Return the error for a tenant that does not meet the requirement."""
+        wanted = "latest schema version" if self.must_be_latest else "schema version"
+        return NotFound(f"tenant {tenant!r} has no {wanted} {self.version!r}", ErrorCode.SCHEMA_NOT_FOUND)
+
+
 class DataWriter(Protocol):
     """Changes tuples and attributes. A write without changes is a transaction too and returns a new snapshot."""
 
-    async def write(self, tenant: str, changesets: Sequence[Changeset]) -> Snapshot:
-        """Apply the changesets in order, in one transaction; return the snapshot that includes it."""
+    async def write(
+        self, tenant: str, changesets: Sequence[Changeset], *, schema: RequiredSchema | None = None
+    ) -> Snapshot:
+        """Apply the changesets in order, in one transaction; return the snapshot that includes it.
+
+        schema: verified inside the transaction. If it is not met, raises NotFound (SCHEMA_NOT_FOUND).
+        """
 
     async def delete(self, tenant: str, tuples: TupleFilter | None, attributes: AttributeFilter | None) -> Snapshot:
         """Delete everything that matches, in one transaction.

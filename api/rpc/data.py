@@ -2,7 +2,10 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable, Sequence
+from contextlib import suppress
+
+from cachetools import FIFOCache
 
 from ringward.api.bundle_changes import changes_of, count_changes
 from ringward.api.convert import (
@@ -18,9 +21,8 @@ from ringward.api.rpc.pages import messages_of, page_request
 from ringward.api.services import answered_again
 from ringward.cluster.invoker.invoker import Invoker
 from ringward.model.attributes import Attribute, EntityAttribute
-from ringward.model.errors import ErrorCode, InvalidRequest
+from ringward.model.errors import ErrorCode, InvalidRequest, NotFound
 from ringward.model.snapshot import Snapshot, encode_snap_token
-from ringward.model.tuples import RelationTuple
 from ringward.proto.base.v1 import base_pb2 as pb
 from ringward.proto.base.v1.service_pb2 import (
     AttributeReadRequest,
@@ -40,8 +42,10 @@ from ringward.proto.base.v1.service_pb2 import (
 )
 from ringward.schema.admission import admit_attribute, admit_tuple
 from ringward.schema.compiled import CompiledSchema
-from ringward.storage.base import Changeset, Storage
+from ringward.storage.base import Changeset, RequiredSchema, Storage
 from ringward.storage.reads import AttributeFilter, TupleFilter
+
+_MAX_REMEMBERED_VERSIONS = 10_000  # one for each tenant, about 300 bytes
 
 
 class DataService:
@@ -51,6 +55,7 @@ class DataService:
         self._storage = storage
         self._invoker = invoker
         self._max_data_per_write = max_data_per_write
+        self._latest_versions: FIFOCache[str, str] = FIFOCache(_MAX_REMEMBERED_VERSIONS)
 
     async def write(self, request: DataWriteRequest) -> DataWriteResponse:
         """Write tuples and attributes in one transaction; nothing is written unless the schema admits everything.
@@ -115,18 +120,18 @@ class DataService:
         bundle = await find_bundle(self._storage, tenant, request.name)
         self._bound(count_changes(bundle))
         changesets = changes_of(bundle, request.arguments)
-        tuples = [row for changes in changesets for row in changes.tuples_written]
-        attributes = [attribute for changes in changesets for attribute in changes.attributes_written]
-        if tuples or attributes:
-            _admit((await self._invoker.plan_for_write(tenant, "")).schema, tuples, attributes)
-        async with self._invoker.writing(tenant):
-            snapshot = await self._storage.write(tenant, changesets)
-        return BundleRunResponse(snap_token=self._token_of(snapshot))
+        if any(changes.tuples_written or changes.attributes_written for changes in changesets):
+            return BundleRunResponse(snap_token=await self._admit_and_commit(tenant, "", lambda: changesets))
+        return BundleRunResponse(snap_token=await self._commit(tenant, changesets, None))
 
     async def _write(
         self, tenant: str, version: str, tuple_messages: Iterable[pb.Tuple], attribute_messages: Iterable[pb.Attribute]
     ) -> str:
-        schema = (await self._invoker.plan_for_write(tenant, version)).schema
+        return await self._admit_and_commit(
+            tenant, version, lambda: [self._changeset(tuple_messages, attribute_messages)]
+        )
+
+    def _changeset(self, tuple_messages: Iterable[pb.Tuple], attribute_messages: Iterable[pb.Attribute]) -> Changeset:
         tuples = tuple(dict.fromkeys(tuple_from_proto(row) for row in tuple_messages))
         first_values: dict[EntityAttribute, Attribute] = {}
         for message in attribute_messages:
@@ -134,9 +139,38 @@ class DataService:
             first_values.setdefault(attribute.key, attribute)
         attributes = tuple(first_values.values())
         self._bound(len(tuples) + len(attributes))
-        _admit(schema, tuples, attributes)
+        return Changeset(tuples, attributes)
+
+    async def _admit_and_commit(self, tenant: str, version: str, changes: Callable[[], Sequence[Changeset]]) -> str:
+        """Write changes that a schema version admits, by default the latest; return the snap token.
+
+        The first attempt reads no head: it assumes that the schema is unchanged, and the transaction verifies that. A
+        rejection may come from an outdated schema, so only that of the second attempt counts. ``changes`` is called
+        after the schema is found, since a missing schema is reported before invalid data.
+        """
+        if assumed := version or self._latest_versions.get(tenant):
+            with suppress(InvalidRequest, NotFound):  # after these nothing is written
+                plan = await self._invoker.plan(tenant, assumed)
+                required = RequiredSchema(assumed, must_be_latest=not version)
+                return await self._commit(tenant, _admitted(plan.schema, changes()), required)
+        if version:
+            plan = await self._invoker.plan_for_write(tenant, version)
+        else:  # the latest after the call arrived; the write need not yield to one that comes still later
+            version = await self._read_latest_version(tenant)
+            plan = await self._invoker.plan(tenant, version)
+        return await self._commit(tenant, _admitted(plan.schema, changes()), RequiredSchema(version))
+
+    async def _read_latest_version(self, tenant: str) -> str:
+        version = (await self._storage.head(tenant)).schema_version
+        if not version:
+            self._latest_versions.pop(tenant, None)
+            raise NotFound(f"tenant {tenant!r} has no schema", ErrorCode.SCHEMA_NOT_FOUND)
+        self._latest_versions[tenant] = version
+        return version
+
+    async def _commit(self, tenant: str, changesets: Sequence[Changeset], schema: RequiredSchema | None) -> str:
         async with self._invoker.writing(tenant):
-            snapshot = await self._storage.write(tenant, [Changeset(tuples, attributes)])
+            snapshot = await self._storage.write(tenant, changesets, schema=schema)
         return self._token_of(snapshot)
 
     def _token_of(self, snapshot: Snapshot) -> str:
@@ -157,8 +191,12 @@ class DataService:
         return self._token_of(snapshot)
 
 
-def _admit(schema: CompiledSchema, tuples: Iterable[RelationTuple], attributes: Iterable[Attribute]) -> None:
-    for row in tuples:
-        admit_tuple(schema, row)
-    for attribute in attributes:
-        admit_attribute(schema, attribute)
+def _admitted(schema: CompiledSchema, changesets: Sequence[Changeset]) -> Sequence[Changeset]:
+    """Return the changesets. Raises for the first tuple, or else attribute, that the schema does not admit."""
+    for changes in changesets:
+        for row in changes.tuples_written:
+            admit_tuple(schema, row)
+    for changes in changesets:
+        for attribute in changes.attributes_written:
+            admit_attribute(schema, attribute)
+    return changesets

@@ -1,4 +1,4 @@
-"""Changes tuples and attributes as part of one transaction, many rows by one statement.
+"""Builds the statements that change tuples and attributes in one transaction, many rows at a time.
 
 The transaction holds the locks on everything it changes (``locks.py``). So no other transaction changes these rows
 meanwhile, and every live row it finds was created by a transaction with a lower id.
@@ -7,7 +7,7 @@ meanwhile, and every live row it finds was created by a transaction with a lower
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator, Sequence
-from typing import TypeVar
+from typing import NamedTuple, TypeVar
 
 import asyncpg
 
@@ -28,7 +28,7 @@ INSERT INTO ringward.tuples (tenant, entity_type, entity_id, relation, subject_t
 SELECT $1, entity_type, entity_id, relation, subject_type, subject_id, subject_relation
 FROM unnest($2::text[], $3::text[], $4::text[], $5::text[], $6::text[], $7::text[]) WITH ORDINALITY
     AS written (entity_type, entity_id, relation, subject_type, subject_id, subject_relation, place)
-ORDER BY place
+WHERE {guard} ORDER BY place
 ON CONFLICT (tenant, entity_type, entity_id, relation, subject_relation, subject_type, subject_id, expired) DO NOTHING
 """
 _WRITE_ATTRIBUTES = """
@@ -36,7 +36,7 @@ INSERT INTO ringward.attributes (tenant, entity_type, entity_id, name, kind, val
 SELECT $1, entity_type, entity_id, name, kind, value
 FROM unnest($2::text[], $3::text[], $4::text[], $5::smallint[], $6::text[]) WITH ORDINALITY
     AS written (entity_type, entity_id, name, kind, value, place)
-ORDER BY place
+WHERE {guard} ORDER BY place
 """
 # LIMIT makes each key one descent into an index; without it a planner without statistics reads the whole table.
 _LIVE_TUPLES = f"""
@@ -65,11 +65,12 @@ CROSS JOIN LATERAL (
 # No snapshot sees a row that one transaction writes and deletes, so it is removed; others are kept for old snapshots.
 _FORGET = """
 DELETE FROM ringward.{table} USING ({live}) AS live
-WHERE {table}.tenant = $1 AND {table}.id = live.id AND live.created = pg_current_xact_id()
+WHERE {table}.tenant = $1 AND {table}.id = live.id AND {{guard}} AND live.created = pg_current_xact_id()
 """
+# As a condition of its own, the guard would make the planner scan tables of moderate size for a hash join.
 _EXPIRE = """
 UPDATE ringward.{table} SET expired = pg_current_xact_id() FROM ({live}) AS live
-WHERE {table}.tenant = $1 AND {table}.id = live.id
+WHERE {table}.tenant = (SELECT $1::text WHERE {{guard}}) AND {table}.id = live.id
 """
 _FORGET_TUPLES = _FORGET.format(table="tuples", live=_LIVE_TUPLES)
 _EXPIRE_TUPLES = _EXPIRE.format(table="tuples", live=_LIVE_TUPLES)
@@ -79,69 +80,85 @@ _EXPIRE_ATTRIBUTES = _EXPIRE.format(table="attributes", live=_LIVE_ATTRIBUTES)
 _ROWS_PER_STATEMENT = 1000  # what the event loop encodes in about a millisecond
 
 
-async def apply_changesets(connection: asyncpg.Connection, tenant: str, changesets: Sequence[Changeset]) -> None:
-    """Apply changesets in order."""
-    transaction = _Transaction(connection, tenant)
+class ChangeStatement(NamedTuple):
+    """A statement that changes rows of the tenant ``$1``.
+
+    template: SQL that changes nothing unless the condition put in place of ``{guard}`` holds. arguments: from ``$2``.
+    """
+
+    template: str
+    arguments: Sequence[object]
+
+
+async def execute_changes(connection: asyncpg.Connection, tenant: str, changes: Iterable[ChangeStatement]) -> None:
+    """Run statements in order."""
+    for template, arguments in changes:
+        await connection.execute(template.format(guard="true"), tenant, *arguments)
+
+
+def changeset_statements(changesets: Sequence[Changeset]) -> Iterator[ChangeStatement]:
+    """Yield the statements that apply changesets in order."""
+    builder = _StatementBuilder()
     for changes in changesets:
-        await transaction.write_tuples(changes.tuples_written)
-        await transaction.write_attributes(changes.attributes_written)
-        await transaction.delete_tuples(changes.tuples_deleted)
-        await transaction.delete_attributes(changes.attributes_deleted)
+        if changes.tuples_written:
+            yield from builder.write_tuples(changes.tuples_written)
+        if changes.attributes_written:
+            yield from builder.write_attributes(changes.attributes_written)
+        if changes.tuples_deleted:
+            yield from builder.delete_tuples(changes.tuples_deleted)
+        if changes.attributes_deleted:
+            yield from builder.delete_attributes(changes.attributes_deleted)
 
 
-async def expire_matching(connection: asyncpg.Connection, tenant: str, where: TupleFilter | AttributeFilter) -> None:
-    """Delete what matches a filter, in a transaction that has written nothing before."""
+def expiry_statement(where: TupleFilter | AttributeFilter) -> ChangeStatement:
+    """Return the statement that deletes what matches a filter, in a transaction that has created no rows."""
     table = "tuples" if isinstance(where, TupleFilter) else "attributes"
     restriction = restriction_of(where)
     condition = "".join(
         f" AND {column} = ANY (${number}::text[])" for number, column in enumerate(restriction, start=2)
     )
-    await connection.execute(
+    return ChangeStatement(
         f"UPDATE ringward.{table} SET expired = pg_current_xact_id()"  # noqa: S608 - names are constants
-        f" WHERE tenant = $1 AND expired = '{LIVE}'{condition}",
-        tenant,
-        *(
-            [value for value in values if "\0" not in value] for values in restriction.values()
-        ),  # no stored name has NUL
+        f" WHERE tenant = $1 AND expired = '{LIVE}'{condition} AND {{guard}}",
+        [[value for value in values if "\0" not in value] for values in restriction.values()],  # no stored name has NUL
     )
 
 
-class _Transaction:
-    """Applies the changes of one transaction, and knows whether it may have to delete rows that it created itself."""
+class _StatementBuilder:
+    """Builds the statements of one transaction, and tracks whether it may have to delete rows that it created."""
 
-    def __init__(self, connection: asyncpg.Connection, tenant: str) -> None:
-        self._connection = connection
-        self._tenant = tenant
+    def __init__(self) -> None:
         self._has_tuples = False
         self._has_attributes = False
 
-    async def write_tuples(self, tuples: Sequence[RelationTuple]) -> None:
+    def write_tuples(self, tuples: Sequence[RelationTuple]) -> Iterator[ChangeStatement]:
         for part in _parts(tuples):
-            await self._run(_WRITE_TUPLES, part)
+            yield _over_rows(_WRITE_TUPLES, part)
             self._has_tuples = True
 
-    async def write_attributes(self, attributes: Iterable[Attribute]) -> None:
+    def write_attributes(self, attributes: Iterable[Attribute]) -> Iterator[ChangeStatement]:
         last = last_values(attributes)
-        await self.delete_attributes(tuple(last))
+        yield from self.delete_attributes(tuple(last))
         for part in _parts([(*key, *encode_value(value)) for key, value in last.items()]):
-            await self._run(_WRITE_ATTRIBUTES, part)
+            yield _over_rows(_WRITE_ATTRIBUTES, part)
             self._has_attributes = True
 
-    async def delete_tuples(self, tuples: Sequence[RelationTuple]) -> None:
+    def delete_tuples(self, tuples: Sequence[RelationTuple]) -> Iterator[ChangeStatement]:
         for part in _parts(tuples):
             if self._has_tuples:
-                await self._run(_FORGET_TUPLES, part)
-            await self._run(_EXPIRE_TUPLES, part)
+                yield _over_rows(_FORGET_TUPLES, part)
+            yield _over_rows(_EXPIRE_TUPLES, part)
 
-    async def delete_attributes(self, keys: Sequence[EntityAttribute]) -> None:
+    def delete_attributes(self, keys: Sequence[EntityAttribute]) -> Iterator[ChangeStatement]:
         for part in _parts(keys):
             if self._has_attributes:
-                await self._run(_FORGET_ATTRIBUTES, part)
-            await self._run(_EXPIRE_ATTRIBUTES, part)
+                yield _over_rows(_FORGET_ATTRIBUTES, part)
+            yield _over_rows(_EXPIRE_ATTRIBUTES, part)
 
-    async def _run(self, statement: str, rows: Sequence[Sequence[object]]) -> None:
-        """Run a statement over rows, which it takes column by column."""
-        await self._connection.execute(statement, self._tenant, *zip(*rows, strict=True))
+
+def _over_rows(template: str, rows: Sequence[Sequence[object]]) -> ChangeStatement:
+    """Return a statement that takes rows column by column."""
+    return ChangeStatement(template, tuple(zip(*rows, strict=True)))
 
 
 def _parts(rows: Sequence[T]) -> Iterator[Sequence[T]]:

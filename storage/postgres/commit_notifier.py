@@ -8,6 +8,7 @@ when another server has taken over, which may not know their snapshots.
 Notifications are sent after the commit, not as part of it. PostgreSQL lets only one transaction at a time commit with a
 notification, including its wait for the disk, so all writers of all nodes would queue. Sent separately, one statement
 covers all commits made meanwhile. If a node dies between the two, the polls of the other nodes find the commit.
+A notification is a transaction of its own, so a node pauses after each; the first after a quiet time is sent at once.
 """
 
 from __future__ import annotations
@@ -17,6 +18,7 @@ from collections.abc import Awaitable, Callable, Iterator
 from contextlib import contextmanager
 from contextvars import Context
 from dataclasses import dataclass
+from functools import lru_cache
 from hashlib import blake2b
 
 import asyncpg
@@ -41,6 +43,7 @@ SELECT {HISTORY} AS history, (SELECT snapshot FROM ringward.horizon) AS horizon,
 ) AS has_come
 FROM unnest($1::text[], $2::pg_snapshot[]) WITH ORDINALITY AS waiting (tenant, since, place) ORDER BY place
 """  # noqa: S608 - names are constants
+_NOTIFY_INTERVAL_S = 0.02
 _POLL_S = 1.0
 _LONGEST_PAUSE_S = 30.0
 
@@ -151,6 +154,7 @@ class PostgresCommitNotifier:
                 await self._pool.fetch(_NOTIFY, list(unsent))
             except AuthzError as error:
                 log.warning("other nodes will learn of changes by polling", reason=str(error))
+            await asyncio.sleep(_NOTIFY_INTERVAL_S)
 
     async def _poll(self) -> None:
         while True:
@@ -201,6 +205,7 @@ class PostgresCommitNotifier:
             connection.terminate()
 
 
+@lru_cache(1024)
 def _digest_of(tenant: str) -> str:
     """Return the name of a tenant in notifications, whose length is limited."""
     return blake2b(tenant.encode(errors="surrogatepass"), digest_size=16).hexdigest()

@@ -88,7 +88,7 @@ _MAX_KNOWN_TENANTS = 10_000
 _NO_CHANGES = Versions()
 
 _MOST_QUESTIONS = 10_000  # in one statement; each is some descents into an index
-_RECENT_S = 0.1  # a write reads a head before it, which will do; a deletion mostly reads one for this
+_RECENT_S = 0.1  # for writes of schemas, tenants and bundles; data writes check the counter themselves
 
 
 class HeadReading(NamedTuple):

@@ -13,6 +13,7 @@ locks the tenant.
 from __future__ import annotations
 
 from collections.abc import Iterable, Sequence
+from functools import lru_cache
 from hashlib import blake2b
 from itertools import chain
 from typing import NamedTuple
@@ -58,11 +59,16 @@ def locks_on_schemas(tenant: str) -> Locks:
     return Locks([_first_number(tenant) + _SCHEMAS], [False])
 
 
-TAKE = """
-SELECT CASE WHEN is_shared THEN pg_advisory_xact_lock_shared(key) ELSE pg_advisory_xact_lock(key) END
-FROM unnest($1::bigint[], $2::boolean[]) AS wanted (key, is_shared)
-"""
-"""Takes Locks, given as the two arguments, one after another, for as long as the transaction lasts."""
+def lock_statement(locks: Locks) -> str:
+    """Return SQL that takes the locks in order, until the transaction ends; empty if there are none.
+
+    It has no parameters, so that it can be sent together with BEGIN.
+    """
+    calls = [
+        f"pg_advisory_xact_lock_shared({key:d})" if is_shared else f"pg_advisory_xact_lock({key:d})"
+        for key, is_shared in zip(*locks, strict=True)
+    ]
+    return f"SELECT {', '.join(calls)}" if calls else ""
 
 
 def _size_of(changes: Changeset) -> int:
@@ -87,6 +93,7 @@ def _slot_of(key: Sequence[str]) -> int:
     return 1 + crc32("\0".join(key).encode(errors="surrogatepass")) % _SLOTS
 
 
+@lru_cache(1024)
 def _first_number(tenant: str) -> int:
     digest = blake2b(tenant.encode(errors="surrogatepass"), digest_size=8, person=b"ringward").digest()
     return int.from_bytes(digest, signed=True) // _PLACES * _PLACES

@@ -125,16 +125,16 @@ class Pool:
         return await self._fetch_once(statement, arguments)
 
     @asynccontextmanager
-    async def transaction(self) -> AsyncIterator[PooledConnection]:
+    async def transaction(self, first: str = "") -> AsyncIterator[PooledConnection]:
         """Give a connection in a READ COMMITTED transaction, which is committed at the end of the block or undone by an
-        error.
+        error. first: SQL without parameters that is sent together with BEGIN.
 
         Raises as ``fetch``, with the code DATASTORE, and never runs again. What the driver raises inside the block
         becomes ours when it leaves the block; its cause is the driver's error. Raises OutcomeUnknown as ``commit``
         does. The connection's ``commit`` then tells when it is free again, also for a caller that is cancelled.
         """
         async with self._connection(ErrorCode.DATASTORE) as connection:
-            await connection.execute(self._begin)
+            await connection.execute(f"{self._begin};{first}")
             yield connection
             await commit(connection, patience_s=self._settings.statement_timeout_s)
 

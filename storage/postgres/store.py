@@ -25,6 +25,7 @@ from ringward.storage.base import (
     Head,
     HeadListener,
     HeadUpdate,
+    RequiredSchema,
     SchemaRecord,
     StoredSince,
     Tenant,
@@ -212,15 +213,15 @@ class PostgresStorage:
 
     # --- changes ---
 
-    async def write(self, tenant: str, changesets: Sequence[Changeset]) -> Snapshot:
+    async def write(
+        self, tenant: str, changesets: Sequence[Changeset], *, schema: RequiredSchema | None = None
+    ) -> Snapshot:
         """See DataWriter. Raises InvalidRequest (VALIDATION) for names that cannot be stored."""
-        await self._heads.ensure_usable()
-        return self._known(await self._writer.write(tenant, changesets))
+        return await self._writer.write(tenant, changesets, schema=schema)
 
     async def delete(self, tenant: str, tuples: TupleFilter | None, attributes: AttributeFilter | None) -> Snapshot:
         """See DataWriter."""
-        await self._heads.ensure_usable()
-        return self._known(await self._writer.delete(tenant, tuples, attributes))
+        return await self._writer.delete(tenant, tuples, attributes)
 
     # --- the change feed ---
 

@@ -1,5 +1,12 @@
 """Runs write transactions: each is applied once or not at all, and repeated only if it is known not to be applied.
 
+Most writes take three round trips:
+
+1. BEGIN, the time limits and the locks (``locks.py``).
+2. The preconditions, the transaction's row and the first change (``transaction_record.py``). This needs a snapshot
+   taken after the locks. Each further statement of ``changes.py`` adds a round trip.
+3. COMMIT. It is sent only once the transaction's id is known here, so that a lost answer can be resolved.
+
 An attempt ends in one of these ways:
 
 - It fails before COMMIT, or the server refuses the commit: nothing of it will ever be visible. It is tried again after
@@ -16,35 +23,30 @@ from __future__ import annotations
 
 import asyncio
 import random
-from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterator, Sequence
 from contextlib import asynccontextmanager, suppress
-from datetime import datetime
 from itertools import count
-from typing import NamedTuple, TypeVar
+from typing import TypeVar
 
 import asyncpg
 
 from ringward.model.errors import AuthzError, ErrorCode, LimitExceeded, OutcomeUnknown, StorageFailed, Unavailable
 from ringward.model.snapshot import Snapshot
-from ringward.storage.base import Changeset
+from ringward.storage.base import Changeset, RequiredSchema
 from ringward.storage.changes import ensure_no_nul
-from ringward.storage.postgres.changes import apply_changesets, expire_matching
+from ringward.storage.postgres.changes import ChangeStatement, changeset_statements, execute_changes, expiry_statement
 from ringward.storage.postgres.connection import CONNECTION_LOST, PooledConnection, outcome_unknown
 from ringward.storage.postgres.errors import LOST_CONNECTION
-from ringward.storage.postgres.locks import NO_LOCKS, TAKE, Locks, locks_on_keys, locks_on_tenant
+from ringward.storage.postgres.locks import NO_LOCKS, Locks, lock_statement, locks_on_keys, locks_on_tenant
 from ringward.storage.postgres.pools import Pool
 from ringward.storage.postgres.settings import PostgresSettings
-from ringward.storage.postgres.snapshots import snapshot_of, snapshot_with, trimmed
+from ringward.storage.postgres.transaction_record import TransactionRecord, record_transaction
 from ringward.storage.reads import AttributeFilter, TupleFilter
 
 T = TypeVar("T")
 Work = Callable[[asyncpg.Connection], Awaitable[T]]
 """What a transaction does; done again from the start in each attempt."""
 
-# This statement begins when all locks are held, so its snapshot sees all transactions that held them before.
-_RECORD = (
-    "INSERT INTO ringward.transactions (tenant) VALUES ($1) RETURNING id, created_at, pg_current_snapshot() AS taken"
-)
 # An id above our own was not given here yet. A snapshot can't be used: the newest ids in progress are above its xmax.
 _IS_IN_PROGRESS = "SELECT CASE WHEN $1 < pg_current_xact_id() THEN pg_xact_status($1) = 'in progress' END"
 # The lock makes the next commit wait for the standby, which proves that the standby has the row.
@@ -61,14 +63,6 @@ FROM generate_series(1, 1000);
 ROLLBACK TO SAVEPOINT trial
 """
 _RETRY_AFTER_S = 1.0
-
-
-class _Record(NamedTuple):
-    """The row of a transaction in the table of transactions."""
-
-    tenant: str
-    id: int
-    created_at: datetime
 
 
 class PostgresWriter:
@@ -99,24 +93,22 @@ class PostgresWriter:
         self._pause = pause
         self._chance = chance
 
-    async def write(self, tenant: str, changesets: Sequence[Changeset]) -> Snapshot:
+    async def write(
+        self, tenant: str, changesets: Sequence[Changeset], *, schema: RequiredSchema | None = None
+    ) -> Snapshot:
         """See DataWriter. Raises as ``commit``, and InvalidRequest (VALIDATION) for names that cannot be stored."""
         ensure_no_nul(changesets)
-
-        async def work(connection: asyncpg.Connection) -> None:
-            await apply_changesets(connection, tenant, changesets)
-
-        return await self.commit(tenant, locks_on_keys(tenant, changesets), work)
+        return await self._commit_recorded(
+            locks_on_keys(tenant, changesets),
+            lambda connection: _apply(connection, tenant, changes=changeset_statements(changesets), schema=schema),
+        )
 
     async def delete(self, tenant: str, tuples: TupleFilter | None, attributes: AttributeFilter | None) -> Snapshot:
         """See DataWriter. Raises as ``commit``."""
-
-        async def work(connection: asyncpg.Connection) -> None:
-            for where in (tuples, attributes):
-                if where is not None:
-                    await expire_matching(connection, tenant, where)
-
-        return await self.commit(tenant, locks_on_tenant(tenant), work)
+        changes = [expiry_statement(where) for where in (tuples, attributes) if where is not None]
+        return await self._commit_recorded(
+            locks_on_tenant(tenant), lambda connection: _apply(connection, tenant, changes=iter(changes), schema=None)
+        )
 
     async def commit(self, tenant: str, locks: Locks, work: Work[object]) -> Snapshot:
         """Run ``work`` in a recorded transaction, which moves the head; return the snapshot that sees it.
@@ -124,9 +116,13 @@ class PostgresWriter:
         Raises what ``Pool.transaction`` and the work raise, LimitExceeded if too many are waiting, and Unavailable
         (ERROR_MAX_RETRIES) if every attempt met a conflict. Raises OutcomeUnknown if it may have been applied.
         """
-        snapshot = await self._with_retries(lambda: self._attempt_on_record(tenant, locks, work))
-        self._announce(tenant)
-        return snapshot
+
+        async def record_and_work(connection: asyncpg.Connection) -> TransactionRecord:
+            record = await record_transaction(connection, tenant)
+            await work(connection)
+            return record
+
+        return await self._commit_recorded(locks, record_and_work)
 
     async def run(self, work: Work[T], locks: Locks = NO_LOCKS) -> T:
         """Run ``work`` in a transaction, and return its result once it is durable; for data outside snapshots.
@@ -149,13 +145,16 @@ class PostgresWriter:
         async with self._transaction(locks) as connection:
             return await work(connection)
 
-    async def _attempt_on_record(self, tenant: str, locks: Locks, work: Work[object]) -> Snapshot:
-        record: _Record | None = None
+    async def _commit_recorded(self, locks: Locks, work: Work[TransactionRecord]) -> Snapshot:
+        record = await self._with_retries(lambda: self._attempt_recorded(locks, work))
+        self._announce(record.tenant)
+        return record.snapshot
+
+    async def _attempt_recorded(self, locks: Locks, work: Work[TransactionRecord]) -> TransactionRecord:
+        record: TransactionRecord | None = None
         try:
             async with self._transaction(locks) as connection:
-                ((number, created_at, taken),) = await connection.fetch(_RECORD, tenant)
-                record = _Record(tenant, number, created_at)
-                await work(connection)
+                record = await work(connection)
         except OutcomeUnknown as unknown:
             lost = unknown.__cause__
             if lost is None or record is None:
@@ -164,9 +163,9 @@ class PostgresWriter:
                 raise Unavailable(
                     "the connection was lost before the write was committed", ErrorCode.DATASTORE
                 ) from lost
-        return trimmed(snapshot_with(snapshot_of(taken), number), number)
+        return record
 
-    async def _is_applied(self, record: _Record) -> bool:
+    async def _is_applied(self, record: TransactionRecord) -> bool:
         """Return whether a transaction was committed whose connection was lost meanwhile. Raises OutcomeUnknown."""
         with suppress(TimeoutError):
             async with asyncio.timeout(self._patience_s):
@@ -178,12 +177,12 @@ class PostgresWriter:
                     await self._back_off(attempt)
         raise outcome_unknown(CONNECTION_LOST)
 
-    async def _outcome_of(self, record: _Record) -> bool | None:
+    async def _outcome_of(self, record: TransactionRecord) -> bool | None:
         """Return True if a transaction is committed, False if it never will be, None if that is not known now."""
         async with self._transaction(NO_LOCKS) as connection:  # each statement sees what was committed before it began
             if await connection.fetchval(_IS_IN_PROGRESS, record.id):
                 return None
-            if await connection.fetchval(_FIND_RECORD, *record):
+            if await connection.fetchval(_FIND_RECORD, record.tenant, record.id, record.created_at):
                 return True
             return None if await connection.fetchval(_IS_COLLECTED, record.id) else False
 
@@ -220,9 +219,7 @@ class PostgresWriter:
         await self._take_turn()
         connection: PooledConnection | None = None
         try:
-            async with self._pool.transaction() as connection:
-                if locks.keys:
-                    await connection.execute(TAKE, *locks)
+            async with self._pool.transaction(lock_statement(locks)) as connection:
                 yield connection
         finally:
             if connection is not None and connection.commit is not None:
@@ -231,6 +228,9 @@ class PostgresWriter:
                 self._turns.release()
 
     async def _take_turn(self) -> None:
+        if not self._turns.locked():
+            await self._turns.acquire()  # does not wait, so it needs no timer
+            return
         if self._waiting >= self._most_waiting:
             raise LimitExceeded(f"{self._waiting} writes are waiting already", retry_after_s=_RETRY_AFTER_S)
         self._waiting += 1
@@ -242,6 +242,14 @@ class PostgresWriter:
             raise Unavailable(reason, ErrorCode.DATASTORE) from error
         finally:
             self._waiting -= 1
+
+
+async def _apply(
+    connection: asyncpg.Connection, tenant: str, *, changes: Iterator[ChangeStatement], schema: RequiredSchema | None
+) -> TransactionRecord:
+    record = await record_transaction(connection, tenant, change=next(changes, None), schema=schema)
+    await execute_changes(connection, tenant, changes)
+    return record
 
 
 async def _try_disk(connection: asyncpg.Connection) -> None:

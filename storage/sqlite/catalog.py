@@ -12,7 +12,7 @@ from datetime import UTC, datetime, timedelta
 from operator import itemgetter
 
 from ringward.model.errors import Conflict, ErrorCode, NotFound
-from ringward.storage.base import Bundle, SchemaRecord, Tenant
+from ringward.storage.base import Bundle, RequiredSchema, SchemaRecord, Tenant
 from ringward.storage.encoding import decode_bundle, encode_bundle
 from ringward.storage.reads import Page, PageRequest
 from ringward.storage.sqlite.layout import LIVE
@@ -49,6 +49,18 @@ def last_schema_sequence(reader: Reader) -> int:
     """Return the sequence number of the newest version of any tenant; 0 if there is none."""
     ((sequence,),) = reader.rows("SELECT max(sequence) FROM schemas")
     return sequence or 0
+
+
+def ensure_schema(connection: sqlite3.Connection, tenant: str, schema: RequiredSchema) -> None:
+    """Raise NotFound (SCHEMA_NOT_FOUND) if the tenant lacks the required schema."""
+    if schema.must_be_latest:
+        rows = connection.execute(_LATEST, (tenant,))
+    else:
+        rows = connection.execute(
+            "SELECT version FROM schemas WHERE tenant = ? AND version = ?", (tenant, schema.version)
+        )
+    if rows.fetchall() != [(schema.version,)]:
+        raise schema.not_found(tenant)
 
 
 def latest_version(reader: Reader, tenant: str) -> str:

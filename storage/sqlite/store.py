@@ -22,6 +22,7 @@ from ringward.storage.base import (
     Commit,
     Head,
     HeadUpdate,
+    RequiredSchema,
     SchemaRecord,
     StoredSince,
     Tenant,
@@ -181,11 +182,15 @@ class SqliteStorage:
 
     # --- changes ---
 
-    async def write(self, tenant: str, changesets: Sequence[Changeset]) -> Snapshot:
+    async def write(
+        self, tenant: str, changesets: Sequence[Changeset], *, schema: RequiredSchema | None = None
+    ) -> Snapshot:
         """See DataWriter. Raises InvalidRequest (VALIDATION) for names that cannot be stored."""
         changes.ensure_storable(changesets)
 
         def work(connection: Connection, number: int) -> None:
+            if schema is not None:
+                catalog.ensure_schema(connection, tenant, schema)
             changes.apply_changesets(connection, tenant=tenant, number=number, changesets=changesets)
 
         return await self._commit(tenant, work)

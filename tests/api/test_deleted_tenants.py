@@ -99,6 +99,25 @@ async def test_a_write_that_names_a_deleted_schema_version_is_refused_on_every_n
         await client.write("doc:1#viewer@user:1", schema_version=new_version)
 
 
+async def test_writes_follow_the_latest_schema_through_changes_and_deletion(nodes: Nodes) -> None:
+    await nodes.first.write_schema(SCHEMA)
+    await nodes.second.write("doc:1#blocked@user:1")
+    await nodes.first.write_schema("entity user {} entity doc { relation viewer @user }")
+    with pytest.raises(grpc.aio.AioRpcError, match="ERROR_CODE_RELATION_DEFINITION_NOT_FOUND"):
+        await nodes.second.write("doc:1#blocked@user:2")
+    await nodes.first.write_schema(SCHEMA)
+    await nodes.second.write("doc:1#blocked@user:3")  # only the new version admits it
+    await nodes.first.write_schema(SCHEMA)
+    await nodes.second.write("doc:1#viewer@user:2")  # both versions admit it
+    assert await nodes.first.can("doc:1#view@user:2")
+    await delete_tenant(nodes.first)
+    with pytest.raises(grpc.aio.AioRpcError, match="ERROR_CODE_SCHEMA_NOT_FOUND"):
+        await nodes.second.write("doc:1#viewer@user:1")
+    await nodes.first.write_schema(SCHEMA)
+    await nodes.second.write("doc:1#viewer@user:3")
+    assert [await nodes.first.can(f"doc:1#view@user:{user}") for user in "13"] == [False, True]
+
+
 async def test_a_call_that_accepts_an_older_answer_gets_a_new_one_after_the_deletion(nodes: Nodes) -> None:
     """The state that its node knows cannot be read any more, and the call named none."""
     await nodes.first.write_schema(SCHEMA)

@@ -8,9 +8,9 @@ from string import ascii_letters, digits
 import pytest
 
 from ringward.model.attributes import EntityAttribute
-from ringward.model.errors import AuthzError, InvalidRequest
+from ringward.model.errors import AuthzError, ErrorCode, InvalidRequest, NotFound
 from ringward.model.tuples import RelationTuple
-from ringward.storage.base import Changeset, Storage
+from ringward.storage.base import Changeset, RequiredSchema, Storage
 from ringward.storage.reads import AttributeFilter, TupleFilter
 from tests.conformance.examples import ALL, attributes, attributes_at, head_of, tuples, tuples_at
 
@@ -175,3 +175,16 @@ async def test_tenants_do_not_see_each_other_and_need_not_exist(store: Storage) 
     assert await attributes_at(store, head, tenant="a") == []
     assert await tuples_at(store, head, tenant="b") == ["doc:1#viewer@user:1"]
     assert await attributes_at(store, head, tenant="b") == ["doc:1$size|integer:1"]
+
+
+async def test_a_write_is_applied_only_if_the_tenant_has_the_required_schema(store: Storage) -> None:
+    older, latest, foreign = [await store.write_schema(tenant, "entity user {}") for tenant in ("t1", "t1", "other")]
+    changes = [Changeset(tuples("doc:1#viewer@user:1"), attributes("doc:1$size|integer:1"))]
+    before = await head_of(store)
+    for schema in (RequiredSchema(older, must_be_latest=True), RequiredSchema(foreign), RequiredSchema("")):
+        with pytest.raises(NotFound) as refusal:
+            await store.write("t1", changes, schema=schema)
+        assert refusal.value.code is ErrorCode.SCHEMA_NOT_FOUND
+    assert await head_of(store) == before
+    for schema in (RequiredSchema(older), RequiredSchema(latest), RequiredSchema(latest, must_be_latest=True)):
+        assert await tuples_at(store, await store.write("t1", changes, schema=schema)) == ["doc:1#viewer@user:1"]

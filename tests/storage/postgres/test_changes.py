@@ -12,7 +12,7 @@ from ringward.model.errors import InvalidRequest
 from ringward.model.tuples import RelationTuple
 from ringward.storage.base import Changeset
 from ringward.storage.changes import ensure_no_nul
-from ringward.storage.postgres import changes
+from ringward.storage.postgres import changes, transaction_record
 from ringward.storage.postgres.snapshots import LIVE
 from ringward.storage.reads import AttributeFilter, TupleFilter
 from tests.conformance.examples import attributes, tuples
@@ -37,7 +37,7 @@ def watching(connection: asyncpg.Connection) -> Iterator[list[str]]:
 
 async def apply(connection: asyncpg.Connection, *changesets: Changeset) -> None:
     async with connection.transaction():
-        await changes.apply_changesets(connection, "t1", changesets)
+        await changes.execute_changes(connection, "t1", changes.changeset_statements(changesets))
 
 
 async def rows_of(connection: asyncpg.Connection, table: str) -> list[tuple[str, bool]]:
@@ -59,7 +59,7 @@ async def test_a_thousand_tuples_are_one_statement_whether_they_come_or_go(conne
 
 async def test_nothing_to_do_is_no_statement(connection: asyncpg.Connection) -> None:
     with watching(connection) as statements:
-        await changes.apply_changesets(connection, "t1", [Changeset(), Changeset()])
+        await changes.execute_changes(connection, "t1", changes.changeset_statements([Changeset(), Changeset()]))
     assert statements == []
 
 
@@ -94,12 +94,14 @@ async def test_a_filter_expires_live_rows_of_its_tenant_and_nothing_else(connect
     await apply(connection, Changeset((), (), tuples("doc:1#viewer@user:1")))
     before = await connection.fetchval("SELECT expired FROM ringward.tuples WHERE entity_id = '1'")
     async with connection.transaction():
-        await changes.expire_matching(connection, "other", TupleFilter())
-        await changes.expire_matching(connection, "t1", TupleFilter(entity_ids=["1\0", "3"]))
-        await changes.expire_matching(connection, "t1", AttributeFilter())
+        await changes.execute_changes(connection, "other", [changes.expiry_statement(TupleFilter())])
+        await changes.execute_changes(
+            connection, "t1", [changes.expiry_statement(TupleFilter(entity_ids=["1\0", "3"]))]
+        )
+        await changes.execute_changes(connection, "t1", [changes.expiry_statement(AttributeFilter())])
     assert await rows_of(connection, "tuples") == [("1", False), ("2", True)]
     async with connection.transaction():
-        await changes.expire_matching(connection, "t1", TupleFilter())
+        await changes.execute_changes(connection, "t1", [changes.expiry_statement(TupleFilter())])
     assert await rows_of(connection, "tuples") == [("1", False), ("2", False)]
     assert await connection.fetchval("SELECT expired FROM ringward.tuples WHERE entity_id = '1'") == before
 
@@ -114,10 +116,11 @@ async def test_keys_that_go_are_found_one_by_one_through_an_index(
     if is_analyzed:
         await connection.execute("ANALYZE ringward.tuples")
     columns = tuple(zip(*_MANY[:500], strict=True))
-    for statement in (changes._EXPIRE_TUPLES, changes._FORGET_TUPLES):
+    alone = [template.format(guard="true") for template in (changes._EXPIRE_TUPLES, changes._FORGET_TUPLES)]
+    for statement in (*alone, transaction_record._statement(changes._EXPIRE_TUPLES, "true", 7)):
         async with connection.transaction():
             plan = "\n".join(row[0] for row in await connection.fetch(f"EXPLAIN {statement}", "t1", *columns))
-        assert "Seq Scan" not in plan
+        assert "Seq Scan" not in plan.replace("Seq Scan on horizon", "")  # a table of one row
         assert "Hash Join" not in plan
         assert "subject_id = gone.subject_id) AND (subject_relation" in plan or "entity_id = gone.entity_id" in plan
 

@@ -8,7 +8,7 @@ import asyncpg
 import pytest
 
 from ringward.model.errors import Conflict, ErrorCode, InvalidRequest
-from ringward.storage.postgres.locks import TAKE, locks_on_schemas
+from ringward.storage.postgres.locks import lock_statement, locks_on_schemas
 from ringward.storage.postgres.settings import PostgresSettings
 from ringward.storage.postgres.store import PostgresStorage
 from ringward.storage.reads import PageRequest
@@ -38,7 +38,7 @@ async def test_a_version_waits_for_one_being_written_and_comes_after_it(store: P
     connection = await asyncpg.connect(database)
     transaction = connection.transaction()
     await transaction.start()
-    await connection.execute(TAKE, *locks_on_schemas("t1"))
+    await connection.execute(lock_statement(locks_on_schemas("t1")))
     insert = "INSERT INTO ringward.schemas (tenant, version, text, created_at) VALUES ('t1', 'slow', '', now())"
     await connection.execute(insert)
     async with asyncio.TaskGroup() as group:

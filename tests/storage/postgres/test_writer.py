@@ -9,14 +9,17 @@ from contextlib import asynccontextmanager
 import asyncpg
 import pytest
 
-from ringward.model.errors import ErrorCode, LimitExceeded, OutcomeUnknown, Unavailable
+from ringward.model.errors import ErrorCode, LimitExceeded, NotFound, OutcomeUnknown, StorageFailed, Unavailable
 from ringward.model.snapshot import Snapshot
 from ringward.model.tuples import RelationTuple
-from ringward.storage.base import Changeset
-from ringward.storage.postgres.locks import TAKE, locks_on_keys
+from ringward.storage.base import Changeset, RequiredSchema
+from ringward.storage.postgres.changes import changeset_statements
+from ringward.storage.postgres.idle_connections import IdleConnections
+from ringward.storage.postgres.locks import Locks, lock_statement, locks_on_keys
 from ringward.storage.postgres.pools import Pool
 from ringward.storage.postgres.settings import PostgresSettings
 from ringward.storage.postgres.store import PostgresStorage
+from ringward.storage.postgres.transaction_record import record_transaction
 from ringward.storage.postgres.writer import PostgresWriter
 from ringward.storage.reads import TupleFilter
 from tests.conformance.examples import head_of, tuples, tuples_at
@@ -81,7 +84,7 @@ async def test_a_writer_gets_its_id_after_those_it_has_to_do_with_have_committed
     holding = await asyncpg.connect(database)
     transaction = holding.transaction()
     await transaction.start()
-    await holding.execute(TAKE, *locks_on_keys("t1", _ONE))
+    await holding.execute(lock_statement(locks_on_keys("t1", _ONE)))
     async with asyncio.TaskGroup() as group:
         same = group.create_task(store.write("t1", _ONE))
         filtered = group.create_task(store.delete("t1", TupleFilter(), None))
@@ -131,7 +134,7 @@ async def test_writers_who_wait_for_each_other_leave_connections_for_reading_the
     store = await PostgresStorage.open(PostgresSettings(database, most_connections=4, acquire_timeout_s=0.5))
     transaction = raw.transaction()
     await transaction.start()
-    await raw.execute(TAKE, *locks_on_keys("t1", _ONE))
+    await raw.execute(lock_statement(locks_on_keys("t1", _ONE)))
     async with asyncio.timeout(TIMEOUT_S), asyncio.TaskGroup() as group:
         writes = [group.create_task(store.write("t1", _ONE)) for _ in range(20)]
         for _ in range(20):
@@ -145,7 +148,7 @@ async def test_no_more_than_so_many_wait_for_their_turn(pool: Pool, raw: asyncpg
     writer = writer_of(pool, Pauses())  # two at once, two waiting
     transaction = raw.transaction()
     await transaction.start()
-    await raw.execute(TAKE, *locks_on_keys("t1", _ONE))
+    await raw.execute(lock_statement(locks_on_keys("t1", _ONE)))
     async with asyncio.TaskGroup() as group:
         for _ in range(4):
             group.create_task(writer.write("t1", _ONE))
@@ -154,6 +157,89 @@ async def test_no_more_than_so_many_wait_for_their_turn(pool: Pool, raw: asyncpg
             await writer.write("t1", _ONE)
         await transaction.rollback()
     await writer.write("t1", _ONE)
+
+
+async def test_locks_are_taken_in_ascending_order(pool: Pool, raw: asyncpg.Connection) -> None:
+    held = """
+        SELECT objid, mode, granted FROM pg_locks JOIN pg_database ON oid = database
+        WHERE datname = current_database() AND locktype = 'advisory' AND pid <> pg_backend_pid() ORDER BY objid
+    """
+    await raw.execute("SELECT pg_advisory_lock(3)")
+    async with asyncio.TaskGroup() as group:
+        group.create_task(writer_of(pool, Pauses()).run(stored, Locks([1, 2, 3, 4], [True, False, False, False])))
+        await waiting_for_locks(raw, 1)
+        locks = [tuple(row) for row in await raw.fetch(held)]
+        await raw.execute("SELECT pg_advisory_unlock(3)")
+    assert locks == [(1, "ShareLock", True), (2, "ExclusiveLock", True), (3, "ExclusiveLock", False)]
+
+
+async def test_the_server_limits_the_wait_for_locks_sent_with_begin(database: str, raw: asyncpg.Connection) -> None:
+    """The limit must hold without the driver's timer, since the node may be gone."""
+    await raw.execute("SELECT pg_advisory_lock(1)")
+    connections = IdleConnections(database, PostgresSettings(database))
+    pool = Pool(connections, place="PostgreSQL", settings=PostgresSettings(database, statement_timeout_s=0.01))
+    with pytest.raises(Unavailable, match="ended the statement"):
+        await writer_of(pool, Pauses()).run(stored, Locks([1], [False]))
+    await pool.close()
+
+
+# --- preconditions and round trips ---
+
+
+async def test_a_write_that_waited_for_the_deletion_of_its_tenant_is_refused(
+    store: PostgresStorage, raw: asyncpg.Connection
+) -> None:
+    await store.create_tenant("t2", "")
+    version = await store.write_schema("t2", "entity user {}")
+    tenant_lock = locks_on_keys("t2", _ONE).keys[0]
+    await raw.execute("SELECT pg_advisory_lock($1)", tenant_lock)
+    deleting = asyncio.create_task(store.delete_tenant("t2"))
+    await waiting_for_locks(raw, 1)
+    writing = asyncio.create_task(store.write("t2", _ONE, schema=RequiredSchema(version)))
+    await waiting_for_locks(raw, 2)
+    await raw.execute("SELECT pg_advisory_unlock($1)", tenant_lock)
+    await deleting
+    with pytest.raises(NotFound):
+        await writing
+    assert await stored(raw) == []
+
+
+async def test_a_write_notices_a_low_counter_without_a_head_read(
+    store: PostgresStorage, raw: asyncpg.Connection
+) -> None:
+    await raw.execute("INSERT INTO ringward.transactions (tenant, id) VALUES ('other', '9000000000')")
+    with pytest.raises(StorageFailed, match="repair datastore"):
+        await store.write("t1", _ONE)
+    assert (await stored(raw), store.counts.head_reads) == ([], 0)
+
+
+async def test_a_failed_precondition_uses_no_transaction_id(raw: asyncpg.Connection) -> None:
+    async with raw.transaction():
+        with pytest.raises(NotFound):
+            await record_transaction(raw, "t1", change=next(changeset_statements(_ONE)), schema=RequiredSchema("gone"))
+        assert await raw.fetchval("SELECT pg_current_xact_id_if_assigned()") is None
+
+
+async def test_the_snapshot_of_a_write_has_the_current_id_offset(
+    store: PostgresStorage, raw: asyncpg.Connection
+) -> None:
+    await raw.execute("UPDATE ringward.horizon SET id_offset = 1000000")
+    snapshot = await store.write("t1", _ONE)
+    assert snapshot.xmax - 1 == 1000000 + await raw.fetchval("SELECT id FROM ringward.transactions")
+    assert await tuples_at(store, snapshot) == ["doc:1#viewer@user:1"]
+
+
+async def test_writing_or_deleting_tuples_takes_three_round_trips(pool: Pool, store: PostgresStorage) -> None:
+    schema = RequiredSchema(await store.write_schema("t1", "entity user {}"), must_be_latest=True)
+    many = [RelationTuple("doc", str(i), "viewer", "user", "1") for i in range(1000)]
+    writer, sent = writer_of(pool, Pauses()), list[str]()
+    async with pool.transaction() as connection:  # the pool's only one
+        pass
+    with connection.query_logger(lambda logged: sent.append(logged.query.split()[0])):
+        await writer.write("t1", _ONE, schema=schema)
+        await writer.write("t1", [Changeset(many)], schema=schema)
+        await writer.delete("t1", TupleFilter(), None)
+    assert sent == ["BEGIN", "WITH", "COMMIT"] * 3
 
 
 # --- what is tried again ---
@@ -368,7 +454,7 @@ async def test_a_writer_cancelled_while_it_waits_for_others_lets_go_of_everythin
 ) -> None:
     transaction = raw.transaction()
     await transaction.start()
-    await raw.execute(TAKE, *locks_on_keys("t1", _ONE))
+    await raw.execute(lock_statement(locks_on_keys("t1", _ONE)))
     task = asyncio.create_task(store.delete("t1", TupleFilter(), None))
     await waiting_for_locks(raw, 1)
     task.cancel()
