@@ -1,9 +1,9 @@
 """Random histories while a database changes hands: no wrong answer, no acknowledged write lost, none applied twice.
 
-Two nodes serve from a primary and its standby, which change places, crash and lose their connections, while the name of
-the database and the address of the reader lag behind. Each grant belongs to one task, which knows what its answers must
-be. The normal test run plays a few histories; ``HISTORIES=1000`` before the command plays so many, and needs
-``--timeout=0 -o faulthandler_timeout=0``.
+Two nodes serve gRPC from a primary and its standby, which fail over, switch over, crash and lose their connections.
+Each node has its own name for the database; these move at different times. Each grant is changed by one task, while
+others check it without a pause. The normal test run plays a few histories; ``HISTORIES=1000`` before the command plays
+so many, and needs ``--timeout=0 -o faulthandler_timeout=0``.
 """
 
 from __future__ import annotations
@@ -13,26 +13,29 @@ import os
 import random
 from collections.abc import Iterator
 from contextlib import AsyncExitStack
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
+from functools import partial
 
 import asyncpg
+import grpc
 import pytest
 
-from ringward.model.check import CheckRequest, Question, Verdict
-from ringward.model.errors import AuthzError, OutcomeUnknown
-from ringward.model.tuples import EntityRef, RelationTuple, SubjectRef
-from ringward.node.check_stack import CheckStack
-from ringward.node.settings import NodeSettings
-from ringward.storage.base import Changeset
-from ringward.storage.postgres import state_source
 from ringward.storage.postgres.settings import PostgresSettings
-from ringward.storage.postgres.store import PostgresStorage
-from tests.support.confirmed import confirmed_answer
+from tests.integration.postgres.serving import revoke, serving, until_serving
+from tests.support.client import Client
 from tests.support.eventually import eventually
-from tests.support.postgres import PostgresServer, change_places, migrate, postgres_server, replica_of
+from tests.support.postgres import (
+    PostgresServer,
+    change_places,
+    migrate,
+    postgres_server,
+    rejoin,
+    replica_of,
+    switch_over,
+)
 from tests.support.server_name import ServerName
 
-HISTORIES = int(os.environ.get("HISTORIES", "4"))
+HISTORIES = int(os.environ.get("HISTORIES", "2"))
 
 SCHEMA = """
 entity user {}
@@ -40,16 +43,23 @@ entity folder { relation viewer @user }
 entity doc { relation parent @folder  relation viewer @user  permission view = viewer or parent.viewer }
 """
 _TASKS = 6
+_DOCS = 2
+_OUTAGE = {grpc.StatusCode.UNAVAILABLE, grpc.StatusCode.DEADLINE_EXCEEDED}
 _CALM_S = 0.4  # between two events
 
 
 @dataclass
 class Grant:
-    """A user's relation to a folder. grants: how often it was granted; doubtful: of unknown outcome, the last one."""
+    """A user's relation to a folder.
 
-    row: RelationTuple
+    grants: how often it was granted. attempts: how many changes were started. is_doubtful: the last change is in
+    progress, or its outcome is unknown.
+    """
+
+    user: str
     is_held: bool = False
     grants: int = 0
+    attempts: int = 0
     is_doubtful: bool = False
 
 
@@ -66,13 +76,18 @@ class Servers:
     def __init__(self, primary: PostgresServer, standby: PostgresServer) -> None:
         self.primary, self.standby = primary, standby
 
-    def switch(self) -> None:
+    def fail_over(self) -> None:
         """Promote the standby, and have the old primary follow it.
 
         Ending a server sends its standby all that it lacks, but only if that is connected.
         """
         self.primary.execute(_UNTIL_FOLLOWED)
         change_places(self.primary, self.standby)
+        self.primary, self.standby = self.standby, self.primary
+
+    def switch_over(self) -> None:
+        """Promote the standby; the old primary stays up, read-only."""
+        switch_over(self.primary, self.standby)
         self.primary, self.standby = self.standby, self.primary
 
     def crash(self) -> None:
@@ -96,107 +111,104 @@ def servers() -> Iterator[Servers]:
             yield Servers(primary, standby)
 
 
-@pytest.fixture(autouse=True)
-def states_are_soon_found_again(monkeypatch: pytest.MonkeyPatch) -> None:
-    """So that many answers rest on them."""
-    monkeypatch.setattr(state_source, "_OFTEN_S", 1.0)
-    monkeypatch.setattr(state_source, "_PAUSE_S", 0.01)
-    monkeypatch.setattr(state_source, "_PAUSE_OF_FAILURE_S", 0.1)
-
-
 class History:
-    """Tasks that write and ask, and what they know."""
+    """Tasks that write and check, and the answers they expect."""
 
-    def __init__(self, seed: int, nodes: list[CheckStack], stores: list[PostgresStorage]) -> None:
-        self._chance = random.Random(seed)
-        self._seed = seed
-        self._nodes = nodes
-        self._stores = stores
+    def __init__(self, seed: int, clients: list[Client]) -> None:
+        self.chance = random.Random(seed)
+        self.clients = clients
         self.grants: list[Grant] = []
         self.is_over = False
-        self.answers = 0
+        self._seed = seed
 
-    async def work(self, task: int) -> None:
-        """Grant and revoke, and hold each answer to it."""
-        number = 0
+    async def work(self) -> None:
+        """Grant and revoke, and check after each change."""
         while not self.is_over:
-            grant = Grant(RelationTuple("folder", "f", "viewer", "user", f"{self._seed}-{task}-{number}"))
+            grant = Grant(f"{self._seed}-{len(self.grants)}")
             self.grants.append(grant)
-            number += 1
-            for _ in range(6):
-                if self.is_over or grant.is_doubtful:
-                    break
+            while not (self.is_over or grant.is_doubtful) and grant.grants < 3:
                 await self._change(grant)
-                for _ in range(4):
-                    await self.verify(grant)
+                for client in self.clients * 2:
+                    await self.verify(grant, client)
+
+    async def keep_checking(self, client: Client) -> None:
+        """Check recent grants, also while all writes wait."""
+        while not self.is_over:
+            await self.verify(self.chance.choice(self.grants[-2 * _TASKS :]), client)
+
+    async def verify(self, grant: Grant, client: Client) -> bool:
+        """Compare a node's answer with the grant, unless a change overlaps the check. Return whether it answered."""
+        before = replace(grant)
+        try:
+            is_allowed = await client.can(f"doc:{self.chance.randrange(_DOCS)}#view@user:{grant.user}")
+        except grpc.aio.AioRpcError as error:
+            if error.code() not in _OUTAGE:
+                raise
+            return False
+        assert grant != before or grant.is_doubtful or is_allowed == grant.is_held, (self._seed, grant)
+        return True
 
     async def _change(self, grant: Grant) -> None:
-        changes = Changeset(tuples_deleted=[grant.row]) if grant.is_held else Changeset([grant.row])
+        client, user = self.chance.choice(self.clients), grant.user
+        grant.attempts += 1
+        grant.is_doubtful = True
         try:
-            await self._chance.choice(self._stores).write("t1", [changes])
-        except OutcomeUnknown:
-            grant.is_doubtful = True
-        except AuthzError:  # it is known not to have been applied
-            await asyncio.sleep(0.02)
+            await (revoke(client, "folder:f", user) if grant.is_held else client.write(f"folder:f#viewer@user:{user}"))
+        except grpc.aio.AioRpcError as error:
+            if error.code() not in _OUTAGE:
+                raise
+            grant.is_doubtful = error.code() is grpc.StatusCode.DEADLINE_EXCEEDED
         else:
             grant.grants += not grant.is_held
-            grant.is_held = not grant.is_held
-
-    async def verify(self, grant: Grant) -> None:
-        """Ask any node; one that cannot answer says so."""
-        question = Question(
-            EntityRef("doc", str(self._chance.randrange(5))), "view", SubjectRef("user", grant.row.subject_id)
-        )
-        node, request = self._chance.choice(self._nodes), CheckRequest("t1", (question,), 20)
-        try:
-            results = await confirmed_answer(node.heads, node.local, request) or await node.local.answer(request)
-            is_allowed = results.answers[0].verdict() is Verdict.ALLOWED
-        except AuthzError:
-            return
-        self.answers += 1
-        assert grant.is_doubtful or is_allowed == grant.is_held, (self._seed, grant)
+            grant.is_held, grant.is_doubtful = not grant.is_held, False
 
 
 async def test_no_answer_is_wrong_and_no_write_is_lost_or_repeated(servers: Servers) -> None:
-    name = ServerName(servers.primary.port)
+    names = [ServerName(servers.primary.port) for _ in range(2)]
     async with AsyncExitStack() as stack:
-        await stack.enter_async_context(name.listening())
-        uri = f"postgresql://postgres@127.0.0.1:{name.port}/postgres"
-        reader = PostgresSettings(uri, reader_uri=servers.standby.uri())
-        stores = [await PostgresStorage.open(settings) for settings in (PostgresSettings(uri), reader)]
-        for store in stores:
-            stack.push_async_callback(store.close)
-        await stores[0].write_schema("t1", SCHEMA)
-        docs = [RelationTuple("doc", str(number), "parent", "folder", "f") for number in range(5)]
-        await stores[0].write("t1", [Changeset(docs)])
-        nodes = [CheckStack.over(store, NodeSettings()) for store in stores]
+        clients = []
+        for name, reader_uri in zip(names, (None, servers.standby.uri()), strict=True):
+            await stack.enter_async_context(name.listening())
+            settings = PostgresSettings(f"postgresql://postgres@127.0.0.1:{name.port}/postgres", reader_uri=reader_uri)
+            clients.append(await stack.enter_async_context(serving(settings)))
+        await clients[0].write_schema(SCHEMA)
+        await clients[0].write(*(f"doc:{number}#parent@folder:f" for number in range(_DOCS)))
         first = random.randrange(2**32)
         for seed in range(first, first + HISTORIES):
-            await _play(History(seed, nodes, stores), servers, name, random.Random(seed))
+            history = History(seed, clients)
+            await _play(history, servers, names, random.Random(seed))
+            await _verify_end(history, servers)
 
 
-async def _play(history: History, servers: Servers, name: ServerName, chance: random.Random) -> None:
+async def _play(history: History, servers: Servers, names: list[ServerName], chance: random.Random) -> None:
     async with asyncio.TaskGroup() as group:
-        for task in range(_TASKS):
-            group.create_task(history.work(task))
-        for event in chance.sample([servers.switch, servers.crash, servers.cut], 2):
+        for _ in range(_TASKS):
+            group.create_task(history.work())
+        for client in history.clients * 2:
+            group.create_task(history.keep_checking(client))
+        for event in chance.sample([servers.fail_over, servers.switch_over, servers.crash, servers.cut], 4):
             await asyncio.sleep(chance.random() * _CALM_S)
             await asyncio.to_thread(event)
-            await asyncio.sleep(chance.random() * _CALM_S)
-            name.server_port = servers.primary.port  # which clients have gone on asking for meanwhile
+            for name, client in chance.sample(list(zip(names, history.clients, strict=True)), 2):
+                await asyncio.sleep(chance.random() * _CALM_S)
+                name.server_port = servers.primary.port
+                if event == servers.switch_over:  # one node writes while the other still reaches the old primary
+                    await until_serving(client)
+                    await asyncio.sleep(_CALM_S)
+            if event == servers.switch_over:
+                await asyncio.to_thread(rejoin, servers.standby, servers.primary)
         await asyncio.sleep(_CALM_S)
         history.is_over = True
 
-    async def are_all_answered() -> bool:
-        before = history.answers
-        for grant in history.grants:
-            await history.verify(grant)
-        return history.answers - before == len(history.grants)
 
-    await eventually(are_all_answered)
+async def _verify_end(history: History, servers: Servers) -> None:
+    assert any(grant.grants for grant in history.grants)
+    for grant in history.grants:
+        for client in history.clients:
+            await eventually(partial(history.verify, grant, client))
     raw = await asyncpg.connect(servers.primary.uri())
     counted = await raw.fetch("SELECT subject_id, count(*) AS rows FROM ringward.tuples GROUP BY subject_id")
     await raw.close()
     rows = {row["subject_id"]: row["rows"] for row in counted}
     for grant in history.grants:
-        assert rows.get(grant.row.subject_id, 0) - grant.grants in ((0, 1) if grant.is_doubtful else (0,)), grant
+        assert rows.get(grant.user, 0) - grant.grants in ((0, 1) if grant.is_doubtful else (0,)), grant
