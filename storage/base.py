@@ -12,11 +12,11 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
+from collections.abc import Sequence
 from dataclasses import dataclass
 from datetime import UTC, datetime
 from enum import Enum
-from typing import NamedTuple, Protocol, runtime_checkable
+from typing import NamedTuple, Protocol
 
 from ringward.model.attributes import Attribute, EntityAttribute
 from ringward.model.errors import ErrorCode, NotFound, SnapshotExpired
@@ -81,90 +81,6 @@ class Head:
 
     snapshot: Snapshot
     schema_version: str
-
-
-class TransactionChanges(NamedTuple):
-    """The tuples and attributes that one transaction created, replaced or deleted, in any order."""
-
-    xid: int
-    items: Sequence[RelationTuple | EntityAttribute]
-
-
-@dataclass(frozen=True, slots=True)
-class HeadUpdate:
-    """The newest state of a tenant, and the transactions since an earlier snapshot.
-
-    history: identifies the sequence of transaction ids. If it differs from before, another server answers, or this one
-    was restored or restarted, and earlier snapshots can't be compared with this one.
-    transactions: those of the tenant that the head includes and the earlier snapshot does not. None if no snapshot was
-    given, if there are too many, or if their changes have been collected; then anything may have changed.
-    """
-
-    head: Head
-    history: str
-    transactions: Sequence[TransactionChanges] | None
-
-
-class HeadSource(Protocol):
-    """Reads the newest state, and what changed since an earlier one, for caches."""
-
-    async def head_since(self, tenant: str, since: Snapshot | None) -> HeadUpdate:
-        """Return the newest state, as ``Storage.head`` does, and the transactions since a snapshot.
-
-        Costs little more than ``head`` if nothing changed. The transactions are complete even if garbage collection or
-        a deletion of the tenant runs at the same time.
-        """
-
-
-class TransactionReader(Protocol):
-    """Reads what was changed between two snapshots, for checks at many moments."""
-
-    async def transactions_between(
-        self, tenant: str, since: Snapshot, until: Snapshot
-    ) -> Sequence[TransactionChanges] | None:
-        """Return the transactions of a tenant that a snapshot includes and an earlier one does not.
-
-        None if there are too many, if their changes have been collected, or if the later snapshot does not cover the
-        earlier one.
-        """
-
-
-HeadListener = Callable[[Head, str], None]
-"""Receives a tenant's newest state and its ``HeadUpdate.history``, as a statement saw them."""
-
-
-@runtime_checkable
-class HeadReporter(Protocol):
-    """A store whose reads also return the newest state at the time they began, at no extra round trip."""
-
-    def report_heads_to(self, begin: Callable[[str], HeadListener]) -> None:
-        """Call ``begin`` with the tenant before each statement that returns its head, and the result after it."""
-
-
-class StoreState(NamedTuple):
-    """The state of all tenants at a moment. Equal to an earlier one only if nothing was committed in between.
-
-    history: see ``HeadUpdate``. mark: whatever tells states of a history apart.
-    """
-
-    history: str
-    mark: object
-
-
-class StateSource(Protocol):
-    """Tells whether anything was committed, for less than reading a head costs.
-
-    state: the one found last; None if none is known, or later ones can't be compared with it.
-    """
-
-    @property
-    def state(self) -> StoreState | None: ...  # noqa: D102
-
-    def expects_same_state(self) -> bool:
-        """Return whether it is worth while to ask. Call it whenever that would help: a store prepares for it then."""
-
-    def find_state(self, tell: Callable[[StoreState | None], None]) -> None:
-        """Call ``tell`` with the state found after this call, at once or later; with None if it can't be found."""
 
 
 # --- the change feed ---
@@ -355,8 +271,6 @@ class Storage(
     VersionReader,
     DataWriter,
     ChangeFeed,
-    HeadSource,
-    TransactionReader,
     TimeReader,
     SchemaStore,
     TenantStore,
@@ -369,12 +283,11 @@ class Storage(
     def mark(self) -> int:
         """The number of the database, which its snap tokens carry. Copies of a database have the same."""
 
-    @property
-    def states(self) -> StateSource:
-        """Tells whether the newest state has changed."""
-
     async def head(self, tenant: str) -> Head:
-        """Return the newest state. It includes every write that was acknowledged before the call."""
+        """Return the newest state. It includes every write that was acknowledged before the call.
+
+        Raises Unavailable if the server does not accept writes, since another server may.
+        """
 
     async def collect_garbage(self, window_s: float) -> CollectionReport:
         """Move the horizon to the newest commit older than ``window_s`` seconds, then remove the rows that no later

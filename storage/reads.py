@@ -4,11 +4,11 @@ from __future__ import annotations
 
 from collections.abc import Mapping, Sequence, Set
 from dataclasses import dataclass
-from typing import Generic, NamedTuple, Protocol, TypeVar, runtime_checkable
+from typing import Generic, NamedTuple, Protocol, TypeVar
 
 from ringward.model.attributes import Attribute, AttributeValue
 from ringward.model.snapshot import Snapshot
-from ringward.model.tuples import EntityRef, RelationTuple, SubjectRef
+from ringward.model.tuples import RelationTuple, SubjectRef
 
 T = TypeVar("T")
 
@@ -204,80 +204,3 @@ class SnapshotReader(GraphReader, Protocol):
         self, tenant: str, snapshot: Snapshot, where: AttributeFilter, page: PageRequest
     ) -> Page[Attribute]:
         """Return matching attributes in the order they were written. Raises as ``read_tuples``."""
-
-
-@runtime_checkable
-class NearReader(Protocol):
-    """Reads facts without waiting, for stores in this process."""
-
-    def read_now(self, tenant: str, snapshot: Snapshot, read: EntityRead) -> Facts | None:
-        """Return what ``SnapshotReader.read`` does for one read; None if that would take waiting.
-
-        Raises SnapshotExpired if the snapshot is behind the horizon.
-        """
-
-
-# --- whole entities, to be kept ---
-
-Relationships = Sequence[tuple[str, SubjectRef]]
-"""All relationships of one entity: each relation with a subject, in byte order of (relation, subject relation, type,
-id)."""
-
-
-class Center(NamedTuple):
-    """An entity, and a relation that leads to where it lies, such as ``parent`` to the folder of a document."""
-
-    entity: EntityRef
-    relation: str
-
-
-class Surroundings(NamedTuple):
-    """The entities around a center, each with its relationships; None for one that has too many.
-
-    place: the first entity that the relation of the center holds directly, None if it holds none. beside: the ids of
-    those of the center's type that hold the place by the same relation, the center among them; empty if they are many.
-    """
-
-    place: EntityRef | None
-    beside: Sequence[str]
-    entities: Mapping[EntityRef, Relationships | None]
-
-
-@runtime_checkable
-class EntityReader(Protocol):
-    """Reads entities as a whole, so that they can be kept. For stores that need a round trip."""
-
-    async def read_entities(
-        self, tenant: str, snapshot: Snapshot, entities: Sequence[EntityRef]
-    ) -> Sequence[Relationships | None]:
-        """Return the relationships of each entity, in the same order; None for one that has too many.
-
-        Raises as ``SnapshotReader.read``.
-        """
-
-    async def read_surroundings(self, tenant: str, snapshot: Snapshot, center: Center) -> Surroundings:
-        """Return the center, its place, and those beside it. Raises as ``SnapshotReader.read``."""
-
-
-# --- links between entities, for reading ahead ---
-
-
-class FollowedRelation(NamedTuple):
-    """A relation to follow from entities of a type; with ``only_usersets``, direct subjects are skipped."""
-
-    entity_type: str
-    relation: str
-    only_usersets: bool
-
-
-@runtime_checkable
-class LinkReader(Protocol):
-    """Follows relations through the newest data, so that checks can read ahead. For stores that need a round trip."""
-
-    async def follow_links(
-        self, tenant: str, entities: Sequence[tuple[str, str]], relations: Sequence[FollowedRelation]
-    ) -> Sequence[RelationTuple] | None:
-        """Return the tuples of these relations on the entities, given as (type, id), and on all entities they lead to.
-
-        Relations with very many subjects are truncated. Returns None if there are too many tuples in total.
-        """

@@ -16,7 +16,7 @@ Garbage collection, the tables and their steps are one matter for all nodes of a
 work at a time.
 
 A change passes ``store.py``, ``writer.py``, ``changes.py``, ``pools.py`` (who may use a connection) and
-``connection.py``. A read passes ``store.py``, then ``entities.py``, ``lists.py`` or ``pages.py``, then ``reading.py``
-and ``pools.py``. Errors of the driver become ours in ``errors.py``. Importing this package alone does not load the
-driver.
+``connection.py``. A read passes ``store.py``, then ``versions.py``, ``entities.py``, ``lists.py`` or ``pages.py``, then
+``reading.py`` and ``pools.py``. Errors of the driver become ours in ``errors.py``. Importing this package alone does
+not load the driver.
 """

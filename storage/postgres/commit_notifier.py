@@ -27,7 +27,7 @@ import structlog
 from ringward.model.errors import AuthzError, ErrorCode, Unavailable
 from ringward.model.snapshot import Snapshot
 from ringward.storage.postgres.errors import DRIVER_ERRORS
-from ringward.storage.postgres.heads import HISTORY
+from ringward.storage.postgres.head_query import HISTORY
 from ringward.storage.postgres.pools import Pool
 from ringward.storage.postgres.snapshots import snapshot_of, wire_of
 

@@ -70,15 +70,6 @@ class PooledConnection(asyncpg.Connection):
         found: socket.socket = self._transport.get_extra_info("socket")  # type: ignore[attr-defined]  # the driver has no other way
         return found
 
-    def hand_over(self, protocol: asyncio.Protocol) -> asyncio.Transport:
-        """Have a protocol receive what the server sends, in place of the driver; return what it sends with.
-
-        The connection must be idle. From then on only ``terminate`` may be called.
-        """
-        transport: asyncio.Transport = self._transport  # type: ignore[attr-defined]  # as above
-        transport.set_protocol(protocol)
-        return transport
-
     def setting(self, name: str) -> str | None:
         """Return a setting as last reported by the server; None for one that it does not report."""
         return getattr(self.get_settings(), name, None)

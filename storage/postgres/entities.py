@@ -126,7 +126,7 @@ class PostgresEntityReader:
         tenant, snapshot = scope
         sorts, arguments = _arguments_of(reads)
         if sorts:
-            rows = await self._reads.fetch_of_tenant(snapshot, statement_of(sorts), tenant, *arguments)
+            rows = await self._reads.fetch(snapshot, statement_of(sorts), tenant, *arguments)
         else:
             rows = await self._reads.fetch(snapshot, statement_of(sorts))
         if len(rows) >= MOST_ROWS and not _LISTED.isdisjoint(sorts):

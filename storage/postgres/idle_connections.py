@@ -77,10 +77,6 @@ class IdleConnections:
             self._taken -= 1
             raise
 
-    async def open_apart(self) -> PooledConnection:
-        """Return a new connection that is never brought back. Raises as ``take``."""
-        return await self._opener.open()
-
     def bring_back(self, connection: PooledConnection) -> None:
         """Take back a connection, which must be in no transaction and run no statement."""
         self._taken -= 1

@@ -146,17 +146,6 @@ class Pool:
             yield connection
             await connection.execute("COMMIT")
 
-    async def open_apart(self) -> PooledConnection:
-        """Return a new connection that does not count among those of the pool; the caller terminates it.
-
-        Raises as ``fetch``.
-        """
-        self.ensure_open()
-        try:
-            return await self._connections.open_apart()
-        except DRIVER_ERRORS as error:
-            raise translated(error, place=self._place, code=ErrorCode.DATASTORE) from error
-
     async def close(self) -> None:
         """Refuse new and waiting callers, let running ones finish, then close all connections. Idempotent.
 

@@ -10,38 +10,27 @@ here either. It may still read there: a writer that has become a standby returns
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable, Sequence
+from collections.abc import Sequence
 
 import asyncpg
 
 from ringward.model.current_call import is_writer_lost
 from ringward.model.errors import ErrorCode, InvalidRequest, SnapshotExpired, Unavailable
 from ringward.model.snapshot import Snapshot
-from ringward.storage.base import Head, HeadListener
-from ringward.storage.postgres.heads import HISTORY, HeadReader
+from ringward.storage.postgres.heads import HeadReader
 from ringward.storage.postgres.pools import Pools
 from ringward.storage.postgres.replica import ReplicaReader, RetryPause
 from ringward.storage.postgres.snapshot_query import SnapshotQuery, SnapshotResult, ask
-from ringward.storage.postgres.snapshots import ensure_readable, trimmed
+from ringward.storage.postgres.snapshots import ensure_readable
 
-# What ``heads.py`` reads of the newest state, beside the rows of a statement whose $2 is the tenant.
-_HEAD = f"""ARRAY[
-    coalesce((SELECT id FROM ringward.transactions ORDER BY id DESC LIMIT 1), '0')::text,
-    coalesce((SELECT version FROM ringward.schemas WHERE tenant = $2 ORDER BY sequence DESC LIMIT 1), ''),
-    {HISTORY}
-]"""  # noqa: S608 - names are constants
 _LOST_WRITER_S = 0.5  # for a statement on a writer that gives no heads, and for the pause after one that failed
 
 
 class SnapshotReads:
-    """Runs statements at snapshots. replica: None if all are run on the writer.
-
-    reports_heads_to: see ``storage.base.HeadReporter``; None if not used.
-    """
+    """Runs statements at snapshots. replica: None if all are run on the writer."""
 
     def __init__(self, pools: Pools, heads: HeadReader) -> None:
         self.replica = ReplicaReader(pools, heads) if pools.reader is not pools.writer else None
-        self.reports_heads_to: Callable[[str], HeadListener] | None = None
         self._writer = pools.writer
         self._heads = heads
         self._lost_writer = RetryPause()
@@ -58,22 +47,6 @@ class SnapshotReads:
             if rows is not None:
                 return rows
         return (await self._ask_writer(query)).rows
-
-    async def fetch_of_tenant(
-        self, snapshot: Snapshot, statement: str, tenant: str, *arguments: object
-    ) -> Sequence[asyncpg.Record]:
-        """Do as ``fetch``; if anybody wants to know heads, read on the writer, and pass on the head it shows.
-
-        A writer that has become a standby lags, and its newest state may be old, so nothing is passed on then.
-        """
-        if self.reports_heads_to is None:
-            return await self.fetch(snapshot, statement, tenant, *arguments)
-        seen = self.reports_heads_to(tenant)
-        result = await self._ask_writer(SnapshotQuery(snapshot, statement, (tenant, *arguments), _HEAD))
-        if not result.is_standby:
-            newest, version, history = result.more
-            seen(Head(trimmed(result.view, int(newest) + result.id_offset), version), history)
-        return result.rows
 
     async def _ask_writer(self, query: SnapshotQuery) -> SnapshotResult:
         """Return the complete result. Raises as ``fetch``."""

@@ -34,7 +34,7 @@ from ringward.storage.postgres.snapshots import ensure_readable
 log = structlog.get_logger(__name__)
 
 _STANDBY, _WRITER, _PROMOTED = "standby", "writer", "promoted"
-# What the server is, and whose data it has, in the form of ``heads.HISTORY``.
+# What the server is, and whose data it has, in the form of ``head_query.HISTORY``.
 _ORIGIN = f"""ARRAY[
     CASE WHEN pg_is_in_recovery() THEN '{_STANDBY}'
         WHEN writer_started = pg_postmaster_start_time() THEN '{_WRITER}' ELSE '{_PROMOTED}' END,
@@ -226,7 +226,7 @@ class ReplicaLag:
 
         Raises as ``HeadReader.read``.
         """
-        head = (await self._heads.read("")).update.head.snapshot
+        head = (await self._heads.read("")).snapshot
         is_new = not self._noted or self._noted[-1][1] != head
         if is_new and len(self._noted) < _MOST_NOTED:
             self._noted.append((self._clock(), head))

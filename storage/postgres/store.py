@@ -23,13 +23,10 @@ from ringward.storage.base import (
     CollectionReport,
     Commit,
     Head,
-    HeadListener,
-    HeadUpdate,
     RequiredSchema,
     SchemaRecord,
     StoredSince,
     Tenant,
-    TransactionChanges,
 )
 from ringward.storage.encoding import attribute_of
 from ringward.storage.postgres import catalog, pages
@@ -38,9 +35,7 @@ from ringward.storage.postgres.commit_notifier import PostgresCommitNotifier
 from ringward.storage.postgres.decisions import PostgresDecisions
 from ringward.storage.postgres.entities import PostgresEntityReader
 from ringward.storage.postgres.feed import PostgresChangeReader
-from ringward.storage.postgres.head_updates import PostgresHeadUpdateReader
 from ringward.storage.postgres.heads import HeadReader
-from ringward.storage.postgres.links import follow_links
 from ringward.storage.postgres.lists import PostgresListReader
 from ringward.storage.postgres.pools import PoolCounts, Pools
 from ringward.storage.postgres.readiness import ensure_counter, ensure_ready, open_connection
@@ -48,23 +43,17 @@ from ringward.storage.postgres.reading import SnapshotReads
 from ringward.storage.postgres.replica import ReplicaLag, ReplicaReader
 from ringward.storage.postgres.settings import PostgresSettings
 from ringward.storage.postgres.snapshots import raised
-from ringward.storage.postgres.state_source import PostgresStateSource
 from ringward.storage.postgres.times import PostgresTimeReader
 from ringward.storage.postgres.versions import PostgresVersionReader
-from ringward.storage.postgres.whole_entities import WholeEntityReader
 from ringward.storage.postgres.writer import PostgresWriter
 from ringward.storage.reads import (
     AttributeFilter,
-    Center,
     EntityRead,
     Facts,
-    FollowedRelation,
     IdRange,
     Listing,
     Page,
     PageRequest,
-    Relationships,
-    Surroundings,
     TupleFilter,
 )
 from ringward.storage.tables import ATTRIBUTES, TUPLES, restriction_of
@@ -82,7 +71,7 @@ FROM ringward.horizon
 class StoreCounts:
     """The state of a store. pools: ``writer``, and ``reader`` if there is a replica.
 
-    head_reads and head_reads_s: statements that read or confirm heads, and how long they took together. replica_reads:
+    head_reads and head_reads_s: how many head reads there were, and how long they took together. replica_reads:
     statements tried on the replica, by result: ``answered``; ``behind``, if it had not replayed everything needed;
     ``failed``; ``unrelated``, if it does not follow the writer. Empty without a replica.
     """
@@ -104,8 +93,6 @@ class PostgresStorage:
     def __init__(self, pools: Pools, settings: PostgresSettings, clock: Callable[[], float]) -> None:
         self._pools = pools
         self._heads = HeadReader(pools.writer)
-        self.states = PostgresStateSource(pools.writer, self._heads)
-        self._updates = PostgresHeadUpdateReader(self._heads, pools.writer)
         self._notifier = PostgresCommitNotifier(pools.writer, connect=partial(open_connection, settings))
         self._feed = PostgresChangeReader(self._heads, pools.writer, self._notifier)
         self._writer = PostgresWriter(pools.writer, settings, announce=self._notifier.announce)
@@ -113,7 +100,6 @@ class PostgresStorage:
         self._reads = SnapshotReads(pools, self._heads)
         self._lag = ReplicaLag(self._heads, self._reads.replica) if self._reads.replica else None
         self._entities = PostgresEntityReader(self._reads)
-        self._whole_entities = WholeEntityReader(self._reads)
         self._lists = PostgresListReader(self._reads)
         self._row_versions = PostgresVersionReader(pools.writer, self._reads, self._heads)
         self._times = PostgresTimeReader(pools.writer, self._reads)
@@ -146,16 +132,6 @@ class PostgresStorage:
         """See SnapshotReader. Reads of several callers at one snapshot share a statement."""
         return await self._entities.read(tenant, snapshot, reads)
 
-    async def read_entities(
-        self, tenant: str, snapshot: Snapshot, entities: Sequence[EntityRef]
-    ) -> Sequence[Relationships | None]:
-        """See EntityReader. Reads of several callers at one snapshot share a statement."""
-        return await self._whole_entities.read_entities(tenant, snapshot, entities)
-
-    async def read_surroundings(self, tenant: str, snapshot: Snapshot, center: Center) -> Surroundings:
-        """See EntityReader."""
-        return await self._whole_entities.read_surroundings(tenant, snapshot, center)
-
     async def list_ids(
         self, tenant: str, snapshot: Snapshot, listings: Sequence[Listing], *, beyond: str, about: int
     ) -> Sequence[IdRange]:
@@ -175,19 +151,6 @@ class PostgresStorage:
         """See SnapshotReader."""
         selection = pages.PostgresSelection(ATTRIBUTES, tenant, snapshot, restriction_of(where))
         return await pages.read_page(self._reads, selection=selection, page=page, make=attribute_of)
-
-    def report_heads_to(self, begin: Callable[[str], HeadListener]) -> None:
-        """See HeadReporter. Reports nothing if a replica answers the reads, since it may not have the newest state."""
-        if self.replica is None:
-            self._reads.reports_heads_to = begin
-
-    async def follow_links(
-        self, tenant: str, entities: Sequence[tuple[str, str]], relations: Sequence[FollowedRelation]
-    ) -> Sequence[RelationTuple] | None:
-        """See LinkReader."""
-        is_replica_used = self.replica is not None and not self.replica.trouble
-        pool = self._pools.reader if is_replica_used else self._pools.writer
-        return await follow_links(pool, tenant, entities, relations)
 
     # --- row versions ---
 
@@ -315,17 +278,7 @@ class PostgresStorage:
 
     async def head(self, tenant: str) -> Head:
         """See Storage. All callers that wait for a head share one statement."""
-        return (await self._heads.read(tenant)).update.head
-
-    async def head_since(self, tenant: str, since: Snapshot | None) -> HeadUpdate:
-        """See HeadSource. All callers that wait share one statement, and a second one if anything changed."""
-        return await self._updates.head_since(tenant, since)
-
-    async def transactions_between(
-        self, tenant: str, since: Snapshot, until: Snapshot
-    ) -> Sequence[TransactionChanges] | None:
-        """See TransactionReader."""
-        return await self._updates.transactions_between(tenant, since, until)
+        return await self._heads.read(tenant)
 
     async def collect_garbage(self, window_s: float) -> CollectionReport:
         """See Storage. If several nodes collect at once, one does the work."""
@@ -358,8 +311,8 @@ class PostgresStorage:
         """The counts at this moment."""
         return StoreCounts(
             pools=self._pools.counts,
-            head_reads=self._heads.reads + self.states.reads,
-            head_reads_s=self._heads.reads_s + self.states.reads_s,
+            head_reads=self._heads.reads,
+            head_reads_s=self._heads.reads_s,
             replica_reads=self.replica.counts if self.replica else {},
         )
 
@@ -371,7 +324,6 @@ class PostgresStorage:
         """See Storage."""
         try:
             await self._notifier.close()
-            await self.states.close()
         finally:
             await self._pools.close()
 

@@ -8,7 +8,6 @@ item have increasing ids, so its live version stays its last when it expires.
 from __future__ import annotations
 
 from collections.abc import AsyncGenerator, Sequence
-from typing import Any
 
 from ringward.model.snapshot import Snapshot
 from ringward.model.tuples import EntityRef
@@ -67,12 +66,11 @@ class PostgresVersionReader:
         for table, size in ((TUPLES, _TUPLES_PER_PAGE), (ATTRIBUTES, _ATTRIBUTES_PER_PAGE)):
             statement, key = _page_statement(table), table.indexes[0].columns
             after: list[object] = [*("" for _ in key), 0]
-            rows: Sequence[Any]  # the driver types columns as Any
             while rows := await self._reads.fetch(snapshot, statement, _or_null(tenant), size, *after):
                 if table is TUPLES:
                     page = Versions(tuples=[row[:8] for row in rows])
                 else:
-                    page = Versions(attributes=[attribute_version_of(row) for row in rows])
+                    page = Versions(attributes=[attribute_version_of(row[:7]) for row in rows])
                 yield raised_versions(page, self._heads.id_offset)
                 if len(rows) < size:
                     break

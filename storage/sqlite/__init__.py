@@ -18,7 +18,7 @@ other: a read may wait for the write in progress, about 10 µs per tuple written
 and neither waits.
 
 A change, from top to bottom: ``store.py`` → ``writer.py`` (the thread, the transaction) → ``changes.py`` (statements).
-A read: ``store.py`` → ``entities.py`` or ``pages.py`` → ``reader.py`` (the connection).
+A read: ``store.py`` → ``versions.py``, ``entities.py`` or ``pages.py`` → ``reader.py`` (the connection).
 """
 
 from ringward.storage.sqlite.settings import SqliteSettings

@@ -100,13 +100,6 @@ class SqliteEntityReader:
         await run_in_turns(self._reader, self._timeline, number, steps_of)
         return facts
 
-    def read_now(self, tenant: str, snapshot: Snapshot, read: EntityRead) -> Facts | None:
-        """See ``storage.reads.NearReader``. Raises as ``read``."""
-        number = self._timeline.number_of(snapshot)
-        facts = self._read_one(tenant, number, read)
-        self._timeline.ensure_readable(number)
-        return facts
-
     def _read_one(self, tenant: str, number: int, read: EntityRead) -> Facts | None:
         """Read one entity by one statement; return None if it has too many facts for that."""
         entity_type, entity_id, subject, wanted = read

@@ -1,4 +1,4 @@
-"""Reads what transactions changed, for the change feed and for caches, and wakes callers that wait for a commit.
+"""Reads what transactions changed, for the change feed, and wakes callers that wait for a commit.
 
 Changes are read from the rows themselves, each of which knows the commit that created it and the one that expired it.
 Commits after a snapshot that can still be read have all their rows: a row is removed only after the horizon has reached
@@ -10,15 +10,14 @@ were behind the horizon.
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Iterator
 from functools import partial
 from typing import Generic, NamedTuple, TypeVar
 
-from ringward.model.attributes import EntityAttribute
-from ringward.model.errors import ErrorCode, InvalidRequest, SnapshotExpired, Unavailable
+from ringward.model.errors import ErrorCode, SnapshotExpired, Unavailable
 from ringward.model.snapshot import Snapshot
 from ringward.model.tuples import RelationTuple
-from ringward.storage.base import ChangeKind, Commit, TransactionChanges
+from ringward.storage.base import ChangeKind, Commit
 from ringward.storage.changes import CommitChanges
 from ringward.storage.encoding import attribute_of
 from ringward.storage.sqlite.layout import LIVE, ROWS_PER_COMMIT
@@ -26,11 +25,6 @@ from ringward.storage.sqlite.reader import STATEMENT_COST, Execute, Reader, Row,
 from ringward.storage.tables import ATTRIBUTES, TUPLES, Table
 
 Item = TypeVar("Item")
-
-MOST_COMMITS = 1000
-"""``transactions_between`` returns None for more commits than this."""
-MOST_ITEMS = 20_000
-"""``transactions_between`` returns None for more changed items than this, over all commits."""
 
 _COMMITS_BETWEEN = """
 SELECT number FROM commits INDEXED BY commits_by_tenant WHERE tenant = ? AND number > ? AND number <= ?
@@ -77,19 +71,6 @@ class SqliteChangeReader:
             self.ensure_complete(tenant, first)
         return commits
 
-    async def transactions_between(
-        self, tenant: str, since: Snapshot | None, head: Snapshot
-    ) -> Sequence[TransactionChanges] | None:
-        """Return ``HeadUpdate.transactions`` for a published head. Raises what ``Reader`` raises."""
-        if since is None:
-            return None
-        try:
-            return await self._transactions_between(
-                tenant, self._timeline.number_of(since), self._timeline.number_of(head)
-            )
-        except (SnapshotExpired, InvalidRequest):
-            return None
-
     def deletion_after(self, tenant: str, first: int) -> int:
         """Return the last commit after ``first`` that deleted the tenant; 0 if there is none or it is collected."""
         ((number,),) = self._reader.rows(_DELETION, (tenant, first))
@@ -125,29 +106,6 @@ class SqliteChangeReader:
         self.ensure_complete(tenant, first)
         return [number for (number,) in rows]
 
-    async def _transactions_between(self, tenant: str, first: int, last: int) -> Sequence[TransactionChanges] | None:
-        numbers = self.numbers_between(tenant, first, last, MOST_COMMITS + 1)
-        if not numbers or len(numbers) > MOST_COMMITS:
-            return None if numbers else ()
-        transactions: list[TransactionChanges] = []
-
-        def steps_of(execute: Execute) -> Iterator[int]:
-            left = MOST_ITEMS
-            for number in numbers:
-                items: dict[RelationTuple | EntityAttribute, None] = {}
-                for kind in ChangeKind:
-                    for rows in (_TUPLES, _ATTRIBUTE_KEYS):
-                        for cost in rows.read(execute, kind, number, items.setdefault):
-                            yield cost
-                            if len(items) > left:
-                                return
-                left -= len(items)
-                transactions.append(TransactionChanges(number, tuple(items)))
-
-        await run_in_turns(self._reader, self._timeline, first, steps_of)
-        self.ensure_complete(tenant, first)
-        return transactions if len(transactions) == len(numbers) else None
-
 
 class _ChangedRows(NamedTuple, Generic[Item]):
     """Reads the rows of a table that a commit created or expired. make: turns the columns of a row into an item."""
@@ -171,9 +129,9 @@ class _ChangedRows(NamedTuple, Generic[Item]):
             last = rows[-1][0]
 
 
-def _changed_rows(table: Table, columns: Sequence[str], make: Callable[[Row], Item]) -> _ChangedRows[Item]:
+def _changed_rows(table: Table, make: Callable[[Row], Item]) -> _ChangedRows[Item]:
     # ?1 the commit, ?2 the id to continue after, ?3 how many rows. All rows of a commit are of its tenant.
-    selected = f"SELECT id, {', '.join(columns)} FROM {table.name}"  # noqa: S608 - names are constants
+    selected = f"SELECT id, {', '.join(table.columns)} FROM {table.name}"  # noqa: S608 - names are constants
     return _ChangedRows(
         f"{selected} WHERE id > ?2 AND id < (?1 + 1) * {ROWS_PER_COMMIT} ORDER BY id LIMIT ?3",
         f"{selected} INDEXED BY {table.name}_by_expiry"
@@ -182,9 +140,8 @@ def _changed_rows(table: Table, columns: Sequence[str], make: Callable[[Row], It
     )
 
 
-_TUPLES = _changed_rows(TUPLES, TUPLES.columns, RelationTuple._make)
-_ATTRIBUTES = _changed_rows(ATTRIBUTES, ATTRIBUTES.columns, attribute_of)
-_ATTRIBUTE_KEYS = _changed_rows(ATTRIBUTES, EntityAttribute._fields, EntityAttribute._make)
+_TUPLES = _changed_rows(TUPLES, RelationTuple._make)
+_ATTRIBUTES = _changed_rows(ATTRIBUTES, attribute_of)
 
 
 class SqliteCommitNotifier:

@@ -11,7 +11,6 @@ from typing import Any, TypeVar
 
 from ringward.model.errors import AuthzError, ErrorCode, InvalidRequest, SnapshotExpired, Unavailable
 from ringward.model.snapshot import Snapshot
-from ringward.storage.base import StoreState
 from ringward.storage.sqlite.connection import DRIVER_ERRORS, translated
 
 T = TypeVar("T")
@@ -201,25 +200,3 @@ def _is_finished(steps: Iterator[int]) -> bool:
         if cost >= _COST_PER_TURN:
             return False
     return True
-
-
-class SqliteStateSource:
-    """Fulfils ``StateSource`` from memory. history: of the open store."""
-
-    def __init__(self, reader: Reader, timeline: Timeline, history: str) -> None:
-        self._reader = reader
-        self._timeline = timeline
-        self._history = history
-
-    @property
-    def state(self) -> StoreState | None:
-        """See StateSource; None once the store is closed."""
-        return None if self._reader.is_closed else StoreState(self._history, self._timeline.state)
-
-    def expects_same_state(self) -> bool:
-        """See StateSource."""
-        return True
-
-    def find_state(self, tell: Callable[[StoreState | None], None]) -> None:
-        """See StateSource. Tells it in the next turn of the loop: what arrives until then is answered together."""
-        asyncio.get_running_loop().call_soon(lambda: tell(self.state))

@@ -21,12 +21,10 @@ from ringward.storage.base import (
     CollectionReport,
     Commit,
     Head,
-    HeadUpdate,
     RequiredSchema,
     SchemaRecord,
     StoredSince,
     Tenant,
-    TransactionChanges,
 )
 from ringward.storage.encoding import attribute_of
 from ringward.storage.reads import AttributeFilter, EntityRead, Facts, IdRange, Listing, Page, PageRequest, TupleFilter
@@ -35,7 +33,7 @@ from ringward.storage.sqlite.connection import FileOwnership, SqliteConnections,
 from ringward.storage.sqlite.entities import SqliteEntityReader
 from ringward.storage.sqlite.feed import SqliteChangeReader, SqliteCommitNotifier
 from ringward.storage.sqlite.lists import SqliteListReader
-from ringward.storage.sqlite.reader import Reader, SqliteStateSource
+from ringward.storage.sqlite.reader import Reader
 from ringward.storage.sqlite.settings import SqliteSettings
 from ringward.storage.sqlite.times import SqliteTimeReader
 from ringward.storage.sqlite.versions import SqliteVersionReader
@@ -72,8 +70,6 @@ class SqliteStorage:
         self._feed = SqliteChangeReader(self._reader, self._timeline)
         self._row_versions = SqliteVersionReader(self._reader, self._timeline, self._feed)
         self._times = SqliteTimeReader(self._reader, self._timeline)
-        self._history = self._row_versions.history
-        self.states = SqliteStateSource(self._reader, self._timeline, self._history)
         self._notifier = SqliteCommitNotifier()
         self._latest_versions: dict[str, str] = {}  # of tenants, for as long as nothing is written
         self._state_of_versions = self._timeline.state
@@ -123,12 +119,6 @@ class SqliteStorage:
         facts = await self._entities.read(tenant, snapshot, reads)
         await self._feed.ensure_kept(tenant, snapshot)
         return facts
-
-    def read_now(self, tenant: str, snapshot: Snapshot, read: EntityRead) -> Facts | None:
-        """See NearReader."""
-        facts = self._entities.read_now(tenant, snapshot, read)
-        # Not before the read: a deletion is announced on another thread, and its rows may be missing already.
-        return None if snapshot.xmax - 1 < self._timeline.deletion else facts
 
     async def list_ids(
         self, tenant: str, snapshot: Snapshot, listings: Sequence[Listing], *, beyond: str, about: int
@@ -303,22 +293,6 @@ class SqliteStorage:
         """See Storage."""
         self._reader.ensure_open()
         return Head(Snapshot.at_commit(self._timeline.head), self._latest_version(tenant))
-
-    async def head_since(self, tenant: str, since: Snapshot | None) -> HeadUpdate:
-        """See HeadSource. Each opening of a store begins a new history, since the file may have been replaced before.
-
-        Reads nothing if the head has not changed.
-        """
-        head = await self.head(tenant)
-        if since == head.snapshot:
-            return HeadUpdate(head, self._history, ())
-        return HeadUpdate(head, self._history, await self._feed.transactions_between(tenant, since, head.snapshot))
-
-    async def transactions_between(
-        self, tenant: str, since: Snapshot, until: Snapshot
-    ) -> Sequence[TransactionChanges] | None:
-        """See TransactionReader."""
-        return await self._feed.transactions_between(tenant, since, until) if until.covers(since) else None
 
     async def collect_garbage(self, window_s: float) -> CollectionReport:
         """See Storage. Cancelled or failed half way it leaves expired rows for the next pass, nothing else."""

@@ -70,12 +70,12 @@ class SqliteVersionReader:
         self._reader = reader
         self._timeline = timeline
         self._feed = feed
-        self.history = os.urandom(8).hex()
+        self._history = os.urandom(8).hex()
 
     async def read_head(self, previous: StoreHead | None, tenants: Mapping[str, Snapshot | None]) -> StoreUpdate:
         """See VersionReader. Reads nothing from the file if nothing was committed and no tenant is asked for."""
         self._reader.ensure_open()
-        if previous and previous.history != self.history:
+        if previous and previous.history != self._history:
             previous, tenants = None, dict.fromkeys(tenants)
         while (update := await self._try_head(previous, tenants)) is None:  # noqa: ASYNC110 - waits for a thread
             await asyncio.sleep(0.001)
@@ -138,7 +138,7 @@ class SqliteVersionReader:
         if previous and previous.position == position:
             head, changed = previous, ()
         else:
-            head = StoreHead(self.history, Snapshot.at_commit(number), Snapshot.at_commit(horizon), position)
+            head = StoreHead(self._history, Snapshot.at_commit(number), Snapshot.at_commit(horizon), position)
             changed = self._changed_tenants(previous, number, schema) if previous else None
         updates = {}
         for tenant, since in tenants.items():

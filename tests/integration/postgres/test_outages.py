@@ -10,7 +10,7 @@ import grpc
 
 from ringward.storage.postgres.settings import PostgresSettings
 from tests.integration.postgres.load import ensure_kept, failure_of, load_on, some_done
-from tests.integration.postgres.serving import is_serving, serving, until_not_serving, until_serving
+from tests.integration.postgres.serving import SCHEMA, is_serving, serving, until_not_serving, until_serving
 from tests.support.postgres import PostgresServer
 
 UNAVAILABLE = grpc.StatusCode.UNAVAILABLE
@@ -47,8 +47,10 @@ async def test_what_a_stopped_and_a_crashed_server_acknowledged_is_kept_and_the_
 # --- read-only ---
 
 
-async def test_while_the_database_is_read_only_checks_go_on_and_writes_are_refused(server: PostgresServer) -> None:
+async def test_read_only_database_answers_only_checks_that_need_no_head(server: PostgresServer) -> None:
+    """Another server may be taking the writes."""
     async with serving(settings_of(server)) as client:
+        version, token = await client.write_schema(SCHEMA), await client.write("doc:0#viewer@user:1")
         async with load_on(client) as account:
             await some_done(account)
             server.execute("ALTER SYSTEM SET default_transaction_read_only = on")
@@ -56,7 +58,8 @@ async def test_while_the_database_is_read_only_checks_go_on_and_writes_are_refus
             await until_not_serving(client)
             assert await failure_of(client.write("doc:1#viewer@user:1")) is UNAVAILABLE
             before = len(account.kept)
-            await ensure_kept(client, account)
+            assert await failure_of(client.can("doc:0#view@user:1")) is UNAVAILABLE
+            assert await client.can("doc:0#view@user:1", snap_token=token, schema_version=version)
             assert len(account.kept) == before
             server.execute("ALTER SYSTEM RESET default_transaction_read_only", database="template1")
             server.execute("SELECT pg_reload_conf()")

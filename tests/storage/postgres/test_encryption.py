@@ -2,21 +2,17 @@
 
 from __future__ import annotations
 
-import asyncio
 import shutil
 import ssl
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
 import trustme
-import uvloop
 
 from ringward.model.errors import StorageFailed
-from ringward.storage.base import StoreState
 from ringward.storage.postgres.settings import PostgresSettings
 from ringward.storage.postgres.store import PostgresStorage
-from tests.support.eventually import eventually
 from tests.support.postgres import PostgresServer, migrate, plain_user, postgres_server
 
 
@@ -53,26 +49,6 @@ async def test_the_connection_is_encrypted_as_the_uri_asks(
     assert rows[0]["ssl"] is True
     await store.ping()
     await store.close()
-
-
-@pytest.mark.parametrize("new_loop", [asyncio.new_event_loop, uvloop.new_event_loop], ids=["asyncio", "uvloop"])
-def test_states_are_found_over_an_encrypted_connection(
-    server: PostgresServer, new_loop: Callable[[], asyncio.AbstractEventLoop]
-) -> None:
-    async def find() -> None:
-        store = await PostgresStorage.open(PostgresSettings(f"{server.uri()}?sslmode=require"))
-
-        async def is_known() -> bool:
-            return store.states.expects_same_state() and store.states.state is not None
-
-        await eventually(is_known)
-        found: asyncio.Future[StoreState | None] = asyncio.get_running_loop().create_future()
-        store.states.find_state(found.set_result)
-        assert await found == store.states.state
-        await store.close()
-
-    with asyncio.Runner(loop_factory=new_loop) as runner:
-        runner.run(find())
 
 
 async def test_a_certificate_of_somebody_else_is_for_the_operator(server: PostgresServer, tmp_path: Path) -> None:

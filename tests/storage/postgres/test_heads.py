@@ -13,7 +13,8 @@ from hypothesis import strategies as st
 from ringward.model.errors import InvalidRequest, StorageFailed, Unavailable
 from ringward.model.snapshot import Snapshot
 from ringward.storage.base import Changeset, Head
-from ringward.storage.postgres.heads import HeadReader, HeadReading
+from ringward.storage.postgres.head_query import _HEAD, _TENANT
+from ringward.storage.postgres.heads import HeadReader
 from ringward.storage.postgres.pools import Pool
 from ringward.storage.postgres.settings import PostgresSettings
 from ringward.storage.postgres.store import PostgresStorage
@@ -25,27 +26,22 @@ class SlowDatabase:
 
     def __init__(self) -> None:
         self.commits = 0
+        self.is_read_only = False
         self.readings: list[tuple[Sequence[str], asyncio.Future[None]]] = []
-        self.looked_from: list[Sequence[str | None]] = []
         self.history: str | None = "one"
         self.newest: int | None = None  # on record; the last commit unless given
 
-    async def fetch(
-        self, statement: str, tenants: Sequence[str], sinces: Sequence[str | None] = ()
-    ) -> list[dict[str, object]]:
+    async def fetch(self, statement: str, tenants: Sequence[str]) -> list[tuple[object, ...]]:
         assert "pg_current_snapshot()" in statement
         seen, end = self.commits, asyncio.get_running_loop().create_future()
         self.readings.append((tenants, end))
         await end
-        self.looked_from.append(sinces)
-        every = {
-            "snapshot": (seen + 1, seen + 1, ()),
-            "history": self.history,
-            "id_offset": 0,
-            "newest": seen if self.newest is None else self.newest,
-            "version": None,
-        }
-        return [{"place": place, **every, "horizon_of_none": None} for place in range(1, len(tenants) + 1)]
+        newest = seen if self.newest is None else self.newest
+        head = (self.history, f"{seen + 1}:{seen + 1}:", "1:1:", "0", None, None, newest, None, _HEAD, 0)
+        return [head, *((None, "0", *[None] * 6, _TENANT, place) for place in range(1, len(tenants) + 1))]
+
+    def mark_read_only(self) -> None:
+        self.is_read_only = True
 
     def end(self, error: Exception | None = None) -> None:
         """End the reading that runs."""
@@ -69,13 +65,13 @@ async def turn(times: int = 5) -> None:
         await asyncio.sleep(0)
 
 
-def asked(heads: HeadReader, tenant: str = "t1", since: Snapshot | None = None) -> asyncio.Task[HeadReading]:
-    return asyncio.create_task(heads.read(tenant, since))
+def asked(heads: HeadReader, tenant: str = "t1") -> asyncio.Task[Head]:
+    return asyncio.create_task(heads.read(tenant))
 
 
-def seen(task: asyncio.Task[HeadReading]) -> int:
+def seen(task: asyncio.Task[Head]) -> int:
     assert task.done()
-    return task.result().update.head.snapshot.xmax - 1
+    return task.result().snapshot.xmax - 1
 
 
 async def test_who_asks_while_a_reading_runs_gets_the_next_one(slow: SlowDatabase, heads: HeadReader) -> None:
@@ -200,7 +196,7 @@ class Play:
     def __init__(self) -> None:
         self.database = SlowDatabase()
         self.heads = HeadReader(cast(Pool, self.database))
-        self.callers: list[tuple[asyncio.Task[HeadReading], int]] = []  # and what was committed when they asked
+        self.callers: list[tuple[asyncio.Task[Head], int]] = []  # and what was committed when they asked
 
     async def ask(self, number: int) -> None:
         self.callers.append((asked(self.heads, str(number)), self.database.commits))
@@ -253,6 +249,7 @@ async def test_a_server_that_has_become_a_standby_gives_no_heads(slow: SlowDatab
     slow.end()
     with pytest.raises(Unavailable, match="standby"):
         await asking
+    assert slow.is_read_only
 
 
 async def test_a_server_that_has_yet_to_give_the_newest_id_stored_gives_no_heads(
@@ -264,42 +261,6 @@ async def test_a_server_that_has_yet_to_give_the_newest_id_stored_gives_no_heads
     slow.end()
     with pytest.raises(StorageFailed, match=r"the next one is 8, and transaction 8 is stored; .*`ringward repair"):
         await asking
-
-
-async def test_one_reading_looks_from_every_snapshot_once(slow: SlowDatabase, heads: HeadReader) -> None:
-    first = asked(heads)
-    await turn()
-    here, there = Snapshot(3, 9, frozenset({4, 3})), Snapshot(5, 5)
-    waiting = [asked(heads, "t1", since) for since in (here, there, here, None, Snapshot(7, 3))]
-    waiting.append(asked(heads, "t2", here))
-    await turn()
-    slow.end()
-    await turn()
-    slow.end()
-    await turn()
-    assert slow.readings[1][0] == ["t1"] * 4 + ["t2"]
-    assert slow.looked_from == [(), ["3:9:3,4", "5:5:", None, None, "3:9:3,4"]]
-    assert not any(task.result().is_whole for task in (first, *waiting))
-
-
-async def test_while_heads_rest_nobody_looks_further(slow: SlowDatabase, heads: HeadReader) -> None:
-    async def read(since: Snapshot | None) -> tuple[bool, bool]:
-        """Whether the reading looked, and whether what it told is whole."""
-        task = asked(heads, "t1", since)
-        await turn()
-        slow.end()
-        await turn()
-        return slow.looked_from[-1] != (), task.result().is_whole
-
-    old, new = Snapshot.at_commit(0), Snapshot.at_commit(1)
-    assert await read(None) == (False, False)
-    assert await read(old) == (True, True)  # nobody knows yet if heads rest
-    assert await read(old) == (False, True)
-    slow.commits = 1
-    assert await read(old) == (False, False)  # it has just begun to move
-    assert await read(new) == (True, True)
-    assert await read(new) == (False, True)
-    assert await read(old) == (True, False)  # who is behind is looked for
 
 
 async def test_a_tenant_that_is_no_text_fails_alone(store: PostgresStorage) -> None:

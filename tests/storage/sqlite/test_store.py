@@ -218,20 +218,3 @@ async def test_a_store_shows_its_state_in_one_line(path: Path) -> None:
     await store.write("t1", [])
     assert repr(store) == f"SqliteStorage({path}, Timeline(horizon=0, head=1))"
     await store.close()
-
-
-async def test_what_is_read_while_its_tenant_is_being_deleted_counts_for_nothing(monkeypatch):
-    """The writer runs on a thread, so a deletion may begin between any two steps of a read."""
-    storage = await SqliteStorage.open(None)
-    snapshot = await storage.write("t1", [Changeset([RelationTuple.parse("doc:1#viewer@user:ann")])])
-    read = EntityRead("doc", "1", SubjectRef("user", "ann"), Wanted(memberships=("viewer",)))
-    assert storage.read_now("t1", snapshot, read).memberships == {"viewer"}
-    read_now = storage._entities.read_now
-
-    def read_during_deletion(*arguments):
-        storage._timeline.announce_deletion(snapshot.xmax)
-        return read_now(*arguments)
-
-    monkeypatch.setattr(storage._entities, "read_now", read_during_deletion)
-    assert storage.read_now("t1", snapshot, read) is None
-    await storage.close()
