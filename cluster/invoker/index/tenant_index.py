@@ -102,7 +102,8 @@ class TenantIndex:
             editor = RecordEditor(before)
             self._expired_rows -= len(editor.expired)
             for row in of_entity:
-                apply_row(editor, entity, row)
+                if row[-2] != row[-1]:  # no snapshot sees a row that one transaction created and expired
+                    apply_row(editor, entity, row)
             record = editor.pack()
             self._expired_rows += len(editor.expired)
             if len(record) > 1 or editor.expired:

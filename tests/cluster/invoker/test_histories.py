@@ -14,6 +14,7 @@ from collections.abc import Iterator, Sequence
 from dataclasses import replace
 from functools import lru_cache, partial
 from itertools import count
+from math import inf
 from operator import attrgetter
 from typing import TypeVar
 
@@ -77,6 +78,7 @@ def runner() -> Iterator[asyncio.Runner]:
 def thresholds_for_small_data() -> Iterator[None]:
     with pytest.MonkeyPatch.context() as patch:
         patch.setattr(placement, "SubjectSpread", partial(SubjectSpread, 100))
+        patch.setattr("ringward.engine.overlay._TURN_S", inf)  # time must not decide the course of a history
         patch.setattr(engine, "MIN_CACHED_COST", 1)
         patch.setattr(indexes, "ROWS_PER_TURN", 3)
         patch.setattr(versioned_records, "MAX_NARROW", 1)
