@@ -2,9 +2,12 @@
 
     gRPC, REST ──▸ gather ──▸ read the head once ──▸ run each call
 
-A batch holds the calls of all tenants and transports that have the same staleness bound. One batch of a bound runs at a
-time, and later calls gather in the next. So the head is always read after the calls of its batch have arrived, and each
-answer shows every write that was acknowledged before its call.
+A batch holds the exact calls of all tenants and transports. While it runs, later calls gather in the next one. So the
+head is always read after the calls of its batch have arrived, and each answer shows every write that was acknowledged
+before its call.
+
+Calls that accept an older head are batched by bound and tenant: a tenant whose known head is recent enough must not
+wait for another tenant's read, which hangs in an outage. The invoker still combines their reads.
 """
 
 from __future__ import annotations
@@ -18,12 +21,17 @@ from typing import Protocol
 
 import structlog
 
-from ringward.model.current_call import CallStaleness, StalenessBound, staleness_bound
+from ringward.model.current_call import EXACT, CallStaleness, StalenessBound, staleness_bound
 from ringward.telemetry.spans import Span, current_span, set_span
 
 log = structlog.get_logger(__name__)
 
 _SLICE_S = 0.001  # of work before other tasks get a turn
+
+_Lane = tuple[StalenessBound, str]
+"""A bound and a tenant, whose batches run one after the other."""
+
+_EXACT_LANE = (EXACT, "")
 
 
 class HeadRefresher(Protocol):
@@ -100,16 +108,17 @@ class CheckBatches:
 
     def __init__(self, heads: HeadRefresher) -> None:
         self._heads = heads
-        self._gathering: dict[StalenessBound, Batch] = {}
-        self._running: dict[StalenessBound, asyncio.Task[None]] = {}
+        self._gathering: dict[_Lane, Batch] = {}
+        self._running: dict[_Lane, asyncio.Task[None]] = {}
 
     def join(self, member: BatchMember, tenant: str, bound: StalenessBound) -> Batch:
-        """Add a member to the next batch of its bound."""
-        batch = self._gathering.get(bound)
+        """Add a member to the next batch of its lane."""
+        lane = _EXACT_LANE if bound == EXACT else (bound, tenant)
+        batch = self._gathering.get(lane)
         if batch is None:
-            batch = self._gathering[bound] = Batch()
-            if bound not in self._running:
-                self._start(bound)
+            batch = self._gathering[lane] = Batch()
+            if lane not in self._running:
+                self._start(lane)
         batch.members[member] = tenant
         if batch.span is None:
             batch.span = current_span()
@@ -124,16 +133,16 @@ class CheckBatches:
         finally:
             batch.discard(member)
 
-    def _start(self, bound: StalenessBound) -> None:
-        self._running[bound] = asyncio.get_running_loop().create_task(self._run(bound), context=Context())
+    def _start(self, lane: _Lane) -> None:
+        self._running[lane] = asyncio.get_running_loop().create_task(self._run(lane), context=Context())
 
-    async def _run(self, bound: StalenessBound) -> None:
+    async def _run(self, lane: _Lane) -> None:
         try:
-            await self._gathering.pop(bound).run(self._heads, bound)
+            await self._gathering.pop(lane).run(self._heads, bound=lane[0])
         finally:
-            del self._running[bound]
-            if bound in self._gathering:
-                self._start(bound)
+            del self._running[lane]
+            if lane in self._gathering:
+                self._start(lane)
 
 
 class _WaitingTask:

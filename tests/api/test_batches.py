@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Sequence
+from collections.abc import Collection, Sequence
 from itertools import count
 from typing import cast
 
@@ -319,3 +319,16 @@ async def test_whatever_comes_together_each_call_ends_once_and_as_it_would_alone
         assert admission.calls.taken == 0
     gone = [code for code in wanted.values() if code in (None, DEADLINE)]  # some were answered before it was noticed
     assert 0 <= onlooker.codes.count("OK") - list(wanted.values()).count(OK) <= len(gone)
+
+
+async def test_a_stale_answer_does_not_wait_for_the_head_of_another_tenant() -> None:
+    class Outage(FakePipeline):
+        async def refresh(self, tenants: Collection[str]) -> None:
+            if "unknown" in tenants:
+                await asyncio.Event().wait()
+
+    stale = (b"ringward-max-staleness", b"5")
+    async with serving(Outage()) as (wire, _, admission):
+        await wire.send(check(1, "new", stale, tenant="unknown"), check(3, "new", stale))
+        assert (await wire.answer(3)).code == OK
+        assert admission.calls.taken == 1
