@@ -11,7 +11,7 @@ from ringward.api.decisions.callers import key_id_of
 from ringward.api.decisions.records import DecisionEncoder, context_text
 from ringward.api.decisions.search import LineFilter, as_decision
 from ringward.cluster.invoker.results import CheckResults
-from ringward.engine.check.walk import Tally
+from ringward.engine.check.reads import Tally
 from ringward.model.attributes import Attribute
 from ringward.model.check import CheckAnswer, CheckRequest, Context, Question, Verdict
 from ringward.model.decision_log import DecisionQuery, second_of_id
