@@ -20,6 +20,12 @@ ALLOWED: Final = 2
 
 Outcome = int  # one of the three; a plain int, since a check compares it several times per node
 
+ANY_ENTITY: EntityKey = ""
+"""Changes with every entity. Decisions that read very many entities depend on this one instead."""
+
+MAX_ENTITIES = 256
+"""A cached decision that depends on more entities depends on all. Each costs 30 ns when it is used after a write."""
+
 Reason = tuple[str, ...]
 """The relationships and attributes that decided a check, in their text forms."""
 

@@ -14,9 +14,9 @@ from dataclasses import dataclass, replace
 from hashlib import blake2b
 from math import inf
 
-from ringward.cluster.invoker.invalidation_log import ANY_ENTITY, InvalidationLog
+from ringward.cluster.invoker.invalidation_log import InvalidationLog
 from ringward.cluster.invoker.snapshot_resolver import ResolvedRequest
-from ringward.engine.decisions import Decision
+from ringward.engine.decisions import ANY_ENTITY, MAX_ENTITIES, Decision
 from ringward.engine.records import EntityKey
 from ringward.model.check import CheckRequest, Question
 from ringward.model.current_call import wants_reasons
@@ -25,11 +25,8 @@ from ringward.model.tuples import EntityRef, SubjectRef
 CacheKey = str
 """Scope, subject, entity, permission and arguments, separated by NUL, which occurs in no name and no id."""
 
-MAX_ENTITIES = 256
-"""An entry that depends on more entities depends on all. Each costs 30 ns when the entry is used after a write."""
-
 _ENTRY_BYTES = 440  # an entry and its decision, its place in a table, and its key and tuple when empty
-_ENTITY_BYTES = 8  # the keys themselves belong to the index
+_ENTITY_BYTES = 8  # the keys themselves mostly belong to the index
 _TEXT_BYTES = 57
 
 
@@ -173,6 +170,9 @@ class AnswerCache:
         if at.tenant is None:
             return
         entry = CacheEntry(key, decision, at.tenant.log, at.step or 0)
+        if at.owns_keys:
+            entities = entry.decision.entities
+            entry.size_bytes += sum(map(len, entities)) + _TEXT_BYTES * len(entities)
         if entry.size_bytes > self.max_bytes:
             return
         if (known := table.get(key)) is not None:

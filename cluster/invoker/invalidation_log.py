@@ -11,11 +11,9 @@ from __future__ import annotations
 from collections import OrderedDict
 from collections.abc import Iterable
 
+from ringward.engine.decisions import ANY_ENTITY
 from ringward.engine.records import EntityKey
 from ringward.storage.versions import Versions
-
-ANY_ENTITY: EntityKey = ""
-"""Changes with every entity. Results that read very many entities depend on this one instead."""
 
 MAX_KEYS = 100_000
 """Changes that a log remembers, at about 200 bytes each; a tuple makes up to four. Older results become invalid."""

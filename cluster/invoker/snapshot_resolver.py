@@ -27,6 +27,7 @@ class ResolvedRequest:
 
     tenant: None if the snapshot may be of another history, so that only the store can answer. step: of the tenant's
     invalidation log, whose data the snapshot shows; None for an older snapshot. scope: of its cache keys, if computed.
+    owns_keys: its decisions may hold entity keys that no index shares, which then count as memory of the cache.
     """
 
     schema_version: str
@@ -35,6 +36,7 @@ class ResolvedRequest:
     tenant: TenantHead | None = None
     step: int | None = None
     scope: str = ""
+    owns_keys: bool = False
 
 
 class SnapshotResolver:
@@ -153,7 +155,8 @@ class SnapshotResolver:
         """A known head that the call accepts; notes its age."""
         reading = self.heads.shown_by_replica(tenant) if reads_store else tenant.reading
         bound, is_lost = staleness_bound(), self.heads.outage.is_lost
-        age_s = min(self.heads.now() - reading.read_at, max(bound) if is_lost else bound.usual_s)
+        tenant.used_at = self.heads.now()
+        age_s = min(tenant.used_at - reading.read_at, max(bound) if is_lost else bound.usual_s)
         if bound.usual_s and age_s <= bound.usual_s:
             self.reused += 1
         else:

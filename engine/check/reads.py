@@ -96,6 +96,12 @@ class FactBatcher:
         """The number of reads in the next batch."""
         return len(self._pending)
 
+    def trim(self, max_entities: int) -> None:
+        """Forget all facts if there are too many, or those of a bulk check would add up. Call it between walks."""
+        if len(self._known) > max_entities:
+            self._known.clear()
+            self._pending.clear()
+
     def want(self, subject: SubjectRef, member: Member, plan: NodePlan) -> KnownFacts:
         """The facts of a member's entity. Those that the member lacks are added to the next batch."""
         entity_type, entity_id, name = member

@@ -18,7 +18,7 @@ from ringward.engine.check.gates import Gate, release, settle_cycles
 from ringward.engine.check.nodes import NODE_TYPES, SubCheck
 from ringward.engine.check.reads import FactBatcher, Member
 from ringward.engine.check.reasons import reason_of
-from ringward.engine.decisions import ALLOWED, DENIED, FAILED, Decision, Outcome
+from ringward.engine.decisions import ALLOWED, ANY_ENTITY, DENIED, FAILED, MAX_ENTITIES, Decision, Outcome
 from ringward.engine.rewrites import RuleLeaf
 from ringward.model.check import Question
 from ringward.model.errors import AuthzError, DepthExhausted, LimitExceeded, NotFound
@@ -37,7 +37,7 @@ NODES_PER_TURN = 100
 """Nodes evaluated over several rounds before other tasks run; a cancelled walk over facts at hand ends there too."""
 
 MOST_NODES = 250_000
-"""Nodes one request may visit, at about 500 bytes each. Beyond that it fails instead of exhausting the memory."""
+"""Nodes one walk may visit, at about 500 bytes each. Beyond that it fails instead of exhausting the memory."""
 
 
 async def walk_question(
@@ -49,6 +49,7 @@ async def walk_question(
     decided: dict[Member, Outcome] | None = None,
 ) -> Decision | AuthzError:
     """The decision of a question, or its error. decided: see ``Walk``. Raises as ``Walk.run``."""
+    facts.trim(MOST_NODES)
     with closing(Walk(facts, question.subject, depth, decided=decided)) as walk:
         result = await walk.decide(question, wants_reason=wants_reason)
     if isinstance(result, AuthzError) and walk.has_exceeded_depth:
@@ -128,9 +129,8 @@ class Walk:
         await self.run([root])
         if root.outcome is None or root.outcome == FAILED:
             return _failure_of(root)
-        entities = {f"{kind}:{entity_id}" for (kind, entity_id, _), node in self._nodes.items() if node.known}
         reason = reason_of(root) if wants_reason else None
-        return Decision(root.outcome, min(self._level, self._depth), tuple(entities), self.count, reason)
+        return Decision(root.outcome, min(self._level, self._depth), self._entities(), self.count, reason)
 
     async def run(self, roots: Sequence[Gate]) -> None:
         """Decide every root. Raises what the reader raises, and LimitExceeded for too many nodes."""
@@ -166,6 +166,16 @@ class Walk:
         release(list(self._nodes.values()))
         for nodes in (self._nodes, self._frontier, self._waiting, self._abandoned):
             nodes.clear()
+
+    def _entities(self) -> tuple[str, ...]:
+        """The entities whose facts were used, as ``Decision`` has them."""
+        entities = set()
+        for (kind, entity_id, _), node in self._nodes.items():
+            if node.known:
+                entities.add(f"{kind}:{entity_id}")
+                if len(entities) > MAX_ENTITIES:
+                    return (ANY_ENTITY,)
+        return tuple(entities)
 
     def _root(self, question: Question) -> SubCheck | None:
         """The node of a question: a member of the entity, or a rule over its attributes. Raises NotFound."""

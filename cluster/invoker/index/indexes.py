@@ -45,6 +45,7 @@ class LoadedTenant:
     loaded_at: float
     horizon: Snapshot | None = None
     backlog: deque[Versions] = field(default_factory=deque)
+    backlog_rows: int = 0
 
 
 class Indexes:
@@ -168,11 +169,17 @@ class Indexes:
             self._apply(tenant, loaded, changes)
             return
         loaded.backlog += _parts(changes)
-        if is_current:
+        loaded.backlog_rows += len(changes.tuples) + len(changes.attributes)
+        if loaded.backlog_rows * _MIN_ROW_BYTES > self.max_bytes:  # writes outrun a slow load
+            self.evictions += 1
+            self._drop(tenant)
+            loaded.backlog.clear()
+        elif is_current:
             self._chores.put_nowait(self._catch_up(tenant, loaded))
 
     def _catch_up(self, tenant: TenantHead, loaded: LoadedTenant) -> Iterator[None]:
-        while loaded.backlog and self._apply(tenant, loaded, loaded.backlog.popleft()):
+        while loaded.backlog and self._apply(tenant, loaded, part := loaded.backlog.popleft()):
+            loaded.backlog_rows -= len(part.tuples) + len(part.attributes)
             yield
 
     def _apply(self, tenant: TenantHead, loaded: LoadedTenant, versions: Versions) -> bool:

@@ -42,6 +42,7 @@ class IndexReader:
             return _not_in_memory
         loaded = self._indexes.find(at.tenant)
         if loaded is None:
+            at.owns_keys = True
             return _not_in_memory if at.step is None else partial(self._indexes.hot.record, at.tenant.log, at.step)
         if at.step == at.tenant.log.step:
             return loaded.index.record
@@ -51,6 +52,7 @@ class IndexReader:
 
     async def read(self, tenant: str, snapshot: Snapshot, reads: Sequence[EntityRead]) -> Sequence[Facts]:
         """See ``GraphReader``."""
+        self._at.owns_keys = True
         found: dict[int, Facts] = {}
         peek = self.records()
         for number, (entity_type, entity_id, subject, wanted) in enumerate(reads):

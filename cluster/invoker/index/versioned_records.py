@@ -101,6 +101,9 @@ class RecordEditor:
             record[_HISTORY] = self.changed
         else:
             record[_HISTORY] = (self.changed, self.dropped, tuple(self.expired), *created)
+            if self.expired:  # the collector itself untracks only one level of nested tuples in each pass
+                untrack(record[_HISTORY][2])
+                untrack(record[_HISTORY])
         untrack(record)
         return record
 
