@@ -65,7 +65,7 @@ async def test_a_version_that_went_is_loaded_anew(storage: CountingStorage) -> N
     one, two = [await storage.write_schema("t1", SCHEMA) for _ in range(2)]
     catalog = SchemaCatalog(storage, entries=1)
     plans = [await catalog.plan("t1", version) for version in (one, two, one)]
-    assert plans[0] is not plans[2]
+    assert plans[0] is plans[1] is plans[2], "equal texts share a plan"
     assert storage.versions_read == [one, two, one]
 
 
@@ -133,7 +133,7 @@ async def test_a_plan_is_kept_though_all_callers_gave_up(storage, monkeypatch):
     compiler.release.set()
 
     async def is_kept():
-        return catalog.has("t1", version)
+        return catalog.peek("t1", version, None) is not None
 
     await eventually(is_kept)
     await catalog.plan("t1", version)

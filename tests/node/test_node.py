@@ -4,7 +4,7 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import AsyncIterator, Sequence
+from collections.abc import AsyncIterator
 from contextlib import AsyncExitStack, asynccontextmanager
 from dataclasses import replace
 from pathlib import Path
@@ -17,12 +17,10 @@ from grpc_health.v1.health_pb2_grpc import HealthStub
 from structlog.testing import capture_logs
 
 from ringward.model.errors import StorageFailed, Unavailable
-from ringward.model.snapshot import Snapshot
 from ringward.node.node import Node, open_node, open_services
 from ringward.node.settings import GarbageCollection, NodeSettings
 from ringward.proto.base.v1 import base_pb2 as base
 from ringward.proto.base.v1 import service_pb2 as pb
-from ringward.storage.reads import EntityRead, Facts
 from ringward.storage.sqlite import SqliteStorage
 from tests.support.client import TENANT, Client, explanation
 
@@ -202,13 +200,14 @@ class SlowStorage(SqliteStorage):
     reading: asyncio.Event
     let_go: asyncio.Event
 
-    def read_now(self, *_: object) -> None:
-        """Nothing is read without waiting."""
+    async def count_versions(self, _tenant, limit):
+        """No tenant fits into the index."""
+        return limit
 
-    async def read(self, tenant: str, snapshot: Snapshot, reads: Sequence[EntityRead]) -> list[Facts]:
+    async def read_versions(self, *arguments):
         self.reading.set()
         await self.let_go.wait()
-        return await super().read(tenant, snapshot, reads)
+        return await super().read_versions(*arguments)
 
 
 @pytest.fixture

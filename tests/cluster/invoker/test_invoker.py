@@ -3,18 +3,19 @@
 from __future__ import annotations
 
 from collections.abc import AsyncIterator
+from unittest.mock import patch
 
 import pytest
 
-from ringward.bench.engine_cost import local_invoker
 from ringward.cluster.invoker.invoker import Invoker
 from ringward.model.check import CheckRequest, Question, Verdict
-from ringward.model.errors import ErrorCode, InvalidRequest, NotFound
+from ringward.model.errors import ErrorCode, InvalidRequest, NotFound, Unavailable
 from ringward.model.lookup import EntitiesRequest
 from ringward.model.snapshot import Snapshot, decode_snap_token, encode_snap_token
 from ringward.model.tuples import EntityRef, RelationTuple, SubjectRef
-from ringward.storage.base import Changeset, HeadUpdate
+from ringward.storage.base import Changeset
 from ringward.storage.sqlite import SqliteStorage
+from tests.cluster.invoker.pipeline import Pipeline
 
 OPEN = "entity user {} entity doc { relation viewer @user  relation owner @user  permission view = viewer or owner }"
 STRICT = "entity user {} entity doc { relation viewer @user  relation owner @user  permission view = owner }"
@@ -26,9 +27,9 @@ class CountingStorage(SqliteStorage):
 
     heads_read: list[str]
 
-    async def head_since(self, tenant: str, since: Snapshot | None) -> HeadUpdate:
-        self.heads_read.append(tenant)
-        return await super().head_since(tenant, since)
+    async def read_head(self, previous, tenants):
+        self.heads_read += tenants
+        return await super().read_head(previous, tenants)
 
 
 @pytest.fixture
@@ -41,7 +42,7 @@ async def storage() -> AsyncIterator[CountingStorage]:
 
 @pytest.fixture
 def invoker(storage: CountingStorage) -> Invoker:
-    return local_invoker(storage)
+    return Pipeline(storage).invoker
 
 
 async def write(storage: CountingStorage, *rows: RelationTuple) -> Snapshot:
@@ -112,14 +113,13 @@ async def test_a_version_given_is_used_however_old_and_its_absence_means_the_lat
     assert await invoker.plan("t1", "") is await invoker.plan("t1", new)
 
 
-@pytest.mark.parametrize(("has_token", "has_version", "heads"), [(0, 0, 1), (0, 1, 1), (1, 0, 1), (1, 1, 0)])
-async def test_the_head_is_read_once_and_not_at_all_where_all_is_given(
-    storage: CountingStorage, invoker: Invoker, has_token: int, has_version: int, heads: int
-) -> None:
+@pytest.mark.parametrize("has_token", [False, True])
+@pytest.mark.parametrize("has_version", [False, True])
+async def test_the_head_is_read_once(storage, invoker, has_token, has_version):
     version = await storage.write_schema("t1", OPEN)
     token = encode_snap_token(await write(storage, ANN_VIEWS))
     assert await may_view(invoker, "ann", snap_token=token * has_token, schema_version=version * has_version) == [True]
-    assert storage.heads_read == ["t1"] * heads
+    assert storage.heads_read == ["t1"]
 
 
 async def test_a_snapshot_alone_is_that_of_the_token_or_head(storage: CountingStorage, invoker: Invoker) -> None:
@@ -176,3 +176,10 @@ async def test_a_schema_version_is_gone_for_tokens_from_after_its_tenant_was_del
     with pytest.raises(NotFound) as refusal:
         await may_view(invoker, "ann", snap_token=token, schema_version=version)
     assert refusal.value.code == ErrorCode.SCHEMA_NOT_FOUND
+
+
+async def test_a_token_and_version_are_answered_without_the_writer(storage, invoker):
+    version = await storage.write_schema("t1", OPEN)
+    token = encode_snap_token(await write(storage, ANN_VIEWS))
+    with patch.object(storage, "read_head", side_effect=Unavailable("no writer")):
+        assert await may_view(invoker, "ann", snap_token=token, schema_version=version) == [True]

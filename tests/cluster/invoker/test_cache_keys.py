@@ -1,4 +1,4 @@
-"""Keys are equal exactly where answers and owners are."""
+"""Keys are equal exactly where answers are."""
 
 from __future__ import annotations
 
@@ -6,22 +6,17 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from ringward.cluster.invoker.cache import (
-    cache_key,
-    entity_of,
-    key_from_wire,
-    key_to_wire,
-    subject_of,
-    tenant_of,
-)
+from ringward.cluster.invoker.cache import question_key, request_of, scope_of
+from ringward.cluster.invoker.snapshot_resolver import ResolvedRequest
 from ringward.model.attributes import Attribute
-from ringward.model.check import NO_CONTEXT, Context, Question
+from ringward.model.check import NO_CONTEXT, CheckRequest, Context, Question
+from ringward.model.snapshot import Snapshot
 from ringward.model.tuples import EntityRef, RelationTuple, SubjectRef
 
 NAMES = st.text(st.characters(exclude_characters="\0"), max_size=3)
 QUESTIONS = st.builds(
     Question,
-    st.builds(EntityRef, NAMES, NAMES),
+    st.builds(EntityRef, st.text("ab_", max_size=3), NAMES),
     NAMES,
     st.builds(SubjectRef, NAMES, NAMES, NAMES),
     st.lists(NAMES, max_size=2).map(tuple),
@@ -30,31 +25,19 @@ ONE, TWO = RelationTuple.parse("doc:1#viewer@user:ann"), RelationTuple.parse("do
 YES, NO = Attribute.parse("doc:1$public|boolean:true"), Attribute.parse("doc:1$public|boolean:false")
 
 
-@given(st.tuples(NAMES, NAMES, QUESTIONS), st.tuples(NAMES, NAMES, QUESTIONS))
-def test_equal_keys_mean_equal_questions(one: tuple[str, str, Question], other: tuple[str, str, Question]) -> None:
-    keys = [cache_key(tenant, version, "", question) for tenant, version, question in (one, other)]
-    assert (keys[0] == keys[1]) == (one == other)
-
-
 @given(NAMES, NAMES, QUESTIONS)
-def test_what_decides_the_owner_can_be_read_from_a_cache_key(tenant: str, version: str, question: Question) -> None:
-    key = cache_key(tenant, version, "a digest", question)
-    assert subject_of(key) == question.subject
-    assert entity_of(key) == question.entity
-    assert tenant_of(key) == tenant
+def test_a_key_determines_its_request(tenant, version, question):
+    head, older = (ResolvedRequest(version, None, Snapshot.at_commit(1), step=step) for step in (0, None))
+    scopes = scope_of(tenant, head, ""), scope_of(tenant, head, "digest"), scope_of(tenant, older, "")
+    requests = [request_of(question_key(scope, question), 5) for scope in scopes]
+    assert requests == [CheckRequest(tenant, (question,), 5, schema_version=version), None, None]
 
 
-@given(NAMES, NAMES, QUESTIONS)
-def test_nodes_exchange_keys_part_by_part(tenant: str, version: str, question: Question) -> None:
-    key = cache_key(tenant, version, "a digest", question)
-    parts = (tenant, version, "a digest", *question.entity, question.permission, *question.subject, *question.arguments)
-    assert tuple(key_to_wire(key)) == parts
-    assert key_from_wire(parts) == key
-
-
-def test_a_key_with_too_few_parts_is_refused() -> None:
-    with pytest.raises(ValueError, match="9 parts, not 3"):
-        key_from_wire(("t1", "v1", ""))
+def test_older_snapshots_have_short_and_distinct_scopes():
+    snapshots = [Snapshot(1, xmax, frozenset(range(1, count))) for xmax in (6_000, 6_001) for count in (0, 9, 5_000)]
+    scopes = {scope_of("t1", ResolvedRequest("v1", None, snapshot), "") for snapshot in snapshots}
+    assert len(scopes) == len(snapshots)
+    assert max(map(len, scopes)) < 50
 
 
 def test_nothing_brought_along_has_no_digest() -> None:

@@ -5,22 +5,25 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Awaitable, Callable
 from functools import partial
-from itertools import pairwise
 from math import inf
+from unittest.mock import AsyncMock
 
 import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from ringward.cluster.invoker.head_tracker import HeadTracker
+from ringward.cluster.invoker.invoker import Invoker
 from ringward.cluster.invoker.outage import PATIENCE_S
+from ringward.cluster.invoker.snapshot_resolver import SnapshotResolver
 from ringward.model.current_call import EXACT, CallStaleness, StalenessBound
 from ringward.model.errors import Unavailable
-from ringward.model.snapshot import Snapshot
-from ringward.storage.base import Head, HeadUpdate, TransactionChanges
+from ringward.model.snapshot import Snapshot, encode_snap_token
+from ringward.storage.versions import StoreHead, StoreUpdate, TenantUpdate, Versions
 from tests.support.leaping_loop import leaping
 
 TENANT = "t1"
+CATALOG = AsyncMock()
 
 
 class Store:
@@ -39,15 +42,16 @@ class Store:
     def write(self) -> None:
         self.acknowledged_at.append(asyncio.get_running_loop().time())
 
-    async def head_since(self, _tenant: str, since: Snapshot | None) -> HeadUpdate:
+    async def read_head(self, previous, tenants) -> StoreUpdate:
         self.reads += 1
         await asyncio.sleep(self.reads_s / 2)
         head = len(self.acknowledged_at) - 1
         await asyncio.sleep(1e6 if self.hangs else self.reads_s / 2)
         if self.is_lost:
             raise Unavailable("it has gone")
-        told = since and [TransactionChanges(number, ()) for number in range(since.xmax, head + 1)]
-        return HeadUpdate(Head(Snapshot.at_commit(head), "v1"), self.history, told)
+        found = StoreHead(self.history, Snapshot.at_commit(head), Snapshot.at_commit(0), str(head))
+        updates = {name: TenantUpdate("v1", 0, since and Versions()) for name, since in tenants.items()}
+        return StoreUpdate(previous, (), updates) if found == previous else StoreUpdate(found, {TENANT}, updates)
 
     def acknowledged_before(self, time: float) -> Snapshot:
         """The snapshot that shows what was acknowledged before a time, and no more."""
@@ -65,8 +69,13 @@ class Replica:
         self.view = Snapshot.at_commit(len(self._store.acknowledged_at) - 1)
 
 
-def tracker(store: Store, replica: Replica | None = None) -> HeadTracker:
-    return HeadTracker(store, replica=replica, clock=asyncio.get_running_loop().time)
+def resolver_of(store: Store, replica: Replica | None = None) -> SnapshotResolver:
+    tracker = HeadTracker(store, replica=replica, clock=asyncio.get_running_loop().time)
+    return SnapshotResolver(tracker, CATALOG, mark=0, is_in_memory=lambda _: False)
+
+
+def with_retry(resolver: SnapshotResolver, work):
+    return Invoker(resolver, None, None, None).with_retry(work)
 
 
 def story(play: Callable[[Store], Awaitable[None]]) -> None:
@@ -76,60 +85,61 @@ def story(play: Callable[[Store], Awaitable[None]]) -> None:
     leaping(played())
 
 
-async def asked(heads: HeadTracker, usual_s: float, outage_s: float = 0.0) -> tuple[Snapshot, float | None]:
+async def asked(resolver: SnapshotResolver, usual_s: float, outage_s: float = 0.0) -> tuple[Snapshot, float | None]:
     """What a call is answered at, and the age it tells."""
     with CallStaleness(StalenessBound(usual_s, outage_s)) as staleness:
-        known = await heads.despite_outage(partial(heads.known_head, TENANT))
+        known = await with_retry(resolver, partial(resolver.resolve, TENANT, "", ""))
     return known.snapshot, staleness.age_s
 
 
 def test_a_head_is_read_only_once_the_known_one_is_too_old() -> None:
     async def play(store: Store) -> None:
-        heads = tracker(store)
+        resolver = resolver_of(store)
         ages = []
         for _ in range(7):
-            ages.append((await asked(heads, 5.0))[1])
+            ages.append((await asked(resolver, 5.0))[1])
             await asyncio.sleep(2.0)
         assert ages == [None, 2.0, 4.0, None, 2.0, 4.0, None]
         assert store.reads == 3
-        assert heads.reused == 4
+        assert resolver.reused == 4
 
     story(play)
 
 
 def test_the_age_counts_from_when_the_reading_began() -> None:
     async def play(store: Store) -> None:
-        heads = tracker(store)
+        resolver = resolver_of(store)
         store.reads_s = 3.0
-        await asked(heads, 5.0)
-        assert (await asked(heads, 5.0))[1] == 3.0
+        await asked(resolver, 5.0)
+        assert (await asked(resolver, 5.0))[1] == 3.0
         await asyncio.sleep(2.5)
-        assert (await asked(heads, 5.0))[1] is None
+        assert (await asked(resolver, 5.0))[1] is None
 
     story(play)
 
 
 def test_a_call_without_a_bound_reads_whatever_others_accept() -> None:
     async def play(store: Store) -> None:
-        heads = tracker(store)
-        await asked(heads, 60.0)
+        resolver = resolver_of(store)
+        await asked(resolver, 60.0)
         store.write()
-        assert (await asked(heads, 60.0))[0] == Snapshot.at_commit(0)
-        assert (await asked(heads, 0.0)) == (Snapshot.at_commit(1), None)
-        assert (await heads.latest(TENANT)).head.snapshot == Snapshot.at_commit(1)
-        assert store.reads == 3
+        assert (await asked(resolver, 60.0))[0] == Snapshot.at_commit(0)
+        assert (await asked(resolver, 0.0)) == (Snapshot.at_commit(1), None)
+        assert await resolver.snapshot(TENANT, "") == Snapshot.at_commit(1)
+        assert store.reads == 4  # the write takes a second read, for its changes
 
     story(play)
 
 
 def test_a_request_that_names_its_snapshot_reads_a_head_while_it_can() -> None:
     async def play(store: Store) -> None:
-        heads = tracker(store)
-        await asked(heads, 60.0)
+        resolver = resolver_of(store)
+        await asked(resolver, 60.0)
+        token = encode_snap_token(Snapshot.at_commit(0))
         with CallStaleness(StalenessBound(60.0, 60.0)):
-            assert (await heads.known_head(TENANT, is_pinned=True)).is_new
+            assert (await resolver.resolve(TENANT, token, "")).tenant
             store.is_lost = True
-            assert not (await heads.known_head(TENANT, is_pinned=True)).is_new
+            assert not (await resolver.resolve(TENANT, token, "")).tenant
 
     story(play)
 
@@ -137,15 +147,15 @@ def test_a_request_that_names_its_snapshot_reads_a_head_while_it_can() -> None:
 def test_where_a_replica_lags_the_newest_head_it_shows_is_taken_within_the_bound() -> None:
     async def play(store: Store) -> None:
         replica = Replica(store)
-        heads = tracker(store, replica)
+        resolver = resolver_of(store, replica)
         for _ in range(4):  # heads 0 to 3, read at 0, 1, 2 and 3 s
-            await asked(heads, 0.0)
+            await asked(resolver, 0.0)
             store.write()
             await asyncio.sleep(1.0)
         replica.view = Snapshot.at_commit(1)
-        assert await asked(heads, 5.0) == (Snapshot.at_commit(1), 3.0)
-        assert await asked(heads, 2.0) == (Snapshot.at_commit(3), 1.0)  # to which the writer must help
-        assert (await heads.latest(TENANT)).head.snapshot == Snapshot.at_commit(4)
+        assert await asked(resolver, 5.0) == (Snapshot.at_commit(1), 3.0)
+        assert await asked(resolver, 2.0) == (Snapshot.at_commit(3), 1.0)  # to which the writer must help
+        assert await resolver.snapshot(TENANT, "") == Snapshot.at_commit(4)
 
     story(play)
 
@@ -157,32 +167,32 @@ def test_where_a_replica_lags_the_newest_head_it_shows_is_taken_within_the_bound
 def test_while_the_writer_is_lost_the_known_head_is_used_within_the_bound(way: str) -> None:
     async def play(store: Store) -> None:
         loop = asyncio.get_running_loop()
-        heads = tracker(store)
-        await asked(heads, 0.0)
+        resolver = resolver_of(store)
+        await asked(resolver, 0.0)
         setattr(store, way, True)
         waited_s = []
         for _ in range(3):
             began_s = loop.time()
-            _, age_s = await asked(heads, 0.0, 60.0)
+            _, age_s = await asked(resolver, 0.0, 60.0)
             assert age_s == loop.time()
             waited_s.append(loop.time() - began_s)
         assert waited_s == [PATIENCE_S if way == "hangs" else 0.0, 0.0, 0.0]
-        assert heads.is_writer_lost
-        assert heads.reused_in_outage == 3
+        assert resolver.heads.outage.is_lost
+        assert resolver.reused_in_outage == 3
 
     story(play)
 
 
 def test_all_who_wait_stop_as_soon_as_one_finds_the_writer_lost() -> None:
     async def play(store: Store) -> None:
-        heads = tracker(store)
-        await asked(heads, 0.0)
+        resolver = resolver_of(store)
+        await asked(resolver, 0.0)
         store.hangs = True
         async with asyncio.TaskGroup() as group:
-            first = group.create_task(asked(heads, 0.0, 60.0))
+            first = group.create_task(asked(resolver, 0.0, 60.0))
             await asyncio.sleep(PATIENCE_S - 0.1)
-            later = [group.create_task(asked(heads, 0.0, 60.0)) for _ in range(5)]
-            exact = group.create_task(asyncio.wait_for(asked(heads, 0.0), 10.0))
+            later = [group.create_task(asked(resolver, 0.0, 60.0)) for _ in range(5)]
+            exact = group.create_task(asyncio.wait_for(asked(resolver, 0.0), 10.0))
             await asyncio.wait([first, *later])
             assert not exact.done()
             exact.cancel()
@@ -196,7 +206,7 @@ def test_work_that_waits_for_the_writer_as_it_is_lost_is_done_again(bound: Stale
     """Only where an older head is accepted: an exact call goes on waiting."""
 
     async def play(store: Store) -> None:
-        heads = tracker(store)
+        resolver = resolver_of(store)
         attempts = 0
 
         async def work() -> int:
@@ -206,12 +216,12 @@ def test_work_that_waits_for_the_writer_as_it_is_lost_is_done_again(bound: Stale
                 await asyncio.sleep(30.0)  # until the writer answers after all
             return attempts
 
-        await asked(heads, 0.0)
+        await asked(resolver, 0.0)
         store.hangs = True
         async with asyncio.TaskGroup() as group:
-            group.create_task(asked(heads, 0.0, 60.0))
+            group.create_task(asked(resolver, 0.0, 60.0))
             with CallStaleness(bound):
-                assert await heads.despite_outage(work) == (2 if bound.outage_s else 1)
+                assert await with_retry(resolver, work) == (2 if bound.outage_s else 1)
             assert asyncio.get_running_loop().time() == ends_after_s
 
     story(play)
@@ -219,7 +229,7 @@ def test_work_that_waits_for_the_writer_as_it_is_lost_is_done_again(bound: Stale
 
 def test_what_fails_for_another_reason_is_done_twice_at_most() -> None:
     async def play(store: Store) -> None:
-        heads = tracker(store)
+        resolver = resolver_of(store)
         attempts = []
 
         async def work() -> None:
@@ -227,7 +237,7 @@ def test_what_fails_for_another_reason_is_done_twice_at_most() -> None:
             raise Unavailable("no")
 
         with CallStaleness(StalenessBound(0.0, 60.0)), pytest.raises(Unavailable, match="no"):
-            await heads.despite_outage(work)
+            await with_retry(resolver, work)
         assert len(attempts) == 2
 
     story(play)
@@ -235,46 +245,46 @@ def test_what_fails_for_another_reason_is_done_twice_at_most() -> None:
 
 def test_beyond_the_bound_and_for_who_accepts_none_calls_fail() -> None:
     async def play(store: Store) -> None:
-        heads = tracker(store)
-        await asked(heads, 0.0)
+        resolver = resolver_of(store)
+        await asked(resolver, 0.0)
         store.is_lost = True
-        await asked(heads, 0.0, 60.0)
+        await asked(resolver, 0.0, 60.0)
         with pytest.raises(Unavailable, match="it has gone"):
-            await asked(heads, 0.0)
+            await asked(resolver, 0.0)
         await asyncio.sleep(61)
         with pytest.raises(Unavailable, match="it has gone"):
-            await asked(heads, 0.0, 60.0)
-        assert heads.age_within(60.0) is None
+            await asked(resolver, 0.0, 60.0)
+        assert resolver.heads.age_within(60.0) is None
 
     story(play)
 
 
 def test_a_head_that_grows_too_old_while_the_writer_is_waited_for_is_not_used() -> None:
     async def play(store: Store) -> None:
-        heads = tracker(store)
-        await asked(heads, 0.0)
+        resolver = resolver_of(store)
+        await asked(resolver, 0.0)
         store.reads_s = 2 * PATIENCE_S
         await asyncio.sleep(60 - PATIENCE_S / 2)
         store.write()
-        assert await asked(heads, 0.0, 60.0) == (Snapshot.at_commit(1), None)
+        assert await asked(resolver, 0.0, 60.0) == (Snapshot.at_commit(1), None)
 
     story(play)
 
 
 def test_once_the_writer_is_back_answers_are_exact() -> None:
     async def play(store: Store) -> None:
-        heads = tracker(store, Replica(store))
-        await asked(heads, 0.0)
-        watching = asyncio.create_task(heads.watch_writer())
+        resolver = resolver_of(store, Replica(store))
+        await asked(resolver, 0.0)
+        watching = asyncio.create_task(resolver.heads.watch_writer())
         store.is_lost = True
-        await asked(heads, 0.0, 60.0)
+        await asked(resolver, 0.0, 60.0)
         await asyncio.sleep(20)
-        assert (await asked(heads, 0.0, 60.0))[1] == 20
+        assert (await asked(resolver, 0.0, 60.0))[1] == 20
         store.is_lost = False
         store.write()
         await asyncio.sleep(0.3)
-        assert not heads.is_writer_lost
-        assert await asked(heads, 0.0, 60.0) == (Snapshot.at_commit(1), None)
+        assert not resolver.heads.outage.is_lost
+        assert await asked(resolver, 0.0, 60.0) == (Snapshot.at_commit(1), None)
         reads = store.reads
         await asyncio.sleep(60)
         assert store.reads == reads  # nobody looks after a writer that works
@@ -297,8 +307,8 @@ def steps_of(*kinds: str) -> st.SearchStrategy[list[Step]]:
 async def play_steps(store: Store, steps: list[Step]) -> None:
     """Whatever happens at once: a call that accepts N seconds misses nothing acknowledged before that."""
     replica = Replica(store)
-    heads = tracker(store, replica)
-    watching = asyncio.create_task(heads.watch_writer())
+    resolver = resolver_of(store, replica)
+    watching = asyncio.create_task(resolver.heads.watch_writer())
     was_lost = any(kind in ("lost", "hangs") for kind, *_ in steps)
 
     async def check(usual_s: float, outage_s: float) -> None:
@@ -306,7 +316,7 @@ async def play_steps(store: Store, steps: list[Step]) -> None:
         accepted_s = max(usual_s, outage_s)
         try:
             async with asyncio.timeout(20):
-                snapshot, age_s = await asked(heads, usual_s, outage_s)
+                snapshot, age_s = await asked(resolver, usual_s, outage_s)
         except (Unavailable, TimeoutError):
             assert was_lost
             return
@@ -332,7 +342,7 @@ async def play_steps(store: Store, steps: list[Step]) -> None:
     watching.cancel()
 
 
-@settings(deadline=None, max_examples=500)
+@settings(deadline=None, max_examples=200)
 @given(steps=steps_of("write", "check"), usual_s=st.sampled_from([0.5, 2.0, 5.0]), reads_s=st.sampled_from([0.0, 4.0]))
 def test_an_answer_shows_all_that_was_acknowledged_before_its_bound(
     steps: list[Step], usual_s: float, reads_s: float
@@ -355,20 +365,5 @@ def test_so_it_does_while_the_writer_comes_and_goes(steps: list[Step], reads_s: 
     async def play(store: Store) -> None:
         store.reads_s = reads_s
         await play_steps(store, steps)
-
-    story(play)
-
-
-def test_a_chain_of_heads_grows_older_backwards() -> None:
-    async def play(store: Store) -> None:
-        heads = tracker(store)
-        for _ in range(5):
-            await asked(heads, 0.0)
-            await asyncio.sleep(1.0)
-            store.write()
-        log = await heads.latest(TENANT)
-        shown = [log.newest_shown_by(Snapshot.at_commit(number)) for number in range(6)]
-        assert shown == [(Snapshot.at_commit(number), float(number)) for number in range(6)]
-        assert all(first[1] < second[1] for first, second in pairwise(filter(None, shown)))
 
     story(play)

@@ -1,0 +1,78 @@
+"""The index takes little memory, knows how much, and stays out of the garbage collector's scans."""
+
+import gc
+import tracemalloc
+from itertools import permutations
+
+import pytest
+
+from ringward.bench.workloads.drive import DriveData
+from ringward.cli.memory import ShortCollections
+from ringward.cluster.invoker.index.tenant_index import TenantIndex
+from ringward.model.attributes import Attribute
+from ringward.storage.versions import Versions
+
+ROWS = 5_000
+
+
+def drive():
+    return Versions(sorted((*row, 1_000 + number // 1_000, 0) for number, row in enumerate(DriveData(ROWS).tuples())))
+
+
+def wide_group():
+    return Versions([("group", "all", "member", "user", f"{number:036}", "", 1_000, 0) for number in range(ROWS)])
+
+
+def attributes():
+    return Versions((), [(*Attribute.parse(f"doc:{n}$tags|string[]:a{n},b{n}"), 1_000, 0) for n in range(ROWS)])
+
+
+def history():
+    return Versions([("doc", str(n // 4), "viewer", "user", str(n), "", n, n % 2 * (n + 1)) for n in range(1, ROWS)])
+
+
+def index_of(versions):
+    index = TenantIndex(ROWS)
+    index.apply(versions)
+    return index
+
+
+@pytest.mark.parametrize("shape", [drive, wide_group, attributes, history])
+def test_the_estimated_size_is_close_to_the_allocated_memory(shape):
+    tracemalloc.start()
+    try:
+        index = index_of(shape())
+        gc.collect()
+        before = tracemalloc.get_traced_memory()[0]
+        list(index.clear())
+        estimate, relationships = index.size_bytes, index.relationships
+        del index
+        gc.collect()
+        freed = before - tracemalloc.get_traced_memory()[0]
+    finally:
+        tracemalloc.stop()
+    assert 0.8 < estimate / freed < 1.25
+    assert shape is not drive or freed / relationships <= 300
+
+
+@pytest.mark.parametrize("shape", [drive, wide_group, attributes, history])
+async def test_the_garbage_collector_does_not_scan_the_index(shape, monkeypatch):
+    monkeypatch.setattr("ringward.cli.memory._YOUNG_OBJECTS", 1_000)
+    versions = shape()
+    async with ShortCollections() as collections:
+        before = gc.get_freeze_count()
+        index = index_of(versions)
+        gc.collect()
+        assert gc.get_freeze_count() - before < ROWS / 10
+        assert collections._survivors < ROWS / 10
+    assert not any(map(gc.is_tracked, (*index._records, *index._holders.values())))
+
+
+@pytest.mark.parametrize("lives", list(permutations([(1, 2), (2, 2), (2, 0)])))
+def test_versions_of_one_row_apply_in_any_order(lives):
+    row, flag = ("doc", "1", "viewer", "user", "ann", ""), Attribute.parse("doc:1$flag|boolean:true")
+    index = TenantIndex(0)
+    for life in ((1, 0), *lives):
+        index.apply(Versions([(*row, *life)], [(*flag, *life)]))
+    record = index.record("doc:1")
+    assert (record.get("viewer@user"), record.get("flag")) == (("user:ann",), flag.value)

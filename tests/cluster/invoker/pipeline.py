@@ -1,0 +1,107 @@
+"""The check pipeline of one node over a store whose reads are recorded."""
+
+import asyncio
+from collections import defaultdict
+from time import monotonic
+
+from ringward.cluster.task_group import kept_running
+from ringward.model.attributes import Attribute
+from ringward.model.check import CheckRequest, Question, Verdict
+from ringward.model.snapshot import encode_snap_token
+from ringward.model.tuples import EntityRef, RelationTuple
+from ringward.node.check_stack import CheckStack
+from ringward.node.settings import NodeSettings
+from ringward.storage.base import Changeset
+
+SCHEMA = """
+entity user {}
+entity group { relation member @user }
+entity doc {
+    relation viewer @user @group#member
+    attribute level integer
+    permission view = viewer
+    permission open = view and cleared(level)
+}
+rule cleared(level integer) { double(level) <= context.data.clearance }
+"""
+GRANT, MEMBERSHIP = "doc:1#viewer@group:g#member", "group:g#member@user:ann"
+
+
+class RecordingStore:
+    """Wraps a store. calls: the names of the methods called. locks: by method; hold one to delay its results."""
+
+    def __init__(self, store):
+        self.mark = store.mark
+        self.calls = []
+        self.locks = defaultdict(asyncio.Lock)
+        self._store = store
+
+    def __getattr__(self, name):
+        method = getattr(self._store, name)
+
+        async def recorded(*arguments, **options):
+            result = await method(*arguments, **options)
+            await self._record(name)
+            return result
+
+        return recorded
+
+    async def scan_versions(self, tenant, snapshot):
+        for page in [page async for page in self._store.scan_versions(tenant, snapshot)]:
+            await self._record("scan_versions")
+            yield page
+
+    async def called(self, name):
+        """Wait until a method has been called."""
+        while name not in self.calls:  # noqa: ASYNC110
+            await asyncio.sleep(0)
+
+    async def _record(self, name):
+        self.calls.append(name)
+        async with self.locks[name]:
+            pass
+
+
+class Pipeline:
+    """Loads tenants only in ``load``. skipped_s: added to its clock."""
+
+    def __init__(self, storage, **settings):
+        self.store = RecordingStore(storage)
+        self.stack = CheckStack.over(self.store, NodeSettings(**settings))
+        self.heads, self.indexes, self.cache = self.stack.heads, self.stack.indexes, self.stack.cache
+        self.skipped_s = 0.0
+        self.heads.now = lambda: monotonic() + self.skipped_s
+        self.invoker = self.stack.invoker()
+
+    @property
+    def evaluations(self):
+        return self.stack.evaluator.rounds.count
+
+    async def load(self, name="t1"):
+        """Use a tenant and finish the background work; returns its index, or None."""
+        tenant = (await self.invoker.resolve(name, "", "")).tenant
+        self.indexes.find(tenant)
+        async with kept_running(self.indexes.run):
+            await self.indexes.settled()
+        return self.indexes.find(tenant)
+
+    async def can(self, *users, **options):
+        results = await self.invoker.check(request(*users, **options))
+        return [answer.verdict() is Verdict.ALLOWED for answer in results.answers]
+
+
+def question(text):
+    row = RelationTuple.parse(text)
+    return Question(EntityRef(*row[:2]), row.relation, row.subject)
+
+
+def request(*users, member="doc:1#view", tenant="t1", depth=20, **options):
+    return CheckRequest(tenant, tuple(question(f"{member}@user:{user}") for user in users), depth, **options)
+
+
+async def write(storage, *rows, deleted=(), tenant="t1"):
+    """Write tuples and attributes given as text; returns the snap token."""
+    tuples = [RelationTuple.parse(row) for row in rows if "$" not in row]
+    attributes = [Attribute.parse(row) for row in rows if "$" in row]
+    changes = Changeset(tuples, attributes, [RelationTuple.parse(row) for row in deleted])
+    return encode_snap_token(await storage.write(tenant, [changes]), storage.mark)
