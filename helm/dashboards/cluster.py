@@ -102,7 +102,7 @@ _DISPATCH = PanelRow(
         Panel(
             "Answered near, of what others own",
             "As high as the same questions come back to the same node; few where callers spread evenly.",
-            "Falls to nothing with a raised rate of writes: near entries end when what they depend on is written.",
+            "Falls when questions repeat less often: more checks then take a hop to their owner.",
             (
                 Query(
                     'sum by (instance) (rate(ringward_checks_routed_total{<nodes>, route="near"}[$__rate_interval]))'
@@ -211,8 +211,8 @@ _COMING = PanelRow(
     "Coming and going",
     (
         Panel(
-            "Answers handed over",
-            "Some thousands when a node joins: it takes over what was known of its keys.",
+            "Questions handed over",
+            "Some thousands when a node joins: it evaluates the hottest questions that it will own.",
             "None at a join: the node starts cold, and its checks are slower for minutes.",
             (
                 Query(

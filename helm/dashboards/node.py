@@ -19,7 +19,7 @@ _MACHINE = PanelRow(
         ),
         Panel(
             "Memory",
-            "Rises with the cache until that is full, then level.",
+            "Rises with the index and the cache until they are full, then level.",
             "Still rising with a full cache: look for streams and requests in progress; near the container's limit the "
             "kernel ends the process.",
             (Query("process_resident_memory_bytes{<nodes>}", "{{instance}}"),),

@@ -29,7 +29,6 @@ _CHECKS = PanelRow(
             "Rises with misses and closed answers: see “The cache” below.",
             (
                 Query(_rate("ringward_check_rounds_count"), "evaluations"),
-                Query(_rate("ringward_checks_ahead_total"), "checks made ahead"),
                 Query(_rate("ringward_flights_total"), "questions on their own"),
                 Query(_rate("ringward_flights_joined_total"), "waited for an equal one"),
             ),
@@ -43,19 +42,19 @@ _CHECKS = PanelRow(
         ),
         Panel(
             "Rounds of an evaluation",
-            "About as deep as the schema: each round waits for the database once.",
-            "Rises after a change of the schema or of how deep groups are nested: checks get slower by as much.",
+            "1 for tenants in the index; for others up to the depth of their data.",
+            "Each further round may wait for the database: see “The tenant index” below.",
             (_mean("ringward_check_rounds"), _percentile("ringward_check_rounds")),
         ),
         Panel(
             "Reads of an evaluation",
-            "A few.",
-            "Rises: permissions got wider. Which ones, the traces tell.",
+            "Near 0.",
+            "Tenants are not in the index, or checks are very large; the traces show which.",
             (_mean("ringward_check_reads"), _percentile("ringward_check_reads")),
         ),
         Panel(
             "Entities read in an evaluation",
-            "A few; tens with deep groups.",
+            "Near 0; tens for tenants that are not in the index.",
             "Hundreds at the 99th percentile: something belongs to very many others; the traces name it.",
             (_mean("ringward_check_entities_read"), _percentile("ringward_check_entities_read")),
         ),
@@ -80,6 +79,50 @@ _CHECKS = PanelRow(
                     "{{instance}}",
                 ),
             ),
+        ),
+    ),
+)
+
+_INDEX = PanelRow(
+    "The tenant index",
+    (
+        Panel(
+            "Memory of the index",
+            "Below 90 % of its limit.",
+            "Further tenants are read from the database: raise service.permission.index.max_size, if the container has "
+            "the memory.",
+            (
+                Query("ringward_index_bytes{<nodes>}", "{{instance}}"),
+                Query("max(ringward_index_limit_bytes{<nodes>})", "limit"),
+            ),
+            Unit.BYTES,
+            width=6,
+        ),
+        Panel(
+            "Tenants in memory",
+            "Mostly complete; loading after a node starts.",
+            "partial: the tenant does not fit, or is placed on other nodes. The log names those that do not fit.",
+            (Query("sum by (state) (ringward_index_tenants{<nodes>})", "{{state}}"),),
+            form=Form.STACK,
+            width=6,
+        ),
+        Panel(
+            "Relationships in memory",
+            "Follows the data of the tenants in use.",
+            "A sudden fall: a tenant was evicted or is being loaded again.",
+            (Query("ringward_index_relationships{<nodes>}", "{{instance}}"),),
+            width=6,
+        ),
+        Panel(
+            "Loads and evictions of tenants",
+            "Loads after a start, a failover or a large import; few evictions.",
+            "Both all the time: raise service.permission.index.max_size, or add nodes.",
+            (
+                Query(_rate("ringward_index_loads_total"), "loads"),
+                Query(_rate("ringward_index_evictions_total"), "evictions"),
+            ),
+            Unit.PER_SECOND,
+            width=6,
         ),
     ),
 )
@@ -114,10 +157,7 @@ _CACHE = PanelRow(
             "What the cache had for sub-checks",
             "Mostly hits where people ask about many documents of a folder.",
             "Questions that have nothing in common are well too; fewer hits with evictions: too small.",
-            (
-                Query(_rate("ringward_sub_check_lookups_total", "result"), "{{result}}"),
-                Query("sum(rate(ringward_sub_checks_joined_total{<nodes>}[$__rate_interval]))", "awaited"),
-            ),
+            (Query(_rate("ringward_sub_check_lookups_total", "result"), "{{result}}"),),
             Unit.PER_SECOND,
         ),
         Panel(
@@ -383,5 +423,5 @@ STORAGE = Dashboard(
     "storage",
     "Ringward: storage",
     "What checks cost, what the cache spares, and how the database bears it.",
-    (_CHECKS, _CACHE, _DATABASE, _REPLICA, _WATCHING, _GARBAGE),
+    (_CHECKS, _INDEX, _CACHE, _DATABASE, _REPLICA, _WATCHING, _GARBAGE),
 )
