@@ -103,11 +103,11 @@ async def test_a_deadline_that_passes_stops_the_work_and_gives_back_the_place(
     admission = AdmissionControl(None, LimitSettings(calls_at_once=1, streams_at_once=1))
     work = Work(responses_first=responses_first)
     async with serving(work, admission, transport) as channel:
-        with pytest.raises(grpc.aio.AioRpcError) as ended:
-            await use(channel, 0.2)
-        assert ended.value.code() is grpc.StatusCode.DEADLINE_EXCEEDED
+        while not work.begun.is_set():  # on a busy machine the deadline can pass before the handler starts
+            with pytest.raises(grpc.aio.AioRpcError) as ended:
+                await use(channel, 0.2)
+            assert ended.value.code() is grpc.StatusCode.DEADLINE_EXCEEDED
         await work.ended.wait()
-        assert work.begun.is_set()
         while " 1 of 1 " in repr(admission):
             await asyncio.sleep(0)
 

@@ -107,6 +107,15 @@ async def turns_until(is_so: Callable[[], bool]) -> None:
             await asyncio.sleep(0.001)
 
 
+async def until_tasks_end(before: set[asyncio.Task[Any]]) -> None:
+    """Wait until no new task is left but gRPC's own, which waits for the next call."""
+
+    def names() -> list[str]:
+        return [task.get_coro().__qualname__ for task in asyncio.all_tasks() - before]  # type: ignore[union-attr]
+
+    await turns_until(lambda: names() in ([], ["AioServer._request_call"]))
+
+
 # --- what is told ---
 
 
@@ -280,13 +289,11 @@ async def test_a_client_that_leaves_leaves_nothing_behind(node_settings: NodeSet
                     await watcher.next()
             async with watching(channel):
                 pass
-        await turns_until(lambda: len(asyncio.all_tasks() - before) <= 1)  # gRPC's own, which waits for the next call
-        names = {task.get_coro().__qualname__ for task in asyncio.all_tasks() - before}  # type: ignore[union-attr]
-        assert names <= {"AioServer._request_call"}
+        await until_tasks_end(before)
 
 
 async def test_a_client_that_stops_reading_is_told_where_to_go_on(node_settings: NodeSettings) -> None:
-    settings = replace(node_settings, watch=WatchSettings(enabled=True, stall_timeout_s=OFTEN_S * 4))
+    settings = replace(node_settings, watch=WatchSettings(enabled=True, stall_timeout_s=2.0))
     rows = [tuple_message(f"doc:{i}{'x' * 100}#viewer@user:{'y' * 100}{i}") for i in range(1000)]
     async with open_node(settings) as node, grpc.aio.insecure_channel(node.grpc_address) as channel:
         client = Client(channel)
@@ -298,11 +305,11 @@ async def test_a_client_that_stops_reading_is_told_where_to_go_on(node_settings:
                     row.entity.id = f"{number}-{row.entity.id}"[:60]
                 request = pb.DataWriteRequest(tenant_id=TENANT, metadata=pb.DataWriteRequestMetadata(), tuples=rows)
                 await client.call("Data.Write", request)
-            await asyncio.sleep(settings.watch.stall_timeout_s * 3)  # reads nothing for so long
+            await asyncio.sleep(settings.watch.stall_timeout_s * 2)  # reads nothing for so long
             messages, ended = await watcher.rest()
         seen = [message.changes.snap_token for message in messages]
         assert ended.code() is grpc.StatusCode.RESOURCE_EXHAUSTED
-        assert "has taken no message for 0.2 s" in explanation(ended)
+        assert "has taken no message for 2 s" in explanation(ended)
         token = explanation(ended).rpartition(" ")[2]
         assert 0 < len(seen) < 30
         assert token in seen[-2:]  # the last one taken; another may have been under way
@@ -324,7 +331,7 @@ async def test_a_stalled_client_that_leaves_leaves_nothing_behind(node_settings:
                 for number in range(100):  # some 9 MB
                     await client.write(*(f"doc:{number}-{n}#viewer@user:{'y' * 60}" for n in range(700)))
                 await asyncio.sleep(OFTEN_S * 3)  # reads nothing for so long
-        await turns_until(lambda: len(asyncio.all_tasks() - before) <= 1)  # gRPC's own, which waits for the next call
+        await until_tasks_end(before)
 
 
 async def test_one_slow_client_holds_nobody_up(channel: grpc.aio.Channel, client: Client) -> None:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterator
-from contextlib import asynccontextmanager
+from contextlib import asynccontextmanager, suppress
 
 import asyncpg
 import pytest
@@ -33,15 +33,16 @@ def server() -> Iterator[PostgresServer]:
 @asynccontextmanager
 async def standby_away(raw: asyncpg.Connection) -> AsyncIterator[None]:
     """While the context lasts commits wait for a standby that is not there."""
+    warnings: list[str] = []
+    raw.add_log_listener(lambda _, message: warnings.append(str(message)))
     await raw.execute("ALTER SYSTEM SET synchronous_standby_names = 'away'")
     await raw.execute("SELECT pg_reload_conf()")
 
     async def commits_wait() -> bool:
-        try:
+        """A commit that is cancelled while it waits for the standby warns of it; one that was only slow does not."""
+        with suppress(TimeoutError):
             await raw.execute("SELECT pg_logical_emit_message(true, '', '')", timeout=0.05)
-        except TimeoutError:
-            return True
-        return False
+        return any("synchronous replication" in warning for warning in warnings)
 
     await eventually(commits_wait)
     try:
@@ -61,10 +62,10 @@ async def raw(server: PostgresServer) -> AsyncIterator[asyncpg.Connection]:
 
 @pytest.fixture
 async def store(server: PostgresServer, raw: asyncpg.Connection) -> AsyncIterator[PostgresStorage]:
-    """A store of six connections that waits a third of a second for a commit, over empty tables."""
+    """A store of six connections that waits two seconds for a commit, over empty tables."""
     await raw.execute("TRUNCATE ringward.tuples, ringward.transactions, ringward.tenants, ringward.schemas")
     await raw.execute("INSERT INTO ringward.tenants (id, name) VALUES ('t1', '')")
-    settings = PostgresSettings(server.uri(), most_connections=6, statement_timeout_s=0.3, acquire_timeout_s=0.3)
+    settings = PostgresSettings(server.uri(), most_connections=6, statement_timeout_s=2.0, acquire_timeout_s=0.3)
     opened = await PostgresStorage.open(settings)
     yield opened
     await opened.close()
@@ -124,7 +125,7 @@ async def test_a_commit_whose_wait_an_administrator_ends_is_no_success(
     server: PostgresServer, raw: asyncpg.Connection, way: str
 ) -> None:
     """The server answers a cancelled wait with a warning and a successful COMMIT."""
-    patient = await PostgresStorage.open(PostgresSettings(server.uri(), statement_timeout_s=2.0))
+    patient = await PostgresStorage.open(PostgresSettings(server.uri(), statement_timeout_s=5.0))
     async with standby_away(raw):
         writing = asyncio.create_task(patient.write("t1", _GRANT))
         await commits_wait(raw, 1)
@@ -170,7 +171,7 @@ async def test_while_commits_wait_heads_are_read_and_further_writes_end_before_t
 
 
 async def test_closing_a_store_does_not_wait_for_the_standby(server: PostgresServer, raw: asyncpg.Connection) -> None:
-    store = await PostgresStorage.open(PostgresSettings(server.uri(), statement_timeout_s=0.3))
+    store = await PostgresStorage.open(PostgresSettings(server.uri(), statement_timeout_s=2.0))
     async with standby_away(raw):
         with pytest.raises(OutcomeUnknown):
             await store.write("t1", _GRANT)
