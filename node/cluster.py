@@ -7,17 +7,19 @@ import socket
 from collections.abc import AsyncIterator, Callable, Sequence
 from contextlib import aclosing, asynccontextmanager
 from dataclasses import replace
+from functools import partial
 from typing import TYPE_CHECKING
 
 import structlog
 
 from ringward.api.addresses import wanted_address
+from ringward.api.batches import CheckBatches
 from ringward.api.health import NodeStatus
 from ringward.api.tls import ListenerTls
 from ringward.cluster.hashring.ring import Ring
-from ringward.cluster.invoker.results import NoAnswer, OwnChecker, PeerChecker
+from ringward.cluster.invoker.results import NoAnswer, PeerChecker
 from ringward.cluster.invoker.routed_checker import RoutedChecker
-from ringward.cluster.invoker.traced import TracedOwnChecker, TracedPeerChecker
+from ringward.cluster.invoker.traced import TracedPeerChecker, answer_span
 from ringward.cluster.invoker.warm_up import WarmUp
 from ringward.cluster.member import Member
 from ringward.cluster.membership.base import Membership, PeerTls, membership_of
@@ -25,6 +27,7 @@ from ringward.cluster.membership.member_tracker import MemberTracker
 from ringward.cluster.peers.admin import NodeCounts
 from ringward.cluster.peers.client import PeerClient
 from ringward.cluster.peers.handshake import ClusterKey, Handshake
+from ringward.cluster.peers.incoming import OwnPipeline
 from ringward.cluster.peers.node_info import PROTOCOLS, NodeInfo, NodeState
 from ringward.cluster.peers.peers import Peers
 from ringward.cluster.peers.service import PeerService
@@ -49,7 +52,7 @@ _OUTSIDE = (
     ("192.0.2.1", socket.AF_INET),
     ("2001:db8::1", socket.AF_INET6),
 )  # for documentation
-_MOST_TAKEN_OVER = 20_000  # answers, of all owners together; some 20 MB, and a second or two
+_MOST_TAKEN_OVER = 20_000  # hot questions, of all owners together
 
 
 class Cluster:
@@ -88,11 +91,17 @@ class Cluster:
             on_leave=self.member_tracker.member_left,
             on_suspect=self.member_tracker.suspect,
         )
-        own: OwnChecker = answering.invoker()
-        owners: PeerChecker = self.peers
-        if tracer is not None:
-            own, owners = TracedOwnChecker(own, tracer, me.address), TracedPeerChecker(owners)
-        self.checks = RoutedChecker(answering.local, owners, self.member_tracker, me.address, answering.heads.now)
+        owners: PeerChecker = self.peers if tracer is None else TracedPeerChecker(self.peers)
+        self.checks = RoutedChecker(answering.local, owners, self.member_tracker, me.address, answering.heads)
+        answering.indexes.is_placed_here = partial(self.checks.placement.is_placed_here, me=me.address)
+        local = answering.invoker()
+        own = OwnPipeline(
+            join=CheckBatches(local).join,
+            submit=local.submit,
+            is_at_head=answering.heads.is_at_head,
+            count_received=self.checks.placement.count_received,
+            resume=None if tracer is None else partial(answer_span, tracer, me.address),
+        )
         overseeing = NodeClusterAdmin(
             card=self._shown_card,
             counts=self.counts,
@@ -114,7 +123,7 @@ class Cluster:
             hot_entries=self._give,
             admin=overseeing,
         )
-        self.warm_up = WarmUp(answering.cache, answering.invoker())
+        self.warm_up = WarmUp(answering.cache, local)
         self._transport = transport
         self._listener = transport.listener(self._service.methods())
 
@@ -169,7 +178,7 @@ class Cluster:
         log.info("joined the cluster", address=self.address, members=len(self.member_tracker.members))
 
     async def _take_over(self) -> None:
-        """Take the hottest answers to what will be ours from its owners, as far as there is time and room."""
+        """Fetch and evaluate the hottest questions that this node will own, within the time for warming up."""
         others = [member.address for member in self.member_tracker.ring.members if member.address != self.address]
         if not others:
             return
@@ -185,6 +194,8 @@ class Cluster:
         try:
             async with aclosing(self._peer_client.fetch_hot_entries(address, self._card.member, most)) as parts:
                 async for part in parts:
+                    for request in part:
+                        self.checks.placement.count_received(request.tenant)
                     await self.warm_up.take_over(part)
                     taken += len(part)
         except (NoAnswer, AuthzError) as error:

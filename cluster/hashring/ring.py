@@ -52,6 +52,8 @@ class Ring:
     _owners: Sequence[str] = field(compare=False)  # of the arcs
     _strips: array[int] = field(compare=False)  # the first arc that ends in each strip or later, and one more
     _fair_shares: Mapping[str, float] = field(compare=False)  # of each address
+    _zones: Mapping[str, str] = field(compare=False)  # of each address
+    _zone_shares: Mapping[str, float] = field(compare=False)
 
     @classmethod
     def of(cls, members: Iterable[Member], known: Ring | None = None) -> Ring:
@@ -70,7 +72,11 @@ class Ring:
         ends, owners = arcs(ordered, points)
         whole = sum(member.weight for member in ordered)
         fair_shares = {member.address: member.weight / whole for member in ordered}
-        return cls(ordered, points, ends, owners, _index(ends), fair_shares)
+        zones = {member.address: member.zone for member in ordered}
+        zone_shares = dict.fromkeys(zones.values(), 0.0)
+        for address, zone in zones.items():
+            zone_shares[zone] += fair_shares[address]
+        return cls(ordered, points, ends, owners, _index(ends), fair_shares, zones, zone_shares)
 
     def __len__(self) -> int:
         return len(self.members)
@@ -87,6 +93,14 @@ class Ring:
     def fair_share(self, address: str) -> float:
         """The part of all keys, 0 to 1, that a member should own by its weight."""
         return self._fair_shares[address]
+
+    def zone(self, address: str) -> str:
+        """The zone of a member."""
+        return self._zones[address]
+
+    def zone_share(self, zone: str) -> float:
+        """The sum of the fair shares of a zone's members."""
+        return self._zone_shares[zone]
 
     def shares(self) -> Mapping[str, float]:
         """The part of the space, 0 to 1, that each member owns exactly. Goes through all arcs."""

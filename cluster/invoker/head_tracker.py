@@ -34,6 +34,7 @@ MAX_TENANTS = 50_000
 _MAX_PAST_READINGS = 10_000  # for a replica that lags
 _PROBE_PAUSE_S = 0.25  # between two attempts to reach a lost writer
 _PROBE_TIMEOUT_S = 1.0
+_OWN_READ_S = 1.0  # a node that only peers ask still reads so often: outages and eviction go by its own reads
 
 # Time spent suspended counts: a machine that wakes up must not take the heads it knows for new.
 _clock = partial(time.clock_gettime, time.CLOCK_BOOTTIME) if hasattr(time, "CLOCK_BOOTTIME") else time.monotonic
@@ -112,6 +113,19 @@ class HeadTracker:
     def known(self, name: str) -> TenantHead | None:
         """The tenant, however old its head is."""
         return self._tenants.get(name)
+
+    def is_at_head(self, name: str, history: str, position: str) -> bool:
+        """Whether a tenant is known at a head that another node has read, and this one has read recently."""
+        tenant = self._tenants.get(name)
+        if tenant is None or self.now() - tenant.reading.read_at > _OWN_READ_S:
+            return False
+        head = tenant.reading.head
+        return head.position == position and head.history == history
+
+    def written_at(self, name: str) -> float:
+        """A time at or after the commit of the last write to a tenant that this node acknowledged."""
+        tenant = self._tenants.get(name)
+        return self._written_at if tenant is None else tenant.written_at
 
     def accepted(self, name: str, arrived: float) -> TenantHead | None:
         """The tenant, if its head was read after a call arrived or is within the call's staleness bound."""

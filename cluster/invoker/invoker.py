@@ -76,7 +76,7 @@ class Invoker:
     async def refresh(self, tenants: Collection[str]) -> None:
         """Read the head once for all calls that have arrived, unless the staleness bound accepts known ones."""
         if wanted := [tenant for tenant in tenants if self._heads.accepted(tenant, inf) is None]:
-            await self._heads.read_unless_lost(wanted)
+            await (self._router.read_head(wanted) if self._router else self._heads.read_unless_lost(wanted))
 
     def submit(self, request: CheckRequest, arrived: float) -> CheckResults | Coroutine[Any, Any, CheckResults]:
         """One answer per question, in order, all at one snapshot; or a coroutine for that, if it has to wait.
@@ -105,8 +105,13 @@ class Invoker:
         async def attempt(wanted: CheckRequest) -> CheckResults:
             if begun:
                 return await begun.pop()()
+            checker = self._checker
+            if self._router is not None and self._router.lacks_head:
+                if (results := await self._router.forward_without_head(wanted)) is not None:
+                    return results
+                checker = self._local
             at = await self._resolver.resolve(wanted.tenant, wanted.snap_token, wanted.schema_version)
-            return await completed(self._checker.check(wanted, at))
+            return await completed(checker.check(wanted, at))
 
         return await self.with_retry(partial(self.at_least_as_new, request, attempt))
 
@@ -181,6 +186,7 @@ class Invoker:
         names = (*definition.permissions, *(definition.relations if request.with_relations else ()))
         questions = tuple(Question(request.entity, name, request.subject) for name in names)
         together = CheckRequest(request.tenant, questions, request.depth + 1, context=request.context)
+        self._count_unrouted(request.tenant)
         return together, await completed(self._local.check(together, resolved))
 
     async def expand(self, request: ExpandRequest) -> Expansion:
@@ -210,7 +216,12 @@ class Invoker:
 
     def memory(self, resolved: ResolvedRequest, request: R) -> RequestMemory:
         """The facts and cached sub-checks for evaluating a request on this node."""
+        self._count_unrouted(request.tenant)
         return self._evaluator.memory(resolved, scope_of(request.tenant, resolved, request.context.digest))
+
+    def _count_unrouted(self, tenant: str) -> None:
+        if self._router is not None:
+            self._router.placement.count_unrouted(tenant)
 
     def _lookup(self, resolved: ResolvedRequest, ids: AsyncGenerator[str]) -> Lookup:
         return Lookup(encode_snap_token(resolved.snapshot, self._mark), resolved.schema_version, ids)

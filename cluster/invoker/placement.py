@@ -1,19 +1,32 @@
-"""Decides which node owns a question.
+"""Decides which nodes hold a tenant in memory, and which of them owns a question.
 
-The subject decides, so that a question and all its sub-checks have one owner. If a subject is asked about so often that
-its questions are divided (``subject_spread.py``), the entity decides which part a question belongs to, so that equal
-questions still meet. Each part has a place of its own on the ring; the first one keeps that of the subject. Twice as
-many parts leave half of the questions where they are, and a change of members moves no more than for other keys.
+A tenant has three *slots*, each a key on the ring, and the hash of a question's subject selects one. So a question and
+its sub-checks have one owner, and a tenant is on at most three nodes, however many the cluster has.
+
+Two bounds keep load even (``subject_spread.py``). A tenant with a large share of the requests gets 6, 12 or more slots,
+and finally none: its subjects are then keys on the ring themselves, as are all in a ring of up to three members. The
+questions about a busy subject are divided into parts by entity, and each part is placed like a subject. Doubling slots
+or parts leaves half of the questions where they are.
 """
 
 from __future__ import annotations
 
+from collections.abc import Sequence
+from functools import lru_cache, partial
+from itertools import count
 from typing import Protocol
 
 from ringward.cluster.hashring.ring import Ring, position_of
-from ringward.cluster.invoker.subject_spread import SubjectSpread
+from ringward.cluster.invoker.recent_counts import RecentCounts
+from ringward.cluster.invoker.subject_spread import EVERYWHERE, SubjectSpread
 from ringward.model.check import Question
 from ringward.model.tuples import EntityRef, SubjectRef
+
+SLOTS = 3
+"""The slots of a tenant with few requests. More balance load better, fewer take less memory."""
+
+_MAX_ZONE_SHARE = 0.65  # a larger zone may hold all slots of a tenant, or the others would be overloaded
+_MAX_CACHED_TENANTS = 50_000
 
 
 def routing_key(tenant: str, subject: SubjectRef) -> bytes:
@@ -34,30 +47,72 @@ class Placement:
 
     def __init__(self, rings: RingSource, spread: SubjectSpread | None = None) -> None:
         self._rings = rings
-        self._spread = SubjectSpread() if spread is None else spread
+        self._subjects = SubjectSpread() if spread is None else spread
+        self._tenants = SubjectSpread()
+        self._received = RecentCounts[str]()
+        self._cache_for(rings.ring)
 
     def place(self, tenant: str, question: Question) -> str:
         """Count a caller's question, and return the address of its owner."""
         ring = self._rings.ring
+        slots = self._slots(ring, tenant, self._tenants.count(tenant, SLOTS / len(ring.members)))
         subject = routing_key(tenant, question.subject)
-        owner = ring.owner(subject)
-        parts = self._spread.count(subject, ring.fair_share(owner))
-        return owner if parts == 1 else _owner_of_part(ring, subject, _part_of(question.entity, parts))
+        owner = _owner_of(subject, ring, slots)
+        parts = self._subjects.count(subject, ring.fair_share(owner))
+        return owner if parts == 1 else _owner_of(_part_key(subject, question.entity, parts), ring, slots)
 
     def owner(self, tenant: str, question: Question, ring: Ring) -> str:
         """The address of the member of a ring that owns a question."""
-        return self._owner(routing_key(tenant, question.subject), question.entity, ring)
+        slots = self._slots(ring, tenant, self._tenants.parts(tenant, SLOTS / len(ring)))
+        subject = routing_key(tenant, question.subject)
+        parts = self._subjects.parts(subject, ring.fair_share(_owner_of(subject, ring, slots)))
+        return _owner_of(_part_key(subject, question.entity, parts), ring, slots)
 
-    def _owner(self, subject: bytes, entity: EntityRef, ring: Ring) -> str:
-        return _owner_of_part(ring, subject, _part_of(entity, self._parts(subject, ring)))
+    def count_unrouted(self, tenant: str) -> None:
+        """Count a request that is answered where it arrives, such as a lookup, towards its tenant's share."""
+        self._tenants.count(tenant, SLOTS / len(self._rings.ring))
 
-    def _parts(self, subject: bytes, ring: Ring) -> int:
-        return self._spread.parts(subject, ring.fair_share(ring.owner(subject)))
+    def count_received(self, tenant: str) -> None:
+        """Count a question that a peer has placed on this node. The peer may see other shares, or another ring."""
+        self._received.count(tenant)
+
+    def is_placed_here(self, tenant: str, *, me: str) -> bool:
+        """Whether this node owns questions of a tenant, by its own counts or by what peers have recently sent."""
+        ring = self._rings.ring
+        slots = self._slots(ring, tenant, self._tenants.parts(tenant, SLOTS / len(ring)))
+        return not slots or me in slots or self._received.recent(tenant) > 0
+
+    def _slots(self, ring: Ring, tenant: str, parts: int) -> Sequence[str]:
+        """The owners of a tenant's slots; empty if it is on all members."""
+        if parts == EVERYWHERE or len(ring.members) <= SLOTS:
+            return ()
+        if ring is not self._cached_ring:
+            if ring is not self._rings.ring:
+                return _slot_owners(ring, tenant, parts)
+            self._cache_for(ring)
+        return self._cached_slots(tenant, parts)
+
+    def _cache_for(self, ring: Ring) -> None:
+        self._cached_ring = ring
+        self._cached_slots = lru_cache(_MAX_CACHED_TENANTS)(partial(_slot_owners, ring))
 
 
-def _part_of(entity: EntityRef, parts: int) -> int:
-    return position_of("\0".join(entity).encode(errors="surrogatepass")) % parts if parts > 1 else 0
+def _slot_owners(ring: Ring, tenant: str, parts: int) -> Sequence[str]:
+    """The owner of each slot. If the first three are in one zone, the third takes the next key in another zone."""
+    name = tenant.encode(errors="surrogatepass")
+    owners = [ring.owner(b"%b\0%d" % (name, slot)) for slot in range(SLOTS * parts)]
+    zone, *others = {ring.zone(owner) for owner in owners[:SLOTS]}
+    if not others and ring.zone_share(zone) <= _MAX_ZONE_SHARE:
+        candidates = (ring.owner(b"%b\0-%d" % (name, attempt)) for attempt in count())
+        owners[SLOTS - 1] = next(owner for owner in candidates if ring.zone(owner) != zone)
+    return owners
 
 
-def _owner_of_part(ring: Ring, subject: bytes, part: int) -> str:
-    return ring.owner(b"%b\0%d" % (subject, part) if part else subject)
+def _owner_of(key: bytes, ring: Ring, slots: Sequence[str]) -> str:
+    return slots[position_of(key) % len(slots)] if slots else ring.owner(key)
+
+
+def _part_key(subject: bytes, entity: EntityRef, parts: int) -> bytes:
+    """The key of the part that has a subject's questions about an entity; the first part keeps the subject's key."""
+    part = position_of("\0".join(entity).encode(errors="surrogatepass")) % parts
+    return b"%b\0%d" % (subject, part) if part else subject

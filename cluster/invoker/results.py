@@ -1,4 +1,4 @@
-"""The results of checks, the port between the stages of the pipeline, and the ports between nodes."""
+"""The results of checks, the port between the stages of the pipeline, and the port to other nodes."""
 
 from __future__ import annotations
 
@@ -11,6 +11,7 @@ from ringward.engine.decisions import Decision, Reason
 from ringward.model.check import CheckAnswer, CheckRequest
 from ringward.model.errors import AuthzError, InvalidRequest, NotFound
 from ringward.model.snapshot import Snapshot
+from ringward.storage.versions import StoreHead
 
 
 class CheckResults(NamedTuple):
@@ -50,13 +51,6 @@ async def completed(results: CheckResults | Pending) -> CheckResults:
     return results if isinstance(results, CheckResults) else await results()
 
 
-class OwnChecker(Protocol):
-    """What a node answers itself, from its cache or by evaluation. It never passes a request on."""
-
-    async def check(self, request: CheckRequest) -> CheckResults:
-        """Answer at the request's token and version, else at head and the latest. Raises AuthzError for the whole."""
-
-
 class NoAnswer(Exception):
     """A peer gave no answer: it is gone, refuses this node, is overloaded or too slow."""
 
@@ -68,9 +62,12 @@ OF_THE_REQUEST = (InvalidRequest, NotFound)
 class PeerChecker(Protocol):
     """The other nodes, each of which answers checks about the subjects it owns."""
 
-    async def ask(self, address: str, request: CheckRequest, *, timeout_s: float) -> CheckResults:
+    def ask(
+        self, address: str, request: CheckRequest, *, timeout_s: float, head: StoreHead | None = None
+    ) -> Awaitable[CheckResults]:
         """Have a peer answer. Raises NoAnswer, and the AuthzError the peer raised if that is about the request.
 
         Such are InvalidRequest, NotFound and SnapshotExpired. NoAnswer stands for all errors that concern the peer
         alone, and for no answer within ``timeout_s``. Cancelling tells the peer to stop.
+        head: one that was read after the client's call arrived, which may spare the peer its own read.
         """

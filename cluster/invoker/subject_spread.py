@@ -8,9 +8,13 @@ A node only counts the requests of its own callers. That is enough to bound the 
 sends more than a certain part of its requests to the owner of one part, neither do all nodes together, however unevenly
 callers are connected. Nodes that see different shares may divide a subject differently. They then ask different owners
 about some of its questions, which costs cache hits and nothing else.
+
+``placement.py`` divides busy tenants by the same rule, with a second instance.
 """
 
 from __future__ import annotations
+
+from collections.abc import Hashable
 
 from ringward.cluster.invoker.recent_counts import WINDOW, RecentCounts
 
@@ -31,14 +35,14 @@ class SubjectSpread:
     def __init__(self, window: int = WINDOW, largest_part: float = LARGEST_PART) -> None:
         self._window = window
         self._largest_part = largest_part
-        self._counts = RecentCounts[bytes](window)
-        self._parts: dict[bytes, int] = {}  # of the subjects that are divided
+        self._counts = RecentCounts[Hashable](window)
+        self._parts: dict[Hashable, int] = {}  # of the subjects that are divided
 
     def __len__(self) -> int:
         """How many subjects are divided."""
         return len(self._parts)
 
-    def count(self, subject: bytes, fair_share: float) -> int:
+    def count(self, subject: Hashable, fair_share: float) -> int:
         """Count a request about a subject, and return into how many parts its questions are divided from now on.
 
         fair_share: the part of all requests, 0 to 1, that the subject's first owner should get.
@@ -48,15 +52,15 @@ class SubjectSpread:
         parts = _parts_of(share, self._largest_part * fair_share, before)
         if parts != before:
             self._divide(subject, parts)
-        return self.parts(subject, fair_share)
+        return 1 if parts == 1 else self.parts(subject, fair_share)
 
-    def parts(self, subject: bytes, fair_share: float) -> int:
+    def parts(self, subject: Hashable, fair_share: float) -> int:
         """Into how many parts the questions about a subject are divided now: a power of two."""
         parts = self._parts.get(subject, 1)
         is_for_most_nodes = parts > 1 and 2 * parts * fair_share > 1
         return EVERYWHERE if is_for_most_nodes else parts
 
-    def _divide(self, subject: bytes, parts: int) -> None:
+    def _divide(self, subject: Hashable, parts: int) -> None:
         """Remember the parts, and forget subjects that nobody asks about any more."""
         self._parts[subject] = parts
         self._parts = {one: many for one, many in self._parts.items() if many > 1 and self._counts.recent(one)}

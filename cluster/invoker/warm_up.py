@@ -27,9 +27,12 @@ class WarmUp:
         self._invoker = invoker
 
     async def hottest(self, is_wanted: Callable[[CheckRequest], bool], most: int) -> Sequence[CheckRequest]:
-        """The wanted questions with the most cache hits, one in each request."""
+        """The wanted questions with the most cache hits, one in each request; of equals, the most recently used.
+
+        Replayed responses are no hits. But only a hit is replayed, so they still rank above questions asked once.
+        """
         found: list[tuple[int, CheckRequest]] = []
-        for number, key in enumerate(list(self._cache.answers)):
+        for number, key in enumerate(list(reversed(self._cache.answers))):
             entry = self._cache.answers.get(key)
             if entry and (request := request_of(key, entry.decision.levels)) and is_wanted(request):
                 found.append((entry.hits, request))

@@ -59,7 +59,7 @@ class PeerClient:
             return await _only_message(call, address)
 
     async def fetch_hot_entries(self, address: str, me: Member, most: int) -> AsyncGenerator[Sequence[CheckRequest]]:
-        """The most used cached answers of a peer that this node will own, in parts. Close the iterator."""
+        """The hottest questions of a peer that this node will own, in parts. Close the iterator."""
         wanted = pb.WarmRequest(address=me.address, zone=me.zone, weight=me.weight, most=most)
         async with self._call(address, WARM, wanted.SerializeToString()) as (call, _):
             while (raw := await call.next()) is not None:

@@ -33,6 +33,7 @@ from ringward.model.check import CheckRequest
 from ringward.model.current_call import EXACT, current_call, note_staleness, staleness_bound, wants_reasons
 from ringward.model.errors import AuthzError, LimitExceeded
 from ringward.proto.dispatch.v1 import dispatch_pb2 as pb
+from ringward.storage.versions import StoreHead
 from ringward.telemetry.histogram import Histogram
 from ringward.telemetry.spans import current_span
 
@@ -110,11 +111,11 @@ class Peer:
             given_up=self._given_up,
         )
 
-    async def ask(self, request: CheckRequest, *, timeout_s: float) -> CheckResults:
+    async def ask(self, request: CheckRequest, *, timeout_s: float, head: StoreHead | None = None) -> CheckResults:
         """See ``PeerChecker.ask``."""
         stream = self._admitted()
         try:
-            pending = stream.ask(_message_of(request), timeout_s)
+            pending = stream.ask(_message_of(request, head), timeout_s)
         except (NoAnswer, ValueError) as error:
             self._breaker.left()
             raise NoAnswer(f"{self._address} is not asked this: {error}") from error
@@ -301,9 +302,11 @@ async def _end_once_settled(stream: PeerStream, attempt: asyncio.Task[None]) -> 
     attempt.cancel()
 
 
-def _message_of(request: CheckRequest) -> pb.Ask:
+def _message_of(request: CheckRequest, head: StoreHead | None) -> pb.Ask:
     """The message of a request, with the ids for the peer's logs and traces, and how old the answer may be."""
     message = ask_to_proto(request)
+    if head is not None:
+        message.head_history, message.head_position = head.history, head.position
     if (call := current_call()) is not None:
         message.request_id = call.request_id
     if (span := current_span()) is not None:
@@ -330,5 +333,7 @@ def _failure(results: CheckResults | AuthzError) -> AuthzError | None:
     """The first error that is the peer's, not the request's; None if there is none."""
     if isinstance(results, AuthzError):
         return results
-    failures = (answer.outcome for answer in results.answers if isinstance(answer.outcome, AuthzError))
-    return next((failure for failure in failures if not isinstance(failure, OF_THE_REQUEST)), None)
+    for answer in results.answers:
+        if isinstance(answer.outcome, AuthzError) and not isinstance(answer.outcome, OF_THE_REQUEST):
+            return answer.outcome
+    return None

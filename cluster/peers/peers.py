@@ -15,6 +15,7 @@ from ringward.cluster.peers.peer import Peer, PeerState
 from ringward.cluster.peers.settings import PeerSettings
 from ringward.cluster.task_group import task_group
 from ringward.model.check import CheckRequest
+from ringward.storage.versions import StoreHead
 from ringward.telemetry.histogram import Histogram
 
 
@@ -56,9 +57,11 @@ class Peers:
                 self._group = None
                 self.keep_only(())
 
-    async def ask(self, address: str, request: CheckRequest, *, timeout_s: float) -> CheckResults:
+    async def ask(
+        self, address: str, request: CheckRequest, *, timeout_s: float, head: StoreHead | None = None
+    ) -> CheckResults:
         """See ``PeerChecker``."""
-        return await self._peer(address).ask(request, timeout_s=timeout_s)
+        return await self._peer(address).ask(request, timeout_s=timeout_s, head=head)
 
     async def fetch_node_info(self, address: str) -> NodeInfo:
         """See ``PeerClient``."""

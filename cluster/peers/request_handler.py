@@ -1,9 +1,8 @@
 """Answers the checks that a peer sends on one stream. This node answers them itself, and never asks another node.
 
-Checks that arrive in one frame share a read of the newest snapshot, and those that are cached are answered together.
-Each other check is a task. A frame takes along all answers that are ready when it is written. The peer writes only so
-many frames that are not acknowledged; so frames are acknowledged within ``WORD_WITHIN_S``, even if no answer is ready.
-While a peer does not read its answers, no more of its checks are read.
+Each check enters the pipeline through ``incoming.py``. A frame carries all answers that are ready when it is written.
+The peer writes a limited number of unacknowledged frames, so frames are acknowledged within ``WORD_WITHIN_S``, even if
+no answer is ready. While a peer does not read its answers, no more of its checks are read.
 """
 
 from __future__ import annotations
@@ -12,26 +11,24 @@ import asyncio
 from collections import deque
 from collections.abc import Callable
 from functools import partial
+from time import perf_counter
 from typing import NamedTuple
 
-import structlog
-
-from ringward.cluster.invoker.results import CheckResults, OwnChecker
+from ringward.cluster.invoker.results import CheckResults
+from ringward.cluster.peers.incoming import IncomingCheck, OwnPipeline
 from ringward.cluster.peers.settings import WORD_WITHIN_S, PeerSettings
 from ringward.cluster.peers.wire_answers import answer_to_proto
-from ringward.cluster.peers.wire_requests import request_from_proto
-from ringward.model.current_call import CallStaleness, CurrentCall, StalenessBound, set_call, set_wants_reasons
 from ringward.model.errors import AuthzError, LimitExceeded, Unavailable
 from ringward.proto.dispatch.v1 import dispatch_pb2 as pb
 from ringward.transport.calls import BidiStream
 
-log = structlog.get_logger(__name__)
+_SLICE_S = 0.001  # of work on one frame; its other checks then join a batch, which gives other tasks a turn
 
 
 class _Running(NamedTuple):
-    """A check without an answer. task: None while it waits for a snapshot together with others."""
+    """A check that waits for the head or for I/O."""
 
-    task: asyncio.Task[None] | None
+    check: IncomingCheck
     timer: asyncio.TimerHandle
 
 
@@ -48,7 +45,7 @@ class PeerRequestHandler:
 
     def __init__(
         self,
-        own: OwnChecker,
+        own: OwnPipeline,
         frames: BidiStream,
         settings: PeerSettings,
         on_leave: Callable[[], None],
@@ -79,15 +76,12 @@ class PeerRequestHandler:
         """Answer until the peer ends the stream, or until this node has left. Raises DecodeError."""
         try:
             async with asyncio.TaskGroup() as group:
-                receiving = group.create_task(self._frames.run(partial(self._receive, group), self._has_room_again))
-                receiving.add_done_callback(lambda _: self._is_over.set())
+                receiving = group.create_task(self._receive_all(group))
                 try:
                     await self._is_over.wait()
                 finally:
-                    self._is_over.set()  # if it is cancelled here, the group takes no more tasks
+                    self._close()
                 receiving.cancel()
-                for ask_id in tuple(self._running):
-                    self._drop(ask_id)
         except ExceptionGroup as broken:
             raise broken.exceptions[0] from None
 
@@ -101,6 +95,18 @@ class PeerRequestHandler:
         self._is_leaving = True
         self.announce_leave()
 
+    async def _receive_all(self, group: asyncio.TaskGroup) -> None:
+        try:
+            await self._frames.run(partial(self._receive, group), self._has_room_again)
+        finally:
+            self._close()
+
+    def _close(self) -> None:
+        """Cancel all checks, before the task group stops accepting their tasks."""
+        self._is_over.set()
+        for ask_id in tuple(self._running):
+            self._drop(ask_id)
+
     def _receive(self, group: asyncio.TaskGroup, raw: bytes) -> None:
         if self._is_over.is_set():
             return
@@ -108,53 +114,39 @@ class PeerRequestHandler:
         self._frames_taken += 1
         for ask_id in frame.cancellations:
             self._drop(ask_id)
+        until_s, may_run = perf_counter() + _SLICE_S, True
         for ask in frame.asks:
-            self._start(ask, group)
+            self._start(ask, group, may_run=may_run)
+            may_run = perf_counter() < until_s
         if frame.farewell:
             self._on_leave()
         if self._acknowledgement_timer is None:
             self._acknowledgement_timer = self._loop.call_later(WORD_WITHIN_S, self._acknowledge)
 
-    def _start(self, ask: pb.Ask, group: asyncio.TaskGroup) -> None:
+    def _start(self, ask: pb.Ask, group: asyncio.TaskGroup, *, may_run: bool) -> None:
         if self._is_leaving:
             self._put(ask.id, Unavailable("this node is leaving the cluster"))
         elif len(self._running) + len(self._ready) >= self._settings.most_asks:
             self._put(ask.id, LimitExceeded(f"{self._settings.most_asks} asks are in flight already"))
         else:
-            timer = self._loop.call_later(ask.timeout_ms / 1000, self._drop, ask.id)
-            self._running[ask.id] = _Running(group.create_task(self._answer(ask)), timer)
+            check = IncomingCheck(ask, self._own, group, self._end)
+            check.begin(may_run=may_run)
+            if check.is_open:
+                timer = self._loop.call_later(ask.timeout_ms / 1000, self._drop, ask.id)
+                self._running[ask.id] = _Running(check, timer)
 
     def _drop(self, ask_id: int) -> None:
         """Cancel a check that the peer has given up, or whose time is over."""
         if (running := self._running.pop(ask_id, None)) is not None:  # else it was answered meanwhile
             running.timer.cancel()
-            if running.task is not None:
-                running.task.cancel()
+            running.check.cancel()
             self._write_soon()
 
-    async def _answer(self, ask: pb.Ask) -> None:
-        _use_callers_ids(ask)
-        set_wants_reasons(ask.wants_reason)
-        outcome: CheckResults | AuthzError
-        staleness = CallStaleness(_accepted_by(ask))
-        try:
-            request = request_from_proto(ask)
-            with staleness:
-                outcome = await self._own.check(request)
-        except AuthzError as error:
-            outcome = error
-        except Exception as error:  # the edge: a peer must not see a traceback either
-            log.exception("an ask failed", exc_info=error)
-            outcome = Unavailable("internal error")
-        self._end(ask, outcome, staleness.age_s)
-
-    def _end(self, ask: pb.Ask, outcome: CheckResults | AuthzError, age_s: float | None) -> None:
-        if (running := self._running.pop(ask.id, None)) is not None:
+    def _end(self, ask_id: int, outcome: CheckResults | AuthzError, age_s: float | None) -> None:
+        if (running := self._running.pop(ask_id, None)) is not None:
             running.timer.cancel()
-            self.answered += 1
-            if not ask.wants_reason and isinstance(outcome, CheckResults):
-                outcome = outcome._replace(reasons=())
-            self._put(ask.id, outcome, age_s)
+        self.answered += 1
+        self._put(ask_id, outcome, age_s)
 
     def _put(self, ask_id: int, outcome: CheckResults | AuthzError, age_s: float | None = None) -> None:
         """Add an answer to the next frame."""
@@ -216,13 +208,3 @@ class PeerRequestHandler:
                 break
             frame.answers.append(self._ready.popleft().message)
         return frame
-
-
-def _accepted_by(ask: pb.Ask) -> StalenessBound:
-    """How old an answer may be."""
-    return StalenessBound(ask.max_staleness_s, ask.max_outage_staleness_s)
-
-
-def _use_callers_ids(ask: pb.Ask) -> None:
-    """Use the ids of the calling node in our logs and traces. The task has a context of its own."""
-    set_call(CurrentCall.from_peer(ask.request_id, ask.traceparent, ask.tracestate))

@@ -14,10 +14,10 @@ from cachetools import TTLCache
 from google.protobuf.message import DecodeError
 from grpc import StatusCode
 
-from ringward.cluster.invoker.results import OwnChecker
 from ringward.cluster.member import Member
 from ringward.cluster.peers.admin import ClusterAdmin, admin_methods
 from ringward.cluster.peers.handshake import Handshake, HandshakeResult, UsedProofs, WrongKey
+from ringward.cluster.peers.incoming import OwnPipeline
 from ringward.cluster.peers.node_info import (
     CARD,
     CONVERSE,
@@ -41,10 +41,10 @@ from ringward.transport.health import CHECK_HEALTH, WATCH_HEALTH, HealthService
 log = structlog.get_logger(__name__)
 
 HotEntries = Callable[[Member, int], Awaitable[Sequence[CheckRequest]]]
-"""The most used cached answers, at most so many, that a node which joins will own."""
+"""Returns the hottest questions that a joining node will own, up to a limit."""
 
 _BY_OWN_ADDRESS = frozenset({CONVERSE, WARM})  # by the other methods nodes and people learn the address
-_ANSWERS_PER_MESSAGE = 100  # to a node that joins; some 100 kB
+_QUESTIONS_PER_MESSAGE = 100  # to a node that joins; some 10 kB
 _REMEMBERED_S = 60.0
 _MOST_REFUSED = 64  # callers with ever new addresses fill no log
 _MAX_WATCHERS = 10_000
@@ -64,7 +64,7 @@ class PeerService:
 
     def __init__(
         self,
-        own: OwnChecker,
+        own: OwnPipeline,
         handshake: Handshake,
         settings: PeerSettings,
         *,
@@ -144,8 +144,8 @@ class PeerService:
         request = pb.WarmRequest.FromString(call.take_message() or b"")
         joining = Member(request.address, request.zone, request.weight)
         entries = await self._hot_entries(joining, request.most)
-        for start in range(0, len(entries), _ANSWERS_PER_MESSAGE):
-            part = map(hot_question_to_proto, entries[start : start + _ANSWERS_PER_MESSAGE])
+        for start in range(0, len(entries), _QUESTIONS_PER_MESSAGE):
+            part = map(hot_question_to_proto, entries[start : start + _QUESTIONS_PER_MESSAGE])
             await call.send(pb.WarmAnswers(answers=part).SerializeToString())
         log.info("gave answers to a node that joins", peer=joining.address, answers=len(entries))
 

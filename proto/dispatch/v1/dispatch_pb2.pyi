@@ -22,7 +22,7 @@ class Frame(_message.Message):
     def __init__(self, asks: _Optional[_Iterable[_Union[Ask, _Mapping[str, object]]]] = ..., cancellations: _Optional[_Iterable[int]] = ..., answers: _Optional[_Iterable[_Union[Answer, _Mapping[str, object]]]] = ..., taken: _Optional[int] = ..., farewell: _Optional[bool] = ...) -> None: ...
 
 class Ask(_message.Message):
-    __slots__ = ("id", "request", "timeout_ms", "wants_evidence", "request_id", "traceparent", "tracestate", "max_staleness_s", "max_outage_staleness_s", "wants_reason")
+    __slots__ = ("id", "request", "timeout_ms", "wants_evidence", "request_id", "traceparent", "tracestate", "max_staleness_s", "max_outage_staleness_s", "wants_reason", "head_history", "head_position")
     ID_FIELD_NUMBER: _ClassVar[int]
     REQUEST_FIELD_NUMBER: _ClassVar[int]
     TIMEOUT_MS_FIELD_NUMBER: _ClassVar[int]
@@ -33,6 +33,8 @@ class Ask(_message.Message):
     MAX_STALENESS_S_FIELD_NUMBER: _ClassVar[int]
     MAX_OUTAGE_STALENESS_S_FIELD_NUMBER: _ClassVar[int]
     WANTS_REASON_FIELD_NUMBER: _ClassVar[int]
+    HEAD_HISTORY_FIELD_NUMBER: _ClassVar[int]
+    HEAD_POSITION_FIELD_NUMBER: _ClassVar[int]
     id: int
     request: bytes
     timeout_ms: int
@@ -43,7 +45,9 @@ class Ask(_message.Message):
     max_staleness_s: float
     max_outage_staleness_s: float
     wants_reason: bool
-    def __init__(self, id: _Optional[int] = ..., request: _Optional[bytes] = ..., timeout_ms: _Optional[int] = ..., wants_evidence: _Optional[bool] = ..., request_id: _Optional[str] = ..., traceparent: _Optional[str] = ..., tracestate: _Optional[str] = ..., max_staleness_s: _Optional[float] = ..., max_outage_staleness_s: _Optional[float] = ..., wants_reason: _Optional[bool] = ...) -> None: ...
+    head_history: str
+    head_position: str
+    def __init__(self, id: _Optional[int] = ..., request: _Optional[bytes] = ..., timeout_ms: _Optional[int] = ..., wants_evidence: _Optional[bool] = ..., request_id: _Optional[str] = ..., traceparent: _Optional[str] = ..., tracestate: _Optional[str] = ..., max_staleness_s: _Optional[float] = ..., max_outage_staleness_s: _Optional[float] = ..., wants_reason: _Optional[bool] = ..., head_history: _Optional[str] = ..., head_position: _Optional[str] = ...) -> None: ...
 
 class Request(_message.Message):
     __slots__ = ("tenant", "schema_version", "snap_token", "questions", "depth", "context")

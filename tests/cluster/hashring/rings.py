@@ -42,7 +42,7 @@ def fleet(many: int, pattern: str = "10.0.{0}.{1}:5000", weights: Iterable[int] 
 def ring_on(points: dict[Member, list[int]]) -> Ring:
     """A ring whose members stand at chosen points."""
     known = {member.address: sorted(some) for member, some in points.items()}
-    stand_in = Ring((), known, array("Q"), (), array("Q"), {})
+    stand_in = Ring((), known, array("Q"), (), array("Q"), {}, {}, {})
     return Ring.of(points, known=stand_in)
 
 

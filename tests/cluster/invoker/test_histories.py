@@ -46,6 +46,7 @@ from ringward.node.check_stack import CheckStack
 from ringward.node.settings import NodeSettings
 from ringward.schema.compiled import CompiledSchema
 from ringward.schema.compiler import compile_schema
+from ringward.storage.versions import StoreHead
 from tests.support.cases import IDS, TYPES, Case, cases
 from tests.support.concurrent_store import ConcurrentStore, Item
 from tests.support.memory_reader import MemoryReader
@@ -109,7 +110,7 @@ class Node:
         stack.catalog._by_text.update({text: _plan(text) for text in history.schemas})  # no threads, for the same
         self.me = address
         self.ring = _ring_of(frozenset({address}))
-        router = RoutedChecker(stack.local, history, self, address, stack.heads.now)
+        router = RoutedChecker(stack.local, history, self, address, stack.heads)
         if chance.random() < 0.3:
             router.placement = PlacementByQuestion(self)
         self.local, self.routed = stack.invoker(), stack.invoker(router)
@@ -153,13 +154,18 @@ class History:
 
     # --- PeerChecker: what nodes do when a question is somebody else's ---
 
-    async def ask(self, address: str, request: CheckRequest, *, timeout_s: float) -> CheckResults:
+    async def ask(
+        self, address: str, request: CheckRequest, *, timeout_s: float, head: StoreHead | None = None
+    ) -> CheckResults:
         assert timeout_s > 0
         await self._pause()
         if self.chance.random() < 0.1:
             raise NoAnswer("gone")
         node = next(node for node in self.nodes if node.me == address)
-        answered = await node.local.check(request)
+        known = node.stack.heads.known(request.tenant)
+        is_at_head = known is not None and known.reading.head == head  # at any age: this clock only counts
+        results = node.local.submit(request, -inf if is_at_head else node.local.now())
+        answered = results if isinstance(results, CheckResults) else await results
         await self._pause()
         if self.chance.random() < 0.05:
             raise NoAnswer("gone meanwhile")

@@ -9,23 +9,25 @@ from math import inf
 import pytest
 
 from ringward.cluster.hashring.ring import Ring
-from ringward.cluster.invoker.cache import cache_key
-from ringward.cluster.invoker.placement import Placement
+from ringward.cluster.invoker.placement import Placement, routing_key
 from ringward.cluster.invoker.subject_spread import SubjectSpread
 from ringward.cluster.member import Member
 from ringward.model.check import Question
 from ringward.model.tuples import EntityRef, SubjectRef
 
 DOCUMENTS = [f"d{number}" for number in range(2_000)]
+TENANTS = [f"tenant-{number}" for number in range(5_000)]
 NEWCOMER = "newcomer:5000"
 
 
 class Node:
-    """A node's view of the ring."""
+    """A node's view of the ring, in a cluster whose only tenant is t1."""
 
     def __init__(self, members: Iterable[Member]) -> None:
         self.ring = Ring.of(members)
         self.placement = Placement(self)
+        for _ in range(20_000):
+            self.placement.count_unrouted("t1")
 
     def places(self, user: str, documents: Iterable[str] = DOCUMENTS) -> list[str]:
         """Who is asked about documents."""
@@ -112,27 +114,71 @@ def test_a_light_node_bears_less_of_a_subject_before_it_is_spread() -> None:
     assert Counter(node.places(light))["light:5000"] < 0.2 * len(DOCUMENTS)
 
 
-def test_a_newcomer_needs_the_answers_it_will_own() -> None:
-    node, giver = Node(members(3)), "node-0:5000"
-    after = Ring.of([*members(3), Member(NEWCOMER)])
-    is_needed = node.placement.needed_by(NEWCOMER, giver=giver, before=node.ring, after=after)
-    for user in (f"u{number}" for number in range(100)):
-        will_own = node.placement.owner("t1", question(user, "d1"), after) == NEWCOMER
-        assert {is_needed(cache_key("t1", "v1", "", question(user, document))) for document in DOCUMENTS[:5]} == {
-            will_own
-        }
+def nodes_of(node: Node, tenant: str) -> set[str]:
+    return {node.placement.owner(tenant, question(f"u{number}", "d1"), node.ring) for number in range(100)}
 
 
-def test_of_a_busy_subject_it_also_needs_the_sub_checks_of_others() -> None:
-    node, giver = Node(members(3)), "node-0:5000"
-    node.meets("robot", one_in=2)
-    after = Ring.of([*members(3), Member(NEWCOMER)])
-    is_needed = node.placement.needed_by(NEWCOMER, giver=giver, before=node.ring, after=after)
-    for document in DOCUMENTS[:200]:
-        asked = question("robot", document)
-        is_sub_check = node.owner("robot", document) != giver  # else nobody would have asked the giver
-        will_own = node.placement.owner("t1", asked, after) == NEWCOMER
-        assert is_needed(cache_key("t1", "v1", "", asked)) == (will_own or is_sub_check)
+def test_a_small_tenant_is_held_by_its_three_owners_only() -> None:
+    node = Node(members(20))
+    sizes: Counter[int] = Counter()
+    for tenant in TENANTS[:50]:
+        holders = {one.address for one in members(20) if node.placement.is_placed_here(tenant, me=one.address)}
+        assert holders == nodes_of(node, tenant)
+        sizes[len(holders)] += 1
+    assert max(sizes) == sizes.most_common()[0][0] == 3
+
+
+@pytest.mark.parametrize("zones", ["aabb", "aaabb", "abcabcabc"])
+def test_a_tenant_is_in_several_zones(zones: str) -> None:
+    node = Node(Member(f"node-{number}:5000", zone) for number, zone in enumerate(zones))
+    assert all(len(set(map(node.ring.zone, nodes_of(node, tenant)))) > 1 for tenant in TENANTS[:60])
+
+
+@pytest.mark.parametrize("zones", ["aaaaaa", "abcabc", "aaaaab"])
+def test_small_tenants_load_nodes_by_weight(zones: str) -> None:
+    node = Node(Member(f"node-{number}:5000", zone, 1 + number % 2) for number, zone in enumerate(zones))
+    asked = Counter(node.placement.place(tenant, question("ann", "d1")) for tenant in TENANTS)
+    for member in node.ring.members:
+        assert asked[member.address] / len(TENANTS) == pytest.approx(node.ring.fair_share(member.address), rel=0.15)
+
+
+def test_a_newcomer_moves_no_small_tenant_between_others() -> None:
+    node, asked = Node(members(9)), question("ann", "d1")
+    after = Ring.of([*members(9), Member(NEWCOMER)])
+    before = [node.placement.place(tenant, asked) for tenant in TENANTS]
+    predicted = [node.placement.owner(tenant, asked, after) for tenant in TENANTS]
+    node.ring = after
+    assert [node.placement.place(tenant, asked) for tenant in TENANTS] == predicted
+    assert {new for old, new in zip(before, predicted, strict=True) if old != new} == {NEWCOMER}
+
+
+def test_a_tenant_spreads_with_its_share_of_requests() -> None:
+    node = Node(members(30))
+    holders = [nodes_of(node, "t2")]
+    for requests in (400, 2_000):
+        for number in range(requests):
+            node.placement.place("t2", question(f"other {number}", "d1"))
+        holders.append({one.address for one in members(30) if node.placement.is_placed_here("t2", me=one.address)})
+    assert holders[0] < holders[1]
+    assert len(holders[1]) <= 6
+    assert len(holders[2]) == 30
+
+
+@pytest.mark.parametrize(("many", "tenant"), [(3, "small"), (10, "t1")])
+def test_a_tenant_on_all_nodes_has_the_owners_of_earlier_releases(many: int, tenant: str) -> None:
+    node = Node(members(many))
+    for asked in (question(f"u{number}", "d1") for number in range(100)):
+        assert node.placement.place(tenant, asked) == node.ring.owner(routing_key(tenant, asked.subject))
+
+
+def test_a_tenant_is_placed_here_while_peers_send_it() -> None:
+    node = Node(members(10))
+    me = min({one.address for one in members(10)} - nodes_of(node, "t2"))
+    node.placement.count_received("t2")
+    assert node.placement.is_placed_here("t2", me=me)
+    for _ in range(40_000):
+        node.placement.count_received("t1")
+    assert not node.placement.is_placed_here("t2", me=me)
 
 
 def test_without_a_bound_a_subject_is_never_spread() -> None:

@@ -2,71 +2,98 @@
 
 from __future__ import annotations
 
+import asyncio
 from collections.abc import AsyncIterator
+from typing import Any, cast
 
 import pytest
 
+from ringward.api.batches import CheckBatches
 from ringward.cluster.hashring.ring import Ring
 from ringward.cluster.invoker import routed_checker
-from ringward.cluster.invoker.cache import AnswerCache
-from ringward.cluster.invoker.head_tracker import HeadTracker
-from ringward.cluster.invoker.invalidation_log import InvalidationLog
-from ringward.cluster.invoker.local_checker import LocalChecker
 from ringward.cluster.invoker.placement import routing_key
-from ringward.cluster.invoker.results import CheckResults, NoAnswer
+from ringward.cluster.invoker.results import OF_THE_REQUEST, CheckResults, NoAnswer
 from ringward.cluster.invoker.routed_checker import RoutedChecker
-from ringward.cluster.invoker.snapshot_resolver import SnapshotResolver
+from ringward.cluster.invoker.warm_up import WarmUp
 from ringward.cluster.member import Member
-from ringward.engine.plan import SchemaCatalog
-from ringward.model.check import CheckRequest, Question, Verdict
-from ringward.model.current_call import time_limited
-from ringward.model.errors import NotFound, Unavailable
+from ringward.cluster.peers.incoming import IncomingCheck, OwnPipeline
+from ringward.cluster.peers.peer import _message_of
+from ringward.model.check import CheckRequest, PermissionsRequest, Question, Verdict
+from ringward.model.current_call import CallStaleness, StalenessBound, is_token_replaced, note_staleness, time_limited
+from ringward.model.errors import AuthzError, NotFound, Unavailable
+from ringward.model.snapshot import encode_snap_token
 from ringward.model.tuples import EntityRef, RelationTuple, SubjectRef
-from ringward.storage.base import Changeset
+from ringward.node.check_stack import CheckStack
+from ringward.node.settings import NodeSettings
+from ringward.storage.base import Changeset, Storage
 from ringward.storage.sqlite import SqliteStorage
+from ringward.storage.versions import StoreHead, StoreUpdate
 
 SCHEMA = "entity user {} entity doc { relation viewer @user  permission view = viewer }"
 ME, PEER = "me:5000", "peer:5000"
 
 
-class Local(LocalChecker):
-    """Counts what it is asked."""
+class Heads:
+    """One node's connection to the store. trouble: "refuses" or "hangs", for head reads."""
 
-    asked = 0
+    def __init__(self, storage: SqliteStorage) -> None:
+        self.reads = 0
+        self.trouble = ""
+        self._storage = storage
 
-    async def answer(self, request: CheckRequest, *, wants_validity: bool = False) -> CheckResults:
-        self.asked += 1
-        return await super().answer(request, wants_validity=wants_validity)
+    def __getattr__(self, name: str) -> Any:
+        return getattr(self._storage, name)
+
+    async def read_head(self, *arguments: Any) -> StoreUpdate:
+        self.reads += 1
+        if self.trouble == "hangs":
+            await asyncio.Event().wait()
+        if self.trouble:
+            raise Unavailable("connection refused")
+        return await self._storage.read_head(*arguments)
 
 
 class Node:
-    """A node whose owners are another one, over the same store; ``fails`` is what asking it raises."""
+    """A node and its peer over one store, with a clock that barely moves. fails: what asking the peer raises."""
 
     def __init__(self, storage: SqliteStorage) -> None:
         self.ring = Ring.of([Member(ME), Member(PEER)])
-        self.heads = HeadTracker(storage)
-        self.local, self.peer = _local(storage, self.heads), _local(storage, HeadTracker(storage))
-        self.routed = RoutedChecker(self.local, self, self, ME)
-        self.asked: list[tuple[str, bool]] = []
+        self.now_s = 0.0
+        self.store, self.peer_store = Heads(storage), Heads(storage)
+        self.local = CheckStack.over(cast("Storage", self.store), NodeSettings())
+        self.peer = CheckStack.over(cast("Storage", self.peer_store), NodeSettings())
+        self.local.heads.now = self.peer.heads.now = self._now
+        self.routed = RoutedChecker(self.local.local, self, self, ME, self.local.heads)
+        self.invoker = self.local.invoker(self.routed)
+        self.asked: list[str] = []
         self.timeouts_s: list[float] = []
         self.fails: Exception | None = None
 
-    async def ask(self, address: str, request: CheckRequest, *, timeout_s: float, wants_validity: bool) -> CheckResults:
-        self.asked.append((address, wants_validity))
+    def _now(self) -> float:
+        self.now_s += 1e-6
+        return self.now_s
+
+    async def ask(
+        self, address: str, request: CheckRequest, *, timeout_s: float, head: StoreHead | None = None
+    ) -> CheckResults:
+        self.asked.append(address)
         self.timeouts_s.append(timeout_s)
         if self.fails is not None:
             raise self.fails
-        return await self.peer.answer(request, wants_validity=wants_validity)
+        peer, ends = self.peer.invoker(), asyncio.Queue[tuple[int, CheckResults | AuthzError, float | None]]()
+        own = OwnPipeline(CheckBatches(peer).join, peer.submit, self.peer.heads.is_at_head, lambda _: None)
+        async with asyncio.TaskGroup() as group:
+            IncomingCheck(_message_of(request, head), own, group, lambda *end: ends.put_nowait(end)).begin(may_run=True)
+            _, outcome, age_s = await ends.get()
+        if isinstance(outcome, AuthzError):
+            raise outcome if isinstance(outcome, OF_THE_REQUEST) else NoAnswer(str(outcome))
+        note_staleness(age_s)
+        return outcome
 
     def user_of(self, owner: str) -> str:
         """A user whose questions that node owns."""
         users = (f"u{number}" for number in range(1000))
         return next(user for user in users if self.ring.owner(routing_key("t1", SubjectRef("user", user))) == owner)
-
-
-def _local(storage: SqliteStorage, heads: HeadTracker) -> Local:
-    cache = AnswerCache(max_bytes=2**20, max_entries=100)
-    return Local(storage, heads, SnapshotResolver(heads, SchemaCatalog(storage, 10)), cache)
 
 
 def _question(user: str, doc: str) -> Question:
@@ -98,9 +125,11 @@ async def unshare(storage: SqliteStorage, user: str, doc: str = "plan") -> None:
     await storage.write("t1", [Changeset(tuples_deleted=[RelationTuple("doc", doc, "viewer", "user", user)])])
 
 
-async def may_view(node: Node, *users: str, doc: str = "plan", version: str = "") -> list[bool]:
+async def may_view(node: Node, *users: str, doc: str = "plan", version: str = "", token: str = "") -> list[bool]:
     questions = tuple(_question(user, doc) for user in users)
-    answered = await node.routed.answer(CheckRequest("t1", questions, 20, schema_version=version))
+    arrived = await CheckBatches(node.invoker).wait("t1")
+    results = node.invoker.submit(CheckRequest("t1", questions, 20, token, version), arrived)
+    answered = results if isinstance(results, CheckResults) else await results
     return [answer.verdict() is Verdict.ALLOWED for answer in answered.answers]
 
 
@@ -115,8 +144,8 @@ async def test_the_owner_is_asked_for_what_it_owns(storage: SqliteStorage, node:
     user = node.user_of(PEER)
     await share(storage, user)
     assert await may_view(node, user, version=version) == [True]
-    assert node.asked == [(PEER, False)]
-    assert (node.local.asked, node.peer.asked) == (0, 1)
+    assert node.asked == [PEER]
+    assert (node.local.cache.counts.asked, node.peer.cache.counts.asked) == (0, 1)
 
 
 async def test_all_questions_about_a_subject_have_one_owner(node: Node, version: str) -> None:
@@ -144,14 +173,14 @@ async def test_without_an_answer_from_the_owner_this_node_answers(
     await share(storage, user)
     node.fails = NoAnswer("gone")
     assert await may_view(node, user, version=version) == [True]
-    assert node.local.asked == 1
+    assert node.local.cache.counts.asked == 1
 
 
 async def test_an_error_about_the_request_reaches_the_caller(node: Node, version: str) -> None:
     node.fails = NotFound("no such schema")
     with pytest.raises(NotFound, match="no such schema"):
         await may_view(node, node.user_of(PEER), version=version)
-    assert node.local.asked == 0
+    assert node.local.cache.counts.asked == 0
 
 
 @pytest.mark.usefixtures("version")
@@ -159,13 +188,12 @@ async def test_a_hot_answer_is_kept_near_and_stays_exact(storage: SqliteStorage,
     user = node.user_of(PEER)
     await share(storage, user)
     assert [await may_view(node, user) for _ in range(20)] == [[True]] * 20
-    assert node.asked == [(PEER, False)] * 4 + [(PEER, True)]
+    assert node.asked == [PEER] * 4
     await share(storage, "somebody else")
     assert await may_view(node, user) == [True]
-    assert len(node.asked) == 5
     await unshare(storage, user)
     assert await may_view(node, user) == [False]
-    assert len(node.asked) == 6
+    assert (len(node.asked), node.routed.counts.near) == (4, 18)
 
 
 @pytest.mark.usefixtures("version")
@@ -177,27 +205,141 @@ async def test_an_answer_near_is_not_used_under_a_newer_schema(storage: SqliteSt
     assert await may_view(node, user) == [False]
 
 
-async def test_an_answer_that_cannot_be_kept_near_is_given_all_the_same(
-    storage: SqliteStorage, node: Node, version: str, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    user = node.user_of(PEER)
-    await share(storage, user)
-    monkeypatch.setattr(node.heads, "latest", unavailable)
-    assert [await may_view(node, user, version=version) for _ in range(10)] == [[True]] * 10
-    assert node.asked[-1] == (PEER, True)
-
-
 @pytest.mark.usefixtures("version")
+@pytest.mark.parametrize("trouble", ["refuses", "hangs"])
 async def test_a_node_that_cannot_read_the_head_asks_the_owner(
-    storage: SqliteStorage, node: Node, monkeypatch: pytest.MonkeyPatch
+    storage: SqliteStorage, node: Node, monkeypatch: pytest.MonkeyPatch, trouble: str
 ) -> None:
     user = node.user_of(PEER)
     await share(storage, user)
     assert [await may_view(node, user) for _ in range(6)] == [[True]] * 6  # kept near by now
-    asked = len(node.asked)
-    monkeypatch.setattr(node.heads, "known_head", unavailable)
+    asked, reads = len(node.asked), node.store.reads
+    monkeypatch.setattr(routed_checker, "_HEAD_TIMEOUT_S", 0.01)
+    node.store.trouble = trouble
+    await unshare(storage, user)
+    assert [await may_view(node, user) for _ in range(3)] == [[False]] * 3
+    assert len(node.asked) == asked + 3
+    assert node.store.reads <= reads + 1, "only the first batch waits for the database"
+
+
+@pytest.mark.usefixtures("version")
+async def test_own_checks_fail_until_the_head_can_be_read_again(node: Node) -> None:
+    node.store.trouble = "refuses"
+    with pytest.raises(Unavailable):
+        await may_view(node, node.user_of(ME))
+    node.store.trouble = ""
+    assert await may_view(node, node.user_of(ME)) == [False]
+    assert not node.routed.lacks_head
+    assert node.routed.counts.owned == 2
+
+
+@pytest.mark.usefixtures("version")
+async def test_an_owner_at_the_same_head_reads_once_a_second(node: Node) -> None:
+    for doc in "abcde":
+        await may_view(node, node.user_of(PEER), doc=doc)
+    reads = node.peer_store.reads
+    await may_view(node, node.user_of(PEER), doc="f")
+    assert node.peer_store.reads == reads
+    node.now_s += 2
+    await may_view(node, node.user_of(PEER), doc="g")
+    assert node.peer_store.reads == reads + 1
+
+
+@pytest.mark.usefixtures("version")
+async def test_an_owner_that_knows_the_tenant_at_an_older_head_reads(storage: SqliteStorage, node: Node) -> None:
+    user = node.user_of(PEER)
+    assert await may_view(node, user) == [False]
+    await share(storage, user)
+    await node.peer.heads.read(["another tenant"])
     assert await may_view(node, user) == [True]
-    assert len(node.asked) == asked + 1
+    await storage.write_schema("t1", SCHEMA.replace("view = viewer", "view = viewer not viewer"))
+    assert await may_view(node, user) == [False]
+    assert node.local.cache.counts.asked == 0
+
+
+@pytest.mark.usefixtures("version")
+async def test_a_head_of_another_history_spares_no_read(node: Node) -> None:
+    (tenant,) = await node.peer.heads.read(["t1"])
+    head = tenant.reading.head
+    assert node.peer.heads.is_at_head("t1", head.history, head.position)
+    assert not node.peer.heads.is_at_head("t1", "another", head.position)
+
+
+@pytest.mark.usefixtures("version")
+async def test_a_stale_head_spares_no_read(storage: SqliteStorage, node: Node) -> None:
+    user = node.user_of(PEER)
+    with CallStaleness(StalenessBound(outage_s=60)):
+        assert await may_view(node, user) == [False]
+        node.store.trouble = "refuses"
+        await share(storage, user)
+        assert await may_view(node, user) == [True]
+
+
+@pytest.mark.usefixtures("version")
+@pytest.mark.parametrize("bound", [StalenessBound(outage_s=60), StalenessBound(usual_s=60)])
+@pytest.mark.parametrize("own_trouble", ["", "refuses"])
+async def test_an_owner_with_an_older_head_never_undoes_an_acknowledged_revocation(
+    storage: SqliteStorage, node: Node, bound: StalenessBound, own_trouble: str
+) -> None:
+    user = node.user_of(PEER)
+    await share(storage, user)
+    with CallStaleness(bound):
+        assert await may_view(node, user) == [True]
+    async with node.invoker.writing("t1"):
+        await unshare(storage, user)
+    node.store.trouble, node.peer_store.trouble = own_trouble, "refuses"
+    with CallStaleness(bound):
+        assert await may_view(node, user) == [False]
+    assert node.peer.cache.counts.given == 1, "the owner repeated its old answer"
+
+
+@pytest.mark.usefixtures("version")
+async def test_a_node_without_a_head_refuses_an_answer_older_than_its_write(storage: SqliteStorage, node: Node) -> None:
+    user = node.user_of(PEER)
+    await share(storage, user)
+    assert await may_view(node, user) == [True]
+    async with node.invoker.writing("t1"):
+        await unshare(storage, user)
+    node.store.trouble = node.peer_store.trouble = "refuses"
+    with CallStaleness(StalenessBound(outage_s=60)), pytest.raises(Unavailable):
+        await may_view(node, user)
+    assert node.peer.cache.counts.given == 2, "the owner repeated its old answer, for the retry too"
+
+
+@pytest.mark.usefixtures("version")
+async def test_the_client_is_told_of_a_token_that_only_the_owner_finds_expired(
+    storage: SqliteStorage, node: Node
+) -> None:
+    user = node.user_of(PEER)
+    await share(storage, user)
+    token = encode_snap_token(await node.invoker.snapshot("t1", ""), storage.mark)
+    await storage.delete_tenant("t1")
+    await storage.write_schema("t1", SCHEMA)
+    node.store.trouble = "refuses"
+    assert await may_view(node, user, token=token) == [False]
+    assert is_token_replaced()
+
+
+@pytest.mark.usefixtures("version")
+async def test_many_unrouted_requests_place_their_tenant_here(node: Node) -> None:
+    node.ring = Ring.of(Member(f"node-{number}:5000") for number in range(10))
+    assert not node.routed.placement.is_placed_here("t1", me=ME)
+    for _ in range(800):
+        await node.invoker.permissions(
+            PermissionsRequest("t1", EntityRef("doc", "1"), SubjectRef("user", "1"), 20, with_relations=False)
+        )
+    assert node.routed.placement.is_placed_here("t1", me=ME)
+
+
+@pytest.mark.usefixtures("version")
+async def test_warm_up_caches_repeated_questions_and_then_recent_ones(node: Node) -> None:
+    for doc in "aabcde":
+        await may_view(node, node.user_of(ME), doc=doc)
+    hottest = await WarmUp(node.local.cache, node.invoker).hottest(lambda one: one.questions[0].entity.id != "e", 2)
+    assert [one.questions[0].entity.id for one in hottest] == ["a", "d"]
+    await WarmUp(node.peer.cache, node.peer.invoker()).take_over(hottest)
+    questions = tuple(_question(node.user_of(ME), doc) for doc in "abd")
+    assert (await node.peer.invoker().check(CheckRequest("t1", questions, 20))).cached == [True, False, True]
 
 
 async def test_the_owner_has_half_of_the_time_that_is_left(node: Node, version: str) -> None:
@@ -209,7 +351,3 @@ async def test_the_owner_has_half_of_the_time_that_is_left(node: Node, version: 
         await may_view(node, user, version=version)
     assert node.timeouts_s[0] == node.timeouts_s[2] == routed_checker.PATIENCE_S
     assert 0 < node.timeouts_s[1] <= 0.25
-
-
-async def unavailable(tenant: str, **_: object) -> InvalidationLog:
-    raise Unavailable(f"no head of {tenant}")

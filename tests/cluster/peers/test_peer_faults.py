@@ -230,7 +230,7 @@ async def test_an_asking_peer_that_does_not_read_is_not_read_and_costs_others_no
 
 
 def wire_ask(asked: CheckRequest, ask_id: int, tenant: str) -> pb.Ask:
-    message = ask_to_proto(replace(asked, tenant=tenant), wants_validity=False)
+    message = ask_to_proto(replace(asked, tenant=tenant))
     message.id, message.timeout_ms = ask_id, 60_000
     return message
 

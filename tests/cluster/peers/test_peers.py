@@ -106,10 +106,10 @@ async def test_how_old_an_answer_may_be_goes_along_and_how_old_it_is_comes_back(
     accepted = []
 
     class Own(FakeOwn):
-        async def answer(self, request: CheckRequest, *, wants_validity: bool) -> CheckResults:
+        async def answer(self, request: CheckRequest) -> CheckResults:
             accepted.append(bound := staleness_bound())
             note_staleness(bound.usual_s / 2 or None)
-            return await super().answer(request, wants_validity=wants_validity)
+            return await super().answer(request)
 
     async with serving(Own()) as there, asking() as peers:
         ages = []
@@ -131,8 +131,8 @@ async def test_one_that_speaks_of_the_peer_is_no_answer() -> None:
 
 async def test_so_is_one_of_a_single_question() -> None:
     class Own(FakeOwn):
-        async def answer(self, request: CheckRequest, *, wants_validity: bool) -> CheckResults:
-            sent = await super().answer(request, wants_validity=wants_validity)
+        async def answer(self, request: CheckRequest) -> CheckResults:
+            sent = await super().answer(request)
             return sent._replace(answers=(CheckAnswer(Unavailable("its database is away"), 1),))
 
     async with serving(Own()) as there, asking() as peers:
@@ -142,8 +142,8 @@ async def test_so_is_one_of_a_single_question() -> None:
 
 async def test_so_are_answers_to_other_questions() -> None:
     class Own(FakeOwn):
-        async def answer(self, request: CheckRequest, *, wants_validity: bool) -> CheckResults:
-            sent = await super().answer(request, wants_validity=wants_validity)
+        async def answer(self, request: CheckRequest) -> CheckResults:
+            sent = await super().answer(request)
             return sent._replace(answers=(*sent.answers, *sent.answers))
 
     async with serving(Own()) as there, asking() as peers:

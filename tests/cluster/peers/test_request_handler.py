@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import AsyncIterator
+from collections.abc import AsyncIterator, Collection
 from contextlib import asynccontextmanager
 from dataclasses import replace
 from typing import Any
@@ -12,9 +12,6 @@ import pytest
 from google.protobuf.message import DecodeError
 from structlog.testing import capture_logs
 
-from ringward.cluster.invoker.head_tracker import HeadTracker
-from ringward.cluster.invoker.invalidation_log import InvalidationLog
-from ringward.cluster.invoker.local_checker import CachedChecks
 from ringward.cluster.invoker.results import CheckResults
 from ringward.cluster.peers.request_handler import PeerRequestHandler
 from ringward.cluster.peers.settings import PeerSettings
@@ -23,9 +20,7 @@ from ringward.cluster.peers.wire_requests import ask_to_proto
 from ringward.model.check import CheckRequest
 from ringward.model.current_call import CurrentCall, current_call
 from ringward.model.errors import LimitExceeded, SnapshotExpired, Unavailable
-from ringward.model.snapshot import Snapshot
 from ringward.proto.dispatch.v1 import dispatch_pb2 as pb
-from ringward.storage.base import Head
 from tests.cluster.peers.two_nodes import PATIENCE_S, FakeOwn, answered, request
 from tests.cluster.peers.wire import Wire
 from tests.support.eventually import eventually
@@ -43,11 +38,11 @@ async def over(wire: Wire, answering: PeerRequestHandler) -> AsyncIterator[None]
 
 
 def new(wire: Wire, own: FakeOwn, settings: PeerSettings = SETTINGS) -> PeerRequestHandler:
-    return PeerRequestHandler(own, wire, settings, lambda: None)
+    return PeerRequestHandler(own.pipeline, wire, settings, lambda: None)
 
 
 def an_ask(ask_id: int, permission: str = "view", timeout_ms: int = 10_000, **fields: Any) -> pb.Ask:
-    ask = ask_to_proto(request(permission, str(ask_id)), wants_validity=False)
+    ask = ask_to_proto(request(permission, str(ask_id)))
     ask.MergeFrom(pb.Ask(id=ask_id, timeout_ms=timeout_ms, **fields))
     return ask
 
@@ -93,54 +88,19 @@ async def test_one_that_takes_long_holds_up_no_other() -> None:
         assert ids(await wire.frame()) == [1]
 
 
-class FakeCache:
-    """Knows the answers to ``view``. readings: how many asks shared each reading of a head."""
+class SlowHead(FakeOwn):
+    """Reads the head once ``may_answer`` is set."""
 
-    ahead = look_at = None
+    reads = 0
 
-    def __init__(self, invalidations: InvalidationLog) -> None:
-        self.readings: list[int] = []
-        self.may_read = asyncio.Event()
-        self.cancelled = 0
-        self.invalidations = invalidations
-
-    async def latest(self, _tenant: str) -> InvalidationLog:
-        self.readings.append(1)
+    async def refresh(self, tenants: Collection[str]) -> None:
+        assert tenants == {"t1"}
+        self.reads += 1
         try:
-            await self.may_read.wait()
+            await self.may_answer.wait()
         except asyncio.CancelledError:
             self.cancelled += 1
             raise
-        return self.invalidations
-
-    def may_recall(self, asked: CheckRequest, _schema_version: str) -> bool:
-        return asked.questions[0].permission != "never cached"
-
-    def mark_of(self, asked: CheckRequest, _invalidations: InvalidationLog) -> CheckRequest:
-        return asked
-
-    def find_cached(self, asked: CheckRequest, invalidations: InvalidationLog) -> CheckResults | None:
-        assert invalidations is self.invalidations
-        return answered(asked) if asked.questions[0].permission == "view" else None
-
-
-@pytest.fixture
-def cache() -> FakeCache:
-    return FakeCache(InvalidationLog(Head(Snapshot.at_commit(1), "v1"), "history"))
-
-
-def with_cache(wire: Wire, own: FakeOwn, cache: FakeCache) -> PeerRequestHandler:
-    class Heads(HeadTracker):
-        def __init__(self) -> None:
-            self.requests = 0
-
-        def known(self, _tenant: str) -> InvalidationLog:
-            return cache.invalidations
-
-        async def latest(self, tenant: str) -> InvalidationLog:
-            return await cache.latest(tenant)
-
-    return PeerRequestHandler(own, wire, SETTINGS, lambda: None, CachedChecks(Heads(), cache))
 
 
 async def answers(wire: Wire, count: int) -> list[pb.Answer]:
@@ -151,35 +111,37 @@ async def answers(wire: Wire, count: int) -> list[pb.Answer]:
     return found
 
 
-async def test_cached_asks_of_a_frame_share_a_reading_and_the_others_are_answered_alone(cache: FakeCache) -> None:
-    wire, own = Wire(), FakeOwn()
-    cache.may_read.set()
-    answering = with_cache(wire, own, cache)
+async def test_asks_that_arrive_during_a_head_read_share_the_next() -> None:
+    wire, own = Wire(), SlowHead()
+    answering = new(wire, own)
     async with over(wire, answering):
-        wire.says(an_ask(3), an_ask(1), an_ask(2, "yield"), an_ask(4))
+        for asks in ((an_ask(3), an_ask(1)), (an_ask(2, "yield"),), (an_ask(4),)):
+            wire.says(*asks)
+            await turns()
+        own.may_answer.set()
         found = await answers(wire, 4)
         assert sorted(answer.id for answer in found) == [1, 2, 3, 4]
         assert {answer.id: outcome_from_proto(answer) for answer in found}[3] == answered(request("view", "3"))
-    assert (len(cache.readings), own.began, answering.answered) == (1, 1, 4)
+    assert (own.reads, answering.answered) == (2, 4)
 
 
-async def test_a_cancelled_ask_leaves_those_it_came_with_alone(cache: FakeCache) -> None:
-    wire, own = Wire(), FakeOwn()
-    async with over(wire, with_cache(wire, own, cache)):
+async def test_a_cancelled_ask_leaves_those_it_came_with_alone() -> None:
+    wire, own = Wire(), SlowHead()
+    async with over(wire, new(wire, own)):
         wire.says(an_ask(1), an_ask(2), an_ask(3, timeout_ms=1))
         await turns()
         wire.says(cancellations=[1])
         await asyncio.sleep(0.02)
-        cache.may_read.set()
+        own.may_answer.set()
         assert [answer.id for answer in await answers(wire, 1)] == [2]
 
 
-async def test_the_end_of_the_stream_ends_a_reading(cache: FakeCache) -> None:
-    wire = Wire()
-    async with over(wire, with_cache(wire, FakeOwn(), cache)):
+async def test_the_end_of_the_stream_ends_a_reading() -> None:
+    wire, own = Wire(), SlowHead()
+    async with over(wire, new(wire, own)):
         wire.says(an_ask(1), an_ask(2))
         await turns()
-    assert cache.cancelled == 1
+    assert own.cancelled == 1
 
 
 async def test_what_was_taken_up_is_told_soon_though_nothing_is_ready() -> None:
@@ -269,7 +231,7 @@ async def test_an_ask_that_cannot_be_read_fails_alone() -> None:
     with capture_logs():
         async with over(wire, new(wire, FakeOwn())):
             wire.says(an_ask(1, request=b"\xff"), an_ask(2))
-            failed, fine = (await wire.frame()).answers
+            failed, fine = await answers(wire, 2)
     assert isinstance(outcome_from_proto(failed), Unavailable)
     assert isinstance(outcome_from_proto(fine), CheckResults)
 
@@ -302,8 +264,8 @@ async def test_a_peer_that_does_not_read_is_not_read_either() -> None:
 
 async def test_an_answer_that_is_too_large_or_cannot_be_told_is_not_sent() -> None:
     class Own(FakeOwn):
-        async def answer(self, request: CheckRequest, *, wants_validity: bool) -> CheckResults:
-            sent = await super().answer(request, wants_validity=wants_validity)
+        async def answer(self, request: CheckRequest) -> CheckResults:
+            sent = await super().answer(request)
             return sent._replace(schema_version="v" * 100 if request.questions[0].entity.id == "1" else "\udc00")
 
     wire = Wire()
@@ -356,7 +318,7 @@ async def test_leaving_waits_for_no_ask_that_was_given_up() -> None:
 async def test_a_farewell_is_heard() -> None:
     heard: list[str] = []
     wire = Wire()
-    async with over(wire, PeerRequestHandler(FakeOwn(), wire, SETTINGS, lambda: heard.append("farewell"))):
+    async with over(wire, PeerRequestHandler(FakeOwn().pipeline, wire, SETTINGS, lambda: heard.append("farewell"))):
         wire.says(farewell=True)
         await turns()
     assert heard == ["farewell"]

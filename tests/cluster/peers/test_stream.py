@@ -58,7 +58,7 @@ async def over(wire: AnsweringWire, conversation: PeerStream) -> AsyncIterator[N
 
 
 def put(conversation: PeerStream, count: int = 1, *, padding: int = 0) -> list[PendingRequest]:
-    asks = [ask_to_proto(request(entity_id=f"{n}".zfill(padding)), wants_validity=False) for n in range(count)]
+    asks = [ask_to_proto(request(entity_id=f"{n}".zfill(padding))) for n in range(count)]
     return [conversation.ask(ask, PATIENCE_S) for ask in asks]
 
 
@@ -180,7 +180,7 @@ async def test_one_that_is_given_up_later_is_cancelled_by_the_next_frame() -> No
 
 async def test_the_time_left_is_that_when_the_frame_is_written() -> None:
     wire, conversation = AnsweringWire(), new()
-    message = ask_to_proto(request(), wants_validity=False)
+    message = ask_to_proto(request())
     asking = conversation.ask(message, 0.2)
     await asyncio.sleep(0.05)
     async with over(wire, conversation):

@@ -10,7 +10,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from ringward.cluster.invoker.results import CheckResults, Validity
+from ringward.cluster.invoker.results import CheckResults
 from ringward.cluster.member import Member
 from ringward.cluster.peers import wire_requests
 from ringward.cluster.peers.node_info import NodeInfo, NodeState, Protocols, node_info_from_proto, node_info_to_proto
@@ -19,6 +19,8 @@ from ringward.cluster.peers.wire_answers import (
     answer_to_proto,
     error_from_proto,
     error_to_proto,
+    hot_question_from_proto,
+    hot_question_to_proto,
     outcome_from_proto,
 )
 from ringward.cluster.peers.wire_requests import ask_to_proto, request_from_proto
@@ -101,7 +103,6 @@ def errors_of(kind: type[AuthzError]) -> st.SearchStrategy[AuthzError]:
 
 any_error = st.sampled_from(list(KINDS.values())).flatmap(errors_of)
 snapshots = st.builds(Snapshot, uint64, uint64, st.frozensets(uint64, max_size=3))
-validity = st.builds(Validity, snapshots, snapshots, texts, st.lists(uint64, max_size=5).map(tuple))
 answers = st.builds(CheckAnswer, st.sampled_from(Verdict), uint64)
 reasons = st.none() | st.lists(texts, max_size=3).map(tuple)
 
@@ -111,7 +112,7 @@ def results(draw: st.DrawFn) -> CheckResults:
     """Results with or without reasons; only with its reason an answer tells whether it was cached."""
     told = draw(st.lists(st.tuples(answers, reasons, st.booleans()), max_size=3))
     given_answers = tuple(answer for answer, _, _ in told)
-    found = CheckResults(given_answers, draw(snapshots), draw(texts), draw(st.none() | validity))
+    found = CheckResults(given_answers, draw(snapshots), draw(texts))
     if all(reason is None for _, reason, _ in told):
         return found
     cached = tuple(is_cached and reason is not None for _, reason, is_cached in told)
@@ -123,17 +124,16 @@ def facts(error: AuthzError) -> tuple[object, ...]:
     return type(error), error.args, vars(error)
 
 
-@given(requests, st.booleans())
-def test_requests_arrive_as_they_were(sent: CheckRequest, wants_validity: bool) -> None:
-    ask = pb.Ask.FromString(ask_to_proto(sent, wants_validity=wants_validity).SerializeToString())
+@given(requests)
+def test_requests_arrive_as_they_were(sent: CheckRequest) -> None:
+    ask = pb.Ask.FromString(ask_to_proto(sent).SerializeToString())
     assert request_from_proto(ask) == sent
-    assert ask.wants_evidence is wants_validity
 
 
 @given(requests)
 def test_numbers_keep_their_type(sent: CheckRequest) -> None:
     """True == 1 == 1.0, and rules tell them apart."""
-    assert repr(request_from_proto(ask_to_proto(sent, wants_validity=False))) == repr(sent)
+    assert repr(request_from_proto(ask_to_proto(sent))) == repr(sent)
 
 
 @given(uint64, results())
@@ -141,6 +141,16 @@ def test_answers_arrive_as_they_were(ask_id: int, sent: CheckResults) -> None:
     answer = pb.Answer.FromString(answer_to_proto(ask_id, sent).SerializeToString())
     assert answer.id == ask_id
     assert outcome_from_proto(answer) == sent
+
+
+@given(questions, texts, texts)
+def test_hot_questions_arrive_unchanged(question: Question, tenant: str, version: str) -> None:
+    sent = CheckRequest(tenant, (question,), 7, schema_version=version)
+    message = hot_question_to_proto(sent)
+    assert hot_question_from_proto(message) == sent
+    assert not message.HasField("evidence"), "earlier releases would use the verdict"
+    message.key[2] = "digest of a context"
+    assert hot_question_from_proto(message) is None
 
 
 @given(any_error)
@@ -204,7 +214,7 @@ def test_the_text_of_an_error_is_told_even_if_it_is_no_unicode() -> None:
 )
 def test_what_no_message_can_hold_is_said_so(untellable: CheckRequest) -> None:
     with pytest.raises(ValueError, match=r"."):
-        ask_to_proto(untellable, wants_validity=False)
+        ask_to_proto(untellable)
 
 
 def test_data_nested_too_deeply_is_said_so_at_both_ends() -> None:
@@ -212,7 +222,7 @@ def test_data_nested_too_deeply_is_said_so_at_both_ends() -> None:
     for _ in range(100_000):
         data = {"a": data}
     with pytest.raises(ValueError, match="not JSON"):
-        ask_to_proto(CheckRequest("t1", (), 1, context=Context(data=data)), wants_validity=False)
+        ask_to_proto(CheckRequest("t1", (), 1, context=Context(data=data)))
     with pytest.raises(ValueError, match="nested too deeply"):
         request_from_proto(asking(context=pb.Context(json='{"a":' * 100_000)))
 
@@ -242,7 +252,7 @@ def test_an_answer_without_verdict_is_refused() -> None:
 )
 def test_what_a_client_makes_long_is_not_remembered_at_either_end(sent: CheckRequest) -> None:
     before = wire_requests._encoded.cache_info(), wire_requests._decoded.cache_info()
-    assert request_from_proto(ask_to_proto(sent, wants_validity=False)) == sent
+    assert request_from_proto(ask_to_proto(sent)) == sent
     assert (wire_requests._encoded.cache_info(), wire_requests._decoded.cache_info()) == before
 
 
@@ -268,7 +278,7 @@ def asking(**parts: Any) -> pb.Ask:
 
 def test_rules_may_see_infinities() -> None:
     sent = CheckRequest("t1", (), 1, context=Context(data={"most": float("inf"), "least": float("-inf")}))
-    assert request_from_proto(ask_to_proto(sent, wants_validity=False)) == sent
+    assert request_from_proto(ask_to_proto(sent)) == sent
 
 
 @pytest.mark.parametrize("state", NodeState)

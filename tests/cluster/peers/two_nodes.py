@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import hashlib
-from collections.abc import AsyncIterator, Callable, Sequence
+from collections.abc import AsyncIterator, Callable, Collection, Sequence
 from contextlib import asynccontextmanager
 from dataclasses import dataclass, field
 from enum import Enum
@@ -12,11 +12,13 @@ from enum import Enum
 import grpc
 import trustme
 
-from ringward.cluster.invoker.results import CheckResults, KeptAnswer
+from ringward.api.batches import CheckBatches
+from ringward.cluster.invoker.results import CheckResults
 from ringward.cluster.member import Member
 from ringward.cluster.peers.breaker import BreakerSettings
 from ringward.cluster.peers.client import PeerClient
 from ringward.cluster.peers.handshake import ClusterKey, Handshake
+from ringward.cluster.peers.incoming import OwnPipeline
 from ringward.cluster.peers.node_info import PROTOCOLS, NodeInfo, NodeState, Protocols
 from ringward.cluster.peers.peers import Peers
 from ringward.cluster.peers.service import PeerService
@@ -103,11 +105,25 @@ class FakeOwn:
     cancelled: int = 0
     noticed: Callable[[CheckRequest], None] = lambda _: None
 
+    @property
+    def pipeline(self) -> OwnPipeline:
+        return OwnPipeline(
+            join=CheckBatches(self).join,
+            submit=lambda asked, _arrived: self.answer(asked),
+            is_at_head=lambda *_: False,
+            count_received=lambda _: None,
+        )
+
+    def now(self) -> float:
+        return 0.0
+
+    async def refresh(self, tenants: Collection[str]) -> None:
+        """There is no head to read."""
+
     async def is_cancelled(self) -> bool:
         return self.cancelled > 0
 
-    async def answer(self, request: CheckRequest, *, wants_validity: bool) -> CheckResults:
-        del wants_validity
+    async def answer(self, request: CheckRequest) -> CheckResults:
         self.began += 1
         self.noticed(request)
         try:
@@ -141,7 +157,7 @@ class Serving:
         await self.listener.close(grace_s)
 
 
-async def gives_nothing(newcomer: Member, most: int) -> Sequence[KeptAnswer]:  # noqa: ARG001
+async def gives_nothing(newcomer: Member, most: int) -> Sequence[CheckRequest]:  # noqa: ARG001
     return ()
 
 
@@ -164,7 +180,7 @@ async def serving(
     card = NodeInfo(key.digest, protocols, Member(own_address, "north", 3, "1.2"), state)
     handshake = Handshake(own_address, key, protocols)
     service = PeerService(
-        own, handshake, settings, info=lambda: card, on_leave=farewells.append, hot_entries=gives_nothing
+        own.pipeline, handshake, settings, info=lambda: card, on_leave=farewells.append, hot_entries=gives_nothing
     )
     listener = CARRIERS.serving.transport.listener(service.methods(), settings.bounds)
     if tls:
@@ -232,5 +248,4 @@ def client_with(tls: Certificates | None, settings: PeerSettings) -> Client:
 async def ask(
     peers: Peers, address: str, asked: CheckRequest | None = None, timeout_s: float = PATIENCE_S
 ) -> CheckResults:
-    """Ask without wanting validity."""
-    return await peers.ask(address, asked or request(), timeout_s=timeout_s, wants_validity=False)
+    return await peers.ask(address, asked or request(), timeout_s=timeout_s)

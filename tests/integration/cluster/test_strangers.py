@@ -2,19 +2,18 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
 
-from ringward.cluster.invoker.results import CheckResults, KeptAnswer
 from ringward.cluster.member import Member
 from ringward.cluster.peers.handshake import ClusterKey, Handshake
 from ringward.cluster.peers.node_info import NodeInfo, NodeState, Protocols
 from ringward.cluster.peers.service import PeerService
 from ringward.cluster.peers.settings import PeerSettings
-from ringward.model.check import CheckRequest
 from ringward.transport.grpcio import GrpcioTransport
+from tests.cluster.peers.two_nodes import FakeOwn, gives_nothing
 from tests.integration.cluster.fleet import KEY, ClusterNode, Fleet, fleet_of
 from tests.integration.cluster.load import load_on
 from tests.integration.cluster.test_faults import addresses
@@ -79,13 +78,14 @@ async def test_a_node_of_another_protocol_is_kept_out_and_asked_nothing(fleet: F
     address = fleet["d"].address
     key = ClusterKey(KEY)
     card = NodeInfo(key.digest, newer, Member(address), NodeState.SERVING)
+    own = FakeOwn()
     service = PeerService(
-        _Unasked(),
+        own.pipeline,
         Handshake(address, key, newer),
         PeerSettings(),
         info=lambda: card,
         on_leave=lambda _: None,
-        hot_entries=_nothing,
+        hot_entries=gives_nothing,
     )
     listener = GrpcioTransport().listener(service.methods(), PeerSettings().bounds)
     async with load_on(addresses(fleet)) as load:
@@ -99,12 +99,4 @@ async def test_a_node_of_another_protocol_is_kept_out_and_asked_nothing(fleet: F
         finally:
             await listener.close(0)
     load.ensure_exact()
-
-
-class _Unasked:
-    async def answer(self, request: CheckRequest, *, wants_validity: bool) -> CheckResults:
-        raise AssertionError(f"{request} with validity {wants_validity} was asked of whoever is not in the ring")
-
-
-async def _nothing(_newcomer: Member, _most: int) -> Sequence[KeptAnswer]:
-    return []
+    assert own.began == 0
