@@ -34,9 +34,14 @@ class Nodes(NamedTuple):
 
 
 @pytest.fixture
-async def nodes(any_store: DatabaseSettings) -> AsyncIterator[Nodes]:
+def index_bytes() -> int:
+    return NodeSettings().index_bytes
+
+
+@pytest.fixture
+async def nodes(any_store: DatabaseSettings, index_bytes: int) -> AsyncIterator[Nodes]:
     async with AsyncExitStack() as stack:
-        settings = NodeSettings(host="127.0.0.1", grpc_port=0, grace_s=0.1, database=any_store)
+        settings = NodeSettings(host="127.0.0.1", grpc_port=0, grace_s=0.1, database=any_store, index_bytes=index_bytes)
         clients = []
         for _ in range(2 if any_store.engine is DatabaseEngine.POSTGRES else 1):
             node = await stack.enter_async_context(open_node(settings))
@@ -118,8 +123,19 @@ async def test_writes_follow_the_latest_schema_through_changes_and_deletion(node
     assert [await nodes.first.can(f"doc:1#view@user:{user}") for user in "13"] == [False, True]
 
 
+async def test_an_older_answer_lacks_only_the_writes_of_other_nodes(nodes: Nodes) -> None:
+    await nodes.first.write_schema(SCHEMA)
+    assert not await nodes.second.can(_QUESTION)
+    await nodes.first.write("doc:1#viewer@user:1")
+    request = check_request(_QUESTION)
+    answers = [await nodes.second.answer("Permission.Check", request, max_staleness=text) for text in ("60", "0", "60")]
+    allowed = [answer.message.can == base.CHECK_RESULT_ALLOWED for answer in answers]
+    assert allowed == [nodes.first is nodes.second, True, True]
+
+
+@pytest.mark.parametrize("index_bytes", [0])
 async def test_a_call_that_accepts_an_older_answer_gets_a_new_one_after_the_deletion(nodes: Nodes) -> None:
-    """The state that its node knows cannot be read any more, and the call named none."""
+    """Without an index, the state that its node knows cannot be read any more, and the call named none."""
     await nodes.first.write_schema(SCHEMA)
     await nodes.first.write("doc:1#viewer@user:1")
     assert await nodes.second.can(_QUESTION)

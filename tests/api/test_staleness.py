@@ -144,14 +144,14 @@ async def test_an_answer_at_a_head_known_before_says_how_old_it_is(client: Clien
     assert (await client.answer(method, request)) == (older.message, None)
 
 
-async def test_an_older_answer_lacks_what_was_written_since_and_an_exact_one_does_not(client: Client) -> None:
+async def test_an_older_answer_shows_the_writes_of_its_own_node(client: Client) -> None:
     ben = check_request("doc:1#view@user:ben")
     await client.answer("Permission.Check", check_request(ANN))
     await client.write("doc:1#viewer@user:ben")
     told = [
         (await client.answer("Permission.Check", ben, max_staleness=text)).message.can for text in ("30", "0", "30")
     ]
-    assert told == [base.CHECK_RESULT_DENIED, base.CHECK_RESULT_ALLOWED, base.CHECK_RESULT_ALLOWED]
+    assert told == [base.CHECK_RESULT_ALLOWED] * 3
 
 
 @pytest.mark.both_transports

@@ -37,7 +37,7 @@ def asked(permission: str, tenant: str = "t1") -> CheckRequest:
 
 
 def answered(verdict: Verdict | AuthzError) -> CheckResults:
-    return CheckResults((CheckAnswer(verdict, 1),), Snapshot(2, 2, frozenset()), "v", None, ((),), (True,))
+    return CheckResults((CheckAnswer(verdict, 1),), Snapshot(2, 2, frozenset()), "v", ((),), (True,))
 
 
 def recorder_of(settings: DecisionLogSettings, taken: list[str], chance: float = 0.5) -> tuple[DecisionRecorder, Queue]:

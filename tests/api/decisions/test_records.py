@@ -32,9 +32,7 @@ def request(entity_id: str = "plan") -> CheckRequest:
 
 def results(verdict: Verdict = Verdict.ALLOWED, *, reason: tuple[str, ...] = (), cached: bool = True) -> CheckResults:
     tally = None if cached else Tally(rounds=2, reads=2, entities_read=3)
-    return CheckResults(
-        (CheckAnswer(verdict, 4),), Snapshot(2, 2, frozenset()), "v1", None, (reason,), (cached,), tally
-    )
+    return CheckResults((CheckAnswer(verdict, 4),), Snapshot(2, 2, frozenset()), "v1", (reason,), (cached,), tally)
 
 
 def record(encoder: DecisionEncoder, answer: str, rest: str = "") -> Decision:
