@@ -27,6 +27,7 @@ from ringward.model.errors import AuthzError, ErrorCode, OutcomeUnknown, Unavail
 from ringward.model.snapshot import Snapshot
 from ringward.storage.statement_batcher import StatementBatcher
 from ringward.storage.versions import StoreHead, StoreUpdate, TenantUpdate, VersionReader, Versions
+from ringward.telemetry.spans import SpanKind, child_span
 
 MAX_TENANTS = 50_000
 """Tenants that a node follows. Beyond that the least recently used lose their index and their cached answers."""
@@ -140,7 +141,8 @@ class HeadTracker:
 
     async def read(self, names: Sequence[str]) -> Sequence[TenantHead]:
         """The tenants, with heads that were read after this call. Raises as ``VersionReader.read_head``."""
-        tenants = await self._batcher.ask(names) or ()
+        with child_span("storage.head", SpanKind.CLIENT):
+            tenants = await self._batcher.ask(names) or ()
         if staleness_bound() != EXACT:
             for tenant in tenants:
                 tenant.serves_stale = True

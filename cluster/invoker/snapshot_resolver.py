@@ -13,7 +13,6 @@ from ringward.model.current_call import EXACT, note_staleness, staleness_bound
 from ringward.model.errors import ErrorCode, NotFound, SnapshotExpired, Unavailable
 from ringward.model.snapshot import Snapshot, decode_snap_token, is_of_store
 from ringward.storage.base import Head
-from ringward.telemetry.spans import SpanKind, child_span
 
 _MAX_CACHED_TOKEN = 200  # characters
 
@@ -129,8 +128,7 @@ class SnapshotResolver:
         tenant = self.heads.accepted(name, inf)
         if tenant is not None and not has_token:
             return tenant, False
-        with child_span("storage.head", SpanKind.CLIENT):
-            read = await self.heads.read_unless_lost([name])
+        read = await self.heads.read_unless_lost([name])
         tenant = read[0] if read else self.heads.known(name)
         assert tenant is not None, "only a known head spares the read"
         return tenant, read is not None

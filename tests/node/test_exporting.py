@@ -126,22 +126,23 @@ def pieces_of(collector: Collector, whole: Span) -> list[Span]:
 async def test_a_check_is_a_trace_of_what_was_done_for_it(
     settings: NodeSettings, collector: Collector, transport: GrpcTransport, protocol: str
 ) -> None:
-    async with filled(tracing(replace(settings, grpc_transport=transport), collector, protocol)) as (_, client):
+    settings = replace(settings, grpc_transport=transport, index_bytes=0)
+    async with filled(tracing(settings, collector, protocol)) as (_, client):
+        assert not await client.can("doc:2#view@user:bob")  # loads the schema
         for _ in range(2):
             assert await client.can(QUESTION)
 
-    looked_up, cached = checks(collector)
+    _, looked_up, cached = checks(collector)
     notes = values_of(looked_up.attributes)
     assert notes["ringward.cache"] == "miss"
     assert (notes["rpc.method"], notes["rpc.grpc.status_code"], notes["ringward.transport"]) == ("Check", 0, "grpc")
     assert (notes["ringward.tenant"], notes["ringward.entity"]) == ("t1", "doc:1")
     assert (notes["ringward.permission"], notes["ringward.subject"]) == ("view", "user:ann")
-    assert [span.name for span in pieces_of(collector, looked_up)] == ["storage.head", "engine.round", "engine.round"]
+    names = [span.name for span in pieces_of(collector, looked_up)]
+    assert names == ["storage.head", "engine.round", "storage.read", "engine.round", "storage.read", "engine.round"]
     rounds = [span for span in pieces_of(collector, looked_up) if span.name == "engine.round"]
-    assert [values_of(span.attributes)["ringward.round"] for span in rounds] == [0, 1]
-    assert [values_of(span.attributes)["ringward.entities"] for span in rounds] == [1, 1]
-    for of_a_round in rounds:
-        assert [span.name for span in pieces_of(collector, of_a_round)] == ["storage.read"]
+    assert [values_of(span.attributes)["ringward.round"] for span in rounds] == [0, 1, 2]
+    assert [values_of(span.attributes)["ringward.entities"] for span in rounds] == [1, 1, 0]
     assert values_of(cached.attributes)["ringward.cache"] == "hit"
     assert [span.name for span in pieces_of(collector, cached)] == ["storage.head"]
     assert looked_up.trace_id != cached.trace_id
@@ -192,7 +193,7 @@ async def test_a_refusal_is_no_failure_and_a_failing_store_is_one(
     async with filled(tracing(replace(settings, grpc_transport=transport), collector)) as (_, client):
         with pytest.raises(grpc.aio.AioRpcError):
             await client.can("doc:1#nothing@user:ann")
-        monkeypatch.setattr(SqliteStorage, "head_since", broken)
+        monkeypatch.setattr(SqliteStorage, "read_head", broken)
         with pytest.raises(grpc.aio.AioRpcError):
             await client.can(QUESTION)
     refused, failed = checks(collector)
@@ -202,7 +203,7 @@ async def test_a_refusal_is_no_failure_and_a_failing_store_is_one(
 
 
 async def test_a_long_list_is_one_trace_with_its_reads(settings: NodeSettings, collector: Collector) -> None:
-    async with filled(tracing(settings, collector)) as (node, _):
+    async with filled(tracing(replace(settings, index_bytes=0), collector)) as (node, _):
         body = {"metadata": {"depth": 20}, "entity_type": "doc", "permission": "view"}
         subject = {"subject": {"type": "user", "id": "ann"}}
         url = f"{node.rest_url}/v1/tenants/t1/permissions/lookup-entity-stream"
@@ -230,7 +231,7 @@ async def test_whoever_meets_a_bug_is_told_by_which_id_the_log_names_it(
     events: list[Any] = []
     with logging_to(events.append):
         async with filled(replace(settings, grpc_transport=transport)) as (_, client):
-            monkeypatch.setattr(SqliteStorage, "head_since", broken)
+            monkeypatch.setattr(SqliteStorage, "read_head", broken)
             with pytest.raises(grpc.aio.AioRpcError) as failure:
                 await client.can(QUESTION)
     metadata: Any = failure.value.trailing_metadata()
@@ -301,7 +302,7 @@ async def test_events_of_the_log_are_sent_from_the_first_to_the_last(
     with logging_to(tap):
         structlog.get_logger().info("before all", token="hush")
         async with filled(replace(traced, telemetry=replace(traced.telemetry, logs=logs)), tap) as (_, client):
-            monkeypatch.setattr(SqliteStorage, "head_since", broken)
+            monkeypatch.setattr(SqliteStorage, "read_head", broken)
             with pytest.raises(grpc.aio.AioRpcError):
                 await client.can(QUESTION)
     by_text = {record.body.string_value: record for record in collector.records}
