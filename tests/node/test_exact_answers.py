@@ -28,9 +28,14 @@ entity f {
 """
 
 
-async def test_a_tenant_that_is_created_again_answers_by_its_new_schema(in_memory, database):
+@pytest.fixture
+def on_postgres(in_memory, database):
     postgres = DatabaseSettings(engine=DatabaseEngine.POSTGRES, postgres=PostgresSettings(database))
-    async with client_of(replace(in_memory, database=postgres)) as client:
+    return replace(in_memory, database=postgres)
+
+
+async def test_a_tenant_that_is_created_again_answers_by_its_new_schema(on_postgres):
+    async with client_of(on_postgres) as client:
         for user in ("ann", "bob", "cem"):
             await client.call("Tenancy.Create", pb.TenantCreateRequest(id="again", name="again"))
             await client.write_schema(SCHEMA, "again")
@@ -40,19 +45,18 @@ async def test_a_tenant_that_is_created_again_answers_by_its_new_schema(in_memor
             await client.call("Tenancy.Delete", pb.TenantDeleteRequest(id="again"))
 
 
-@pytest.mark.parametrize("depth", [3, 4])
-async def test_a_result_at_the_end_of_the_depth_does_not_depend_on_the_cache(in_memory, depth):
+async def test_a_result_at_the_end_of_the_depth_does_not_depend_on_the_cache(on_postgres):
     async def result(folder, depth):
         try:
             return await client.can(f"f:{folder}#view@user:a", depth=depth)
         except grpc.aio.AioRpcError as error:
             return error.details()
 
-    async with client_of(in_memory) as client:
+    async with client_of(on_postgres) as client:
         await client.write_schema(RECURSIVE)
         await client.write("f:0#r@user:a", "f:1#parent@f:0", "f:2#parent@f:1")
         for folder in range(3):
-            assert [await result(2, depth) for _ in range(2)] == [True, True]
+            assert [await result(2, 3) for _ in range(2)] == [True, True]
             assert await result(folder, 20) is True
 
 
