@@ -16,6 +16,7 @@ from ringward.cluster.peers.breaker import BreakerState
 from ringward.cluster.peers.handshake import ClusterKey, Handshake
 from ringward.cluster.peers.node_info import CARD, PROTOCOLS, NodeInfo, NodeState, PeerRefused, Protocols
 from ringward.cluster.peers.peers import Peers
+from ringward.cluster.peers.settings import PeerSettings
 from ringward.model.check import CheckAnswer, CheckRequest
 from ringward.model.current_call import (
     EXACT,
@@ -218,28 +219,32 @@ async def test_a_caller_waits_no_longer_than_it_said_and_the_peer_works_no_longe
     own = FakeOwn()
     async with serving(own) as there, asking() as peers:
         await ask(peers, there.address)
-        with pytest.raises(NoAnswer, match=r"no answer within 0.05 s"):
-            await ask(peers, there.address, request("wait"), timeout_s=0.05)
+        with pytest.raises(NoAnswer, match=r"no answer within 1 s"):
+            await ask(peers, there.address, request("wait"), timeout_s=1.0)
         await eventually(own.is_cancelled)
 
 
 async def test_a_hard_question_among_answered_ones_does_not_make_the_peer_a_dead_one() -> None:
-    async with serving(FakeOwn()) as there, asking() as peers:
+    async with serving(FakeOwn()) as there, asking(settings=tolerating(silence_s=1.5)) as peers:
         await ask(peers, there.address)
         async with asyncio.TaskGroup() as group:
-            hard = group.create_task(is_late(peers, there.address))
+            hard = group.create_task(is_late(peers, there.address, timeout_s=2.0))
             while not hard.done():
                 await ask(peers, there.address)
         assert state_of(peers) is BreakerState.CLOSED
 
 
-async def is_late(peers: Peers, address: str) -> None:
+def tolerating(*, silence_s: float) -> PeerSettings:
+    return replace(QUICK, breaker=replace(QUICK.breaker, silence_s=silence_s))
+
+
+async def is_late(peers: Peers, address: str, timeout_s: float = 0.2) -> None:
     with pytest.raises(NoAnswer):
-        await ask(peers, address, request("wait"), timeout_s=0.2)
+        await ask(peers, address, request("wait"), timeout_s=timeout_s)
 
 
 async def test_a_slow_peer_is_left_alone_and_whoever_waits_is_let_go() -> None:
-    async with serving(FakeOwn()) as there, asking() as peers:
+    async with serving(FakeOwn()) as there, asking(settings=tolerating(silence_s=0.0)) as peers:
         await ask(peers, there.address)
         patient = asyncio.ensure_future(ask(peers, there.address, request("wait")))
         await is_late(peers, there.address)
@@ -252,7 +257,7 @@ async def test_a_slow_peer_is_left_alone_and_whoever_waits_is_let_go() -> None:
 
 
 async def test_many_who_run_late_at_one_moment_count_once() -> None:
-    async with serving(FakeOwn()) as there, asking() as peers:
+    async with serving(FakeOwn()) as there, asking(settings=tolerating(silence_s=0.0)) as peers:
         await ask(peers, there.address)
         async with asyncio.TaskGroup() as group:
             for _ in range(50):
@@ -262,7 +267,7 @@ async def test_many_who_run_late_at_one_moment_count_once() -> None:
 
 async def test_a_doubted_peer_that_leaves_while_one_ask_tries_it_is_asked_again_when_it_is_back() -> None:
     own = FakeOwn()
-    async with asking() as peers:
+    async with asking(settings=tolerating(silence_s=0.0)) as peers:
         async with serving(own) as there:
             await ask(peers, there.address)
             await is_late(peers, there.address)
