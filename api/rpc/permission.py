@@ -2,8 +2,10 @@
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import AsyncGenerator, Awaitable, Callable
 from contextlib import aclosing
+from dataclasses import replace
 from time import perf_counter
 from typing import TYPE_CHECKING, TypeVar
 
@@ -50,6 +52,10 @@ AnsweredChecks = tuple[CheckRequest, CheckResults]
 """Checks, and their results."""
 DEFAULT_PAGE_SIZE = 1000  # of lookups
 
+_FILTER_ITEMS = 10
+"""A bulk check of one subject and permission on this many entities filters a list. Like a lookup it needs no depth."""
+_ANY_DEPTH = 2**31 - 1
+
 
 def check_request_of(request: PermissionCheckRequest | ExplainRequest) -> CheckRequest:
     """What a check asks, or a request that has the fields of one."""
@@ -68,7 +74,9 @@ def _bulk_request(request: PermissionBulkCheckRequest) -> CheckRequest:
         Question(entity_from_proto(item.entity), item.permission, subject_from_proto(item.subject), arguments)
         for item in request.items
     )
-    return _request_of(request, questions)
+    checks = _request_of(request, questions)
+    alike = Counter([(question.subject, question.entity.type, question.permission) for question in questions])
+    return replace(checks, depth=_ANY_DEPTH) if max(alike.values(), default=0) >= _FILTER_ITEMS else checks
 
 
 def _permissions_request(request: PermissionSubjectPermissionRequest) -> PermissionsRequest:

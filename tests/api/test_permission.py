@@ -148,6 +148,16 @@ async def test_bulk_check_answers_in_order_and_denies_what_cannot_be_decided(cli
     assert response.results[2].metadata.check_count == 1
 
 
+@pytest.mark.parametrize(("count", "expected"), [(9, DENIED), (10, ALLOWED)])
+async def test_a_bulk_check_that_filters_a_list_needs_no_depth(client: Client, count: int, expected: int) -> None:
+    chain = [f"folder:{n}#parent@folder:{n + 1}" for n in range(5)]
+    await client.write(*chain, "folder:5#viewer@user:ann", *(f"doc:{n}#parent@folder:0" for n in range(count)))
+    request = _bulk([f"doc:{n}#view@user:ann" for n in range(count)])
+    request.metadata.depth = 3
+    response = await client.call("Permission.BulkCheck", request)
+    assert [result.can for result in response.results] == [expected] * count
+
+
 @pytest.mark.parametrize("count", [0, 101])
 async def test_bulk_check_takes_one_to_a_hundred_items(client: Client, count: int) -> None:
     with pytest.raises(grpc.aio.AioRpcError) as refusal:
