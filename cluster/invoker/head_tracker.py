@@ -273,7 +273,7 @@ class HeadTracker:
         tenant.reading, tenant.schema_version, tenant.deleted_by = reading, update.schema_version, update.deleted_by
         if tenant.is_busy:
             tenant.changed_at = head.snapshot
-            tenant.log.advance(changes)
+            tenant.log.advance(changes, len(self._tenants))
             self.on_change(tenant, changes)
 
     def _drop(self, tenants: Collection[TenantHead]) -> None:

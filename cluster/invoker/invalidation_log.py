@@ -16,11 +16,12 @@ from ringward.engine.records import EntityKey
 from ringward.storage.versions import Versions
 
 MAX_KEYS = 100_000
-"""Changes that a log remembers, at about 200 bytes each; a tuple makes up to four. Older results become invalid."""
+"""Changes that all logs together remember, at about 200 bytes each; a tuple makes up to four."""
 
 MAX_ROWS_PER_STEP = 1_000
 """A step with more rows invalidates everything, since recording it would block the event loop."""
 
+_MAX_SHARES = 1_000  # so that each log remembers some writes, however many tenants there are
 _ALL_CHECKS = ""  # the aspect of usersets and attributes
 
 _Key = EntityKey | tuple[EntityKey, str]
@@ -38,8 +39,8 @@ class InvalidationLog:
         self._forgotten = 0  # changes up to this step may be missing
         self._changes: OrderedDict[_Key, int] = OrderedDict()  # oldest first
 
-    def advance(self, changes: Versions) -> None:
-        """Add a step."""
+    def advance(self, changes: Versions, logs: int = 1) -> None:
+        """Add a step, and forget the oldest changes beyond this log's share. logs: how many there are."""
         self.step += 1
         if len(changes.tuples) + len(changes.attributes) > MAX_ROWS_PER_STEP:
             self._forget()
@@ -48,7 +49,7 @@ class InvalidationLog:
             self._record(f"{row[0]}:{row[1]}", (_ALL_CHECKS,) if row[5] else (row[2], f"{row[3]}:{row[4]}"))
         for attribute in changes.attributes:
             self._record(f"{attribute[0]}:{attribute[1]}", (_ALL_CHECKS,))
-        while len(self._changes) > MAX_KEYS:
+        while len(self._changes) > MAX_KEYS // min(logs, _MAX_SHARES):
             _, self._forgotten = self._changes.popitem(last=False)
 
     def close(self) -> None:

@@ -65,3 +65,14 @@ def test_a_full_log_forgets_only_that_entities_are_unchanged(steps, max_keys):
         assert log.last_change(f"doc:{number}") >= last
         first_valid = next(step for step in range(log.step + 1) if is_unchanged(log, step, f"doc:{number}"))
         assert first_valid == last if max_keys == 1_000 else first_valid >= last
+
+
+def test_logs_share_their_memory():
+    alone, one_of_many = InvalidationLog(), InvalidationLog()
+    for number in range(100):
+        changes = Versions([("doc", str(number), "owner", "user", "ann", "", number + 1, 0)])
+        alone.advance(changes)
+        one_of_many.advance(changes, logs=5_000)
+    assert alone.is_unchanged(0, ["doc:other"], "user:ann", ())
+    assert not one_of_many.is_unchanged(0, ["doc:other"], "user:ann", ())
+    assert one_of_many.is_unchanged(90, ["doc:other"], "user:ann", ())
