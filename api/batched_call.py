@@ -57,7 +57,7 @@ class BatchedCall(ABC):
         self._context = Context()
         self._record = self._context.run(route.records.split, group, head)
         self._context.run(self._prepare)
-        batch.members[self] = self._request.tenant
+        batch.members[self] = (self._request.tenant,)
 
     def run(self, arrived: float) -> None:
         """See ``BatchMember``."""
@@ -114,7 +114,7 @@ class BatchedCall(ABC):
         except Exception as error:
             self._fail(error)
         else:
-            self._batch = route.handler.batches.join(self, self._request.tenant, bound)
+            self._batch = route.handler.batches.join(self, (self._request.tenant,), bound)
 
     def _prepare(self) -> StalenessBound:
         """Read the headers and the request of an admitted call."""

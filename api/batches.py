@@ -13,7 +13,7 @@ wait for another tenant's read, which hangs in an outage. The invoker still comb
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Collection
+from collections.abc import Collection, Sequence
 from contextlib import suppress
 from contextvars import Context
 from time import perf_counter
@@ -54,13 +54,13 @@ class BatchMember(Protocol):
 class Batch:
     """Calls that wait for the same head read.
 
-    members: in order of arrival, each with its tenant. span: of a traced member, whose trace shows the read.
+    members: in order of arrival, each with its tenants. span: of a traced member, whose trace shows the read.
     """
 
     __slots__ = ("_reader", "members", "span")
 
     def __init__(self) -> None:
-        self.members: dict[BatchMember, str] = {}
+        self.members: dict[BatchMember, Sequence[str]] = {}
         self.span: Span | None = None
         self._reader: asyncio.Task[None] | None = None
 
@@ -94,7 +94,7 @@ class Batch:
         set_span(self.span)
         try:
             with suppress(Exception), CallStaleness(bound):
-                await heads.refresh(set(self.members.values()))
+                await heads.refresh(set().union(*self.members.values()))
         except asyncio.CancelledError:
             if self._reader is None or self._reader.cancelling():  # otherwise only a shared read was cancelled
                 raise
@@ -111,15 +111,15 @@ class CheckBatches:
         self._gathering: dict[_Lane, Batch] = {}
         self._running: dict[_Lane, asyncio.Task[None]] = {}
 
-    def join(self, member: BatchMember, tenant: str, bound: StalenessBound) -> Batch:
-        """Add a member to the next batch of its lane."""
-        lane = _EXACT_LANE if bound == EXACT else (bound, tenant)
+    def join(self, member: BatchMember, tenants: Sequence[str], bound: StalenessBound) -> Batch:
+        """Add a member to the next batch of its lane. tenants: exactly one, unless the bound is exact."""
+        lane = _EXACT_LANE if bound == EXACT else (bound, tenants[0])
         batch = self._gathering.get(lane)
         if batch is None:
             batch = self._gathering[lane] = Batch()
             if lane not in self._running:
                 self._start(lane)
-        batch.members[member] = tenant
+        batch.members[member] = tenants
         if batch.span is None:
             batch.span = current_span()
         return batch
@@ -127,7 +127,7 @@ class CheckBatches:
     async def wait(self, tenant: str) -> float:
         """Wait in a batch, for a call that has a task. Returns ``arrived``, see ``BatchMember``."""
         member = _WaitingTask()
-        batch = self.join(member, tenant, staleness_bound())
+        batch = self.join(member, (tenant,), staleness_bound())
         try:
             return await member.arrived
         finally:

@@ -9,7 +9,7 @@ Otherwise the group is split into ordinary calls.
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from typing import TYPE_CHECKING
 
 from ringward.api.batched_call import BatchedCall, CheckRoute
@@ -19,7 +19,7 @@ from ringward.api.observation import CallRecord
 from ringward.api.services import MOST_BYTES_AT_ONCE, MOST_BYTES_REMEMBERED, REMEMBERED
 from ringward.cluster.invoker.results import CheckResults
 from ringward.model.check import CheckRequest
-from ringward.model.current_call import StalenessBound
+from ringward.model.current_call import EXACT, StalenessBound
 from ringward.model.errors import InvalidRequest
 from ringward.transport.calls import Metadata
 from ringward.transport.native_calls import NativeCall
@@ -39,8 +39,9 @@ class GrpcChecks:
         self.read = read
         self.transport = transport
         self.answers = None
+        self._group_headers = (*_GROUP_HEADERS, *route.records.tell_apart)
         if route.handler.is_replayable and route.records.may_begin_together:
-            self.answers = transport.known_answers((*_GROUP_HEADERS, *route.records.tell_apart), REMEMBERED)
+            self.answers = transport.known_answers(self._group_headers, REMEMBERED)
 
     def handle(self, call: native.Call, message: bytes) -> None:
         """See ``BatchHandler``."""
@@ -49,9 +50,16 @@ class GrpcChecks:
         else:
             self.transport.start(call, message)
 
-    def handle_known(self, calls: native.KnownCalls) -> None:
-        """See ``BatchHandler``."""
-        admission, count = self.route.admission, len(calls)
+    def handle_known(self, arrived: Sequence[native.KnownCalls]) -> None:
+        """See ``BatchHandler``. Calls with equal headers form one group, whatever their tenants."""
+        groups: dict[tuple[str | None, ...], list[native.KnownCalls]] = {}
+        for calls in arrived:
+            groups.setdefault(tuple(map(calls.header, self._group_headers)), []).append(calls)
+        for parts in groups.values():
+            self._begin_group(parts)
+
+    def _begin_group(self, parts: Sequence[native.KnownCalls]) -> None:
+        admission, calls, count = self.route.admission, parts[0], sum(map(len, parts))
         try:
             bound = staleness_bound_of(calls, admission.staleness)
         except InvalidRequest:
@@ -63,10 +71,12 @@ class GrpcChecks:
             and not self.route.records.must_see_each(calls, count)
             and admission.admit_all(count)
         ):
-            self.transport.groups.add(_RepeatedChecks(self, calls, bound))
+            for group in [parts] if bound == EXACT else [[part] for part in parts]:
+                self.transport.groups.add(_RepeatedChecks(self, group, bound))
             return
-        for call, message in calls.take():
-            self.handle(call, message)
+        for part in parts:
+            for call, message in part.take():
+                self.handle(call, message)
 
 
 class _GrpcCheck(BatchedCall):
@@ -108,24 +118,22 @@ class _GrpcCheck(BatchedCall):
 
 
 class _RepeatedChecks:
-    """Admitted calls of one tenant with remembered responses; a ``BatchMember`` and a ``CallGroup``."""
+    """Admitted calls with remembered responses; a ``BatchMember`` and a ``CallGroup``. parts: one for each tenant."""
 
-    __slots__ = ("_batch", "_checks", "_record", "calls")
+    __slots__ = ("_batch", "_checks", "_record", "parts")
 
-    def __init__(self, checks: GrpcChecks, calls: native.KnownCalls, bound: StalenessBound) -> None:
+    def __init__(self, checks: GrpcChecks, parts: Sequence[native.KnownCalls], bound: StalenessBound) -> None:
         self._checks = checks
-        self.calls = calls
-        self._record = checks.route.records.begin_together(len(calls))
-        self._batch = checks.route.handler.batches.join(self, calls.tenant, bound)
+        self.parts = parts
+        self._record = checks.route.records.begin_together(sum(map(len, parts)))
+        self._batch = checks.route.handler.batches.join(self, [calls.tenant for calls in parts], bound)
         if len(self._batch.members) == 1:
             asyncio.get_running_loop().call_soon(self._hold_others)
 
     def run(self, arrived: float) -> None:
         """See ``BatchMember``."""
         try:
-            revision = self._checks.route.handler.pipeline.revision(self.calls.tenant, arrived)
-            if revision is not None:
-                self._replay(revision)
+            self._replay(arrived)
         finally:
             self.split()
             self._checks.transport.release_known()
@@ -133,29 +141,32 @@ class _RepeatedChecks:
     def split(self) -> None:
         """See ``CallGroup``."""
         checks = self._checks
-        for call, message in self.calls.take():
-            _GrpcCheck(checks, call, message).begin_from_group(
-                checks.route, call, group=self._record, batch=self._batch
-            )
+        for calls in self.parts:
+            for call, message in calls.take():
+                check = _GrpcCheck(checks, call, message)
+                check.begin_from_group(checks.route, call, group=self._record, batch=self._batch)
         self._batch.discard(self)
         checks.transport.groups.discard(self)
 
     def _hold_others(self) -> None:
-        """If the head read takes I/O, later repeated calls could only wait, so they need not wake the event loop."""
-        if waiting := len(self.calls):
+        """During the head read later repeated calls could only wait, so they need not wake the event loop."""
+        if waiting := sum(map(len, self.parts)):
             self._checks.transport.hold_known(waiting)
 
-    def _replay(self, revision: object) -> None:
+    def _replay(self, arrived: float) -> None:
         route = self._checks.route
-        recorder = route.handler.recorder
+        pipeline, recorder = route.handler.pipeline, route.handler.recorder
+        # All revisions first: the first reply wakes the transport's thread, which should find the others too.
+        revisions = [pipeline.revision(calls.tenant, arrived) for calls in self.parts]
         requests = []
-        if recorder is None:
-            requests = self.calls.reply(revision)
-        elif recorder.has_room_for(len(self.calls)):
-            for (request, results), call in self.calls.reply_to_each(revision):
-                recorder.record_cached(request, results, call, self._record.began_s)
-                requests.append(request)
+        for calls, revision in zip(self.parts, revisions, strict=True):  # no response is remembered for None
+            if recorder is None:
+                requests += calls.reply(revision)
+            elif recorder.has_room_for(len(calls)):
+                for (request, results), call in calls.reply_to_each(revision):
+                    recorder.record_cached(request, results, call, self._record.began_s)
+                    requests.append(request)
         if requests:
             route.admission.calls.give_back(len(requests))
             self._record.answered(len(requests))
-            route.handler.pipeline.count_replayed(requests)
+            pipeline.count_replayed(requests)

@@ -137,8 +137,8 @@ class BatchHandler(Protocol):
     def handle(self, call: native.Call, message: bytes) -> None:
         """Begin a call."""
 
-    def handle_known(self, calls: native.KnownCalls) -> None:
-        """The same for calls that ``answers`` has an answer to."""
+    def handle_known(self, arrived: Sequence[native.KnownCalls]) -> None:
+        """Begin all calls of one turn of the event loop that ``answers`` has an answer to."""
 
 
 class MethodKind(Enum):

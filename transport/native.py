@@ -57,7 +57,7 @@ class CallGroup(Protocol):
     """Calls that wait to be answered together."""
 
     @property
-    def calls(self) -> native.KnownCalls: ...  # noqa: D102
+    def parts(self) -> Sequence[native.KnownCalls]: ...  # noqa: D102
 
     def split(self) -> None:
         """Replace the group with a ``TasklessCall`` for each call that still waits."""
@@ -193,7 +193,7 @@ class NativeTransport:
         """The calls of these methods that are in progress. Their groups are split."""
         self.release_known()
         for group in tuple(self.groups):
-            if group.calls.method in methods:
+            if group.parts[0].method in methods:
                 group.split()
         calls: list[TasklessCall] = [*self._served.values(), *self.taskless.values()]
         return [call.native for call in calls if call.native.method in methods]
@@ -202,9 +202,12 @@ class NativeTransport:
         self._handle_events(self._native.drain())
 
     def _handle_events(self, events: Sequence[tuple[int, Any, Any]]) -> None:
+        known: dict[int, list[native.KnownCalls]] = {}
         for kind, subject, value in events:
             try:
-                if kind != native.BEGAN:
+                if kind == native.KNOWN:
+                    known.setdefault(subject.method, []).append(subject)
+                elif kind != native.BEGAN:
                     self._dispatch(kind, subject, value)
                 elif batched := self._batched.get(subject.method):
                     batched.handle(subject, value)
@@ -212,12 +215,16 @@ class NativeTransport:
                     self.start(subject, value)
             except Exception:  # a bug in the handling of one call; the events of others follow
                 self._abort(subject)
+        for method, arrived in known.items():
+            try:
+                self._batched[method].handle_known(arrived)
+            except Exception:
+                for calls in arrived:
+                    self._abort(calls)
 
     def _dispatch(self, kind: int, subject: Any, value: Any) -> None:
         """Pass an event on to whom it concerns, who may be gone."""
-        if kind == native.KNOWN:
-            self._batched[subject.method].handle_known(subject)
-        elif kind == native.GONE:
+        if kind == native.GONE:
             self._cancel(subject)
         elif kind == native.CLOSED:
             self._listeners.pop(subject).is_closed.set()
@@ -280,8 +287,9 @@ class NativeTransport:
             served.cancel()
             served.task.add_done_callback(lambda _: self._served.pop(call_id, None))
             return
-        if call_id not in self.taskless and (group := next((g for g in self.groups if g.calls.has(call_id)), None)):
-            group.split()
+        if call_id not in self.taskless:
+            for group in [group for group in self.groups if any(calls.has(call_id) for calls in group.parts)]:
+                group.split()
         if call := self.taskless.pop(call_id, None):
             call.cancel()
 

@@ -234,7 +234,7 @@ async def test_a_long_batch_yields_to_other_tasks(monkeypatch: pytest.MonkeyPatc
 
     batches = CheckBatches(FakePipeline())
     for _ in range(3):
-        batches.join(Member(), "t1", EXACT)
+        batches.join(Member(), ["t1"], EXACT)
     await batches.wait("t1")
     assert order == ["member", "other"] * 3
 
@@ -268,7 +268,7 @@ async def test_cancelling_a_call_before_its_task_starts_cleans_up() -> None:
     GrpcChecks(route, lambda _: pipeline.handler.form(message_of("hanging")), transport).handle(
         cast("native.Call", Call()), b""
     )
-    pipeline.handler.batches.join(Canceller(), "t1", EXACT)
+    pipeline.handler.batches.join(Canceller(), ["t1"], EXACT)
     await eventually(lambda: has(asyncio.all_tasks() <= before))
     assert (pipeline.submitted, pipeline.pending) == (["hanging"], [])
     assert (onlooker.codes, admission.calls.taken, transport.taskless) == (["CANCELLED"], 0, {})

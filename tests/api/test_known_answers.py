@@ -204,3 +204,17 @@ async def test_only_cached_responses_without_io_or_headers_are_replayed(pipeline
             await wire.send(check(stream, kind))
             assert (await wire.answer(stream)).code == OK
     assert (pipeline.submitted, pipeline.replayed) == ([kind, kind], [])
+
+
+async def test_a_change_of_one_tenant_leaves_the_others_replayed() -> None:
+    class Changing(FakePipeline):
+        def revision(self, tenant: str, arrived: float) -> object | None:
+            return object() if tenant == "t2" else super().revision(tenant, arrived)
+
+    pipeline = Changing()
+    async with serving(pipeline, onlooker=Counter()) as (wire, onlooker, admission):
+        for first in (1, 7):
+            await wire.send(*(check(first + 2 * n, "cached", tenant=f"t{n}", entity=n) for n in (1, 2, 3)))
+            assert [count_of(await wire.answer(first + 2 * n)) for n in (1, 2, 3)] == [1, 2, 3]
+    assert (sorted(pipeline.replayed), len(pipeline.submitted)) == (["t1", "t3"], 4)
+    assert (onlooker.codes, admission.calls.taken) == (["OK"] * 6, 0)
