@@ -29,7 +29,7 @@ jobs:
         python: ["3.11", "3.13"]
     steps:
       - uses: actions/checkout@v5
-        with: {persist-credentials: false}
+        with: {persist-credentials: false, fetch-depth: 0} # tests run the previous release
       - uses: actions/setup-python@v6
         with: {python-version: "${{ matrix.python }}"}
       - uses: actions/setup-go@v6

@@ -10,7 +10,10 @@ from contextlib import contextmanager
 from pathlib import Path
 from typing import Any
 
+from ringward.cluster.peers.admin import NodeReport, RemoteClusterAdmin
+from ringward.cluster.peers.handshake import ClusterKey
 from tests.cli.program import RINGWARD, ROOT
+from tests.cluster.peers.two_nodes import calling
 from tests.integration.cluster.cables import Cables
 from tests.support.eventually import eventually
 from tests.support.processes import OwnProcess, free_port
@@ -110,6 +113,13 @@ class ClusterNode(OwnProcess):
             return bool(self.events("node started")) and members in (None, self.members)
 
         await eventually(it_does, patience_s=PATIENCE_S)
+
+    async def report(self) -> NodeReport:
+        """Its state and counts, as ``ringward cluster status`` reads them."""
+        async with calling("test:1", ClusterKey(self._key)) as client:
+            (found,) = await RemoteClusterAdmin(client, f"127.0.0.1:{self.peer_port}").describe(with_others=False)
+        assert isinstance(found, NodeReport)
+        return found
 
     async def tells(self, event: str, **values: object) -> dict[str, Any]:
         """An event with such values, once it has been logged since the last start."""

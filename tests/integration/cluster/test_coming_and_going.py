@@ -21,8 +21,8 @@ BALANCED = (("grpc.service_config", _BALANCING), ("grpc.default_authority", "rin
 async def test_a_node_that_joins_has_taken_over_answers_before_it_serves(fleet: Fleet) -> None:
     async with load_on(addresses(fleet)) as load, client_of(fleet["a"].client_address) as client:
         await load.goes_on("a", "b", "c", more=100)
-        for user in [*range(40)] * 2:  # enough for some to belong to the new node, wherever its keys lie
-            await client.can(f"doc:1#view@user:{user}")
+        for _ in range(35):  # enough to spread the tenant over all nodes, and for the new node to own some questions
+            await asyncio.gather(*(client.can(f"doc:1#view@user:{user}") for user in range(80)))
         fleet["d"].start()
         await fleet["d"].serves(members=4)
         taken = [event["answers"] for event in fleet["d"].events("answers were taken over")]

@@ -1,0 +1,44 @@
+"""Nodes load the tenants that are placed on them, and no others."""
+
+from __future__ import annotations
+
+from pathlib import Path
+
+import aiohttp
+
+from ringward.cluster.hashring.ring import Ring
+from ringward.cluster.invoker.placement import _slot_owners
+from ringward.cluster.member import Member
+from tests.integration.cluster.fleet import ClusterNode, fleet_of
+from tests.integration.cluster.load import SCHEMA, client_of
+from tests.support.eventually import eventually
+from tests.support.processes import free_port
+
+
+async def loaded_tenants(port: int) -> float:
+    async with aiohttp.ClientSession() as session, session.get(f"http://127.0.0.1:{port}/metrics") as response:
+        lines = (await response.text()).splitlines()
+    (line,) = [line for line in lines if line.startswith('ringward_index_tenants{state="complete"}')]
+    return float(line.split()[1])
+
+
+async def test_a_small_tenant_is_loaded_by_its_owners_only(database_uri: str, tmp_path: Path) -> None:
+    ports = {name: free_port() for name in "abcd"}
+    options = (f"--database-uri={database_uri}", "--metrics-enabled")
+    nodes = [ClusterNode(name, tmp_path, *options, f"--metrics-port={port}") for name, port in ports.items()]
+    with fleet_of(nodes) as fleet:
+        await fleet.begins_anew("abcd")
+        async with client_of(fleet["a"].client_address) as client:
+            await client.write_schema(SCHEMA)
+            await client.write("doc:1#viewer@user:0")
+        for node in nodes:
+            async with client_of(node.client_address) as client:
+                for user in [*range(20), *[0] * 10]:  # each node also evaluates a hot question itself
+                    assert await client.can(f"doc:1#view@user:{user}") is (user == 0)
+        owners = _slot_owners(Ring.of(Member(node.address) for node in nodes), "t1", 1)
+
+        async def only_owners_hold_it() -> bool:
+            return [await loaded_tenants(port) for port in ports.values()] == [node.address in owners for node in nodes]
+
+        await eventually(only_owners_hold_it)
+        assert not fleet.troubles()
