@@ -125,6 +125,17 @@ async def test_asks_that_arrive_during_a_head_read_share_the_next() -> None:
     assert (own.reads, answering.answered) == (2, 4)
 
 
+async def test_a_large_frame_is_not_answered_in_one_turn_of_the_loop(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("ringward.cluster.peers.request_handler._SLICE_S", 0)
+    wire, own = Wire(), SlowHead()
+    pipeline = replace(own.pipeline, submit=lambda asked, _: answered(asked), is_at_head=lambda *_: True)
+    async with over(wire, PeerRequestHandler(pipeline, wire, SETTINGS, lambda: None)):
+        wire.says(an_ask(1), an_ask(2), an_ask(3))
+        assert ids(await wire.frame()) == [1]
+        own.may_answer.set()
+        assert [answer.id for answer in await answers(wire, 2)] == [2, 3]
+
+
 async def test_a_cancelled_ask_leaves_those_it_came_with_alone() -> None:
     wire, own = Wire(), SlowHead()
     async with over(wire, new(wire, own)):

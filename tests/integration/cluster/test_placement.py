@@ -1,14 +1,17 @@
-"""Nodes load the tenants that are placed on them, and no others."""
+"""Only the owners of a tenant load it, and only they need the database for its checks."""
 
 from __future__ import annotations
 
 from pathlib import Path
+from urllib.parse import urlsplit
 
 import aiohttp
 
 from ringward.cluster.hashring.ring import Ring
-from ringward.cluster.invoker.placement import _slot_owners
+from ringward.cluster.invoker.placement import _slot_owners, routing_key
 from ringward.cluster.member import Member
+from ringward.model.tuples import SubjectRef
+from tests.cluster.peers.proxy import Proxy
 from tests.integration.cluster.fleet import ClusterNode, fleet_of
 from tests.integration.cluster.load import SCHEMA, client_of
 from tests.support.eventually import eventually
@@ -42,3 +45,22 @@ async def test_a_small_tenant_is_loaded_by_its_owners_only(database_uri: str, tm
 
         await eventually(only_owners_hold_it)
         assert not fleet.troubles()
+
+
+async def test_a_node_cut_off_from_the_database_forwards_checks(database_uri: str, tmp_path: Path) -> None:
+    server = urlsplit(database_uri).netloc.rpartition("@")[2]
+    async with Proxy(server).running() as proxy:
+        entry = ClusterNode("a", tmp_path, f"--database-uri={database_uri.replace(server, proxy.address)}")
+        owner = ClusterNode("b", tmp_path, f"--database-uri={database_uri}")
+        with fleet_of([entry, owner]) as fleet:
+            await fleet.begins_anew("ab")
+            ring = Ring.of(Member(node.address) for node in fleet.nodes)
+            subjects = (SubjectRef("user", str(number)) for number in range(100))
+            user = next(one.id for one in subjects if ring.owner(routing_key("t1", one)) == owner.address)
+            async with client_of(entry.client_address) as client, client_of(owner.client_address) as writer:
+                await writer.write_schema(SCHEMA)
+                assert not await client.can(f"doc:2#view@user:{user}")
+                proxy.passes.clear()
+                await writer.write(f"doc:2#viewer@user:{user}")
+                assert [await client.can(f"doc:2#view@user:{user}") for _ in range(10)] == [True] * 10
+                proxy.passes.set()

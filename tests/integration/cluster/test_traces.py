@@ -122,7 +122,8 @@ def ensure_one_story(spans: Sequence[Placed], fleet: Fleet) -> None:
     assert values_of(answered.span.attributes)["ringward.cache"] == "miss"
     done_there = [placed for placed in spans if placed.span.parent_span_id == answered.span.span_id]
     pieces = {placed.span.name for placed in done_there}
-    assert pieces - {"storage.head"} == {"engine.round"}  # a head is read for the first check of a tenant only
+    has_read = any(values_of(placed.span.attributes).get("ringward.entities") for placed in done_there)
+    assert pieces - {"storage.head"} == ({"engine.round", "storage.read"} if has_read else {"engine.round"})
     assert {placed.instance for placed in done_there} == {answered.instance}
 
 
