@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import random
 from collections.abc import AsyncIterator
 
 import pytest
@@ -12,10 +11,9 @@ from ringward.model.errors import SnapshotExpired
 from ringward.model.snapshot import Snapshot
 from ringward.model.tuples import EntityRef, RelationTuple, SubjectRef
 from ringward.storage.base import Changeset
-from ringward.storage.reads import AttributeFilter, EntityRead, KnownEntities, PageRequest, TupleFilter, Wanted
+from ringward.storage.reads import EntityRead, KnownEntities, Wanted
 from ringward.storage.sqlite import SqliteStorage
-from ringward.storage.traced import TracedEntityReader, TracedReads
-from tests.support.concurrent_store import ConcurrentStore
+from ringward.storage.traced import TracedReads
 from tests.support.traces import KeptTraces
 
 ROW = RelationTuple.parse("doc:1#viewer@user:ann")
@@ -34,9 +32,7 @@ async def everything_of(reads: TracedReads | SqliteStorage, snapshot: Snapshot) 
     return [
         await reads.read("t1", snapshot, [READ, READ]),
         await reads.list_ids("t1", snapshot, [KnownEntities("doc")], beyond="", about=10),
-        await reads.read_tuples("t1", snapshot, TupleFilter("doc"), PageRequest(5)),
-        await reads.read_attributes("t1", snapshot, AttributeFilter("doc"), PageRequest(5)),
-        (await reads.head_since("t1", None)).head,
+        await reads.read_versions("t1", snapshot, [EntityRef("doc", "1")] * 3),
     ]
 
 
@@ -46,31 +42,8 @@ async def test_what_is_read_is_the_same_and_the_trace_tells_of_it(store: SqliteS
     with traces.call():
         found = await everything_of(TracedReads(store), snapshot)
     assert found == await everything_of(store, snapshot)
-    names = ["storage.read", "storage.list", "storage.tuples", "storage.attributes", "storage.head"]
-    assert traces.names == [*names, "call"]
-    items = [traces.notes(name).get("ringward.items") for name in names]
-    assert items == [2, 1, 5, 5, None]
-
-
-async def test_entities_read_as_a_whole_are_in_the_trace_too() -> None:
-    store = ConcurrentStore(random.Random(1))
-    xid = store.begin()
-    store.put(xid, ROW)
-    snapshot, entities = store.commit(xid), [EntityRef("doc", "1")]
-    traces = KeptTraces()
-    with traces.call():
-        found = await TracedEntityReader(store).read_entities("t1", snapshot, entities)
-    assert found == await store.read_entities("t1", snapshot, entities) == [[("viewer", SubjectRef("user", "ann"))]]
-    assert traces.notes("storage.read") == {"ringward.items": 1}
-
-
-async def test_the_head_tells_how_much_came_since_it_was_last_read(store: SqliteStorage) -> None:
-    snapshot = await store.write("t1", [Changeset((ROW,))])
-    await store.write("t1", [Changeset(tuples_deleted=(ROW,))])
-    traces = KeptTraces()
-    with traces.call():
-        await TracedReads(store).head_since("t1", snapshot)
-    assert traces.notes("storage.head") == {"ringward.transactions": 1}
+    assert traces.names == ["storage.read", "storage.list", "storage.read", "call"]
+    assert [(span.attributes or {}).get("ringward.items") for span in traces.ended] == [2, 1, 3, None]
 
 
 async def test_without_a_trace_the_stores_own_answer_is_awaited(store: SqliteStorage) -> None:

@@ -164,7 +164,8 @@ async def test_a_read_only_database_reads_and_a_ping_tells_the_truth(own_server:
     async with opened(PostgresSettings(own_server.uri(), lifetime_s=0, lifetime_jitter_s=0)) as store:
         written = await store.write("t1", [Changeset(tuples(ANN))])
         own_server.execute("ALTER DATABASE postgres SET default_transaction_read_only = on")
-        await store.head("t1")  # the connection from before is replaced after this
+        with pytest.raises(Unavailable, match="read-only"):
+            await store.head("t1")
         with pytest.raises(Unavailable, match="read-only"):
             await store.write("t1", [])
         with pytest.raises(Unavailable, match="read-only"):

@@ -125,12 +125,14 @@ async def test_a_dead_replica_is_left_alone_and_comes_back_when_it_lives(primary
     with replica_of(primary) as replica:
         async with opened(primary, replica.uri()) as store:
             snapshot = await store.write("dead", [Changeset(tuples(ANN))])
+            await replayed(primary, replica)
             assert await tuples_at(store, snapshot, tenant="dead") == [ANN]
             replica.stop("immediate")
             for _ in range(5):
                 assert await tuples_at(store, snapshot, tenant="dead") == [ANN]
             await store.ping()
             replica.start()
+            await replayed(primary, replica)  # without the writer's mark it would be paused again
             pause_of(store)._until = 0.001  # as if it had rested long enough
             assert await tuples_at(store, snapshot, tenant="dead") == [ANN]
             assert pause_of(store)._until == 0.0
