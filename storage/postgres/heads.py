@@ -48,11 +48,11 @@ class HeadReader:
 
     history: of the writer, as last read; empty before. id_offset: what is added to stored transaction ids to get those
     that callers know; 0 unless a repair has lowered them (``repair.py``). reads, reads_s: how many head reads there
-    were, and how long they took together.
+    were, and how long they took together. former_history: the one before the present; empty if there was none.
     """
 
     def __init__(self, writer: Pool) -> None:
-        self.history = ""
+        self.history = self.former_history = ""
         self.id_offset = 0
         self.reads = 0
         self.reads_s = 0.0
@@ -154,5 +154,8 @@ class HeadReader:
                 "the database that should take writes is a standby, or set to be read-only", ErrorCode.EXECUTION
             )
         update = rows.update(previous, tenants if rows.id_offset == offset else dict.fromkeys(tenants))
+        if self.history and self.history != rows.history:
+            self.former_history = self.history
+            self._writer.replace_connections()
         self.history, self.id_offset = rows.history, rows.id_offset
         return update

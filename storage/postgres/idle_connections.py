@@ -16,6 +16,7 @@ from __future__ import annotations
 
 import asyncio
 from contextlib import suppress
+from math import inf, nextafter
 
 from ringward.storage.postgres.connection import Opener, PooledConnection
 from ringward.storage.postgres.errors import DRIVER_ERRORS
@@ -95,6 +96,11 @@ class IdleConnections:
         """Mark the idle connections as read-only, so that they are replaced."""
         for connection in self._idle:
             connection.refuses_writes = True
+
+    def replace_all(self) -> None:
+        """Close the idle connections now, and those in use when they are brought back."""
+        self._oldest_at = nextafter(asyncio.get_running_loop().time(), inf)
+        self.drop_idle()
 
     def drop_idle(self) -> None:
         """Close the idle connections at once, after one like them was found dead."""

@@ -187,6 +187,10 @@ class Pool:
         """Record that the last statement found the server read-only, so that its name is resolved again."""
         self._connections.mark_read_only()
 
+    def replace_connections(self) -> None:
+        """Use only new connections from now on, since present ones may lead to a former primary."""
+        self._connections.replace_all()
+
     def ensure_open(self, code: ErrorCode = ErrorCode.EXECUTION) -> None:
         """Raise Unavailable once ``close`` was called."""
         if self._is_closed:

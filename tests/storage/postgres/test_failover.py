@@ -187,6 +187,31 @@ async def test_heads_are_refused_by_a_read_only_primary_until_the_name_moves(
     await store.close()
 
 
+async def test_old_primary_is_not_read_at_a_snapshot_of_the_new_one(
+    primary: PostgresServer, standby: PostgresServer, name: ServerName
+) -> None:
+    """The old primary gives the same transaction ids to other work, so its view covers that snapshot."""
+    store = await PostgresStorage.open(PostgresSettings(_uri_of(name)))
+    connections = store._pools.writer._connections
+    await store.head("t1")
+    await asyncio.to_thread(switch_over, primary, standby)
+    primary.execute("DO $$ BEGIN FOR _ IN 1..100 LOOP PERFORM pg_current_xact_id(); COMMIT; END LOOP; END $$")
+    other = await PostgresStorage.open(PostgresSettings(standby.uri()))
+    await other.write("t1", [Changeset(tuples(_ANN))])
+    await other.close()
+    busy = await connections.take()
+    name.server_port = standby.port
+    snapshot = await head_of(store)
+    connections.bring_back(busy)
+    assert await tuples_at(store, snapshot) == [_ANN]
+
+    name.server_port = primary.port  # as from a name server that lags
+    connections.drop_idle()
+    with pytest.raises(Unavailable, match="former primary"):
+        await tuples_at(store, snapshot)
+    await store.close()
+
+
 def _uri_of(name: ServerName) -> str:
     return f"postgresql://postgres@127.0.0.1:{name.port}/postgres"
 
