@@ -11,7 +11,7 @@ from typing import Self
 
 _TRIM_EVERY_S = 5.0
 
-_YOUNG_OBJECTS = 10_000  # a few MB; Python's default of 700 is reached by a single check
+_YOUNG_OBJECTS = 3_000  # scanned in under a millisecond; Python's default of 700 is reached by a single walk
 
 _LOOK_EVERY_S = 5.0
 

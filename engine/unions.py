@@ -36,7 +36,7 @@ class Union:
     direct: slots that may hold the subject. hops: slots that lead to other entities, each with the union to evaluate
     there and the levels of depth that this takes. conditions: all other operands. contains_subject: includes the
     member that a userset subject names, so the subject's own entity allows it. levels: of depth within the entity.
-    members: how many are inlined.
+    members: how many are inlined. needs_any: it denies a record that has none of these keys; None if it may not.
     """
 
     entity_type: str
@@ -48,6 +48,7 @@ class Union:
     contains_subject: bool = False
     levels: int = 0
     members: int = 0
+    needs_any: frozenset[str] | None = None
 
 
 @dataclass(frozen=True, slots=True, eq=False)
@@ -91,6 +92,9 @@ class _Compiler:
         for union in self._inlined:
             self._drop_contained_hops(union)
             union.conditions.sort(key=lambda condition: not isinstance(condition, str))  # attributes cost least
+            attributes = [condition for condition in union.conditions if isinstance(condition, str)]
+            if not union.contains_subject and len(attributes) == len(union.conditions):
+                union.needs_any = frozenset((*union.direct, *attributes, *(hop[0] for hop in union.hops)))
         return self._unions
 
     def _fill(self, union: Union, first: _Operand) -> None:

@@ -33,6 +33,7 @@ MAX_TENANTS = 50_000
 """Tenants that a node follows. Beyond that the least recently used lose their index and their cached answers."""
 
 _MAX_PAST_READINGS = 10_000  # for a replica that lags
+_BUSY_S = 0.2
 _PROBE_PAUSE_S = 0.25  # between two attempts to reach a lost writer
 _PROBE_TIMEOUT_S = 1.0
 _OWN_READ_S = 1.0  # a node that only peers ask still reads so often: outages and eviction go by its own reads
@@ -66,7 +67,7 @@ class TenantHead:
 
     changed_at: every snapshot between this one and the head shows the same data. revision: replaced whenever an answer
     may change. written_at: when this node last acknowledged a write. serves_stale: a call has accepted an older head.
-    is_busy: the last update had changes, so the next read asks for one right away.
+    busy_until: it changed recently, so until then each read asks for its changes right away.
     """
 
     name: str
@@ -79,7 +80,7 @@ class TenantHead:
     revision: object = field(default_factory=object)
     written_at: float = -inf
     serves_stale: bool = False
-    is_busy: bool = False
+    busy_until: float = -inf
 
 
 class HeadTracker:
@@ -213,10 +214,10 @@ class HeadTracker:
 
     async def _read_for_all(self, names: Sequence[str]) -> Sequence[TenantHead]:
         """One statement; a second one if it shows that some of the tenants have changed."""
-        tenants = self._tenants
+        tenants, now = self._tenants, self.now()
         if len(tenants) > MAX_TENANTS:
             self._drop(sorted(tenants.values(), key=lambda tenant: tenant.used_at)[: MAX_TENANTS // 10])
-        await self._read_once([name for name in names if self._is_behind(name) or tenants[name].is_busy])
+        await self._read_once([name for name in names if self._is_behind(name) or tenants[name].busy_until > now])
         behind = [name for name in names if self._is_behind(name)]
         while behind:
             await self._read_once(behind)
@@ -266,13 +267,13 @@ class HeadTracker:
             tenant = TenantHead(name, reading, head.snapshot, reading.read_at, serves_stale=serves_stale)
             tenant.written_at = self._written_at
             self._tenants[name], changes = tenant, Versions()
-        tenant.is_busy = bool(changes.tuples or changes.attributes)
+        has_changed = bool(changes.tuples or changes.attributes)
         known = tenant.schema_version, tenant.reading.head.horizon
-        if tenant.is_busy or known != (update.schema_version, head.horizon):
+        if has_changed or known != (update.schema_version, head.horizon):
             tenant.revision = object()
         tenant.reading, tenant.schema_version, tenant.deleted_by = reading, update.schema_version, update.deleted_by
-        if tenant.is_busy:
-            tenant.changed_at = head.snapshot
+        if has_changed:
+            tenant.changed_at, tenant.busy_until = head.snapshot, reading.read_at + _BUSY_S
             tenant.log.advance(changes, len(self._tenants))
             self.on_change(tenant, changes)
 

@@ -168,6 +168,9 @@ class Search:
         return decision.outcome
 
     def _intersection(self, intersection: Intersection, entity: EntityKey, level: int, record: Record) -> Outcome:
+        operands = self._open_operands(intersection, level, record)
+        if operands is None:
+            return DENIED
         facts, node = self._facts, (intersection, entity)
         if (known := self._intersections.get(node)) is not None:
             facts += known[1]
@@ -177,7 +180,7 @@ class Search:
         self._intersections[node] = UNDECIDED, []  # what a cycle finds
         self._nesting += 1
         result, start = ALLOWED, len(facts)
-        for operand, is_excluded in intersection.operands:
+        for operand, is_excluded in operands:
             own_facts = len(facts)
             outcome = self._union(operand, entity, level, record)
             if outcome == UNDECIDED:
@@ -191,6 +194,22 @@ class Search:
         self._nesting -= 1
         self._intersections[node] = result, facts[start : start + MOST_FACTS]
         return result
+
+    def _open_operands(self, intersection: Intersection, level: int, record: Record) -> list[tuple[Union, bool]] | None:
+        """The operands for which the record has any data; None if it has none for one that is required."""
+        operands = []
+        for operand in intersection.operands:
+            union, is_excluded = operand
+            lowest = level + union.levels
+            if union.needs_any is None or lowest > self._depth or not union.needs_any.isdisjoint(record):
+                operands.append(operand)
+                continue
+            self._count += union.members
+            if lowest > self._levels:  # noqa: PLR1730 - max() takes five times as long
+                self._levels = lowest
+            if not is_excluded:
+                return None
+        return operands
 
     def _attribute(self, name: str, entity: EntityKey, record: Record) -> Outcome:
         kind, value = record[name]

@@ -32,6 +32,7 @@ ROWS_PER_TURN = 100  # applied in less than a millisecond
 
 _COMPLETE_SHARE = 0.9  # of the budget; the rest is left for hot entities of other tenants
 _MIN_ROW_BYTES = 150  # a tenant that does not fit at this size is not tried
+_TURNS_FOR_CALLS = 6
 _RETRY_S = 1.0
 _NO_ROOM_PAUSE = 100  # times the duration of an attempt that found no room, so that attempts take 1 % of the time
 _RELOAD_S = 3_600.0  # for an index that is full of expired rows, once garbage collection has removed some
@@ -121,7 +122,7 @@ class Indexes:
     async def _do_chores(self) -> None:
         while True:
             for _ in await self._chores.get():
-                await asyncio.sleep(0)
+                await _give_way()
             self._chores.task_done()
 
     async def _try_to_load(self, tenant: TenantHead) -> None:
@@ -148,10 +149,10 @@ class Indexes:
                 for part in _parts(page):
                     if not self._apply(tenant, loaded, part):
                         return False
-                    await asyncio.sleep(0)
+                    await _give_way()
         await self._heads.read([tenant.name])  # drops the tenant if the pages may be of another history
         for _ in self._catch_up(tenant, loaded):
-            await asyncio.sleep(0)
+            await _give_way()
         loaded.horizon = tenant.reading.head.horizon
         self.loads += tenant in self._loaded
         return tenant in self._loaded
@@ -214,6 +215,12 @@ class Indexes:
         if (loaded := self._loaded.pop(tenant, None)) is not None:
             self._complete_bytes -= loaded.index.size_bytes
             self._chores.put_nowait(loaded.index.clear())
+
+
+async def _give_way() -> None:
+    """Yield several times: a call takes that many turns of the event loop for one round trip to the store."""
+    for _ in range(_TURNS_FOR_CALLS):
+        await asyncio.sleep(0)
 
 
 def _parts(versions: Versions) -> Iterator[Versions]:

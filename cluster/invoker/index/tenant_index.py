@@ -50,7 +50,9 @@ class TenantIndex:
         self.dropped = 0
         self._expected_rows = expected_rows
         self._expired_rows = 0
-        self._shards = expected_rows // _ROWS_PER_SHARD + 1
+        self._shards = (
+            expected_rows // _ROWS_PER_SHARD | 1
+        )  # odd, or the keys of a shard would collide in their low bits
         self._records: list[dict[EntityKey, Record]] = [{} for _ in range(self._shards)]
         self._holders: dict[tuple[str, str, int], _Holders] = {}  # by entity type, slot and shard
 
