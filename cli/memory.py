@@ -84,6 +84,8 @@ class ShortCollections:
     async def _watch(self) -> None:
         while True:
             await asyncio.sleep(_LOOK_EVERY_S)
+            if self.is_due:  # many survivors may have been freed since; counting takes a tenth of collecting
+                self._survivors = gc.get_freeze_count() - self._kept
             if self.is_due:
                 self._collect_all()
 
