@@ -2,8 +2,11 @@
 
 from __future__ import annotations
 
+import os
 import subprocess
 from pathlib import Path
+
+import pytest
 
 PREVIOUS_RELEASE = "920f6341d13e778da374cb5522840f4fe60001e4"
 
@@ -16,6 +19,8 @@ def program_of(commit: str, folder: Path) -> str:
     It uses the installed dependencies, and the grpcio transport, since the native one is not built.
     """
     archive = subprocess.run(["git", "archive", commit], cwd=_ROOT, capture_output=True, check=False)
+    if archive.returncode and not os.environ.get("CI"):
+        pytest.skip(f"this checkout lacks commit {commit}; run git fetch --unshallow")
     assert archive.returncode == 0, f"cannot read {commit}; try git fetch --unshallow: {archive.stderr.decode()}"
     folder.mkdir()
     subprocess.run(["tar", "-xf", "-"], cwd=folder, input=archive.stdout, check=True)
