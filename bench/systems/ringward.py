@@ -29,6 +29,7 @@ from ringward.bench.systems.system import (
 
 _CLUSTER_KEY = "the key of a benchmark"
 _CLUSTER_START_S = 60.0
+_MAX_AGE = "--server-max-connection-age"
 _INDEX_SIZE = "--service-permission-index-max-size"
 _AMPLE_INDEX = f"{_INDEX_SIZE}=8GiB"  # holds all datasets of a run, also one of ten million tuples
 
@@ -80,6 +81,8 @@ class RingwardSystem:
     ) -> AsyncIterator[RunningSystem]:
         """Run the nodes over a store, and add them to the processes."""
         features = await self._features(folder)
+        # Loading ten million tuples outlasts the default age of a connection, and the loader does not reconnect.
+        ageless = [f"{_MAX_AGE}=0s"] if _MAX_AGE in (folder / "help.log").read_text(encoding="utf-8") else []
         count = self.cluster_size or 1
         ports = free_ports(4 * count)
         grpc, rest, metrics, peers = ([f"127.0.0.1:{port}" for port in ports[kind::4]] for kind in range(4))
@@ -92,6 +95,7 @@ class RingwardSystem:
                     *(store, f"--http-port={rest_port}", f"--metrics-port={metrics_port}"),
                     *self._peer_options(peers, number),
                     *((_AMPLE_INDEX,) if "index" in features else ()),
+                    *ageless,
                     *self.options,
                     *(() if index_bytes is None else (f"{_INDEX_SIZE}={max(1, index_bytes // 1024)}KiB",)),
                 )
