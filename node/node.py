@@ -17,6 +17,7 @@ from ringward.api.grpc_host import GrpcHost
 from ringward.api.health import Health
 from ringward.api.observation import CallIds, CallObserver, Observation
 from ringward.api.rest.host import RestHost
+from ringward.api.rpc.backup import BackupService
 from ringward.api.rpc.bundle import BundleListService, BundleService
 from ringward.api.rpc.data import DataService
 from ringward.api.rpc.insight import InsightService
@@ -252,6 +253,7 @@ def _services(
             "Data": DataService(storage, invoker, settings.database.max_data_per_write),
             "Bundle": BundleService(storage),
             "Bundles": BundleListService(storage),
+            "Backup": BackupService(storage, invoker),
             "Tenancy": TenancyService(storage, invoker),
             "Watch": WatchService(tails, settings.watch, storage.mark),
             "Insight": InsightService(

@@ -19,7 +19,7 @@ from enum import Enum
 from typing import NamedTuple, Protocol
 
 from ringward.model.attributes import Attribute, EntityAttribute
-from ringward.model.errors import ErrorCode, NotFound, SnapshotExpired
+from ringward.model.errors import Conflict, ErrorCode, NotFound, SnapshotExpired
 from ringward.model.snapshot import Snapshot
 from ringward.model.tuples import RelationTuple
 from ringward.storage.reads import AttributeFilter, Page, PageRequest, SnapshotReader, TupleFilter
@@ -180,6 +180,11 @@ class SchemaRecord:
     text: str
     created_at: datetime
 
+    def ensure_text(self, stored: str) -> None:
+        """Raise Conflict (UNIQUE_CONSTRAINT) if the text that is stored under this id differs."""
+        if stored != self.text:
+            raise Conflict(f"schema version {self.version!r} exists with another text", ErrorCode.UNIQUE_CONSTRAINT)
+
 
 class SchemaStore(Protocol):
     """Stores schema versions. A version never changes."""
@@ -188,6 +193,12 @@ class SchemaStore(Protocol):
         """Store a new version, which becomes the latest; return its id.
 
         Raises Conflict if ``replacing`` is given and is not the latest version.
+        """
+
+    async def restore_schemas(self, tenant: str, records: Sequence[SchemaRecord]) -> None:
+        """Append the versions that the tenant lacks, in order and in one transaction. Times are whole seconds.
+
+        Raises Conflict (UNIQUE_CONSTRAINT) if an id exists with another text.
         """
 
     async def read_schema(self, tenant: str, version: str) -> SchemaRecord | None:
@@ -211,6 +222,18 @@ class TenantStore(Protocol):
 
     async def create_tenant(self, tenant_id: str, name: str) -> Tenant:
         """Register a tenant. Raises Conflict (UNIQUE_CONSTRAINT) if the id is taken."""
+
+    async def restore_tenant(self, tenant: Tenant) -> None:
+        """Register a tenant with its time, or replace the name and time of a registered one."""
+
+    async def read_tenant(self, tenant_id: str) -> Tenant | None:
+        """Return a tenant, or None if it is not registered."""
+
+    async def list_tenant_ids(self, page: PageRequest) -> Page[str]:
+        """Return the ids of tenants that are registered or have a schema or a bundle, as ``list_tenants`` does.
+
+        Nodes write data only under a schema, so this includes every tenant with data.
+        """
 
     async def delete_tenant(self, tenant_id: str) -> None:
         """Delete a tenant and all its data. Raises NotFound (NOT_FOUND) if it is not registered."""

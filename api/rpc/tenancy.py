@@ -30,7 +30,7 @@ class TenancyService:
                 ErrorCode.VALIDATION,
             )
         tenant = await self._tenants.create_tenant(request.id, request.name)
-        return pb.TenantCreateResponse(tenant=_tenant_message(tenant))
+        return pb.TenantCreateResponse(tenant=tenant_to_proto(tenant))
 
     async def delete(self, request: pb.TenantDeleteRequest) -> pb.TenantDeleteResponse:
         """Remove a tenant and everything stored under it. Raises NotFound if it is not registered."""
@@ -46,9 +46,10 @@ class TenancyService:
         page = page_request(request.page_size, request.continuous_token)
         listed = await self._tenants.list_tenants(page)
         return pb.TenantListResponse(
-            tenants=[_tenant_message(tenant) for tenant in listed.items], continuous_token=listed.next_token
+            tenants=[tenant_to_proto(tenant) for tenant in listed.items], continuous_token=listed.next_token
         )
 
 
-def _tenant_message(tenant: Tenant) -> base_pb2.Tenant:
+def tenant_to_proto(tenant: Tenant) -> base_pb2.Tenant:
+    """The message of a tenant."""
     return base_pb2.Tenant(id=tenant.id, name=tenant.name, created_at=time_to_proto(tenant.created_at))

@@ -9,12 +9,15 @@ from ringward.api.convert import attribute_from_proto, tuple_from_proto
 from ringward.cli.client.connection import CallFailed, NodeClient
 from ringward.cli.client.text_arguments import DataPattern, Stored
 from ringward.proto.base.v1 import service_pb2 as pb
+from ringward.proto.ringward.v1 import backup_pb2
 from ringward.proto.ringward.v1.bundles_pb2 import BundleListRequest, BundleListResponse
 
 PAGE_SIZE = 1000
 
 PagedRequest = (
     pb.TenantListRequest
+    | backup_pb2.BackupListTenantsRequest
+    | backup_pb2.BackupListSchemasRequest
     | BundleListRequest
     | pb.SchemaListRequest
     | pb.RelationshipReadRequest
@@ -26,6 +29,8 @@ PagedRequest = (
 _Page = TypeVar(
     "_Page",
     pb.TenantListResponse,
+    backup_pb2.BackupListTenantsResponse,
+    backup_pb2.BackupListSchemasResponse,
     BundleListResponse,
     pb.SchemaListResponse,
     pb.RelationshipReadResponse,

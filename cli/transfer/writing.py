@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import time
+from collections import defaultdict
 from collections.abc import Callable, Iterable, Mapping, Sequence
 
 import grpc
@@ -32,9 +33,13 @@ DELETION_BUNDLE = "ringward_import_deletions"
 
 
 class BatchWriter:
-    """Writes relationships and attributes. Its methods may be called from several threads."""
+    """Writes relationships and attributes. Its methods may be called from several threads.
 
-    def __init__(self, node: NodeClient) -> None:
+    version_for: returns the schema version to write an item under, empty for the latest; see ``HistoryRules``.
+    """
+
+    def __init__(self, node: NodeClient, version_for: Callable[[Stored], str] = lambda _: "") -> None:
+        self._version_for = version_for
         self._tenant = node.tenant
         self._caller = PatientCaller(node)
 
@@ -44,17 +49,26 @@ class BatchWriter:
         Writing what is there changes nothing, so a call without an answer is made again. Raises CallFailed if no
         attempt is answered, and for refusals that are about the caller.
         """
-        if not items:
-            return {}
+        by_version: defaultdict[str, list[Stored]] = defaultdict(list)
+        for item in items:
+            by_version[self._version_for(item)].append(item)
+        refused: dict[Stored, str] = {}
+        for version, group in by_version.items():
+            refused.update(self._write(group, version))
+        return refused
+
+    def _write(self, items: Sequence[Stored], version: str) -> Mapping[Stored, str]:
+        request = write_request(self._tenant, items)
+        request.metadata.schema_version = version
         try:
-            self._caller.call("/base.v1.Data/Write", write_request(self._tenant, items), pb.DataWriteResponse)
+            self._caller.call("/base.v1.Data/Write", request, pb.DataWriteResponse)
         except CallFailed as error:
             if error.code not in _REFUSALS or error.reason == _NO_SCHEMA:
                 raise
             if len(items) == 1:
                 return {items[0]: str(error)}
             middle = len(items) // 2
-            return {**self.write(items[:middle]), **self.write(items[middle:])}
+            return {**self._write(items[:middle], version), **self._write(items[middle:], version)}
         return {}
 
     def delete(self, items: Sequence[Stored]) -> None:

@@ -157,6 +157,13 @@ EXAMPLES: Mapping[str, Any] = {
         "tuple_filter": {"entity": {"type": "document", "ids": ["memo"]}},
         "attribute_filter": {"entity": {"type": "document", "ids": ["memo"]}},
     },
+    "ringward.v1.Backup.ListTenants": {"page_size": 50},
+    "ringward.v1.Backup.ReadTenant": {},
+    "ringward.v1.Backup.WriteTenant": {"name": "Drive", "created_at": "2024-01-15T09:30:00Z"},
+    "ringward.v1.Backup.ListSchemas": {"page_size": 20},
+    "ringward.v1.Backup.WriteSchemas": {
+        "versions": [{"version": "cmiflm0ja0ms73a3sdfg", "schema": _SCHEMA, "created_at": "2024-01-15T09:30:00Z"}]
+    },
     "base.v1.TenantDeleteRequest.id": "acme",
 }
 """The bodies, by the full name of the RPC; and, by that of the field, what stands in a path and is not ``t1``."""

@@ -44,6 +44,19 @@ async def insert_schema(writer: PostgresWriter, tenant: str, record: SchemaRecor
     await writer.run(work, locks_on_schemas(tenant))
 
 
+async def append_schemas(writer: PostgresWriter, tenant: str, records: Sequence[SchemaRecord]) -> None:
+    """Store the versions that the tenant lacks. Raises Conflict (UNIQUE_CONSTRAINT) if an id has another text."""
+
+    async def work(connection: asyncpg.Connection) -> None:
+        for record in records:
+            if row := await connection.fetchrow(_SCHEMA, tenant, record.version):
+                record.ensure_text(row["text"])
+            else:
+                await connection.execute(_INSERT_SCHEMA, tenant, record.version, record.text, record.created_at)
+
+    await writer.run(work, locks_on_schemas(tenant))
+
+
 async def schema_of(pool: Pool, tenant: str, version: str) -> SchemaRecord | None:
     """Return one version, or None."""
     rows = await pool.fetch(_SCHEMA, tenant, version)
@@ -69,6 +82,17 @@ _INSERT_TENANT = """
 INSERT INTO ringward.tenants (id, name) VALUES ($1, $2) ON CONFLICT DO NOTHING RETURNING id, name, created_at
 """
 _TENANTS_FROM = "SELECT id, name, created_at FROM ringward.tenants WHERE id >= $1 ORDER BY id LIMIT $2"
+_TENANT = "SELECT id, name, created_at FROM ringward.tenants WHERE id = $1"
+_UPSERT_TENANT = """
+INSERT INTO ringward.tenants (id, name, created_at) VALUES ($1, $2, $3)
+ON CONFLICT (id) DO UPDATE SET name = excluded.name, created_at = excluded.created_at
+"""
+_TENANT_IDS_FROM = """
+(SELECT id FROM ringward.tenants WHERE id >= $1 ORDER BY id LIMIT $2)
+UNION (SELECT DISTINCT tenant FROM ringward.schemas WHERE tenant >= $1 ORDER BY tenant LIMIT $2)
+UNION (SELECT DISTINCT tenant FROM ringward.bundles WHERE tenant >= $1 ORDER BY tenant LIMIT $2)
+ORDER BY id LIMIT $2
+"""
 _TENANT_TABLES = ("tuples", "attributes", "schemas", "bundles")
 
 
@@ -82,6 +106,27 @@ async def insert_tenant(writer: PostgresWriter, tenant_id: str, name: str) -> Te
         return Tenant(*row)
 
     return await writer.run(work)
+
+
+async def upsert_tenant(writer: PostgresWriter, tenant: Tenant) -> None:
+    """Register a tenant, or replace its name and time."""
+
+    async def work(connection: asyncpg.Connection) -> None:
+        await connection.execute(_UPSERT_TENANT, tenant.id, tenant.name, tenant.created_at)
+
+    await writer.run(work)
+
+
+async def find_tenant(pool: Pool, tenant_id: str) -> Tenant | None:
+    """Return a registered tenant, or None."""
+    rows = await pool.fetch(_TENANT, tenant_id)
+    return Tenant(*rows[0]) if rows else None
+
+
+async def tenant_ids_page(pool: Pool, page: PageRequest) -> Page[str]:
+    """Return the ids of tenants that are registered or have a schema or a bundle, in order."""
+    rows = await pool.fetch(_TENANT_IDS_FROM, _first_of(page), page.size + 1)
+    return page_of(rows, page.size, make=itemgetter("id"), start=itemgetter("id"))
 
 
 async def remove_tenant(writer: PostgresWriter, tenant_id: str) -> None:

@@ -222,6 +222,11 @@ class PostgresStorage:
         await catalog.insert_schema(self._writer, tenant, record, replacing=replacing)
         return version
 
+    async def restore_schemas(self, tenant: str, records: Sequence[SchemaRecord]) -> None:
+        """See SchemaStore."""
+        await self._heads.ensure_usable()
+        await catalog.append_schemas(self._writer, tenant, records)
+
     async def read_schema(self, tenant: str, version: str) -> SchemaRecord | None:
         """See SchemaStore. While the writer is lost the replica is read, which may lack the newest versions."""
         if not is_writer_lost() or self.replica is None:
@@ -241,6 +246,19 @@ class PostgresStorage:
         """See TenantStore."""
         await self._heads.ensure_usable()
         return await catalog.insert_tenant(self._writer, tenant_id, name)
+
+    async def restore_tenant(self, tenant: Tenant) -> None:
+        """See TenantStore."""
+        await self._heads.ensure_usable()
+        await catalog.upsert_tenant(self._writer, tenant)
+
+    async def read_tenant(self, tenant_id: str) -> Tenant | None:
+        """See TenantStore."""
+        return await catalog.find_tenant(self._pools.writer, tenant_id)
+
+    async def list_tenant_ids(self, page: PageRequest) -> Page[str]:
+        """See TenantStore."""
+        return await catalog.tenant_ids_page(self._pools.writer, page)
 
     async def delete_tenant(self, tenant_id: str) -> None:
         """See TenantStore. It is a commit: the head moves, since what snapshots of the tenant show has changed.

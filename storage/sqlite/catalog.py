@@ -45,6 +45,20 @@ def insert_schema(connection: sqlite3.Connection, *, tenant: str, record: Schema
     return cursor.lastrowid
 
 
+def append_schemas(connection: sqlite3.Connection, *, tenant: str, records: Sequence[SchemaRecord]) -> int:
+    """Store the versions that the tenant lacks; return the highest sequence number that was ever used.
+
+    Raises Conflict (UNIQUE_CONSTRAINT) if an id exists with another text.
+    """
+    for record in records:
+        if rows := connection.execute(_ONE, (tenant, record.version)).fetchall():
+            record.ensure_text(_record(rows[0]).text)
+        else:
+            insert_schema(connection, tenant=tenant, record=record, replacing=None)
+    ((sequence,),) = connection.execute("SELECT max(seq) FROM sqlite_sequence WHERE name = 'schemas'")
+    return sequence or 0
+
+
 def last_schema_sequence(reader: Reader) -> int:
     """Return the sequence number of the newest version of any tenant; 0 if there is none."""
     ((sequence,),) = reader.rows("SELECT max(sequence) FROM schemas")
@@ -102,6 +116,12 @@ def _record(row: Row) -> SchemaRecord:
 
 
 _TENANTS = "SELECT id, name, created_at_us FROM tenants WHERE id {} ? ORDER BY id LIMIT ?"
+_TENANT_IDS = """
+SELECT id FROM tenants WHERE id {0} ?1
+UNION SELECT tenant FROM schemas WHERE tenant {0} ?1
+UNION SELECT tenant FROM bundles WHERE tenant {0} ?1
+ORDER BY 1 LIMIT ?2
+"""
 
 _TENANT_TABLES = ("tuples", "attributes", "schemas", "bundles")
 _EPOCH = datetime(1970, 1, 1, tzinfo=UTC)
@@ -115,6 +135,24 @@ def insert_tenant(connection: sqlite3.Connection, *, tenant_id: str, name: str, 
     if not added:
         raise Conflict(f"tenant {tenant_id!r} exists already", ErrorCode.UNIQUE_CONSTRAINT)
     return _tenant_of((tenant_id, name, now_us))
+
+
+def upsert_tenant(connection: sqlite3.Connection, *, tenant: Tenant) -> None:
+    """Register a tenant, or replace its name and time."""
+    created_at_us = (tenant.created_at - _EPOCH) // timedelta(microseconds=1)
+    connection.execute("INSERT OR REPLACE INTO tenants VALUES (?, ?, ?)", (tenant.id, tenant.name, created_at_us))
+
+
+def find_tenant(reader: Reader, tenant_id: str) -> Tenant | None:
+    """Return a registered tenant, or None."""
+    rows = reader.rows(_TENANTS.format("="), (tenant_id, 1))
+    return _tenant_of(rows[0]) if rows else None
+
+
+async def tenant_ids_page(reader: Reader, page: PageRequest) -> Page[str]:
+    """Return the ids of tenants that are registered or have a schema or a bundle, in order."""
+    rows = await _rows_in_order(reader, _TENANT_IDS, (), page)
+    return page_of(rows, page.size, make=itemgetter(0), start=itemgetter(0))
 
 
 def remove_tenant(connection: sqlite3.Connection, tenant_id: str, *, number: int) -> None:

@@ -237,6 +237,11 @@ class SqliteStorage:
         await self._writer.run(insert, publish=self._timeline.publish_schema)
         return version
 
+    async def restore_schemas(self, tenant: str, records: Sequence[SchemaRecord]) -> None:
+        """See SchemaStore."""
+        append = partial(catalog.append_schemas, tenant=tenant, records=records)
+        await self._writer.run(append, publish=self._timeline.publish_schema)
+
     async def read_schema(self, tenant: str, version: str) -> SchemaRecord | None:
         """See SchemaStore."""
         return catalog.schema_of(self._reader, tenant, version)
@@ -252,6 +257,18 @@ class SqliteStorage:
         return await self._writer.run(
             partial(catalog.insert_tenant, tenant_id=tenant_id, name=name, now_us=_microseconds(self._clock()))
         )
+
+    async def restore_tenant(self, tenant: Tenant) -> None:
+        """See TenantStore."""
+        await self._writer.run(partial(catalog.upsert_tenant, tenant=tenant))
+
+    async def read_tenant(self, tenant_id: str) -> Tenant | None:
+        """See TenantStore."""
+        return catalog.find_tenant(self._reader, tenant_id)
+
+    async def list_tenant_ids(self, page: PageRequest) -> Page[str]:
+        """See TenantStore."""
+        return await catalog.tenant_ids_page(self._reader, page)
 
     async def delete_tenant(self, tenant_id: str) -> None:
         """See TenantStore. It is a commit: the head moves, since what snapshots of the tenant show has changed.

@@ -1,0 +1,81 @@
+"""Handles the Backup service: reads and restores tenants and schema versions with their ids and times."""
+
+from __future__ import annotations
+
+import asyncio
+from datetime import datetime
+
+from google.protobuf.timestamp_pb2 import Timestamp
+
+from ringward.api.convert import time_from_proto, time_to_proto
+from ringward.api.rpc.pages import page_request
+from ringward.api.rpc.tenancy import tenant_to_proto
+from ringward.cluster.invoker.invoker import Invoker
+from ringward.model.errors import ErrorCode, InvalidRequest
+from ringward.model.snapshot import encode_snap_token
+from ringward.proto.ringward.v1 import backup_pb2 as pb
+from ringward.schema.compiler import compile_schema
+from ringward.storage.base import SchemaRecord, Storage, Tenant
+
+_MAX_SCHEMAS_PER_PAGE = 50  # each has its whole text
+_YEARS = range(1970, 9999)  # PostgreSQL's driver stores the first and the last datetime as infinities
+
+
+class BackupService:
+    """Reads from the store and never from a cache, so that an export shows what is stored."""
+
+    def __init__(self, storage: Storage, invoker: Invoker) -> None:
+        self._storage = storage
+        self._invoker = invoker
+
+    async def list_tenants(self, request: pb.BackupListTenantsRequest) -> pb.BackupListTenantsResponse:
+        """A page of the tenants that are registered or have anything stored."""
+        page = await self._storage.list_tenant_ids(page_request(request.page_size, request.continuous_token))
+        return pb.BackupListTenantsResponse(tenant_ids=page.items, continuous_token=page.next_token)
+
+    async def read_tenant(self, request: pb.BackupReadTenantRequest) -> pb.BackupReadTenantResponse:
+        """The registration and the head of a tenant."""
+        head = await self._storage.head(request.tenant_id)
+        tenant = await self._storage.read_tenant(request.tenant_id)
+        return pb.BackupReadTenantResponse(
+            tenant=tenant_to_proto(tenant) if tenant else None,
+            snap_token=encode_snap_token(head.snapshot, self._storage.mark),
+            schema_version=head.schema_version,
+        )
+
+    async def write_tenant(self, request: pb.BackupWriteTenantRequest) -> pb.BackupWriteTenantResponse:
+        """Register a tenant, or replace its name and time."""
+        await self._storage.restore_tenant(Tenant(request.tenant_id, request.name, _creation_time(request.created_at)))
+        return pb.BackupWriteTenantResponse()
+
+    async def list_schemas(self, request: pb.BackupListSchemasRequest) -> pb.BackupListSchemasResponse:
+        """A page of versions, newest first; empty for a tenant without a schema."""
+        wanted = page_request(min(request.page_size, _MAX_SCHEMAS_PER_PAGE), request.continuous_token)
+        page = await self._storage.list_schemas(request.tenant_id, wanted)
+        return pb.BackupListSchemasResponse(
+            versions=[
+                pb.SchemaVersion(version=each.version, schema=each.text, created_at=time_to_proto(each.created_at))
+                for each in page.items
+            ],
+            continuous_token=page.next_token,
+        )
+
+    async def write_schemas(self, request: pb.BackupWriteSchemasRequest) -> pb.BackupWriteSchemasResponse:
+        """Append versions with their texts unchanged. Raises InvalidSchema, and as ``SchemaStore.restore_schemas``."""
+        records = [
+            SchemaRecord(each.version, each.schema, _creation_time(each.created_at).replace(microsecond=0))
+            for each in request.versions
+        ]
+        for text in dict.fromkeys(record.text for record in records):
+            await asyncio.to_thread(compile_schema, text)
+        async with self._invoker.writing(request.tenant_id):
+            await self._storage.restore_schemas(request.tenant_id, records)
+        return pb.BackupWriteSchemasResponse()
+
+
+def _creation_time(timestamp: Timestamp) -> datetime:
+    time = time_from_proto(timestamp)
+    if time.year not in _YEARS:
+        message = f"created_at must be in the years {_YEARS[0]} to {_YEARS[-1]}, got {time.isoformat()}"
+        raise InvalidRequest(message, ErrorCode.VALIDATION)
+    return time

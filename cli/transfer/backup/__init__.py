@@ -1,0 +1,1 @@
+"""Export files: writes them, restores them, and compares them with nodes."""
