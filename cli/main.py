@@ -36,6 +36,7 @@ _COMMANDS = {  # where each is, in the order in which help lists them
     "replay": "ringward.cli.replay.command:replay",
     "import": "ringward.cli.transfer.import_command:import_file",
     "export": "ringward.cli.transfer.export_command:export_file",
+    "compare": "ringward.cli.transfer.compare_command:compare_node",
     "shadow": "ringward.cli.shadow.command:shadow",
     "decisions": "ringward.cli.client.decisions:decisions",
     "tenant": "ringward.cli.client.tenant:tenant",

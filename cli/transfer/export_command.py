@@ -4,31 +4,27 @@ from __future__ import annotations
 
 import json
 from collections.abc import Iterator, Sequence
-from hashlib import sha256
+from dataclasses import replace
+from datetime import UTC, datetime
 from pathlib import Path
+from urllib.parse import quote
 
 import click
 import grpc
-from google.protobuf import json_format
 
 from ringward.cli.client.cel_text import NotPrintable
 from ringward.cli.client.connection import FAILED, CallFailed, ClientCommand, NodeClient
-from ringward.cli.client.pages import current_snap_token, pages, read_data
-from ringward.cli.client.schema import read_schema
-from ringward.cli.client.schema_text import print_definition
-from ringward.cli.client.text_arguments import DataPattern, Stored
-from ringward.cli.documents import DOCUMENT_PATH
-from ringward.cli.terminal import give_up
-from ringward.cli.transfer.line_file import EXPORT_FORMAT
+from ringward.cli.client.text_arguments import Stored
+from ringward.cli.documents import DOCUMENT_PATH, STANDARD_INPUT
+from ringward.cli.terminal import give_up, warn
+from ringward.cli.transfer.backup.catalog import list_tenant_ids
+from ringward.cli.transfer.backup.export_file import ExportRun, write_export
+from ringward.cli.transfer.backup.state import Gap, TenantState, client_for, read_state
 from ringward.cli.transfer.progress import progress_shown
 from ringward.cli.transfer.text_file import Emit, written_text
-from ringward.cli.transfer.writing import DELETION_BUNDLE
 from ringward.model.attributes import Attribute
 from ringward.model.errors import InvalidRequest
 from ringward.model.tuples import RelationTuple
-from ringward.proto.base.v1 import service_pb2 as pb
-from ringward.proto.base.v1.base_pb2 import DataBundle
-from ringward.proto.ringward.v1.bundles_pb2 import BundleListRequest, BundleListResponse
 
 _TELL_EVERY = 1000
 
@@ -39,7 +35,7 @@ Examples:
   ringward export - --tenant acme | ssh backup 'cat > acme.jsonl'
   ringward export backup --all-tenants              a file for each, in the folder
 
-`ringward import` reads the files back, into any node, whatever its database."""
+`ringward import` reads the files back, into any node, whatever its database; `ringward compare` verifies the result."""
 
 
 @click.command("export", cls=ClientCommand, epilog=_EPILOG, short_help="Export a tenant's schemas and data.")
@@ -51,105 +47,83 @@ Examples:
     metavar="NAME",
     help="Export only these bundles. Permify cannot list its own, so name them. May be given often.",
 )
-@click.option("--all-tenants", is_flag=True, help="Export all tenants that were created; FILE is a folder.")
+@click.option("--all-tenants", is_flag=True, help="Export all tenants, registered or not; FILE is a folder.")
 def export_file(node: NodeClient, place: str, bundles: Sequence[str], all_tenants: bool) -> None:
     """Write a tenant's schema versions, bundles, relationships and attributes to a file, the data of one moment.
 
     A file is JSON lines, compressed if it ends in .gz, or a validation file with the latest schema if it ends in .yaml;
     `-` is standard output. The last line has counts and a checksum, which an import compares.
     """
-    tenants = [node.tenant]
-    if all_tenants:
-        listed = pages(node, "/base.v1.Tenancy/List", pb.TenantListRequest(), pb.TenantListResponse)
-        tenants = [tenant.id for page in listed for tenant in page.tenants]
-    for tenant in tenants:
-        node.tenant = tenant
-        file = str(Path(place) / f"{tenant}.jsonl") if all_tenants else place
-        try:
-            with written_text(file) as emit:
-                _export(node, emit, bundles, is_yaml=file.endswith((".yaml", ".yml")))
-        except OSError as error:
-            give_up(f"cannot write {file}: {(error.strerror or str(error)).lower()}", code=FAILED)
-        except (NotPrintable, InvalidRequest) as error:
-            give_up(f"tenant {tenant!r} cannot be exported: {error}", code=FAILED)
-
-
-def _export(node: NodeClient, emit: Emit, bundles: Sequence[str], *, is_yaml: bool) -> None:
-    snap_token = current_snap_token(node)
-    counts = {RelationTuple: 0, Attribute: 0}
-
-    def stored() -> Iterator[Stored]:
-        with progress_shown(lambda: sum(counts.values()), done="exported") as tell:
-            for number, item in enumerate(read_data(node, DataPattern(), snap_token=snap_token, page_size=5000)):
-                yield item
-                counts[type(item)] += 1
-                if number % _TELL_EVERY == 0:
-                    tell()
-
-    if is_yaml:
-        _emit_yaml(node, emit, stored())
-        return
-    digest = sha256()
-
-    def emit_value(value: object) -> None:
-        line = json.dumps(value, ensure_ascii=False) + "\n"
-        digest.update(line.encode(errors="surrogateescape"))
-        emit(line)
-
-    emit_value({"format": EXPORT_FORMAT, "tenant": node.tenant, "snap_token": snap_token})
-    for version in _versions(node):
-        text = print_definition(read_schema(node, version.version))
-        emit_value({"schema": text, "version": version.version, "created_at": version.created_at})
-    for bundle in _bundles(node, bundles):
-        emit_value({"bundle": json_format.MessageToDict(bundle)})
-    for item in stored():
-        emit_value(str(item) if isinstance(item, RelationTuple) else _attribute_value(item))
-    ending = {"relationships": counts[RelationTuple], "attributes": counts[Attribute]}
-    emit(json.dumps({"sha256": digest.hexdigest(), **ending}) + "\n")
-
-
-def _bundles(node: NodeClient, names: Sequence[str]) -> Iterator[DataBundle]:
-    """The bundles of these names, or all if none is given."""
-    for name in names:
-        request = pb.BundleReadRequest(tenant_id=node.tenant, name=name)
-        yield node.call("/base.v1.Bundle/Read", request, pb.BundleReadResponse).bundle
-    if names:
-        return
+    if all_tenants and place == STANDARD_INPUT:
+        raise click.UsageError("--all-tenants writes a folder, not standard output")
     try:
-        for page in pages(
-            node, "/ringward.v1.Bundles/List", BundleListRequest(tenant_id=node.tenant), BundleListResponse
-        ):
-            yield from (bundle for bundle in page.bundles if bundle.name != DELETION_BUNDLE)
-    except CallFailed as error:
-        if error.code != grpc.StatusCode.UNIMPLEMENTED:
-            raise
-        click.echo(f"{node.address} does not list its bundles: name those to export with --bundle", err=True)
+        if all_tenants:
+            _export_all(node, Path(place), bundles)
+        else:
+            _export(node, place, bundles=bundles, run=None)
+    except OSError as error:
+        give_up(f"cannot write {place}: {(error.strerror or str(error)).lower()}", code=FAILED)
+    except (NotPrintable, InvalidRequest) as error:
+        give_up(f"tenant {node.tenant!r} cannot be exported: {error}", code=FAILED)
 
 
-def _versions(node: NodeClient) -> Sequence[pb.SchemaList]:
-    """All versions of the schema, oldest first."""
-    request = pb.SchemaListRequest(tenant_id=node.tenant)
-    listed = pages(node, "/base.v1.Schema/List", request, pb.SchemaListResponse)
-    return [version for page in listed for version in page.schemas][::-1]
+def _export_all(node: NodeClient, folder: Path, bundles: Sequence[str]) -> None:
+    """Export each tenant. One that fails does not stop the others, but ends the command with FAILED."""
+    tenants, has_unregistered = list_tenant_ids(node)
+    if not has_unregistered:
+        warn(f"{node.address} lists only tenants that were created: export any others with --tenant")
+    if not tenants:
+        warn(f"{node.address} has no tenants: nothing is written")
+    run = ExportRun(datetime.now(UTC).isoformat(timespec="microseconds"), len(tenants), has_unregistered)
+    problems: list[str] = []
+    written: dict[str, Path] = {}
+    for number, tenant in enumerate(tenants):
+        file = folder / f"{quote(tenant, safe='@:+*,')}.jsonl"
+        if (twin := written.get(tenant.lower())) and file.exists() and file.samefile(twin):  # the disk ignores case
+            file = file.with_stem(f"{file.stem}~{number}")
+        try:
+            _export(client_for(node, tenant), str(file), bundles=bundles, run=run)
+            written.setdefault(tenant.lower(), file)
+        except (CallFailed, NotPrintable, InvalidRequest) as error:
+            problems.append(f"tenant {tenant!r} cannot be exported: {error}")
+            if isinstance(error, CallFailed) and error.code is grpc.StatusCode.UNAVAILABLE:
+                give_up(*problems, f"tenants that were not tried: {len(tenants) - number - 1}", code=FAILED)
+    if problems:
+        give_up(*problems, code=FAILED)
 
 
-def _attribute_value(item: Attribute) -> dict[str, object]:
-    value = item.value
-    return {
-        "entity": f"{item.entity_type}:{item.entity_id}",
-        "attribute": item.name,
-        "kind": value.kind.keyword,
-        "value": value.value,
-    }
+def _export(node: NodeClient, file: str, *, bundles: Sequence[str], run: ExportRun | None) -> None:
+    state = read_state(node, bundles)
+    if state.is_absent and run is None:
+        raise InvalidRequest("it is not registered and has no schema")
+    if Gap.SNAPSHOT in state.gaps:
+        warn(f"{node.address} gives no snap token for tenant {state.id!r}: the export may not show a single moment")
+    counted = replace(state, read_rows=lambda: _with_progress(state.read_rows()))
+    with written_text(file) as emit:
+        if file.endswith((".yaml", ".yml")):
+            _write_yaml(counted, emit)
+            return
+        if Gap.BUNDLES in state.gaps and not bundles:
+            warn(f"{node.address} does not list its bundles: name those to export with --bundle")
+        write_export(counted, emit, run)
 
 
-def _emit_yaml(node: NodeClient, emit: Emit, stored: Iterator[Stored]) -> None:
+def _with_progress(rows: Iterator[Stored]) -> Iterator[Stored]:
+    count = 0
+    with progress_shown(lambda: count, done="exported") as tell:
+        for count, item in enumerate(rows, 1):
+            yield item
+            if count % _TELL_EVERY == 0:
+                tell()
+
+
+def _write_yaml(state: TenantState, emit: Emit) -> None:
     """A validation file. Raises InvalidRequest for an attribute that its text form cannot express."""
     emit("schema: |\n")
-    for line in print_definition(read_schema(node)).splitlines():
+    for line in state.versions[-1].text.strip().splitlines() if state.versions else ():
         emit(f"  {line}\n" if line else "\n")
     section = ""
-    for item in stored:
+    for item in state.read_rows():
         heading = "relationships" if isinstance(item, RelationTuple) else "attributes"
         if heading != section:
             section = heading

@@ -37,6 +37,16 @@ def if_implemented() -> Iterator[None]:
             raise
 
 
+@contextmanager
+def if_schema_exists() -> Iterator[None]:
+    """Suppress the failure of a call for a tenant without a schema."""
+    try:
+        yield
+    except CallFailed as error:
+        if "ERROR_CODE_SCHEMA_NOT_FOUND" not in (error.reason or str(error)):  # Permify has it in the text only
+            raise
+
+
 def list_tenant_ids(node: NodeClient) -> tuple[list[str], bool]:
     """The ids of the node's tenants, and whether they include those that were never registered."""
     with if_implemented():
@@ -80,13 +90,10 @@ def read_versions(node: NodeClient) -> list[SchemaRecord]:
             for page in pages(node, "/ringward.v1.Backup/ListSchemas", request, backup.BackupListSchemasResponse)
             for each in page.versions
         ][::-1]
-    try:
+    listed: list[pb.SchemaListResponse] = []
+    with if_schema_exists():
         asked = pb.SchemaListRequest(tenant_id=node.tenant, page_size=100)
         listed = list(pages(node, "/base.v1.Schema/List", asked, pb.SchemaListResponse))
-    except CallFailed as error:
-        if "ERROR_CODE_SCHEMA_NOT_FOUND" in (error.reason or str(error)):  # Permify has it in the text only
-            return []
-        raise
     return [
         SchemaRecord(each.version, print_definition(read_schema(node, each.version)), parse_time(each.created_at))
         for page in listed
