@@ -66,15 +66,18 @@ def read_beside(document: SourceDocument, relative: str) -> SourceDocument:
 
     Raises UnusableFile, also for paths that leave these folders.
     """
+    return read_document(place_beside(document, relative))
+
+
+def place_beside(document: SourceDocument, relative: str) -> str:
+    """Return the path or address that ``read_beside`` reads. Raises UnusableFile for paths that it refuses."""
     path = PurePosixPath(relative)
     if path.is_absolute() or ".." in path.parts or "://" in relative:
         raise UnusableFile(f"{document.place}: {relative!r} must be a relative path without '..'")
     if is_web_address(document.place):
-        return read_document(urljoin(_raw_address(document.place), relative))
+        return urljoin(_raw_address(document.place), relative)
     beside = Path(document.place).parent / relative
-    if beside.exists() or not Path(relative).exists():
-        return read_document(str(beside))
-    return read_document(relative)
+    return str(beside) if beside.exists() or not Path(relative).exists() else relative
 
 
 def _read_standard_input() -> bytes:

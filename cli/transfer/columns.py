@@ -13,7 +13,6 @@ from dataclasses import dataclass
 from operator import itemgetter
 
 from ringward.cli.client.text_arguments import Stored, parse_stored
-from ringward.cli.transfer.source import Rejected
 from ringward.model.attributes import Attribute, AttributeKind, AttributeValue
 from ringward.model.errors import InvalidRequest
 from ringward.model.suggestions import closest_name
@@ -32,19 +31,21 @@ _MARKS = range(0xE000, 0xF900)  # private characters, which stand for columns wh
 _ENTITIES = ("entity", "object", "resource")  # the first is ours, the others are OpenFGA's and SpiceDB's
 _SUBJECTS = ("subject", "user")
 _WHOLE = ("relationship", "tuple")
-CONDITIONS = ("condition_name", "caveat_name", "caveat", "condition")
-"""Columns of OpenFGA and SpiceDB that limit a relationship, which nothing here can express."""
+
+_DECIMAL_COMMA = re.compile(r"[+-]?(?![1-9]\d{0,2},\d{3}$)\d+,\d+")  # not 1,234, which may be a thousand
+_ARRAY_ITEM = re.compile(r'\s*+(?:"((?:[^"\\]|\\.)*+)"\s*|([^",{}]++)),', re.DOTALL)
 
 
 @dataclass(frozen=True, slots=True)
 class RowTemplate:
     """Makes a relationship or attribute of a row's cells. needed: the columns without which a row has none.
 
-    make raises InvalidRequest for cells that cannot be read.
+    used: all columns that it reads. make raises InvalidRequest for cells that cannot be read.
     """
 
     make: Callable[[Cells], Stored]
     needed: Sequence[int]
+    used: Sequence[int]
 
     def __call__(self, cells: Cells) -> Stored | None:
         """What the row says; None if a cell that is needed is empty. Raises as ``make``."""
@@ -62,7 +63,11 @@ def column_name(cell: str) -> str:
 def template_of(text: str, columns: Sequence[str], kind_of: KindOf) -> RowTemplate:
     """The template of a text. Raises InvalidRequest for another shape, and for a column that is not there."""
     places = {name: _place_of(name, columns) for name in _REFERENCE.findall(text)}
-    return RowTemplate(_maker(_marked(text, places), text, kind_of), sorted(set(places.values())))
+    marked = _marked(text, places)
+    required = marked
+    if marked.count("#") == 2 and re.search(r"#\{[^{}]*relation\}$", text, re.IGNORECASE):
+        required = marked[:-1]  # an empty subject relation means the subject itself
+    return RowTemplate(_maker(marked, text, kind_of), _places_in(required), _places_in(marked))
 
 
 def templates_for(columns: Sequence[str], kind_of: KindOf) -> Sequence[RowTemplate]:
@@ -84,26 +89,16 @@ def templates_for(columns: Sequence[str], kind_of: KindOf) -> Sequence[RowTempla
     if whole := known(*_WHOLE):
         found.append((f"{{{whole}}}", whole))
     if entity and subject and "relation" in places:
-        ending = f"#{{{userset}}}" if userset and ":" in subject else ""
+        ending = f"#{{{userset}}}" if userset else ""
         found.append((f"{entity}#{{relation}}@{subject}{ending}", "relation"))
     if entity and "attribute" in places and "value" in places:
         kind = "{kind}:" if "kind" in places else ""
         found.append((f"{entity}${{attribute}}|{kind}{{value}}", "attribute"))
-    return [RowTemplate(_maker(_marked(text, places), text, kind_of), [places[needed]]) for text, needed in found]
-
-
-def items_of(templates: Sequence[RowTemplate], cells: Cells) -> Sequence[Stored | Rejected]:
-    """What the templates make of a row; nothing of those for which a cell is empty."""
-    items: list[Stored | Rejected] = []
-    for template in templates:
-        try:
-            item = template(cells)
-        except InvalidRequest as error:
-            items.append(Rejected(str(error)))
-        else:
-            if item is not None:
-                items.append(item)
-    return items
+    templates = []
+    for text, needed in found:
+        marked = _marked(text, places)
+        templates.append(RowTemplate(_maker(marked, text, kind_of), [places[needed]], _places_in(marked)))
+    return templates
 
 
 def references_in(templates: Sequence[str]) -> Sequence[str]:
@@ -125,6 +120,10 @@ def _place_of(name: str, columns: Sequence[str]) -> int:
 def _marked(text: str, places: dict[str, int]) -> str:
     """The template with one character for each reference, so that none of its separators is part of a name."""
     return _REFERENCE.sub(lambda found: chr(_MARKS[places[found[1]]]), text)
+
+
+def _places_in(marked: str) -> Sequence[int]:
+    return sorted({ord(character) - _MARKS.start for character in marked if ord(character) in _MARKS})
 
 
 def _maker(marked: str, text: str, kind_of: KindOf) -> Callable[[Cells], Stored]:
@@ -163,6 +162,8 @@ def read_value(kind_text: str, value: str, declared: AttributeKind | None) -> At
     kind = AttributeKind.parse(kind_text) if kind_text else declared
     if kind is None:
         raise InvalidRequest("the schema has no such attribute, and the row does not say of which kind it is")
+    if kind is AttributeKind.DOUBLE and _DECIMAL_COMMA.fullmatch(value):
+        value = value.replace(",", ".")
     if not kind.is_array:
         return AttributeValue.parse(kind, [value])
     if value.startswith("["):
@@ -170,9 +171,25 @@ def read_value(kind_text: str, value: str, declared: AttributeKind | None) -> At
             items = json.loads(value)
         except ValueError as error:
             raise InvalidRequest(f"expected a list, got {value!r}") from error
+        if any(item is None or isinstance(item, list | dict) for item in items):
+            raise InvalidRequest(f"expected a flat list without null, got {value!r}")
         return AttributeValue.parse(kind, [item if isinstance(item, str) else json.dumps(item) for item in items])
-    inner = value[1:-1] if value.startswith("{") and value.endswith("}") else value
-    return AttributeValue.parse(kind, inner.split(",") if inner else [])
+    if value.startswith("{") and value.endswith("}"):
+        return AttributeValue.parse(kind, _postgres_array(value))
+    return AttributeValue.parse(kind, value.split(",") if value else [])
+
+
+def _postgres_array(value: str) -> list[str]:
+    """Return the items of an array such as ``{"New York",Rome}``. Raises InvalidRequest."""
+    text = f"{value[1:-1]}," if value[1:-1].strip() else ""
+    items, start = [], 0
+    while start < len(text):
+        found = _ARRAY_ITEM.match(text, start)
+        if found is None or found[2] == "NULL":
+            raise InvalidRequest(f"expected a flat array without NULL, got {value!r}")
+        items.append(found[2].strip() if found[2] else re.sub(r"\\(.)", r"\1", found[1], flags=re.DOTALL))
+        start = found.end()
+    return items
 
 
 def _part(marked: str) -> Callable[[Cells], str]:
@@ -198,11 +215,21 @@ def _subject(marked: str) -> Callable[[Cells], tuple[str, str, str]]:
     owner, _, relation_text = marked.partition("#")
     kind_text, colon, id_text = owner.partition(":")
     kind, name, relation = _part(kind_text), _part(id_text), _part(relation_text)
-    if not colon:
+    if not (colon or relation_text):
         return lambda cells: SubjectRef.part_of_text(kind(cells))
+    if not colon:
+        return lambda cells: _with_relation(SubjectRef.part_of_text(kind(cells)), relation(cells))
 
     def subject(cells: Cells) -> tuple[str, str, str]:
         userset = relation(cells)
         return kind(cells), name(cells), "" if userset == ELLIPSIS_RELATION else userset
 
     return subject
+
+
+def _with_relation(subject: SubjectRef, relation: str) -> SubjectRef:
+    if relation in ("", ELLIPSIS_RELATION, subject.relation):
+        return subject
+    if subject.relation:
+        raise InvalidRequest(f"the subject {subject} has a second relation, {relation!r}")
+    return subject._replace(relation=relation)

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from pathlib import Path
 from typing import Any
 
@@ -17,13 +17,17 @@ from ringward.cli.client.schema import read_schema
 from ringward.cli.client.schema_text import print_definition
 from ringward.cli.documents import DOCUMENT_PATH, STANDARD_INPUT, UnusableFile
 from ringward.cli.postgres_uri import is_postgres_address
-from ringward.cli.terminal import give_up, say
+from ringward.cli.terminal import give_up, say, warn
+from ringward.cli.transfer.backup.export_file import ExportFile, is_export
+from ringward.cli.transfer.file_source import FileSource
 from ringward.cli.transfer.import_log import ImportLog
+from ringward.cli.transfer.import_report import rejected_path, report_rows
 from ringward.cli.transfer.importing import import_rows
 from ringward.cli.transfer.opening import open_source
 from ringward.cli.transfer.progress import progress_shown
+from ringward.cli.transfer.reading import ReadOptions
 from ringward.cli.transfer.source import RowRules, Source
-from ringward.cli.transfer.table_file import TableOptions
+from ringward.cli.transfer.text_file import TextFile
 from ringward.cli.transfer.writing import BatchWriter, NoWriter
 from ringward.model.attributes import AttributeKind
 from ringward.model.errors import AuthzError
@@ -33,6 +37,7 @@ from ringward.schema.compiler import compile_schema
 
 REJECTED = 1
 
+_FILE_OPTIONS = ("row", "columns", "delimiter", "encoding", "ignore_column", "skip_unmatched", "literal_ids")
 _NEARLY_AN_ADDRESS = re.compile(r"postgres(ql)?:", re.IGNORECASE)  # no message quotes it: it may hold a password
 
 _EPILOG = """\b
@@ -52,6 +57,9 @@ Run again after a break, it goes on where it was. Exit code: 0 all is imported, 
 @click.option("--columns", default="", metavar="NAMES", help="The columns, if the file has no header: a,b,c.")
 @click.option("--delimiter", default="", metavar="SIGN", help="Between cells; else found out.")
 @click.option("--encoding", default="", help="Of the file, such as cp1252; else UTF-8 or what its first bytes say.")
+@click.option("--ignore-column", multiple=True, metavar="NAME", help="Leave out this column. May be given often.")
+@click.option("--skip-unmatched", is_flag=True, help="Skip rows that match no template instead of rejecting them.")
+@click.option("--literal-ids", is_flag=True, help="Store ids such as * and 1.2E+11 instead of rejecting them.")
 @click.option("--schema", type=click.Choice(["write", "keep"]), help="If the file has another schema than the tenant.")
 @click.option("--rejected", type=click.Path(path_type=Path), metavar="FILE", help="For rejected rows.")
 @click.option("--calls", type=click.IntRange(1, 64), default=4, show_default=True, help="How many at once.")
@@ -63,15 +71,16 @@ def import_file(
 ) -> None:
     """Import relationships and attributes from a file into a tenant, or all that a Permify has from its database.
 
-    FILE is CSV or TSV, JSON lines, a validation file, or what `ringward export` wrote; `-` is standard input. Rows that
-    cannot be stored go to FILE.rejected.csv, each with its line and the reason. What is there already stays as it is.
+    FILE is CSV, TSV, JSON, a validation file, a store of SpiceDB or OpenFGA, or what `ringward export` wrote; `-` is
+    standard input. Rows that cannot be stored go to FILE.rejected.csv, each with its line and the reason. What is there
+    already stays as it is.
 
     From Permify's database come all tenants, or the one that --tenant names, with schemas and bundles.
     """
     if is_postgres_address(place) or _NEARLY_AN_ADDRESS.match(place):
         from ringward.cli.transfer.permify.command import MirrorOptions, import_permify  # noqa: PLC0415 - takes long
 
-        if names := [name for name in ("row", "columns", "delimiter", "encoding") if given[name]]:
+        if names := [name.replace("_", "-") for name in _FILE_OPTIONS if given[name]]:
             raise click.UsageError(f"--{names[0]} is for files; the database of a Permify needs none")
         is_chosen = click.get_current_context().get_parameter_source("tenant") is not ParameterSource.DEFAULT
         wanted = MirrorOptions(node.tenant if is_chosen else "", given["schema"], rejected, calls, dry_run)
@@ -79,17 +88,32 @@ def import_file(
         return
     if given["follow"]:
         raise click.UsageError("--follow is for the database of a Permify")
-    columns = [name for name in given["columns"].split(",") if name]
-    options = TableOptions(columns, given["row"], given["delimiter"].replace("\\t", "\t"))
-    if len(options.delimiter) > 1:
-        raise click.UsageError(f"--delimiter is one character, got {options.delimiter!r}")
+    _import_one(node, place, rejected=rejected, calls=calls, from_start=from_start, dry_run=dry_run, **given)
+
+
+def _import_one(
+    node: NodeClient, place: str, *, rejected: Path | None, calls: int, from_start: bool, dry_run: bool, **given: Any
+) -> None:
+    options = _read_options(given)
     target = _Target(node)
+    file = TextFile(place, given["encoding"])
+    warnings: Iterable[str] = ()
     try:
-        source = open_source(place, options, target.kind_of, encoding=given["encoding"])
+        source: Source
+        if is_export(file):
+            if file.path is None:
+                raise UnusableFile("an export file is checked before it is imported: name the file, not a pipe")
+            source, files = ExportFile(file), [file]
+        else:
+            source = opened = open_source(file, options, target.kind_of, encoding=given["encoding"])
+            files, warnings = opened.files, opened.warnings
+        rejected = rejected_path(files, rejected)
         target.prepare(source, given["schema"], is_dry_run=dry_run)
-        subject = (_where(place), node.address, node.tenant, options, dry_run)
-        log = ImportLog(subject, _version(place), rejected or _beside(place))
-        if from_start or dry_run or place == STANDARD_INPUT:
+        if isinstance(source, FileSource):
+            source.use_schema(target.schema)
+        subject = (_where(place), node.address, node.tenant, options, rejected.absolute(), dry_run)
+        log = ImportLog(subject, [_version(each) for each in files], rejected)
+        if from_start or dry_run or any(each.path is None for each in files):
             log.begin_anew()
         elif log.resume():
             say(f"going on behind line {log.progress.position}; --from-start begins anew", is_error=True)
@@ -99,10 +123,27 @@ def import_file(
             import_rows(source, RowRules(target.schema), writer, log, calls=calls, tell=tell)
     except UnusableFile as error:
         give_up(*error.problems, code=FAILED)
+    finally:
+        for warning in warnings:
+            warn(warning)
     log.finish()
+    report_rows(log, target.schema, done=done)
     if log.progress.rejected:
-        say(f"rejected: {log.progress.rejected} rows, see {log.rejected_file}", style="yellow", is_error=True)
         raise click.exceptions.Exit(REJECTED)
+
+
+def _read_options(given: Mapping[str, Any]) -> ReadOptions:
+    delimiter = given["delimiter"].replace("\\t", "\t")
+    if len(delimiter) > 1:
+        raise click.UsageError(f"--delimiter is one character, got {delimiter!r}")
+    return ReadOptions(
+        columns=given["columns"].split(",") if given["columns"] else (),
+        templates=given["row"],
+        delimiter=delimiter,
+        ignored_columns=given["ignore_column"],
+        skip_unmatched=given["skip_unmatched"],
+        literal_ids=given["literal_ids"],
+    )
 
 
 class _Target:
@@ -159,17 +200,12 @@ def _where(place: str) -> str:
     return place if place == STANDARD_INPUT else str(Path(place).absolute())
 
 
-def _version(place: str) -> Sequence[int]:
+def _version(file: TextFile) -> Sequence[int]:
     """What changes with the content of a file. Raises UnusableFile if there is none."""
-    if place == STANDARD_INPUT:
+    if file.path is None:
         return []
     try:
-        status = Path(place).stat()
+        status = file.path.stat()
     except OSError as error:
-        raise UnusableFile(f"{place}: cannot read: {error.strerror}") from error
+        raise UnusableFile(f"{file.place}: cannot read: {error.strerror}") from error
     return [status.st_size, status.st_mtime_ns]
-
-
-def _beside(place: str) -> Path:
-    """Where rejected rows go: ``a.csv`` has ``a.rejected.csv``."""
-    return Path("import.rejected.csv") if place == STANDARD_INPUT else Path(place).with_suffix(".rejected.csv")

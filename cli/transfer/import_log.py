@@ -16,18 +16,24 @@ from typing import TextIO
 from ringward.cli.client.output import as_text_cell
 from ringward.cli.documents import UnusableFile
 from ringward.cli.transfer.source import Row
+from ringward.cli.transfer.text_file import is_stream
 
 _SAVE_EVERY_S = 1.0
 
 
 @dataclass(slots=True)
 class ImportProgress:
-    """Where an import is. position: all rows up to it are dealt with. rejected_bytes: of the file of rejected rows."""
+    """Where an import is. position: all rows up to it are dealt with. rejected_bytes: of the file of rejected rows.
+
+    written counts relationships and attributes; read, rejected and skipped count rows.
+    """
 
     position: int = 0
     written: int = 0
     rejected: int = 0
     rejected_bytes: int = 0
+    read: int = 0
+    skipped: int = 0
 
 
 class ImportLog:
@@ -66,13 +72,13 @@ class ImportLog:
 
     def settle(self, position: int, written: int, rejected: Sequence[tuple[Row, str]], columns: Sequence[str]) -> None:
         """Note that all rows up to a position are done. Raises UnusableFile if rejected rows cannot be written."""
+        if time.monotonic() - self._saved_at_s > _SAVE_EVERY_S:
+            self.save()  # first, while the position and the caller's row counts agree
         if rejected:
             self._write_rejected(rejected, columns)
         self.progress.position = position
         self.progress.written += written
         self.progress.rejected += len(rejected)
-        if time.monotonic() - self._saved_at_s > _SAVE_EVERY_S:
-            self.save()
 
     def save(self) -> None:
         """Write the progress down; without a place for it, the import can only begin anew."""
@@ -88,11 +94,15 @@ class ImportLog:
         try:
             if self._rejected is None:
                 self._rejected = self.rejected_file.open("a", encoding="utf-8", errors="backslashreplace", newline="")
-                if not self._rejected.tell():
+                if not (self._rejected.tell() if self._rejected.seekable() else self.progress.rejected):
                     heading = ["line", "reason"] if self._has_lines else ["reason"]
                     csv.writer(self._rejected).writerow([*heading, *map(as_text_cell, columns)])
             csv.writer(self._rejected).writerows(
-                [*([row.position] if self._has_lines else []), as_text_cell(reason), *map(as_text_cell, row.cells)]
+                [
+                    *([row.line or row.position] if self._has_lines else []),
+                    as_text_cell(reason),
+                    *map(as_text_cell, row.cells),
+                ]
                 for row, reason in rejected
             )
         except OSError as error:
@@ -100,13 +110,15 @@ class ImportLog:
 
     def _close_rejected(self) -> None:
         if self._rejected:
-            self.progress.rejected_bytes = self._rejected.tell()
+            self.progress.rejected_bytes = self._rejected.tell() if self._rejected.seekable() else 0
             self._rejected.close()
             self._rejected = None
 
     def _cut_rejected(self) -> None:
         """Have the file of rejected rows end where the saved progress does; somebody may have removed it."""
         try:
+            if is_stream(self.rejected_file):
+                return
             if not self.progress.rejected_bytes:
                 self.rejected_file.unlink(missing_ok=True)
             elif self.rejected_file.exists() and self.rejected_file.stat().st_size > self.progress.rejected_bytes:

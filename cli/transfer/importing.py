@@ -1,4 +1,7 @@
-"""Imports the rows of a source: reads and checks them in order, and writes them by several calls at once."""
+"""Imports the rows of a source: reads and checks them in order, and writes them by several calls at once.
+
+Each row has exactly one outcome: it is written, rejected with a reason, or skipped on request.
+"""
 
 from __future__ import annotations
 
@@ -6,6 +9,7 @@ from collections import deque
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from concurrent.futures import Future, ThreadPoolExecutor
 from dataclasses import dataclass, field
+from itertools import groupby
 from typing import Protocol
 
 from ringward.cli.client.text_arguments import Stored
@@ -45,9 +49,11 @@ class ProgressLog(Protocol):
 
 @dataclass(slots=True)
 class _Batch:
-    """Rows that follow each other. rows: of each item. rejected: rows with a reason."""
+    """Rows that follow each other. rows: of each item. rejected: rows with a reason. read, skipped: row counts."""
 
     end: int = 0
+    read: int = 0
+    skipped: int = 0
     items: list[Stored] = field(default_factory=list)
     rows: list[Row] = field(default_factory=list)
     rejected: list[tuple[Row, str]] = field(default_factory=list)
@@ -67,10 +73,12 @@ def import_rows(
     def settle_first() -> None:
         batch, written = pending[0]
         refused = written.result()
-        rejected = [*batch.rejected, *((row, refused[item]) for item, row in _pairs(batch) if item in refused)]
-        rejected.sort(key=lambda each: each[0].position)
+        failed = [(row, refused[item]) for item, row in _pairs(batch) if item in refused] if refused else []
+        rejected = _once_per_row([*batch.rejected, *failed])
         pending.popleft()
-        log.settle(batch.end, len(batch.items) - len(refused), rejected, source.columns)
+        log.settle(batch.end, len(batch.items) - len(failed), rejected, source.columns)
+        log.progress.read += batch.read
+        log.progress.skipped += batch.skipped
         tell()
 
     with ThreadPoolExecutor(calls) as pool:
@@ -105,27 +113,43 @@ def _write_batch(writer: Writer, batch: _Batch, after: Future[Mapping[Stored, st
     """Write a batch. Attributes are written in the order of their rows, as the last value of each counts."""
     if after is not None:
         after.exception()
-    latest = {item.key if isinstance(item, Attribute) else item: item for item in batch.items}
-    return writer.write(list(latest.values()))
+    refused: dict[Stored, str] = {}
+    items = batch.items
+    while items:
+        latest = {item.key if isinstance(item, Attribute) else item: item for item in items}
+        newly_refused = writer.write(list(latest.values()))
+        refused |= newly_refused
+        unset = {item.key for item in newly_refused if isinstance(item, Attribute)}  # these get their previous value
+        items = [item for item in items if isinstance(item, Attribute) and item.key in unset and item not in refused]
+    return refused
 
 
 def _batches(source: Source, rules: RowRules, after: int) -> Iterator[_Batch]:
     batch = _Batch()
     fault_of = rules.fault_of
     for row in source.rows(after):
-        for item in row.items:
-            if fault := fault_of(item):
-                batch.rejected.append((row, fault))
-                continue
-            batch.items.append(item)  # type: ignore[arg-type]  # what is Rejected has a fault
-            batch.rows.append(row)
-            batch.has_attributes = batch.has_attributes or isinstance(item, Attribute)
+        batch.read += 1
+        if not row.items:
+            batch.skipped += 1
+        elif any(map(fault_of, row.items)):  # all or nothing: the faulty item may restrict the others
+            batch.rejected += [(row, fault) for fault in map(fault_of, row.items) if fault]
+        else:
+            for item in row.items:
+                batch.items.append(item)  # type: ignore[arg-type]  # what is Rejected has a fault
+                batch.rows.append(row)
+                batch.has_attributes = batch.has_attributes or isinstance(item, Attribute)
         batch.end = row.position
         if max(len(batch.items), len(batch.rejected)) > BATCH_SIZE - max(len(row.items), 1):
             yield batch
             batch = _Batch()
-    if batch.end:
+    if batch.read:
         yield batch
+
+
+def _once_per_row(faults: Sequence[tuple[Row, str]]) -> list[tuple[Row, str]]:
+    """Return the rejected rows in order, each with all its reasons."""
+    by_row = groupby(sorted(faults, key=lambda each: each[0].position), key=lambda each: each[0])
+    return [(row, "; ".join(dict.fromkeys(reason for _, reason in group))) for row, group in by_row]
 
 
 def _pairs(batch: _Batch) -> Iterator[tuple[Stored, Row]]:

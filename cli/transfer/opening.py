@@ -4,61 +4,74 @@ from __future__ import annotations
 
 import re
 from collections.abc import Iterable, Iterator, Sequence
+from functools import partial
 from itertools import chain
+from pathlib import Path
 
 from ringward.cli.client.text_arguments import Stored
 from ringward.cli.documents import SourceDocument, UnusableFile
-from ringward.cli.located_yaml import read_yaml
+from ringward.cli.located_yaml import YamlMap, YamlScalar
 from ringward.cli.transfer.columns import KindOf
-from ringward.cli.transfer.foreign.store_file import store_file_of
-from ringward.cli.transfer.line_file import LineFile
+from ringward.cli.transfer.file_source import FileSource
+from ringward.cli.transfer.foreign.store_file import parse_yaml, store_file_of
+from ringward.cli.transfer.json_file import JsonFile
+from ringward.cli.transfer.reading import FileReader, ReadContext, ReadOptions
 from ringward.cli.transfer.source import Row, Source
-from ringward.cli.transfer.table_file import TableFile, TableOptions
-from ringward.cli.transfer.text_file import TextFile
+from ringward.cli.transfer.table_file import TableFile
+from ringward.cli.transfer.text_file import NO_TEXT, TextFile, is_text
 from ringward.cli.validation_reader import read_validation_file
-from ringward.model.errors import InvalidRequest
-from ringward.proto.base.v1 import base_pb2
 
 _YAML = re.compile(
-    r"^((schema|schemaFile|relationships|attributes|scenarios|model|model_file|tuples|tuple_file)[ \t]*:|-[ \t]+user:)",
+    r"^((schema|schemaFile|relationships|attributes|scenarios|model|model_file|tuples|tuple_files?)"
+    r"|[ ]*-[ \t]+\{?[ ]*(user|relation|object|condition))[ \t]*:\s",
     re.MULTILINE,
 )
-_JSON_LINE = re.compile(r'\s*(\{|\[\s*($|[\[{"])|"[^"]*[#$][^"]*"\s*$)', re.MULTILINE)
+_JSON = re.compile(r'\s*(\{|\[\s*($|[\[\]{"])|"[^"]*[#$][^"]*"\s*$)', re.MULTILINE)
+_SCHEMA_KEYS = {".fga": "model_file", ".mod": "model_file", ".zed": "schemaFile"}
 
 
-def open_source(place: str, options: TableOptions, kind_of: KindOf, *, encoding: str = "") -> Source:
-    """The source at a path, or on standard input for ``-``. Raises UnusableFile if it is of no use."""
-    file = TextFile(place, encoding)
+def open_source(place: str | TextFile, options: ReadOptions, kind_of: KindOf, *, encoding: str = "") -> FileSource:
+    """Open a file of any format but that of exports; ``-`` is standard input. Raises UnusableFile."""
+    context = ReadContext(options, kind_of)
+    reader = _open_reader(place, context=context, encoding=encoding)
+    return FileSource(reader, context, is_native=isinstance(reader, ScenarioFile))
+
+
+def _open_reader(place: str | TextFile, *, context: ReadContext, encoding: str) -> Source:
+    file = TextFile(place, encoding) if isinstance(place, str) else place
     head = file.head()
-    if _JSON_LINE.match(head):
-        return LineFile(file, options.templates, kind_of)
-    if _YAML.search(head) and not (options.templates or options.columns):
-        with file.opened() as text:
-            document = SourceDocument(file.place, text.read())
-        try:
-            root = read_yaml(document.text, name=document.place)
-        except InvalidRequest as error:
-            raise UnusableFile(str(error)) from error
-        return store_file_of(document, root) or ScenarioFile(document)
-    return TableFile(file, options, kind_of)
+    if file.path and any(other.path and file.path.samefile(other.path) for other in context.files):
+        raise UnusableFile(f"{file.place} is included more than once")
+    context.files.append(file)
+    suffix = Path(file.place.lower().removesuffix(".gz")).suffix
+    if suffix not in (".yaml", ".yml", *_SCHEMA_KEYS):
+        if _JSON.match(head):
+            return JsonFile(file, context)
+        if context.options.templates or context.options.columns or not _YAML.search(head):
+            return TableFile(file, context)
+    with file.opened() as text:
+        document = SourceDocument(file.place, text.read())
+    if not is_text(document.text):
+        raise UnusableFile(f"{file.place} {NO_TEXT}")
+    key = _SCHEMA_KEYS.get(suffix)  # a schema alone is read as a store that names it
+    name = Path(file.place).name
+    root = YamlMap({key: YamlScalar(name, name, 1)}, {key: 1}, 1) if key else parse_yaml(document)
+    open_file = partial(_open_reader, context=context, encoding=encoding)
+    return store_file_of(document, root, context, open_file=open_file) or ScenarioFile(document, context)
 
 
-class ScenarioFile:
+class ScenarioFile(FileReader):
     """The schema and data of a validation file, as a Source; a position is the number of an item."""
 
-    columns: Sequence[str] = ("text",)
-
-    def __init__(self, document: SourceDocument) -> None:
+    def __init__(self, document: SourceDocument, context: ReadContext) -> None:
         self._file = read_validation_file(document)
+        for warning in self._file.warnings:
+            context.warnings.add(warning)
         self._read = 0
 
     def schemas(self) -> Sequence[str]:
         """As Source says."""
         return [self._file.schema]
-
-    def bundles(self) -> Sequence[base_pb2.DataBundle]:
-        """None: a validation file has no bundles."""
-        return ()
 
     def share_read(self) -> float | None:
         """As Source says."""

@@ -17,7 +17,6 @@ from ringward.schema.compiled import CompiledSchema
 
 _NAME = re.compile(r"[a-zA-Z_]{1,64}")
 _ID = re.compile(r"[a-zA-Z0-9_\-@.:+/|=,]{1,1024}|\*")
-_SHORTENED = re.compile(r"\d([.,]\d+)?E\+\d+")  # 123456789012 in a spreadsheet, once it was saved
 
 _MOST_SHAPES = 10_000  # of relationships whose outcome is kept; a schema admits fewer
 
@@ -31,12 +30,14 @@ class Rejected(NamedTuple):
 class Row(NamedTuple):
     """A row of a source: what it says, and its cells as they were.
 
-    position: where it ends; it grows from row to row. In a file it is the number of the line.
+    position: where it ends; it grows from row to row. items: none only if the row is skipped on request. line: where
+    it is in the file, if that differs from the position.
     """
 
     position: int
     items: Sequence[Stored | Rejected]
     cells: Sequence[str]
+    line: int | str = ""
 
 
 class Source(Protocol):
@@ -83,7 +84,7 @@ class RowRules:
                 admit_attribute(self._schema, item)
         except AuthzError as error:
             return _fault_of_id(item.entity_id) if ".Id: value" in str(error) else str(error)
-        return _fault_of_number(item.entity_id)
+        return ""
 
     def _fault_of_relationship(self, item: RelationTuple) -> str:
         entity_type, entity_id, relation, subject_type, subject_id, subject_relation = item
@@ -99,8 +100,6 @@ class RowRules:
             return _fault_of_id(subject_id if _ID.fullmatch(entity_id) else entity_id)
         if subject_id == entity_id and subject_type == entity_type and subject_relation == relation:
             return f"entity and subject are the same: {item}"
-        if "E+" in entity_id or "E+" in subject_id:
-            return _fault_of_number(entity_id) or _fault_of_number(subject_id)
         return ""
 
     def _fault_of_shape(self, item: RelationTuple) -> str:
@@ -122,7 +121,3 @@ def _fault_of_id(text: str) -> str:
     if len(text) > 1024:
         return "an id has more than 1024 characters"
     return f"an id has only letters, digits and _ - @ . : + / | = , or is a single *, got {text!r}"
-
-
-def _fault_of_number(text: str) -> str:
-    return f"{text} is a number that a spreadsheet has shortened" if _SHORTENED.fullmatch(text) else ""

@@ -4,31 +4,29 @@ from __future__ import annotations
 
 import csv
 import re
-from collections.abc import Iterable, Iterator, Sequence
-from dataclasses import dataclass
-from itertools import chain, islice
+from collections.abc import Callable, Iterable, Iterator, Sequence
+from contextlib import suppress
+from dataclasses import dataclass, replace
+from functools import partial
+from itertools import chain, islice, product
 from typing import Any
 
-from ringward.cli.client.text_arguments import parse_stored
+from ringward.cli.client.text_arguments import Stored, parse_stored
 from ringward.cli.documents import UnusableFile
-from ringward.cli.transfer.columns import (
-    CONDITIONS,
-    KindOf,
-    RowTemplate,
-    column_name,
-    items_of,
-    template_of,
-    templates_for,
-)
+from ringward.cli.transfer.columns import Cells, references_in
+from ringward.cli.transfer.json_file import JsonMapper
+from ringward.cli.transfer.reading import FileReader, ReadContext
+from ringward.cli.transfer.row_mapping import RowMapper
 from ringward.cli.transfer.source import Rejected, Row
 from ringward.cli.transfer.text_file import NO_TEXT, TextFile, is_text
 from ringward.model.errors import InvalidRequest
-from ringward.proto.base.v1 import base_pb2
 
 _DELIMITERS = (",", ";", "\t", "|")
 _NO_DELIMITER = "\x1f"
 _HEAD_LINES = 200
 _MOST_ABOVE = 10  # rows above the header, such as a title
+_REJECTED_HEADINGS = (["line", "reason"], ["reason"])  # what a file of rejected rows has before the original columns
+_TOTALS = frozenset({"total", "totals", "total:", "subtotal", "grand total", "sum", "summe", "gesamt"})
 
 _NULL = r"\N"  # of PostgreSQL and MySQL
 _ESCAPE = re.compile(r"\\(.)", re.DOTALL)
@@ -41,26 +39,19 @@ _COLUMNS_HELP = (
 
 
 @dataclass(frozen=True, slots=True)
-class TableOptions:
-    """How to read a table; what is empty is found out.
+class _Layout:
+    """How a table is read.
 
-    columns: their names, for a file without a header. templates: what to make of each row. delimiter: between cells.
+    header_line: where its header ends, 0 if it has none. is_escaped: as COPY writes text. first_cell: where the data of
+    a row begins, which in a file of rejected rows is after the line and the reason.
     """
 
-    columns: Sequence[str] = ()
-    templates: Sequence[str] = ()
-    delimiter: str = ""
-
-
-@dataclass(frozen=True, slots=True)
-class _Layout:
-    """How a table is read. header_line: where its header ends, 0 if it has none. is_escaped: as COPY writes text."""
-
     delimiter: str
-    columns: Sequence[str]
-    templates: Sequence[RowTemplate]
+    columns: list[str]
+    items: Callable[[Cells, int], Sequence[Stored | Rejected]]
     header_line: int = 0
     is_escaped: bool = False
+    first_cell: int = 0
 
     def reader(self, lines: Iterable[str]) -> Any:
         """The rows of some lines, as ``csv.reader``."""
@@ -69,23 +60,13 @@ class _Layout:
         return csv.reader(lines, delimiter=self.delimiter, strict=True)
 
 
-class TableFile:
-    """The rows of a table, as a Source. Reading raises UnusableFile if nobody can tell what the columns mean."""
+class TableFile(FileReader):
+    """The rows of a table, as a Source. Reading raises UnusableFile if the columns are not recognized."""
 
-    def __init__(self, file: TextFile, options: TableOptions, kind_of: KindOf) -> None:
-        self.columns: Sequence[str] = options.columns
+    def __init__(self, file: TextFile, context: ReadContext) -> None:
         self._file = file
-        self._options = options
-        self._kind_of = kind_of
+        self._context = context
         self._last_line = "\n"
-
-    def schemas(self) -> Sequence[str]:
-        """None: a table has no schema."""
-        return ()
-
-    def bundles(self) -> Sequence[base_pb2.DataBundle]:
-        """None, either."""
-        return ()
 
     def share_read(self) -> float | None:
         """As Source says."""
@@ -94,12 +75,20 @@ class TableFile:
     def rows(self, after: int) -> Iterator[Row]:
         """As Source says; a position is the number of the line in which a row ends."""
         with self._file.opened() as text:
-            head = list(islice(text, _HEAD_LINES))
-            if not any(line.strip() for line in head):
+            blank = 0
+            while (first := text.readline()) and not first.strip(' \t\r\n,;|"\xa0'):
+                blank += 1
+            if not first:
                 return
-            layout = self._layout(head)
+            head = [*["\n"] * blank, first, *islice(text, _HEAD_LINES)]
+            try:
+                layout = self._layout(head)
+            except (InvalidRequest, csv.Error) as error:
+                raise UnusableFile(f"{self._file.place}: {error}") from error
+            if layout.delimiter == "\t" and any(_NULL in line.rstrip("\r\n").split("\t") for line in head):
+                layout = replace(layout, is_escaped=True)
             self.columns = layout.columns
-            yield from self._rows(layout, self._noting_the_last(chain(head, text)), max(after, layout.header_line))
+            yield from self._rows(layout, self._noting_the_last(chain(head, text)), after)
 
     def _noting_the_last(self, lines: Iterable[str]) -> Iterator[str]:
         for line in lines:
@@ -108,86 +97,119 @@ class TableFile:
 
     def _rows(self, layout: _Layout, lines: Iterator[str], after: int) -> Iterator[Row]:
         reader = layout.reader(lines)
-        limiting = [place for place, name in enumerate(layout.columns) if column_name(name) in CONDITIONS]
         begins = 1
         while True:
             try:
                 cells = next(reader, None)
             except csv.Error as error:
-                if "expected after" not in str(error):  # the rows from here on are part of one cell
+                if "expected after" not in str(error) or reader.line_num > begins:  # the cell has swallowed other rows
                     message = f"{self._file.place}:{begins}: a quoted cell does not end; is the file whole?"
                     raise UnusableFile(message) from error
-                yield Row(reader.line_num, [Rejected("a quote within a quoted cell must be doubled")], [])
-                begins = reader.line_num + 1
+                if begins > after:
+                    reason = "a quote within a quoted cell must be doubled"
+                    yield Row(begins, [Rejected(reason)], [self._last_line.strip()])
+                begins += 1
                 continue
             if cells is None:
                 return
-            begins = reader.line_num + 1
-            if reader.line_num > after and (row := self._row(reader.line_num, cells, layout, limiting)):
+            line = reader.line_num
+            if line > begins:
+                self._context.warnings.add("a quoted cell spans several lines, which are read as one row", begins)
+            begins = line + 1
+            if line > after and line != layout.header_line and (row := self._row(line, cells, layout)):
                 yield row
 
-    def _row(self, line: int, cells: list[str], layout: _Layout, limiting: Sequence[int]) -> Row | None:
-        """What a row says; None for one without content."""
+    def _row(self, line: int, cells: list[str], layout: _Layout) -> Row | None:
+        """Return the row for some cells; None for a blank row or a title."""
         cells = [cell.strip() for cell in cells]
+        if not any(cells):
+            return None
+        del cells[: layout.first_cell]
         text = "".join(cells)
         if "\\" in text or "'" in text:
             cells = _unescaped(cells, is_escaped=layout.is_escaped)
-        missing = len(layout.columns) - len(cells)
-        if missing > 0:
-            if not text:
-                return None
+        width = len(layout.columns)
+        if len(cells) < width:
             if not self._last_line.endswith(("\n", "\r")):
                 return Row(line, [Rejected("the file ends within this row; is it whole?")], cells)
-            cells += [""] * missing  # Excel leaves out empty cells at the end
-        if not is_text(text):
-            return Row(line, [Rejected(NO_TEXT)], cells)
-        if limiting and any(cells[place] for place in limiting):
-            return Row(line, [Rejected("has a condition, which relationships cannot have here")], cells)
-        items = items_of(layout.templates, cells)
-        if items or self._options.templates:
-            return Row(line, items, cells)
-        return Row(line, [Rejected("has no relation")], cells) if text else None
+            cells += [""] * (width - len(cells))  # Excel leaves out empty cells at the end
+        if line < layout.header_line:
+            return self._row_above_header(line, cells, layout)
+        if cells[0].lower() in _TOTALS:
+            self._context.warnings.add("a row looks like a total, not like data", line, cells[0])
+        if len(cells) > width and any(cells[width:]):
+            fault = f"has more cells than columns ({len(cells)} for {width}); quote cells with {layout.delimiter!r}"
+        elif cells == layout.columns:
+            fault = "repeats the header"
+        elif not is_text(text):
+            fault = NO_TEXT
+        else:
+            return Row(line, layout.items(cells, line), cells)
+        return Row(line, [Rejected(fault)], cells)
+
+    def _row_above_header(self, line: int, cells: list[str], layout: _Layout) -> Row | None:
+        if any(not isinstance(item, Rejected) for item in layout.items(cells, line)):
+            return Row(line, [Rejected(f"looks like data, but is above the header (line {layout.header_line})")], cells)
+        if not cells[0].lower().startswith("sep="):
+            self._context.warnings.add("a row above the header is taken as a title", line, cells[0])
+        return None
 
     def _layout(self, head: Sequence[str]) -> _Layout:
-        """Find out how the table is written, by its first lines. Raises UnusableFile."""
-        options = self._options
+        """Detect how the table is written from its first lines. Raises InvalidRequest."""
+        options = self._context.options
         first = 0
         delimiters: Sequence[str] = [options.delimiter] if options.delimiter else _DELIMITERS
         if head[0].lower().startswith("sep=") and len(head[0].strip()) == 5:  # written for Excel
-            first, delimiters = 1, [head[0][4]]
+            first, delimiters, head = 1, [head[0][4]], ["\n", *head[1:]]
+        if layout := self._layout_of_rejected(head):
+            return layout
+        rows = {delimiter: _first_rows(head, delimiter)[:_MOST_ABOVE] for delimiter in delimiters}
+        tops = {delimiter: found[0][1] if found else [] for delimiter, found in rows.items()}
         if options.columns:
-            rows = {delimiter: _first_rows(head[first:], delimiter) for delimiter in delimiters}
-            delimiter = max(delimiters, key=lambda each: len(rows[each][0][1]) == len(options.columns))
-            return self._layout_of(delimiter, options.columns, first, head)
+            delimiter = max(delimiters, key=lambda each: len(tops[each]) == len(options.columns))
+            return self._layout_of(delimiter, options.columns, first)
         for delimiter in delimiters:
-            for line, cells in _first_rows(head[first:], delimiter)[:_MOST_ABOVE]:
-                if self._is_header(cells):
-                    return self._layout_of(delimiter, cells, first + line, head)
-        line, cells = _first_rows(head[first:], _NO_DELIMITER)[0]
-        if not options.templates and _is_stored(cells[0]):
-            return self._layout_of(_NO_DELIMITER, ["relationship"], first, head)
-        raise UnusableFile(f"{self._file.place}:{first + line}: nobody can tell what the columns mean; {_COLUMNS_HELP}")
+            for line, cells in rows[delimiter]:
+                with suppress(InvalidRequest):
+                    layout = self._layout_of(delimiter, cells, line)
+                    if options.templates and all(map(str.isdecimal, references_in(options.templates))):
+                        message = "the first row is taken as the header; if it is data, pass --columns"
+                        self._context.warnings.add(message, line, delimiter.join(cells))
+                    return layout
+        if not options.templates and _is_stored(next(filter(str.strip, head), "").strip()):
+            return self._layout_of(_NO_DELIMITER, ["relationship"], first)
+        delimiter = max(delimiters, key=lambda each: len(tops[each]))
+        return self._layout_of(delimiter, tops[delimiter], first)  # raises, naming what the likeliest header lacks
 
-    def _layout_of(self, delimiter: str, columns: Sequence[str], header_line: int, head: Sequence[str]) -> _Layout:
-        try:
-            templates = self._templates(columns)
-        except InvalidRequest as error:
-            raise UnusableFile(f"{self._file.place}: {error}") from error
-        if not templates:
-            raise UnusableFile(f"{self._file.place}: nobody can tell what the columns mean; {_COLUMNS_HELP}")
-        is_escaped = delimiter == "\t" and any(_NULL in line.rstrip("\r\n").split("\t") for line in head)
-        return _Layout(delimiter, columns, templates, header_line, is_escaped)
+    def _layout_of(self, delimiter: str, header: Sequence[str], header_line: int) -> _Layout:
+        """Return the layout for a header. Raises InvalidRequest if its columns cannot be mapped."""
+        columns = list(header)
+        while columns and not columns[-1]:
+            columns.pop()
+        mapper = RowMapper(columns, self._context)
+        if not mapper.templates:
+            raise InvalidRequest(f"unrecognized columns {', '.join(columns)[:200]}; {_COLUMNS_HELP}")
+        return _Layout(delimiter, columns, mapper.items, header_line)
 
-    def _is_header(self, cells: Sequence[str]) -> bool:
-        try:
-            return bool(self._templates(cells))
-        except InvalidRequest:
-            return False
+    def _layout_of_rejected(self, head: Sequence[str]) -> _Layout | None:
+        """Return the layout of a file of rejected rows, whatever the format of their source; None for other files."""
+        for delimiter, heading in product(_DELIMITERS, _REJECTED_HEADINGS):
+            line, cells = next(iter(_first_rows(head, delimiter)), (0, []))
+            if cells[: len(heading)] != heading:
+                continue
+            columns = cells[len(heading) :]
+            if columns == ["json"]:
+                items = partial(_json_items, JsonMapper(self._context))
+                return _Layout(delimiter, columns, items, line, first_cell=len(heading))
+            with suppress(InvalidRequest):
+                layout = self._layout_of(delimiter, ["relationship"] if columns == ["text"] else columns, line)
+                return replace(layout, first_cell=len(heading))
+        return None
 
-    def _templates(self, columns: Sequence[str]) -> Sequence[RowTemplate]:
-        if self._options.templates:
-            return [template_of(text, columns, self._kind_of) for text in self._options.templates]
-        return templates_for(columns, self._kind_of)
+
+def _json_items(mapper: JsonMapper, cells: Cells, line: int) -> Sequence[Stored | Rejected]:
+    rows = mapper.rows(cells[0], line)
+    return rows[0].items if len(rows) == 1 else [Rejected("expected one relationship or attribute")]
 
 
 def _first_rows(head: Sequence[str], delimiter: str) -> list[tuple[int, list[str]]]:

@@ -7,8 +7,10 @@ import gzip
 import io
 import os
 import sys
+import weakref
+import zlib
 from collections.abc import Callable, Iterator
-from contextlib import ExitStack, contextmanager
+from contextlib import ExitStack, contextmanager, suppress
 from functools import cached_property
 from pathlib import Path
 from typing import IO, Any, TextIO, cast
@@ -31,11 +33,24 @@ def is_text(characters: str) -> bool:
     return characters.isascii() or not any("\ud800" <= character <= "\udfff" for character in characters)
 
 
+def is_stream(path: Path) -> bool:
+    """Return whether a path names a pipe, a device or an open descriptor, which can be read or written only once."""
+    if str(path).startswith(("/dev/fd/", "/dev/std", "/proc/self/fd/")):
+        return True
+    with suppress(OSError):
+        return path.is_fifo() or path.is_char_device()
+    return False
+
+
 class TextFile:
-    """A file that can be read again and again, or standard input, once. encoding: empty to find it out."""
+    """A file that can be read again and again, or a stream, once. encoding: empty to find it out.
+
+    path: None for a stream, such as standard input or a pipe.
+    """
 
     def __init__(self, place: str, encoding: str = "") -> None:
-        self.path = None if place == STANDARD_INPUT else Path(place)
+        self.path = None if place == STANDARD_INPUT or is_stream(Path(place)) else Path(place)
+        self._is_standard_input = place == STANDARD_INPUT
         self.place = "standard input" if place == STANDARD_INPUT else place
         self._encoding = encoding
         self._size_bytes = 0
@@ -59,29 +74,33 @@ class TextFile:
                 yield text
 
     def share_read(self) -> float | None:
-        """How much has been read, from 0 to 1; None for standard input."""
+        """How much has been read, from 0 to 1; None for a stream."""
         if self._reader is None or not self._size_bytes:
             return None
         return 1.0 if self._reader.closed else min(self._reader.tell() / self._size_bytes, 1.0)
 
     @cached_property
-    def _standard_input(self) -> io.BufferedReader:
-        raw: Any = sys.stdin.buffer
-        return io.BufferedReader(raw, _BUFFER_BYTES)
+    def _stream(self) -> io.BufferedReader:
+        """The unpacked stream. It stays open, so that ``head`` consumes nothing."""
+        source = sys.stdin.buffer
+        if not self._is_standard_input:
+            source = Path(self.place).open("rb")  # noqa: SIM115 - closed with this object
+            weakref.finalize(self, source.close)
+        return _unpacked(io.BufferedReader(_FullReads(source), _BUFFER_BYTES))
 
     @contextmanager
     def _bytes(self) -> Iterator[io.BufferedReader]:
         """The content, unpacked."""
         try:
             if self.path is None:
-                yield _unpacked(self._standard_input)
+                yield self._stream
                 return
             file: Any = io.FileIO(self.path)
             with io.BufferedReader(file, _BUFFER_BYTES) as reader:
                 self._reader = reader
                 self._size_bytes = os.fstat(reader.fileno()).st_size
                 yield _unpacked(reader)
-        except (OSError, EOFError) as error:
+        except (OSError, EOFError, zlib.error, UnicodeDecodeError) as error:
             reason = error.strerror if isinstance(error, OSError) and error.strerror else str(error)
             raise UnusableFile(f"{self.place}: cannot read: {reason}") from error
 
@@ -92,6 +111,21 @@ class TextFile:
             raise UnusableFile(f"there is no encoding {self._encoding!r}") from error
         except ValueError as error:
             raise UnusableFile(f"{self.place}: {error}") from error
+
+
+class _FullReads(io.RawIOBase):
+    """Fills each read completely, so that ``peek`` sees the whole head of a pipe whose writer is slow."""
+
+    def __init__(self, source: IO[bytes]) -> None:
+        self._source = source
+
+    def readable(self) -> bool:
+        return True
+
+    def readinto(self, buffer: Any) -> int:
+        content = self._source.read(len(buffer))
+        buffer[: len(content)] = content
+        return len(content)
 
 
 def _unpacked(content: io.BufferedReader) -> io.BufferedReader:

@@ -7,13 +7,12 @@ from __future__ import annotations
 
 import re
 
-from ringward.cli.client.text_arguments import Stored
+from ringward.cli.client.text_arguments import Stored, parse_stored
 from ringward.cli.transfer.foreign.translation import Expression, Operation, Tokens, Translation, take_target
 from ringward.cli.transfer.source import Rejected
 from ringward.model.errors import InvalidRequest
-from ringward.model.tuples import RelationTuple
 
-_LIMITED = re.compile(r"\[(.*)\]$", re.DOTALL)
+_LIMITED = re.compile(r"^[^$\[]*\[(.*)\]$", re.DOTALL)
 _LOOSE = {"&": "and", "-": "not"}
 
 
@@ -38,14 +37,13 @@ def translate_spicedb(text: str, place: str, first_line: int = 1) -> str:
 
 
 def read_spicedb_relationship(text: str) -> Stored | Rejected:
-    """A relationship such as ``doc:1#reader@user:1``; conditions and wildcards are rejected."""
+    """A relationship such as ``doc:1#reader@user:1``, or an attribute; caveats and expiry are rejected."""
     if limited := _LIMITED.search(text):
         return Rejected(f"is limited by {limited[1]}, which relationships cannot be here")
     try:
-        item = RelationTuple.parse(text)
+        return parse_stored(text)
     except InvalidRequest as error:
         return Rejected(str(error))
-    return Rejected("is for everybody: there are no wildcards here") if item.subject_id == "*" else item
 
 
 def _definition(tokens: Tokens, schema: Translation) -> None:
@@ -55,13 +53,14 @@ def _definition(tokens: Tokens, schema: Translation) -> None:
     while not tokens.skip("}"):
         line = tokens.line
         kind, member = tokens.take("relation", "permission"), tokens.take()
-        schema.check_name(member, line)
+        schema.begin_member(name, member, line)
         if kind == "relation":
             tokens.take(":")
             schema.relations[name][member] = _targets(tokens, schema)
         else:
             tokens.take("=")
             schema.permissions[name][member] = _expression(tokens, schema)
+        tokens.skip(";")
 
 
 def _targets(tokens: Tokens, schema: Translation) -> list[str]:

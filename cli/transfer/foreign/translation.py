@@ -8,9 +8,9 @@ from dataclasses import dataclass, field
 from typing import NamedTuple
 
 from ringward.cli.documents import UnusableFile
+from ringward.schema.tokens import KEYWORDS
 
 _NAME = re.compile(r"[a-zA-Z_]{1,64}")
-_TOKEN = re.compile(r"(?P<blank>\s+|//[^\n]*|/\*.*?\*/)|(?P<word>[\w/]+)|(?P<sign>->|.)", re.DOTALL)
 
 
 class Operation(NamedTuple):
@@ -32,17 +32,24 @@ class Translation:
     relations: dict[str, dict[str, list[str]]] = field(default_factory=dict)
     permissions: dict[str, dict[str, Expression]] = field(default_factory=dict)
     problems: list[str] = field(default_factory=list)
+    _defined_at: dict[tuple[str, str], str] = field(default_factory=dict)
 
-    def begin_type(self, name: str, line: int) -> None:
-        """Add a type, as yet without members."""
-        self.check_name(name, line)
-        self.relations[name] = {}
-        self.permissions[name] = {}
+    def begin_type(self, name: str, line: int, *, is_extension: bool = False) -> None:
+        """Add a type. An extension adds members to a type that is defined before or after it."""
+        if not is_extension:
+            self.begin_member("", name, line)
+        self.relations.setdefault(name, {})
+        self.permissions.setdefault(name, {})
 
-    def check_name(self, name: str, line: int) -> None:
-        """Note a name that no schema can have here."""
+    def begin_member(self, type_: str, name: str, line: int) -> None:
+        """Record where a name is defined, and report it if it is invalid or taken."""
         if not _NAME.fullmatch(name):
-            self.complain(line, f"{name!r}: names have letters and _ only here, 64 at most")
+            self.complain(line, f"{name!r}: names have letters and _ only here, 64 at most; rename it, in tuples too")
+        elif name in KEYWORDS:
+            self.complain(line, f"{name!r} is a keyword here; rename it, in tuples too")
+        if (type_, name) in self._defined_at:
+            self.complain(line, f"{name!r} is already defined at {self._defined_at[type_, name]}")
+        self._defined_at[type_, name] = f"{self.place}:{line}"
 
     def complain(self, line: int, problem: str) -> None:
         """Note what cannot be translated."""
@@ -52,19 +59,39 @@ class Translation:
         """The schema in our language. Raises UnusableFile if anything has no counterpart: a schema that leaves it out
         would allow or deny something else.
         """
-        for type_, relations in self.relations.items():
-            for name, targets in relations.items():
-                for target in targets:
-                    owner, hash_sign, member = target.partition("#")
-                    if hash_sign and member in self.permissions.get(owner, {}):
-                        problem = (
-                            f"{type_}#{name} takes {target}, which is computed: only stored relations can be taken"
-                        )
-                        self.problems.append(f"{self.place}: {problem}")
+        for type_ in self.relations:
+            if ("", type_) not in self._defined_at:
+                self.problems.append(f"{self.place}: type {type_!r} is extended, but no module defines it")
+            for name, problem in self._unsupported(type_):
+                where = self._defined_at.get((type_, name), self.place)
+                self.problems.append(f"{where}: {type_}#{name} {problem}")
         if self.problems:
             advice = "write a schema of your own with `ringward schema write`, then import with --schema keep"
             raise UnusableFile(*self.problems, f"the schema has no counterpart for this; {advice}")
         return "\n".join(_entity(name, self.relations[name], self.permissions[name]) for name in self.relations)
+
+    def _unsupported(self, type_: str) -> Iterator[tuple[str, str]]:
+        """Yield the members of a type that need a feature which Ringward lacks, each with an explanation."""
+        for name, targets in self.relations[type_].items():
+            for target in targets:
+                owner, _, member = target.partition("#")
+                if member in self.permissions.get(owner, {}):
+                    yield name, f"takes {target}, which is computed: a userset must name a stored relation here"
+        for name, expression in self.permissions[type_].items():
+            for relation, member in _arrows(expression):
+                owners = [each for each in self.relations[type_].get(relation, ()) if "#" not in each]
+                if lacking := ", ".join(each for each in owners if (each, member) not in self._defined_at):
+                    rule = "every type of an arrow's relation must have the name here; use one relation for each type"
+                    yield name, f"follows {relation} to {member}, which {lacking} lacks: {rule}"
+
+
+def _arrows(expression: Expression) -> Iterator[tuple[str, str]]:
+    if not isinstance(expression, str):
+        for operand in expression.operands:
+            yield from _arrows(operand)
+    elif "." in expression:
+        relation, _, member = expression.partition(".")
+        yield relation, member
 
 
 def _entity(name: str, relations: Mapping[str, Sequence[str]], permissions: Mapping[str, Expression]) -> str:
@@ -83,9 +110,9 @@ def _print(expression: Expression) -> str:
 class Tokens:
     """The words and signs of a text, with their lines. Blanks and comments are passed over. first_line: of the text."""
 
-    def __init__(self, text: str, place: str, first_line: int = 1) -> None:
+    def __init__(self, text: str, place: str, first_line: int = 1, *, word: str = r"[\w/]+") -> None:
         self._place = place
-        self._found = list(_tokens(text, first_line))
+        self._found = list(_tokens(text, first_line, word))
         self._next = 0
 
     @property
@@ -139,8 +166,8 @@ def take_target(tokens: Tokens, schema: Translation, targets: list[str]) -> None
         targets.append(target)
 
 
-def _tokens(text: str, line: int) -> Iterator[tuple[str, int]]:
-    for found in _TOKEN.finditer(text):
+def _tokens(text: str, line: int, word: str) -> Iterator[tuple[str, int]]:
+    for found in re.finditer(rf"(?P<blank>\s+|//[^\n]*|/\*.*?\*/)|{word}|->|.", text, re.DOTALL):
         if not found["blank"]:
             yield found[0], line
         line += found[0].count("\n")

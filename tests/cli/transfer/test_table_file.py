@@ -8,8 +8,8 @@ import pytest
 
 from ringward.cli.documents import UnusableFile
 from ringward.cli.transfer.opening import open_source
+from ringward.cli.transfer.reading import ReadOptions
 from ringward.cli.transfer.source import Rejected
-from ringward.cli.transfer.table_file import TableOptions
 from ringward.model.attributes import AttributeKind
 
 HEADER = "entity_type,entity_id,relation,subject_type,subject_id,subject_relation"
@@ -29,7 +29,7 @@ def read(tmp_path: Path) -> Read:
         file = tmp_path / "rows"
         file.write_bytes(content if isinstance(content, bytes) else content.encode())
         kinds = {"public": AttributeKind.BOOLEAN, "tags": AttributeKind.STRING_ARRAY, "title": AttributeKind.STRING}
-        source = open_source(str(file), TableOptions(columns, templates), lambda _, name: kinds.get(name), **more)
+        source = open_source(str(file), ReadOptions(columns, templates), lambda _, name: kinds.get(name), **more)
         rows = source.rows(after)
         return [f"[{item.reason}]" if isinstance(item, Rejected) else str(item) for row in rows for item in row.items]
 
@@ -123,9 +123,9 @@ def test_a_quoted_cell_that_does_not_end_stops_the_import(read: Read) -> None:
 
 
 def test_columns_that_say_nothing_are_explained(read: Read) -> None:
-    with pytest.raises(UnusableFile, match="nobody can tell what the columns mean"):
+    with pytest.raises(UnusableFile, match="unrecognized columns id, owner"):
         read("id,owner\n1,ann\n")
-    with pytest.raises(UnusableFile, match="nobody can tell what the columns mean"):
+    with pytest.raises(UnusableFile, match="no column 'ownr'; did you mean 'owner'"):
         read("id,owner\n1,ann\n", "document:{id}#owner@user:{ownr}")
 
 

@@ -3,7 +3,7 @@ from __future__ import annotations
 import pytest
 
 from ringward.cli.documents import UnusableFile
-from ringward.cli.transfer.foreign.openfga import translate_openfga
+from ringward.cli.transfer.foreign.openfga import direct_relations, translate_openfga
 from ringward.schema.compiler import compile_schema
 
 MODEL = """
@@ -33,29 +33,33 @@ type document
 
 def test_a_model_means_the_same_here_and_checks_keep_their_names() -> None:
     model = translate_openfga(MODEL, "store.yaml")
-    assert "relation viewer_direct @user\n" in model.text
-    assert "permission viewer = viewer_direct or editor or parent.viewer\n" in model.text
-    assert "permission can_view = viewer not blocked\n" in model.text
-    compile_schema(model.text)
+    assert "relation viewer_direct @user\n" in model
+    assert "permission viewer = viewer_direct or editor or parent.viewer\n" in model
+    assert "permission can_view = viewer not blocked\n" in model
+    compile_schema(model)
 
 
 def test_tuples_go_to_the_relations_that_store_them() -> None:
-    model = translate_openfga(MODEL, "store.yaml")
+    schema = compile_schema(translate_openfga(MODEL, "store.yaml"))
+    assert direct_relations(schema) == {("document", "viewer"): "viewer_direct"}
 
-    def read(user: str, relation: str, **more: str) -> str:
-        return str(model.read_tuple({"user": user, "relation": relation, "object": "document:1", **more}))
 
-    assert read("user:ann", "viewer") == "document:1#viewer_direct@user:ann"
-    assert read("user:ann", "editor") == "document:1#editor@user:ann"
-    assert "for everybody" in read("user:*", "editor")
-    assert "has a condition" in read("user:ann", "editor", condition="x")
-    assert "expected type:id" in read("ann", "editor")
+@pytest.mark.parametrize(
+    "use",
+    ["permission b = a_direct", "relation b @doc#a_direct", "permission b = up.a_direct", "permission b = a_direct.up"],
+)
+def test_tuples_do_not_go_to_a_relation_that_grants_more(use: str) -> None:
+    schema = f"entity doc {{\n relation up @doc\n relation a_direct @doc\n permission a = a_direct\n {use}\n}}"
+    assert direct_relations(compile_schema(schema)) == {}
 
 
 @pytest.mark.parametrize(
     ("define", "problem"),
     [
         ("define a: [user:*]", "no wildcards"),
+        ("define action: [user]", "'action' is a keyword"),
+        ("define a: [user]\n define a: [document]", "already defined at store.yaml:6"),
+        ("extend type folder", "no module defines it"),
         ("define a: [user with x]", "no conditions"),
         (
             "define a: [user] or b\n    define b: [user]\n    define c: [document#a]",

@@ -64,11 +64,10 @@ def test_what_has_no_counterpart_is_named_with_its_line(member: str, problem: st
     with pytest.raises(UnusableFile) as caught:
         translate_spicedb(f"definition user {{}}\ndefinition document {{\n {member}\n}}", "a.yaml", 10)
     assert problem in str(caught.value)
-    assert "a.yaml:12: " in str(caught.value) or "which is computed" in problem
+    assert "a.yaml:12: " in str(caught.value)
 
 
-def test_relationships_with_conditions_and_for_everybody_are_rejected() -> None:
+def test_relationships_with_conditions_are_rejected() -> None:
     assert str(read_spicedb_relationship("doc:1#reader@group:a#member")) == "doc:1#reader@group:a#member"
     assert str(read_spicedb_relationship("doc:1#reader@user:a#...")) == "doc:1#reader@user:a"
     assert "is limited by at_night" in str(read_spicedb_relationship('doc:1#reader@user:a[at_night:{"a":1}]'))
-    assert "for everybody" in str(read_spicedb_relationship("doc:1#reader@user:*"))

@@ -6,8 +6,8 @@ import pytest
 
 from ringward.cli.documents import UnusableFile
 from ringward.cli.transfer.opening import open_source
+from ringward.cli.transfer.reading import ReadOptions
 from ringward.cli.transfer.source import Rejected, Source
-from ringward.cli.transfer.table_file import TableOptions
 
 SPICEDB = """schema: |-
   definition user {}
@@ -67,4 +67,4 @@ def test_a_file_of_tuples_alone_is_read(tmp_path: Path) -> None:
 def opened(tmp_path: Path, content: str) -> Source:
     file = tmp_path / "store.yaml"
     file.write_text(content)
-    return open_source(str(file), TableOptions(), lambda *_: None)
+    return open_source(str(file), ReadOptions(), lambda *_: None)

@@ -6,8 +6,8 @@ from pathlib import Path
 import pytest
 
 from ringward.cli.transfer.opening import open_source
+from ringward.cli.transfer.reading import ReadOptions
 from ringward.cli.transfer.source import Rejected
-from ringward.cli.transfer.table_file import TableOptions
 from ringward.model.attributes import AttributeKind
 
 TUPLE = "document:1#viewer@group:staff#member"
@@ -17,7 +17,7 @@ ATTRIBUTE = 'document:1$tags|string[]:a,b"'
 def read(tmp_path: Path, *lines: object, templates: tuple[str, ...] = ()) -> list[str]:
     file = tmp_path / "lines"
     file.write_text("\n".join(line if isinstance(line, str) else json.dumps(line) for line in lines))
-    source = open_source(str(file), TableOptions(templates=templates), lambda *_: AttributeKind.STRING_ARRAY)
+    source = open_source(str(file), ReadOptions(templates=templates), lambda *_: AttributeKind.STRING_ARRAY)
     items = (item for row in source.rows(0) for item in row.items)
     return [f"[{item.reason}]" if isinstance(item, Rejected) else str(item) for item in items]
 
@@ -61,7 +61,7 @@ def test_a_list_with_an_item_on_each_line_is_read(tmp_path: Path) -> None:
 def test_objects_have_columns_for_templates(tmp_path: Path) -> None:
     assert read(
         tmp_path, {"id": 1, "by": "a"}, {"by": None, "id": 2}, templates=("document:{id}#owner@user:{by}",)
-    ) == ["document:1#owner@user:a"]
+    ) == ["document:1#owner@user:a", "[matches no --row template (empty: by); --skip-unmatched skips such rows]"]
 
 
 @pytest.mark.parametrize(
