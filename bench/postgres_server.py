@@ -170,7 +170,7 @@ def give_to_plain_user(folder: Path) -> None:
 
 def _run(program: str, *arguments: object, through: tuple[str, ...] = (), environment: tuple[str, ...] = ()) -> None:
     """Run one of PostgreSQL's programs as a plain user: initdb and the server refuse root."""
-    command = [*through, *_as_plain_user(), "env", *environment, str(_programs() / program), *map(str, arguments)]
+    command = [*through, *_as_plain_user(), "env", *environment, str(programs_folder() / program), *map(str, arguments)]
     result = subprocess.run(  # noqa: S603 - a program of PostgreSQL
         command,
         capture_output=True,
@@ -190,7 +190,7 @@ def _as_plain_user() -> tuple[str, ...]:
     return ("setpriv", f"--reuid={user}", f"--regid={pwd.getpwnam(user).pw_gid}", "--clear-groups")
 
 
-def _programs() -> Path:
+def programs_folder() -> Path:
     """The programs of the newest version installed. Raises PostgresMissing."""
     found = sorted(PROGRAMS.glob("*/bin/initdb"), key=lambda path: int(path.parts[-3]))
     if not found and (on_path := shutil.which("initdb")):

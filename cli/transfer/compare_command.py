@@ -9,6 +9,7 @@ from dataclasses import dataclass
 from pathlib import Path
 
 import click
+from click.core import ParameterSource
 
 from ringward.cli.client.cel_text import NotPrintable
 from ringward.cli.client.connection import FAILED, ClientCommand, NodeClient, connected_to
@@ -56,7 +57,7 @@ class _Source:
 @click.command("compare", cls=ClientCommand, epilog=_EPILOG, short_help="Compare a node with an export or a node.")
 @click.argument("place", type=DOCUMENT_PATH, metavar="[FILE|FOLDER]", required=False)
 @click.option("--source", "other", metavar="CONTEXT|HOST:PORT", help="A node to compare with, instead of an export.")
-@click.option("--all-tenants", is_flag=True, help="Compare all tenants. A folder implies it.")
+@click.option("--all-tenants", is_flag=True, help="Compare all tenants. A folder without --tenant implies it.")
 def compare_node(node: NodeClient, place: str | None, other: str | None, all_tenants: bool) -> None:
     """Compare a node's tenants, schema versions, bundles, relationships and attributes with those of its source.
 
@@ -72,8 +73,11 @@ def compare_node(node: NodeClient, place: str | None, other: str | None, all_ten
                 listed = list_tenant_ids(second) if all_tenants else ([node.tenant], True)
                 source = _Source(*listed, lambda tenant: read_state(client_for(second, tenant)))
             elif Path(place).is_dir():
-                files, is_complete = read_folder(place)
-                source, all_tenants = _Source(files, is_complete, lambda tenant: _read_file(files[tenant])), True
+                all_tenants |= (
+                    click.get_current_context().get_parameter_source("tenant") is not ParameterSource.COMMANDLINE
+                )
+                files, is_complete = read_folder(place, only=None if all_tenants else node.tenant)
+                source = _Source(files, is_complete or not all_tenants, lambda tenant: _read_file(files[tenant]))
             elif all_tenants:
                 raise click.UsageError(f"--all-tenants needs a folder or --source, and {place} is no folder")
             else:

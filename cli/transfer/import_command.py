@@ -12,13 +12,17 @@ from click.core import ParameterSource
 
 from ringward.api.convert_schema import schema_to_proto
 from ringward.cli.client.cel_text import NotPrintable
-from ringward.cli.client.connection import FAILED, ClientCommand, NodeClient
+from ringward.cli.client.connection import FAILED, CallFailed, ClientCommand, NodeClient
+from ringward.cli.client.patient_calls import TRANSIENT
 from ringward.cli.client.schema import read_schema
 from ringward.cli.client.schema_text import print_definition
 from ringward.cli.documents import DOCUMENT_PATH, STANDARD_INPUT, UnusableFile
 from ringward.cli.postgres_uri import is_postgres_address
 from ringward.cli.terminal import give_up, say, warn
 from ringward.cli.transfer.backup.export_file import ExportFile, is_export
+from ringward.cli.transfer.backup.folder import read_folder
+from ringward.cli.transfer.backup.restoring import can_resume, remove_example_tenant, restore_definitions
+from ringward.cli.transfer.backup.state import client_for
 from ringward.cli.transfer.file_source import FileSource
 from ringward.cli.transfer.import_log import ImportLog
 from ringward.cli.transfer.import_report import rejected_path, report_rows
@@ -45,6 +49,7 @@ Examples:
   ringward import relationships.csv --dry-run
   ringward import documents.csv --row 'document:{id}#owner@user:{owner}' --row 'document:{id}$public|{public}'
   ringward import acme.jsonl --tenant acme          what `ringward export` wrote
+  ringward import backup                            the folder of `ringward export --all-tenants`
   ringward import postgres://permify@db/permify --follow
   psql -c 'COPY shares TO STDOUT' | ringward import - --columns doc,who --row 'document:{doc}#viewer@user:{who}'
 
@@ -88,7 +93,35 @@ def import_file(
         return
     if given["follow"]:
         raise click.UsageError("--follow is for the database of a Permify")
-    _import_one(node, place, rejected=rejected, calls=calls, from_start=from_start, dry_run=dry_run, **given)
+    run = _import_folder if Path(place).is_dir() else _import_one
+    run(node, place, rejected=rejected, calls=calls, from_start=from_start, dry_run=dry_run, **given)
+
+
+def _import_folder(node: NodeClient, place: str, **given: Any) -> None:
+    """Restore each tenant of an export folder, or the one that --tenant names. One that fails stops no other."""
+    if given["rejected"]:
+        raise click.UsageError("--rejected is for a single file; in a folder, rejected rows go beside each file")
+    is_chosen = click.get_current_context().get_parameter_source("tenant") is ParameterSource.COMMANDLINE
+    try:
+        folder = read_folder(place, only=node.tenant if is_chosen else None)
+        if not given["dry_run"]:
+            remove_example_tenant(node, folder)
+    except UnusableFile as error:
+        give_up(*error.problems, code=FAILED)
+    codes: dict[str, int] = {}
+    for tenant, file in folder.files.items():
+        say(f"tenant {tenant!r}", is_error=True)
+        try:
+            _import_one(client_for(node, tenant), file, **given)
+        except click.exceptions.Exit as ended:
+            codes[tenant] = ended.exit_code
+        except CallFailed as error:
+            if error.code in TRANSIENT:
+                raise
+            say(f"error: {error}", style="red", is_error=True)
+            codes[tenant] = FAILED
+    if codes:
+        give_up(f"not completely restored: {', '.join(codes)}", code=max(codes.values()))
 
 
 def _import_one(
@@ -99,18 +132,22 @@ def _import_one(
     file = TextFile(place, given["encoding"])
     warnings: Iterable[str] = ()
     try:
-        source: Source
+        source: ExportFile | FileSource
         if is_export(file):
-            if file.path is None:
-                raise UnusableFile("an export file is checked before it is imported: name the file, not a pipe")
             source, files = ExportFile(file), [file]
         else:
             source = opened = open_source(file, options, target.kind_of, encoding=given["encoding"])
             files, warnings = opened.files, opened.warnings
         rejected = rejected_path(files, rejected)
-        target.prepare(source, given["schema"], is_dry_run=dry_run)
-        if isinstance(source, FileSource):
+        rules: RowRules
+        if isinstance(source, ExportFile):
+            from_start = from_start or not can_resume(node, source.state)
+            rules = history = restore_definitions(node, source.state, choice=given["schema"], is_dry_run=dry_run)
+            writer, target.schema = BatchWriter(node, history.version_for), history.latest
+        else:
+            target.prepare(source, given["schema"], is_dry_run=dry_run)
             source.use_schema(target.schema)
+            rules, writer = RowRules(target.schema), BatchWriter(node)
         subject = (_where(place), node.address, node.tenant, options, rejected.absolute(), dry_run)
         log = ImportLog(subject, [_version(each) for each in files], rejected)
         if from_start or dry_run or any(each.path is None for each in files):
@@ -119,8 +156,7 @@ def _import_one(
             say(f"going on behind line {log.progress.position}; --from-start begins anew", is_error=True)
         done = "would be written" if dry_run else "written"
         with progress_shown(lambda: log.progress.written, done=done, share=source.share_read) as tell:
-            writer = NoWriter() if dry_run else BatchWriter(node)
-            import_rows(source, RowRules(target.schema), writer, log, calls=calls, tell=tell)
+            import_rows(source, rules, NoWriter() if dry_run else writer, log, calls=calls, tell=tell)
     except UnusableFile as error:
         give_up(*error.problems, code=FAILED)
     finally:
@@ -159,7 +195,7 @@ class _Target:
         return entity.attributes.get(attribute) if entity else None
 
     def prepare(self, source: Source, choice: str | None, *, is_dry_run: bool) -> None:
-        """Write the schemas and bundles of the source. Ends the command if there is no schema, or a choice to make.
+        """Write the schemas of the source. Ends the command if there is no schema, or a choice to make.
 
         choice: ``write`` or ``keep``, for a source whose schema is not the tenant's.
         """
@@ -179,9 +215,6 @@ class _Target:
             give_up(f"tenant {self._node.tenant!r} has no schema; `ringward schema write` gives it one", code=FAILED)
         if text and self.schema is None:
             self.schema = _compiled(text)
-        if source.bundles() and not is_dry_run:
-            request = pb.BundleWriteRequest(tenant_id=self._node.tenant, bundles=source.bundles())
-            self._node.call("/base.v1.Bundle/Write", request, pb.BundleWriteResponse)
 
     def _write_schemas(self, schemas: Sequence[str]) -> None:
         for schema in schemas:

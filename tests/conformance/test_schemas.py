@@ -104,3 +104,21 @@ async def test_the_head_names_the_latest_schema_at_once_and_forgets_that_of_a_de
         assert (await store.head("other")).schema_version == ""
     await store.delete_tenant("acme")
     assert (await store.head("acme")).schema_version == ""
+
+
+async def test_restored_versions_keep_their_ids_times_and_order(store: Storage) -> None:
+    records = [SchemaRecord(name, name, datetime(2020, 1, day, tzinfo=UTC)) for name, day in (("b", 2), ("a", 1))]
+    before = await store.read_head(None, {"t1": None})
+    await store.restore_schemas("t1", records)
+    await store.restore_schemas("t1", records[:1])
+    assert list((await store.list_schemas("t1", PageRequest(10))).items) == records[::-1]
+    assert (await store.head("t1")).schema_version == "a"
+    changed = (await store.read_head(before.head, {})).changed
+    assert changed is None or "t1" in changed
+
+
+async def test_restoring_an_id_with_another_text_stores_nothing(store: Storage) -> None:
+    version, time = await store.write_schema("t1", "first"), datetime(2020, 1, 1, tzinfo=UTC)
+    with pytest.raises(Conflict, match="another text"):
+        await store.restore_schemas("t1", [SchemaRecord("new", "text", time), SchemaRecord(version, "second", time)])
+    assert [record.text for record in (await store.list_schemas("t1", PageRequest(10))).items] == ["first"]

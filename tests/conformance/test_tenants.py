@@ -10,7 +10,7 @@ import pytest
 from ringward.model.errors import Conflict, ErrorCode, InvalidRequest, NotFound, SnapshotExpired
 from ringward.model.snapshot import Snapshot
 from ringward.model.tuples import RelationTuple, SubjectRef
-from ringward.storage.base import Bundle, Changeset, Storage
+from ringward.storage.base import Bundle, Changeset, Storage, Tenant
 from ringward.storage.reads import AttributeFilter, EntityRead, KnownEntities, PageRequest, TupleFilter, Wanted
 from tests.conformance.examples import attributes, attributes_at, head_of, tuples, tuples_at
 
@@ -119,3 +119,21 @@ async def test_a_bad_token_is_refused(store: Storage, token: str) -> None:
     with pytest.raises(InvalidRequest) as caught:
         await store.list_tenants(PageRequest(1, token))
     assert caught.value.code == ErrorCode.INVALID_CONTINUOUS_TOKEN
+
+
+async def test_a_restored_tenant_keeps_its_name_and_time(store: Storage) -> None:
+    assert await store.read_tenant("new") is None
+    for tenant_id in ("new", "t1"):
+        tenant = Tenant(tenant_id, "restored", datetime(2020, 1, 1, microsecond=123_457, tzinfo=UTC))
+        await store.restore_tenant(tenant)
+        assert await store.read_tenant(tenant_id) == tenant
+
+
+async def test_tenant_ids_include_unregistered_tenants_once(store: Storage) -> None:
+    for tenant_id in ("a", "a", "a", "a", "b", "t1"):
+        await store.write_schema(tenant_id, "entity user {}")
+    for tenant_id in ("Z", "b"):
+        await store.write_bundles(tenant_id, [Bundle("share", (), ())])
+    first = await store.list_tenant_ids(PageRequest(2))
+    second = await store.list_tenant_ids(PageRequest(2, first.next_token))
+    assert (list(first.items), list(second.items), second.next_token) == (["Z", "a"], ["b", "t1"], "")

@@ -8,10 +8,12 @@ other formats need apply. Older releases ignore header fields that they do not k
 from __future__ import annotations
 
 import json
+import weakref
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 from datetime import datetime
 from hashlib import sha256
+from tempfile import NamedTemporaryFile
 from typing import Any, NamedTuple
 
 from google.protobuf import json_format
@@ -99,9 +101,10 @@ class ExportFile:
     columns: Sequence[str] = ("json",)
 
     def __init__(self, file: TextFile) -> None:
-        self._file = file
         if not is_export(file):
             raise UnusableFile(f"{file.place}: not a file that `ringward export` wrote")
+        self._place = file.place
+        self._file = file if file.path else self._copy_of(file)
         lines = [line for line in self._verified_lines() if line.startswith(_DEFINITIONS)]
         with self._decoding():
             header, *values = map(json.loads, lines)
@@ -123,6 +126,15 @@ class ExportFile:
     def rows(self, after: int) -> Iterator[Row]:
         """See Source."""
         return (Row(number, [item], [line.rstrip()]) for number, item, line in self._decoded(after))
+
+    def _copy_of(self, stream: TextFile) -> TextFile:
+        """A temporary copy of a stream, since an export is read twice. It is deleted with this object."""
+        with stream.opened() as lines:
+            copy = NamedTemporaryFile(prefix="ringward-")  # noqa: SIM115 - closed with this object
+            weakref.finalize(self, copy.close)
+            copy.writelines(line.encode(errors="surrogateescape") for line in lines)
+            copy.flush()
+        return TextFile(copy.name)
 
     def _decoded(self, after: int) -> Iterator[tuple[int, Stored, str]]:
         with self._decoding():
@@ -162,7 +174,7 @@ class ExportFile:
                 last = line
         trailer = {"sha256": digest.hexdigest(), "relationships": relationships, "attributes": attributes}
         if last.rstrip() != json.dumps(trailer):
-            raise UnusableFile(f"{self._file.place}: the checksum at its end is missing or another: it is not whole")
+            raise UnusableFile(f"{self._place}: the checksum at its end is missing or another: it is not whole")
 
     @contextmanager
     def _decoding(self) -> Iterator[None]:
@@ -171,7 +183,7 @@ class ExportFile:
         except UnusableFile:
             raise
         except (ValueError, KeyError, TypeError, AttributeError, InvalidRequest, json_format.Error) as error:
-            raise UnusableFile(f"{self._file.place}: invalid export file: {error!r}") from error
+            raise UnusableFile(f"{self._place}: invalid export file: {error!r}") from error
 
 
 def _decode_row(value: Any) -> Stored:

@@ -23,8 +23,11 @@ class ExportFolder(NamedTuple):
     is_complete: bool
 
 
-def read_folder(folder: str) -> ExportFolder:
-    """Verify the files of a folder, and return those of its newest run. Raises UnusableFile if one is missing."""
+def read_folder(folder: str, *, only: str | None = None) -> ExportFolder:
+    """Verify the files of a folder, and return those of its newest run. Raises UnusableFile if one is missing.
+
+    only: the one tenant to return.
+    """
     found: list[tuple[str, str, ExportRun | None]] = []
     for path in sorted([*Path(folder).glob("*.jsonl"), *Path(folder).glob("*.jsonl.gz")]):
         export = ExportFile(TextFile(str(path)))
@@ -38,6 +41,10 @@ def read_folder(folder: str) -> ExportFolder:
             warn(f"{file} is skipped: it is not part of the newest export in the folder")
         elif files.setdefault(tenant, file) != file:
             raise UnusableFile(f"{files[tenant]} and {file} both hold tenant {tenant!r}; remove one")
+    if only is not None:
+        if only not in files:
+            raise UnusableFile(f"{folder}: its newest export has no tenant {only!r}")
+        return ExportFolder({only: files[only]}, is_complete=False)
     if newest and len(files) != newest.tenants:
         raise UnusableFile(
             f"{folder}: has {len(files)} of the {newest.tenants} files of the export of {newest.started_at}: "

@@ -10,6 +10,7 @@ version, and Data.Write takes a version to hold its rows to::
 from __future__ import annotations
 
 from collections.abc import Sequence
+from contextlib import suppress
 from functools import lru_cache
 
 from ringward.api.convert_schema import schema_to_proto
@@ -20,6 +21,7 @@ from ringward.cli.transfer.source import Rejected, RowRules
 from ringward.model.errors import AuthzError
 from ringward.model.tuples import RelationTuple
 from ringward.schema.admission import admit_attribute, admit_tuple
+from ringward.schema.compiled import CompiledSchema
 from ringward.schema.compiler import compile_schema
 from ringward.storage.base import SchemaRecord
 
@@ -38,6 +40,13 @@ class HistoryRules(RowRules):
         super().__init__(None)
         self._versions = versions
         self._admissions: dict[tuple[object, ...], tuple[str, str]] = {}
+
+    @property
+    def latest(self) -> CompiledSchema | None:
+        """The latest version; None if there is none or it does not compile."""
+        with suppress(AuthzError):
+            return _compile(self._versions[-1].text) if self._versions else None
+        return None
 
     def fault_of(self, item: Stored | Rejected) -> str:
         """Why the item cannot be stored, in terms of the latest version; empty if it can."""

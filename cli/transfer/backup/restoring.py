@@ -50,8 +50,13 @@ def restore_definitions(node: NodeClient, state: TenantState, *, choice: str | N
     return HistoryRules(versions)
 
 
+def can_resume(node: NodeClient, state: TenantState) -> bool:
+    """Whether the tenant has the file's schema versions. If not, the rows of an interrupted import may be gone too."""
+    return {record.version for record in state.versions} <= {record.version for record in _read_target(node).versions}
+
+
 def remove_example_tenant(node: NodeClient, folder: ExportFolder) -> None:
-    """Delete the tenant that a new database starts with, if it is unused and the source of the export had deleted it."""
+    """Delete the example tenant of a new database, if it is unused and the source of the export had deleted it."""
     file = folder.files.get(_EXAMPLE_ID)
     if not folder.is_complete or (file and ExportFile(TextFile(file)).state.registration):
         return

@@ -72,5 +72,5 @@ def _items_in(items: Iterable[Stored], buckets: frozenset[int]) -> dict[object, 
 
 
 def _key(item: Stored) -> object:
-    """What two equal items have in common; for attributes the text, as a NaN does not equal itself."""
-    return item if isinstance(item, RelationTuple) else str(item)
+    """What two equal items have in common; for a value its repr, as a NaN does not equal itself."""
+    return item if isinstance(item, RelationTuple) else (*item.key, item.value.kind, repr(item.value.value))
