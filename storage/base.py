@@ -150,6 +150,12 @@ class TimeReader(Protocol):
         Raises SnapshotExpired for one behind the horizon.
         """
 
+    async def schema_version_at(self, tenant: str, time: datetime) -> str:
+        """Return the version that was the latest at a time; empty if there was none.
+
+        Fractions of a second count, except for versions that were restored or written by an earlier release.
+        """
+
     async def stored_since(
         self, tenant: str, snapshot: Snapshot, facts: Sequence[RelationTuple | Attribute]
     ) -> Sequence[StoredSince | None]:

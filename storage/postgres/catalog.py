@@ -8,6 +8,7 @@ turns, so the sequence is the order in which they committed.
 from __future__ import annotations
 
 from collections.abc import Sequence
+from datetime import datetime
 from operator import itemgetter
 
 import asyncpg
@@ -24,10 +25,20 @@ from ringward.storage.tokens import bad_token, lower_bound_of, page_of
 
 _LATEST = "SELECT version FROM ringward.schemas WHERE tenant = $1 ORDER BY sequence DESC LIMIT 1"
 _INSERT_SCHEMA = "INSERT INTO ringward.schemas (tenant, version, text, created_at) VALUES ($1, $2, $3, $4)"
-_SCHEMA = "SELECT version, text, created_at FROM ringward.schemas WHERE tenant = $1 AND version = $2"
+# The second is that of the version's id. The fraction comes from the clock that dates transactions.
+_INSERT_SCHEMA_NOW = """
+INSERT INTO ringward.schemas (tenant, version, text, created_at)
+VALUES ($1, $2, $3, least(greatest(clock_timestamp(), $4), $4 + interval '0.999999 s'))
+"""
+_LATEST_AT = (
+    "SELECT version FROM ringward.schemas WHERE tenant = $1 AND created_at <= $2 ORDER BY sequence DESC LIMIT 1"
+)
+_SCHEMA = (
+    "SELECT version, text, date_trunc('second', created_at) FROM ringward.schemas WHERE tenant = $1 AND version = $2"
+)
 _SEQUENCE = "SELECT sequence FROM ringward.schemas WHERE tenant = $1 AND version = $2"
 _NEWEST_FIRST = """
-SELECT sequence, version, text, created_at FROM ringward.schemas
+SELECT sequence, version, text, date_trunc('second', created_at) FROM ringward.schemas
 WHERE tenant = $1 AND sequence < $2 ORDER BY sequence DESC LIMIT $3
 """
 
@@ -39,7 +50,7 @@ async def insert_schema(writer: PostgresWriter, tenant: str, record: SchemaRecor
         latest = await connection.fetchval(_LATEST, tenant) or ""
         if replacing is not None and replacing != latest:
             raise Conflict(f"schema version {replacing!r} is not the latest any more, {latest!r} is")
-        await connection.execute(_INSERT_SCHEMA, tenant, record.version, record.text, record.created_at)
+        await connection.execute(_INSERT_SCHEMA_NOW, tenant, record.version, record.text, record.created_at)
 
     await writer.run(work, locks_on_schemas(tenant))
 
@@ -61,6 +72,12 @@ async def schema_of(pool: Pool, tenant: str, version: str) -> SchemaRecord | Non
     """Return one version, or None."""
     rows = await pool.fetch(_SCHEMA, tenant, version)
     return SchemaRecord(*rows[0]) if rows else None
+
+
+async def version_at(pool: Pool, tenant: str, time: datetime) -> str:
+    """Return the version that was the latest at a time; empty if there was none."""
+    rows = await pool.fetch(_LATEST_AT, tenant, time)
+    return str(rows[0]["version"]) if rows else ""
 
 
 async def schemas_page(pool: Pool, tenant: str, page: PageRequest) -> Page[SchemaRecord]:

@@ -206,6 +206,10 @@ class PostgresStorage:
         """See TimeReader."""
         return await self._times.time_of(snapshot)
 
+    async def schema_version_at(self, tenant: str, time: datetime) -> str:
+        """See TimeReader."""
+        return await catalog.version_at(self._pools.writer, tenant, time)
+
     async def stored_since(
         self, tenant: str, snapshot: Snapshot, facts: Sequence[RelationTuple | Attribute]
     ) -> Sequence[StoredSince | None]:

@@ -21,6 +21,7 @@ from ringward.storage.sqlite.reader import Reader, Row
 from ringward.storage.tokens import bad_token, lower_bound_of, page_of
 
 _LATEST = "SELECT version FROM schemas WHERE tenant = ? ORDER BY sequence DESC LIMIT 1"
+_LATEST_AT = "SELECT version FROM schemas WHERE tenant = ? AND created_at_s <= ? ORDER BY sequence DESC LIMIT 1"
 _ONE = "SELECT version, text, created_at_s FROM schemas WHERE tenant = ? AND version = ?"
 _SEQUENCE = "SELECT sequence FROM schemas WHERE tenant = ? AND version = ?"
 _NEWEST_FIRST = """
@@ -39,7 +40,7 @@ def insert_schema(connection: sqlite3.Connection, *, tenant: str, record: Schema
         raise Conflict(f"schema version {replacing!r} is not the latest any more, {latest!r} is")
     cursor = connection.execute(
         "INSERT INTO schemas (tenant, version, text, created_at_s) VALUES (?, ?, ?, ?)",
-        (tenant, record.version, record.text, int(record.created_at.timestamp())),
+        (tenant, record.version, record.text, record.created_at.timestamp()),  # SQLite keeps the fraction
     )
     assert cursor.lastrowid is not None, "a row was inserted"
     return cursor.lastrowid
@@ -82,6 +83,11 @@ def latest_version(reader: Reader, tenant: str) -> str:
     return _version_in(reader.rows(_LATEST, (tenant,)))
 
 
+def version_at(reader: Reader, tenant: str, time: datetime) -> str:
+    """Return the version that was the latest at a time; empty if there was none."""
+    return _version_in(reader.rows(_LATEST_AT, (tenant, time.timestamp())))
+
+
 def schema_of(reader: Reader, tenant: str, version: str) -> SchemaRecord | None:
     """Return one version, or None."""
     rows = reader.rows(_ONE, (tenant, version))
@@ -112,7 +118,7 @@ def _version_in(rows: list[Row]) -> str:
 
 def _record(row: Row) -> SchemaRecord:
     version, text, created_at_s = row
-    return SchemaRecord(version, text, datetime.fromtimestamp(created_at_s, UTC))
+    return SchemaRecord(version, text, datetime.fromtimestamp(int(created_at_s), UTC))
 
 
 _TENANTS = "SELECT id, name, created_at_us FROM tenants WHERE id {} ? ORDER BY id LIMIT ?"

@@ -219,6 +219,10 @@ class SqliteStorage:
         """See TimeReader."""
         return self._times.time_of(snapshot)
 
+    async def schema_version_at(self, tenant: str, time: datetime) -> str:
+        """See TimeReader."""
+        return catalog.version_at(self._reader, tenant, time)
+
     async def stored_since(
         self, tenant: str, snapshot: Snapshot, facts: Sequence[RelationTuple | Attribute]
     ) -> list[StoredSince | None]:
@@ -232,7 +236,9 @@ class SqliteStorage:
     async def write_schema(self, tenant: str, text: str, *, replacing: str | None = None) -> str:
         """See SchemaStore."""
         version = self._versions.next()
-        record = SchemaRecord(version, text, time_of_xid(version))
+        second = time_of_xid(version)
+        fraction_us = _microseconds(self._clock()) - _microseconds(second.timestamp())
+        record = SchemaRecord(version, text, second.replace(microsecond=min(max(fraction_us, 0), 999_999)))
         insert = partial(catalog.insert_schema, tenant=tenant, record=record, replacing=replacing)
         await self._writer.run(insert, publish=self._timeline.publish_schema)
         return version

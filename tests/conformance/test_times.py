@@ -136,3 +136,11 @@ async def _since(store: Storage, snapshot, facts) -> list[StoredSince]:
     found = await store.stored_since("t1", snapshot, facts)
     assert None not in found
     return list(found)
+
+
+async def test_schema_version_at_tells_apart_versions_of_one_second(store: Storage) -> None:
+    written = [(await store.write_schema("t1", f"text {number}"), now()) for number in range(4)]
+    for version, time in written:
+        assert await store.schema_version_at("t1", time) == version
+    assert await store.schema_version_at("t1", now() - timedelta(days=1)) == ""
+    assert await store.schema_version_at("other", now()) == ""
