@@ -10,7 +10,7 @@ from typing import NamedTuple
 
 from ringward.model.attributes import Attribute
 from ringward.model.check import CheckRequest, Question, Verdict
-from ringward.model.tuples import EntityRef, RelationTuple
+from ringward.model.tuples import EntityRef, RelationTuple, SubjectRef
 
 Fact = RelationTuple | Attribute
 
@@ -27,13 +27,13 @@ class ExplainRequest:
     """A check with one question, to be explained.
 
     at: the moment to explain it at; None for the snapshot that the check names, or the newest. without: relationships
-    and attributes to leave out, as if they were not stored.
+    to leave out, as if they were not stored.
     """
 
     check: CheckRequest
     paths: Paths = Paths.SHORTEST
     at: datetime | None = None
-    without: Sequence[Fact] = ()
+    without: Sequence[RelationTuple] = ()
 
     @property
     def question(self) -> Question:
@@ -51,6 +51,37 @@ class FactChange(NamedTuple):
     def __str__(self) -> str:
         """The text form, ``add doc:1#owner@user:ann``."""
         return f"{'add' if self.adds else 'remove'} {self.fact}"
+
+    def names(self, subject: SubjectRef) -> bool:
+        """True if the fact is a relationship of exactly this subject."""
+        return isinstance(self.fact, RelationTuple) and self.fact.subject == subject
+
+
+class Effect(NamedTuple):
+    """A permission or relation that a proposal grants or removes, besides the one asked for.
+
+    on_others: it concerns other subjects. is_certain: checks before and after the change confirm it.
+    """
+
+    entity: EntityRef
+    name: str
+    grants: bool
+    on_others: bool = False
+    is_certain: bool = True
+
+
+@dataclass(frozen=True, slots=True)
+class Proposal:
+    """Changes that together allow a denied check.
+
+    is_complete: False if there may be more effects than those listed. is_broad: it changes an attribute, or a
+    relationship that does not name the subject.
+    """
+
+    changes: Sequence[FactChange]
+    effects: Sequence[Effect]
+    is_complete: bool
+    is_broad: bool
 
 
 class Evidence(NamedTuple):
@@ -109,9 +140,9 @@ class ExplanationCost:
 class Explanation:
     """Why a question was answered as it was.
 
-    sentence: the reason in one sentence. witness: the facts that decided; for ALLOWED they alone allow it. changes:
-    sets of changes, each of which would turn DENIED into ALLOWED, those that grant least first. obstacle: what no
-    change of the data can overcome, if there are no changes. tree: what was looked at.
+    sentence: the reason in one sentence. witness: the facts that decided; for ALLOWED they alone allow it. proposals:
+    each would turn DENIED into ALLOWED, the least privilege first. obstacle: what is needed instead, if there are none
+    or only broad ones. tree: what was looked at. latest_schema_version: set if a past moment selected an older one.
     """
 
     question: Question
@@ -119,9 +150,10 @@ class Explanation:
     sentence: str
     witness: Sequence[Evidence]
     tree: Step
-    changes: Sequence[Sequence[FactChange]] = ()
+    proposals: Sequence[Proposal] = ()
     obstacle: str = ""
     schema_version: str = ""
+    latest_schema_version: str = ""
     snap_token: str = ""
     at: datetime | None = None
     cost: ExplanationCost = ExplanationCost()

@@ -7,15 +7,17 @@ Source: cel-spec, proto/cel/expr/syntax.proto and checked.proto; protobuf encodi
 
 from __future__ import annotations
 
+import struct
 from collections.abc import Iterator
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 
 
 @dataclass(frozen=True, slots=True)
 class Constant:
-    """A literal; text is its value if it is a string or bytes, decoded as far as it can be."""
+    """A literal; text is its value if it is a string or bytes, decoded as far as it can be; number if it is numeric."""
 
     text: str | None
+    number: float | None = field(default=None, compare=False)
 
 
 @dataclass(frozen=True, slots=True)
@@ -125,15 +127,24 @@ def _node(encoded: bytes) -> Node:
 
 
 def _constant(encoded: bytes) -> Constant:
-    texts = [_bytes(value) for number, value in _fields(encoded) if number in {6, 7}]
-    return Constant(texts[0].decode(errors="replace") if texts else None)
+    for number, value in _fields(encoded):
+        match number, value:
+            case 3, int(signed):
+                return Constant(None, signed - (signed >> 63 << 64))
+            case 4, int(unsigned):
+                return Constant(None, unsigned)
+            case 5, bytes(double):
+                return Constant(None, struct.unpack("<d", double)[0])
+            case 6 | 7, bytes(text):
+                return Constant(text.decode(errors="replace"))
+    return Constant(None)
 
 
 def _call(encoded: bytes) -> FunctionCall:
     fields = list(_fields(encoded))
     function = next(_text(value) for number, value in fields if number == 2)
     # the receiver has field 1 and the arguments field 3: sorted, it comes first
-    arguments = [value for number, value in sorted(fields, key=lambda field: field[0]) if number in {1, 3}]
+    arguments = [value for number, value in sorted(fields, key=lambda one: one[0]) if number in {1, 3}]
     return FunctionCall(function, tuple(_node(_bytes(value)) for value in arguments))
 
 

@@ -22,10 +22,10 @@ from ringward.api.streams import Responses
 from ringward.cluster.invoker.explainer import Explainer
 from ringward.cluster.invoker.invoker import Invoker
 from ringward.cluster.invoker.replayer import RecordedCheck, ReplayedCheck, Replayer
-from ringward.engine.explain.text import text_of
+from ringward.engine.explain.text import effect_lines, text_of
 from ringward.model.check import Question, Verdict
 from ringward.model.errors import AuthzError, InvalidRequest
-from ringward.model.explanation import Evidence, ExplainRequest, Explanation, FactChange, Paths, Step
+from ringward.model.explanation import Evidence, ExplainRequest, Explanation, FactChange, Paths, Proposal, Step
 from ringward.model.tuples import EntityRef, RelationTuple, SubjectRef
 from ringward.proto.base.v1 import base_pb2
 from ringward.proto.ringward.v1 import insight_pb2 as pb
@@ -123,10 +123,11 @@ def _explanation_to_proto(explanation: Explanation) -> pb.ExplainResponse:
         can=RESULTS[explanation.verdict],
         sentence=explanation.sentence,
         evidence=_evidence_to_proto(explanation.witness),
-        changes=[pb.ChangeSet(changes=map(_change_to_proto, changes)) for changes in explanation.changes],
+        changes=[_proposal_to_proto(one, explanation.question.subject) for one in explanation.proposals],
         obstacle=explanation.obstacle,
         tree=_step_to_proto(explanation.tree),
         schema_version=explanation.schema_version,
+        latest_schema_version=explanation.latest_schema_version,
         snap_token=explanation.snap_token,
         at=time_to_proto(explanation.at) if explanation.at else None,
         cost=pb.Cost(
@@ -151,6 +152,25 @@ def _evidence_to_proto(evidence: Iterable[Evidence]) -> list[pb.Evidence]:
             message.since.CopyFrom(time_to_proto(one.since))
         found.append(message)
     return found
+
+
+def _proposal_to_proto(proposal: Proposal, subject: SubjectRef) -> pb.ChangeSet:
+    return pb.ChangeSet(
+        changes=map(_change_to_proto, proposal.changes),
+        effects=[
+            pb.Effect(
+                entity=base_pb2.Entity(type=one.entity.type, id=one.entity.id),
+                permission=one.name,
+                granted=one.grants,
+                others=one.on_others,
+                certain=one.is_certain,
+            )
+            for one in proposal.effects
+        ],
+        effects_complete=proposal.is_complete,
+        broad=proposal.is_broad,
+        summary=effect_lines(proposal, subject),
+    )
 
 
 def _change_to_proto(change: FactChange) -> pb.Change:

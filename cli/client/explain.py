@@ -26,7 +26,7 @@ from ringward.proto.ringward.v1 import insight_pb2 as pb
 
 _METHOD = "/ringward.v1.Insight/Explain"
 _PATHS = {"shortest": pb.Paths.PATHS_SHORTEST, "all": pb.Paths.PATHS_ALL}
-_STYLES = (("ALLOWED", "bold green"), ("DENIED", "bold red"), ("To allow", "bold"))
+_STYLES = (("ALLOWED", "bold green"), ("DENIED", "bold red"), ("To allow", "bold"), (" Broader", "yellow"))
 
 _EPILOG = """\b
 Examples:
@@ -57,7 +57,7 @@ def _moment(text: str) -> datetime | str:
     multiple=True,
     type=TextForm(RelationTuple.parse, "text"),
     metavar="TEXT",
-    help="A relationship to leave out. May be given often.",
+    help="A stored relationship to leave out. May be given often.",
 )
 @context_options
 @click.option("--schema-version", default="", metavar="VERSION", help="Else the latest, at that moment.")

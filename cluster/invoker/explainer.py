@@ -13,14 +13,14 @@ from ringward.engine.plan import Plan
 from ringward.model.errors import ErrorCode, InvalidRequest, NotFound
 from ringward.model.explanation import Evidence, ExplainRequest, Explanation, Fact, Step
 from ringward.model.snapshot import Snapshot, encode_snap_token
-from ringward.storage.base import SchemaStore, StoredSince, TimeReader
-from ringward.storage.reads import PageRequest, SnapshotReader
+from ringward.schema.admission import admit_tuple
+from ringward.storage.base import StoredSince, TimeReader
+from ringward.storage.reads import EntityRead, SnapshotReader, Wanted
 
-_SCHEMAS_PER_PAGE = 20
 _CLOCK_SKEW = timedelta(seconds=5)  # by which the clock of a caller may be ahead
 
 
-class Store(SnapshotReader, TimeReader, SchemaStore, Protocol):
+class Store(SnapshotReader, TimeReader, Protocol):
     """What explanations read."""
 
     @property
@@ -29,12 +29,13 @@ class Store(SnapshotReader, TimeReader, SchemaStore, Protocol):
 
 
 class _Moment(NamedTuple):
-    """What a check is explained at."""
+    """What a check is explained at. latest_version: set if the moment selected an older schema version."""
 
     snapshot: Snapshot
     schema_version: str
     plan: Plan
     time: datetime | None
+    latest_version: str = ""
 
 
 class Explainer:
@@ -51,10 +52,12 @@ class Explainer:
     async def explain(self, request: ExplainRequest) -> Explanation:
         """The explanation at the request's time or snap token, else at the newest state.
 
-        Raises SnapshotExpired for a moment that has been collected, InvalidRequest for one in the future or a token of
-        another database, NotFound if there is no schema, and as ``engine.explain``.
+        Raises SnapshotExpired for a moment that has been collected, InvalidRequest for one in the future, a token of
+        another database or a relationship in ``without`` that is not stored, NotFound if there is no schema, and as
+        ``engine.explain``.
         """
         moment = await self._moment_of(request)
+        await self._ensure_stored(request, moment)
         explanation = await explain(self._store, moment.plan, moment.snapshot, request)
         times = await self._times_of(request.check.tenant, moment.snapshot, explanation)
         return replace(
@@ -62,37 +65,51 @@ class Explainer:
             witness=_dated(explanation.witness, times),
             tree=_dated_step(explanation.tree, times),
             schema_version=moment.schema_version,
+            latest_schema_version=moment.latest_version,
             snap_token=encode_snap_token(moment.snapshot, self._store.mark),
             at=moment.time,
         )
 
     async def _moment_of(self, request: ExplainRequest) -> _Moment:
-        check, time = request.check, request.at
-        if time is None:
-            now = self._now()
-            resolved = await self._invoker.resolve(check.tenant, check.snap_token, check.schema_version)
-            at = await self._store.time_of(resolved.snapshot) if check.snap_token else now
-            return _Moment(resolved.snapshot, resolved.schema_version, resolved.plan, at)
-        if check.snap_token:
+        check, now = request.check, self._now()
+        if request.at is not None and check.snap_token:
             raise InvalidRequest("a check is explained at a time or at a snap token, not at both")
-        if time > self._now() + _CLOCK_SKEW:
-            raise InvalidRequest(f"the time {time.isoformat()} lies in the future")
-        snapshot = await self._store.snapshot_at(time)
-        version = check.schema_version or await self._latest_version_at(check.tenant, time)
-        return _Moment(snapshot, version, await self._invoker.plan(check.tenant, version), time)
+        if request.at is not None and request.at > now + _CLOCK_SKEW:
+            raise InvalidRequest(f"the time {request.at.isoformat()} lies in the future")
+        resolved = await self._invoker.resolve(check.tenant, check.snap_token, check.schema_version)
+        moment = _Moment(resolved.snapshot, resolved.schema_version, resolved.plan, now)
+        if request.at is not None:
+            moment = moment._replace(snapshot=await self._store.snapshot_at(request.at), time=request.at)
+        elif check.snap_token:
+            moment = moment._replace(time=await self._store.time_of(resolved.snapshot))
+        else:
+            return moment
+        if check.schema_version or moment.time is None:
+            return moment
+        version = await self._store.schema_version_at(check.tenant, moment.time)
+        if not version and request.at is not None:
+            message = f"tenant {check.tenant!r} had no schema at {request.at.isoformat()}"
+            raise NotFound(message, ErrorCode.SCHEMA_NOT_FOUND)
+        if version in ("", resolved.schema_version):  # a token of a tenant without data can be older than its schemas
+            return moment
+        plan = await self._invoker.plan(check.tenant, version)
+        return moment._replace(schema_version=version, plan=plan, latest_version=resolved.schema_version)
 
-    async def _latest_version_at(self, tenant: str, time: datetime) -> str:
-        """The schema version that was the latest at a time. Versions know theirs to the second."""
-        token = ""
-        while True:
-            page = await self._store.list_schemas(tenant, PageRequest(_SCHEMAS_PER_PAGE, token))
-            for record in page.items:
-                if record.created_at <= time:
-                    return record.version
-            token = page.next_token
-            if not token:
-                message = f"tenant {tenant!r} had no schema at {time.isoformat()}"
-                raise NotFound(message, ErrorCode.SCHEMA_NOT_FOUND)
+    async def _ensure_stored(self, request: ExplainRequest, moment: _Moment) -> None:
+        """Raise InvalidRequest for a relationship in ``without`` that is not stored: it would seem not to matter."""
+        if not request.without:
+            return
+        wanted = {row.relation: Wanted(memberships=(row.relation,)) for row in request.without}
+        reads = [EntityRead(*row.entity, row.subject, wanted[row.relation]) for row in request.without]
+        found = await self._store.read(request.check.tenant, moment.snapshot, reads)
+        for row, facts in zip(request.without, found, strict=True):
+            if row.relation in facts.memberships:
+                continue
+            try:
+                admit_tuple(moment.plan.schema, row)
+            except (NotFound, InvalidRequest) as error:
+                raise InvalidRequest(f"cannot leave out {row}: {error}") from error
+            raise InvalidRequest(f"cannot leave out {row}: it is not stored at the explained moment; check its ids")
 
     async def _times_of(
         self, tenant: str, snapshot: Snapshot, explanation: Explanation

@@ -14,12 +14,11 @@ from ringward.cluster.invoker.invoker import Invoker
 from ringward.cluster.invoker.snapshot_resolver import ResolvedRequest
 from ringward.cluster.task_group import all_results
 from ringward.engine.check.check import check
-from ringward.engine.explain.explain import explain
+from ringward.engine.explain.explain import sentence_of
 from ringward.engine.plan import Plan
 from ringward.engine.thread_jobs import ThreadJobs
 from ringward.model.check import CheckRequest, Context, Question, Verdict
 from ringward.model.errors import AuthzError, InvalidRequest, LimitExceeded, NotFound, SnapshotExpired
-from ringward.model.explanation import ExplainRequest
 from ringward.model.snapshot import is_of_store
 from ringward.schema.compiler import compile_schema
 
@@ -114,7 +113,7 @@ class Replayer:
         sentence = ""
         if explains and isinstance(answer.outcome, Verdict) and answer.outcome is not one.recorded:
             with suppress(LimitExceeded):
-                sentence = (await explain(memory, at.plan, at.snapshot, ExplainRequest(request))).sentence
+                sentence = await sentence_of(memory, at.plan, at.snapshot, request)
         return ReplayedCheck(answer.outcome, is_at_present=False, sentence=sentence)
 
     async def _plans(self, tenant: str, versions: Collection[str]) -> _Plans:

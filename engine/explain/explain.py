@@ -4,12 +4,16 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import replace
+from functools import partial
 from time import perf_counter
 
 from ringward.engine.check.reads import FactReader
 from ringward.engine.decisions import ALLOWED
 from ringward.engine.explain.barriers import Barrier, nearest_barrier
-from ringward.engine.explain.changes import changes_to_allow
+from ringward.engine.explain.causes import causes_of
+from ringward.engine.explain.changes import candidate_changes, confirmed_changes
+from ringward.engine.explain.dependents import MAX_ENTITIES, ListIds
+from ringward.engine.explain.effects import ranked_proposals
 from ringward.engine.explain.evaluation import Evaluation
 from ringward.engine.explain.members import (
     AllOf,
@@ -30,19 +34,30 @@ from ringward.engine.explain.steps import Steps
 from ringward.engine.explain.witness import Proof, known_witness_of, rank_of_proof, read_proofs, witness_of
 from ringward.engine.plan import Plan
 from ringward.model.attributes import Attribute, EntityAttribute
-from ringward.model.check import Question, Verdict
+from ringward.model.check import CheckRequest, Question, Verdict
 from ringward.model.explanation import Evidence, ExplainRequest, Explanation, ExplanationCost, Fact, Paths
 from ringward.model.snapshot import Snapshot
 from ringward.schema.compiled import RelationTarget
+from ringward.storage.reads import GraphReader
 
 
-async def explain(reader: FactReader, plan: Plan, snapshot: Snapshot, request: ExplainRequest) -> Explanation:
+async def explain(reader: GraphReader, plan: Plan, snapshot: Snapshot, request: ExplainRequest) -> Explanation:
     """The explanation of a check at a snapshot.
 
     Raises the error that keeps the question from being decided, LimitExceeded if it takes too much to explain, and what
     ``check`` raises.
     """
-    evaluation = Evaluation(reader, plan, snapshot, request.check, request.without)
+    list_ids = partial(reader.list_ids, request.check.tenant, snapshot, beyond="", about=4 * MAX_ENTITIES)
+    return await _explain(Evaluation(reader, plan, snapshot, request.check, request.without), request, list_ids)
+
+
+async def sentence_of(reader: FactReader, plan: Plan, snapshot: Snapshot, request: CheckRequest) -> str:
+    """The sentence of a check's explanation, without the cost of its proposals. Raises as ``explain``."""
+    return (await _explain(Evaluation(reader, plan, snapshot, request), ExplainRequest(request), None)).sentence
+
+
+async def _explain(evaluation: Evaluation, request: ExplainRequest, list_ids: ListIds | None) -> Explanation:
+    """The explanation; without ``list_ids`` it has no proposals."""
     began_s = perf_counter()
     answer = await evaluation.answer()
     verdict = answer.verdict()
@@ -50,14 +65,14 @@ async def explain(reader: FactReader, plan: Plan, snapshot: Snapshot, request: E
         perf_counter() - began_s, evaluation.tally.rounds, evaluation.tally.entities_read, answer.check_count
     )
     question = request.question
-    if question.permission in plan.schema.rules:
+    if question.permission in evaluation.plan.schema.rules:
         return replace(await _explained_rule(evaluation, question, verdict), cost=cost)
     shows_all = request.paths is Paths.ALL
     place = (question.entity, question.permission)
     if verdict is Verdict.ALLOWED:
         explanation = await _allowed(evaluation, place, question, shows_all=shows_all)
     else:
-        explanation = await _denied(evaluation, place, question, shows_all=shows_all)
+        explanation = await _denied(evaluation, place, question, list_ids, shows_all=shows_all)
     return replace(explanation, cost=cost)
 
 
@@ -78,24 +93,41 @@ async def _allowed(evaluation: Evaluation, place: Place, question: Question, *, 
     )
 
 
-async def _denied(evaluation: Evaluation, place: Place, question: Question, *, shows_all: bool) -> Explanation:
+async def _denied(
+    evaluation: Evaluation, place: Place, question: Question, list_ids: ListIds | None, *, shows_all: bool
+) -> Explanation:
     members = Members(evaluation)
-    changes = await changes_to_allow(members, place, read_all=shows_all)
+    candidates = await candidate_changes(members, place, read_all=shows_all)
     barrier = nearest_barrier(members, place)
     against = _evidence(members, await _read_what_holds(members, place, barrier))
     proofs = Search(members.read, Proof(members), most=1, rank=rank_of_proof)
     if ALLOWED in members.outcomes.values():  # only what holds is proved
         proofs.solve(place)
     steps = Steps(members, proofs, shows_all=shows_all, way=barrier.way if barrier else ())
-    return Explanation(
+    explanation = Explanation(
         question=question,
         verdict=Verdict.DENIED,
         sentence=Sentences(members, steps).denied(place, barrier),
         witness=against,
         tree=steps.of(place),
-        changes=changes,
-        obstacle="" if changes else _obstacle(members, place, against),
     )
+    if list_ids is None:
+        return explanation
+    confirmed = await confirmed_changes(evaluation, place, candidates)
+    proposals = await ranked_proposals(evaluation, confirmed, list_ids, shows_all=shows_all)
+    if not proposals:
+        return replace(explanation, obstacle=_obstacle(members, place, against))
+    return replace(
+        explanation, proposals=proposals, obstacle=_only_broad(members, place) if proposals[0].is_broad else ""
+    )
+
+
+def _only_broad(members: Members, place: Place) -> str:
+    """The obstacle if all proposals are broad; names the data of the request that the false rules read."""
+    rules = causes_of(members, MemberOf(place), place[0]).rules
+    keys = sorted({f"context.data.{key}" for one in rules for key in one.call.rule.context_keys or ()})
+    text = f"no change found for {members.evaluation.subject} alone"
+    return f"{text}; the answer depends on {', '.join(keys)} of the request" if keys else text
 
 
 async def _read_what_holds(members: Members, place: Place, barrier: Barrier | None) -> Sequence[Fact]:

@@ -11,6 +11,7 @@ from collections.abc import Collection, Iterable, Sequence
 
 from ringward.engine.decisions import ALLOWED
 from ringward.engine.explain.barriers import Barrier
+from ringward.engine.explain.causes import causes_of, is_in_reach
 from ringward.engine.explain.members import (
     AllOf,
     AnyOf,
@@ -26,10 +27,11 @@ from ringward.engine.explain.members import (
 from ringward.engine.explain.steps import Steps
 from ringward.model.attributes import Attribute
 from ringward.model.tuples import EntityRef, RelationTuple, SubjectRef
-from ringward.schema.compiled import Arrow
 
 _MOST_LINKS = 5  # told in a sentence; the steps tell all
 _MOST_NESTED = 5
+_MOST_CAUSES = 3  # of each kind
+_MOST_RELATIONS = 6
 
 
 class Sentences:
@@ -64,39 +66,53 @@ class Sentences:
         operands = barrier.intersection.operands
         holding = (one for one in operands if self._members.outcome(one) == ALLOWED and not isinstance(one, Not))
         given = [reason for one in holding for reason in self._why(one, (barrier.place,))]
-        against = next(one for one in operands if self._members.outcome(one) != ALLOWED)
-        obstacle = self._obstacle(against, barrier.place[0])
-        if not given:
+        obstacle = self._causes(barrier.intersection, barrier.place[0])
+        if not given or not obstacle:
             return lacks
         if obstacle.startswith(f"{self._subject} is not ") and not any(map(self._is_about_subject, given)):
             return _unmarked(obstacle)
         return _unmarked(f"{self._joined(given)}, but {self._after(given[-1], obstacle)}")
 
     def _lacks(self, place: Place) -> str:
-        if self._is_relation(place):
-            return f"{self._subject} is not {_role(place[1])} {_marked(place[0])}"
-        return f"nothing gives {self._subject} {place[1]} on {_marked(place[0])}"
+        entity, name = place
+        if causes := self._causes(MemberOf(place), entity):
+            return causes
+        if is_in_reach(self._members, entity.type, name):
+            return f"no relationship that {name} follows from {_marked(entity)} leads to {self._subject}"
+        subject = self._members.evaluation.subject
+        kind = f"{subject.type}#{subject.relation}" if subject.relation else subject.type
+        return f"no {kind} can have {name} on {_marked(entity)}"
 
-    def _obstacle(self, formula: Formula, entity: EntityRef) -> str:
-        """Why an operand does not hold, of a permission of an entity."""
-        match formula:
-            case Not(operand):
-                return self._joined(self._why(operand)) or f"{self._subject} is excluded"
-            case Leaf(name, _, RuleResult() as rule):
-                return f"{name} does not hold{f': {rule.message}' if rule.message else ''}"
-            case Leaf(name, _, StoredFact()):
-                return f"{name} is not set for {_marked(entity)}"
-            case Leaf(_, Arrow(relation, name), AnyOf(ends)):
-                match ends:
-                    case []:
-                        return f"{_marked(entity)} has no {relation}"
-                    case [MemberOf(place)]:
-                        return self._lacks(place)
-                return f"no {relation} of {_marked(entity)} gives {self._subject} {name}"
-            case Leaf(_, _, MemberOf(place)):
-                return self._lacks(place)
-            case _:
-                return "more is needed"
+    def _causes(self, formula: Formula, entity: EntityRef) -> str:
+        """The blocking and missing parts of a denied formula of an entity; empty if none are known."""
+        causes = causes_of(self._members, formula, entity)
+        # Every hierarchy ends somewhere: a missing link is worth naming at the start, or where nothing else is missing.
+        named = {place[0] for place in causes.relations} - {entity}
+        kinds = [
+            [self._exclusion(*one) for one in causes.exclusions],
+            [self._missing_relations(causes.relations[:_MOST_RELATIONS])] if causes.relations else [],
+            [_false_rule(rule, entity) for rule in causes.rules],
+            [f"{name} is not set for {_marked(owner)}" for owner, name in causes.attributes],
+            [f"{_marked(owner)} has no {name}" for owner, name in causes.links if owner not in named],
+            [f"{self._subject} lacks {name} on {_marked(owner)}" for owner, name in causes.unread],
+        ]
+        kinds = [list(dict.fromkeys(clauses)) for clauses in kinds]
+        is_cut = len(causes.relations) > _MOST_RELATIONS or max(map(len, kinds)) > _MOST_CAUSES
+        text = self._joined(clause for clauses in kinds for clause in clauses[:_MOST_CAUSES])
+        return f"{text} (among others)" if is_cut else text
+
+    def _exclusion(self, entity: EntityRef, operand: Formula) -> str:
+        by = f" by {operand.name}" if isinstance(operand, Leaf) else ""
+        return self._joined(self._why(operand)) or f"{self._subject} is excluded from {_marked(entity)}{by}"
+
+    def _missing_relations(self, places: Iterable[Place]) -> str:
+        """As ``ann is not owner or viewer of document plan, nor member of group staff``."""
+        roles: dict[tuple[EntityRef, str], list[str]] = {}
+        for entity, name in places:
+            role, _, preposition = _role(name).rpartition(" ")
+            roles.setdefault((entity, preposition), []).append(role)
+        parts = (f"{' or '.join(names)} {word} {_marked(entity)}" for (entity, word), names in roles.items())
+        return f"{self._subject} is not {', nor '.join(parts)}"
 
     def _why(self, formula: Formula, seen: Collection[Place] = (), nesting: int = 0) -> Sequence[str]:
         """Why a formula holds: the fact at the end of the way to the subject, then the way back; empty if unknown.
@@ -211,6 +227,11 @@ def _marked(entity: EntityRef) -> str:
 
 def _unmarked(text: str) -> str:
     return text.replace("\0", "")
+
+
+def _false_rule(rule: RuleResult, entity: EntityRef) -> str:
+    text = f"{rule.call.rule.name}({', '.join(rule.call.arguments)}) does not hold"
+    return text if rule.entity == entity else f"{text} for {_marked(rule.entity)}"
 
 
 def _shortened(way: Sequence[str]) -> Sequence[str]:

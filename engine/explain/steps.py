@@ -4,8 +4,10 @@ from __future__ import annotations
 
 import re
 from collections.abc import Collection, Iterator, Mapping, Sequence
-from functools import lru_cache
+from operator import attrgetter
 from typing import NamedTuple
+
+from cachetools import LRUCache, cached
 
 from ringward.engine.decisions import ALLOWED, DENIED, FAILED, Outcome
 from ringward.engine.explain.members import (
@@ -24,7 +26,7 @@ from ringward.engine.explain.search import Search
 from ringward.engine.explain.witness import rank_of_proof
 from ringward.model.check import Verdict
 from ringward.model.explanation import Evidence, Step
-from ringward.schema.compiled import text_of
+from ringward.schema.compiled import CompiledSchema, text_of
 
 _MOST_STEPS = 8  # beside each other in a short explanation
 _MOST_STEPS_IN_ALL = 100
@@ -50,7 +52,7 @@ class Steps:
         self._most = _MOST_STEPS_IN_ALL if shows_all else _MOST_STEPS
         self._shows_all = shows_all
         self._way = way
-        self._lines = lines_of(members.evaluation.plan.schema.text)
+        self._lines = lines_of(members.evaluation.plan.schema)
         self._shown: set[Place] = set()
 
     def __repr__(self) -> str:
@@ -196,15 +198,20 @@ def _value_text(value: object) -> str:
             return str(value)
 
 
-@lru_cache(maxsize=16)
-def lines_of(text: str) -> Mapping[tuple[str, str], int]:
-    """Where each member stands in a schema's canonical text, by (entity type, name); a rule has the type ""."""
+@cached(LRUCache(16), key=attrgetter("text"))
+def lines_of(schema: CompiledSchema) -> Mapping[tuple[str, str], int]:
+    """The line of each member in what ``ringward schema read`` prints, by (entity type, name); rules have the type "".
+
+    That text is sorted by name, with rules last. The file that a schema was written from is not stored.
+    """
     lines: dict[tuple[str, str], int] = {}
-    entity = ""
-    for number, line in enumerate(text.splitlines(), 1):
-        if found := re.match(r"(entity|rule) (\w+)", line):
-            entity = found[2] if found[1] == "entity" else ""
-            lines["", found[2]] = number
-        elif entity and (found := re.match(r"\t(?:relation|attribute|permission) (\w+)", line)):
-            lines[entity, found[1]] = number
+    line = 1
+    for entity_type, entity in sorted(schema.entities.items()):
+        for section in (entity.relations, entity.attributes, entity.permissions):
+            lines.update({(entity_type, name): number for number, name in enumerate(sorted(section), line + 1)})
+            line += len(section) + bool(section)  # an empty line or the closing brace ends a section
+        line += 2
+    for name in sorted(schema.rules):
+        lines["", name] = line
+        line += 4  # head, body, closing brace, empty line
     return lines

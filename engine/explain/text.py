@@ -7,10 +7,14 @@ from datetime import UTC, datetime, timedelta
 from itertools import chain
 from typing import NamedTuple
 
+from ringward.model.attributes import Attribute
 from ringward.model.check import Verdict
-from ringward.model.explanation import Evidence, Explanation, Step
+from ringward.model.explanation import Effect, Evidence, Explanation, FactChange, Proposal, Step
+from ringward.model.tuples import EntityRef, SubjectRef
 
 _WIDEST_COLUMN = 60
+_MOST_NAMED = 3  # entities in a list of effects
+_INDENT = " " * len("To allow: ")
 _RECENT = timedelta(days=2)  # before the moment that is explained; what is older is told to the day
 
 
@@ -30,16 +34,57 @@ def text_of(explanation: Explanation) -> str:
         rows = [_Row(f"  {_mark(tree)} {tree.name}", *_evidence(tree.evidence[:1], at))]
     rows += chain.from_iterable(_rows(tree, "  ", at))
     lines = [f"{explanation.verdict.name}  {explanation.sentence}", *_aligned(rows)]
-    for number, changes in enumerate(explanation.changes):
-        lines.append(f"{'To allow' if number == 0 else '      or'}: {', '.join(map(str, changes))}")
     if explanation.obstacle:
         lines.append(f"To allow: {explanation.obstacle}")
+    for number, proposal in enumerate(explanation.proposals):
+        label = " Broader" if proposal.is_broad else "      or" if number else "To allow"
+        lines.append(f"{label}: {', '.join(map(str, proposal.changes))}")
+        lines += (_INDENT + line for line in effect_lines(proposal, explanation.question.subject))
+    if explanation.latest_schema_version:
+        lines.append(f"The schema has changed since; checks now use version {explanation.latest_schema_version}")
     if at is not None:
         lines.append(
             f"As of {_minute(at)}:{at:%S} UTC, schema {explanation.schema_version};"
             f" the check took {explanation.cost.duration_s * 1000:.1f} ms"
         )
     return "\n".join(map(_printable, lines)) + "\n"
+
+
+def effect_lines(proposal: Proposal, subject: SubjectRef) -> list[str]:
+    """What else a proposal grants or removes, and for whom."""
+    lines = [_scope(change) for change in proposal.changes if not change.names(subject)]
+    groups: dict[str, list[Effect]] = {}
+    for effect in proposal.effects:
+        who, verb = "others" if effect.on_others else subject, "gain" if effect.grants else "lose"
+        groups.setdefault(f"{who} also {verb}s" if effect.is_certain else f"{who} may {verb}", []).append(effect)
+    lines += (f"{start} {_effects_text(effects)}" for start, effects in groups.items())
+    if not proposal.is_complete:
+        lines.append("and possibly more: not everything that depends on it was examined")
+    return [*map(_printable, lines)] or ["grants and removes nothing else"]
+
+
+def _scope(change: FactChange) -> str:
+    fact = change.fact
+    if isinstance(fact, Attribute):
+        return f"changes {fact.name} of {EntityRef(*fact[:2])} for everybody"
+    if fact.subject_relation:
+        return f"applies to everybody in {fact.subject}"
+    return f"detaches {fact.entity} from {fact.subject} for everybody"
+
+
+def _effects_text(effects: Sequence[Effect]) -> str:
+    """As ``edit, delete on doc:1; view on doc:2, doc:3, doc:4 and 7 more``."""
+    names: dict[EntityRef, list[str]] = {}
+    for effect in effects:
+        names.setdefault(effect.entity, []).append(effect.name)
+    entities: dict[tuple[str, str], list[str]] = {}
+    for entity, found in names.items():
+        entities.setdefault((entity.type, ", ".join(sorted(found))), []).append(str(entity))
+    parts = []
+    for (_, what), where in entities.items():
+        more = f" and {len(where) - _MOST_NAMED} more" if len(where) > _MOST_NAMED else ""
+        parts.append(f"{what} on {', '.join(where[:_MOST_NAMED])}{more}")
+    return "; ".join(parts)
 
 
 def _rows(step: Step, indent: str, at: datetime | None) -> Iterator[Sequence[_Row]]:

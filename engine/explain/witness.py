@@ -205,7 +205,7 @@ def exclusions_of(schema: CompiledSchema, member: tuple[str, str]) -> Exclusions
         seen.add(one)
         usersets = (target for target in definition.relations.get(name, ()) if target.relation)
         stack += [((target.type, target.relation), negations) for target in usersets]
-        for leaf, further in _negated_leaves(definition.permissions[name]) if name in definition.permissions else ():
+        for leaf, further in negated_leaves(definition.permissions[name]) if name in definition.permissions else ():
             negated = min(2, negations + further)
             are_plain = are_plain and not (negated > 1 or (negated and isinstance(leaf, RuleCall)))
             match leaf:
@@ -217,14 +217,14 @@ def exclusions_of(schema: CompiledSchema, member: tuple[str, str]) -> Exclusions
     return Exclusions(frozenset(one for one, negations in seen if negations), are_plain)
 
 
-def _negated_leaves(rewrite: Rewrite, negations: int = 0) -> Iterator[tuple[RewriteLeaf, int]]:
+def negated_leaves(rewrite: Rewrite, negations: int = 0) -> Iterator[tuple[RewriteLeaf, int]]:
     """The leaves of a rewrite, each with how many ``not`` stand before it."""
     if not isinstance(rewrite, SetOperation):
         yield rewrite, negations
         return
     for number, operand in enumerate(rewrite.operands):
         is_excluded = rewrite.operator is Operator.EXCLUSION and number > 0
-        yield from _negated_leaves(operand, negations + is_excluded)
+        yield from negated_leaves(operand, negations + is_excluded)
 
 
 def _all_facts(members: Members) -> Iterable[Fact]:

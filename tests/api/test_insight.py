@@ -130,9 +130,51 @@ async def test_a_moment_is_explained_by_its_data_and_its_schema(client: Client) 
         found = await explain(client, "doc:1#view@user:ann", **options)
         assert found.snap_token == token
         assert [one.tuple.relation for one in found.evidence] == ["blocked"] or not found.evidence
-        assert "owner" not in found.sentence
+        assert found.sentence.startswith("ann is blocked on doc 1, is not owner or viewer of it")
         assert moment - timedelta(minutes=1) < found.at.ToDatetime(UTC) <= moment
     assert (await explain(client, "doc:1#view@user:ann", at=moment)).schema_version == old_version
+
+
+async def test_a_later_schema_does_not_apply_to_an_earlier_moment(client: Client) -> None:
+    question = "doc:1#view@user:ann"
+    old = await client.write_schema(SCHEMA)
+    token = await client.write("doc:1#owner@user:ann")
+    moment = datetime.now(UTC)
+    new = await client.write_schema(SCHEMA.replace("(owner or viewer", "(viewer"))
+    for options in ({"at": moment}, {"snap_token": token}):
+        found = await explain(client, question, **options)
+        assert (found.can, found.schema_version, found.latest_schema_version) == (ALLOWED, old, new)
+        assert f"checks now use version {new}" in found.text
+        pinned = explanation_of(question, **options)
+        pinned.metadata.schema_version = new
+        assert (await client.call("Insight.Explain", pinned)).can == DENIED
+    found = await explain(client, question, snap_token=await client.write("doc:2#owner@user:ann"))
+    assert (found.can, found.schema_version, found.latest_schema_version) == (DENIED, new, "")
+
+
+async def test_without_must_name_stored_relationships(client: Client) -> None:
+    stored = tuple_message("doc:1#viewer@group:a#member")
+    await client.write("doc:1#blocked@user:ann", "doc:1#viewer@group:a#member")
+    for row, reason in (
+        ("doc:1#bloked@user:ann", "did you mean 'blocked'?"),
+        ("docs:1#blocked@user:ann", "did you mean 'doc'?"),
+        ("doc:1#viewer@group:a", "not @group"),
+        ("doc:1#blocked@user:anne", "it is not stored"),
+    ):
+        request = explanation_of("doc:1#view@user:ann", without=[stored, tuple_message(row)])
+        code, text = await refusal(client, "Insight.Explain", request)
+        assert code is StatusCode.INVALID_ARGUMENT
+        assert f"cannot leave out {row}: " in text
+        assert reason in text
+
+
+async def test_changes_come_with_their_effects(client: Client) -> None:
+    await client.write("folder:2#parent@folder:1")
+    (found,) = (await explain(client, "folder:1#view@user:ann")).changes
+    below = base.Entity(type="folder", id="2")
+    assert list(found.effects) == [pb.Effect(entity=below, permission="view", granted=True, certain=True)]
+    assert (found.effects_complete, found.broad) == (True, False)
+    assert found.summary == ["user:ann also gains view on folder:2"]
 
 
 async def test_moments_that_cannot_be_explained_are_refused(client: Client) -> None:

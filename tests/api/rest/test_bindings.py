@@ -70,11 +70,21 @@ async def test_every_rpc_that_is_served_answers_its_example(rest: Rest) -> None:
         "CHECK_RESULT_DENIED",
     ]
     assert len(answers["base.v1.Data.ReadRelationships"]["tuples"]) == 3
-    assert answers["ringward.v1.Insight.Explain"]["sentence"] == "nothing gives troll view on document plan"
+    assert answers["ringward.v1.Insight.Explain"]["sentence"] == (
+        "troll is blocked on document plan, is not owner of document plan, nor viewer of folder plans,"
+        " nor member of group sales, and public is not set for document plan"
+    )
     assert answers["base.v1.Tenancy.Delete"] == {"tenant_id": "acme"}
     for name, message in answers.items():
         if message is not None:
             assert_every_field_is_there(RPCS[name], message)
+
+
+async def test_explain_refuses_a_misspelt_field(rest: Rest) -> None:
+    body = {"permission": "view", "witout": []}
+    async with rest.session.post(f"{rest.url}/v1/tenants/t1/permissions/explain", json=body) as response:
+        assert response.status == 400
+        assert "has no field 'witout'" in await response.text()
 
 
 def assert_every_field_is_there(rpc: MethodDescriptor, message: Any) -> None:

@@ -29,7 +29,7 @@ def test_an_explanation_reads_the_same_however_the_question_is_written(asking: R
 
 def test_a_denial_is_exit_code_1_and_says_what_would_help(asking: Run) -> None:
     text = asking("explain", "user:bob", "view", "document:plan", code=1).stdout
-    assert text.startswith("DENIED  nothing gives bob view on document plan\n")
+    assert text.startswith("DENIED  bob is not owner of document plan and public is not set for it\n")
     assert "To allow: add document:plan#owner@user:bob\n" in text
 
 
@@ -51,3 +51,17 @@ def test_a_question_that_is_not_answered_is_exit_code_2(asking: Run) -> None:
     for time in ("1-1", "yesterday", "", "0001-01-01"):
         failed = asking("explain", "user:ann", "view", "document:plan", "--at", time, code=2)
         assert f"expected a time such as 2026-12-01T09:00Z, or a snap token, got {time!r}" in failed.stderr
+
+
+def test_line_numbers_are_those_of_schema_read(asking: Run) -> None:
+    lines = asking("schema", "read").stdout.splitlines()
+    answer = json.loads(asking("explain", "user:ann", "print", "document:plan", "--output", "json", code=1).stdout)
+    view, rule = answer["tree"]["steps"]
+    found = [lines[step["line"] - 1].split()[1] for step in (answer["tree"], view, *view["steps"], rule)]
+    assert found == ["print", "view", "owner", "small(size"]
+    assert f"schema:{answer['tree']['line']}\n" in answer["text"]
+
+
+def test_a_misspelt_without_is_exit_code_2(asking: Run) -> None:
+    failed = asking("explain", "user:ann", "view", "document:plan", "--without", "document:plan#ownr@user:ann", code=2)
+    assert "did you mean 'owner'?" in failed.stderr

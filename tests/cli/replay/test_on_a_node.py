@@ -23,8 +23,7 @@ def test_a_schema_is_judged_by_the_data_of_the_recorded_moment(ringward: Run, tm
     # the fixture names the tenant, of which these records are
     result = ringward("replay", str(log), "--schema", str(candidate), code=1)
     assert (
-        "document view: 1 check loses access\n  user:ann  document:2  nothing gives ann view on document 2"
-        in result.output
+        "document view: 1 check loses access\n  user:ann  document:2  ann is not owner of document 2" in result.output
     )
     assert "2 checks asked over the data of the recorded moment." in result.output
     assert "nobody gains or loses access" in ringward("replay", str(log)).output

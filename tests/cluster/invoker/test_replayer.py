@@ -93,7 +93,7 @@ async def test_a_candidate_schema_shares_no_sub_checks_with_the_stored_one(pipel
     assert await pipeline.can("ann") == [True]
     (found,) = await replay(pipeline, [recorded()], candidate, explains=True)
     assert found.outcome is Verdict.DENIED
-    assert found.sentence == "nothing gives ann view on doc 1"
+    assert found.sentence == "ann is not viewer of doc 1, nor member of group g"
     assert await replay(pipeline, [recorded()], explains=True) == [(Verdict.ALLOWED, True, "")]
 
 

@@ -89,10 +89,11 @@ def test_who_is_blocked_hears_so_and_what_would_help():
     explanation = explained("user:ann view document:plan")
     assert text_of(explanation) == (
         "DENIED  ann is owner of document plan, but is blocked on it\n"
-        "  view = (owner or public or parent.view) not blocked      schema:28\n"
+        "  view = (owner or public or parent.view) not blocked      schema:14\n"
         "  ├─ ✓ owner     document:plan#owner@user:ann\n"
         "  └─ ✗ blocked   document:plan#blocked@user:ann\n"
         "To allow: remove document:plan#blocked@user:ann\n"
+        "          user:ann may gain print on document:plan\n"
     )
     assert facts(explanation) == ["document:plan#blocked@user:ann"]
 
@@ -129,8 +130,11 @@ def test_a_way_that_is_blocked_is_no_reason():
 
 def test_a_stranger_is_offered_what_grants_least_first():
     explanation = explained("user:zoe view document:plan")
-    assert explanation.sentence == "nothing gives zoe view on document plan"
-    offered = [list(map(str, changes)) for changes in explanation.changes]
+    assert explanation.sentence == (
+        "zoe is not owner of document plan, nor viewer of folder work, nor viewer of folder all,"
+        " nor member of group staff, nor member of group sales, and public is not set for document plan"
+    )
+    offered = [list(map(str, one.changes)) for one in explanation.proposals]
     assert offered[0] == ["add document:plan#owner@user:zoe"]
     assert ["add document:plan$public|boolean:true"] not in offered  # which would let everybody in
 
@@ -143,7 +147,7 @@ def test_a_rule_shows_what_it_saw_and_which_value_would_do():
     assert explanation.sentence == "eva is owner of document plan, but is_open(closes) does not hold"
     (rule,) = [step for step in explanation.tree.walk() if step.name == "is_open(closes)"]
     assert rule.values == [("closes", "17"), ("context.data.hour", "20")]
-    assert list(map(str, explanation.changes[0])) == ["add document:plan$closes|integer:21"]
+    assert list(map(str, explanation.proposals[0].changes)) == ["add document:plan$closes|integer:21"]
     assert facts(explanation) == ["document:plan$closes|integer:17"]
 
 
@@ -156,7 +160,7 @@ def test_what_the_request_brings_is_marked_and_nobody_is_told_to_remove_it():
     context = Context(tuples=(RelationTuple.parse("document:plan#blocked@user:eva"),))
     explanation = explained("user:eva view document:plan", context=context)
     assert explanation.witness == [Evidence(RelationTuple.parse("document:plan#blocked@user:eva"), is_contextual=True)]
-    assert explanation.changes == []
+    assert explanation.proposals == ()
     assert explanation.obstacle.startswith("nothing short of")
 
 
@@ -176,7 +180,7 @@ def test_what_the_request_brings_is_marked_and_nobody_is_told_to_remove_it():
 )
 def test_a_subject_out_of_reach_is_told_so(question, obstacle):
     explanation = explained(question)
-    assert explanation.changes == []
+    assert explanation.proposals == ()
     assert explanation.obstacle == obstacle
 
 
@@ -185,7 +189,10 @@ def test_who_is_blocked_on_a_folder_hears_so_about_its_documents():
     explanation = explained("user:ann open document:plan", f"{data} group:a#member@user:ann folder:all#closed@user:ann")
     assert explanation.sentence == "ann is member of group a, which is viewer of folder all, but ann is closed on it"
     assert facts(explanation) == ["folder:all#closed@user:ann"]
-    assert list(map(str, explanation.changes[0])) == ["remove folder:all#closed@user:ann"]
+    assert [str(change) for one in explanation.proposals[:2] for change in one.changes] == [
+        "add folder:work#viewer@user:ann",  # opens one folder less
+        "remove folder:all#closed@user:ann",
+    ]
     assert [step.entity.id for step in explanation.tree.walk() if step.name == "parent.open"] == ["work", "all"]
 
 
@@ -276,10 +283,28 @@ user:ann lead ward:1
   ann is nurse of ward 1, but is not lead of team a
 user:ann lead ward:1
   ward:1#nurse@user:ann ward:1#team@team:a ward:1#team@team:b
-  ann is nurse of ward 1, but no team of it gives ann lead
+  ann is nurse of ward 1, but is not lead of team a, nor lead of team b
 user:ann visit ward:1
   ward:1#nurse@user:ann
   ann is nurse of ward 1, but open is not set for it
+user:ann care ward:1
+  ward:1#nurse@team:a#members
+  ann is not doctor or nurse of ward 1, nor among the members of team a
+user:ann care ward:1
+  ward:1#away@user:ann
+  ann is away on ward 1 and is not doctor or nurse of it
+user:ann care patient:9
+  ward:1#doctor@user:ann
+  patient 9 has no ward
+user:ann see patient:9
+  patient:9#ward@ward:1
+  ann is not doctor of ward 1
+patient:1 see patient:9
+  patient:9#ward@ward:1
+  no patient can have see on patient 9
+user:ann treat ward:1
+  ward:1#nurse@user:ann
+  ann is not doctor of ward 1, rested(hours) does not hold, and open is not set for ward 1
 user:ann treat ward:11
   ward:11#doctor@user:ann
   ann is doctor of ward 11 and rested holds for it, but open is not set for it
@@ -318,7 +343,7 @@ def test_what_the_request_brings_is_named_as_the_obstacle():
 
 
 def test_a_mistyped_subject_type_is_named():
-    sentence = "nothing gives ann view on document plan, and the schema has no entity type 'usr'"
+    sentence = "public is not set for document plan, and the schema has no entity type 'usr'"
     assert explained("usr:ann view document:plan").sentence == sentence
 
 

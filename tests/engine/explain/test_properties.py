@@ -1,21 +1,30 @@
 """Explanations hold what they say, over random schemas, data, context and questions."""
 
 import asyncio
+import re
 from functools import lru_cache
 
 import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from ringward.engine.decisions import ALLOWED, FAILED
+from ringward.api.convert_schema import schema_to_proto
+from ringward.cli.client.schema_text import print_definition
+from ringward.engine.decisions import ALLOWED, DENIED, FAILED
+from ringward.engine.explain.causes import causes_of
+from ringward.engine.explain.changes import candidate_changes
+from ringward.engine.explain.dependents import place_of
+from ringward.engine.explain.evaluation import Evaluation
 from ringward.engine.explain.explain import explain
+from ringward.engine.explain.members import MemberOf, Members
+from ringward.engine.explain.steps import lines_of
 from ringward.engine.plan import Plan
 from ringward.model.attributes import Attribute
-from ringward.model.check import CheckRequest, Verdict
+from ringward.model.check import CheckRequest, Question, Verdict
 from ringward.model.errors import AuthzError
 from ringward.model.explanation import ExplainRequest, Paths
 from ringward.model.snapshot import Snapshot
-from ringward.model.tuples import RelationTuple
+from ringward.model.tuples import EntityRef, RelationTuple
 from ringward.schema.compiler import compile_schema
 from tests.support.cases import cases
 from tests.support.memory_reader import MemoryReader
@@ -51,8 +60,8 @@ def test_a_witness_alone_allows_and_a_proposed_change_allows(runner, case, paths
             assert _naive(case, question, tuples, attributes) == ALLOWED
         else:
             assert explanation.verdict is Verdict.DENIED
-            assert explanation.changes or explanation.obstacle
-            for changes in explanation.changes:
+            assert explanation.proposals or explanation.obstacle
+            for changes in (one.changes for one in explanation.proposals):
                 assert _naive(case, question, *_changed(case, changes)) == ALLOWED
                 for one in changes:
                     fewer = [change for change in changes if change != one]
@@ -73,6 +82,81 @@ def test_what_is_left_out_does_not_count(runner, case, data):
         else:
             verdict = runner.run(_explained(case, request)).verdict
             assert verdict is (Verdict.ALLOWED if outcome == ALLOWED else Verdict.DENIED)
+
+
+@settings(max_examples=60, deadline=None)
+@given(case=cases())
+def test_certain_effects_are_real_and_complete_lists_omit_nothing(runner, case):
+    for question in _denied(case)[:2]:
+        request = ExplainRequest(CheckRequest("t1", (question,), DEEP, context=case.context), Paths.ALL)
+        for proposal in runner.run(_explained(case, request)).proposals:
+            own = _flips(case, proposal, question.subject)
+            own.discard((question.entity, question.permission, True))
+            assert {one[:3] for one in proposal.effects if one.is_certain} <= own
+            if proposal.is_complete:
+                assert own <= {one[:3] for one in proposal.effects if one.is_certain}
+            if proposal.is_complete and not question.subject.relation:  # a userset stands for its members
+                for other in {one.subject for one in case.questions} - {question.subject}:
+                    assert _flips(case, proposal, other) <= {one[:3] for one in proposal.effects if one.on_others}
+
+
+@settings(max_examples=60, deadline=None)
+@given(case=cases())
+def test_what_a_denial_names_as_missing_is_missing(runner, case):
+    schema = _compiled(case.schema)
+    admitted = [
+        row
+        for row in case.tuples
+        if row.entity_type in schema.entities
+        and (row.subject_type, row.subject_relation) in schema.entities[row.entity_type].relations.get(row.relation, ())
+    ]
+    for question in _denied(case):
+        check = CheckRequest("t1", (question,), DEEP, context=case.context)
+        reader = MemoryReader(case.tuples, case.attributes)
+        members = Members(Evaluation(reader, Plan(schema), Snapshot.at_commit(1), check))
+        place = (question.entity, question.permission)
+        runner.run(members.evaluation.answer())
+        runner.run(candidate_changes(members, place, read_all=False))
+        causes = causes_of(members, MemberOf(place), question.entity)
+        for missing in (*causes.relations, *causes.attributes, *causes.unread):
+            assert _naive(case, Question(*missing, question.subject), case.tuples, case.attributes) == DENIED
+        assert not {(row.entity, row.relation) for row in (*admitted, *case.context.tuples)} & set(causes.links)
+
+
+@settings(max_examples=30, deadline=None)
+@given(case=cases())
+def test_line_numbers_match_the_printed_schema(case):
+    schema = _compiled(case.schema)
+    printed, entity = {}, ""
+    for number, line in enumerate(print_definition(schema_to_proto(schema)).splitlines(), 1):
+        if line.startswith("entity "):
+            entity = line.split()[1]
+        elif found := re.match(r"(rule|  relation|  attribute|  permission) (\w+)", line):
+            printed["" if found[1] == "rule" else entity, found[2]] = number
+    assert lines_of(schema) == printed
+
+
+def _denied(case):
+    return [one for one in case.questions if _naive(case, one, case.tuples, case.attributes) == DENIED]
+
+
+def _flips(case, proposal, subject):
+    """Each (entity, name, is granted) whose answer the proposal turns around, except what it changes directly."""
+    facts = (*case.tuples, *case.context.tuples, *(one.fact for one in proposal.changes))
+    definitions = _compiled(case.schema).entities
+    places = {
+        (EntityRef(*fact[:2]), name)
+        for fact in facts
+        if fact[0] in definitions
+        for name in (*definitions[fact[0]].relations, *definitions[fact[0]].permissions)
+    }
+    changed, flips = _changed(case, proposal.changes), set()
+    for place in places - set(map(place_of, proposal.changes)):
+        question = Question(*place, subject)
+        after = _naive(case, question, *changed)
+        if {_naive(case, question, case.tuples, case.attributes), after} == {ALLOWED, DENIED}:
+            flips.add((*place, after == ALLOWED))
+    return flips
 
 
 async def _explained(case, request):
