@@ -6,8 +6,9 @@ All raise CallFailed.
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
-from contextlib import contextmanager
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import AbstractContextManager
+from dataclasses import dataclass
 from datetime import UTC, datetime
 
 import grpc
@@ -27,24 +28,22 @@ from ringward.storage.base import SchemaRecord, Tenant
 _MAX_WRITE_BYTES = 512 * 1024  # of schema versions in one call, which compiles them all
 
 
-@contextmanager
-def if_implemented() -> Iterator[None]:
+@dataclass(frozen=True, slots=True)
+class _SuppressFailure(AbstractContextManager[object, bool]):
+    matches: Callable[[CallFailed], bool]
+
+    def __exit__(self, _type: object, error: object, _traceback: object) -> bool:
+        return isinstance(error, CallFailed) and self.matches(error)
+
+
+def if_implemented() -> _SuppressFailure:
     """Suppress the failure of a call that the node does not implement."""
-    try:
-        yield
-    except CallFailed as error:
-        if error.code is not grpc.StatusCode.UNIMPLEMENTED:
-            raise
+    return _SuppressFailure(lambda error: error.code is grpc.StatusCode.UNIMPLEMENTED)
 
 
-@contextmanager
-def if_schema_exists() -> Iterator[None]:
-    """Suppress the failure of a call for a tenant without a schema."""
-    try:
-        yield
-    except CallFailed as error:
-        if "ERROR_CODE_SCHEMA_NOT_FOUND" not in (error.reason or str(error)):  # Permify has it in the text only
-            raise
+def if_schema_exists() -> _SuppressFailure:
+    """Suppress the failure of a call for a tenant without a schema. Permify names the reason in the text only."""
+    return _SuppressFailure(lambda error: "ERROR_CODE_SCHEMA_NOT_FOUND" in (error.reason or str(error)))
 
 
 def list_tenant_ids(node: NodeClient) -> tuple[list[str], bool]:

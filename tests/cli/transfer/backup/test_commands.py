@@ -100,6 +100,14 @@ def test_a_failing_tenant_stops_no_other(source: NodeClient, target: NodeClient,
         command(target, name, tmp_path, "--tenant", "zenith")
 
 
+def test_an_export_continues_after_a_failing_tenant(source: NodeClient, tmp_path: Path) -> None:
+    create(source, "acme")
+    fill(client_for(source, "zenith"))
+    result = command(source, "export", tmp_path, "--all-tenants", "--bundle", "share", code=2)
+    assert "tenant 'acme' cannot be exported" in result.stderr
+    assert [file.name for file in tmp_path.iterdir()] == ["zenith.jsonl"]
+
+
 def test_a_newer_schema_is_replaced_only_on_request(source: NodeClient, export: Path) -> None:
     write_version(source, OLD)
     before = read_versions(source)
