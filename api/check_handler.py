@@ -96,7 +96,7 @@ class CheckHandler:
     async def _record_later(
         self, request: CheckRequest, outcome: CheckResults | Awaitable[CheckResults] | AuthzError, began_s: float
     ) -> CheckResults:
-        """Wait for the results and for room in the decision log."""
+        """Wait for the results and for the decision log."""
         assert self.recorder is not None
         try:
             if isinstance(outcome, AuthzError):

@@ -176,7 +176,8 @@ class DecisionLogSettings:
     path, max_bytes, max_files: of FILE. destination: of OTLP. keep_s: how long POSTGRES keeps records. sample_allowed,
     sample_denied: the share of checks that is recorded, by their answer; one that could not be decided counts as
     denied. rules: the first that fits a check counts instead. mask: paths of context data to leave out. queue_size: how
-    many records may wait to be written, about 1 KiB each.
+    many records may wait to be written, about 1 KiB each. is_durable: whether a check is answered only after its
+    record is committed; then when_full does not apply.
     """
 
     sink: DecisionSink = DecisionSink.FILE
@@ -191,3 +192,4 @@ class DecisionLogSettings:
     mask: tuple[str, ...] = ()
     queue_size: int = 10_000
     when_full: WhenFull = WhenFull.DROP
+    is_durable: bool = False

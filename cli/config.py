@@ -430,6 +430,7 @@ def _decision_log_settings(configuration: Configuration) -> DecisionLogSettings 
         mask=configuration.items("decisions.mask"),
         queue_size=configuration.integer("decisions.queue_size"),
         when_full=WhenFull(configuration.text("decisions.when_full")),
+        is_durable=configuration.is_on("decisions.durable"),
     )
 
 

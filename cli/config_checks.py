@@ -56,6 +56,7 @@ def check_together(values: Mapping[str, Value], places: Mapping[str, str]) -> tu
         *security_warnings(values),
         *_cluster_warnings(values),
         *_telemetry_warnings(values),
+        *_decision_log_warnings(values),
     ]
     return problems, warnings
 
@@ -269,8 +270,21 @@ def _decision_log_problems(values: Mapping[str, Value], places: Mapping[str, str
     if values["decisions.sink"] == "postgres" and values["database.engine"] != "postgres":
         place, engine = _place(places, "decisions.sink"), values["database.engine"]
         yield f"{place}: postgres needs database.engine postgres, not {engine}"
+    if values["decisions.sink"] == "otlp" and values["decisions.durable"] is True:
+        yield f"{_place(places, 'decisions.durable')}: needs decisions.sink file or postgres; otlp confirms no commit"
     if values["decisions.sink"] == "otlp" and values["logger.enabled"] is not True:
         yield from _problems_of(values, places, "logger")
+
+
+def _decision_log_warnings(values: Mapping[str, Value]) -> Iterator[str]:
+    if values["decisions.durable"] is not True:
+        return
+    if values["decisions.enabled"] is not True:
+        yield "decisions.durable: given, but decisions.enabled is false: nothing is recorded"
+        return
+    for key in ("decisions.sample_allowed", "decisions.sample_denied"):
+        if values[key] != 1:
+            yield f"decisions.durable: {key} is {values[key]}, so some answers have no record; set it to 1 for all"
 
 
 def _telemetry_problems(values: Mapping[str, Value], places: Mapping[str, str]) -> Iterator[str]:

@@ -10,6 +10,7 @@ from typing import Any
 import click
 
 from ringward.cli.exit_codes import ended_by_code
+from ringward.cli.hangup import ignore_hangup
 from ringward.model.suggestions import closest_name
 
 _EPILOG = """\b
@@ -72,6 +73,8 @@ class _LazyGroup(click.Group):
         word = args[0]
         if word not in _COMMANDS and not word.startswith("-") and (closest := closest_name(word, _COMMANDS)):
             ctx.fail(f"No such command {word!r}. Did you mean {closest!r}?")
+        if word == "serve":
+            ignore_hangup()  # before its imports, which take most of a node's start
         return super().resolve_command(ctx, args)
 
     def list_commands(self, ctx: click.Context) -> list[str]:  # noqa: ARG002 - as click calls it

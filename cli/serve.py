@@ -13,6 +13,7 @@ import click
 import structlog
 
 from ringward.cli.config import Configuration, InvalidConfiguration, node_settings
+from ringward.cli.hangup import on_hangup
 from ringward.cli.memory import ShortCollections, memory_trimmed
 from ringward.cli.running import (
     ToldToStop,
@@ -45,7 +46,7 @@ def serve(config: Path | None, **given: Sequence[str]) -> None:
     """Run a node until it is told to stop with Ctrl-C or SIGTERM.
 
     It then reports not ready, leaves the cluster, finishes calls in progress and stops. A second signal ends it
-    at once.
+    at once. SIGHUP reopens the file of the decision log, and never ends the node.
     If nobody reads its logs, lines are dropped and counted, and the node keeps serving.
     """
     configuration = configuration_of(config, given)
@@ -119,6 +120,8 @@ async def _serve(configuration: Configuration, settings: NodeSettings, tap: LogT
         except ToldToStop:
             log.info("told to stop before the node was started")
             return
+        if reopen := node.reopen_decision_log:
+            stack.enter_context(on_hangup(partial(asyncio.get_running_loop().call_soon_threadsafe, reopen)))
         if configuration.text("logger.output") != "json":
             say(describe_node(node))
         if openness := open_to_all(configuration.values):

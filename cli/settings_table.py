@@ -243,9 +243,15 @@ SETTINGS: tuple[Setting, ...] = (
     ),
     Setting(
         "decisions.when_full",
-        "What happens when so many wait: drop loses records and counts them; wait makes checks wait.",
+        "With a full queue, drop loses the oldest records and wait delays checks. A crash loses the queue in both.",
         default="drop",
         choices=("drop", "wait"),
+    ),
+    Setting(
+        "decisions.durable",
+        "Answer a recorded check only after its record is committed to the file or table; else fail it.",
+        ValueKind.SWITCH,
+        "false",
     ),
     # tracer
     Setting("tracer.enabled", "Send traces of requests to a collector.", ValueKind.SWITCH, "false"),

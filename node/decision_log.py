@@ -11,6 +11,9 @@ from contextlib import AsyncExitStack, asynccontextmanager
 from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
+import structlog
+
+from ringward.api.decisions.group_commit import GroupCommit
 from ringward.api.rpc.decisions import DecisionStreams
 from ringward.api.settings import DecisionLogSettings, DecisionSink, WhenFull
 from ringward.cluster.task_group import kept_running
@@ -26,6 +29,8 @@ if TYPE_CHECKING:
     from ringward.api.decisions.search import DecisionSearch
     from ringward.api.decisions.table import DecisionTable
 
+log = structlog.get_logger(__name__)
+
 _PER_BATCH = {DecisionSink.FILE: 2_000, DecisionSink.OTLP: 500, DecisionSink.POSTGRES: 500}
 _LINGER_S = 0.25
 _LAST_WORDS_S = 3.0
@@ -36,10 +41,14 @@ _Send = Callable[[Sequence[str]], Awaitable[RejectedItems | None]]
 
 @dataclass(frozen=True, slots=True)
 class DecisionLog:
-    """The decision log of a node. recorder: None if nothing is recorded. streams: answer clients that search it."""
+    """The decision log of a node. recorder: None if nothing is recorded. streams: answer clients that search it.
+
+    reopen: reopens its file without waiting; None if it has none.
+    """
 
     recorder: DecisionRecorder | None
     streams: DecisionStreams
+    reopen: Callable[[], None] | None = None
 
 
 NO_DECISION_LOG = DecisionLog(None, DecisionStreams(None, "there is no decision log; decisions.enabled switches it on"))
@@ -60,30 +69,54 @@ async def opened_decision_log(
     encoder = DecisionEncoder(address_of(settings) if settings.cluster else socket.gethostname(), storage.mark)
     async with AsyncExitStack() as stack:
         search: DecisionSearch | None = None
+        reopen = None
         send: _Send
         if decisions.sink is DecisionSink.FILE:
             from ringward.api.decisions.file import DecisionFile
 
-            search = file = DecisionFile(decisions.path, max_bytes=decisions.max_bytes, max_files=decisions.max_files)
+            search = file = DecisionFile(
+                decisions.path,
+                max_bytes=decisions.max_bytes,
+                max_files=decisions.max_files,
+                is_durable=decisions.is_durable,
+            )
             file.prepare()
-            place, send = str(decisions.path), file.write
+            place, send, reopen = str(decisions.path), file.write, file.reopen
         elif decisions.sink is DecisionSink.POSTGRES:
             search = table = _table_of(storage, decisions)
             await stack.enter_async_context(kept_running(table.remove_old))
             place, send = "the database", table.write
         else:
             place, send = await stack.enter_async_context(_collector(settings, decisions))
-        queue: ExportQueue[str] = ExportQueue(
-            "decisions", place, send, _queue_settings(decisions), noun="decision data"
-        )
+        queue = await stack.enter_async_context(_running_queue(decisions, place, send))
         export_queues["decisions"] = queue
-        await stack.enter_async_context(export_running(queue))
         recorder = DecisionRecorder(decisions, encoder, queue, names_callers=settings.auth is not None)
-        yield DecisionLog(recorder, DecisionStreams(search, f"the decision log is sent to {place}: search it there"))
+        yield DecisionLog(
+            recorder, DecisionStreams(search, f"the decision log is sent to {place}: search it there"), reopen
+        )
+
+
+@asynccontextmanager
+async def _running_queue(
+    decisions: DecisionLogSettings, place: str, send: _Send
+) -> AsyncIterator[ExportQueue[str] | GroupCommit]:
+    """The queue in front of the sink. Its losses are logged at the end, when metrics can no longer report them."""
+    if decisions.is_durable:
+        commits = GroupCommit(place, send, _queue_settings(decisions))
+        async with kept_running(commits.run):
+            yield commits
+        return
+    queue = ExportQueue("decisions", place, send, _queue_settings(decisions), noun="decision data")
+    try:
+        async with export_running(queue):
+            yield queue
+    finally:
+        if queue.counts.lost:
+            log.error("records of the decision log were lost", to=place, lost=queue.counts.lost, sent=queue.counts.sent)
 
 
 def _queue_settings(decisions: DecisionLogSettings) -> ExportQueueSettings:
-    """If checks wait for their records, no record is ever given up."""
+    """With ``when_full: wait`` a batch is retried until the node stops."""
     return ExportQueueSettings(
         most_waiting=decisions.queue_size,
         most_per_batch=min(_PER_BATCH[decisions.sink], decisions.queue_size),

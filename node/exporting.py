@@ -14,13 +14,13 @@ import time
 from collections.abc import AsyncIterator, Callable, Iterable, Mapping, Sequence
 from contextlib import asynccontextmanager
 from functools import partial
-from typing import TYPE_CHECKING, Any, Literal, TypeVar
+from typing import TYPE_CHECKING, Literal, TypeVar
 
 import structlog
 
 from ringward.cluster.task_group import task_group
 from ringward.telemetry.destinations import Destination, Signal, Wire
-from ringward.telemetry.export_queue import ExportQueue, ExportQueueSettings
+from ringward.telemetry.export_queue import CountedQueue, ExportQueue, ExportQueueSettings
 from ringward.telemetry.logs import LogTap
 from ringward.telemetry.sampling import Sampling
 from ringward.telemetry.settings import TelemetrySettings, TraceSettings
@@ -39,7 +39,7 @@ T = TypeVar("T")
 Due = Literal["due"]
 """The state of all metrics is to be sent."""
 
-ExportQueues = dict[str, ExportQueue[Any]]
+ExportQueues = dict[str, CountedQueue]
 """What is sent, by its name; whoever begins to send adds to it."""
 
 

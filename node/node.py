@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import AsyncIterator, Mapping, Sequence
+from collections.abc import AsyncIterator, Callable, Mapping, Sequence
 from contextlib import asynccontextmanager, nullcontext
 from dataclasses import dataclass, field
 from functools import partial
@@ -58,7 +58,7 @@ class Node:
     grpc_address: ``host:port`` for clients on this machine. storage_place: where the data is. rest_url: where REST is
     served, empty for nowhere. is_grpc_encrypted and asks_for_tokens: what clients must know to be let in. drained: set
     when people have it leave the cluster. operations_url and profiler_url: where metrics and health are served, and
-    where profiles; empty for nowhere.
+    where profiles; empty for nowhere. reopen_decision_log: see ``DecisionLog.reopen``.
     """
 
     grpc_address: str
@@ -70,6 +70,7 @@ class Node:
     drained: asyncio.Event = field(default_factory=asyncio.Event)
     operations_url: str = ""
     profiler_url: str = ""
+    reopen_decision_log: Callable[[], None] | None = None
 
     async def serve_until(self, stop: asyncio.Event) -> None:
         """Serve until the event is set, or the node is drained; then report NOT_SERVING: no new call is sent here."""
@@ -166,6 +167,7 @@ async def open_node(settings: NodeSettings, log_tap: LogTap | None = None) -> As
                 drained=drained,
                 operations_url=operations_url,
                 profiler_url=profiler_url,
+                reopen_decision_log=decisions.reopen,
             )
 
 

@@ -17,7 +17,7 @@ from collections.abc import Awaitable, Callable, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
 from enum import Enum
-from typing import Generic, NamedTuple, TypeVar
+from typing import Generic, NamedTuple, Protocol, TypeVar
 
 import structlog
 
@@ -69,11 +69,20 @@ class ExportQueueSettings:
 
 @dataclass(frozen=True, slots=True)
 class ExportQueueCounts:
-    """Since the node started, but for ``waiting``, which is now."""
+    """Since the node started, but for ``waiting`` and ``sending`` (the batch being tried), which are now."""
 
     sent: int = 0
     lost: int = 0
     waiting: int = 0
+    sending: int = 0
+
+
+class CountedQueue(Protocol):
+    """A queue that metrics report on."""
+
+    @property
+    def counts(self) -> ExportQueueCounts:
+        """The figures at this moment."""
 
 
 class ExportQueue(Generic[T]):
@@ -103,7 +112,7 @@ class ExportQueue(Generic[T]):
         self._ending = asyncio.Event()
         self._is_done = asyncio.Event()
         self._loop = asyncio.get_running_loop()
-        self._sent = self._lost = 0
+        self._sent = self._lost = self._sending = 0
         self._lost_before = 0
         self._pause_s = self._settings.first_pause_s
         self._not_before_s = 0.0
@@ -117,7 +126,7 @@ class ExportQueue(Generic[T]):
     @property
     def counts(self) -> ExportQueueCounts:
         """The figures at this moment."""
-        return ExportQueueCounts(self._sent, self._lost, len(self._waiting))
+        return ExportQueueCounts(self._sent, self._lost, len(self._waiting), self._sending)
 
     def put(self, item: T) -> None:
         """Have an item sent. From any thread; returns at once, whatever becomes of it."""
@@ -144,7 +153,7 @@ class ExportQueue(Generic[T]):
             await self._has_room.wait()
 
     async def run(self) -> None:
-        """Send until told to finish."""
+        """Send until told to finish. What is unsent at the end counts as lost."""
         try:
             is_over = False
             while not is_over:
@@ -153,6 +162,9 @@ class ExportQueue(Generic[T]):
                 await self._send_what_waits()
                 is_over = self._ending.is_set()  # looked at last: a node that stops at once sends what it has, too
         finally:
+            self._lost += len(self._waiting) + self._sending
+            self._waiting.clear()
+            self._sending = 0
             self._is_done.set()
 
     async def finish(self) -> None:
@@ -166,7 +178,10 @@ class ExportQueue(Generic[T]):
             items = min(len(self._waiting), self._settings.most_per_batch)
             batch = [self._waiting.popleft() for _ in range(items)]
             self._has_room.set()
-            if not await self._delivered(batch) and self._ending.is_set():
+            self._sending = items
+            is_delivered = await self._delivered(batch)
+            self._sending = 0
+            if not is_delivered and self._ending.is_set():
                 return
             if len(self._waiting) < self._settings.most_per_batch and not self._ending.is_set():
                 return

@@ -19,6 +19,7 @@ from pathlib import Path
 from threading import Lock, Thread
 from typing import NamedTuple, TypeVar
 
+import structlog
 from google.protobuf.json_format import ParseError
 
 from ringward.api.decisions.search import LineFilter, as_decision
@@ -26,6 +27,8 @@ from ringward.model.decision_log import DecisionQuery
 from ringward.model.errors import InvalidRequest, Misconfigured, StorageFailed
 from ringward.proto.ringward.v1.insight_pb2 import Decision
 from ringward.telemetry.export_queue import NotTaken
+
+log = structlog.get_logger(__name__)
 
 T = TypeVar("T")
 
@@ -41,14 +44,17 @@ _PARSED_PER_TURN = 20  # of the event loop, some 40 µs each
 class DecisionFile:
     """Writes and searches the log. max_files: how many there are at most, with the one that is written.
 
-    A path that is no regular file, such as ``/dev/stdout``, is written only.
+    A path that is no regular file, such as ``/dev/stdout``, is written only. is_durable: whether a write returns only
+    after fsync. The path is opened for each write, so another program may rotate the file.
     """
 
-    def __init__(self, path: Path, *, max_bytes: int, max_files: int) -> None:
+    def __init__(self, path: Path, *, max_bytes: int, max_files: int, is_durable: bool = False) -> None:
         self._path = path
         self._max_bytes = max_bytes
         self._max_files = max_files
+        self._is_durable = is_durable
         self._is_regular = True
+        self._last_end: tuple[int, int] | None = None  # inode and size after the last successful write
         self._writing: _Writing | None = None
 
     def __repr__(self) -> str:
@@ -57,18 +63,35 @@ class DecisionFile:
     def prepare(self) -> None:
         """Make the file if there is none. Raises Misconfigured if it can't be written."""
         try:
-            self._path.parent.mkdir(mode=0o700, parents=True, exist_ok=True)
+            self._make_folder()
             self._is_regular = not str(self._path).startswith("/dev/") and (
                 not self._path.exists() or stat.S_ISREG(self._path.stat().st_mode)
             )
             if self._is_regular:
                 os.close(self._open())
                 self._end_last_line()
+            elif self._is_durable:
+                raise Misconfigured(f"decisions.path: decisions.durable needs a regular file, not {self._path}")
             elif self._path.is_dir() or (self._path != _STDOUT and not os.access(self._path, os.W_OK)):
                 raise Misconfigured(f"decisions.path: {self._path} is no file that can be written")
         except OSError as error:
             reason = (error.strerror or "").lower()
             raise Misconfigured(f"decisions.path: cannot write {self._path}: {reason}") from error
+
+    def reopen(self) -> None:
+        """Create the file again if it was moved away. Returns at once, and logs the outcome."""
+
+        def create() -> None:
+            try:
+                self._make_folder()
+                os.close(self._open())
+            except OSError as error:
+                log.warning("the decision log cannot be reopened", path=str(self._path), reason=error.strerror)
+            else:
+                log.info("reopened the decision log", path=str(self._path))
+
+        if self._is_regular:
+            _on_thread(create)
 
     async def write(self, records: Sequence[str]) -> None:
         """Append records. Raises NotTaken if the disk does not take all of them; then it has none of them.
@@ -98,8 +121,10 @@ class DecisionFile:
                 if not lines:
                     yield None
                 for number, line in enumerate(lines, 1):
-                    with suppress(ParseError):  # a line that broke off, or that somebody else wrote
+                    try:
                         yield as_decision(line)
+                    except ParseError:  # cut by a crash, or written by another program
+                        log.warning("skipped a damaged line of the decision log", path=str(self._path))
                     if number % _PARSED_PER_TURN == 0:
                         await asyncio.sleep(0)
         except OSError as error:
@@ -153,10 +178,18 @@ class DecisionFile:
                 self._rotate()
                 file = self._open()
                 size = os.fstat(file).st_size
+            inode = os.fstat(file).st_ino
+            if self._is_regular and (inode, size) != self._last_end:  # a new file, or not as the last write left it
+                self._end_last_line()
+                size = os.fstat(file).st_size
+                self._sync_folder(self._path.resolve().parent)
             try:
                 rest = memoryview(text)
                 while rest:
                     rest = rest[os.write(file, rest) :]
+                if self._is_durable:
+                    os.fsync(file)
+                self._last_end = inode, size + len(text)
             except OSError:
                 with suppress(OSError):
                     os.ftruncate(file, size)  # no half of a line stays, and nothing is written twice
@@ -165,6 +198,21 @@ class DecisionFile:
             if file >= 0:
                 os.close(file)
 
+    def _make_folder(self) -> None:
+        missing = [folder for folder in self._path.parents if not folder.exists()]
+        self._path.parent.mkdir(mode=0o700, parents=True, exist_ok=True)
+        for folder in missing:
+            self._sync_folder(folder.parent)
+
+    def _sync_folder(self, folder: Path) -> None:
+        """In a durable log, make the names in a folder survive a power failure."""
+        if self._is_durable:
+            descriptor = os.open(folder, os.O_RDONLY | os.O_CLOEXEC)
+            try:
+                os.fsync(descriptor)
+            finally:
+                os.close(descriptor)
+
     def _open(self) -> int:
         if self._path == _STDOUT:
             return os.dup(1)  # which, unlike its path, can be written by a user that did not open it
@@ -172,7 +220,7 @@ class DecisionFile:
 
     def _end_last_line(self) -> None:
         """End a line that broke off with the process or the machine, so that only this one is lost."""
-        with self._path.open("rb+") as file:
+        with suppress(FileNotFoundError), self._path.open("rb+") as file:
             if file.seek(0, os.SEEK_END):
                 file.seek(-1, os.SEEK_END)
                 if file.read(1) != b"\n":
@@ -180,6 +228,8 @@ class DecisionFile:
 
     def _rotate(self) -> None:
         """Number each file one higher; the oldest is replaced."""
+        if (oldest := self._numbered(self._max_files - 1)).exists():
+            log.info("removing the oldest file of the decision log", path=str(oldest), max_files=self._max_files)
         if self._max_files == 1:
             self._path.unlink(missing_ok=True)
         for number in range(self._max_files - 1, 0, -1):

@@ -1,7 +1,7 @@
 """Records the answers of checks: the one place that all of them pass, whatever brought them.
 
-Which checks are recorded is decided here; the rest is done later (``records.py``), when the records are written. A
-check waits for that only if it is told to (``when_full``).
+Sampling is decided here, and ``records.py`` encodes. A check waits for room in the queue with ``when_full: wait``, and
+for the commit of its records in a durable log.
 """
 
 from __future__ import annotations
@@ -13,7 +13,8 @@ from functools import lru_cache
 from json.encoder import encode_basestring_ascii as quoted
 
 from ringward.api.decisions.callers import key_id_of
-from ringward.api.decisions.records import DecisionEncoder, context_text
+from ringward.api.decisions.group_commit import GroupCommit
+from ringward.api.decisions.records import DecisionEncoder, context_text, is_masked_text
 from ringward.api.observation import CallHead
 from ringward.api.settings import DecisionLogSettings, WhenFull
 from ringward.cluster.invoker.results import CheckResults
@@ -38,7 +39,7 @@ class DecisionRecorder:
         self,
         settings: DecisionLogSettings,
         encoder: DecisionEncoder,
-        queue: ExportQueue[str],
+        queue: ExportQueue[str] | GroupCommit,
         *,
         names_callers: bool,
         chance: Callable[[], float] = random.random,
@@ -54,24 +55,32 @@ class DecisionRecorder:
         self._chance = chance
 
     def has_room_for(self, checks: int) -> bool:
-        """False if so many checks may have to wait until other records are written."""
-        return not self._waits or self._queue.room_now >= checks
+        """False if so many checks may have to wait for the log; always in a durable one."""
+        return self._ready_queue(checks) is not None
 
     async def record(
         self, method: str, request: CheckRequest, outcome: CheckResults | AuthzError, began_s: float
     ) -> None:
-        """Record the answers to a request of the present call, those that are to be. began_s: by ``perf_counter``."""
-        for record in self._records(method, request, outcome, began_s):
+        """Record the sampled answers to a request of the present call. began_s: by ``perf_counter``.
+
+        Raises Unavailable if a durable log cannot commit them.
+        """
+        records = self._records(method, request, outcome, began_s)
+        if isinstance(self._queue, GroupCommit):
+            await self._queue.commit(list(records))
+            return
+        for record in records:
             if self._waits:
                 await self._queue.room()
             self._queue.put(record)
 
     def try_record(self, method: str, request: CheckRequest, results: CheckResults, began_s: float) -> bool:
         """``record`` without waiting; False, and nothing is recorded, if it might have to wait."""
-        if not self.has_room_for(len(request.questions)):
+        queue = self._ready_queue(len(request.questions))
+        if queue is None:
             return False
         for record in self._records(method, request, results, began_s):
-            self._queue.put(record)
+            queue.put(record)
         return True
 
     def record_cached(self, request: CheckRequest, results: CheckResults, call: CallHead, began_s: float) -> bool:
@@ -82,27 +91,37 @@ class DecisionRecorder:
         rate = self._rate(request.tenant, request.questions[0].permission, results.answers[0].outcome)
         if rate < 1 and self._chance() >= rate:
             return True
-        if self._waits and self._queue.is_full:
+        queue = self._ready_queue(1)
+        if queue is None:
             return False
         encoder = self._encoder
         answer = encoder.cached_answer(request, results, rate)
         rest = self._call_text(call)
         if request.context is not NO_CONTEXT:
             rest += context_text(request.context, self._mask)
-        self._queue.put(encoder.record(answer, rest, began_s))
+        queue.put(encoder.record(answer, rest, began_s))
         return True
+
+    def _ready_queue(self, checks: int) -> ExportQueue[str] | None:
+        """The queue, if so many checks can put their records and be answered at once."""
+        queue = self._queue
+        return None if isinstance(queue, GroupCommit) or (self._waits and queue.room_now < checks) else queue
 
     def _records(
         self, method: str, request: CheckRequest, outcome: CheckResults | AuthzError, began_s: float
     ) -> Iterator[str]:
-        rest = ""
+        rest = context = ""
         for number, question in enumerate(request.questions):
             verdict = outcome if isinstance(outcome, AuthzError) else outcome.answers[number].outcome
             rate = self._rate(request.tenant, question.permission, verdict)
             if rate < 1 and self._chance() >= rate:
                 continue
-            rest = rest or self._rest_of(request)
-            yield self._encoder.record(self._encoder.answer(method, request, number, outcome, rate), rest, began_s)
+            if not rest:
+                context = "" if request.context is NO_CONTEXT else context_text(request.context, self._mask)
+                rest = self._current_call_text() + context
+            is_masked = bool(self._mask) and is_masked_text(context)
+            answer = self._encoder.answer(method, request, number, outcome, rate, is_masked=is_masked)
+            yield self._encoder.record(answer, rest, began_s)
 
     def _rate(self, tenant: str, permission: str, outcome: Verdict | AuthzError) -> float:
         for rule in self._rules:
@@ -110,15 +129,13 @@ class DecisionRecorder:
                 return rule.sample
         return self._sample_allowed if outcome is _ALLOWED else self._sample_denied
 
-    def _rest_of(self, request: CheckRequest) -> str:
-        """What the records of a request have in common: the present call, and the context."""
+    def _current_call_text(self) -> str:
         call, span = current_call(), current_span()
-        text = self._call_text(
+        return self._call_text(
             call.headers if call and call.headers else _NO_HEADERS,
             call.request_id if call else "",
             span.trace_id if span else "",
         )
-        return text if request.context is NO_CONTEXT else text + context_text(request.context, self._mask)
 
     def _call_text(self, call: CallHead, request_id: str = "", trace_id: str = "") -> str:
         """The part of a record that tells of a call. Its own ids count if none are given."""

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import json
 import secrets
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Mapping, Sequence
 from datetime import UTC, datetime
 from functools import lru_cache
 from itertools import count
@@ -24,14 +24,16 @@ from ringward.api.errors import code_of, explanation_of, shorten
 from ringward.cluster.invoker.results import CheckResults
 from ringward.engine.decisions import Reason
 from ringward.model.check import CheckRequest, Context, Verdict
+from ringward.model.context_mask import apply_masks
 from ringward.model.decision_log import id_prefix
-from ringward.model.errors import AuthzError
+from ringward.model.errors import AuthzError, RuleFailed
 from ringward.model.snapshot import Snapshot, encode_snap_token
 
 _MOST_CONTEXT_CHARACTERS = 16 * 1024
 _MOST_CONTEXTUAL = 100
 _REMEMBERED = 4_096  # about 1 kB each
 _MASKED = ',"masked":true'
+_MASKED_FAILURE = RuleFailed("failed to evaluate expression: details omitted, as they may quote masked context data")
 
 
 class DecisionEncoder:
@@ -70,11 +72,19 @@ class DecisionEncoder:
         return known.text
 
     def answer(
-        self, method: str, request: CheckRequest, number: int, results: CheckResults | AuthzError, rate: float
+        self,
+        method: str,
+        request: CheckRequest,
+        number: int,
+        results: CheckResults | AuthzError,
+        rate: float,
+        *,
+        is_masked: bool = False,
     ) -> str:
         """The part of a record that is the same whenever a question is answered alike; the duration comes next.
 
         method: such as ``Check``. number: of the question. rate: the share of such checks that is recorded.
+        is_masked: whether a part of the context is left out of the record.
         """
         question = request.questions[number]
         text = (
@@ -86,10 +96,10 @@ class DecisionEncoder:
             text += f',"arguments":{_list_text(question.arguments)}'
         version, cost = request.schema_version, ""
         if isinstance(results, AuthzError):
-            text += _outcome_text(results)
+            text += _outcome_text(results, is_masked=is_masked)
         else:
             answer, version = results.answers[number], results.schema_version
-            text += _outcome_text(answer.outcome)
+            text += _outcome_text(answer.outcome, is_masked=is_masked)
             if reason := results.reason(number):
                 text += f',"evidence":{_list_text(reason)}'
             if results.cached and results.cached[number]:
@@ -135,7 +145,7 @@ def context_text(context: Context, mask: Sequence[str]) -> str:
     mask: paths of data to leave out, such as ``user.email``; ``*`` for all. A context that is too long is left out as a
     whole.
     """
-    data, is_masked = _masked(context.data, mask)
+    data, matched = apply_masks(context.data, mask)
     if len(context.tuples) + len(context.attributes) > _MOST_CONTEXTUAL or _is_long(data):
         return _MASKED
     message = context_to_proto(Context(context.tuples, context.attributes, data))
@@ -146,8 +156,13 @@ def context_text(context: Context, mask: Sequence[str]) -> str:
     text = json.dumps(written, separators=(",", ":"))
     if len(text) > _MOST_CONTEXT_CHARACTERS:
         return _MASKED
-    masked = _MASKED if is_masked else ""
+    masked = f'{_MASKED},"masked_fields":{_list_text(matched)}' if matched else ""
     return f'{masked},"context":{text}' if written else masked
+
+
+def is_masked_text(text: str) -> bool:
+    """True if a result of ``context_text`` leaves something out."""
+    return text.startswith(_MASKED)
 
 
 def _is_long(data: Mapping[str, Any]) -> bool:
@@ -167,27 +182,12 @@ def _is_long(data: Mapping[str, Any]) -> bool:
     return characters > _MOST_CONTEXT_CHARACTERS
 
 
-def _masked(data: Mapping[str, Any], paths: Iterable[str]) -> tuple[dict[str, Any], bool]:
-    kept, is_masked = dict(data), False
-    for path in paths:
-        name, _, rest = path.partition(".")
-        if name == "*":
-            return {}, is_masked or bool(data)
-        if name not in kept:
-            continue
-        if not rest:
-            del kept[name]
-            is_masked = True
-        elif isinstance(kept[name], Mapping):
-            kept[name], is_inner_masked = _masked(kept[name], (rest,))
-            is_masked = is_masked or is_inner_masked
-    return kept, is_masked
-
-
-def _outcome_text(outcome: Verdict | AuthzError) -> str:
+def _outcome_text(outcome: Verdict | AuthzError, *, is_masked: bool) -> str:
     """The verdict, or the code of an error and what it says to clients."""
     if isinstance(outcome, Verdict):
         return f',"can":"{RESULT_NAMES[outcome]}"'
+    if is_masked and isinstance(outcome, RuleFailed):
+        outcome = _MASKED_FAILURE  # a rule may quote parts of a value or derive others, so no search would find all
     code = outcome.code.wire_name if outcome.code else code_of(outcome).name
     return f',"error":{quoted(f"{code}: {shorten(explanation_of(outcome))}")}'
 

@@ -159,5 +159,5 @@ def declare_telemetry(metrics: Metrics, export_queues: ExportQueues, lines_lost:
         "ringward_telemetry_items_waiting",
         "Those that wait to be sent.",
         ("signal",),
-        lambda: {(signal,): export_queue.counts.waiting for signal, export_queue in export_queues.items()},
+        lambda: {(signal,): queue.counts.waiting + queue.counts.sending for signal, queue in export_queues.items()},
     )

@@ -17,6 +17,9 @@ SELECT * FROM unnest($1::text[], $2::timestamptz[], $3::text[], $4::text[], $5::
     $8::text[], $9::json[])
 ON CONFLICT DO NOTHING
 """
+_FLUSH_COMMIT = (
+    "SELECT set_config('synchronous_commit', 'on', true) WHERE current_setting('synchronous_commit') = 'off'"
+)
 _READ = """
 SELECT decided_at, id, record FROM ringward.decisions
 WHERE {conditions} ORDER BY decided_at {order}, id {order} LIMIT {most}
@@ -35,9 +38,9 @@ class PostgresDecisions:
         self._pool = pool
 
     async def add(self, records: Sequence[StoredDecision]) -> None:
-        """Add records, but for those that are there."""
+        """Add records, but for those that are there. The commit is flushed even if the server's default is not to."""
         columns = list(zip(*(_row(record) for record in records), strict=True))
-        async with self._pool.transaction() as connection:
+        async with self._pool.transaction(_FLUSH_COMMIT) as connection:
             await connection.execute(_ADD, *columns)
 
     async def read(

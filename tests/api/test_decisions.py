@@ -9,6 +9,7 @@ from pathlib import Path
 from typing import Any
 
 import aiohttp
+import asyncpg
 import grpc
 import pytest
 from grpc import StatusCode
@@ -222,3 +223,31 @@ async def test_records_go_to_a_collector() -> None:
         assert record.body.string_value == "user:ann view doc:1"
         assert (fields["can"], fields["tenant_id"]) == ("CHECK_RESULT_DENIED", "t1")
         assert fields["cost.duration_us"] > 0
+
+
+async def test_a_durable_table_has_the_record_before_the_answer(databases: Databases) -> None:
+    name = databases.new()
+    uri = databases.server.uri(name)
+    settings = replace(
+        NODE,
+        database=DatabaseSettings(DatabaseEngine.POSTGRES, postgres=PostgresSettings(uri)),
+        decisions=DecisionLogSettings(DecisionSink.POSTGRES, is_durable=True),
+    )
+    connection = await asyncpg.connect(uri)
+    try:
+        async with open_node(settings) as node, grpc.aio.insecure_channel(node.grpc_address) as channel:
+            client = Client(channel)
+            await client.write_schema(SCHEMA)
+            await connection.execute("ALTER TABLE ringward.decisions ADD CHECK (subject <> 'user:eve')")
+            await connection.execute(
+                "ALTER TABLE ringward.decisions ADD CHECK (current_setting('synchronous_commit') = 'on')"
+            )
+            with pytest.raises(grpc.aio.AioRpcError) as raised:
+                await client.can("doc:1#view@user:eve")
+            assert raised.value.code() is StatusCode.UNAVAILABLE
+            for count in range(1, 5):
+                assert not await client.can("doc:1#view@user:ann")
+                assert await connection.fetchval("SELECT count(*) FROM ringward.decisions") == count
+    finally:
+        await connection.close()
+        databases.remove(name)

@@ -270,3 +270,16 @@ def test_what_waits_goes_at_the_end_even_between_two_tries() -> None:
         assert collector.taken == [[0, 1, 2, 3]]
 
     leaping(story())
+
+
+@pytest.mark.parametrize("takes_s", [0.0, LONG_S])
+def test_every_item_is_counted_while_the_sink_fails_and_at_the_end(takes_s: float) -> None:
+    async def story() -> None:
+        async with sending(FakeCollector(*[DOWN] * 9, takes_s=takes_s)) as export_queue:
+            for item in range(7):
+                export_queue.put(item)
+            await asyncio.sleep(0.1)
+            assert export_queue.counts == ExportQueueCounts(waiting=3, sending=4)
+        assert export_queue.counts == ExportQueueCounts(lost=7)
+
+    leaping(story())

@@ -224,19 +224,21 @@ class ReplayResponse(_message.Message):
     def __init__(self, decisions: _Optional[_Iterable[_Union[ReplayedDecision, _Mapping[str, object]]]] = ...) -> None: ...
 
 class ReplayedDecision(_message.Message):
-    __slots__ = ("can", "error", "at_present", "sentence")
+    __slots__ = ("can", "error", "at_present", "sentence", "independent_of_masked")
     CAN_FIELD_NUMBER: _ClassVar[int]
     ERROR_FIELD_NUMBER: _ClassVar[int]
     AT_PRESENT_FIELD_NUMBER: _ClassVar[int]
     SENTENCE_FIELD_NUMBER: _ClassVar[int]
+    INDEPENDENT_OF_MASKED_FIELD_NUMBER: _ClassVar[int]
     can: _base_pb2.CheckResult
     error: str
     at_present: bool
     sentence: str
-    def __init__(self, can: _Optional[_Union[_base_pb2.CheckResult, str]] = ..., error: _Optional[str] = ..., at_present: _Optional[bool] = ..., sentence: _Optional[str] = ...) -> None: ...
+    independent_of_masked: bool
+    def __init__(self, can: _Optional[_Union[_base_pb2.CheckResult, str]] = ..., error: _Optional[str] = ..., at_present: _Optional[bool] = ..., sentence: _Optional[str] = ..., independent_of_masked: _Optional[bool] = ...) -> None: ...
 
 class Decision(_message.Message):
-    __slots__ = ("id", "time", "node", "tenant_id", "method", "entity", "permission", "subject", "arguments", "context", "masked", "can", "error", "evidence", "schema_version", "snap_token", "cached", "cost", "caller", "request_id", "trace_id", "sampling_rate", "depth")
+    __slots__ = ("id", "time", "node", "tenant_id", "method", "entity", "permission", "subject", "arguments", "context", "masked", "can", "error", "evidence", "schema_version", "snap_token", "cached", "cost", "caller", "request_id", "trace_id", "sampling_rate", "depth", "masked_fields")
     ID_FIELD_NUMBER: _ClassVar[int]
     TIME_FIELD_NUMBER: _ClassVar[int]
     NODE_FIELD_NUMBER: _ClassVar[int]
@@ -260,6 +262,7 @@ class Decision(_message.Message):
     TRACE_ID_FIELD_NUMBER: _ClassVar[int]
     SAMPLING_RATE_FIELD_NUMBER: _ClassVar[int]
     DEPTH_FIELD_NUMBER: _ClassVar[int]
+    MASKED_FIELDS_FIELD_NUMBER: _ClassVar[int]
     id: str
     time: _timestamp_pb2.Timestamp
     node: str
@@ -283,7 +286,8 @@ class Decision(_message.Message):
     trace_id: str
     sampling_rate: float
     depth: int
-    def __init__(self, id: _Optional[str] = ..., time: _Optional[_Union[datetime.datetime, _timestamp_pb2.Timestamp, _Mapping[str, object]]] = ..., node: _Optional[str] = ..., tenant_id: _Optional[str] = ..., method: _Optional[str] = ..., entity: _Optional[str] = ..., permission: _Optional[str] = ..., subject: _Optional[str] = ..., arguments: _Optional[_Iterable[str]] = ..., context: _Optional[_Union[_base_pb2.Context, _Mapping[str, object]]] = ..., masked: _Optional[bool] = ..., can: _Optional[_Union[_base_pb2.CheckResult, str]] = ..., error: _Optional[str] = ..., evidence: _Optional[_Iterable[str]] = ..., schema_version: _Optional[str] = ..., snap_token: _Optional[str] = ..., cached: _Optional[bool] = ..., cost: _Optional[_Union[Cost, _Mapping[str, object]]] = ..., caller: _Optional[_Union[Caller, _Mapping[str, object]]] = ..., request_id: _Optional[str] = ..., trace_id: _Optional[str] = ..., sampling_rate: _Optional[float] = ..., depth: _Optional[int] = ...) -> None: ...
+    masked_fields: _containers.RepeatedScalarFieldContainer[str]
+    def __init__(self, id: _Optional[str] = ..., time: _Optional[_Union[datetime.datetime, _timestamp_pb2.Timestamp, _Mapping[str, object]]] = ..., node: _Optional[str] = ..., tenant_id: _Optional[str] = ..., method: _Optional[str] = ..., entity: _Optional[str] = ..., permission: _Optional[str] = ..., subject: _Optional[str] = ..., arguments: _Optional[_Iterable[str]] = ..., context: _Optional[_Union[_base_pb2.Context, _Mapping[str, object]]] = ..., masked: _Optional[bool] = ..., can: _Optional[_Union[_base_pb2.CheckResult, str]] = ..., error: _Optional[str] = ..., evidence: _Optional[_Iterable[str]] = ..., schema_version: _Optional[str] = ..., snap_token: _Optional[str] = ..., cached: _Optional[bool] = ..., cost: _Optional[_Union[Cost, _Mapping[str, object]]] = ..., caller: _Optional[_Union[Caller, _Mapping[str, object]]] = ..., request_id: _Optional[str] = ..., trace_id: _Optional[str] = ..., sampling_rate: _Optional[float] = ..., depth: _Optional[int] = ..., masked_fields: _Optional[_Iterable[str]] = ...) -> None: ...
 
 class Caller(_message.Message):
     __slots__ = ("key_id", "address", "agent")

@@ -98,3 +98,21 @@ def test_a_path_that_cannot_be_written_is_said_at_the_start(tmp_path: Path) -> N
     for path in (tmp_path, tmp_path / "file" / "log"):
         with pytest.raises(Misconfigured, match=r"decisions\.path"):
             log_at(path)
+
+
+async def test_a_durable_write_syncs_each_new_file_and_its_folder(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    synced: list[int] = []
+    monkeypatch.setattr(os, "fsync", lambda file: synced.append(os.fstat(file).st_ino))
+    log = DecisionFile(tmp_path / "log", max_bytes=200, max_files=2, is_durable=True)
+    log.prepare()
+    for number in range(3):
+        await log.write([line(number)])
+    folder, first, second = ((tmp_path / name).stat().st_ino for name in ("", "log.1", "log"))
+    assert synced == [folder, first, first, folder, second]
+
+
+def test_a_durable_log_needs_a_regular_file() -> None:
+    with pytest.raises(Misconfigured, match="needs a regular file"):
+        DecisionFile(Path("/dev/stdout"), max_bytes=1, max_files=1, is_durable=True).prepare()

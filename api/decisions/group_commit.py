@@ -1,0 +1,100 @@
+"""Commits records of the decision log in groups, while their checks wait.
+
+One write is in progress at a time, and the records that arrive meanwhile form the next. A failed write is not retried:
+its checks fail with Unavailable, which clients retry, possibly at another node.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections import deque
+from collections.abc import Awaitable, Callable, Sequence
+from dataclasses import dataclass, field
+
+import structlog
+
+from ringward.model.errors import Unavailable
+from ringward.telemetry.export_queue import ExportQueueCounts, ExportQueueSettings, NotTaken
+
+log = structlog.get_logger(__name__)
+
+
+@dataclass(slots=True)
+class _CommitGroup:
+    records: list[str] = field(default_factory=list)
+    ended: asyncio.Event = field(default_factory=asyncio.Event)
+    is_committed: bool = False
+
+
+class GroupCommit:
+    """Commits records while ``run`` runs.
+
+    place: the sink, for logs. write: returns once records are on stable storage; raises NotTaken. settings: only
+    ``most_waiting``, ``most_per_batch`` and ``patience_s`` apply. The records of one call are never split, so they may
+    exceed the first two.
+    """
+
+    def __init__(
+        self, place: str, write: Callable[[Sequence[str]], Awaitable[object]], settings: ExportQueueSettings
+    ) -> None:
+        self._place = place
+        self._write = write
+        self._settings = settings
+        self._groups: deque[_CommitGroup] = deque()
+        self._has_groups = asyncio.Event()
+        self._has_room = asyncio.Event()
+        self._sent = self._lost = self._waiting = 0
+        self._is_failing = False
+
+    @property
+    def counts(self) -> ExportQueueCounts:
+        """The figures at this moment. The checks of lost records were not answered."""
+        return ExportQueueCounts(self._sent, self._lost, self._waiting)
+
+    async def commit(self, records: Sequence[str]) -> None:
+        """Return once the records are committed. Raises Unavailable; then, or if cancelled, they still may be."""
+        if not records:
+            return
+        while self._waiting >= self._settings.most_waiting:
+            self._has_room.clear()
+            await self._has_room.wait()
+        if not self._groups or len(self._groups[-1].records) >= self._settings.most_per_batch:
+            self._groups.append(_CommitGroup())
+            self._has_groups.set()
+        group = self._groups[-1]
+        group.records += records
+        self._waiting += len(records)
+        await group.ended.wait()
+        if not group.is_committed:
+            raise Unavailable("the decision log cannot be written, and decisions.durable requires a record; try again")
+
+    async def run(self) -> None:
+        """Write groups until cancelled. Must outlive the callers of ``commit``."""
+        while True:
+            while not self._groups:
+                self._has_groups.clear()
+                await self._has_groups.wait()
+            group = self._groups.popleft()
+            group.is_committed = await self._try_write(group.records)
+            if group.is_committed:
+                self._sent += len(group.records)
+            else:
+                self._lost += len(group.records)
+            self._waiting -= len(group.records)
+            group.ended.set()
+            self._has_room.set()
+
+    async def _try_write(self, records: Sequence[str]) -> bool:
+        try:
+            async with asyncio.timeout(self._settings.patience_s):
+                await self._write(records)
+        except Exception as error:  # a bug, too, fails this group only
+            if not self._is_failing:
+                reason = str(error) if isinstance(error, NotTaken) else repr(error)
+                log.warning("the decision log cannot be written; recorded checks fail", to=self._place, reason=reason)
+            self._is_failing = True
+            return False
+        if self._is_failing:
+            log.info("the decision log is written again", to=self._place, lost_in_all=self._lost)
+        self._is_failing = False
+        return True

@@ -1,0 +1,29 @@
+"""Handles SIGHUP for ``ringward serve``, which it never ends. Imports little, so that this holds from the start."""
+
+from __future__ import annotations
+
+import signal
+import sys
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
+
+
+def ignore_hangup() -> None:
+    """Ignore SIGHUP from now on. Call it on the main thread."""
+    if sys.platform != "win32":
+        signal.signal(signal.SIGHUP, signal.SIG_IGN)
+
+
+@contextmanager
+def on_hangup(handler: Callable[[], object]) -> Iterator[None]:
+    """Call a signal handler for each SIGHUP in the context, and ignore the signal afterwards.
+
+    The event loop's ``add_signal_handler`` is not used: its removal restores the default, which ends the process.
+    """
+    if sys.platform != "win32":
+        signal.signal(signal.SIGHUP, lambda _number, _frame: handler())
+        signal.siginterrupt(signal.SIGHUP, False)
+    try:
+        yield
+    finally:
+        ignore_hangup()
