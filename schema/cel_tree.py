@@ -77,7 +77,7 @@ def tree_of(checked_expr: bytes) -> Node:
 
 
 def nodes_of(tree: Node) -> Iterator[Node]:
-    """Every node of a tree, in no particular order."""
+    """Every node of a tree, each before its operands."""
     open_nodes = [tree]
     while open_nodes:
         node = open_nodes.pop()
@@ -103,6 +103,32 @@ def context_keys(tree: Node) -> frozenset[str] | None:
             case FunctionCall("_[_]", (Select(Ident("context"), "data"), Constant(str(key)))):
                 keys.append(key)
     return frozenset(keys) if len(keys) == uses else None
+
+
+def context_paths(tree: Node) -> set[tuple[str, ...]]:
+    """The key paths of the values in ``context.data`` that an expression can read; the empty path for all of it."""
+    paths = set()
+    inner: set[int] = set()  # operands of a longer path
+    for outer in nodes_of(tree):
+        if id(outer) in inner:
+            continue
+        keys: list[str] = []
+        node = outer
+        while selection := _selection(node):
+            node, key = selection
+            keys.insert(0, key)
+            inner.add(id(node))
+        if node in (Ident("context"), Ident(".context")):
+            paths.add(tuple(keys[1:]))
+    return paths
+
+
+def _selection(node: Node) -> tuple[Node, str] | None:
+    """The operand and key of ``operand.key`` or ``operand["key"]``."""
+    match node:
+        case Select(operand, key) | FunctionCall("_[_]", (operand, Constant(str(key)))):
+            return operand, key
+    return None
 
 
 def _node(encoded: bytes) -> Node:

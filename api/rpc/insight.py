@@ -21,9 +21,10 @@ from ringward.api.services import answered_again, takes
 from ringward.api.streams import Responses
 from ringward.cluster.invoker.explainer import Explainer
 from ringward.cluster.invoker.invoker import Invoker
-from ringward.cluster.invoker.replayer import RecordedCheck, ReplayedCheck, Replayer
+from ringward.cluster.invoker.replayer import MaskedContextNeeded, RecordedCheck, ReplayedCheck, Replayer
 from ringward.engine.explain.text import effect_lines, text_of
 from ringward.model.check import Question, Verdict
+from ringward.model.context_mask import EVERYTHING
 from ringward.model.errors import AuthzError, InvalidRequest
 from ringward.model.explanation import Evidence, ExplainRequest, Explanation, FactChange, Paths, Proposal, Step
 from ringward.model.tuples import EntityRef, RelationTuple, SubjectRef
@@ -57,6 +58,8 @@ def _replay_request(request: pb.ReplayRequest) -> _ReplayBatch:
 
 
 def _recorded(decision: pb.Decision) -> RecordedCheck | InvalidRequest:
+    if decision.masked and not decision.masked_fields and not decision.context.ByteSize():
+        return InvalidRequest("the context was not recorded: it was too large, or masked as a whole")
     try:
         question = Question(
             EntityRef.parse(decision.entity),
@@ -71,6 +74,7 @@ def _recorded(decision: pb.Decision) -> RecordedCheck | InvalidRequest:
             schema_version=decision.schema_version,
             context=context_from_proto(decision.context),
             recorded=VERDICTS.get(decision.can),
+            masks=tuple(decision.masked_fields or [EVERYTHING]) if decision.masked else (),
         )
     except InvalidRequest as error:
         return error
@@ -112,9 +116,16 @@ class InsightService:
 
 
 def _answered(answer: ReplayedCheck) -> pb.ReplayedDecision:
+    message = pb.ReplayedDecision(
+        at_present=answer.is_at_present,
+        sentence=answer.sentence,
+        independent_of_masked=not isinstance(answer.outcome, MaskedContextNeeded),
+    )
     if isinstance(answer.outcome, AuthzError):
-        return pb.ReplayedDecision(error=str(answer.outcome), at_present=answer.is_at_present)
-    return pb.ReplayedDecision(can=RESULTS[answer.outcome], at_present=answer.is_at_present, sentence=answer.sentence)
+        message.error = str(answer.outcome)
+    else:
+        message.can = RESULTS[answer.outcome]
+    return message
 
 
 def _explanation_to_proto(explanation: Explanation) -> pb.ExplainResponse:

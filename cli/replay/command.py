@@ -32,7 +32,7 @@ Examples:
   ringward replay decisions.jsonl --against staging.example.com:3478
   zcat old.gz | ringward replay - --schema new.perm --output json
 
-Exit code: 0 nobody gains or loses access, 1 somebody does, 2 it failed or lines were damaged."""
+Exit code: 0 nobody gains or loses access, 1 somebody does, 2 it failed, or records could not be read or judged."""
 
 
 @click.command(cls=ClientCommand, takes_tenant=False, epilog=_EPILOG, short_help="Tell whose access a schema changes.")
@@ -83,6 +83,8 @@ def replay(
     if summary.damaged_count:
         place, reason = summary.damaged[0]
         give_up(f"not all could be read; {place}: {reason}", code=FAILED)
+    if not summary.is_complete:
+        raise click.exceptions.Exit(FAILED)
 
 
 def _replay(

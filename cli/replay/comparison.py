@@ -1,8 +1,8 @@
 """Asks recorded checks again, and finds those that are answered otherwise.
 
 What a check is compared with depends on whether it can be repeated. If its moment can still be read, that is its
-recorded answer. If not, or if parts of its context were masked, both schemas are asked over the same data: the new one,
-and the one of then. Otherwise a write since then would pass for an effect of the schema.
+recorded answer. If not, both schemas are asked over the same data: the new one, and the one of then. Otherwise a write
+since then would pass for an effect of the schema. A check for which one side is unknown is reported as not judged.
 """
 
 from __future__ import annotations
@@ -20,7 +20,6 @@ from ringward.cli.replay.record_reader import LoggedCheck
 from ringward.proto.base.v1.base_pb2 import (
     CHECK_RESULT_ALLOWED,
     CHECK_RESULT_DENIED,
-    CHECK_RESULT_UNSPECIFIED,
     CheckResult,
 )
 from ringward.proto.ringward.v1 import insight_pb2 as pb
@@ -51,11 +50,19 @@ class Flip(NamedTuple):
     is_at_present: bool
 
 
+class UnjudgedCheck(NamedTuple):
+    """A check whose answer may or may not change. question: as ``user:ann view document:plan``."""
+
+    tenant: str
+    question: str
+    reason: str
+
+
 @dataclass(slots=True)
 class ReplayCounts:
     """How checks were replayed. at_present: over the newest data, as their moment could not be read.
 
-    masked: without a part of their context. unjudged: neither schema has an answer, mostly for lack of such a part.
+    masked: without a part of their context. unjudged: an answer is unknown, mostly for lack of such a part.
     by_record: compared with their recorded answer although they can't be repeated, as the schema of then has none.
     """
 
@@ -81,6 +88,7 @@ class ReplayedBatch:
     checks: Sequence[LoggedCheck]
     counts: ReplayCounts = field(default_factory=ReplayCounts)
     flips: list[Flip] = field(default_factory=list)
+    unjudged: list[UnjudgedCheck] = field(default_factory=list)
 
 
 class ReplayComparison:
@@ -125,7 +133,6 @@ class ReplayComparison:
         """Replay checks of one tenant. Raises CallFailed."""
         decisions = [check.decision for check in checks]
         answers = self._answers_now(decisions)
-        before = [decision.can for decision in decisions]
         batch = ReplayedBatch(checks)
         batch.counts.checks = len(checks)
         batch.counts.at_present = sum(answer.at_present for answer in answers)
@@ -133,19 +140,23 @@ class ReplayComparison:
         unrepeatable = [
             place
             for place, (decision, answer) in enumerate(zip(decisions, answers, strict=True))
-            if answer.at_present or decision.masked or not decision.can
+            if answer.at_present or not decision.can
         ]
-        for place, then in zip(unrepeatable, self._answers_then([decisions[p] for p in unrepeatable]), strict=True):
-            if then.can:
-                before[place] = then.can
-            elif before[place] and _fail_alike(then, answers[place]):
-                before[place] = CHECK_RESULT_UNSPECIFIED
-                batch.counts.unjudged += 1
-            elif before[place]:
+        former = dict(zip(unrepeatable, self._answers_then([decisions[p] for p in unrepeatable]), strict=True))
+        for place, (check, answer) in enumerate(zip(checks, answers, strict=True)):
+            decision, then = check.decision, former.get(place)
+            if reason := _why_unjudged(decision, then, answer):
+                question = f"{decision.subject} {decision.permission or '*'} {decision.entity}"
+                batch.unjudged.append(UnjudgedCheck(decision.tenant_id, question, reason))
+                continue
+            before = decision.can
+            if then is not None and then.can:
+                before = then.can
+            elif then is not None and before:
                 batch.counts.by_record += 1
-        for check, was, answer in zip(checks, before, answers, strict=True):
-            if change := change_between(was, answer.can):
-                batch.flips.append(Flip(change, check, was, answer.can, answer.error, answer.at_present))
+            if change := change_between(before, answer.can):
+                batch.flips.append(Flip(change, check, before, answer.can, answer.error, answer.at_present))
+        batch.counts.unjudged = len(batch.unjudged)
         self._add_reasons(batch.flips)
         return batch
 
@@ -200,6 +211,18 @@ def change_between(before: CheckResult, after: CheckResult) -> AccessChange | No
     if after == CHECK_RESULT_DENIED:
         return AccessChange.LOST if before == CHECK_RESULT_ALLOWED else None
     return AccessChange.FAILS
+
+
+def _why_unjudged(decision: pb.Decision, then: pb.ReplayedDecision | None, now: pb.ReplayedDecision) -> str:
+    """Why two answers cannot be compared; empty if they can. then: None if the recorded answer stands for it."""
+    if not decision.permission:
+        return "the call failed before its permissions were known"
+    for answer in (now, then):
+        if decision.masked and answer is not None and not answer.independent_of_masked:
+            return answer.error or "the node is too old to tell whether the masked context matters"
+    if then is not None and decision.can and _fail_alike(then, now):
+        return now.error
+    return ""
 
 
 def _fail_alike(first: pb.ReplayedDecision, second: pb.ReplayedDecision) -> bool:

@@ -23,7 +23,7 @@ _MOST_NAMED = 20  # damaged lines
 _TENANT = re.compile(r"[a-zA-Z0-9_\-@.:+]{1,128}")
 _TEXTS = ("id", "tenant_id", "entity", "permission", "subject", "error", "schema_version", "snap_token")
 _NEEDED = ("entity", "permission", "subject")
-_OTHERS = ("time", "arguments", "context", "masked", "can", "evidence", "sampling_rate", "depth")
+_OTHERS = ("time", "arguments", "context", "masked", "masked_fields", "can", "evidence", "sampling_rate", "depth")
 _FIELDS = {
     name: field
     for field in (*_TEXTS, *_OTHERS)
@@ -167,7 +167,9 @@ def _record(value: Any, default_tenant: str) -> LoggedCheck:
     if not isinstance(value, dict):
         raise InvalidRequest("is no record, but another JSON value")
     given = {_FIELDS[name]: item for name, item in value.items() if name in _FIELDS and item is not None}
-    if missing := [name for name in _NEEDED if not given.get(name)]:
+    missing = [name for name in _NEEDED if not given.get(name)]
+    is_failed_listing = missing == ["permission"] and value.get("method") == "SubjectPermission"
+    if missing and not is_failed_listing:
         raise InvalidRequest(f"is no record: it has no {missing[0]!r}")
     try:
         return LoggedCheck(_decision(given, default_tenant), str(given.get("time", "")))
@@ -182,6 +184,7 @@ def _decision(given: Mapping[str, Any], default_tenant: str) -> pb.Decision:
         arguments=_texts(given.get("arguments", ())),
         evidence=_texts(given.get("evidence", ())),
         masked=given.get("masked", False),
+        masked_fields=_texts(given.get("masked_fields", ())),
         can=_result(given["can"]) if "can" in given else None,
         sampling_rate=float(given.get("sampling_rate", 1)),
         depth=int(given.get("depth", 0)),

@@ -53,7 +53,7 @@ def html_text(summary: ReplaySummary) -> Iterator[str]:
     asked = f"under {summary.schema}" if summary.schema else "under its latest schema"
     yield _HEAD
     yield "<h1>Whose access changes</h1>\n"
-    yield f'<p class="result {"lost" if summary.groups else "same"}">{_escaped(result_text(summary))}</p>\n'
+    yield f'<p class="result {"same" if summary.is_unchanged else "lost"}">{_escaped(result_text(summary))}</p>\n'
     yield f"<p>Answered by {_escaped(summary.node)} {_escaped(asked)}.</p>\n"
     yield f'<div class="notes">{_escaped(chr(10).join(notes_of(summary)))}</div>\n'
     groups = summary.in_order()

@@ -51,7 +51,7 @@ def result_lines(summary: ReplaySummary) -> Iterator[StyledLine]:
     """The end of the report: the notes and the result."""
     for note in notes_of(summary):
         yield StyledLine(one_line(note))
-    yield StyledLine(result_text(summary), "bold red" if summary.groups else "bold green")
+    yield StyledLine(result_text(summary), "bold green" if summary.is_unchanged else "bold red")
 
 
 def _rows(summary: ReplaySummary, group: FlipGroup) -> Iterator[str]:
@@ -66,12 +66,16 @@ def _rows(summary: ReplaySummary, group: FlipGroup) -> Iterator[str]:
 def result_text(summary: ReplaySummary) -> str:
     """How many checks change, and how."""
     checks = f"{_counted(summary.counts.checks, 'check')} asked again"
-    if not summary.groups:
+    if summary.is_unchanged:
         return f"{checks}: nobody gains or loses access"
     found = [
         f"{count} {change_text(change, count)}" for change in AccessChange if (count := summary.checks_that(change))
     ]
-    return f"{checks}: {', '.join(found)}"
+    if summary.counts.unjudged:
+        found.append(f"{summary.counts.unjudged} could not be judged")
+    if unread := summary.damaged_count + len(summary.cut):
+        found.append(f"{_counted(unread, 'line')} could not be read")
+    return f"{checks}: {', '.join(found)}{'' if summary.groups else '; access may change'}"
 
 
 def change_text(change: AccessChange, count: int) -> str:
@@ -91,18 +95,18 @@ def notes_of(summary: ReplaySummary) -> Iterator[str]:
             f"{_counted(counts.at_present, 'check')} asked over the data of now, as the recorded moment can't be read; "
             f"compared with {then} now."
         )
-    if counts.masked:
-        yield (
-            f"{_counted(counts.masked, 'check')} asked without masked parts of the context; "
-            f"compared with {then} without them."
-        )
-    if counts.unjudged:
-        yield f"{counts.unjudged} of them not judged, as there is no answer to compare."
     if counts.by_record:
         yield (
             f"{counts.by_record} of them compared with the recorded answer alone: "
             "what changes may be due to data that were written since."
         )
+    if counts.masked:
+        yield f"{_counted(counts.masked, 'check')} asked without masked parts of the context."
+    if counts.unjudged:
+        yield f"{_counted(counts.unjudged, 'check')} not judged, such as:"
+        for check in summary.unjudged:
+            tenant = f"{check.tenant}: " if len(summary.tenants) > 1 else ""
+            yield f"  {tenant}{check.question}: {check.reason}"
     yield from _sampling_notes(summary)
     yield from (f"{place} ends within a record, which was left out." for place in summary.cut)
     if summary.damaged_count:

@@ -137,12 +137,14 @@ def _summary_value(summary: ReplaySummary) -> Mapping[str, Any]:
     return {
         "schema": summary.schema,
         "node": summary.node,
+        "complete": summary.is_complete,
         "checks": counts.checks,
         **{str(change): summary.checks_that(change) for change in AccessChange},
         "at_recorded_moment": counts.checks - counts.at_present,
         "at_present": counts.at_present,
         "masked": counts.masked,
         "not_judged": counts.unjudged,
+        "first_not_judged": [check._asdict() for check in summary.unjudged],
         "compared_with_record": counts.by_record,
         "notes": list(notes_of(summary)),
         "recorded": [

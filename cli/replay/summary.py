@@ -6,7 +6,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass, field
 from typing import NamedTuple
 
-from ringward.cli.replay.comparison import AccessChange, Flip, ReplayCounts, ReplayedBatch
+from ringward.cli.replay.comparison import AccessChange, Flip, ReplayCounts, ReplayedBatch, UnjudgedCheck
 from ringward.cli.replay.record_reader import DamagedLine, LoggedCheck
 from ringward.proto.base.v1.base_pb2 import CHECK_RESULT_ALLOWED, CHECK_RESULT_DENIED, CheckResult
 
@@ -80,7 +80,8 @@ class SampledAnswers:
 class ReplaySummary:
     """What a replay found. schema, node: what was asked. original: the node that it is compared with, if another.
 
-    listed: questions in all groups. tenants: two at most. cut, damaged: see ``RecordReader``.
+    listed: questions in all groups. tenants: two at most. cut, damaged: see ``RecordReader``. unjudged: the first
+    distinct ones.
     """
 
     schema: str
@@ -94,10 +95,24 @@ class ReplaySummary:
     cut: Sequence[str] = ()
     damaged: Sequence[DamagedLine] = ()
     damaged_count: int = 0
+    unjudged: list[UnjudgedCheck] = field(default_factory=list)
+
+    @property
+    def is_complete(self) -> bool:
+        """True if every record was read and judged."""
+        return not (self.counts.unjudged or self.damaged_count or self.cut)
+
+    @property
+    def is_unchanged(self) -> bool:
+        """True if it is known that no recorded check changes."""
+        return self.is_complete and not self.groups
 
     def add(self, batch: ReplayedBatch) -> Sequence[Flip]:
         """Add the outcome of some checks; return the flips, with the reasons that are known by now."""
         self.counts.add(batch.counts)
+        for unjudged in batch.unjudged:
+            if len(self.unjudged) < _FIRST and unjudged not in self.unjudged:
+                self.unjudged.append(unjudged)
         if len(self.tenants) < 2:
             self.tenants.update(check.decision.tenant_id for check in batch.checks[:1])  # all are of one
         for check in batch.checks:

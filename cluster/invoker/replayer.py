@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Collection, Sequence
 from contextlib import suppress
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from hashlib import sha256
 from typing import NamedTuple
 
@@ -18,20 +18,26 @@ from ringward.engine.explain.explain import sentence_of
 from ringward.engine.plan import Plan
 from ringward.engine.thread_jobs import ThreadJobs
 from ringward.model.check import CheckRequest, Context, Question, Verdict
-from ringward.model.errors import AuthzError, InvalidRequest, LimitExceeded, NotFound, SnapshotExpired
+from ringward.model.errors import AuthzError, InvalidRequest, LimitExceeded, NotFound, RuleFailed, SnapshotExpired
 from ringward.model.snapshot import is_of_store
 from ringward.schema.compiler import compile_schema
+from ringward.schema.masked_rules import with_masked_rules
 
 _MOST_CANDIDATES = 8  # plans of schemas that are not stored
+_MOST_MASKED_PLANS = 32
 _CHECKS_AT_ONCE = 32
 
 _Plans = dict[str, tuple[str, Plan] | NotFound]
 """By recorded version: the name and plan of the schema to answer under."""
 
 
+class MaskedContextNeeded(InvalidRequest):
+    """A recorded check is undecided, and its masked context data might have decided it."""
+
+
 @dataclass(frozen=True, slots=True)
 class RecordedCheck:
-    """A check as it was asked. recorded: how it was answered; None for an error."""
+    """A check as it was asked. recorded: how it was answered; None for an error. masks: of its context data."""
 
     question: Question
     depth: int
@@ -39,6 +45,7 @@ class RecordedCheck:
     schema_version: str
     context: Context
     recorded: Verdict | None
+    masks: tuple[str, ...] = ()
 
 
 class ReplayedCheck(NamedTuple):
@@ -61,6 +68,7 @@ class Replayer:
         self._mark = mark
         self._candidates: LRUCache[str, Plan] = LRUCache(_MOST_CANDIDATES)
         self._compiling: ThreadJobs[str, Plan] = ThreadJobs()
+        self._masked_plans: LRUCache[tuple[Plan, tuple[str, ...]], Plan] = LRUCache(_MOST_MASKED_PLANS)
 
     def __repr__(self) -> str:
         return f"<Replayer with {len(self._candidates)} schemas>"
@@ -105,16 +113,33 @@ class Replayer:
         self, tenant: str, one: RecordedCheck, at: ResolvedRequest, *, explains: bool
     ) -> ReplayedCheck:
         request = CheckRequest(tenant, (one.question,), one.depth, context=one.context)
+        plan = self._masked_plan(at.plan, one.masks)
+        if has_masked_rules := plan is not at.plan:
+            at = replace(at, schema_version=f"{at.schema_version} without {one.masks}", plan=plan)  # own cache keys
         memory = self._invoker.memory(at, request)
         try:
             (answer,) = await check(memory, at.plan, at.snapshot, request, memory=memory)
         except LimitExceeded as error:
             return ReplayedCheck(error, is_at_present=False)
+        if has_masked_rules and isinstance(answer.outcome, AuthzError):
+            # Only the first failure is reported, so any failure of a defined member may hide that of a masked rule.
+            member = (one.question.entity.type, one.question.permission)
+            if member in plan.schema.reach or isinstance(answer.outcome, RuleFailed):
+                return ReplayedCheck(MaskedContextNeeded(str(answer.outcome)), is_at_present=False)
         sentence = ""
         if explains and isinstance(answer.outcome, Verdict) and answer.outcome is not one.recorded:
             with suppress(LimitExceeded):
                 sentence = await sentence_of(memory, at.plan, at.snapshot, request)
         return ReplayedCheck(answer.outcome, is_at_present=False, sentence=sentence)
+
+    def _masked_plan(self, plan: Plan, masks: tuple[str, ...]) -> Plan:
+        """The plan in which rules fail that read masked data; the same plan if there are none."""
+        if not masks:
+            return plan
+        if (plan, masks) not in self._masked_plans:
+            schema = with_masked_rules(plan.schema, masks)
+            self._masked_plans[plan, masks] = plan if schema is plan.schema else Plan(schema)
+        return self._masked_plans[plan, masks]
 
     async def _plans(self, tenant: str, versions: Collection[str]) -> _Plans:
         """The plans of stored versions, or why there is none; the empty version is the latest."""

@@ -21,7 +21,7 @@ class InsightNode:
     """Answers as ``replies`` says, by schema text and question; any other check is denied.
 
     present: whether recorded moments are gone. most: checks in one call, above which it takes too long.
-    is_closed: whether it lets nobody ask.
+    is_closed: whether it lets nobody ask. independent: the schemas whose answers need no masked context.
     """
 
     address: str = ""
@@ -29,6 +29,7 @@ class InsightNode:
     present: bool = False
     most: int = 1000
     is_closed: bool = False
+    independent: tuple[str, ...] = ()
     requests: list[pb.ReplayRequest] = field(default_factory=list)
 
     def replay(self, request: pb.ReplayRequest, context: grpc.ServicerContext) -> pb.ReplayResponse:
@@ -37,7 +38,10 @@ class InsightNode:
         self.requests.append(request)
         if len(request.decisions) > self.most:
             context.abort(grpc.StatusCode.DEADLINE_EXCEEDED, "too slow")
-        return pb.ReplayResponse(decisions=[self._reply(request, decision) for decision in request.decisions])
+        replies = [self._reply(request, decision) for decision in request.decisions]
+        for reply in replies:
+            reply.independent_of_masked = request.schema in self.independent
+        return pb.ReplayResponse(decisions=replies)
 
     def _reply(self, request: pb.ReplayRequest, decision: pb.Decision) -> pb.ReplayedDecision:
         question = f"{decision.entity}#{decision.permission}@{decision.subject}"

@@ -100,7 +100,9 @@ def test_what_a_reader_must_know_is_said(replay: Run, insight_node: InsightNode,
     file = write(tmp_path / "a.jsonl", "user:ann", "user:ann", masked=True, sampling_rate=0.01)
     with Path(file).open("a") as out:
         out.write('{"entity": "docu')
-    output = replay(file).output
+    insight_node.independent = (SCHEMA, "")
+    output = replay(file, code=2).output
+    assert "2 checks asked again: 1 line could not be read; access may change" in output
     assert "2 checks asked over the data of now" in output
     assert "2 checks asked without masked parts of the context" in output
     assert "The log has 2 of about 200 allowed checks" in output
@@ -114,6 +116,7 @@ def test_damaged_lines_are_an_error_if_nothing_flips(replay: Run, insight_node: 
         out.write("half a record\n")
     result = replay(file, code=2)
     assert f"{file}:2: is no JSON" in result.output
+    assert "nobody gains" not in result.output
     assert f"not all could be read; {file}:2" in result.stderr
 
 
@@ -179,3 +182,9 @@ def test_a_node_that_is_not_there_is_named_at_once(run: Run, tmp_path: Path) -> 
     result = run("replay", file, "--address", "127.0.0.1:1")
     assert result.exit_code == 2
     assert "127.0.0.1:1 cannot be reached" in result.stderr
+
+
+def test_a_failed_subject_permission_call_is_read_but_not_judged(replay: Run, tmp_path: Path) -> None:
+    file = write(tmp_path / "a.jsonl", "user:ann", can="unspecified", permission="", method="SubjectPermission")
+    report = json.loads(replay(file, "--output", "json", code=2).stdout)
+    assert (report["complete"], report["not_judged"], report["damaged_lines"]) == (False, 1, 0)

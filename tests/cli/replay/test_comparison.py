@@ -64,9 +64,13 @@ def test_over_the_data_of_now_both_schemas_are_asked(insight_node: InsightNode) 
     assert (batch.counts.at_present, batch.counts.by_record) == (1, 0)
 
 
-def test_without_a_part_of_its_context_a_check_is_compared_with_itself(insight_node: InsightNode) -> None:
-    assert compared(insight_node, logged(ALLOWED, masked=True)).flips == []
-    assert [flip.change for flip in compared(insight_node, logged(ALLOWED)).flips] == [AccessChange.LOST]
+def test_a_masked_check_is_judged_only_if_the_node_confirms_independence(insight_node: InsightNode) -> None:
+    batch = compared(insight_node, logged(ALLOWED, masked=True), logged(DENIED, masked=True))
+    assert (batch.flips, batch.counts.unjudged) == ([], 2)
+    insight_node.independent = (NEW,)
+    assert [flip.change for flip in compared(insight_node, logged(ALLOWED, masked=True)).flips] == [AccessChange.LOST]
+    insight_node.present = True  # now the old schema must answer, too
+    assert compared(insight_node, logged(ALLOWED, masked=True)).counts.unjudged == 1
 
 
 def test_a_check_that_needs_the_masked_part_is_not_judged(insight_node: InsightNode) -> None:
@@ -77,6 +81,7 @@ def test_a_check_that_needs_the_masked_part_is_not_judged(insight_node: InsightN
     batch = compared(insight_node, logged(ALLOWED, masked=True))
     assert (batch.flips, batch.counts.unjudged, batch.counts.by_record) == ([], 1, 0)
     insight_node.replies[NEW, QUESTION] = "there is no such permission"
+    insight_node.independent = (NEW,)
     batch = compared(insight_node, logged(ALLOWED, masked=True))
     assert [flip.change for flip in batch.flips] == [AccessChange.FAILS]
 
