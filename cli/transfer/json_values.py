@@ -14,6 +14,7 @@ _CHUNK = 1 << 16
 _MAX_VALUE = 1 << 26  # characters
 _MAX_TOKEN = 16  # an error this close to the end of the buffer may be a literal or an escape that continues
 _SEPARATORS = re.compile(r"[\s,]*")
+_LINE_BREAK = re.compile(r"[\r\n]\s*")
 _SPANS_LINES = re.compile(r"\s*(\[|[^\n]*[{\[][ \t\r]*\n|[^\n]*[^}\s],\r?\n[ \t]+\")")
 
 
@@ -51,7 +52,7 @@ class _Scanner:
                 in_list = not in_list
                 self._start += 1
             else:
-                yield self._line, self._take(self._value_end())
+                yield self._line, _LINE_BREAK.sub(" ", self._take(self._value_end()))
         if in_list:
             raise UnusableFile(f"{self._place}:{self._line}: the JSON list has no closing ']'; is the file whole?")
 
