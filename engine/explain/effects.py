@@ -6,6 +6,7 @@ not enumerated: for them the result is an upper bound, taken from the direction 
 
 from __future__ import annotations
 
+import asyncio
 from collections.abc import Iterator, Sequence
 
 from ringward.engine.decisions import FAILED, Outcome
@@ -29,9 +30,18 @@ async def ranked_proposals(
     """
     if not shows_all:
         candidates = [one for one in candidates if not breadth_of(one, evaluation.subject)] or candidates
-    proposals = [await _proposal(evaluation, changes, list_ids) for changes in candidates]
-    proposals.sort(key=lambda proposal: _rank(evaluation, proposal))
-    return proposals[: _MAX_PROPOSALS if shows_all else _FEW_PROPOSALS]
+    most = _MAX_PROPOSALS if shows_all else _FEW_PROPOSALS
+    tiers: dict[tuple[int, bool], dict[Changes, Sequence[Influence]]] = {}
+    for changes in candidates:
+        await asyncio.sleep(0)  # a candidate can take milliseconds, and the embedded store does not yield
+        found, is_complete = await influences_of(changes, evaluation, list_ids)
+        tiers.setdefault((breadth_of(changes, evaluation.subject), not is_complete), {})[changes] = found
+    proposals: list[Proposal] = []
+    for (_, is_cut), tier in sorted(tiers.items()):
+        if len(proposals) < most:  # later tiers are not shown, so they need no checks
+            checked = [await _proposal(evaluation, *one, is_complete=not is_cut) for one in tier.items()]
+            proposals += sorted(checked, key=lambda proposal: _rank(evaluation, proposal))
+    return proposals[:most]
 
 
 def _rank(evaluation: Evaluation, proposal: Proposal) -> tuple[int, ...]:
@@ -41,12 +51,12 @@ def _rank(evaluation: Evaluation, proposal: Proposal) -> tuple[int, ...]:
     lost = [(one.entity.type, one.name) for one in effects if not one.grants]
     # Counts that were cut off say little, so those proposals are compared by the kinds of permission.
     gains, losses = (len(kinds if proposal.is_complete else set(kinds)) for kinds in (gained, lost))
-    breadth = breadth_of(proposal.changes, evaluation.subject)
-    return breadth, not proposal.is_complete, gains, privileged_names_in(proposal.changes), losses
+    return gains, privileged_names_in(proposal.changes), losses
 
 
-async def _proposal(evaluation: Evaluation, changes: Changes, list_ids: ListIds) -> Proposal:
-    found, is_complete = await influences_of(changes, evaluation, list_ids)
+async def _proposal(
+    evaluation: Evaluation, changes: Changes, found: Sequence[Influence], *, is_complete: bool
+) -> Proposal:
     reverse = reverse_schema(evaluation.plan.schema)
     changed = set(map(place_of, changes))
     influences = [one for one in found if one.place not in changed]
@@ -63,6 +73,7 @@ async def _proposal(evaluation: Evaluation, changes: Changes, list_ids: ListIds)
 
 
 async def _outcomes(evaluation: Evaluation, places: Sequence[Place]) -> dict[Place, Outcome]:
+    await asyncio.sleep(0)
     try:
         return dict(zip(places, await evaluation.outcomes(places) if places else (), strict=True))
     except LimitExceeded:  # the explanation stands, and these effects are reported as uncertain
