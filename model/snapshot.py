@@ -64,7 +64,7 @@ def decode_snap_token(token: str) -> Snapshot:
     """
     try:
         raw = base64.b64decode(token, validate=True)
-        if len(raw) == 8 and not _FOUR_PARTS.issuperset(raw):
+        if _is_short(raw):
             return Snapshot.at_commit(int.from_bytes(raw, "little"))
         return _parse_parts(raw.decode("ascii"))
     except (binascii.Error, ValueError) as error:
@@ -75,17 +75,30 @@ def is_of_store(token: str, mark: int, *, accepts_short: bool = False) -> bool:
     """False if another store than the one with this mark gave a token. Raises as ``decode_snap_token``.
 
     accepts_short: the contract's legacy form counts as ours, though no release ever gave it.
+    """
+    if is_of_permify(token):
+        return accepts_short and _is_short(base64.b64decode(token))
+    last = int(base64.b64decode(token).rpartition(b":")[2].rpartition(b",")[2] or 0)
+    return last < _MARKS_FROM or last - _MARKS_FROM == mark
 
-    A token without a mark may be of the first release, whose own transaction is always the last below xmax. In tokens
-    of Permify it never is, as that transaction was in progress when they were made.
+
+def is_of_permify(token: str) -> bool:
+    """True for a token that no release of Ringward issues. Raises as ``decode_snap_token``.
+
+    Ours have a mark, except those of the first release, whose own transaction is the last below xmax and has committed.
+    Permify lists its own transaction as in progress: ``2901:2901:2902:2901``.
     """
     decode_snap_token(token)
     raw = base64.b64decode(token)
-    if len(raw) == 8 and not _FOUR_PARTS.issuperset(raw):
-        return accepts_short
-    own, _, xmax, ids = raw.decode("ascii").split(":")
-    last = int(ids.rpartition(",")[2] or 0)
-    return last - _MARKS_FROM == mark if last >= _MARKS_FROM else int(own) == int(xmax) - 1
+    if _is_short(raw):
+        return True
+    own, _, xmax, *ids = (int(part) for part in raw.replace(b",", b":").split(b":") if part)
+    is_marked = bool(ids) and ids[-1] >= _MARKS_FROM
+    return not is_marked and (own != xmax - 1 or own in ids)
+
+
+def _is_short(raw: bytes) -> bool:
+    return len(raw) == 8 and not _FOUR_PARTS.issuperset(raw)
 
 
 def _parse_parts(text: str) -> Snapshot:

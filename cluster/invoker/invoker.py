@@ -34,7 +34,7 @@ from ringward.model.current_call import (
 from ringward.model.errors import ErrorCode, InvalidRequest, NotFound, SnapshotExpired
 from ringward.model.expand import ExpandRequest, Expansion
 from ringward.model.lookup import EntitiesRequest, SubjectsRequest
-from ringward.model.snapshot import Snapshot, encode_snap_token, is_of_store
+from ringward.model.snapshot import Snapshot, encode_snap_token, is_of_permify, is_of_store
 
 T = TypeVar("T")
 R = TypeVar("R", CheckRequest, PermissionsRequest, ExpandRequest, EntitiesRequest, SubjectsRequest)
@@ -227,7 +227,10 @@ class Invoker:
         return Lookup(encode_snap_token(resolved.snapshot, self._mark), resolved.schema_version, ids)
 
     async def snapshot(self, tenant: str, snap_token: str) -> Snapshot:
-        """See ``SnapshotResolver.snapshot``. Raises InvalidRequest for a token of another store."""
+        """See ``SnapshotResolver.snapshot``; head for a token of Permify. Raises InvalidRequest for another store's."""
+        if snap_token and is_of_permify(snap_token):
+            note_token_replaced()
+            snap_token = ""
         self._ensure_ours(snap_token)
         return await self._resolver.snapshot(tenant, snap_token)
 

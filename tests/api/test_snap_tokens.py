@@ -18,6 +18,7 @@ from ringward.proto.base.v1 import service_pb2 as pb
 from tests.api.conftest import SCHEMA
 from tests.support.client import TENANT, Client, check_request, explanation
 from tests.support.eventually import eventually
+from tests.support.permify import permify_token
 
 ANN = "doc:a#view@user:ann"
 MARK = 123
@@ -79,6 +80,17 @@ async def test_a_token_of_another_store_gives_the_newest_state(client: Client) -
     await client.write("doc:a#blocked@user:ann")
     for token in (encode_snap_token(granted, MARK), coded(f"{granted.xmax}:{granted.xmax}:{granted.xmax}:")):
         assert await replaced(client, token) == (False, True)
+
+
+async def test_a_token_of_permify_gives_the_newest_state(client: Client) -> None:
+    granted = decode_snap_token(await client.write("doc:a#owner@user:ann")).xmax - 1
+    await client.write("doc:a#blocked@user:ann")
+    for token in (permify_token(granted), permify_token(granted + 10**6), coded("2901:2890:2902:2890,2901")):
+        assert await replaced(client, token) == (False, True)
+        metadata = pb.RelationshipReadRequestMetadata(snap_token=token)
+        read = pb.RelationshipReadRequest(tenant_id=TENANT, metadata=metadata, filter=base.TupleFilter())
+        found = await client.call("Data.ReadRelationships", read)
+        assert [row.relation for row in found.tuples] == ["owner", "blocked"]
 
 
 async def test_a_token_that_is_too_old_gives_the_newest_state(collecting: Client) -> None:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import base64
 import json
 import random
 from collections.abc import Iterator, Mapping
@@ -70,6 +71,11 @@ CREATE TABLE bundles (
 """
 
 
+def permify_token(xid: int) -> str:
+    """The snap token of a write, as observed with Permify 1.7.3: its own transaction is listed as in progress."""
+    return base64.b64encode(f"{xid}:{xid}:{xid + 1}:{xid}".encode()).decode()
+
+
 class PermifyStore:
     """One connection to such a database. live: what an expired_tx_id is that has not expired."""
 
@@ -99,6 +105,18 @@ class PermifyStore:
     def create_tenant(self, tenant: str) -> None:
         """As Tenancy.Create."""
         self.execute("INSERT INTO tenants (id, name) VALUES ($1, $2)", tenant, f"{tenant} Inc.")
+
+    def delete_tenant(self, tenant: str) -> None:
+        """As Tenancy.Delete, which leaves no trace of the rows."""
+        for table in ("bundles", "relation_tuples", "attributes", "schema_definitions", "transactions"):
+            self.execute(f"DELETE FROM {table} WHERE tenant_id = $1", tenant)
+        self.execute("DELETE FROM tenants WHERE id = $1", tenant)
+
+    def collect_garbage(self) -> None:
+        """Remove expired rows, and all transactions but the last."""
+        for table in ("relation_tuples", "attributes"):
+            self.execute(f"DELETE FROM {table} WHERE expired_tx_id <> $1", self.live)
+        self.execute("DELETE FROM transactions WHERE id <> (SELECT id FROM transactions ORDER BY id DESC LIMIT 1)")
 
     def write_schema(self, tenant: str, **definitions: str) -> str:
         """Store a version of the schema, given each statement by its name, and return the version."""
