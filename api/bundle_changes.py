@@ -7,8 +7,8 @@ are filled then. So an argument is one plain value, whatever signs it has: in ``
 Only where a template has no separator must an argument bring it, as part of a whole: a subject such as
 ``group:1#member`` for ``doc:{{.id}}#viewer@{{.who}}``, or a whole tuple for ``{{.row}}``.
 
-Of Go's template language ``{{.name}}`` is understood, with or without spaces inside the braces, and nothing else: no
-functions, conditionals, comments or trim markers. A value is not escaped, and never read as a template itself.
+Of Go's template language ``{{.name}}`` is understood, also with spaces and trim markers (``{{- .name -}}``), and
+nothing else: no functions, conditionals or comments. A value is not escaped, and never read as a template itself.
 
 What comes out must keep the rules of the contract for a Data.Write. Source: reference semantics §11, S-20.
 """
@@ -34,7 +34,8 @@ MAX_FILLED_CHARACTERS = 4 * 1024 * 1024
 let a small request fill the memory of a node."""
 
 _OPENING, _CLOSING = "{{", "}}"
-_FIELD = re.compile(r"[ \t\r\n]*\.([^\W\d]\w*)[ \t\r\n]*")  # Go: a letter or _, then letters, digits and _
+_BLANKS = " \t\r\n"
+_FIELD = re.compile(rf"(?:-[{_BLANKS}])?[{_BLANKS}]*\.([^\W\d]\w*)[{_BLANKS}]*(?:[{_BLANKS}]-)?")  # names as in Go
 _NAME = re.compile(r"[^:#@$|\s]+")
 T = TypeVar("T")
 
@@ -250,7 +251,9 @@ class Template:
             if not closing:
                 raise _refusal(f"{{{{ is not closed in {clipped(text)}")
             names.append(_name_in(action))
-            literals.append(literal)
+            if action.startswith("-"):
+                literals[-1] = literals[-1].rstrip(_BLANKS)
+            literals.append(literal.lstrip(_BLANKS) if action.endswith("-") else literal)
         return cls(tuple(literals), tuple(names))
 
     def size(self, arguments: Mapping[str, str]) -> int:

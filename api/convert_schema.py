@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from ringward.model.attributes import AttributeKind
+from ringward.model.errors import LimitExceeded
 from ringward.proto.base.v1 import base_pb2 as pb
 from ringward.proto.google.api.expr.v1alpha1.checked_pb2 import CheckedExpr
 from ringward.schema.compiled import (
@@ -15,8 +16,11 @@ from ringward.schema.compiled import (
     Rewrite,
     RuleCall,
     SetOperation,
+    depth_of,
 )
 from ringward.schema.rules import Rule
+
+_MAX_DEPTH = 45  # protobuf reads messages 100 deep: two for each operation, and ten around them
 
 _OPERATIONS = {
     Operator.UNION: pb.Rewrite.OPERATION_UNION,
@@ -37,7 +41,7 @@ _ATTRIBUTE_TYPES = {
 
 
 def schema_to_proto(schema: CompiledSchema) -> pb.SchemaDefinition:
-    """The whole schema as one message."""
+    """The whole schema as one message. Raises LimitExceeded for a permission that nests too deep for one."""
     return pb.SchemaDefinition(
         entity_definitions={name: _entity(entity) for name, entity in schema.entities.items()},
         rule_definitions={name: _rule(rule) for name, rule in schema.rules.items()},
@@ -60,10 +64,7 @@ def _entity(entity: EntityDefinition) -> pb.EntityDefinition:
             )
             for name, targets in entity.relations.items()
         },
-        permissions={
-            name: pb.PermissionDefinition(name=name, child=_child(rewrite))
-            for name, rewrite in entity.permissions.items()
-        },
+        permissions={name: _permission(name, rewrite) for name, rewrite in entity.permissions.items()},
         attributes={
             name: pb.AttributeDefinition(name=name, type=_ATTRIBUTE_TYPES[kind])
             for name, kind in entity.attributes.items()
@@ -84,9 +85,20 @@ def _rule(rule: Rule) -> pb.RuleDefinition:
     )
 
 
-def _child(rewrite: Rewrite) -> pb.Child:
+def _permission(name: str, rewrite: Rewrite) -> pb.PermissionDefinition:
+    """Operations have two children, as in Permify; where that nests too deep, a chain is one operation."""
+    is_binary = depth_of(rewrite, is_binary=True) <= _MAX_DEPTH
+    if not is_binary and (depth := depth_of(rewrite, is_binary=False)) > _MAX_DEPTH:
+        raise LimitExceeded(
+            f"permission {name!r} nests {depth} operations, and its compiled form can hold {_MAX_DEPTH}; "
+            "split it into several permissions"
+        )
+    return pb.PermissionDefinition(name=name, child=_child(rewrite, is_binary=is_binary))
+
+
+def _child(rewrite: Rewrite, *, is_binary: bool) -> pb.Child:
     if isinstance(rewrite, SetOperation):
-        children = [_child(side) for side in rewrite.sides]
+        children = [_child(side, is_binary=is_binary) for side in (rewrite.sides if is_binary else rewrite.operands)]
         return pb.Child(rewrite=pb.Rewrite(rewrite_operation=_OPERATIONS[rewrite.operator], children=children))
     return pb.Child(leaf=_leaf(rewrite))
 

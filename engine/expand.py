@@ -27,6 +27,7 @@ from ringward.schema.compiled import (
     Rewrite,
     RuleCall,
     SetOperation,
+    depth_of,
 )
 from ringward.storage.reads import EntityRead, Facts, GraphReader, Wanted
 
@@ -97,7 +98,8 @@ class _Expander:
         match rewrite:
             case SetOperation(operator):
                 self._count(depth)
-                sides = rewrite.sides
+                is_binary = depth + depth_of(rewrite, is_binary=True) < MOST_LEVELS
+                sides = rewrite.sides if is_binary else rewrite.operands
                 children = [await self._rewrite(side, place, facts, path=path, depth=depth + 1) for side in sides]
                 return Expansion(entity, permission, Branch(_COMBINATIONS[operator], children))
             case ComputedUserset(name) | ComputedAttribute(name):

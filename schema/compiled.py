@@ -79,6 +79,17 @@ def leaves_of(rewrite: Rewrite) -> Iterator[RewriteLeaf]:
             yield node
 
 
+def depth_of(rewrite: Rewrite, *, is_binary: bool) -> int:
+    """How many operations nest in a rewrite. is_binary: with chains split as by ``SetOperation.sides``."""
+    deepest, stack = 0, [(rewrite, 0)]
+    while stack:
+        node, depth = stack.pop()
+        deepest = max(deepest, depth)
+        if isinstance(node, SetOperation):
+            stack += [(operand, depth + 1) for operand in (node.sides if is_binary else node.operands)]
+    return deepest
+
+
 def text_of(rewrite: Rewrite) -> str:
     """The text of a rewrite, with parentheses where operators are mixed."""
     match rewrite:

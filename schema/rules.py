@@ -18,6 +18,7 @@ from cel_expr_python import cel
 
 from ringward.model.attributes import AttributeKind, PlainValue
 from ringward.model.errors import ErrorCode, InvalidSchema, RuleFailed
+from ringward.schema.cel_chains import shorten_chains
 from ringward.schema.cel_tree import context_keys, tree_of, unwrapped
 from ringward.schema.rule_cost import LARGEST_INPUT, MAX_WORK, Estimate, RuleExpression, size_of_text
 from ringward.schema.time_zones import INVALID_TIME_ZONE, invalid_time_zone
@@ -32,6 +33,7 @@ MAX_VALUE_DEPTH = 64
 MIN_INPUT_SIZE = 1
 """A rule that cannot take inputs of even this size is refused with its schema."""
 
+_TOO_DEEP = "Exceeded max recursion depth"
 _FAILED = "failed to evaluate expression: "
 
 
@@ -180,11 +182,17 @@ _SCALARS = {
 
 def _compiled(parameters: Mapping[str, AttributeKind], body: str, aliases: Aliases) -> cel.Expression:
     variables = {aliases.get(name, name): _cel_type(kind) for name, kind in parameters.items()}
+    text = with_aliases(without_block_comments(body), aliases)
     try:
         environment = cel.NewEnv(variables={**variables, "context": cel.Type.DYN})
-        return environment.compile(with_aliases(without_block_comments(body), aliases))
+        return environment.compile(text)
     except (RuntimeError, TypeError) as error:
-        raise _first_fault(without_aliases(str(error), aliases)) from error
+        if _TOO_DEEP not in str(error):
+            raise _first_fault(without_aliases(str(error), aliases)) from error
+    try:
+        return environment.compile(shorten_chains(text))
+    except (RuntimeError, TypeError) as error:
+        raise _first_fault(without_aliases(str(error), aliases), has_positions=False) from error
 
 
 def _cel_type(kind: AttributeKind) -> cel.Type:
@@ -192,15 +200,13 @@ def _cel_type(kind: AttributeKind) -> cel.Type:
     return cel.Type.List(scalar) if kind.is_array else scalar
 
 
-def _first_fault(text: str) -> InvalidSchema:
+def _first_fault(text: str, *, has_positions: bool = True) -> InvalidSchema:
     """The fault the library's report mentions that stands first in the body; it lists them in order of discovery."""
     found = re.findall(r"ERROR: <input>:(-?\d+):(-?\d+): ([^\n]*)", text)
     line, column, message = min(((int(line), int(column), text) for line, column, text in found), default=(1, 1, text))
     if "recursion" in message:
-        return _fault(
-            _plain(message), hint="the expression nests too deep or has a chain of over 30 operators; use parentheses"
-        )
-    return _fault(_plain(message), max(line, 1), max(column, 1))
+        return _fault(_plain(message), hint="the expression nests too deep or has too long a chain; use parentheses")
+    return _fault(_plain(message), max(line, 1), max(column, 1)) if has_positions else _fault(_plain(message))
 
 
 def _plain(text: str) -> str:

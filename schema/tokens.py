@@ -153,6 +153,18 @@ def code_replaced(body: str, replace: Callable[[str], str]) -> str:
     return "".join([*parts, replace(body[end:])])
 
 
+def split_at_strings(body: str) -> Iterator[tuple[str, str]]:
+    """A rule's body as pairs of code and the string literal after it, empty at the end. Comments become blanks."""
+    code, end = "", 0
+    for piece in _BODY_PIECE.finditer(body):
+        if piece["string"] is not None:
+            yield code + body[end : piece.start()], piece.group()
+            code, end = "", piece.end()
+        elif piece["comment"] is not None:
+            code, end = f"{code}{body[end : piece.start()]} ", piece.end()
+    yield code + body[end:], ""
+
+
 def _end_of_body(source: SchemaText, start: int) -> int:
     """The offset of the brace that closes the body, or the end of the text."""
     depth = 0

@@ -54,6 +54,10 @@ def test_a_value_is_never_read_as_a_template(value: str) -> None:
     assert Template.parse("<{{.a}}>").fill({"a": "{{.b}}" + value, "b": "x"}) == "<{{.b}}" + value + ">"
 
 
+def test_trim_markers_remove_the_blanks_beside_them() -> None:
+    assert Template.parse("a \n{{- .u -}}\t b {{.u -}} {{- .u}} c").fill({"u": " 1"}) == "a 1b  1 1 c"
+
+
 def test_a_value_is_not_escaped() -> None:
     assert Template.parse("{{.a}}").fill({"a": "<a & 'b' \"c\">"}) == "<a & 'b' \"c\">"
 
@@ -75,7 +79,8 @@ def test_a_missing_name_leaves_nothing() -> None:
         ("doc:{{.1}}", "{{.1}}"),
         ("doc:{{.a-b}}", "{{.a-b}}"),
         ("doc:{{. x}}", "{{. x}}"),
-        ("doc:{{- .x -}}", "{{- .x -}}"),
+        ("doc:{{-.x}}", "{{-.x}}"),
+        ("doc:{{.x-}}", "{{.x-}}"),
         ("doc:{{/* who */}}", "{{/* who */}}"),
         ("doc:{{{.x}}}", "{{{.x}}"),
         ("doc:{{.x}", "doc:{{.x}"),

@@ -170,3 +170,11 @@ async def _tree(entity: str, permission: str, *rows: str, context: str = "") -> 
 
 def _subjects(*texts: str) -> tuple[SubjectRef, ...]:
     return tuple(SubjectRef.parse(text) for text in texts)
+
+
+async def test_a_long_chain_expands_to_one_branch() -> None:
+    chain = " or ".join(["owner"] * 48)
+    schema = compile_schema(f"entity user {{}} entity doc {{ relation owner @user permission view = {chain} }}")
+    doc = EntityRef("doc", "1")
+    tree = await expand(MemoryReader([], []), schema, Snapshot.at_commit(1), ExpandRequest("t", doc, "view"))
+    assert tree == Expansion(doc, "view", Branch(Combination.UNION, [Expansion(doc, "owner", Subjects(()))] * 48))

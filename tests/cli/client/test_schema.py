@@ -3,6 +3,9 @@ from __future__ import annotations
 import json
 from pathlib import Path
 
+import pytest
+
+from ringward.schema.compiler import compile_schema
 from tests.cli.calling import SCHEMA, Run
 
 SMALLER = """
@@ -58,3 +61,25 @@ def test_a_schema_that_does_not_compile_is_explained(ringward: Run, tmp_path: Pa
     file.write_text("entity user { relation x @nobody }")
     assert f"{file}: the schema is not valid" in ringward("schema", "diff", str(file), code=2).stderr
     assert "nobody" in ringward("schema", "write", str(file), code=2).stderr
+
+
+@pytest.mark.parametrize("operator", ["or", "and", "not"])
+@pytest.mark.parametrize("operands", [46, 48, 250])
+def test_a_long_chain_is_read_back(ringward: Run, operator: str, operands: int) -> None:
+    chain = f" {operator} ".join(["small(size)"] * operands)
+    text = f"entity doc {{ attribute size integer permission view = {chain} }} rule small(size integer) {{ size < 9 }}"
+    ringward("schema", "write", "-", stdin=text)
+    assert compile_schema(ringward("schema", "read").output).entities == compile_schema(text).entities
+
+
+def test_a_permission_too_deep_to_read_is_named(ringward: Run) -> None:
+    text = f"entity doc {{ relation a @doc permission view = a{' or a and a' * 30} }}"
+    ringward("schema", "write", "-", stdin=text)
+    assert "permission 'view' nests 60 operations" in ringward("schema", "read", code=2).stderr
+
+
+def test_a_long_sum_is_read_back(ringward: Run) -> None:
+    text = "entity doc { attribute n integer permission view = big(n) } rule big(n integer) { n%s == 80 }"
+    ringward("schema", "write", "-", stdin=text % (" + n" * 39))
+    ringward("schema", "write", "-", stdin=ringward("schema", "read").output)
+    ringward("check", "doc:1#view@doc:2", "--with", "doc:1$n|integer:2")
