@@ -14,6 +14,7 @@ from click.core import ParameterSource
 from google.protobuf.message import DecodeError, Message
 from google.rpc.error_details_pb2 import ErrorInfo
 from google.rpc.status_pb2 import Status
+from grpc_health.v1 import health_pb2
 
 from ringward.cli.client.contexts import load_contexts
 from ringward.cli.terminal import give_up
@@ -100,6 +101,17 @@ class NodeClient:
         finally:
             answers.cancel()
 
+    def is_ringward(self) -> bool:
+        """True for Ringward, False for Permify, which reports any service as healthy. Raises CallFailed."""
+        request = health_pb2.HealthCheckRequest(service="ringward.none")
+        try:
+            self.call("/grpc.health.v1.Health/Check", request, health_pb2.HealthCheckResponse)
+        except CallFailed as error:
+            if error.code is not grpc.StatusCode.NOT_FOUND:
+                raise
+            return True
+        return False
+
     def _failure(self, error: grpc.RpcError) -> CallFailed:
         code, text = error.code(), error.details() or ""
         if info := _error_info(error):
@@ -111,17 +123,23 @@ class NodeClient:
                 text = f"{self.address} gave no answer within {self._timeout_s:g} s"
             case grpc.StatusCode.UNIMPLEMENTED:
                 text = f"{self.address} does not have this call: {text or 'it runs another release'}"
-        return CallFailed(text or code.name, code)
+        is_reason = text.startswith("ERROR_CODE_") and text.isidentifier()  # Permify sends the name alone
+        return CallFailed(text or code.name, code, text if is_reason else "")
+
+
+def channel_options(access: NodeAccess) -> Sequence[tuple[str, int | str]]:
+    """The options of a gRPC channel to the node."""
+    return [
+        ("grpc.enable_http_proxy", 0),
+        ("grpc.max_receive_message_length", -1),
+        *([("grpc.ssl_target_name_override", access.server_name)] if access.server_name else []),
+    ]
 
 
 @contextmanager
 def connected(access: NodeAccess) -> Iterator[NodeClient]:
     """A client while the context lasts. Nothing is sent before its first call."""
-    options: Sequence[tuple[str, int | str]] = [
-        ("grpc.enable_http_proxy", 0),
-        ("grpc.max_receive_message_length", -1),
-        *([("grpc.ssl_target_name_override", access.server_name)] if access.server_name else []),
-    ]
+    options = channel_options(access)
     if access.is_encrypted:
         credentials = grpc.ssl_channel_credentials(access.ca, access.key, access.certificate)
         channel = grpc.secure_channel(access.address, credentials, options)

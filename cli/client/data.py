@@ -5,22 +5,22 @@ from __future__ import annotations
 import signal
 import sys
 import time
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from itertools import chain
 from typing import Any
 
 import click
 import grpc
 
-from ringward.api.convert import attribute_from_proto, attribute_to_proto, tuple_from_proto, tuple_to_proto
+from ringward.api.convert import attribute_to_proto, tuple_to_proto
 from ringward.api.rest.json_form import to_object
+from ringward.cli.client.change_copier import ChangeCopier, item_of
 from ringward.cli.client.connection import FAILED, CallFailed, ClientCommand, NodeClient, connected_to
 from ringward.cli.client.output import output_option, print_each, print_one
-from ringward.cli.client.pages import read_data
+from ringward.cli.client.pages import current_snap_token, read_data
 from ringward.cli.client.text_arguments import DataPattern, Stored, TextForm, parse_stored, texts_to
 from ringward.cli.terminal import confirm, give_up, say_line
-from ringward.cli.transfer.writing import ChangeCopier, write_request
-from ringward.model.attributes import Attribute
+from ringward.cli.transfer.writing import write_request
 from ringward.model.tuples import RelationTuple
 from ringward.proto.base.v1 import base_pb2
 from ringward.proto.base.v1 import service_pb2 as pb
@@ -36,6 +36,7 @@ Examples:
 For files of any size: ringward import."""
 
 _PATTERN = TextForm(DataPattern.parse, "pattern")
+_REFUSED = 1
 _RECONNECT_S = 1.0
 _MOST_ATTEMPTS = 60
 _WORTH_ANOTHER_TRY = (grpc.StatusCode.UNAVAILABLE, grpc.StatusCode.RESOURCE_EXHAUSTED)
@@ -115,12 +116,20 @@ def watch(node: NodeClient, snap_token: str, other: str | None, output: str) -> 
     If the connection breaks, it is made again, and no change is missed. The node needs `service.watch.enabled`. JSON is
     always one value on each line.
     """
-    print_each(
-        _changes(_copied(node, snap_token, other) if other else _transactions(node, snap_token)),
-        text=lambda change: f"{_SIGNS.get(change[0].operation, '?')} {_text_of(change[0])}",
-        value=lambda change: {**to_object(change[0]), "snap_token": change[1]},
-        output="text" if output == "text" else "jsonl",
-    )
+
+    def show(transaction: base_pb2.DataChanges) -> None:
+        print_each(
+            transaction.data_changes,
+            text=lambda change: f"{_SIGNS.get(change.operation, '?')} {item_of(change)}",
+            value=lambda change: {**to_object(change), "snap_token": transaction.snap_token},
+            output="text" if output == "text" else "jsonl",
+        )
+
+    if other:
+        _copy(node, other, snap_token=snap_token, show=show)
+        return
+    for transaction in _transactions(node, snap_token):
+        show(transaction)
 
 
 def _print_stored(found: Iterable[Stored], output: str) -> None:
@@ -141,27 +150,26 @@ def _require_no_userset(node: NodeClient, pattern: DataPattern) -> None:
             )
 
 
-def _changes(transactions: Iterable[base_pb2.DataChanges]) -> Iterator[tuple[base_pb2.DataChange, str]]:
-    """Each change with the token of its transaction."""
-    for transaction in transactions:
-        for change in transaction.data_changes:
-            yield change, transaction.snap_token
-
-
-def _copied(node: NodeClient, snap_token: str, other: str) -> Iterator[base_pb2.DataChanges]:
-    """Transactions that were made at the other node as well. At the end, print from where to go on."""
+def _copy(node: NodeClient, other: str, *, snap_token: str, show: Callable[[base_pb2.DataChanges], None]) -> None:
+    """Copy each transaction to the other node, then show it. At the end, print from where to go on."""
     signal.signal(signal.SIGTERM, signal.default_int_handler)
-    try:
-        with connected_to(other) as target:
-            target.tenant = node.tenant
-            copier = ChangeCopier(target)
+    with connected_to(other) as target:
+        target.tenant = node.tenant
+        copier = ChangeCopier(node, target)
+        snap_token = snap_token or current_snap_token(node)
+        try:
+            say_line(f"copying changes to {target.address}", is_error=True)
             for transaction in _transactions(node, snap_token):
                 copier.copy(transaction)
                 snap_token = transaction.snap_token
-                yield transaction
-    finally:
-        if snap_token:
-            say_line(f"to go on from here: --since {snap_token}", is_error=True)
+                show(transaction)
+        except KeyboardInterrupt:
+            if not copier.refused:
+                raise
+            give_up(f"{target.address} refused {copier.refused} changes, so the two differ", code=_REFUSED)
+        finally:
+            if snap_token:
+                say_line(f"to go on from here: --since {snap_token}", is_error=True)
 
 
 def _transactions(node: NodeClient, snap_token: str) -> Iterator[base_pb2.DataChanges]:
@@ -180,9 +188,3 @@ def _transactions(node: NodeClient, snap_token: str) -> Iterator[base_pb2.DataCh
             if failures == 1 and sys.stderr is not None:
                 say_line(f"{error}; trying again", style="dim", is_error=True)
             time.sleep(_RECONNECT_S)
-
-
-def _text_of(change: base_pb2.DataChange) -> RelationTuple | Attribute:
-    if change.WhichOneof("type") == "tuple":
-        return tuple_from_proto(change.tuple)
-    return attribute_from_proto(change.attribute)

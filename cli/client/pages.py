@@ -5,6 +5,8 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import TypeVar
 
+import grpc
+
 from ringward.api.convert import attribute_from_proto, tuple_from_proto
 from ringward.cli.client.connection import CallFailed, NodeClient
 from ringward.cli.client.text_arguments import DataPattern, Stored
@@ -41,13 +43,28 @@ _Page = TypeVar(
 
 
 def pages(node: NodeClient, method: str, request: PagedRequest, response: type[_Page]) -> Iterator[_Page]:
-    """Every page, each asked for when it is needed. Raises CallFailed."""
+    """Every page, each asked for when it is needed. Raises CallFailed, also for a list that does not advance."""
+    if isinstance(request, pb.TenantListRequest | pb.SchemaListRequest) and not request.page_size:
+        request.page_size = PAGE_SIZE  # without one, Permify returns an empty page and a token
     while True:
         page = node.call(method, request, response)
+        if page.continuous_token and page.continuous_token == request.continuous_token:
+            raise CallFailed(f"{node.address} repeats a page of {method}", grpc.StatusCode.DATA_LOSS)
         yield page
         if not page.continuous_token:
             return
         request.continuous_token = page.continuous_token
+
+
+def schema_versions(node: NodeClient) -> list[str]:
+    """The ids of the tenant's schema versions, newest first; empty if it has no schema. Raises CallFailed."""
+    listed = pages(node, "/base.v1.Schema/List", pb.SchemaListRequest(tenant_id=node.tenant), pb.SchemaListResponse)
+    try:
+        return [each.version for page in listed for each in page.schemas]
+    except CallFailed as error:
+        if error.code is not grpc.StatusCode.NOT_FOUND:
+            raise
+        return []
 
 
 def read_data(

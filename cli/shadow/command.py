@@ -8,7 +8,7 @@ import ssl
 import sys
 from collections.abc import Sequence
 from contextlib import AsyncExitStack
-from dataclasses import asdict
+from dataclasses import asdict, replace
 from pathlib import Path
 from typing import Any
 
@@ -20,6 +20,7 @@ from ringward.cli.running import open_many_files, output_without_waiting, run_un
 from ringward.cli.shadow.comparing import DIFFERENT, ComparisonSettings
 from ringward.cli.shadow.observed import ComparisonQueue
 from ringward.cli.shadow.relay import Relay, RelayRoute
+from ringward.cli.shadow.token_filter import LOOPBACK, grpc_filter, http_filter
 from ringward.cli.terminal import give_up, say_line
 
 _EPILOG = """\b
@@ -28,7 +29,7 @@ Examples:
   ringward shadow --primary ringward:3478 --address permify:3478 --take-over     to swap the two
   ringward shadow --primary localhost:3478 --grpc-port 4478 --http-port 4476 --address localhost:5478
 
-Exit code: 0 no difference without an explanation, 1 there is one, 2 it cannot start."""
+Exit code: 0 no difference without an explanation, 1 there is one, 2 it cannot start or could compare no call."""
 
 _HTTP_PORT = 3476
 _FILE = click.Path(path_type=Path, dir_okay=False, exists=True)
@@ -67,6 +68,7 @@ def _address(_context: click.Context, _option: click.Parameter, text: str) -> Ad
     is_flag=True,
     help="Listen on the ports of a `ringward shadow` that still runs and is to be ended now.",
 )
+@click.option("--drop-tokens", is_flag=True, help="Remove Ringward's snap tokens from calls, to go back to Permify.")
 @click.option("--grpc-tls-cert-path", type=_FILE, metavar="FILE", help="Certificate to show to callers over gRPC.")
 @click.option("--grpc-tls-key-path", type=_FILE, metavar="FILE", help="Key of that certificate.")
 @click.option("--http-tls-cert-path", type=_FILE, metavar="FILE", help="Certificate to show to callers over REST.")
@@ -127,7 +129,7 @@ def shadow(node: NodeClient, primary: Address, primary_http: Address | None, **g
 
     async def run(stop: asyncio.Event) -> None:
         try:
-            codes.append(await _relay_and_compare(routes, settings, stop))
+            codes.append(await _relay_and_compare(routes, settings, stop, drops_tokens=given["drop_tokens"]))
         except OSError as error:
             say_line(f"error: {error}", style="red", is_error=True)
             codes.append(FAILED)
@@ -156,7 +158,9 @@ def _contexts(kind: str, protocol: str, given: dict[str, Any]) -> tuple[Any, ...
     return listening, calling, given["primary_name"] or None
 
 
-async def _relay_and_compare(routes: Sequence[RelayRoute], settings: ComparisonSettings, stop: asyncio.Event) -> int:
+async def _relay_and_compare(
+    routes: Sequence[RelayRoute], settings: ComparisonSettings, stop: asyncio.Event, *, drops_tokens: bool
+) -> int:
     """Work until told to stop; the exit code. Raises OSError if a port cannot be had."""
     process = await asyncio.create_subprocess_exec(
         sys.executable, "-m", "ringward.cli.shadow.comparing", stdin=asyncio.subprocess.PIPE, start_new_session=True
@@ -166,8 +170,9 @@ async def _relay_and_compare(routes: Sequence[RelayRoute], settings: ComparisonS
     queue = ComparisonQueue(process.stdin)
     try:
         async with AsyncExitStack() as stack:
-            for route in routes:
-                port = await stack.enter_async_context(Relay(route, queue).serving())
+            hops = await _through_filters(stack, routes, settings.primary) if drops_tokens else routes
+            for route, hop in zip(routes, hops, strict=True):
+                port = await stack.enter_async_context(Relay(hop, queue).serving())
                 say_line(f"port {port} is passed on to {route.target}", is_error=True)
             say_line(f"answers are compared with those of {settings.second.address}", is_error=True)
             async with asyncio.TaskGroup() as group:
@@ -185,6 +190,17 @@ async def _relay_and_compare(routes: Sequence[RelayRoute], settings: ComparisonS
     finally:
         if process.returncode is None:
             process.kill()
+
+
+async def _through_filters(
+    stack: AsyncExitStack, routes: Sequence[RelayRoute], primary: NodeAccess
+) -> Sequence[RelayRoute]:
+    """Start the token filters, and return the routes for gRPC and REST that lead to them."""
+    ports = [await stack.enter_async_context(proxy) for proxy in (grpc_filter(primary), http_filter(routes[1]))]
+    return [
+        replace(route, target_host=LOOPBACK, target_port=port, target_tls=None, target_name=None)
+        for route, port in zip(routes, ports, strict=True)
+    ]
 
 
 async def _keep_counting(queue: ComparisonQueue) -> None:

@@ -20,14 +20,17 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any, TypeVar
 
+import grpc
 import msgpack
 
-from ringward.cli.client.connection import NodeAccess, connected
+from ringward.cli.client.connection import FAILED, NodeAccess, connected
 from ringward.cli.shadow.answers import ComparableCall, FoundIds, NotReadable, Refusal, SystemAnswer, read_call
-from ringward.cli.shadow.difference import DifferenceExplainer, is_alike
+from ringward.cli.shadow.difference import DifferenceExplainer, difference_of, is_alike
+from ringward.cli.shadow.known_differences import TOKEN_REFUSED
 from ringward.cli.shadow.observed import MOST_CALL_BYTES, ObservedCall
 from ringward.cli.shadow.report import AnswerDifference, ComparisonReport, print_difference
-from ringward.cli.shadow.system import ComparedSystem, without_tokens
+from ringward.cli.shadow.system import ComparedSystem, at_head, from_first_page
+from ringward.cli.shadow.token_filter import is_ringward_token
 
 DIFFERENT = 1
 """The exit code if there was a difference without an explanation."""
@@ -115,8 +118,15 @@ class CallComparer:
         _ensure_answered(self._first, call.answer)
         if isinstance(call.answer, FoundIds) and not (call.answer.is_last or call.answer.is_sorted):
             raise _NotCompared("pages in the order of the database")
-        if is_alike(call, call.answer, await self._ask(self._second, call)):
-            self.report.agree += 1
+        answer = await self._ask(self._second, call)
+        if needs_filter := await self._fails_on_token(self._second, call, answer):
+            call = at_head(call)
+            answer = await self._ask(self._second, call)
+        if is_alike(call, call.answer, answer):
+            if needs_filter:
+                self.report.known[TOKEN_REFUSED] += 1
+            else:
+                self.report.agree += 1
             return
         for pause in _PAUSES:
             await asyncio.sleep(pause * self._settings.lag_s)
@@ -130,24 +140,46 @@ class CallComparer:
 
         One after the other: however much differs, the first system has no more than one call at a time from here.
         """
-        question = f"{call.rpc} {without_tokens(call.request)}"
+        question = f"{call.rpc} {bool(call.request.metadata.snap_token)} {from_first_page(at_head(call).request)}"
         if self._unexplained == _MOST_UNEXPLAINED:
             raise _NotCompared("more differences at once than can be explained")
         self._unexplained += 1
         try:
             async with self._explaining:
                 if question not in self._explained:
-                    first, second = await self._ask(self._first, call), await self._ask(self._second, call)
-                    if is_alike(call, first, second):
+                    found = await self._find_cause(call)
+                    if found is None:
                         self.report.behind += 1
                         return
-                    self._remember(question, await self._on_thread(self._explainer.explain, call, first, second))
+                    self._remember(question, found)
         finally:
             self._unexplained -= 1
         if known := self._explained[question]:
             self.report.known[known] += 1
         else:
             self.report.different += 1
+
+    async def _find_cause(self, call: ComparableCall) -> str | AnswerDifference | None:
+        """Ask both again and explain the difference; None if there is none now. Raises _NotCompared."""
+        newest = at_head(call)
+        first, as_sent = await self._ask(self._first, newest), await self._ask(self._second, call)
+        if is_alike(call, first, as_sent):
+            if await self._fails_on_token(self._first, call, call.answer):
+                return difference_of(call, call.answer, as_sent, cause=TOKEN_REFUSED)
+            return None
+        second = await self._ask(self._second, newest) if call.request.metadata.snap_token else as_sent
+        if is_alike(call, first, second):
+            return await self._on_thread(self._explainer.explain_token, call, first, as_sent)
+        return await self._on_thread(self._explainer.explain, newest, first, second)
+
+    async def _fails_on_token(self, system: ComparedSystem, call: ComparableCall, answer: SystemAnswer) -> bool:
+        """Whether the answer is Permify's failure on a snap token of Ringward."""
+        return (
+            isinstance(answer, Refusal)
+            and answer.code is grpc.StatusCode.INTERNAL
+            and is_ringward_token(call.request.metadata.snap_token)
+            and not await self._on_thread(system.is_ringward)
+        )
 
     def _remember(self, question: str, found: str | AnswerDifference) -> None:
         if isinstance(found, AnswerDifference):
@@ -206,6 +238,8 @@ async def _compare_calls() -> int:
         comparer = CallComparer(settings, *systems)
         await comparer.run(items)
     comparer.report.print_summary(is_json=settings.is_json)
+    if comparer.report.not_compared.total() and not comparer.report.compared:
+        return FAILED
     return DIFFERENT if comparer.report.different else 0
 
 

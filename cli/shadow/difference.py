@@ -18,7 +18,7 @@ from typing import Any
 from ringward.api.convert import attribute_from_proto
 from ringward.cli.client.cel_text import NotPrintable
 from ringward.cli.client.connection import CallFailed
-from ringward.cli.client.pages import PAGE_SIZE, pages
+from ringward.cli.client.pages import PAGE_SIZE, pages, schema_versions
 from ringward.cli.client.schema import read_schema
 from ringward.cli.shadow.answers import (
     STREAM,
@@ -34,6 +34,7 @@ from ringward.cli.shadow.known_differences import (
     LIST_AND_CHECK,
     NO_LONGER_FITS,
     NOT_FOUND,
+    OLDER_STATE,
     SCOPE_IGNORED,
     STORED_BEFORE_CONTEXT,
     USERSETS_LISTED,
@@ -43,6 +44,7 @@ from ringward.cli.shadow.known_differences import (
 from ringward.cli.shadow.report import AnswerDifference
 from ringward.cli.shadow.scenario import StoredAround, read_around, validation_file, what_differs
 from ringward.cli.shadow.system import ComparedSystem, CoveredIds
+from ringward.cli.shadow.token_filter import is_ringward_token
 from ringward.model.errors import AuthzError
 from ringward.model.tuples import RelationTuple
 from ringward.proto.base.v1 import base_pb2
@@ -65,6 +67,18 @@ def is_alike(call: ComparableCall, first: SystemAnswer, second: SystemAnswer) ->
     return first == second
 
 
+def difference_of(call: ComparableCall, first: SystemAnswer, second: SystemAnswer, *, cause: str) -> AnswerDifference:
+    """Describe two different answers by the first question on which they disagree."""
+    disputed = _disputed(call, first, second)
+    verdict = next(iter(disputed.values()), None)
+    return AnswerDifference(
+        question=_title(call, disputed),
+        primary=_said(first, verdict),
+        second=_said(second, None if verdict is None else not verdict),
+        cause=cause,
+    )
+
+
 class DifferenceExplainer:
     """Asks both systems what it needs to know. Its methods wait for answers, so they belong on a thread.
 
@@ -80,29 +94,37 @@ class DifferenceExplainer:
     def explain(self, call: ComparableCall, first: SystemAnswer, second: SystemAnswer) -> str | AnswerDifference:
         """The known difference between Permify and Ringward that it is, or the difference with its cause."""
         disputed = _disputed(call, first, second)
-        verdict = next(iter(disputed.values()), None)
-        found = AnswerDifference(
-            question=_title(call, disputed),
-            primary=_said(first, verdict),
-            second=_said(second, None if verdict is None else not verdict),
-            cause="",
-        )
+        found = difference_of(call, first, second, cause="")
+        version = call.request.metadata.schema_version
         try:
+            for system in (self._first, self._second):
+                if version and version not in schema_versions(system.client_for(call)):
+                    return replace(found, cause=f"{system.name} lacks schema version {version}")
             if known := self._known(call, first, second, disputed):
                 return known
             stored = (
-                read_around(self._first.client_for(call), list(disputed)),
-                read_around(self._second.client_for(call), list(disputed)),
+                read_around(self._first.client_for(call), list(disputed), version=version),
+                read_around(self._second.client_for(call), list(disputed), version=version),
             )
             cause = what_differs(*stored, name=self._second.name)
             if not cause and (known := self._known_by_data(call, stored, disputed)):
                 return known
+            if not cause and self._permify() and (unfit := stored[0].unfit | stored[1].unfit):
+                cause = f"{NO_LONGER_FITS}, such as {min(map(str, unfit))}"
             found = replace(found, cause=cause or "schema and data are the same")
             return replace(found, file=self._save(call, found, stored[0], disputed))
         except (AuthzError, CallFailed, NotPrintable) as error:
             return replace(found, cause=f"the cause was not found: {error}")
         except OSError as error:
             return replace(found, cause=f"{found.cause}; no scenario was saved: {error}")
+
+    def explain_token(self, call: ComparableCall, first: SystemAnswer, second: SystemAnswer) -> str | AnswerDifference:
+        """As ``explain``, where the second system agrees only without the call's snap token. Raises CallFailed."""
+        token = call.request.metadata.snap_token
+        is_issuer = self._permify() is not None and self._second.is_ringward() is is_ringward_token(token)
+        if is_issuer and not isinstance(second, Refusal):
+            return OLDER_STATE
+        return difference_of(call, first, second, cause=f"{self._second.name} agrees only without snap token {token}")
 
     def _known(
         self, call: ComparableCall, first: SystemAnswer, second: SystemAnswer, disputed: Mapping[RelationTuple, bool]
@@ -250,7 +272,7 @@ def _is_listed_userset(permify: ComparedSystem, call: ComparableCall, question: 
 def _has_names(system: ComparedSystem, call: ComparableCall) -> bool:
     """True if its schema has the type and the permission that a call is about, or the call names none."""
     request = call.request
-    schema = read_schema(system.client_for(call))
+    schema = read_schema(system.client_for(call), request.metadata.schema_version)
     definition = schema.entity_definitions.get(getattr(request, "entity_type", "") or request.entity.type)
     name = getattr(request, "permission", "")
     return definition is not None and (not name or name in definition.references)

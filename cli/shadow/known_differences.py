@@ -15,6 +15,8 @@ USERSETS_LISTED = "where everybody may, Permify's lookup lists groups that occur
 SCOPE_IGNORED = "Permify streams entities outside the scope, too"
 NO_LONGER_FITS = "Permify follows stored relationships that no longer fit the schema"
 STORED_BEFORE_CONTEXT = "in rules of Permify a stored attribute counts before one of the context"
+TOKEN_REFUSED = "Permify fails on snap tokens of Ringward: going back needs --drop-tokens"  # noqa: S105 - a message
+OLDER_STATE = "a snap token gives its own state where it was issued, and the newest elsewhere"
 
 _DEPTH = "ERROR_CODE_DEPTH_NOT_ENOUGH"
 NOT_FOUND = "ERROR_CODE_SCHEMA_NOT_FOUND"

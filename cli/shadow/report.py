@@ -36,6 +36,11 @@ class ComparisonReport:
     different: int = 0
     not_compared: Counter[str] = field(default_factory=Counter)
 
+    @property
+    def compared(self) -> int:
+        """How many calls were compared."""
+        return self.agree + self.known.total() + self.behind + self.different
+
     def skip(self, reason: str, count: int = 1) -> None:
         """Count calls that were not compared."""
         is_known = reason in self.not_compared or len(self.not_compared) < _MOST_REASONS
@@ -46,8 +51,7 @@ class ComparisonReport:
         if is_json:
             _print_json({"summary": {each.name: getattr(self, each.name) for each in fields(self)}})
             return
-        compared = self.agree + self.known.total() + self.behind + self.different
-        say(f"{self.passed_on} calls passed on, {compared} compared:")
+        say(f"{self.passed_on} calls passed on, {self.compared} compared:")
         for what, count, reasons in (
             ("agree", self.agree, Counter[str]()),
             ("differ as documented", self.known.total(), self.known),

@@ -47,13 +47,13 @@ class StoredAround:
     is_whole: bool
 
 
-def read_around(node: NodeClient, questions: Sequence[RelationTuple]) -> StoredAround:
+def read_around(node: NodeClient, questions: Sequence[RelationTuple], *, version: str) -> StoredAround:
     """Follow relationships from the questions' entities to the entities they lead to.
 
     Of subjects without relations, permissions and attributes, such as users, only those asked about are read. Raises
     CallFailed, and NotPrintable for a schema with a rule that has no text of ours.
     """
-    schema = read_schema(node)
+    schema = read_schema(node, version)
     asked: dict[str, set[str]] = defaultdict(set)
     for question in questions:
         asked[question.subject_type].add(question.subject_id)

@@ -3,11 +3,9 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, Mapping
-from dataclasses import dataclass
+from copy import deepcopy
+from dataclasses import dataclass, replace
 from typing import Any
-
-import grpc
-from grpc_health.v1 import health_pb2
 
 from ringward.api.convert import tuple_to_proto
 from ringward.cli.client.connection import CallFailed, NodeClient
@@ -27,8 +25,6 @@ from ringward.proto.base.v1 import service_pb2 as pb
 
 _LOOKUP = "/base.v1.Permission/LookupEntity"
 _CHECK = "/base.v1.Permission/Check"
-_HEALTH = "/grpc.health.v1.Health/Check"
-_NO_SERVICE = "ringward.none"
 _BEARER = "bearer "
 _MOST_PAGES = 20
 
@@ -67,10 +63,10 @@ class ComparedSystem:
     def ask(self, call: ComparableCall) -> SystemAnswer:
         """Its present answer to the question of a call.
 
-        Tokens and schema versions of another system say nothing to it, so it is asked without them. Of a lookup it
-        lists as much as the page in the call covers.
+        It gets the snap token and the schema version that the application sent. A lookup begins at its first page,
+        and lists as much as the page in the call covers.
         """
-        request = without_tokens(call.request)
+        request = from_first_page(call.request)
         node = self.client_for(call)
         try:
             if isinstance(request, pb.PermissionLookupEntityRequest | pb.PermissionLookupSubjectRequest):
@@ -80,8 +76,9 @@ class ComparedSystem:
             return Refusal(error.code, error.reason or str(error))
 
     def check(self, questions: Iterable[RelationTuple], call: ComparableCall) -> Mapping[RelationTuple, SystemAnswer]:
-        """Its answers to single checks, with the depth and the context of a call."""
+        """Its answers to single checks, with the schema version, depth and context of a call."""
         metadata = pb.PermissionCheckRequestMetadata(depth=getattr(call.request.metadata, "depth", 0) or DEPTH)
+        metadata.schema_version = call.request.metadata.schema_version
         answers = {}
         for question in questions:
             asked = tuple_to_proto(question)
@@ -104,23 +101,21 @@ class ComparedSystem:
     def is_ringward(self) -> bool:
         """True for Ringward, False for Permify, which says of any service that it serves. Raises CallFailed."""
         if self._is_ringward is None:
-            request = health_pb2.HealthCheckRequest(service=_NO_SERVICE)
-            try:
-                self._node.call(_HEALTH, request, health_pb2.HealthCheckResponse)
-                self._is_ringward = False
-            except CallFailed as error:
-                if error.code is not grpc.StatusCode.NOT_FOUND:
-                    raise
-                self._is_ringward = True
+            self._is_ringward = self._node.is_ringward()
         return self._is_ringward
 
 
-def without_tokens(request: Any) -> Any:
-    """The request for the newest state, and for the beginning of a list."""
-    copied = type(request)()
-    copied.CopyFrom(request)
-    for name in ("snap_token", "schema_version"):
-        copied.metadata.ClearField(name)
+def at_head(call: ComparableCall) -> ComparableCall:
+    """The call without its snap token."""
+    request = deepcopy(call.request)
+    if request.metadata.snap_token:
+        request.metadata.ClearField("snap_token")
+    return replace(call, request=request)
+
+
+def from_first_page(request: Any) -> Any:
+    """A copy of the request, for the beginning of a list."""
+    copied = deepcopy(request)
     if getattr(request, "continuous_token", ""):
         copied.ClearField("continuous_token")
         copied.ClearField("page_size")

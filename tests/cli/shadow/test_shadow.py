@@ -65,7 +65,7 @@ def test_a_second_system_that_is_away_or_slow_harms_nobody(shadow: Start, tenant
         for second in (slow, "127.0.0.1:1"):
             with shadow(address, second, "--timeout=500ms") as running:
                 tenants(running.grpc)("check", "document:plan#view@user:ann")
-                summary = running.stop()
+                summary = running.stop(code=2)
             assert sum(summary["not_compared"].values()) == 1
             assert second in next(iter(summary["not_compared"]))
 
