@@ -70,6 +70,7 @@ Run again after a break, it goes on where it was. Exit code: 0 all is imported, 
 @click.option("--calls", type=click.IntRange(1, 64), default=4, show_default=True, help="How many at once.")
 @click.option("--from-start", is_flag=True, help="Do not go on where an earlier run was broken off.")
 @click.option("--follow", is_flag=True, help="Keep up with further writes of a Permify, until Ctrl-C; then compare.")
+@click.option("--reconcile", is_flag=True, help="Delete the rows and bundles that Permify does not have.")
 @click.option("--dry-run", is_flag=True, help="Write nothing; tell which rows would be rejected.")
 def import_file(
     node: NodeClient, place: str, rejected: Path | None, calls: int, from_start: bool, dry_run: bool, **given: Any
@@ -88,11 +89,13 @@ def import_file(
         if names := [name.replace("_", "-") for name in _FILE_OPTIONS if given[name]]:
             raise click.UsageError(f"--{names[0]} is for files; the database of a Permify needs none")
         is_chosen = click.get_current_context().get_parameter_source("tenant") is not ParameterSource.DEFAULT
-        wanted = MirrorOptions(node.tenant if is_chosen else "", given["schema"], rejected, calls, dry_run)
+        wanted = MirrorOptions(
+            node.tenant if is_chosen else "", given["schema"], rejected, calls, dry_run, given["reconcile"]
+        )
         import_permify(node, place, wanted, follow=given["follow"], from_start=from_start)
         return
-    if given["follow"]:
-        raise click.UsageError("--follow is for the database of a Permify")
+    if names := [name for name in ("follow", "reconcile") if given[name]]:
+        raise click.UsageError(f"--{names[0]} is for the database of a Permify")
     run = _import_folder if Path(place).is_dir() else _import_one
     run(node, place, rejected=rejected, calls=calls, from_start=from_start, dry_run=dry_run, **given)
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import signal
 import time
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Sequence
 from contextlib import closing, contextmanager
 from threading import Event
 from types import FrameType
@@ -14,10 +14,10 @@ import click
 from ringward.cli.client.connection import FAILED, CallFailed, NodeClient
 from ringward.cli.client.patient_calls import PAUSES_S, TRANSIENT
 from ringward.cli.documents import UnusableFile
-from ringward.cli.terminal import give_up, say, say_line
+from ringward.cli.terminal import give_up, say, say_line, warn
 from ringward.cli.transfer.permify.comparing import Comparison
 from ringward.cli.transfer.permify.database import PermifyAway, PermifyDatabase, PermifySnapshot
-from ringward.cli.transfer.permify.mirror import Mirror, MirrorOptions
+from ringward.cli.transfer.permify.mirror import Mirror, MirrorOptions, TenantReport
 
 __all__ = ("MirrorOptions", "import_permify")
 
@@ -34,6 +34,8 @@ def import_permify(node: NodeClient, address: str, options: MirrorOptions, *, fo
     """Import all that Permify's database has, and follow its changes if asked to. Ends the command with a code."""
     if follow and options.is_dry_run:
         raise click.UsageError("--follow and --dry-run do not go together")
+    if options.reconciles and options.is_dry_run:
+        raise click.UsageError("--reconcile and --dry-run do not go together; an import without both lists differences")
     try:
         with closing(PermifyDatabase(address)) as database:
             database.connect()  # a wrong address fails at once, and what fails later is tried again
@@ -44,17 +46,26 @@ def import_permify(node: NodeClient, address: str, options: MirrorOptions, *, fo
             is_resumed = mirror.is_resumed
             if is_resumed and not from_start:
                 say("going on from the last run; --from-start begins anew", is_error=True)
-            attempts.make(mirror.update)
-            if is_resumed:
+            reports = _follow(mirror, attempts) if follow else _finish(mirror, attempts, compares_all=False)
+            if follow or is_resumed or options.reconciles:
                 _tell_changes(mirror)
-            is_equal = _follow(mirror, attempts) if follow else True
     except UnusableFile as error:
         give_up(*error.problems, code=FAILED)
     except PermifyAway as error:
         give_up(str(error), code=FAILED)
+    _conclude(mirror, reports)
+
+
+def _conclude(mirror: Mirror, reports: Sequence[TenantReport]) -> None:
+    """Print the results, and end the command with a code unless all is complete and equal."""
     for file, count in mirror.rejected.items():
         say(f"rejected: {count} rows, see {file}", style="yellow", is_error=True)
-    if mirror.rejected or not is_equal:
+    verdicts = [_print_report(report) for report in reports]
+    if others := mirror.other_tenants():
+        warn(f"tenants that Permify does not have are left as they are: {', '.join(others[:_MOST_LISTED])}")
+    if failures := [f"tenant {report.tenant!r}: {report.failure}" for report in reports if report.failure]:
+        give_up(*failures, code=FAILED)
+    if mirror.rejected or not all(verdicts):
         raise click.exceptions.Exit(DIFFERENT)
 
 
@@ -90,8 +101,9 @@ class _Attempts:
                 return
 
 
-def _follow(mirror: Mirror, attempts: _Attempts) -> bool:
-    """Take over changes until a signal comes, then compare; return whether both sides are equal."""
+def _follow(mirror: Mirror, attempts: _Attempts) -> Sequence[TenantReport]:
+    """Import, take over changes until a signal comes, then compare."""
+    attempts.make(mirror.update)
     attempts.is_patient = True
     with _stopped_by_signal(attempts.stopped):
         say("following: Ctrl-C ends it with a comparison", is_error=True)
@@ -108,15 +120,26 @@ def _follow(mirror: Mirror, attempts: _Attempts) -> bool:
         attempts.is_patient = False
         attempts.stopped.clear()
         say("stopping: taking over the last changes, then comparing; Ctrl-C again leaves at once", is_error=True)
-        results: list[bool] = []
+        return _finish(mirror, attempts, compares_all=True)
 
-        def finish(snapshot: PermifySnapshot) -> None:
-            mirror.update(snapshot)
-            results[:] = [_print_comparison(tenant, found) for tenant, found in mirror.compare(snapshot)]
 
-        attempts.make(finish)
-        _tell_changes(mirror)
-    return all(results)
+def _finish(mirror: Mirror, attempts: _Attempts, *, compares_all: bool) -> Sequence[TenantReport]:
+    """Update and verify all tenants at one snapshot."""
+    reports: list[TenantReport] = []
+
+    def finish(snapshot: PermifySnapshot) -> None:
+        mirror.update(snapshot)
+        reports[:] = mirror.verify(snapshot, compares_all=compares_all)
+
+    attempts.make(finish)
+    return reports
+
+
+def _print_report(report: TenantReport) -> bool:
+    """Print a tenant's problems and differences; return whether there are none."""
+    for problem in report.problems:
+        say_line(f"{report.tenant}: {problem}", style="yellow", is_error=True)
+    return (report.rows is None or _print_comparison(report.tenant, report.rows)) and not report.problems
 
 
 def _tell_changes(mirror: Mirror) -> None:
@@ -134,7 +157,7 @@ def _print_comparison(tenant: str, found: Comparison) -> bool:
             say_line(f"{tenant}: {title}: {item}")
     more = "" if found.is_complete else " or more"
     counts = f"{len(found.missing)}{more} only in Permify, {len(found.surplus)}{more} only here"
-    say_line(f"{tenant}: different: {counts}", style="yellow", is_error=True)
+    say_line(f"{tenant}: different: {counts}; --reconcile makes it as in Permify", style="yellow", is_error=True)
     return False
 
 

@@ -191,6 +191,22 @@ class PermifySnapshot:
         )
         return bool(found)
 
+    def relationship_shapes(self, tenant: str) -> Sequence[Any]:
+        """Entity type, relation, subject type, subject relation and count of a tenant's relationships."""
+        return self._fetch(
+            "SELECT entity_type, relation, subject_type, subject_relation, count(*) FROM relation_tuples"
+            f" WHERE tenant_id = $1 AND {_LIVE} GROUP BY 1, 2, 3, 4",
+            tenant,
+        )
+
+    def attribute_shapes(self, tenant: str) -> Sequence[Any]:
+        """Entity type, name, one value and count of a tenant's attributes, for each kind of value."""
+        return self._fetch(
+            "SELECT entity_type, attribute, min(value::text), count(*) FROM attributes"
+            f" WHERE tenant_id = $1 AND {_LIVE} GROUP BY 1, 2, value ->> '@type'",
+            tenant,
+        )
+
     def count(self, tenants: Sequence[str]) -> int:
         """How many relationships and attributes some tenants have."""
         ((found,),) = self._fetch(

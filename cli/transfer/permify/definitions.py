@@ -2,43 +2,53 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterable, Sequence
+from datetime import UTC, datetime
 from typing import NamedTuple
 
 import grpc
 from google.protobuf import json_format
 
-from ringward.api.convert_schema import schema_to_proto
-from ringward.cli.client.cel_text import NotPrintable
+from ringward.api.bundle_changes import check_bundle
+from ringward.api.convert import bundle_from_proto
+from ringward.api.validation import check_fields
 from ringward.cli.client.connection import CallFailed, NodeClient
-from ringward.cli.client.schema import read_schema
-from ringward.cli.client.schema_text import print_definition
+from ringward.cli.client.pages import pages
 from ringward.cli.documents import UnusableFile
 from ringward.cli.terminal import warn
+from ringward.cli.transfer.backup.catalog import if_implemented, read_versions, restore_versions, write_version
+from ringward.cli.transfer.backup.history import is_same_schema
 from ringward.cli.transfer.permify.database import PermifySnapshot
-from ringward.cli.transfer.source import RowRules
+from ringward.cli.transfer.writing import DELETION_BUNDLE
 from ringward.model.errors import AuthzError
 from ringward.proto.base.v1 import base_pb2
 from ringward.proto.base.v1 import service_pb2 as pb
+from ringward.proto.ringward.v1.backup_pb2 import BackupReadTenantRequest, BackupReadTenantResponse
+from ringward.proto.ringward.v1.bundles_pb2 import BundleListRequest, BundleListResponse
 from ringward.schema.compiled import CompiledSchema
 from ringward.schema.compiler import compile_schema
+from ringward.storage.base import SchemaRecord
 
 _EXISTS = "ERROR_CODE_UNIQUE_CONSTRAINT"
 _NO_BUNDLE = "ERROR_CODE_BUNDLE_NOT_FOUND"
 
 
 class SchemaUpdate(NamedTuple):
-    """The rules of the latest schema, and the versions to be written for it, oldest first."""
+    """How a tenant gets Permify's schema versions; all are oldest first.
 
-    rules: RowRules
-    versions: Sequence[str]
+    stored: what the node has. missing: what is to be appended. rewrite: a text to write after that, as it has to be the
+    latest and its id is taken. latest: the schema that checks use afterwards. problems: versions that are left out.
+    """
+
+    stored: Sequence[SchemaRecord]
+    latest: CompiledSchema
+    missing: Sequence[SchemaRecord] = ()
+    rewrite: str = ""
+    problems: Sequence[str] = ()
 
 
 def create_tenant(node: NodeClient, name: str) -> None:
-    """Create the node's tenant, unless it is there.
-
-    One whose id all other calls refuse, those of Permify too, has nothing else and is left out, with a message.
-    """
+    """Create the node's tenant, unless it is there."""
     try:
         node.call("/base.v1.Tenancy/Create", pb.TenantCreateRequest(id=node.tenant, name=name), pb.TenantCreateResponse)
     except CallFailed as error:
@@ -46,7 +56,16 @@ def create_tenant(node: NodeClient, name: str) -> None:
             return
         if error.code is not grpc.StatusCode.INVALID_ARGUMENT:
             raise
-        warn(f"tenant {node.tenant!r} is left out: {error}")
+        warn(f"tenant {node.tenant!r} is not registered: {error}")
+
+
+def is_usable_id(tenant: str) -> bool:
+    """False for an id that Permify's Tenancy.Create accepts and all other calls refuse; such a tenant is empty."""
+    try:
+        check_fields(pb.SchemaListRequest(tenant_id=tenant))
+    except AuthzError:
+        return False
+    return True
 
 
 def find_schemas(node: NodeClient, snapshot: PermifySnapshot, choice: str | None) -> SchemaUpdate | None:
@@ -56,76 +75,105 @@ def find_schemas(node: NodeClient, snapshot: PermifySnapshot, choice: str | None
     to be made, and for a latest version that does not compile.
     """
     tenant = node.tenant
-    stored = read_schema(node)
-    has_schema = bool(stored.entity_definitions)
-    try:
-        text = print_definition(stored) if has_schema else ""
-    except NotPrintable:
-        text = ""
-    versions = snapshot.schema_versions(tenant)
-    if choice == "keep" or not versions:
-        return SchemaUpdate(RowRules(compile_schema(text) if text else None), []) if has_schema else None
-    latest = _compiled(snapshot.schema_text(tenant, versions[-1]), tenant)
-    known = _find(text, snapshot, tenant, versions) if text else -1
-    if known < 0 and has_schema and choice is None:
-        raise UnusableFile(f"tenant {tenant!r} has another schema here than in Permify: choose --schema write or keep")
-    return SchemaUpdate(RowRules(latest), versions[known + 1 :])
-
-
-def write_schemas(node: NodeClient, snapshot: PermifySnapshot, versions: Sequence[str]) -> None:
-    """Write versions of the schema. An old one that is not valid here is left out, with a message."""
-    for version in versions:
-        schema = snapshot.schema_text(node.tenant, version)
-        request = pb.SchemaWriteRequest(tenant_id=node.tenant, schema=schema)
+    stored = read_versions(node)
+    theirs = [
+        SchemaRecord(version, snapshot.schema_text(tenant, version), _time_of(version))
+        for version in snapshot.schema_versions(tenant)
+    ]
+    if not theirs or (stored and choice == "keep"):
+        return SchemaUpdate(stored, compile_schema(stored[-1].text)) if stored else None
+    latest = _compiled(theirs[-1])
+    known = _find(stored[-1].text, theirs) if stored else -1
+    if known < 0 and stored and choice is None:
+        raise UnusableFile("it has another schema here than in Permify: choose --schema write or keep")
+    ids = {record.version for record in stored}
+    missing, problems = [], []
+    for record in [each for each in theirs if each.version not in ids] if _keeps_ids(node) else theirs[known + 1 :]:
         try:
-            node.call("/base.v1.Schema/Write", request, pb.SchemaWriteResponse)
+            _compiled(record)
+            missing.append(record)
+        except UnusableFile as error:
+            problems.append(f"{error}; requests that pin it fail")
+    is_latest = is_same_schema([*stored, *missing][-1].text, theirs[-1].text)
+    return SchemaUpdate(stored, latest, missing, "" if is_latest else theirs[-1].text, problems)
+
+
+def write_schemas(node: NodeClient, update: SchemaUpdate) -> Sequence[SchemaRecord]:
+    """Apply an update; return the new versions with the ids that they have at the node."""
+    written = restore_versions(node, update.missing)
+    return [*written, write_version(node, update.rewrite)] if update.rewrite else written
+
+
+def bundle_names(node: NodeClient) -> set[str] | None:
+    """The names of the tenant's bundles; None if the node's release cannot list them."""
+    with if_implemented():
+        listed = pages(node, "/ringward.v1.Bundles/List", BundleListRequest(tenant_id=node.tenant), BundleListResponse)
+        return {bundle.name for page in listed for bundle in page.bundles} - {DELETION_BUNDLE}
+    return None
+
+
+def read_bundles(snapshot: PermifySnapshot, tenant: str) -> tuple[dict[str, base_pb2.DataBundle], list[str]]:
+    """Permify's bundles that Ringward can run, by name, and a message for each of the others."""
+    bundles, problems = {}, []
+    for name, payload in snapshot.bundles(tenant).items():
+        try:
+            bundle = json_format.Parse(payload, base_pb2.DataBundle(), ignore_unknown_fields=True)
+            bundle.name = name
+            check_bundle(bundle_from_proto(bundle))
+            bundles[name] = bundle
+        except (json_format.ParseError, AuthzError) as error:
+            problems.append(f"bundle {name!r} is left out: {error}")
+    return bundles, problems
+
+
+def write_bundles(node: NodeClient, bundles: Iterable[base_pb2.DataBundle]) -> list[str]:
+    """Write bundles; return a message for each that the node refuses."""
+    problems = []
+    for bundle in bundles:
+        try:
+            request = pb.BundleWriteRequest(tenant_id=node.tenant, bundles=[bundle])
+            node.call("/base.v1.Bundle/Write", request, pb.BundleWriteResponse)
         except CallFailed as error:
-            if version == versions[-1] or error.code is not grpc.StatusCode.INVALID_ARGUMENT:
+            if error.code is not grpc.StatusCode.INVALID_ARGUMENT:
                 raise
-            warn(f"tenant {node.tenant!r}: version {version} of the schema is left out: {error}")
+            problems.append(f"bundle {bundle.name!r} is left out: {error}")
+    return problems
 
 
-def bring_bundles(node: NodeClient, wanted: Mapping[str, str], present: Mapping[str, str]) -> None:
-    """Write and delete bundles, so that there are those wanted. Both: the JSON of each by its name.
-
-    One that cannot be run here is left out, with a message.
-    """
-    tenant = node.tenant
-    for name in present.keys() - wanted.keys():
+def delete_bundles(node: NodeClient, names: Iterable[str]) -> None:
+    """Delete those of the bundles that exist."""
+    for name in names:
         try:
-            request = pb.BundleDeleteRequest(tenant_id=tenant, name=name)
+            request = pb.BundleDeleteRequest(tenant_id=node.tenant, name=name)
             node.call("/base.v1.Bundle/Delete", request, pb.BundleDeleteResponse)
         except CallFailed as error:
             if error.reason != _NO_BUNDLE:
                 raise
-    for name, payload in wanted.items():
-        if present.get(name) == payload:
-            continue
-        try:
-            bundle = json_format.Parse(payload, base_pb2.DataBundle(), ignore_unknown_fields=True)
-            bundle.name = name
-            written = pb.BundleWriteRequest(tenant_id=tenant, bundles=[bundle])
-            node.call("/base.v1.Bundle/Write", written, pb.BundleWriteResponse)
-        except (json_format.ParseError, CallFailed) as error:
-            if isinstance(error, CallFailed) and error.code is not grpc.StatusCode.INVALID_ARGUMENT:
-                raise
-            warn(f"tenant {tenant!r}: bundle {name!r} is left out: {error}")
 
 
-def _find(text: str, snapshot: PermifySnapshot, tenant: str, versions: Sequence[str]) -> int:
-    """The place of the newest version that says the same as a printed schema; -1 if there is none."""
-    for place in range(len(versions) - 1, -1, -1):
-        try:
-            found = compile_schema(snapshot.schema_text(tenant, versions[place]))
-        except AuthzError:
-            continue
-        if print_definition(schema_to_proto(found)) == text:
-            return place
-    return -1
+def _keeps_ids(node: NodeClient) -> bool:
+    with if_implemented():
+        request = BackupReadTenantRequest(tenant_id=node.tenant)
+        node.call("/ringward.v1.Backup/ReadTenant", request, BackupReadTenantResponse)
+        return True
+    return False
 
 
-def _compiled(text: str, tenant: str) -> CompiledSchema:
+def _time_of(version: str) -> datetime:
+    """A version is an xid in base32hex, whose first 32 bits are its time in seconds."""
     try:
-        return compile_schema(text)
+        return datetime.fromtimestamp(int(version[:7], 32) >> 3, UTC)
+    except ValueError:
+        return datetime.now(UTC)
+
+
+def _find(text: str, records: Sequence[SchemaRecord]) -> int:
+    """The index of the newest version that defines the same as the text; -1 if there is none."""
+    return next((at for at in reversed(range(len(records))) if is_same_schema(records[at].text, text)), -1)
+
+
+def _compiled(record: SchemaRecord) -> CompiledSchema:
+    try:
+        return compile_schema(record.text)
     except AuthzError as error:
-        raise UnusableFile(f"tenant {tenant!r}: the schema of Permify does not compile: {error}") from error
+        raise UnusableFile(f"version {record.version} of Permify's schema does not compile: {error}") from error
