@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import random
-import re
 import signal
 import subprocess
 import time
@@ -22,6 +21,7 @@ from tests.support.permify import PermifyStore
 from tests.support.postgres import postgres_server, replica_of
 
 BREAK = "SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE application_name = 'ringward import'"
+RELEASE = "SELECT pg_advisory_unlock(1)"
 FILLED = {
     "document": (
         "entity document {\n\trelation parent @folder \n\trelation owner @user \n"
@@ -48,9 +48,22 @@ def until(process: subprocess.Popen[str], text: str) -> None:
     read_until(process, text, from_stderr=True)
 
 
-def until_it_copies(home: Path) -> None:
-    """Wait until the first rows are written."""
-    while not any(re.search(r'"position": [1-9]', file.read_text()) for file in home.rglob("imports/*.json")):
+def hold_attributes(permify: PermifyStore, tenant: str) -> None:
+    """Add an attribute that cannot be read before RELEASE, so that a copy stops after the relationships."""
+    permify.write(tenant, "document:1$size|integer:1")
+    permify.execute("""
+        CREATE FUNCTION held(value jsonb) RETURNS jsonb STABLE LANGUAGE plpgsql
+            AS 'BEGIN PERFORM pg_advisory_xact_lock_shared(1); RETURN value; END';
+        ALTER TABLE attributes RENAME TO stored;
+        CREATE VIEW attributes AS SELECT id, tenant_id, entity_type, entity_id, attribute, held(value) AS value,
+            created_tx_id, expired_tx_id FROM stored;
+        SELECT pg_advisory_lock(1)
+    """)
+
+
+def until_held(permify: PermifyStore) -> None:
+    waiting = "SELECT FROM pg_stat_activity WHERE wait_event = 'advisory' AND datname = current_database()"
+    while not permify.fetch(waiting):
         time.sleep(0.01)
 
 
@@ -131,15 +144,17 @@ def test_a_lost_connection_costs_nothing(
 ) -> None:
     permify.write_schema(tenant, **DEFINITIONS | FILLED)
     permify.fill(tenant, 10_000)
+    hold_attributes(permify, tenant)
     with importing(permify_uri, address, tmp_path, "--follow") as process:
-        until_it_copies(tmp_path)
+        until_held(permify)
         permify.fetch(BREAK)
         until(process, "trying again")
+        permify.execute(RELEASE)
         until(process, "following")
         permify.fetch(BREAK)
         permify.write(tenant, "document:1#owner@user:ann")
         code, output = ended(process)
-    assert (code, "equal, 10001 relationships" in output) == (0, True), output
+    assert (code, "equal, 10002 relationships" in output) == (0, True), output
 
 
 def test_an_import_that_is_interrupted_goes_on_and_takes_over_changes(
@@ -147,10 +162,12 @@ def test_an_import_that_is_interrupted_goes_on_and_takes_over_changes(
 ) -> None:
     permify.write_schema(tenant, **DEFINITIONS | FILLED)
     permify.fill(tenant, 20_000)
+    hold_attributes(permify, tenant)
     with importing(permify_uri, address, tmp_path, "--calls=1") as process:
-        until_it_copies(tmp_path)
+        until_held(permify)
         code, _ = ended(process)
     assert code == 130
+    permify.execute(RELEASE)
     with permify.transaction(tenant):
         permify.execute(
             "UPDATE relation_tuples SET expired_tx_id = pg_current_xact_id() WHERE id % 3 = 0 AND expired_tx_id = $1",
