@@ -34,7 +34,9 @@ _REQUEST_TYPES: dict[str, Any] = {  # Watch is not among them: without its token
     f"/{service.full_name}/{method.name}": message_factory.GetMessageClass(method.input_type)
     for service in service_pb2.DESCRIPTOR.services_by_name.values()
     for method in service.methods
-    if (field := method.input_type.fields_by_name.get("metadata")) and "snap_token" in field.message_type.fields_by_name
+    if (field := method.input_type.fields_by_name.get("metadata"))
+    and field.message_type
+    and "snap_token" in field.message_type.fields_by_name
 }
 
 
@@ -93,7 +95,8 @@ class _GrpcProxy(grpc.GenericRpcHandler):
 
     def service(self, details: grpc.HandlerCallDetails) -> Any:
         async def forward(request: bytes, context: Any) -> None:
-            call: Any = self._channel.unary_stream(details.method)(
+            method: Any = self._channel.unary_stream(details.method)
+            call = method(
                 _filter_message(details.method, request),
                 metadata=context.invocation_metadata(),
                 timeout=context.time_remaining(),
