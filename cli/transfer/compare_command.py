@@ -145,8 +145,10 @@ def _version_differences(expected: TenantState, found: TenantState, *, is_exact:
         yield "schema versions are in another order"
     for version in shared:
         first, second = wanted[version], stored[version]
-        if first.text != second.text and (is_exact or not is_same_schema(first.text, second.text)):
+        if not is_same_schema(first.text, second.text):
             yield f"schema version {version} has another text"
+        elif is_exact and first.text != second.text:
+            yield f"schema version {version} has the same definitions in another layout"
         if first.created_at != second.created_at:
             yield f"schema version {version} has the time {second.created_at}; the source has {first.created_at}"
 

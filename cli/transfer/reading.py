@@ -9,7 +9,6 @@ from dataclasses import dataclass, field
 from ringward.cli.transfer.columns import KindOf
 from ringward.cli.transfer.source import Row
 from ringward.cli.transfer.text_file import TextFile
-from ringward.proto.base.v1 import base_pb2
 
 _MAX_WARNINGS = 100
 
@@ -65,10 +64,6 @@ class FileReader:
 
     def schemas(self) -> Sequence[str]:
         """Return the schema texts in the file."""
-        return ()
-
-    def bundles(self) -> Sequence[base_pb2.DataBundle]:
-        """Return the bundles in the file."""
         return ()
 
     def share_read(self) -> float | None:

@@ -11,7 +11,6 @@ from ringward.api.validation import check_fields
 from ringward.cli.client.text_arguments import Stored
 from ringward.model.errors import AuthzError
 from ringward.model.tuples import RelationTuple
-from ringward.proto.base.v1 import base_pb2
 from ringward.schema.admission import admit_attribute, admit_tuple
 from ringward.schema.compiled import CompiledSchema
 
@@ -47,10 +46,6 @@ class Source(Protocol):
 
     def schemas(self) -> Sequence[str]:
         """The schema texts to write before the rows, oldest first; often none."""
-        ...
-
-    def bundles(self) -> Sequence[base_pb2.DataBundle]:
-        """The bundles to write; often none."""
         ...
 
     def rows(self, after: int) -> Iterator[Row]:

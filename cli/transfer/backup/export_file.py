@@ -115,10 +115,6 @@ class ExportFile:
         """See Source."""
         return [record.text for record in self.state.versions]
 
-    def bundles(self) -> Sequence[DataBundle]:
-        """See Source."""
-        return self.state.bundles
-
     def share_read(self) -> float | None:
         """See Source."""
         return self._file.share_read()

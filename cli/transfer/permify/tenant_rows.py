@@ -16,7 +16,6 @@ from ringward.cli.transfer.permify.database import ATTRIBUTES, RELATIONSHIPS, Pe
 from ringward.cli.transfer.source import Rejected, Row
 from ringward.model.attributes import Attribute, AttributeKind, AttributeValue
 from ringward.model.tuples import ELLIPSIS_RELATION, RelationTuple
-from ringward.proto.base.v1 import base_pb2
 
 COPIED = 1 << 64
 """The position behind all rows."""
@@ -49,10 +48,6 @@ class PermifyRows:
 
     def schemas(self) -> Sequence[str]:
         """None: schemas are brought over by themselves."""
-        return ()
-
-    def bundles(self) -> Sequence[base_pb2.DataBundle]:
-        """None, either."""
         return ()
 
     def share_read(self) -> float | None:

@@ -12,7 +12,6 @@ from ringward.cli.transfer.importing import import_rows
 from ringward.cli.transfer.source import Rejected, Row, RowRules
 from ringward.model.attributes import Attribute
 from ringward.model.tuples import RelationTuple
-from ringward.proto.base.v1 import base_pb2
 
 
 class Rows:
@@ -25,9 +24,6 @@ class Rows:
         self.ends = ends
 
     def schemas(self) -> Sequence[str]:
-        return ()
-
-    def bundles(self) -> Sequence[base_pb2.DataBundle]:
         return ()
 
     def share_read(self) -> float | None:

@@ -209,8 +209,9 @@ def test_compare_names_a_difference(source: NodeClient, target: NodeClient, expo
 
 def test_compare_checks_order_time_and_text_of_versions(source: NodeClient, target: NodeClient, export: Path) -> None:
     old, new = read_versions(source)
-    restore_versions(target, [replace(new, created_at=TIME), replace(old, text=NEW)])
+    restore_versions(target, [replace(new, text=f"{new.text} ", created_at=TIME), replace(old, text=NEW)])
     output = command(target, "compare", export, code=1).stdout
+    assert f"{new.version} has the same definitions in another layout" in output
     for message in ("another order", f"{new.version} has the time 2020", f"{old.version} has another text"):
         assert message in output
 
