@@ -88,7 +88,11 @@ def find_schemas(node: NodeClient, snapshot: PermifySnapshot, choice: str | None
         raise UnusableFile("it has another schema here than in Permify: choose --schema write or keep")
     ids = {record.version for record in stored}
     missing, problems = [], []
-    for record in [each for each in theirs if each.version not in ids] if _keeps_ids(node) else theirs[known + 1 :]:
+    wanted = [record for record in theirs if record.version not in ids]
+    if wanted and not _keeps_ids(node):
+        wanted = theirs[known + 1 :]
+        problems.append(f"requests that pin a schema version fail until {node.address} is upgraded; then import again")
+    for record in wanted:
         try:
             _compiled(record)
             missing.append(record)

@@ -8,6 +8,7 @@ import pytest
 from click.testing import Result
 
 from tests.cli.calling import Run
+from tests.cli.shadow.permify import permify as base_api_only
 from tests.cli.transfer.permify.conftest import DEFINITIONS
 from tests.support.permify import PermifyStore
 
@@ -126,3 +127,11 @@ def test_omitted_versions_and_bundles_are_reported(
         errors = ringward("import", permify_uri, *options, code=1).stderr
         assert f"version {broken}" in errors
         assert "bundle 'clever' is left out" in errors
+
+
+def test_a_node_that_cannot_keep_ids_is_reported(ringward: Run, run: Run, address: str, permify_uri: str) -> None:
+    with base_api_only(address, {}) as old:
+        for _ in range(2):
+            result = run("import", permify_uri, "--address", old)
+            assert (result.exit_code, "pin a schema version fail" in result.stderr) == (1, True)
+    assert len(ringward("schema", "list").output.splitlines()) == 1
