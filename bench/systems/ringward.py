@@ -105,7 +105,10 @@ class RingwardSystem:
                 await _wait_for_cluster(metrics)
 
         async def load(dataset: Dataset) -> PermifyEndpoint:
-            return replace(await load_tenant(grpc, dataset, database), rest_addresses=rest)
+            endpoint = await load_tenant(grpc, dataset, None)  # Ringward needs no statistics while it is loaded
+            if database is not None:
+                await database.analyse()
+            return replace(endpoint, rest_addresses=rest)
 
         async with AsyncExitStack() as nodes:
             measures, began_s = {}, time.monotonic()

@@ -134,7 +134,7 @@ async def store(
 async def send_writes(connection: BenchConnection, requests: Iterator[Request], database: BenchDatabase | None) -> None:
     """Send the writes that load a dataset, several at a time. Raises RequestFailed.
 
-    The database is analysed early, too. Servers prepare statements while the tables are empty, and without statistics
+    The database is analysed early, too. Peers prepare statements while the tables are empty, and without statistics
     PostgreSQL keeps planning them for empty tables: each batch would take longer than the one before.
     """
     for some in (islice(requests, _BATCHES_BEFORE_ANALYSIS), requests):

@@ -40,11 +40,11 @@ WHERE {guard} ORDER BY place
 """
 # LIMIT makes each key one descent into an index; without it a planner without statistics reads the whole table.
 _LIVE_TUPLES = f"""
-SELECT live.id, live.created
+SELECT live.*
 FROM unnest($2::text[], $3::text[], $4::text[], $5::text[], $6::text[], $7::text[])
     AS gone (entity_type, entity_id, relation, subject_type, subject_id, subject_relation)
 CROSS JOIN LATERAL (
-    SELECT id, created FROM ringward.tuples
+    SELECT * FROM ringward.tuples
     WHERE tenant = $1 AND entity_type = gone.entity_type AND entity_id = gone.entity_id AND relation = gone.relation
         AND subject_relation = gone.subject_relation AND subject_type = gone.subject_type
         AND subject_id = gone.subject_id AND expired = '{LIVE}'
@@ -52,10 +52,10 @@ CROSS JOIN LATERAL (
 ) AS live
 """  # noqa: S608 - names are constants
 _LIVE_ATTRIBUTES = f"""
-SELECT live.id, live.created
+SELECT live.*
 FROM unnest($2::text[], $3::text[], $4::text[]) AS gone (entity_type, entity_id, name)
 CROSS JOIN LATERAL (
-    SELECT id, created FROM ringward.attributes
+    SELECT * FROM ringward.attributes
     WHERE tenant = $1 AND entity_type = gone.entity_type AND entity_id = gone.entity_id AND name = gone.name
         AND expired = '{LIVE}'
     LIMIT 1
@@ -64,18 +64,22 @@ CROSS JOIN LATERAL (
 
 # No snapshot sees a row that one transaction writes and deletes, so it is removed; others are kept for old snapshots.
 _FORGET = """
-DELETE FROM ringward.{table} USING ({live}) AS live
-WHERE {table}.tenant = $1 AND {table}.id = live.id AND {{guard}} AND live.created = pg_current_xact_id()
+DELETE FROM ringward.{table}
+WHERE tenant = $1 AND {{guard}}
+    AND id = ANY (ARRAY(SELECT id FROM ({live}) AS own WHERE created = pg_current_xact_id()))
 """
-# As a condition of its own, the guard would make the planner scan tables of moderate size for a hash join.
+# An update by primary key, written as an upsert in which every row conflicts: a conflict is always found through the
+# key's index. An UPDATE planned while the table was small reads all rows of the tenant, even once for each key.
 _EXPIRE = """
-UPDATE ringward.{table} SET expired = pg_current_xact_id() FROM ({live}) AS live
-WHERE {table}.tenant = (SELECT $1::text WHERE {{guard}}) AND {table}.id = live.id
+INSERT INTO ringward.{table} OVERRIDING SYSTEM VALUE SELECT DISTINCT ON (id) * FROM ({live}) AS live WHERE {{guard}}
+ON CONFLICT (tenant, id) DO UPDATE SET expired = pg_current_xact_id()
 """
 _FORGET_TUPLES = _FORGET.format(table="tuples", live=_LIVE_TUPLES)
 _EXPIRE_TUPLES = _EXPIRE.format(table="tuples", live=_LIVE_TUPLES)
 _FORGET_ATTRIBUTES = _FORGET.format(table="attributes", live=_LIVE_ATTRIBUTES)
 _EXPIRE_ATTRIBUTES = _EXPIRE.format(table="attributes", live=_LIVE_ATTRIBUTES)
+
+_USE_INDEXES = "SET LOCAL enable_seqscan = off; SET LOCAL jit = off;"  # a disabled scan's cost would trigger the JIT
 
 _ROWS_PER_STATEMENT = 1000  # what the event loop encodes in about a millisecond
 
@@ -94,6 +98,15 @@ async def execute_changes(connection: asyncpg.Connection, tenant: str, changes: 
     """Run statements in order."""
     for template, arguments in changes:
         await connection.execute(template.format(guard="true"), tenant, *arguments)
+
+
+def planner_settings(changesets: Sequence[Changeset]) -> str:
+    """Return SQL to run before the statements of these changesets, in their transaction; empty if none looks up rows.
+
+    Plans are cached. One made for a table that was analysed while nearly empty would keep scanning it as it grows.
+    """
+    looks_up = any(each.attributes_written or each.attributes_deleted or each.tuples_deleted for each in changesets)
+    return _USE_INDEXES if looks_up else ""
 
 
 def changeset_statements(changesets: Sequence[Changeset]) -> Iterator[ChangeStatement]:

@@ -34,7 +34,13 @@ from ringward.model.errors import AuthzError, ErrorCode, LimitExceeded, OutcomeU
 from ringward.model.snapshot import Snapshot
 from ringward.storage.base import Changeset, RequiredSchema
 from ringward.storage.changes import ensure_no_nul
-from ringward.storage.postgres.changes import ChangeStatement, changeset_statements, execute_changes, expiry_statement
+from ringward.storage.postgres.changes import (
+    ChangeStatement,
+    changeset_statements,
+    execute_changes,
+    expiry_statement,
+    planner_settings,
+)
 from ringward.storage.postgres.connection import CONNECTION_LOST, PooledConnection, outcome_unknown
 from ringward.storage.postgres.errors import LOST_CONNECTION
 from ringward.storage.postgres.locks import NO_LOCKS, Locks, lock_statement, locks_on_keys, locks_on_tenant
@@ -101,6 +107,7 @@ class PostgresWriter:
         return await self._commit_recorded(
             locks_on_keys(tenant, changesets),
             lambda connection: _apply(connection, tenant, changes=changeset_statements(changesets), schema=schema),
+            setup=planner_settings(changesets),
         )
 
     async def delete(self, tenant: str, tuples: TupleFilter | None, attributes: AttributeFilter | None) -> Snapshot:
@@ -145,15 +152,15 @@ class PostgresWriter:
         async with self._transaction(locks) as connection:
             return await work(connection)
 
-    async def _commit_recorded(self, locks: Locks, work: Work[TransactionRecord]) -> Snapshot:
-        record = await self._with_retries(lambda: self._attempt_recorded(locks, work))
+    async def _commit_recorded(self, locks: Locks, work: Work[TransactionRecord], *, setup: str = "") -> Snapshot:
+        record = await self._with_retries(lambda: self._attempt_recorded(locks, work, setup=setup))
         self._announce(record.tenant)
         return record.snapshot
 
-    async def _attempt_recorded(self, locks: Locks, work: Work[TransactionRecord]) -> TransactionRecord:
+    async def _attempt_recorded(self, locks: Locks, work: Work[TransactionRecord], *, setup: str) -> TransactionRecord:
         record: TransactionRecord | None = None
         try:
-            async with self._transaction(locks) as connection:
+            async with self._transaction(locks, setup) as connection:
                 record = await work(connection)
         except OutcomeUnknown as unknown:
             lost = unknown.__cause__
@@ -212,14 +219,14 @@ class PostgresWriter:
         await self._pause(pause_s * (0.5 + self._chance()))
 
     @asynccontextmanager
-    async def _transaction(self, locks: Locks) -> AsyncIterator[PooledConnection]:
+    async def _transaction(self, locks: Locks, setup: str = "") -> AsyncIterator[PooledConnection]:
         """Give a transaction that holds the locks. It counts as running until its commit ends, even if the caller
-        leaves.
+        leaves. setup: SQL that is sent together with BEGIN.
         """
         await self._take_turn()
         connection: PooledConnection | None = None
         try:
-            async with self._pool.transaction(lock_statement(locks)) as connection:
+            async with self._pool.transaction(setup + lock_statement(locks)) as connection:
                 yield connection
         finally:
             if connection is not None and connection.commit is not None:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 from collections.abc import AsyncIterator, Iterator
 from contextlib import contextmanager
 
@@ -13,7 +14,9 @@ from ringward.model.tuples import RelationTuple
 from ringward.storage.base import Changeset
 from ringward.storage.changes import ensure_no_nul
 from ringward.storage.postgres import changes, transaction_record
+from ringward.storage.postgres.settings import PostgresSettings
 from ringward.storage.postgres.snapshots import LIVE
+from ringward.storage.postgres.store import PostgresStorage
 from ringward.storage.reads import AttributeFilter, TupleFilter
 from tests.conformance.examples import attributes, tuples
 
@@ -52,7 +55,7 @@ async def test_a_thousand_tuples_are_one_statement_whether_they_come_or_go(conne
         await apply(connection, Changeset((), (), _MANY))
     assert [text for text in statements if "ringward" in text] == [
         "INSERT INTO ringward.tuples",
-        "UPDATE ringward.tuples SET",
+        "INSERT INTO ringward.tuples",
     ]
     assert await rows_of(connection, "tuples") == [(row.entity_id, False) for row in _MANY]
 
@@ -119,10 +122,40 @@ async def test_keys_that_go_are_found_one_by_one_through_an_index(
     alone = [template.format(guard="true") for template in (changes._EXPIRE_TUPLES, changes._FORGET_TUPLES)]
     for statement in (*alone, transaction_record._statement(changes._EXPIRE_TUPLES, "true", 7)):
         async with connection.transaction():
+            await connection.execute(changes.planner_settings([Changeset((), (), _MANY)]))
             plan = "\n".join(row[0] for row in await connection.fetch(f"EXPLAIN {statement}", "t1", *columns))
         assert "Seq Scan" not in plan.replace("Seq Scan on horizon", "")  # a table of one row
         assert "Hash Join" not in plan
         assert "subject_id = gone.subject_id) AND (subject_relation" in plan or "entity_id = gone.entity_id" in plan
+
+
+@pytest.mark.parametrize("analysed_rows", [None, 0, 1])
+async def test_plans_made_for_small_tables_read_few_rows_of_grown_ones(
+    connection: asyncpg.Connection, database: str, analysed_rows: int | None
+) -> None:
+    values = attributes(*(f"doc:{number}$n|integer:1" for number in range(300)))
+    if analysed_rows is not None:
+        await apply(connection, Changeset(_MANY[:analysed_rows], attributes("doc:a$n|integer:1")[:analysed_rows]))
+        await connection.execute("ANALYZE ringward.tuples, ringward.attributes")
+    deletion = Changeset((), (), _MANY[290:300], [value.key for value in values[290:]])
+    store = await PostgresStorage.open(PostgresSettings(database))
+    try:
+        for changeset in (deletion, Changeset(_MANY[:300], values), deletion):
+            await store.write("t1", [changeset])
+    finally:
+        await store.close()
+    rows_read = "SELECT seq_tup_read + idx_tup_fetch FROM pg_stat_user_tables WHERE relname = $1 AND n_tup_upd = 10"
+    for table in ("tuples", "attributes"):
+        async with asyncio.timeout(30):
+            while (read := await connection.fetchval(rows_read, table)) is None:  # noqa: ASYNC110 - statistics lag
+                await asyncio.sleep(0.02)
+        assert read < 100
+
+
+async def test_a_key_may_be_deleted_twice_in_one_changeset(connection: asyncpg.Connection) -> None:
+    await apply(connection, Changeset(_MANY[:2]))
+    await apply(connection, Changeset((), (), [_MANY[0], _MANY[0]]))
+    assert await rows_of(connection, "tuples") == [("0", False), ("1", True)]
 
 
 @pytest.mark.parametrize(
