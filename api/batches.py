@@ -111,7 +111,7 @@ class CheckBatches:
         self._gathering: dict[_Lane, Batch] = {}
         self._running: dict[_Lane, asyncio.Task[None]] = {}
 
-    def join(self, member: BatchMember, tenants: Sequence[str], bound: StalenessBound) -> Batch:
+    def join(self, member: BatchMember, tenants: tuple[str] | list[str], bound: StalenessBound) -> Batch:
         """Add a member to the next batch of its lane. tenants: exactly one, unless the bound is exact."""
         lane = _EXACT_LANE if bound == EXACT else (bound, tenants[0])
         batch = self._gathering.get(lane)

@@ -54,7 +54,7 @@ class OwnPipeline:
     traceparent and tracestate, if this node traces.
     """
 
-    join: Callable[[IncomingCheck, str, StalenessBound], JoinedBatch]
+    join: Callable[[IncomingCheck, tuple[str], StalenessBound], JoinedBatch]
     submit: Callable[[CheckRequest, float], CheckResults | Coroutine[Any, Any, CheckResults]]
     is_at_head: Callable[[str, str, str], bool]
     count_received: Callable[[str], None]
@@ -128,7 +128,7 @@ class IncomingCheck:
         if may_run and own.is_at_head(tenant, ask.head_history, ask.head_position):
             self._submit(-inf)  # the known head counts as read after the call arrived
         else:
-            self._batch = own.join(self, tenant, bound)
+            self._batch = own.join(self, (tenant,), bound)
 
     def _submit(self, arrived: float) -> None:
         try:
