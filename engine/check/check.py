@@ -14,7 +14,7 @@ from functools import lru_cache, partial
 from typing import cast
 
 from ringward.engine.check.reads import FactBatcher, FactReader, Tally
-from ringward.engine.check.search import Search
+from ringward.engine.check.search import UnionSearch
 from ringward.engine.check.walk import walk_question
 from ringward.engine.decisions import ALLOWED, CheckMemory, Decision, Outcome
 from ringward.engine.overlay import overlay_of
@@ -135,7 +135,7 @@ class CheckRun:
         if decision is not None and decision.levels <= depth:
             self.steps_left -= 1
             return decision
-        decision = Search(self, subject, depth, delegates=False).decide(union, entity)
+        decision = UnionSearch(self, subject, depth, delegates=False).decide(union, entity)
         if decision is None:
             self._undecided[node] = depth
         else:
@@ -177,7 +177,9 @@ class CheckRun:
             return None
         if self._memory is not None:
             self.peek = self._memory.records()
-        return Search(self, subject, self._request.depth, delegates=True).decide(union, f"{entity_type}:{entity_id}")
+        return UnionSearch(self, subject, self._request.depth, delegates=True).decide(
+            union, f"{entity_type}:{entity_id}"
+        )
 
     async def _walk(self, question: Question) -> Decision | AuthzError:
         """Walk the undecided sub-checks of a question, which other questions may share; else the question itself."""

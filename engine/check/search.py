@@ -46,7 +46,7 @@ class SearchScope(Protocol):
         """Decide a member of another entity within a depth; None if it is undecided."""
 
 
-class Search:
+class UnionSearch:
     """One check or sub-check. delegates: ask the scope for the entities that the first one leads to."""
 
     __slots__ = (
