@@ -20,6 +20,7 @@ from ringward.api.rpc.bundle import find_bundle
 from ringward.api.rpc.pages import messages_of, page_request
 from ringward.api.services import answered_again
 from ringward.cluster.invoker.invoker import Invoker
+from ringward.cluster.invoker.snapshot_resolver import latest_version
 from ringward.model.attributes import Attribute, EntityAttribute
 from ringward.model.errors import ErrorCode, InvalidRequest, NotFound
 from ringward.model.snapshot import Snapshot, encode_snap_token
@@ -161,11 +162,9 @@ class DataService:
         return await self._commit(tenant, _admitted(plan.schema, changes()), RequiredSchema(version))
 
     async def _read_latest_version(self, tenant: str) -> str:
-        version = (await self._storage.head(tenant)).schema_version
-        if not version:
-            self._latest_versions.pop(tenant, None)
-            raise NotFound(f"tenant {tenant!r} has no schema", ErrorCode.SCHEMA_NOT_FOUND)
-        self._latest_versions[tenant] = version
+        head = await self._storage.head(tenant)
+        self._latest_versions.pop(tenant, None)  # stays unset if the tenant has no schema
+        version = self._latest_versions[tenant] = latest_version(tenant, head)
         return version
 
     async def _commit(self, tenant: str, changesets: Sequence[Changeset], schema: RequiredSchema | None) -> str:
