@@ -1,4 +1,4 @@
-"""``python -m ringward.cli.settings_page``: writes docs/configuration.md from the table of settings.
+"""``python -m ringward.cli.settings_page``: writes docs/reference/configuration.md from the table of settings.
 
 With ``--check`` nothing is written, and the exit code tells whether the page is up to date.
 """
@@ -14,7 +14,7 @@ from ringward.cli.setting_options import SECTIONS, section_of
 from ringward.cli.settings import Setting
 from ringward.cli.settings_table import SETTINGS
 
-PAGE = Path(__file__).resolve().parents[1] / "docs" / "configuration.md"
+PAGE = Path(__file__).resolve().parents[1] / "docs" / "reference" / "configuration.md"
 
 _INTRODUCTION = f"""\
 # Configuration

@@ -1,4 +1,4 @@
-"""The table of all settings. ``serve``, ``config``, the Helm chart's schema and docs/configuration.md are made from it.
+"""The table of all settings, from which ``serve``, ``config``, the Helm chart's schema and the reference are made.
 
 Names, kinds and defaults are Permify's, except that data is stored in an SQLite file, telemetry is named ``ringward``,
 and metrics are not sent anywhere by default. Each entry says only what differs from the defaults of ``Setting``.

@@ -1,4 +1,4 @@
-"""Recognises differences between Permify and Ringward that docs/compatibility.md lists."""
+"""Recognises differences between Permify and Ringward that docs/reference/compatibility.md lists."""
 
 from __future__ import annotations
 

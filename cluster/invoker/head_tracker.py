@@ -4,7 +4,7 @@ An exact answer shows every write acknowledged before its call arrived, so it ne
 One read runs at a time, for all waiting calls of all tenants, and tells which tenants changed. The unchanged ones share
 one ``HeadReading`` and advance with it at no cost. A changed tenant keeps its old reading until a call asks for it.
 
-A call may accept an older head (docs/staleness.md). The age of a head counts from the start of its read. A head from
+Calls may accept older heads (docs/design/consistency.md). A head's age counts from the start of its read. A head from
 before a write that this node acknowledged is never accepted.
 """
 

@@ -83,7 +83,7 @@ cluster:
     # redis or dns.
     engine: kubernetes
     # URL for consul, redis or dns, without secrets. `$(HOST_IP)` is the machine's address:
-    # consul://$(HOST_IP):8500/ringward. All forms: ../../docs/membership.md.
+    # consul://$(HOST_IP):8500/ringward. All forms: ../../docs/guides/membership.md.
     address: ""
     # Secret with the whole URL, if it contains a token or password.
     addressSecret:
@@ -330,8 +330,8 @@ monitoring:
     # Labels that your Prometheus selects.
     labels: {}
     # Address of the runbook, the start of each alert's runbook_url, such as
-    # https://git.example.com/ringward/docs/operations.md.
-    runbook: docs/operations.md
+    # https://git.example.com/ringward/docs/reference/alerts.md.
+    runbook: docs/reference/alerts.md
   dashboards:
     # Create ConfigMaps from files/dashboards for Grafana's sidecar.
     enabled: false

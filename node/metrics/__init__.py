@@ -1,1 +1,1 @@
-"""What a node tells of itself, put together: the catalogue of docs/metrics.md, a module for each of its parts."""
+"""Assembles the metrics of docs/reference/metrics.md, with a module for each section."""

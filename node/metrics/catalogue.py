@@ -1,4 +1,4 @@
-"""All metrics of a node; docs/metrics.md says what each is for."""
+"""All metrics of a node; docs/reference/metrics.md says what each is for."""
 
 from __future__ import annotations
 

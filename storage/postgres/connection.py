@@ -149,7 +149,7 @@ class Opener:
     def _found_pooler(self) -> None:
         self._is_behind_pooler, self._sends_settings = True, False
         log.warning(
-            "statements are not kept prepared, since a pooler is in front of the database: see docs/scaling.md",
+            "statements are not kept prepared, since a pooler is in front of the database: see docs/guides/postgres.md",
             place=place_of(self._uri),
         )
 

@@ -45,7 +45,7 @@ _FAILURES: tuple[tuple[type[BaseException], str], ...] = (
     (asyncpg.UndefinedTableError, "lacks tables of this version; run `ringward migrate up`"),
     (asyncpg.UndefinedColumnError, "has tables of another version; run `ringward migrate up`"),
     (asyncpg.InvalidSchemaNameError, "has no tables; run `ringward migrate up`"),
-    (asyncpg.InsufficientPrivilegeError, "refuses its user; grant it what docs/scaling.md lists"),
+    (asyncpg.InsufficientPrivilegeError, "refuses its user; grant it what docs/guides/postgres.md lists"),
     (asyncpg.InvalidAuthorizationSpecificationError, _REFUSED_USER),
     (asyncpg.InvalidPasswordError, _REFUSED_USER),
     (asyncpg.InvalidCatalogNameError, _NO_DATABASE),

@@ -76,5 +76,5 @@ def test_completion_knows_three_shells() -> None:
 
 
 def test_every_command_has_its_place_in_the_manual() -> None:
-    manual = (ROOT / "docs" / "commands.md").read_text("utf-8")
+    manual = (ROOT / "docs" / "reference" / "commands.md").read_text("utf-8")
     assert [name for name in main.list_commands(click.Context(main)) if f"`ringward {name}" not in manual] == []

@@ -1,4 +1,4 @@
-"""Metrics as docs/metrics.md lists them, by the names that queries use."""
+"""Metrics as docs/reference/metrics.md lists them, by the names that queries use."""
 
 from __future__ import annotations
 

@@ -16,7 +16,7 @@ from tests.observability.stories import STORIES
 from tests.observability.stories.story import as_promtool_has_it
 from tests.support.prometheus import promtool
 
-RUNBOOK = Path(__file__).parents[2] / "docs" / "operations.md"
+RUNBOOK = Path(__file__).parents[2] / "docs" / "reference" / "alerts.md"
 
 each_rule = pytest.mark.parametrize("rule", RULES, ids=lambda rule: str(rule.get("alert") or rule["record"]))
 each_alert = pytest.mark.parametrize("alert", ALERTS, ids=lambda alert: str(alert["alert"]))
@@ -61,7 +61,7 @@ def test_each_alert_says_how_bad_it_is_and_what_it_is_about(alert: dict[str, Any
 
 @each_alert
 def test_each_alert_is_in_the_runbook(alert: dict[str, Any]) -> None:
-    assert alert["annotations"]["runbook_url"] == f"docs/operations.md#{alert['alert'].lower()}"
+    assert alert["annotations"]["runbook_url"] == f"docs/reference/alerts.md#{alert['alert'].lower()}"
     headings = re.findall(r"^#+ (\w+)$", RUNBOOK.read_text(encoding="utf-8"), re.MULTILINE)
     assert alert["alert"] in headings
 
@@ -94,7 +94,7 @@ def test_each_rule_picks_labels_by_values_that_are_documented(rule: dict[str, An
 @each_alert
 def test_the_runbook_says_how_bad_each_alert_is_and_how_long_it_waits(alert: dict[str, Any]) -> None:
     said = re.search(
-        rf"^### {alert['alert']}\n\n\*(\w+)(?:, after (\d+) (\w+))?", RUNBOOK.read_text(encoding="utf-8"), re.MULTILINE
+        rf"^## {alert['alert']}\n\n\*(\w+)(?:, after (\d+) (\w+))?", RUNBOOK.read_text(encoding="utf-8"), re.MULTILINE
     )
     assert said is not None
     assert said[1] == alert["labels"]["severity"]

@@ -16,7 +16,7 @@ from ringward.node.node import open_services
 from ringward.node.settings import DatabaseEngine, DatabaseSettings, NodeSettings
 from ringward.schema.compiler import compile_schema
 
-GUIDE = (Path(__file__).parents[2] / "docs" / "schema-language.md").read_text()
+GUIDE = (Path(__file__).parents[2] / "docs" / "reference" / "schema-language.md").read_text()
 EXAMPLES = re.findall(r"```yaml\n(.*?)```", GUIDE, re.DOTALL)
 
 

@@ -1,4 +1,4 @@
-"""docs/metrics.md as a table, and what a node exports as another, to be held against each other."""
+"""docs/reference/metrics.md as a table, and what a node exports as another, to be held against each other."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ from typing import NamedTuple
 
 from prometheus_client.parser import text_string_to_metric_families
 
-DOCUMENT = Path(__file__).parents[2] / "docs" / "metrics.md"
+DOCUMENT = Path(__file__).parents[2] / "docs" / "reference" / "metrics.md"
 
 _ROW = re.compile(r"^\| `(?P<name>ringward_\w+)` \| (?P<kind>\w+) \|(?P<labels>[^|]*)\| (?P<meaning>[^|]+) \|$")
 _LABEL = re.compile(r"^\| `(?P<label>\w+)` \| (?P<values>[^|]+) \|$")

@@ -1,4 +1,4 @@
-# Alerts and recording rules for Prometheus. docs/operations.md has a section on each alert, and tests/observability/ tests
+# Alerts and recording rules for Prometheus. docs/reference/alerts.md has a section on each alert, and tests/observability/ tests
 # each rule. `namespace` is set in Kubernetes; elsewhere it is empty, and `job` names the cluster.
 #
 # severity: critical pages somebody, because callers are affected or soon will be; warning can wait for the working day; info
@@ -67,7 +67,7 @@ groups:
         annotations:
           summary: Calls to Ringward fail at a rate that uses up the month's error budget within days
           description: "{{ $value | humanizePercentage }} of the calls to {{ $labels.job }} {{ $labels.namespace }} failed recently; the objective is 0.1 %."
-          runbook_url: docs/operations.md#ringwarderrorbudgetfast
+          runbook_url: docs/reference/alerts.md#ringwarderrorbudgetfast
 
       # A burn rate of 3 spends 10 % of the month's budget in a day, 1 all of it in a month.
       - alert: RingwardErrorBudgetSlow
@@ -83,7 +83,7 @@ groups:
         annotations:
           summary: More calls to Ringward fail than the objective of the month allows
           description: "{{ $value | humanizePercentage }} of the calls to {{ $labels.job }} {{ $labels.namespace }} failed in the last days; the objective is 0.1 %."
-          runbook_url: docs/operations.md#ringwarderrorbudgetslow
+          runbook_url: docs/reference/alerts.md#ringwarderrorbudgetslow
 
   # Latency objective: nodes answer 99 % of the checks of 30 days within 100 ms.
   - name: ringward-latency
@@ -146,7 +146,7 @@ groups:
         annotations:
           summary: Many checks take longer than 100 ms
           description: "{{ $value | humanizePercentage }} of the checks of {{ $labels.job }} {{ $labels.namespace }} took longer than 100 ms recently; the objective is 1 %."
-          runbook_url: docs/operations.md#ringwardlatencybudgetfast
+          runbook_url: docs/reference/alerts.md#ringwardlatencybudgetfast
 
       - alert: RingwardLatencyBudgetSlow
         expr: |
@@ -161,7 +161,7 @@ groups:
         annotations:
           summary: More checks take longer than 100 ms than the objective of the month allows
           description: "{{ $value | humanizePercentage }} of the checks of {{ $labels.job }} {{ $labels.namespace }} took longer than 100 ms in the last days; the objective is 1 %."
-          runbook_url: docs/operations.md#ringwardlatencybudgetslow
+          runbook_url: docs/reference/alerts.md#ringwardlatencybudgetslow
 
   - name: ringward-nodes
     rules:
@@ -173,7 +173,7 @@ groups:
         annotations:
           summary: Prometheus gets metrics from no Ringward node
           description: "All nodes are down, or Prometheus scrapes the wrong addresses."
-          runbook_url: docs/operations.md#ringwardabsent
+          runbook_url: docs/reference/alerts.md#ringwardabsent
 
       # Jobs with a Ringward node that was scraped within a day.
       - alert: RingwardNoNodeReady
@@ -189,7 +189,7 @@ groups:
         annotations:
           summary: No Ringward node is ready
           description: "None of the {{ $value }} nodes of {{ $labels.job }} {{ $labels.namespace }} is ready. If they run, the most likely cause is the database."
-          runbook_url: docs/operations.md#ringwardnonodeready
+          runbook_url: docs/reference/alerts.md#ringwardnonodeready
 
       - alert: RingwardNodeGone
         expr: |
@@ -202,7 +202,7 @@ groups:
         annotations:
           summary: A Ringward node is down
           description: "{{ $labels.instance }} of {{ $labels.job }} {{ $labels.namespace }} doesn't answer Prometheus. The other nodes carry its load."
-          runbook_url: docs/operations.md#ringwardnodegone
+          runbook_url: docs/reference/alerts.md#ringwardnodegone
 
       - alert: RingwardNodeNotReady
         expr: ringward_ready == 0
@@ -212,7 +212,7 @@ groups:
         annotations:
           summary: A Ringward node runs but isn't ready
           description: "{{ $labels.instance }} of {{ $labels.job }} {{ $labels.namespace }} gets no calls; its health status and its log say why."
-          runbook_url: docs/operations.md#ringwardnodenotready
+          runbook_url: docs/reference/alerts.md#ringwardnodenotready
 
       - alert: RingwardRestarting
         expr: changes(process_start_time_seconds[30m]) > 2 and on (namespace, job, instance) ringward_build_info
@@ -221,7 +221,7 @@ groups:
         annotations:
           summary: A Ringward node keeps restarting
           description: "{{ $labels.instance }} of {{ $labels.job }} {{ $labels.namespace }} has restarted {{ $value }} times within half an hour."
-          runbook_url: docs/operations.md#ringwardrestarting
+          runbook_url: docs/reference/alerts.md#ringwardrestarting
 
       - alert: RingwardVersionsMixed
         expr: count by (namespace, job) (count by (namespace, job, version) (ringward_build_info)) > 1
@@ -231,7 +231,7 @@ groups:
         annotations:
           summary: An upgrade of Ringward has stopped halfway
           description: "{{ $labels.job }} {{ $labels.namespace }} has run {{ $value }} versions at once for two hours."
-          runbook_url: docs/operations.md#ringwardversionsmixed
+          runbook_url: docs/reference/alerts.md#ringwardversionsmixed
 
       - alert: RingwardEventLoopLag
         expr: histogram_quantile(0.99, sum by (namespace, job, instance, le) (rate(ringward_event_loop_lag_seconds_bucket[5m]))) > 0.1
@@ -241,7 +241,7 @@ groups:
         annotations:
           summary: The event loop of a Ringward node is overloaded
           description: "One event in a hundred is {{ $value | humanizeDuration }} late on {{ $labels.instance }} of {{ $labels.job }} {{ $labels.namespace }}; every call waits for it."
-          runbook_url: docs/operations.md#ringwardeventlooplag
+          runbook_url: docs/reference/alerts.md#ringwardeventlooplag
 
       - alert: RingwardFileDescriptors
         expr: process_open_fds / process_max_fds > 0.8 and on (namespace, job, instance) ringward_build_info
@@ -251,7 +251,7 @@ groups:
         annotations:
           summary: A Ringward node has few file descriptors left
           description: "{{ $labels.instance }} of {{ $labels.job }} {{ $labels.namespace }} uses {{ $value | humanizePercentage }} of its limit of open files and connections."
-          runbook_url: docs/operations.md#ringwardfiledescriptors
+          runbook_url: docs/reference/alerts.md#ringwardfiledescriptors
 
       - alert: RingwardCertificateExpiring
         expr: ringward_certificate_expiry_timestamp_seconds - time() < 14 * 86400
@@ -261,7 +261,7 @@ groups:
         annotations:
           summary: A certificate of Ringward expires soon
           description: "The certificate of the {{ $labels.listener }} listener of {{ $labels.instance }} ({{ $labels.job }} {{ $labels.namespace }}) expires in {{ $value | humanizeDuration }}."
-          runbook_url: docs/operations.md#ringwardcertificateexpiring
+          runbook_url: docs/reference/alerts.md#ringwardcertificateexpiring
 
       - alert: RingwardCertificateExpired
         expr: ringward_certificate_expiry_timestamp_seconds - time() < 86400
@@ -271,7 +271,7 @@ groups:
         annotations:
           summary: A certificate of Ringward expires within a day, or has expired
           description: "The certificate of the {{ $labels.listener }} listener of {{ $labels.instance }} ({{ $labels.job }} {{ $labels.namespace }}) expires in {{ $value | humanizeDuration }}."
-          runbook_url: docs/operations.md#ringwardcertificateexpired
+          runbook_url: docs/reference/alerts.md#ringwardcertificateexpired
 
       - alert: RingwardLogLinesLost
         expr: increase(ringward_log_lines_lost_total[15m]) > 0
@@ -280,7 +280,7 @@ groups:
         annotations:
           summary: Ringward loses log lines
           description: "{{ $labels.instance }} of {{ $labels.job }} {{ $labels.namespace }} could not write {{ $value | humanize }} lines within a quarter of an hour."
-          runbook_url: docs/operations.md#ringwardloglineslost
+          runbook_url: docs/reference/alerts.md#ringwardloglineslost
 
       - alert: RingwardTelemetryLost
         expr: sum by (namespace, job, instance, signal) (increase(ringward_telemetry_items_total{outcome="lost"}[15m])) > 0
@@ -289,7 +289,7 @@ groups:
         annotations:
           summary: Ringward can't send telemetry to its collector
           description: "{{ $labels.instance }} of {{ $labels.job }} {{ $labels.namespace }} could not send {{ $value | humanize }} of its {{ $labels.signal }} within a quarter of an hour."
-          runbook_url: docs/operations.md#ringwardtelemetrylost
+          runbook_url: docs/reference/alerts.md#ringwardtelemetrylost
 
   - name: ringward-cluster
     rules:
@@ -306,7 +306,7 @@ groups:
         annotations:
           summary: Ringward has lost all nodes of a zone
           description: "{{ $labels.job }} {{ $labels.namespace }} has nodes in {{ $value }} zones, and had nodes in more zones within the last six hours."
-          runbook_url: docs/operations.md#ringwardzonelost
+          runbook_url: docs/reference/alerts.md#ringwardzonelost
 
       # Also fires after scaling down by a third at once; nothing needs doing then.
       - alert: RingwardRingShrunk
@@ -317,7 +317,7 @@ groups:
         annotations:
           summary: The ring of Ringward has lost a third of its nodes
           description: "{{ $labels.job }} {{ $labels.namespace }} has {{ $value }} members, and had many more within the last two hours."
-          runbook_url: docs/operations.md#ringwardringshrunk
+          runbook_url: docs/reference/alerts.md#ringwardringshrunk
 
       - alert: RingwardRingDisagreement
         expr: |
@@ -330,7 +330,7 @@ groups:
         annotations:
           summary: Ringward's nodes disagree about the members of the cluster
           description: "Some nodes of {{ $labels.job }} {{ $labels.namespace }} see {{ $value }} members, others fewer."
-          runbook_url: docs/operations.md#ringwardringdisagreement
+          runbook_url: docs/reference/alerts.md#ringwardringdisagreement
 
       # Two separated halves may see equal numbers of members, so this compares them with the number of ready nodes.
       - alert: RingwardRingIncomplete
@@ -344,7 +344,7 @@ groups:
         annotations:
           summary: Ringward's nodes don't see all ready nodes
           description: "A node of {{ $labels.job }} {{ $labels.namespace }} sees {{ $value }} members, but more nodes are ready."
-          runbook_url: docs/operations.md#ringwardringincomplete
+          runbook_url: docs/reference/alerts.md#ringwardringincomplete
 
       - alert: RingwardMembershipEngineLost
         expr: ringward_membership_engine_connected == 0
@@ -354,7 +354,7 @@ groups:
         annotations:
           summary: A Ringward node has lost its membership backend
           description: "{{ $labels.instance }} of {{ $labels.job }} {{ $labels.namespace }} continues with the members it knows, and doesn't notice new ones."
-          runbook_url: docs/operations.md#ringwardmembershipenginelost
+          runbook_url: docs/reference/alerts.md#ringwardmembershipenginelost
 
       - alert: RingwardMemberRefused
         expr: ringward_membership_refused > 0
@@ -364,7 +364,7 @@ groups:
         annotations:
           summary: Ringward's cluster rejects a node
           description: "{{ $labels.instance }} of {{ $labels.job }} {{ $labels.namespace }} rejects {{ $value }} nodes because of another key, cluster name or protocol."
-          runbook_url: docs/operations.md#ringwardmemberrefused
+          runbook_url: docs/reference/alerts.md#ringwardmemberrefused
 
       - alert: RingwardDispatchFailing
         expr: |
@@ -377,7 +377,7 @@ groups:
         annotations:
           summary: A Ringward node gets no answers from its peers
           description: "{{ $value | humanizePercentage }} of the requests of {{ $labels.instance }} of {{ $labels.job }} {{ $labels.namespace }} to other nodes fail; it evaluates those checks itself."
-          runbook_url: docs/operations.md#ringwarddispatchfailing
+          runbook_url: docs/reference/alerts.md#ringwarddispatchfailing
 
       # The circuit breaker closes for a moment at each new attempt.
       - alert: RingwardBreakerOpen
@@ -388,7 +388,7 @@ groups:
         annotations:
           summary: A Ringward node has stopped forwarding to one of its peers
           description: "{{ $labels.instance }} of {{ $labels.job }} {{ $labels.namespace }} gets no answer from {{ $labels.peer }}, which is still a member."
-          runbook_url: docs/operations.md#ringwardbreakeropen
+          runbook_url: docs/reference/alerts.md#ringwardbreakeropen
 
   - name: ringward-cache
     rules:
@@ -409,7 +409,7 @@ groups:
         annotations:
           summary: The hit rate of Ringward's cache has fallen by half or more
           description: "{{ $value | humanizePercentage }} of the cache lookups of {{ $labels.job }} {{ $labels.namespace }} are hits; the database answers the rest."
-          runbook_url: docs/operations.md#ringwardcachehitscollapsed
+          runbook_url: docs/reference/alerts.md#ringwardcachehitscollapsed
 
   - name: ringward-store
     rules:
@@ -421,7 +421,7 @@ groups:
         annotations:
           summary: A Ringward node can't use its database
           description: "{{ $labels.instance }} of {{ $labels.job }} {{ $labels.namespace }}: the database is {{ $labels.standing }}."
-          runbook_url: docs/operations.md#ringwardstoreunreachable
+          runbook_url: docs/reference/alerts.md#ringwardstoreunreachable
 
       - alert: RingwardStoreSlow
         expr: |
@@ -435,7 +435,7 @@ groups:
         annotations:
           summary: The database of Ringward is slow to answer
           description: "{{ $labels.instance }} of {{ $labels.job }} {{ $labels.namespace }} waits {{ $value | humanizeDuration }} for the answer to a small query."
-          runbook_url: docs/operations.md#ringwardstoreslow
+          runbook_url: docs/reference/alerts.md#ringwardstoreslow
 
       - alert: RingwardPoolWaits
         expr: |
@@ -448,7 +448,7 @@ groups:
         annotations:
           summary: Requests of Ringward wait for connections to the database
           description: "On average {{ $value | humanizeDuration }} for a connection of the {{ $labels.pool }} pool of {{ $labels.instance }} ({{ $labels.job }} {{ $labels.namespace }})."
-          runbook_url: docs/operations.md#ringwardpoolwaits
+          runbook_url: docs/reference/alerts.md#ringwardpoolwaits
 
       - alert: RingwardPoolExhausted
         expr: sum by (namespace, job, instance, pool) (rate(ringward_pool_refusals_total[5m])) > 0
@@ -458,7 +458,7 @@ groups:
         annotations:
           summary: Requests of Ringward get no connection to the database
           description: "{{ $value | humanize }} requests per second fail because the {{ $labels.pool }} pool is exhausted on {{ $labels.instance }} ({{ $labels.job }} {{ $labels.namespace }})."
-          runbook_url: docs/operations.md#ringwardpoolexhausted
+          runbook_url: docs/reference/alerts.md#ringwardpoolexhausted
 
       - alert: RingwardReplicaLag
         expr: ringward_replica_lag_seconds > 10
@@ -468,7 +468,7 @@ groups:
         annotations:
           summary: The replica that Ringward reads from lags far behind
           description: "It lags {{ $value | humanizeDuration }} behind, measured by {{ $labels.instance }} of {{ $labels.job }} {{ $labels.namespace }}; the writer answers the reads."
-          runbook_url: docs/operations.md#ringwardreplicalag
+          runbook_url: docs/reference/alerts.md#ringwardreplicalag
 
       # With many writes and reads of the newest state, a good part of the reads has to go to the writer: no alert for that.
       - alert: RingwardReplicaUnused
@@ -482,7 +482,7 @@ groups:
         annotations:
           summary: The replica answers almost none of Ringward's reads
           description: "{{ $value | humanizePercentage }} of the reads of {{ $labels.job }} {{ $labels.namespace }} had to go to the writer: the replica lags or fails."
-          runbook_url: docs/operations.md#ringwardreplicaunused
+          runbook_url: docs/reference/alerts.md#ringwardreplicaunused
 
       - alert: RingwardWatchTailLag
         expr: ringward_watch_tail_lag_seconds > 10
@@ -492,7 +492,7 @@ groups:
         annotations:
           summary: Watch streams get changes late
           description: "{{ $labels.instance }} of {{ $labels.job }} {{ $labels.namespace }} is {{ $value | humanizeDuration }} behind in reading commits."
-          runbook_url: docs/operations.md#ringwardwatchtaillag
+          runbook_url: docs/reference/alerts.md#ringwardwatchtaillag
 
       - alert: RingwardGarbageCollectionFailing
         expr: |
@@ -505,7 +505,7 @@ groups:
         annotations:
           summary: Ringward's garbage collection fails
           description: "All runs of {{ $labels.job }} {{ $labels.namespace }} within an hour failed; old rows aren't deleted."
-          runbook_url: docs/operations.md#ringwardgarbagecollectionfailing
+          runbook_url: docs/reference/alerts.md#ringwardgarbagecollectionfailing
 
       - alert: RingwardGarbageCollectionStuck
         expr: time() - max by (namespace, job) (ringward_garbage_collection_last_success_timestamp_seconds) > 2 * 86400
@@ -515,7 +515,7 @@ groups:
         annotations:
           summary: Ringward's garbage collection hasn't succeeded for two days
           description: "The last successful run of {{ $labels.job }} {{ $labels.namespace }} was {{ $value | humanizeDuration }} ago; old rows aren't deleted."
-          runbook_url: docs/operations.md#ringwardgarbagecollectionstuck
+          runbook_url: docs/reference/alerts.md#ringwardgarbagecollectionstuck
 
   - name: ringward-admission
     rules:
@@ -530,7 +530,7 @@ groups:
         annotations:
           summary: Ringward rejects many calls because of its limits
           description: "{{ $value | humanizePercentage }} of the calls to {{ $labels.job }} {{ $labels.namespace }} are rejected: there are more calls than the limits allow."
-          runbook_url: docs/operations.md#ringwardratelimited
+          runbook_url: docs/reference/alerts.md#ringwardratelimited
 
       - alert: RingwardUnauthenticatedCalls
         expr: |
@@ -543,7 +543,7 @@ groups:
         annotations:
           summary: Many calls to Ringward lack valid credentials
           description: "{{ $value | humanizePercentage }} of the calls to {{ $labels.job }} {{ $labels.namespace }}: keys were changed on one side only, or somebody is guessing."
-          runbook_url: docs/operations.md#ringwardunauthenticatedcalls
+          runbook_url: docs/reference/alerts.md#ringwardunauthenticatedcalls
 
       - alert: RingwardConcurrencyNearLimit
         expr: ringward_concurrency_in_use / (ringward_concurrency_limit > 0) > 0.9
@@ -553,7 +553,7 @@ groups:
         annotations:
           summary: A Ringward node is close to its limit of calls in progress
           description: "{{ $labels.instance }} of {{ $labels.job }} {{ $labels.namespace }} uses {{ $value | humanizePercentage }} of its limit of concurrent {{ $labels.kind }}."
-          runbook_url: docs/operations.md#ringwardconcurrencynearlimit
+          runbook_url: docs/reference/alerts.md#ringwardconcurrencynearlimit
 
       - alert: RingwardClusterLimitApart
         expr: ringward_cluster_rate_limit_kept == 0
@@ -563,4 +563,4 @@ groups:
         annotations:
           summary: Ringward's nodes don't share their rate limit
           description: "{{ $labels.instance }} of {{ $labels.job }} {{ $labels.namespace }} can't reach Redis, so each node applies the limit alone."
-          runbook_url: docs/operations.md#ringwardclusterlimitapart
+          runbook_url: docs/reference/alerts.md#ringwardclusterlimitapart

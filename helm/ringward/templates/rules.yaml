@@ -9,5 +9,5 @@ metadata:
     {{- end }}
 spec:
   {{- $runbook := printf "runbook_url: %s#" .Values.monitoring.rules.runbook }}
-  {{- .Files.Get "files/alerts.yaml" | trim | replace "runbook_url: docs/operations.md#" $runbook | nindent 2 }}
+  {{- .Files.Get "files/alerts.yaml" | trim | replace "runbook_url: docs/reference/alerts.md#" $runbook | nindent 2 }}
 {{- end }}

@@ -1,4 +1,4 @@
-"""Prints the table on the placement of tenants in docs/scaling.md."""
+"""Prints the table on the placement of tenants in docs/design/scaling.md."""
 
 from __future__ import annotations
 

@@ -1,11 +1,11 @@
-"""The statements that docs/scaling.md shows, so that what it says is what is tested."""
+"""The statements that docs/guides/postgres.md shows, so that what it says is what is tested."""
 
 from __future__ import annotations
 
 import re
 from pathlib import Path
 
-_PAGE = Path(__file__).parents[3] / "docs" / "scaling.md"
+_PAGE = Path(__file__).parents[3] / "docs" / "guides" / "postgres.md"
 
 
 def statements_with(word: str) -> str:

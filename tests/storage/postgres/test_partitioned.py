@@ -1,4 +1,4 @@
-"""Tables partitioned by tenant as docs/scaling.md tells: same data, same names, one partition for each request."""
+"""Partitions the tables as docs/guides/postgres.md shows: same data, same names, one partition for each request."""
 
 from __future__ import annotations
 
