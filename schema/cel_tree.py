@@ -1,15 +1,16 @@
-"""The tree of a checked CEL expression, read from its serialised form.
+"""Reads the tree of a checked CEL expression, and finds the context data that it uses.
 
-The CEL library offers no view of its trees but bytes: a protobuf Any around a cel.expr.CheckedExpr. Reading the few
-fields we need takes less than a dependency on generated messages, which this layer may not import.
-Source: cel-spec, proto/cel/expr/syntax.proto and checked.proto; protobuf encoding guide.
+The CEL library exposes its trees only as bytes: a protobuf Any around a cel.expr.CheckedExpr.
 """
 
 from __future__ import annotations
 
-import struct
 from collections.abc import Iterator
 from dataclasses import dataclass, field
+
+from google.protobuf.any_pb2 import Any
+
+from ringward.proto.cel import tree_pb2 as pb
 
 
 @dataclass(frozen=True, slots=True)
@@ -68,12 +69,12 @@ Node = Constant | Ident | Select | FunctionCall | Literal | Comprehension
 
 def unwrapped(serialised: bytes) -> bytes:
     """The CheckedExpr inside the Any the library serialises to; google.api.expr.v1alpha1 has the same encoding."""
-    return _bytes(dict(_fields(serialised))[2])
+    return Any.FromString(serialised).value
 
 
 def tree_of(checked_expr: bytes) -> Node:
     """The expression tree of a CheckedExpr. Recursive: the library bounds the depth of what it compiles."""
-    return _node(_bytes(dict(_fields(checked_expr))[4]))
+    return _node(pb.CheckedExpr.FromString(checked_expr).expr)
 
 
 def nodes_of(tree: Node) -> Iterator[Node]:
@@ -132,102 +133,38 @@ def _selection(node: Node) -> tuple[Node, str] | None:
 
 
 def _node(encoded: bytes) -> Node:
-    for number, value in _fields(encoded):
-        match number:
-            case 3:
-                return _constant(_bytes(value))
-            case 4:
-                return Ident(_text(dict(_fields(_bytes(value)))[1]))
-            case 5:
-                parts = dict(_fields(_bytes(value)))
-                return Select(_node(_bytes(parts[1])), _text(parts[2]))
-            case 6:
-                return _call(_bytes(value))
-            case 7:
-                return Literal(tuple(_node(_bytes(v)) for n, v in _fields(_bytes(value)) if n == 1))
-            case 8:
-                return _struct(_bytes(value))
-            case 9:
-                return _comprehension(_bytes(value))
-    return Constant(None)
+    expr = pb.Expr.FromString(encoded)
+    match expr.WhichOneof("kind"):
+        case "ident":
+            return Ident(expr.ident.name)
+        case "select":
+            return Select(_node(expr.select.operand), expr.select.field)
+        case "call":
+            arguments = (expr.call.target, *expr.call.args)
+            return FunctionCall(expr.call.function, tuple(_node(part) for part in arguments if part))
+        case "create_list":
+            return Literal(tuple(map(_node, expr.create_list.elements)))
+        case "create_struct":
+            parts = (part for entry in expr.create_struct.entries for part in (entry.map_key, entry.value))
+            return Literal(tuple(_node(part) for part in parts if part))
+        case "comprehension":
+            return _comprehension(expr.comprehension)
+    return _constant(expr.constant)
 
 
-def _constant(encoded: bytes) -> Constant:
-    for number, value in _fields(encoded):
-        match number, value:
-            case 3, int(signed):
-                return Constant(None, signed - (signed >> 63 << 64))
-            case 4, int(unsigned):
-                return Constant(None, unsigned)
-            case 5, bytes(double):
-                return Constant(None, struct.unpack("<d", double)[0])
-            case 6 | 7, bytes(text):
-                return Constant(text.decode(errors="replace"))
-    return Constant(None)
+def _constant(constant: pb.Constant) -> Constant:
+    kind = constant.WhichOneof("kind")
+    value = getattr(constant, kind) if kind else None
+    return Constant(value.decode(errors="replace")) if isinstance(value, bytes) else Constant(None, value)
 
 
-def _call(encoded: bytes) -> FunctionCall:
-    fields = list(_fields(encoded))
-    function = next(_text(value) for number, value in fields if number == 2)
-    # the receiver has field 1 and the arguments field 3: sorted, it comes first
-    arguments = [value for number, value in sorted(fields, key=lambda one: one[0]) if number in {1, 3}]
-    return FunctionCall(function, tuple(_node(_bytes(value)) for value in arguments))
-
-
-def _struct(encoded: bytes) -> Literal:
-    entries = [_bytes(value) for number, value in _fields(encoded) if number == 2]
-    parts = (value for entry in entries for number, value in _fields(entry) if number in {3, 4})
-    return Literal(tuple(_node(_bytes(value)) for value in parts))
-
-
-def _comprehension(encoded: bytes) -> Comprehension:
-    part = dict(_fields(encoded))
+def _comprehension(fold: pb.Comprehension) -> Comprehension:
     return Comprehension(
-        variable=_text(part[1]),
-        range=_node(_bytes(part[2])),
-        accumulator=_text(part[3]),
-        init=_node(_bytes(part[4])),
-        condition=_node(_bytes(part[5])),
-        step=_node(_bytes(part[6])),
-        result=_node(_bytes(part[7])),
+        variable=fold.iter_var,
+        range=_node(fold.iter_range),
+        accumulator=fold.accu_var,
+        init=_node(fold.accu_init),
+        condition=_node(fold.loop_condition),
+        step=_node(fold.loop_step),
+        result=_node(fold.result),
     )
-
-
-def _fields(encoded: bytes) -> Iterator[tuple[int, int | bytes]]:
-    """Field numbers with their values, in order: a number for varints, bytes for everything else."""
-    position = 0
-    while position < len(encoded):
-        tag, position = _varint(encoded, position)
-        match tag & 7:
-            case 0:
-                value, position = _varint(encoded, position)
-                yield tag >> 3, value
-                continue
-            case 2:
-                length, position = _varint(encoded, position)
-            case 1:
-                length = 8
-            case _:
-                length = 4
-        yield tag >> 3, encoded[position : position + length]
-        position += length
-
-
-def _varint(encoded: bytes, position: int) -> tuple[int, int]:
-    value = shift = 0
-    while True:
-        byte = encoded[position]
-        position += 1
-        value |= (byte & 0x7F) << shift
-        shift += 7
-        if byte < 0x80:
-            return value, position
-
-
-def _bytes(value: int | bytes) -> bytes:
-    assert isinstance(value, bytes)  # the field's declared type says so
-    return value
-
-
-def _text(value: int | bytes) -> str:
-    return _bytes(value).decode()

@@ -27,6 +27,13 @@ def work(body: str, size: int) -> int:
     return RuleExpression(tree(body)).bound(inputs)
 
 
+def test_tree_is_read_beyond_the_nesting_limit_of_protobuf() -> None:
+    node, levels = tree("[1].all(x, " * 28 + "n > 0" + ")" * 28), 0
+    while isinstance(node, Comprehension):
+        node, levels = node.step.arguments[1], levels + 1
+    assert (levels, node) == (28, FunctionCall("_>_", (Ident("n"), Constant(None))))
+
+
 def test_the_tree_of_an_expression_is_read_from_its_serialised_form() -> None:
     assert tree("n < 10") == FunctionCall("_<_", (Ident("n"), Constant(None)))
     assert tree("s.startsWith('é')") == FunctionCall("startsWith", (Ident("s"), Constant("é")))

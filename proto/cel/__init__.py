@@ -1,0 +1,1 @@
+"""Messages that read checked CEL expressions."""
