@@ -23,7 +23,7 @@ from ringward.proto.base.v1.service_pb2 import (
 )
 
 if TYPE_CHECKING:
-    from ringward.api.decisions.recorder import DecisionRecorder
+    from ringward.insight.decision_log.recorder import DecisionRecorder
 
 _ALLOWED, _DENIED = Verdict.ALLOWED, Verdict.DENIED  # members of an enum are slow to look up
 

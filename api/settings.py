@@ -1,4 +1,4 @@
-"""The settings of the listeners, of authentication and of limits; ``cli/config.py`` fills them. No repr shows a key."""
+"""Settings of the listeners, authentication and limits; ``config/loading.py`` fills them. No repr shows a key."""
 
 from __future__ import annotations
 

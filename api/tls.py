@@ -30,7 +30,7 @@ from cryptography.x509 import Certificate, load_pem_x509_certificates
 
 from ringward.api.settings import TlsSettings
 from ringward.model.errors import Misconfigured
-from ringward.model.text_encoding import in_plain_utf8
+from ringward.text.encoding import in_plain_utf8
 
 Follower = Callable[[bytes, bytes, bytes | None], None]
 """Takes certificates, key and client CA, all in PEM."""

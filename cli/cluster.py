@@ -22,12 +22,12 @@ from ringward.cli.cluster_report import (
     zones_json,
     zones_table,
 )
-from ringward.cli.config import InvalidConfiguration, cluster_access, load_configuration
 from ringward.cli.setting_options import setting_option
-from ringward.cli.settings_table import SETTINGS_BY_KEY
 from ringward.cli.terminal import TextTable, give_up, say, say_json
 from ringward.cluster.invoker.results import NoAnswer
 from ringward.cluster.peers.admin import RemoteClusterAdmin
+from ringward.config.loading import InvalidConfiguration, cluster_access, load_configuration
+from ringward.config.settings_table import SETTINGS_BY_KEY
 from ringward.model.check import Question
 from ringward.model.errors import AuthzError, InvalidRequest
 from ringward.model.tuples import EntityRef, SubjectRef

@@ -14,8 +14,8 @@ from typing import TYPE_CHECKING, TypeVar
 
 import click
 
-from ringward.cli.config import Configuration, InvalidConfiguration, ValueSource, load_configuration, node_settings
 from ringward.cli.terminal import confirm, give_up, say
+from ringward.config.loading import Configuration, InvalidConfiguration, ValueSource, load_configuration, node_settings
 from ringward.model.errors import AuthzError, Misconfigured
 from ringward.node.maintenance import migrations_of, postgres_of, repair_of
 from ringward.node.settings import DatabaseSettings

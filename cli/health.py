@@ -14,11 +14,11 @@ from typing import Any, NoReturn
 import click
 import grpc
 
-from ringward.cli.config_sources import default_file, from_environment, from_file
-from ringward.cli.settings import Value
-from ringward.cli.settings_table import SETTINGS_BY_KEY
-from ringward.cli.text_forms import parse_duration
-from ringward.model.text_encoding import in_plain_utf8
+from ringward.config.setting import Value
+from ringward.config.settings_table import SETTINGS_BY_KEY
+from ringward.config.sources import default_file, from_environment, from_file
+from ringward.text.encoding import in_plain_utf8
+from ringward.text.value_forms import parse_duration
 
 NOT_SERVING = 1
 UNKNOWN = 2  # the exit code if no node was reached or its address is not known

@@ -13,17 +13,17 @@ import click
 import grpc.aio
 
 from ringward.api.settings import RestSettings, WatchSettings
-from ringward.cli.clients import GrpcClient
-from ringward.cli.documents import UnusableFile
 from ringward.cli.running import run_until_signal
 from ringward.cli.sample import demonstrate, read_sample
 from ringward.cli.serve import describe_node, start_logs
 from ringward.cli.terminal import give_up, say
-from ringward.cli.validation_file import ValidationFile
 from ringward.model.errors import Unavailable
 from ringward.node.node import open_node
 from ringward.node.settings import DatabaseEngine, DatabaseSettings, NodeSettings
 from ringward.telemetry.logs import LogLevel
+from ringward.text.documents import UnusableFile
+from ringward.validation.clients import GrpcClient
+from ringward.validation.file import ValidationFile
 
 _HOST = "127.0.0.1"
 _USUAL_PORT = 3478

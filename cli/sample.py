@@ -7,13 +7,13 @@ from pathlib import Path
 
 from google.protobuf import json_format
 
-from ringward.cli.clients import CHECK, ServiceClient
-from ringward.cli.documents import read_document
 from ringward.cli.terminal import say
-from ringward.cli.validation_file import CheckCase, ValidationFile
-from ringward.cli.validation_reader import read_validation_file
-from ringward.cli.validation_run import Assertion, Result, assertions_of, check_request, load, settle
 from ringward.model.errors import Unavailable
+from ringward.text.documents import read_document
+from ringward.validation.clients import CHECK, ServiceClient
+from ringward.validation.file import CheckCase, ValidationFile
+from ringward.validation.reader import read_validation_file
+from ringward.validation.runner import Assertion, Result, assertions_of, check_request, load, settle
 
 _SAMPLE = Path(__file__).resolve().parents[1] / "examples" / "drive.yaml"
 _SHOWN = 4  # questions of the sample: enough to see both answers

@@ -12,9 +12,7 @@ from pathlib import Path
 import click
 import structlog
 
-from ringward.cli.config import Configuration, InvalidConfiguration, node_settings
 from ringward.cli.hangup import on_hangup
-from ringward.cli.memory import ShortCollections, memory_trimmed
 from ringward.cli.running import (
     ToldToStop,
     broken_off_by,
@@ -22,10 +20,12 @@ from ringward.cli.running import (
     output_without_waiting,
     run_until_signal,
 )
-from ringward.cli.security_checks import open_to_all
 from ringward.cli.setting_options import SettingsCommand, configuration_of
 from ringward.cli.terminal import give_up, say, takes_colour
 from ringward.cli.version import installed_version
+from ringward.config.loading import Configuration, InvalidConfiguration, node_settings
+from ringward.config.security_checks import open_to_all
+from ringward.node.memory import ShortCollections, memory_trimmed
 from ringward.node.node import Node, open_node
 from ringward.node.settings import NodeSettings
 from ringward.telemetry.logs import LogLevel, LogTap, configure_logs

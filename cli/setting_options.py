@@ -8,9 +8,9 @@ from pathlib import Path
 
 import click
 
-from ringward.cli.config import Configuration, load_configuration
-from ringward.cli.settings import Setting, ValueKind
-from ringward.cli.settings_table import SETTINGS
+from ringward.config.loading import Configuration, load_configuration
+from ringward.config.setting import Setting, ValueKind
+from ringward.config.settings_table import SETTINGS
 
 SECTIONS = {
     "server.grpc": "gRPC",

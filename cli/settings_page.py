@@ -9,17 +9,17 @@ import re
 import sys
 from pathlib import Path
 
-from ringward.cli.config_sources import COMPATIBLE_ENV_PREFIX, ENV_PREFIX
 from ringward.cli.setting_options import SECTIONS, section_of
-from ringward.cli.settings import Setting
-from ringward.cli.settings_table import SETTINGS
+from ringward.config.setting import Setting
+from ringward.config.settings_table import SETTINGS
+from ringward.config.sources import COMPATIBLE_ENV_PREFIX, ENV_PREFIX
 
 PAGE = Path(__file__).resolve().parents[1] / "docs" / "reference" / "configuration.md"
 
 _INTRODUCTION = f"""\
 # Configuration
 
-<!-- made by python -m ringward.cli.settings_page from cli/settings_table.py -->
+<!-- made by python -m ringward.cli.settings_page from config/settings_table.py -->
 
 Every setting has a key in the configuration file, a flag and an environment variable. If several are given, a flag wins
 over a variable, a variable over the file, and the file over the default. `ringward config` takes the same options as

@@ -6,11 +6,11 @@ import click
 from google.protobuf import json_format
 
 from ringward.api.convert_schema import schema_to_proto
-from ringward.cli.documents import DOCUMENT_PATH, UnusableFile, read_document
 from ringward.cli.terminal import give_up, printable_json
-from ringward.cli.validation_reader import schema_of
 from ringward.model.errors import InvalidSchema, LimitExceeded
 from ringward.schema.compiler import compile_schema
+from ringward.text.documents import DOCUMENT_PATH, UnusableFile, read_document
+from ringward.validation.reader import schema_of
 
 _EPILOG = """\b
 Examples:

@@ -7,10 +7,10 @@ from pathlib import Path
 
 import click
 
-from ringward.cli.config import Configuration, ValueSource
 from ringward.cli.setting_options import SettingsCommand, configuration_of
-from ringward.cli.settings_table import SETTINGS
 from ringward.cli.terminal import give_up, say
+from ringward.config.loading import Configuration, ValueSource
+from ringward.config.settings_table import SETTINGS
 
 _EPILOG = """\b
 Examples:

@@ -9,17 +9,17 @@ from collections.abc import AsyncIterator, Sequence
 import click
 from rich.progress import track
 
-from ringward.cli.clients import InProcessClient, ServiceClient
-from ringward.cli.documents import DOCUMENT_PATH, UnusableFile, read_document
 from ringward.cli.terminal import console, is_watched, one_line, say, say_line, warn
-from ringward.cli.validation_file import ValidationFile
-from ringward.cli.validation_reader import read_validation_file
-from ringward.cli.validation_run import Answer, Assertion, AssertionResult, Result, assertions_of, load, settle
 from ringward.model.errors import AuthzError, InvalidRequest, InvalidSchema, NotFound
 from ringward.node.node import open_services
 from ringward.node.settings import NodeSettings
 from ringward.schema.admission import admit_attribute, admit_tuple
 from ringward.schema.compiler import compile_schema
+from ringward.text.documents import DOCUMENT_PATH, UnusableFile, read_document
+from ringward.validation.clients import InProcessClient, ServiceClient
+from ringward.validation.file import ValidationFile
+from ringward.validation.reader import read_validation_file
+from ringward.validation.runner import Answer, Assertion, AssertionResult, Result, assertions_of, load, settle
 
 UNUSABLE = 2  # the exit code for a file that cannot be run at all
 

@@ -10,9 +10,9 @@ from collections.abc import Mapping, Sequence
 from typing import Any
 
 from helm.values_file import ChartValue
-from ringward.cli.config_sources import ENV_PREFIX
-from ringward.cli.settings import Secrecy, Setting, ValueKind
-from ringward.cli.settings_table import SETTINGS
+from ringward.config.setting import Secrecy, Setting, ValueKind
+from ringward.config.settings_table import SETTINGS
+from ringward.config.sources import ENV_PREFIX
 
 Schema = dict[str, Any]
 

@@ -13,10 +13,10 @@ from typing import TYPE_CHECKING
 
 import structlog
 
-from ringward.api.decisions.group_commit import GroupCommit
-from ringward.api.rpc.decisions import DecisionStreams
 from ringward.api.settings import DecisionLogSettings, DecisionSink, WhenFull
 from ringward.cluster.task_group import kept_running
+from ringward.insight.decision_log.group_commit import GroupCommit
+from ringward.insight.decision_log.streams import DecisionStreams
 from ringward.node.cluster import address_of
 from ringward.node.exporting import ExportQueues, export_running, resource_of
 from ringward.node.settings import NodeSettings
@@ -25,9 +25,9 @@ from ringward.telemetry.destinations import Signal
 from ringward.telemetry.export_queue import ExportQueue, ExportQueueSettings, RejectedItems
 
 if TYPE_CHECKING:
-    from ringward.api.decisions.recorder import DecisionRecorder
-    from ringward.api.decisions.search import DecisionSearch
-    from ringward.api.decisions.table import DecisionTable
+    from ringward.insight.decision_log.recorder import DecisionRecorder
+    from ringward.insight.decision_log.search import DecisionSearch
+    from ringward.insight.decision_log.table import DecisionTable
 
 log = structlog.get_logger(__name__)
 
@@ -63,8 +63,8 @@ async def opened_decision_log(
     if decisions is None:
         yield NO_DECISION_LOG
         return
-    from ringward.api.decisions.recorder import DecisionRecorder
-    from ringward.api.decisions.records import DecisionEncoder
+    from ringward.insight.decision_log.recorder import DecisionRecorder
+    from ringward.insight.decision_log.records import DecisionEncoder
 
     encoder = DecisionEncoder(address_of(settings) if settings.cluster else socket.gethostname(), storage.mark)
     async with AsyncExitStack() as stack:
@@ -72,7 +72,7 @@ async def opened_decision_log(
         reopen = None
         send: _Send
         if decisions.sink is DecisionSink.FILE:
-            from ringward.api.decisions.file import DecisionFile
+            from ringward.insight.decision_log.file import DecisionFile
 
             search = file = DecisionFile(
                 decisions.path,
@@ -127,7 +127,7 @@ def _queue_settings(decisions: DecisionLogSettings) -> ExportQueueSettings:
 
 
 def _table_of(storage: Storage, decisions: DecisionLogSettings) -> DecisionTable:
-    from ringward.api.decisions.table import DecisionTable
+    from ringward.insight.decision_log.table import DecisionTable
     from ringward.storage.postgres.store import PostgresStorage
 
     assert isinstance(storage, PostgresStorage), "the configuration was checked"

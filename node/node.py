@@ -20,7 +20,6 @@ from ringward.api.rest.host import RestHost
 from ringward.api.rpc.backup import BackupService
 from ringward.api.rpc.bundle import BundleListService, BundleService
 from ringward.api.rpc.data import DataService
-from ringward.api.rpc.insight import InsightService
 from ringward.api.rpc.permission import PermissionService
 from ringward.api.rpc.schema import SchemaService
 from ringward.api.rpc.tenancy import TenancyService
@@ -28,11 +27,12 @@ from ringward.api.rpc.watch import WatchService, response_of
 from ringward.api.services import Services
 from ringward.api.tls import ListenerTls
 from ringward.api.traces import CallTraces
-from ringward.cluster.invoker.explainer import Explainer
 from ringward.cluster.invoker.invoker import Invoker
-from ringward.cluster.invoker.replayer import Replayer
 from ringward.cluster.task_group import kept_running
 from ringward.cluster.watch.tails import Tails
+from ringward.insight.explain.explainer import Explainer
+from ringward.insight.replay.replayer import Replayer
+from ringward.insight.service import InsightService
 from ringward.node.check_stack import CheckStack
 from ringward.node.cluster import Cluster, cluster_of
 from ringward.node.decision_log import NO_DECISION_LOG, DecisionLog, opened_decision_log

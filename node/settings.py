@@ -1,4 +1,4 @@
-"""Settings of a node. Every field has a safe default; ``cli/config.py`` fills them in."""
+"""Settings of a node. Every field has a safe default; ``config/loading.py`` fills them in."""
 
 from __future__ import annotations
 

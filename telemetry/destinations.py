@@ -41,7 +41,7 @@ class BadValue(ValueError):
 
 @dataclass(frozen=True, slots=True)
 class ExporterValues:
-    """The values as they are given, see ``cli/settings_table.py``."""
+    """The values as they are given, see ``config/settings_table.py``."""
 
     exporter: str
     endpoint: str

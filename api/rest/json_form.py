@@ -24,7 +24,7 @@ from ringward.api.rest.field_names import ensure_known, is_well_known, packed_ty
 from ringward.api.rest.json_printer import print_value, printer_of
 from ringward.api.rest.json_reader import fill_plain
 from ringward.model.errors import InvalidRequest
-from ringward.model.text_encoding import in_plain_utf8
+from ringward.text.encoding import in_plain_utf8
 
 M = TypeVar("M", bound=Message)
 _ANY = "google.protobuf.Any"

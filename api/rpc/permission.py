@@ -43,7 +43,7 @@ from ringward.proto.base.v1.service_pb2 import (
 )
 
 if TYPE_CHECKING:
-    from ringward.api.decisions.recorder import DecisionRecorder
+    from ringward.insight.decision_log.recorder import DecisionRecorder
     from ringward.proto.ringward.v1.insight_pb2 import ExplainRequest
 
 R = TypeVar("R", EntitiesRequest, SubjectsRequest)

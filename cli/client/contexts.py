@@ -16,7 +16,7 @@ import yaml
 from ringward.cli.client.output import output_option, print_each
 from ringward.cli.terminal import give_up, say
 from ringward.model.suggestions import closest_name
-from ringward.model.text_encoding import decode_text
+from ringward.text.encoding import decode_text
 
 UNUSABLE = 2
 

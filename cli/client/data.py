@@ -14,16 +14,16 @@ import grpc
 
 from ringward.api.convert import attribute_to_proto, tuple_to_proto
 from ringward.api.rest.json_form import to_object
-from ringward.cli.client.change_copier import ChangeCopier, item_of
-from ringward.cli.client.connection import FAILED, CallFailed, ClientCommand, NodeClient, connected_to
 from ringward.cli.client.output import output_option, print_each, print_one
-from ringward.cli.client.pages import current_snap_token, read_data
-from ringward.cli.client.text_arguments import DataPattern, Stored, TextForm, parse_stored, texts_to
 from ringward.cli.terminal import confirm, give_up, say_line
-from ringward.cli.transfer.writing import write_request
+from ringward.client.connection import FAILED, CallFailed, ClientCommand, NodeClient, connected_to
+from ringward.client.data_text import DataPattern, Stored, TextForm, parse_stored, texts_to
+from ringward.client.pages import current_snap_token, read_data
 from ringward.model.tuples import RelationTuple
 from ringward.proto.base.v1 import base_pb2
 from ringward.proto.base.v1 import service_pb2 as pb
+from ringward.transfer.change_copier import ChangeCopier, item_of
+from ringward.transfer.writing import write_request
 
 _EPILOG = """\b
 Examples:

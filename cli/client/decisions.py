@@ -11,18 +11,18 @@ from typing import Any
 import click
 from google.protobuf import json_format
 
-from ringward.cli.client.connection import FAILED, CallFailed, ClientCommand, NodeClient
 from ringward.cli.client.explain import say_explanation
 from ringward.cli.client.output import output_option, print_each, print_one
-from ringward.cli.client.patient_calls import TRANSIENT
 from ringward.cli.client.questions import DEPTH
-from ringward.cli.client.text_arguments import TextForm
 from ringward.cli.terminal import give_up, say, say_line
-from ringward.cli.text_forms import parse_duration
+from ringward.client.connection import FAILED, CallFailed, ClientCommand, NodeClient
+from ringward.client.data_text import TextForm
+from ringward.client.retries import TRANSIENT
 from ringward.model.errors import InvalidRequest
 from ringward.model.tuples import EntityRef, SubjectRef
 from ringward.proto.base.v1 import base_pb2, service_pb2
 from ringward.proto.ringward.v1 import insight_pb2 as pb
+from ringward.text.value_forms import parse_duration
 
 _USUAL_LIMIT = 20
 _RECONNECT_S = 1.0

@@ -12,10 +12,10 @@ from typing import Any, TypeVar
 import click
 
 from ringward.api.convert import context_to_proto
-from ringward.cli.client.connection import CallFailed, ClientCommand, NodeClient
 from ringward.cli.client.output import output_option, print_each
-from ringward.cli.client.pages import pages
-from ringward.cli.client.text_arguments import DataPattern, Stored, TextForm, parse_stored, texts_to
+from ringward.client.connection import CallFailed, ClientCommand, NodeClient
+from ringward.client.data_text import DataPattern, Stored, TextForm, parse_stored, texts_to
+from ringward.client.pages import pages
 from ringward.model.attributes import Attribute
 from ringward.model.check import NO_CONTEXT, Context
 from ringward.model.errors import InvalidRequest

@@ -8,18 +8,18 @@ import click
 
 from ringward.api.convert_schema import schema_to_proto
 from ringward.api.rest.json_form import to_object
-from ringward.cli.client.connection import FAILED, CallFailed, ClientCommand, NodeClient
 from ringward.cli.client.output import output_option, print_each, print_one
-from ringward.cli.client.pages import pages
-from ringward.cli.client.schema_diff import Orphans, SchemaChange, changes_between, orphans_of
-from ringward.cli.client.schema_text import print_definition
-from ringward.cli.documents import DOCUMENT_PATH, UnusableFile, read_document
 from ringward.cli.terminal import give_up, say
-from ringward.cli.validation_reader import schema_of
+from ringward.client.connection import FAILED, CallFailed, ClientCommand, NodeClient
+from ringward.client.pages import pages
+from ringward.client.schema_diff import Orphans, SchemaChange, changes_between, orphans_of
+from ringward.client.schema_text import print_definition
 from ringward.model.errors import InvalidSchema, LimitExceeded
 from ringward.proto.base.v1 import base_pb2
 from ringward.proto.base.v1 import service_pb2 as pb
 from ringward.schema.compiler import compile_schema
+from ringward.text.documents import DOCUMENT_PATH, UnusableFile, read_document
+from ringward.validation.reader import schema_of
 
 ORPHANS = 1
 

@@ -16,7 +16,7 @@ from consul.exceptions import ACLPermissionDenied, ConsulException
 
 from ringward.cluster.service_url import ServiceUrl
 from ringward.model.errors import Misconfigured, Unavailable
-from ringward.model.text_encoding import in_plain_utf8
+from ringward.text.encoding import in_plain_utf8
 
 _PORT = 8500
 _REASON_CHARACTERS = 200

@@ -12,8 +12,8 @@ from pathlib import Path
 
 import pytest
 
-from ringward.cli.config_sources import from_file
-from ringward.cli.located_yaml import YamlMap, YamlNode, read_yaml
+from ringward.config.sources import from_file
+from ringward.text.located_yaml import YamlMap, YamlNode, read_yaml
 from tests.cli.program import TIMEOUT_S, finished, read_until, started
 
 CONFIGURATIONS = Path(__file__).parent / "contract_files"

@@ -16,9 +16,9 @@ from pathlib import Path
 import click
 import pytest
 
-from ringward.cli.local_cluster.layout import USUAL_PORTS
-from ringward.cli.local_cluster.processes import Programs, run_to_end, running
 from ringward.cli.main import main
+from ringward.demo.layout import USUAL_PORTS
+from ringward.demo.processes import Programs, run_to_end, running
 from ringward.model.errors import Misconfigured, Unavailable
 from tests.cli.program import ROOT, read_until, started
 from tests.support.processes import free_port
@@ -94,8 +94,8 @@ def test_an_interrupt_while_it_starts_ends_all_that_was_started(place: Path, tmp
 
 
 def test_all_programs_that_are_missing_are_named_at_once(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("ringward.cli.local_cluster.processes._ALSO_IN", "/nowhere")
-    monkeypatch.setattr("ringward.cli.local_cluster.processes._POSTGRES_FOLDERS", Path("/nowhere"))
+    monkeypatch.setattr("ringward.demo.processes._ALSO_IN", "/nowhere")
+    monkeypatch.setattr("ringward.demo.processes._POSTGRES_FOLDERS", Path("/nowhere"))
     monkeypatch.setenv("PATH", "/nowhere")
     with pytest.raises(Misconfigured, match=r"initdb, postgres, redis-server, serf, haproxy; .*apt-get install"):
         Programs.found()

@@ -9,10 +9,10 @@ from pathlib import Path
 
 import pytest
 
-from ringward.cli.documents import read_document
 from ringward.cli.quickstart import _run
-from ringward.cli.validation_reader import read_validation_file
 from ringward.node.settings import NodeSettings
+from ringward.text.documents import read_document
+from ringward.validation.reader import read_validation_file
 from tests.cli.program import ROOT, TIMEOUT_S, finished, read_until, started
 
 

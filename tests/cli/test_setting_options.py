@@ -9,11 +9,11 @@ import click
 import pytest
 from click.testing import CliRunner
 
-from ringward.cli.config import Configuration, ValueSource
 from ringward.cli.setting_options import SettingsCommand, configuration_of
-from ringward.cli.settings import Setting, ValueKind
-from ringward.cli.settings_table import SETTINGS
-from tests.cli.test_config import other_text
+from ringward.config.loading import Configuration, ValueSource
+from ringward.config.setting import Setting, ValueKind
+from ringward.config.settings_table import SETTINGS
+from tests.config.test_loading import other_text
 
 
 def configure(*arguments: str) -> Configuration:

@@ -7,8 +7,8 @@ from pathlib import Path
 import pytest
 from click.testing import CliRunner, Result
 
-from ringward.cli.settings_table import SETTINGS
 from ringward.cli.show_config import show_config
+from ringward.config.settings_table import SETTINGS
 
 
 def run(*arguments: str, env: dict[str, str] | None = None) -> Result:

@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 import yaml
 
-from ringward.cli.config import load_configuration
+from ringward.config.loading import load_configuration
 from tests.deploy.compose_file import FILE, FOLDER, NODES, Missing, Service, example, services
 
 SERVICES = services(example())

@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 
-from ringward.cli.config import load_configuration
+from ringward.config.loading import load_configuration
 from tests.cli.program import ROOT
 
 DOCKERFILE = (ROOT / "deploy" / "Dockerfile").read_text(encoding="utf-8")

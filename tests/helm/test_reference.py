@@ -12,8 +12,8 @@ import yaml
 from helm import generate, values_file
 from helm.schema import BOUNDS, DECIDED, schema_of, settable
 from helm.values_file import ChartValue, Undocumented, entries
-from ringward.cli.settings import Secrecy
-from ringward.cli.settings_table import SETTINGS
+from ringward.config.setting import Secrecy
+from ringward.config.settings_table import SETTINGS
 from tests.helm.chart import CHART, ROOT, VALUE_FILES, rendered
 
 

@@ -7,14 +7,14 @@ from pathlib import Path
 
 import pytest
 
-from ringward.cli.clients import InProcessClient
-from ringward.cli.documents import read_document
-from ringward.cli.validation_file import ValidationFile
-from ringward.cli.validation_reader import read_validation_file
-from ringward.cli.validation_run import Result, assertions_of, load, settle
 from ringward.node.node import open_services
 from ringward.node.settings import DatabaseEngine, DatabaseSettings, NodeSettings
 from ringward.storage.postgres.settings import PostgresSettings
+from ringward.text.documents import read_document
+from ringward.validation.clients import InProcessClient
+from ringward.validation.file import ValidationFile
+from ringward.validation.reader import read_validation_file
+from ringward.validation.runner import Result, assertions_of, load, settle
 from tests.support.postgres import Databases
 
 _HERE = Path(__file__).parent

@@ -7,14 +7,14 @@ from pathlib import Path
 
 import pytest
 
-from ringward.cli.clients import InProcessClient
-from ringward.cli.documents import read_document
-from ringward.cli.validation_reader import read_validation_file
-from ringward.cli.validation_run import Result, assertions_of, load, settle
 from ringward.model.errors import InvalidSchema
 from ringward.node.node import open_services
 from ringward.node.settings import DatabaseEngine, DatabaseSettings, NodeSettings
 from ringward.schema.compiler import compile_schema
+from ringward.text.documents import read_document
+from ringward.validation.clients import InProcessClient
+from ringward.validation.reader import read_validation_file
+from ringward.validation.runner import Result, assertions_of, load, settle
 
 GUIDE = (Path(__file__).parents[2] / "docs" / "reference" / "schema-language.md").read_text()
 EXAMPLES = re.findall(r"```yaml\n(.*?)```", GUIDE, re.DOTALL)

@@ -14,7 +14,7 @@ import asyncpg
 from google.protobuf import json_format
 
 from ringward.api.convert import value_to_any
-from ringward.cli.client.text_arguments import Stored, parse_stored
+from ringward.client.data_text import Stored, parse_stored
 from ringward.model.attributes import Attribute
 
 LIVE = 9223372036854775807

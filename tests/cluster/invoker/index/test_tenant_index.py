@@ -7,9 +7,9 @@ from itertools import permutations
 import pytest
 
 from ringward.bench.workloads.drive import DriveData
-from ringward.cli.memory import ShortCollections
 from ringward.cluster.invoker.index.tenant_index import TenantIndex
 from ringward.model.attributes import Attribute
+from ringward.node.memory import ShortCollections
 from ringward.storage.versions import Versions
 
 ROWS = 5_000
@@ -58,7 +58,7 @@ def test_the_estimated_size_is_close_to_the_allocated_memory(shape):
 
 @pytest.mark.parametrize("shape", [drive, wide_group, attributes, history])
 async def test_the_garbage_collector_does_not_scan_the_index(shape, monkeypatch):
-    monkeypatch.setattr("ringward.cli.memory._YOUNG_OBJECTS", 1_000)
+    monkeypatch.setattr("ringward.node.memory._YOUNG_OBJECTS", 1_000)
     versions = shape()
     async with ShortCollections() as collections:
         before = gc.get_freeze_count()

@@ -1,0 +1,146 @@
+"""``ringward replay``: whose access would change under another schema?"""
+
+from __future__ import annotations
+
+import os
+from collections.abc import Iterator, Sequence
+from contextlib import ExitStack, contextmanager
+from itertools import chain
+from typing import Any
+
+import click
+
+from ringward.cli.client.schema import definition_in, schema_text_in
+from ringward.cli.progress import progress_shown
+from ringward.cli.terminal import give_up, say
+from ringward.client.connection import FAILED, ClientCommand, NodeClient, connected_to
+from ringward.insight.replay.batches import replay_checks
+from ringward.insight.replay.comparison import ReplayComparison, ReplayedBatch
+from ringward.insight.replay.record_reader import RecordReader
+from ringward.insight.replay.report_text import result_lines, text_lines
+from ringward.insight.replay.reports import REPORTS, ReplayReport, form_of
+from ringward.insight.replay.summary import ReplaySummary
+from ringward.text.documents import DOCUMENT_PATH, STANDARD_INPUT, UnusableFile
+from ringward.text.text_file import written_text
+
+FLIPPED = 1
+
+_EPILOG = """\b
+Examples:
+  ringward replay decisions.jsonl --schema new.perm
+  ringward replay decisions.jsonl* --schema new.perm --report flips.html --report flips.jsonl
+  ringward replay decisions.jsonl --against staging.example.com:3478
+  zcat old.gz | ringward replay - --schema new.perm --output json
+
+Exit code: 0 nobody gains or loses access, 1 somebody does, 2 it failed, or records could not be read or judged."""
+
+
+@click.command(cls=ClientCommand, takes_tenant=False, epilog=_EPILOG, short_help="Tell whose access a schema changes.")
+@click.argument("places", nargs=-1, required=True, type=DOCUMENT_PATH, metavar="FILE...")
+@click.option("--schema", "source", type=DOCUMENT_PATH, metavar="FILE|URL", help="To answer under; else the latest.")
+@click.option("--against", default="", metavar="NODE", help="Another node to ask: HOST:PORT, or a saved connection.")
+@click.option("--tenant", "wanted_tenant", default="", help="Only its records; else those of all.")
+@click.option("--output", type=click.Choice([*REPORTS]), default="text", show_default=True, help="What to print.")
+@click.option(
+    "--report", "files", multiple=True, metavar="FILE", help="A report to write, by its name: .html, .json, …"
+)
+@click.option("--calls", type=click.IntRange(1, 64), default=4, show_default=True, help="How many at once.")
+def replay(
+    node: NodeClient,
+    places: Sequence[str],
+    source: str | None,
+    against: str,
+    wanted_tenant: str,
+    files: Sequence[str],
+    **given: Any,
+) -> None:
+    """Answer recorded checks again under another schema, and list who would gain and who would lose access.
+
+    FILE is from the decision log: JSON lines, also compressed; `-` is standard input. The schema need not be stored.
+    """
+    _ensure_apart(places, source, files)
+    schema = schema_text_in(source) if source else ""
+    if source:
+        definition_in(source, schema)  # faults are told with their line, before anything is asked
+    reader = RecordReader(places, tenant=wanted_tenant, default_tenant=node.tenant)
+    with ExitStack() as stack:
+        asked = stack.enter_context(connected_to(against)) if against else node
+        summary = ReplaySummary(source or "", asked.address, original=node.address if against else "")
+        comparison = ReplayComparison(asked, node, schema=schema, wants_reason=summary.wants_reason)
+        try:
+            reader.ensure_readable()
+            with _reports(files, given["output"]) as reports:
+                _replay(reader, comparison, summary, reports, calls=given["calls"])
+                for report in reports:
+                    report.finish(summary)
+        except UnusableFile as error:
+            give_up(*error.problems, code=FAILED)
+    is_for_people = given["output"] == "text"
+    for line in text_lines(summary) if is_for_people else result_lines(summary):
+        say(line.text, style=line.style, is_error=not is_for_people)
+    if summary.groups:
+        raise click.exceptions.Exit(FLIPPED)
+    if summary.damaged_count:
+        place, reason = summary.damaged[0]
+        give_up(f"not all could be read; {place}: {reason}", code=FAILED)
+    if not summary.is_complete:
+        raise click.exceptions.Exit(FAILED)
+
+
+def _replay(
+    reader: RecordReader,
+    comparison: ReplayComparison,
+    summary: ReplaySummary,
+    reports: Sequence[ReplayReport],
+    *,
+    calls: int,
+) -> None:
+    """Replay all records. Raises UnusableFile if there are none, and CallFailed."""
+    checks = iter(reader)
+    first = next(checks, None)
+    if first is None:
+        others = f" of this tenant, but of {', '.join(sorted(reader.other_tenants))}" if reader.other_tenants else ""
+        raise UnusableFile(f"there are no records{others}")
+    comparison.ensure_possible(first)
+    with progress_shown(lambda: summary.counts.checks, done="replayed", share=reader.share_read) as tell:
+
+        def settle(batch: ReplayedBatch) -> None:
+            for flip in summary.add(batch):
+                for report in reports:
+                    report.add(flip)
+            tell()
+
+        replay_checks(chain([first], checks), comparison, settle, calls=calls)
+    summary.cut, summary.damaged, summary.damaged_count = reader.cut, reader.damaged, reader.damaged_count
+
+
+@contextmanager
+def _reports(files: Sequence[str], output: str) -> Iterator[Sequence[ReplayReport]]:
+    """The reports to write into files, and to print if that is not text for people. Raises UnusableFile."""
+    place = ""
+    try:
+        with ExitStack() as stack:
+            reports = []
+            for place in dict.fromkeys(files):
+                reports.append(REPORTS[form_of(place)](stack.enter_context(written_text(place))))
+            if output != "text":
+                reports.append(REPORTS[output](stack.enter_context(written_text(STANDARD_INPUT))))
+            yield reports
+    except OSError as error:
+        if error.filename is None:
+            raise
+        raise UnusableFile(f"cannot write {place}: {(error.strerror or str(error)).lower()}") from error
+
+
+def _ensure_apart(places: Sequence[str], source: str | None, files: Sequence[str]) -> None:
+    """End the command if a file is to be read and written, or standard input read twice."""
+    read = [*places, *([source] if source else [])]
+    if read.count(STANDARD_INPUT) > 1:
+        raise click.UsageError("only one FILE can be -, standard input")
+    for file in files:
+        try:
+            form_of(file)
+        except ValueError as error:
+            raise click.BadParameter(str(error), param_hint="--report") from error
+        if any(os.path.realpath(file) == os.path.realpath(place) for place in read):
+            raise click.UsageError(f"--report would replace {file}, which is read")

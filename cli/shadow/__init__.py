@@ -1,1 +1,0 @@
-"""``ringward shadow``: passes calls on to one system, and compares its answers with those of a second one."""

@@ -1,1 +1,0 @@
-"""Imports relationships and attributes from files into a tenant, and exports them."""

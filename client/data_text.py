@@ -1,0 +1,157 @@
+"""Reads the texts by which commands name data: relationships, attributes, and patterns for both."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable, Iterator
+from dataclasses import dataclass
+from typing import TYPE_CHECKING, Any, TypeVar
+
+import click
+
+from ringward.model.attributes import Attribute
+from ringward.model.errors import InvalidRequest
+from ringward.model.tuples import RelationTuple
+from ringward.proto.base.v1 import base_pb2 as pb
+from ringward.text.documents import STANDARD_INPUT, read_document
+
+Stored = RelationTuple | Attribute
+_T = TypeVar("_T")
+
+if TYPE_CHECKING:
+    _ParamType = click.ParamType[Any]
+else:
+    _ParamType = click.ParamType  # takes no parameter before click 8.4
+
+SHAPE = "TYPE[:ID][#RELATION][@TYPE[:ID][#RELATION]] or TYPE[:ID]$ATTRIBUTE"
+
+
+class TextForm(_ParamType):
+    """The type of arguments that a function reads; its InvalidRequest becomes an error of the command line."""
+
+    def __init__(self, parse: Callable[[str], Any], name: str) -> None:
+        self.name = name
+        self._parse = parse
+
+    def convert(self, value: Any, param: click.Parameter | None, ctx: click.Context | None) -> Any:
+        """What the function makes of a text."""
+        if not isinstance(value, str):
+            return value
+        try:
+            return self._parse(value)
+        except InvalidRequest as error:
+            self.fail(str(error), param, ctx)
+
+
+def parse_stored(text: str) -> Stored:
+    """Read ``type:id#relation@type:id`` or ``type:id$name|kind:value``. Raises InvalidRequest, quoting the text."""
+    return Attribute.parse(text) if "$" in text.partition("#")[0] else RelationTuple.parse(text)
+
+
+def texts_to(parse: Callable[[str], _T], texts: Iterable[str]) -> Iterator[_T]:
+    """What a function reads from each text, and from each line of standard input in the place of ``-``.
+
+    Ends the command for a text that is malformed.
+    """
+    for text in texts:
+        lines = [text]
+        try:
+            if text == STANDARD_INPUT:
+                lines = [line for line in read_document(text).text.splitlines() if line.strip()]
+            for line in lines:
+                yield parse(line)
+        except InvalidRequest as error:
+            raise click.UsageError(str(error)) from error
+
+
+@dataclass(frozen=True, slots=True)
+class DataPattern:
+    """A relationship or attribute with parts left out, which then may be anything.
+
+    Without a relation, subject and attribute it stands for both relationships and attributes.
+    """
+
+    entity_type: str = ""
+    entity_id: str = ""
+    relation: str = ""
+    subject_type: str = ""
+    subject_id: str = ""
+    subject_relation: str = ""
+    attribute: str = ""
+
+    @classmethod
+    def parse(cls, text: str) -> DataPattern:
+        """Read a pattern. Raises InvalidRequest, quoting the text, for any other shape."""
+        owner, hash_sign, rest = text.strip().partition("#")
+        if not hash_sign:
+            owner, dollar, attribute = owner.partition("$")
+            if dollar and not attribute:
+                raise _malformed(text)
+            return cls(*_entity(owner, text), attribute=attribute)
+        relation, at_sign, subject = rest.partition("@")
+        subject_owner, subject_hash, subject_relation = subject.partition("#")
+        if not (subject_owner if at_sign else relation) or (subject_hash and not subject_relation) or ":" in relation:
+            raise _malformed(text)
+        entity = _entity(owner, text) if owner else ("", "")
+        subjects = _entity(subject_owner, text) if subject_owner else ("", "")
+        return cls(*entity, relation, *subjects, subject_relation)
+
+    @property
+    def is_relationship(self) -> bool:
+        """True if every part of a relationship is there."""
+        return all((self.entity_type, self.entity_id, self.relation, self.subject_type, self.subject_id))
+
+    @property
+    def is_attribute(self) -> bool:
+        """True if it stands for one attribute of one entity."""
+        return bool(self.entity_id and self.attribute)
+
+    @property
+    def tuple_filter(self) -> pb.TupleFilter | None:
+        """The filter for relationships; None if none is meant."""
+        if self.attribute:
+            return None
+        return pb.TupleFilter(
+            entity=pb.EntityFilter(type=self.entity_type, ids=_listed(self.entity_id)),
+            relation=self.relation,
+            subject=pb.SubjectFilter(
+                type=self.subject_type, ids=_listed(self.subject_id), relation=self.subject_relation
+            ),
+        )
+
+    @property
+    def attribute_filter(self) -> pb.AttributeFilter | None:
+        """The filter for attributes; None if none is meant."""
+        if self.relation or self.subject_type:
+            return None
+        entity = pb.EntityFilter(type=self.entity_type, ids=_listed(self.entity_id))
+        return pb.AttributeFilter(entity=entity, attributes=_listed(self.attribute))
+
+    def __str__(self) -> str:
+        """The text form."""
+        text = _text(self.entity_type, self.entity_id)
+        if self.attribute:
+            return f"{text}${self.attribute}"
+        if self.relation or self.subject_type:
+            text += f"#{self.relation}"
+        if self.subject_type:
+            text += f"@{_text(self.subject_type, self.subject_id)}"
+        return f"{text}#{self.subject_relation}" if self.subject_relation else text
+
+
+def _entity(text: str, whole: str) -> tuple[str, str]:
+    kind, colon, name = text.partition(":")
+    if not kind or (colon and not name):
+        raise _malformed(whole)
+    return kind, name
+
+
+def _text(kind: str, name: str) -> str:
+    return f"{kind}:{name}" if name else kind
+
+
+def _listed(value: str) -> list[str]:
+    return [value] if value else []
+
+
+def _malformed(text: str) -> InvalidRequest:
+    return InvalidRequest(f"expected {SHAPE}, got {text!r}")

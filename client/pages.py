@@ -1,0 +1,105 @@
+"""Reads long lists of a node, page by page."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from typing import TypeVar
+
+import grpc
+
+from ringward.api.convert import attribute_from_proto, tuple_from_proto
+from ringward.client.connection import CallFailed, NodeClient
+from ringward.client.data_text import DataPattern, Stored
+from ringward.proto.base.v1 import service_pb2 as pb
+from ringward.proto.ringward.v1 import backup_pb2
+from ringward.proto.ringward.v1.bundles_pb2 import BundleListRequest, BundleListResponse
+
+PAGE_SIZE = 1000
+
+PagedRequest = (
+    pb.TenantListRequest
+    | backup_pb2.BackupListTenantsRequest
+    | backup_pb2.BackupListSchemasRequest
+    | BundleListRequest
+    | pb.SchemaListRequest
+    | pb.RelationshipReadRequest
+    | pb.AttributeReadRequest
+    | pb.PermissionLookupEntityRequest
+    | pb.PermissionLookupSubjectRequest
+)
+
+_Page = TypeVar(
+    "_Page",
+    pb.TenantListResponse,
+    backup_pb2.BackupListTenantsResponse,
+    backup_pb2.BackupListSchemasResponse,
+    BundleListResponse,
+    pb.SchemaListResponse,
+    pb.RelationshipReadResponse,
+    pb.AttributeReadResponse,
+    pb.PermissionLookupEntityResponse,
+    pb.PermissionLookupSubjectResponse,
+)
+
+
+def pages(node: NodeClient, method: str, request: PagedRequest, response: type[_Page]) -> Iterator[_Page]:
+    """Every page, each asked for when it is needed. Raises CallFailed, also for a list that does not advance."""
+    if isinstance(request, pb.TenantListRequest | pb.SchemaListRequest) and not request.page_size:
+        request.page_size = PAGE_SIZE  # without one, Permify returns an empty page and a token
+    while True:
+        page = node.call(method, request, response)
+        if page.continuous_token and page.continuous_token == request.continuous_token:
+            raise CallFailed(f"{node.address} repeats a page of {method}", grpc.StatusCode.DATA_LOSS)
+        yield page
+        if not page.continuous_token:
+            return
+        request.continuous_token = page.continuous_token
+
+
+def schema_versions(node: NodeClient) -> list[str]:
+    """The ids of the tenant's schema versions, newest first; empty if it has no schema. Raises CallFailed."""
+    listed = pages(node, "/base.v1.Schema/List", pb.SchemaListRequest(tenant_id=node.tenant), pb.SchemaListResponse)
+    try:
+        return [each.version for page in listed for each in page.schemas]
+    except CallFailed as error:
+        if error.code is not grpc.StatusCode.NOT_FOUND:
+            raise
+        return []
+
+
+def read_data(
+    node: NodeClient, pattern: DataPattern, *, snap_token: str = "", page_size: int = PAGE_SIZE
+) -> Iterator[Stored]:
+    """Relationships, then attributes that match, each in the order they were written. Raises CallFailed.
+
+    Without a snap token each page shows the data of its own moment.
+    """
+    if tuples := pattern.tuple_filter:
+        asked = pb.RelationshipReadRequest(
+            tenant_id=node.tenant,
+            metadata=pb.RelationshipReadRequestMetadata(snap_token=snap_token),
+            filter=tuples,
+            page_size=page_size,
+        )
+        for page in pages(node, "/base.v1.Data/ReadRelationships", asked, pb.RelationshipReadResponse):
+            yield from map(tuple_from_proto, page.tuples)
+    if attributes := pattern.attribute_filter:
+        wanted = pb.AttributeReadRequest(
+            tenant_id=node.tenant,
+            metadata=pb.AttributeReadRequestMetadata(snap_token=snap_token),
+            filter=attributes,
+            page_size=page_size,
+        )
+        for found in pages(node, "/base.v1.Data/ReadAttributes", wanted, pb.AttributeReadResponse):
+            yield from map(attribute_from_proto, found.attributes)
+
+
+def current_snap_token(node: NodeClient) -> str:
+    """The token of the present state, which a write without content tells; empty if the node refuses such a write."""
+    request = pb.DataWriteRequest(tenant_id=node.tenant, metadata=pb.DataWriteRequestMetadata())
+    try:
+        return node.call("/base.v1.Data/Write", request, pb.DataWriteResponse).snap_token
+    except CallFailed as error:
+        if error.reason:
+            return ""
+        raise

@@ -1,0 +1,316 @@
+"""Checks settings that depend on each other, and collects problems and warnings. Security: ``security_checks``."""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Iterator, Mapping
+from contextlib import suppress
+from pathlib import Path
+from urllib.parse import unquote, urlsplit
+
+from ringward.api.settings import DecisionRule
+from ringward.cluster.hashring.ring import LARGEST_WEIGHT
+from ringward.cluster.membership.base import membership_of
+from ringward.config.postgres_uri import PostgresUri
+from ringward.config.security_checks import security_problems, security_warnings
+from ringward.config.setting import Value
+from ringward.config.settings_table import SETTINGS_BY_KEY
+from ringward.model.errors import Misconfigured
+from ringward.telemetry.destinations import BadValue, Destination, ExporterValues, Signal
+from ringward.text.value_forms import parse_number, parse_port
+
+_ADDRESSES = ("database.uri", "database.writer.uri", "database.reader.uri")
+
+_FOR_POSTGRES = (
+    *_ADDRESSES[1:],
+    "database.auto_migrate",
+    "database.max_connections",
+    "database.max_open_connections",
+    "database.max_idle_connections",
+    "database.max_connection_lifetime",
+    "database.max_connection_idle_time",
+    "database.min_connections",
+    "database.min_idle_connections",
+    "database.max_connection_lifetime_jitter",
+    "database.connect_timeout",
+    "database.max_retries",
+)
+
+_SENT = {"tracer": Signal.TRACES, "meter": Signal.METRICS, "logger": Signal.LOGS}
+"""The signal that each group of settings sends."""
+
+
+def check_together(values: Mapping[str, Value], places: Mapping[str, str]) -> tuple[list[str], list[str]]:
+    """Problems and warnings about parsed values. places: where each value that is not a default comes from."""
+    problems = [
+        *_database_problems(values, places),
+        *_collection_problems(values),
+        *security_problems(values),
+        *_cluster_problems(values),
+        *_telemetry_problems(values, places),
+        *_decision_log_problems(values, places),
+        *_profiler_problems(values, places),
+    ]
+    warnings = [
+        *_warnings(values, places),
+        *security_warnings(values),
+        *_cluster_warnings(values),
+        *_telemetry_warnings(values),
+        *_decision_log_warnings(values),
+    ]
+    return problems, warnings
+
+
+def sqlite_path(uri: str) -> Path:
+    """The file that ``database.uri`` names: a path, or ``sqlite:///absolute/path``; ``~`` is the home folder.
+
+    Raises ValueError, saying what is accepted, for addresses of other databases.
+    """
+    if uri == ":memory:":
+        raise ValueError("for a database without a file set database.engine to memory")
+    if "://" not in uri:
+        return Path(uri).expanduser()
+    parts = urlsplit(uri)
+    if parts.scheme != "sqlite" or parts.netloc or not parts.path.strip("/") or parts.query:
+        raise ValueError(
+            "expected a file path or sqlite:///absolute/path for the engine sqlite; the engine postgres takes postgres://…"
+        )
+    return Path("/" + unquote(parts.path).lstrip("/"))
+
+
+def profiler_port(text: str) -> int:
+    """The port of the profiler, by default 6060 as in Go. Raises ValueError for anything that is not a port."""
+    return parse_port(text or "6060")
+
+
+def _profiler_problems(values: Mapping[str, Value], places: Mapping[str, str]) -> Iterator[str]:
+    text = str(values["profiler.port"])
+    try:
+        profiler_port(text)
+    except ValueError as error:
+        yield f"{places.get('profiler.port', 'default')}: profiler.port: {error}, got {text!r}"
+
+
+def _database_problems(values: Mapping[str, Value], places: Mapping[str, str]) -> Iterator[str]:
+    engine = values["database.engine"]
+    if engine == "postgres":
+        yield from _postgres_problems(values, places)
+    if engine == "sqlite":
+        try:
+            sqlite_path(str(values["database.uri"]))
+        except ValueError as error:
+            yield f"{places.get('database.uri', 'default')}: database.uri: {error}"
+
+
+def _postgres_problems(values: Mapping[str, Value], places: Mapping[str, str]) -> Iterator[str]:
+    if not values["database.uri"] and not values["database.writer.uri"]:
+        yield "database.uri: must be given (or database.writer.uri), since database.engine is postgres"
+    for key in _ADDRESSES:
+        if values[key]:
+            try:
+                PostgresUri.parse(str(values[key]))
+            except ValueError as error:
+                yield f"{places[key]}: {key}: {error}"
+
+
+def _ignored_options(values: Mapping[str, Value], places: Mapping[str, str]) -> Iterator[str]:
+    for key in _ADDRESSES[:1] if values["database.uri"] else _ADDRESSES[1:]:
+        with suppress(ValueError):  # already reported as a problem
+            if values[key] and (ignored := PostgresUri.parse(str(values[key])).ignored):
+                yield f"{places[key]}: {key}: ignored options, which have no effect here: {', '.join(ignored)}"
+
+
+def _database_warnings(values: Mapping[str, Value], places: Mapping[str, str]) -> Iterator[str]:
+    engine = values["database.engine"]
+    if engine == "postgres":
+        yield from _ignored_options(values, places)
+    if engine == "memory" and "database.uri" in places:
+        yield f"{places['database.uri']}: database.uri: ignored, since database.engine is memory"
+    if engine == "postgres" and values["database.uri"]:
+        for key in _ADDRESSES[1:]:
+            if values[key]:
+                yield f"{places[key]}: {key}: ignored, since database.uri is given"
+    if engine != "postgres":
+        for key in _FOR_POSTGRES:
+            if key in places and values[key] != SETTINGS_BY_KEY[key].default_value:
+                yield f"{places[key]}: {key}: ignored, since database.engine is {engine}"
+
+
+def _collection_problems(values: Mapping[str, Value]) -> Iterator[str]:
+    prefix = "database.garbage_collection"
+    if values[f"{prefix}.enabled"] is True:
+        for name in ("interval", "window", "timeout"):
+            if not values[f"{prefix}.{name}"]:
+                yield f"{prefix}.{name}: must be given and above 0s, since {prefix}.enabled is true"
+
+
+def _watch_warnings(values: Mapping[str, Value]) -> Iterator[str]:
+    window, interval = values["database.garbage_collection.window"], values["service.watch.heartbeat_interval"]
+    both_on = values["service.watch.enabled"] is True and values["database.garbage_collection.enabled"] is True
+    if both_on and isinstance(window, float) and isinstance(interval, float) and window < 2 * interval:
+        yield (
+            "service.watch.heartbeat_interval: more than half of database.garbage_collection.window, so idle watchers"
+            " may lose their place"
+        )
+
+
+def _warnings(values: Mapping[str, Value], places: Mapping[str, str]) -> Iterator[str]:
+    if "server.http.grpc_target_host" in places:
+        place = places["server.http.grpc_target_host"]
+        yield f"{place}: server.http.grpc_target_host: ignored, since REST is answered without a hop over gRPC"
+    yield from _database_warnings(values, places)
+    yield from _watch_warnings(values)
+    for key, place in places.items():
+        setting = SETTINGS_BY_KEY[key]
+        has_own_warning = setting.has_effect or key == "server.http.grpc_target_host"
+        if not has_own_warning and values[key] != setting.default_value:
+            yield f"{place}: {key}: has no effect in this version"
+
+
+def _cluster_problems(values: Mapping[str, Value]) -> Iterator[str]:
+    if values["distributed.enabled"] is not True:
+        return
+    address, port, weight = (values[f"distributed.{name}"] for name in ("address", "port", "weight"))
+    if not address:
+        yield "distributed.address: must be given, since distributed.enabled is true"
+    else:
+        try:
+            membership_of(str(address), peer_port=int(str(port)))
+        except Misconfigured as error:
+            yield f"distributed.address: {error}"
+    if values["database.engine"] != "postgres":
+        yield (
+            f"distributed.enabled: nodes of a cluster share a database, but database.engine is"
+            f" {values['database.engine']!r}, which each has to itself; expected postgres"
+        )
+    if not isinstance(weight, int) or weight > LARGEST_WEIGHT:
+        yield f"distributed.weight: expected 1 to {LARGEST_WEIGHT}, got {weight}"
+    advertised = str(values["distributed.advertise"])
+    host, _, port = advertised.rpartition(":")
+    if advertised and not (host and port.isascii() and port.isdecimal() and 0 < int(port) < 65536):
+        yield f"distributed.advertise: expected host:port, got {advertised!r}"
+    if values["distributed.scope"] == "zone" and not values["distributed.zone"]:
+        yield "distributed.zone: must be given, since distributed.scope is zone"
+    if values["distributed.tls.enabled"] is True and not values["distributed.tls.client_ca"]:
+        yield "distributed.tls.client_ca: must be given, since distributed.tls.enabled is true: nodes check each other"
+    is_open = not values["distributed.cluster_key"] and values["distributed.tls.enabled"] is not True
+    if is_open and values["authn.enabled"] is True and values["authn.method"] == "oidc":
+        yield (
+            "distributed.cluster_key: must be given, or distributed.tls.enabled be true, since authn.enabled is true:"
+            " whoever can reach the port of the nodes could ask anything"
+        )
+
+
+def _cluster_warnings(values: Mapping[str, Value]) -> Iterator[str]:
+    if values["distributed.enabled"] is True:
+        yield from _open_port_warnings(values)
+    elif values["distributed.address"]:
+        yield "distributed.address: given, but distributed.enabled is false: this node is alone"
+
+
+def _open_port_warnings(values: Mapping[str, Value]) -> Iterator[str]:
+    """Warnings about an open port for nodes. With OIDC it is a problem instead, see above."""
+    if values["distributed.cluster_key"] or values["distributed.tls.enabled"] is True:
+        return
+    remedy = "give all nodes a secret of their own here, or set distributed.tls"
+    method = values["authn.method"] if values["authn.enabled"] is True else ""
+    if method == "preshared":
+        yield (
+            "distributed.cluster_key: not given, so the first preshared key takes its place: EVERY CLIENT THAT HAS IT"
+            f" MAY ACT AS A NODE, AND STOP NODES; {remedy}"
+        )
+    elif method != "oidc":
+        asks_clients = any(values[f"server.{name}.tls.client_ca"] for name in ("grpc", "http"))
+        but = ", though clients must show certificates" if asks_clients else ""
+        yield (
+            f"distributed.cluster_key: not given{but}: WHOEVER REACHES THE PORT OF THE NODES MAY ASK EVERYTHING, AND"
+            f" STOP NODES; {remedy}"
+        )
+
+
+def destination_of(values: Mapping[str, Value], group: str) -> Destination:
+    """Where a group's signal is sent. Raises BadValue, naming the setting within the group."""
+    headers = values[f"{group}.headers"]
+    given = ExporterValues(
+        exporter=str(values[f"{group}.exporter"]),
+        endpoint=str(values[f"{group}.endpoint"]),
+        is_insecure=values[f"{group}.insecure"] is True,
+        urlpath=str(values[f"{group}.urlpath"]),
+        headers=headers if isinstance(headers, tuple) else (),
+        protocol=str(values[f"{group}.protocol"]),
+    )
+    return Destination.of(_SENT[group], given)
+
+
+def decision_rule(text: str) -> DecisionRule:
+    """An item of ``decisions.rules``. Raises ValueError, saying what is accepted."""
+    tenant, _, rest = text.rpartition(":")[0].rpartition(":")
+    try:
+        sample = parse_number(text.rpartition(":")[2])
+    except ValueError:
+        sample = math.nan
+    if not (tenant and rest and 0 <= sample <= 1):
+        raise ValueError("expected TENANT:PERMISSION:FRACTION, as in *:view:0.1, with a fraction from 0 to 1")
+    return DecisionRule("" if tenant == "*" else tenant, "" if rest == "*" else rest, sample)
+
+
+def _decision_log_problems(values: Mapping[str, Value], places: Mapping[str, str]) -> Iterator[str]:
+    for key in ("decisions.sample_allowed", "decisions.sample_denied"):
+        share = values[key]
+        if not (isinstance(share, int | float) and 0 <= share <= 1):
+            yield f"{_place(places, key)}: expected 0 to 1, got {share}"
+    rules = values["decisions.rules"]
+    for text in rules if isinstance(rules, tuple) else ():
+        try:
+            decision_rule(text)
+        except ValueError as error:
+            yield f"{_place(places, 'decisions.rules')}: {error}, got {text!r}"
+    if values["decisions.enabled"] is not True:
+        return
+    if values["decisions.sink"] == "postgres" and values["database.engine"] != "postgres":
+        place, engine = _place(places, "decisions.sink"), values["database.engine"]
+        yield f"{place}: postgres needs database.engine postgres, not {engine}"
+    if values["decisions.sink"] == "otlp" and values["decisions.durable"] is True:
+        yield f"{_place(places, 'decisions.durable')}: needs decisions.sink file or postgres; otlp confirms no commit"
+    if values["decisions.sink"] == "otlp" and values["logger.enabled"] is not True:
+        yield from _problems_of(values, places, "logger")
+
+
+def _decision_log_warnings(values: Mapping[str, Value]) -> Iterator[str]:
+    if values["decisions.durable"] is not True:
+        return
+    if values["decisions.enabled"] is not True:
+        yield "decisions.durable: given, but decisions.enabled is false: nothing is recorded"
+        return
+    for key in ("decisions.sample_allowed", "decisions.sample_denied"):
+        if values[key] != 1:
+            yield f"decisions.durable: {key} is {values[key]}, so some answers have no record; set it to 1 for all"
+
+
+def _telemetry_problems(values: Mapping[str, Value], places: Mapping[str, str]) -> Iterator[str]:
+    for group in _SENT:
+        if values[f"{group}.enabled"] is True:
+            yield from _problems_of(values, places, group)
+    ratio = values["tracer.sample_ratio"]
+    if not (isinstance(ratio, int | float) and 0 <= ratio <= 1):
+        yield f"{_place(places, 'tracer.sample_ratio')}: expected 0 to 1, got {ratio}"
+
+
+def _telemetry_warnings(values: Mapping[str, Value]) -> Iterator[str]:
+    sends_decisions = values["decisions.enabled"] is True and values["decisions.sink"] == "otlp"
+    for group in _SENT:
+        if group == "logger" and sends_decisions:
+            continue
+        if values[f"{group}.enabled"] is not True and values[f"{group}.endpoint"]:
+            yield f"{group}.endpoint: given, but {group}.enabled is false: nothing is sent"
+
+
+def _problems_of(values: Mapping[str, Value], places: Mapping[str, str], group: str) -> Iterator[str]:
+    try:
+        destination_of(values, group)
+    except BadValue as error:
+        yield f"{_place(places, f'{group}.{error.name}')}: {error}"
+
+
+def _place(places: Mapping[str, str], key: str) -> str:
+    return f"{places[key]}: {key}" if key in places else key

@@ -1,0 +1,459 @@
+"""Loads the configuration of a node from flags, environment variables, a file and defaults, in this order.
+
+``load_configuration`` collects all problems instead of raising at the first. ``node_settings`` raises if there are any.
+"""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Iterable, Mapping, Sequence
+from dataclasses import dataclass, replace
+from enum import Enum
+from pathlib import Path
+from typing import cast
+
+from ringward.api.settings import (
+    AuthSettings,
+    DecisionLogSettings,
+    DecisionSink,
+    InsightSettings,
+    LimitSettings,
+    OidcSettings,
+    OperationsSettings,
+    PresharedSettings,
+    ProfilerSettings,
+    RestSettings,
+    TlsSettings,
+    WatchSettings,
+    WhenFull,
+)
+from ringward.cli.version import installed_version
+from ringward.cluster.redis_server import RedisServer
+from ringward.config.checks import check_together, decision_rule, destination_of, profiler_port, sqlite_path
+from ringward.config.postgres_uri import PostgresUri, is_postgres_address
+from ringward.config.setting import Secrecy, Setting, Value
+from ringward.config.settings_table import SETTINGS, SETTINGS_BY_KEY
+from ringward.config.sources import RawSetting, SourceSettings, default_file, from_environment, from_file, from_flags
+from ringward.model.current_call import StalenessBound
+from ringward.model.errors import InvalidRequest
+from ringward.node.cluster_access import ClusterAccess
+from ringward.node.settings import (
+    ClusterSettings,
+    DatabaseEngine,
+    DatabaseSettings,
+    GarbageCollection,
+    GrpcTransport,
+    NodeSettings,
+)
+from ringward.storage.postgres.settings import PostgresSettings
+from ringward.telemetry.sampling import Sampler
+from ringward.telemetry.settings import LogSettings, MeterSettings, TelemetrySettings, TraceSettings
+from ringward.text.value_forms import usable_memory_bytes
+
+_INDEX_SIZE = "service.permission.index.max_size"
+_USUAL_CONNECTIONS = 20
+_USUAL_PROBE_PERIOD_S = 60.0
+_USUAL_CONNECT_TIMEOUT_S = 5.0
+_UNLIMITED_S = 10 * 365 * 86400.0  # what 0s means for a connection's lifetime; a timer cannot be infinite
+
+
+class ValueSource(Enum):
+    """Which source a value comes from."""
+
+    FLAG = "flag"
+    ENVIRONMENT = "environment"
+    FILE = "file"
+    DEFAULT = "default"
+
+
+@dataclass(frozen=True, slots=True)
+class Origin:
+    """Where a value comes from. place: the flag, the variable or ``file:line``; empty for defaults."""
+
+    source: ValueSource
+    place: str = ""
+
+
+@dataclass(frozen=True, slots=True)
+class Configuration:
+    """A value for every setting, with its origin, by key in the order of the table.
+
+    problems: what keeps a node from starting, one line each; the settings concerned have their defaults. warnings: what
+    is probably not intended.
+    """
+
+    values: Mapping[str, Value]
+    origins: Mapping[str, Origin]
+    problems: Sequence[str] = ()
+    warnings: Sequence[str] = ()
+
+    def text(self, key: str) -> str:
+        """The value of a setting that is text."""
+        return str(self.values[key])
+
+    def integer(self, key: str) -> int:
+        """The value of a setting that is a whole number."""
+        return int(self._number(key))
+
+    def seconds(self, key: str) -> float:
+        """The value of a setting that is a duration."""
+        return float(self._number(key))
+
+    def number(self, key: str) -> float:
+        """The value of a setting that is a number."""
+        return float(self._number(key))
+
+    def items(self, key: str) -> tuple[str, ...]:
+        """The value of a setting that is a list."""
+        value = self.values[key]
+        if not isinstance(value, tuple):
+            raise TypeError(f"{key} is not a list")
+        return value
+
+    def is_on(self, key: str) -> bool:
+        """True if a switch is on."""
+        return self.values[key] is True
+
+    def _number(self, key: str) -> int | float:
+        value = self.values[key]
+        if not isinstance(value, int | float):
+            raise TypeError(f"{key} is not a number: {value!r}")
+        return value
+
+
+class InvalidConfiguration(InvalidRequest):
+    """The configuration has problems that keep a node from starting; ``problems`` are one line each."""
+
+    def __init__(self, problems: Sequence[str]) -> None:
+        super().__init__("\n".join(problems))
+        self.problems = tuple(problems)
+
+
+def load_configuration(
+    *, flags: Mapping[str, Sequence[str]], file: Path | None, environment: Mapping[str, str], folder: Path = Path()
+) -> Configuration:
+    """The configuration from all sources.
+
+    flags: texts by key, as given. file: None means config/config.yaml below ``folder``, if it exists. environment: all
+    variables; those of other programs are ignored.
+    """
+    path = file or default_file(folder)
+    readings = {
+        ValueSource.FLAG: from_flags(flags),
+        ValueSource.ENVIRONMENT: from_environment(environment),
+        ValueSource.FILE: from_file(path) if path else SourceSettings(),
+    }
+    problems = [problem for reading in readings.values() for problem in reading.problems]
+    warnings = [warning for reading in readings.values() for warning in reading.warnings]
+    values: dict[str, Value] = {}
+    origins: dict[str, Origin] = {}
+    for setting in SETTINGS:
+        values[setting.key], origins[setting.key] = _resolve(setting, readings, problems)
+    _apply_address_options(values, origins, problems)
+    if values["database.engine"] == "sqlite" and not values["database.uri"]:
+        values["database.uri"] = str(_default_database(environment))
+    if origins[_INDEX_SIZE].source is ValueSource.DEFAULT:
+        values[_INDEX_SIZE] = min(cast("int", values[_INDEX_SIZE]), usable_memory_bytes() // 4)
+    places = {key: origin.place for key, origin in origins.items() if origin.source is not ValueSource.DEFAULT}
+    more_problems, more_warnings = check_together(values, places)
+    return Configuration(values, origins, (*problems, *more_problems), (*warnings, *more_warnings))
+
+
+def node_settings(configuration: Configuration) -> NodeSettings:
+    """The settings of a node. Raises InvalidConfiguration if the configuration has problems."""
+    if configuration.problems:
+        raise InvalidConfiguration(configuration.problems)
+    age_s = configuration.seconds("server.max_connection_age") or math.inf
+    age_grace_s = configuration.seconds("server.max_connection_age_grace") or math.inf
+    return NodeSettings(
+        host=configuration.text("server.host"),
+        grpc_port=configuration.integer("server.grpc.port"),
+        grpc_transport=GrpcTransport(configuration.text("server.grpc.transport")),
+        connection_age_s=age_s,
+        connection_age_grace_s=age_grace_s,
+        schema_cache_entries=configuration.integer("service.schema.cache.number_of_counters"),
+        answer_cache_entries=configuration.integer("service.permission.cache.number_of_counters"),
+        answer_cache_bytes=configuration.integer("service.permission.cache.max_cost"),
+        index_bytes=configuration.integer(_INDEX_SIZE),
+        database=_database_settings(configuration),
+        auth=_auth_settings(configuration),
+        insight=InsightSettings(configuration.items("insight.keys"), configuration.text("insight.scope")),
+        limits=_limit_settings(configuration),
+        watch=WatchSettings(
+            enabled=configuration.is_on("service.watch.enabled"),
+            heartbeat_interval_s=configuration.seconds("service.watch.heartbeat_interval"),
+            stall_timeout_s=configuration.seconds("service.watch.stall_timeout"),
+            most_s=age_grace_s if age_s < math.inf else math.inf,
+        ),
+        http=_rest_settings(configuration),
+        grpc_tls=_tls_settings(configuration, "server.grpc.tls"),
+        http_tls=_tls_settings(configuration, "server.http.tls"),
+        cluster=_cluster_settings(configuration),
+        drain_s=configuration.seconds("server.drain_delay"),
+        staleness=StalenessBound(
+            configuration.seconds("service.max_staleness"), configuration.seconds("service.max_outage_staleness")
+        ),
+        telemetry=_telemetry_settings(configuration),
+        operations=_operations_settings(configuration),
+        profiler=_profiler_settings(configuration),
+        decisions=_decision_log_settings(configuration),
+    )
+
+
+def cluster_access(configuration: Configuration, address: str = "") -> ClusterAccess:
+    """How to connect to the nodes of a cluster with this configuration. address: of one node; else localhost.
+
+    Raises InvalidConfiguration if the configuration has problems.
+    """
+    if configuration.problems:
+        raise InvalidConfiguration(configuration.problems)
+    preshared = configuration.items("authn.preshared.keys") if configuration.is_on("authn.enabled") else ()
+    return ClusterAccess(
+        address=address or f"localhost:{configuration.integer('distributed.port')}",
+        key=configuration.text("distributed.cluster_key") or next(iter(preshared), ""),
+        tls=_tls_settings(configuration, "distributed.tls"),
+        server_name=configuration.text("server.name_override"),
+    )
+
+
+def _resolve(
+    setting: Setting, readings: Mapping[ValueSource, SourceSettings], problems: list[str]
+) -> tuple[Value, Origin]:
+    """The value from the first source that has one, else the default. An invalid value is a problem."""
+    for source, reading in readings.items():
+        given = reading.given.get(setting.key)
+        if given is None:
+            continue
+        try:
+            return setting.parse(given.text), Origin(source, given.place)
+        except ValueError as error:
+            problems.append(_describe(setting, given, error))
+            break
+    return setting.default_value, Origin(ValueSource.DEFAULT)
+
+
+def _apply_address_options(values: dict[str, Value], origins: dict[str, Origin], problems: list[str]) -> None:
+    """Set the engine and other settings that the address of the database implies, unless a source gives them."""
+    keys = ("database.uri",) if values["database.uri"] else ("database.writer.uri", "database.reader.uri")
+    addresses = [key for key in keys if is_postgres_address(str(values[key]))]
+    if addresses and origins["database.engine"].source is ValueSource.DEFAULT:
+        values["database.engine"], origins["database.engine"] = "postgres", origins[addresses[0]]
+    if values["database.engine"] != "postgres":
+        return
+    for address in addresses:
+        try:
+            implied = PostgresUri.parse(str(values[address])).settings
+        except ValueError:  # check_together reports it
+            continue
+        for key, text in implied.items():
+            if origins[key].source is ValueSource.DEFAULT:
+                given = {origins[address].source: SourceSettings({key: RawSetting(text, origins[address].place)})}
+                values[key], origins[key] = _resolve(SETTINGS_BY_KEY[key], given, problems)
+
+
+def _describe(setting: Setting, given: RawSetting, error: ValueError) -> str:
+    text = ",".join(given.text) if isinstance(given.text, tuple) else given.text
+    shown = repr(text) if setting.secrecy is Secrecy.OPEN else "a secret"
+    return f"{given.place}: {setting.key}: {error}, got {shown}"
+
+
+def _default_database(environment: Mapping[str, str]) -> Path:
+    """The database file in the user's data folder. Source: XDG Base Directory Specification."""
+    data_home = environment.get("XDG_DATA_HOME", "")
+    if not data_home.startswith("/"):  # the specification asks to ignore relative folders
+        data_home = f"{environment.get('HOME') or Path.home()}/.local/share"
+    return Path(data_home) / "ringward" / "ringward.db"
+
+
+def _database_settings(configuration: Configuration) -> DatabaseSettings:
+    engine = DatabaseEngine(configuration.text("database.engine"))
+    settings = DatabaseSettings(
+        engine=engine,
+        max_data_per_write=configuration.integer("database.max_data_per_write"),
+        watch_buffer_size=configuration.integer("database.watch_buffer_size"),
+        garbage_collection=_garbage_collection(configuration),
+        auto_migrate=configuration.is_on("database.auto_migrate"),
+    )
+    if engine is DatabaseEngine.POSTGRES:
+        return replace(settings, postgres=_postgres_settings(configuration))
+    if engine is DatabaseEngine.SQLITE:
+        is_default_path = configuration.origins["database.uri"].source is ValueSource.DEFAULT
+        return replace(settings, path=sqlite_path(configuration.text("database.uri")), is_default_path=is_default_path)
+    return settings
+
+
+def _postgres_settings(configuration: Configuration) -> PostgresSettings:
+    """Zeros mean other settings or the usual values, as in Permify."""
+    both = configuration.text("database.uri")
+    writer = PostgresUri.parse(both or configuration.text("database.writer.uri"))
+    reader_text = "" if both else configuration.text("database.reader.uri")
+    reader = PostgresUri.parse(reader_text) if reader_text else None
+    most = (
+        configuration.integer("database.max_connections")
+        or configuration.integer("database.max_open_connections")
+        or _USUAL_CONNECTIONS
+    )
+    least = max(
+        configuration.integer("database.min_connections") or configuration.integer("database.max_idle_connections"),
+        configuration.integer("database.min_idle_connections"),
+    )
+    lifetime_s = configuration.seconds("database.max_connection_lifetime") or _UNLIMITED_S
+    return PostgresSettings(
+        writer_uri=writer.uri,
+        reader_uri=reader.uri if reader else None,
+        least_connections=min(least, most),
+        most_connections=most,
+        lifetime_s=lifetime_s,
+        lifetime_jitter_s=configuration.seconds("database.max_connection_lifetime_jitter") or lifetime_s / 5,
+        idle_s=configuration.seconds("database.max_connection_idle_time") or _UNLIMITED_S,
+        health_check_period_s=configuration.seconds("database.health_check_period") or _USUAL_PROBE_PERIOD_S,
+        connect_timeout_s=configuration.seconds("database.connect_timeout") or _USUAL_CONNECT_TIMEOUT_S,
+        max_retries=configuration.integer("database.max_retries"),
+        is_behind_pooler=_is_behind_pooler(uri.keeps_statements for uri in (writer, reader) if uri),
+    )
+
+
+def _is_behind_pooler(answers: Iterable[bool | None]) -> bool | None:
+    """Whether an address says that statements are not kept, as behind a pooler; None if no address says anything."""
+    said = {keeps for keeps in answers if keeps is not None}
+    return False in said if said else None
+
+
+def _garbage_collection(configuration: Configuration) -> GarbageCollection | None:
+    prefix = "database.garbage_collection"
+    if not configuration.is_on(f"{prefix}.enabled"):
+        return None
+    return GarbageCollection(
+        window_s=configuration.seconds(f"{prefix}.window"),
+        interval_s=configuration.seconds(f"{prefix}.interval"),
+        timeout_s=configuration.seconds(f"{prefix}.timeout"),
+    )
+
+
+def _auth_settings(configuration: Configuration) -> AuthSettings | None:
+    if not configuration.is_on("authn.enabled"):
+        return None
+    if configuration.text("authn.method") == "preshared":
+        return PresharedSettings(configuration.items("authn.preshared.keys"))
+    return _oidc_settings(configuration)
+
+
+def _oidc_settings(configuration: Configuration) -> OidcSettings:
+    """A backoff_frequency of 0, which is the default and stops Permify, spreads the fetches evenly."""
+    tries = configuration.integer("authn.oidc.backoff_max_retries") + 1
+    window_s = configuration.seconds("authn.oidc.backoff_interval")
+    return OidcSettings(
+        issuer=configuration.text("authn.oidc.issuer"),
+        audience=configuration.text("authn.oidc.audience"),
+        methods=frozenset(configuration.items("authn.oidc.valid_methods")),
+        client_ids=frozenset(configuration.items("authn.oidc.client_ids")),
+        refresh_interval_s=configuration.seconds("authn.oidc.refresh_interval"),
+        unknown_key_tries=tries,
+        unknown_key_window_s=window_s,
+        unknown_key_pause_s=configuration.seconds("authn.oidc.backoff_frequency") or window_s / tries,
+        clock_skew_s=configuration.seconds("authn.oidc.clock_skew"),
+    )
+
+
+def _limit_settings(configuration: Configuration) -> LimitSettings:
+    shared_in = configuration.text("server.rate_limit_redis")
+    return LimitSettings(
+        calls_per_s=configuration.integer("server.rate_limit"),
+        calls_at_once=configuration.integer("server.max_concurrent_requests"),
+        streams_at_once=configuration.integer("server.max_concurrent_streams"),
+        shared_in=RedisServer.of(shared_in) if shared_in else None,
+    )
+
+
+def _rest_settings(configuration: Configuration) -> RestSettings | None:
+    if not configuration.is_on("server.http.enabled"):
+        return None
+    return RestSettings(
+        port=configuration.integer("server.http.port"),
+        cors_origins=configuration.items("server.http.cors_allowed_origins"),
+        cors_headers=configuration.items("server.http.cors_allowed_headers"),
+    )
+
+
+def _cluster_settings(configuration: Configuration) -> ClusterSettings | None:
+    if not configuration.is_on("distributed.enabled"):
+        return None
+    access = cluster_access(configuration)
+    return ClusterSettings(
+        engine=configuration.text("distributed.address"),
+        port=configuration.integer("distributed.port"),
+        advertise=configuration.text("distributed.advertise"),
+        zone=configuration.text("distributed.zone"),
+        weight=configuration.integer("distributed.weight"),
+        release=installed_version(),
+        is_zonal=configuration.text("distributed.scope") == "zone",
+        key=access.key,
+        tls=access.tls,
+        server_name=access.server_name,
+    )
+
+
+def _operations_settings(configuration: Configuration) -> OperationsSettings | None:
+    if not configuration.is_on("metrics.enabled"):
+        return None
+    return OperationsSettings(configuration.integer("metrics.port"))
+
+
+def _profiler_settings(configuration: Configuration) -> ProfilerSettings | None:
+    if not configuration.is_on("profiler.enabled"):
+        return None
+    port = profiler_port(configuration.text("profiler.port"))
+    return ProfilerSettings(port, configuration.text("profiler.token"))
+
+
+def _decision_log_settings(configuration: Configuration) -> DecisionLogSettings | None:
+    if not configuration.is_on("decisions.enabled"):
+        return None
+    sink = DecisionSink(configuration.text("decisions.sink"))
+    return DecisionLogSettings(
+        sink=sink,
+        path=Path(configuration.text("decisions.path")).expanduser(),
+        max_bytes=configuration.integer("decisions.max_size_mb") * 1_000_000,
+        max_files=configuration.integer("decisions.max_files"),
+        destination=destination_of(configuration.values, "logger") if sink is DecisionSink.OTLP else None,
+        keep_s=configuration.seconds("decisions.keep"),
+        sample_allowed=configuration.number("decisions.sample_allowed"),
+        sample_denied=configuration.number("decisions.sample_denied"),
+        rules=tuple(map(decision_rule, configuration.items("decisions.rules"))),
+        mask=configuration.items("decisions.mask"),
+        queue_size=configuration.integer("decisions.queue_size"),
+        when_full=WhenFull(configuration.text("decisions.when_full")),
+        is_durable=configuration.is_on("decisions.durable"),
+    )
+
+
+def _telemetry_settings(configuration: Configuration) -> TelemetrySettings:
+    traces = metrics = logs = None
+    if configuration.is_on("tracer.enabled"):
+        traces = TraceSettings(
+            destination_of(configuration.values, "tracer"),
+            configuration.text("tracer.service_name"),
+            Sampler(configuration.text("tracer.sampler")),
+            configuration.number("tracer.sample_ratio"),
+        )
+    if configuration.is_on("meter.enabled"):
+        metrics = MeterSettings(
+            destination_of(configuration.values, "meter"),
+            configuration.text("meter.service_name"),
+            configuration.number("meter.interval"),
+        )
+    if configuration.is_on("logger.enabled"):
+        destination = destination_of(configuration.values, "logger")
+        logs = LogSettings(destination, configuration.text("logger.service_name"))
+    return TelemetrySettings(traces, metrics, logs, installed_version())
+
+
+def _tls_settings(configuration: Configuration, prefix: str) -> TlsSettings | None:
+    if not configuration.is_on(f"{prefix}.enabled"):
+        return None
+    client_ca = configuration.text(f"{prefix}.client_ca")
+    return TlsSettings(
+        cert=Path(configuration.text(f"{prefix}.cert")).expanduser(),
+        key=Path(configuration.text(f"{prefix}.key")).expanduser(),
+        client_ca=Path(client_ca).expanduser() if client_ca else None,
+    )

@@ -1,0 +1,564 @@
+"""The table of all settings, from which ``serve``, ``config``, the Helm chart's schema and the reference are made.
+
+Names, kinds and defaults are Permify's, except that data is stored in an SQLite file, telemetry is named ``ringward``,
+and metrics are not sent anywhere by default. Each entry says only what differs from the defaults of ``Setting``.
+"""
+
+from __future__ import annotations
+
+from ringward.config.setting import Secrecy, Setting, ValueKind
+
+_ALL_EXPORTERS = "otlp, otlp-http, otlp-grpc or gcp"
+
+SETTINGS: tuple[Setting, ...] = (
+    Setting("account_id", "Name of your account; accepted for compatibility, without effect.", has_effect=False),
+    # server
+    Setting(
+        "server.rate_limit",
+        "Most calls accepted per second, of all clients together; 0 means no limit.",
+        ValueKind.INTEGER,
+        "10000",
+        env="RATE_LIMIT",
+    ),
+    Setting(
+        "server.rate_limit_redis",
+        "redis://… server through which all nodes share server.rate_limit; if empty, each node has its own limit.",
+        env="RATE_LIMIT_REDIS",
+        secrecy=Secrecy.ADDRESS,
+    ),
+    Setting(
+        "server.max_concurrent_requests",
+        "Most calls in progress at once; 0 means no limit.",
+        ValueKind.INTEGER,
+        "10000",
+    ),
+    Setting(
+        "server.max_concurrent_streams",
+        "Most streams (watch, lookup streams) open at once; 0 means no limit.",
+        ValueKind.INTEGER,
+        "10000",
+    ),
+    Setting(
+        "server.max_connection_age",
+        "Age at which a client must open a new connection, so that it finds new nodes; 0s means never.",
+        ValueKind.DURATION,
+        "5m0s",
+    ),
+    Setting(
+        "server.max_connection_age_grace",
+        "How long gRPC calls on a connection of that age may still run; 0s means until they end.",
+        ValueKind.DURATION,
+        "0s",
+    ),
+    Setting("server.host", "Address to listen on; empty means every interface."),
+    Setting(
+        "server.name_override", "Server name expected in the TLS certificates of other nodes.", env="NAME_OVERRIDE"
+    ),
+    Setting(
+        "server.drain_delay",
+        "How long a node keeps serving after it is told to stop, so that load balancers notice first.",
+        ValueKind.DURATION,
+        "0s",
+    ),
+    Setting("server.grpc.port", "Port for gRPC; 0 picks a free one.", ValueKind.PORT, "3478"),
+    Setting(
+        "server.grpc.transport",
+        "Which transport serves gRPC: native (the fastest), grpcio, or auto: native if it is installed.",
+        default="auto",
+        choices=("auto", "native", "grpcio"),
+    ),
+    Setting("server.grpc.tls.enabled", "Encrypt gRPC with TLS.", ValueKind.SWITCH, "false"),
+    Setting("server.grpc.tls.key", "File with the private key for gRPC.", flag="grpc-tls-key-path"),
+    Setting(
+        "server.grpc.tls.cert",
+        "File with the certificate for gRPC; it is read again when it changes.",
+        flag="grpc-tls-cert-path",
+    ),
+    Setting(
+        "server.grpc.tls.client_ca",
+        "File with the CA for certificates of gRPC clients; if empty, clients need none.",
+        flag="grpc-tls-client-ca-path",
+    ),
+    Setting("server.http.enabled", "Serve the REST API.", ValueKind.SWITCH, "true"),
+    Setting("server.http.port", "Port for the REST API; 0 picks a free one.", ValueKind.PORT, "3476"),
+    Setting(
+        "server.http.grpc_target_host",
+        "Accepted for compatibility, without effect: REST does not go through gRPC.",
+        default="127.0.0.1",
+        has_effect=False,
+    ),
+    Setting("server.http.tls.enabled", "Encrypt the REST API with TLS.", ValueKind.SWITCH, "false"),
+    Setting("server.http.tls.key", "File with the private key for REST.", flag="http-tls-key-path"),
+    Setting(
+        "server.http.tls.cert",
+        "File with the certificate for REST; it is read again when it changes.",
+        flag="http-tls-cert-path",
+    ),
+    Setting(
+        "server.http.tls.client_ca",
+        "File with the CA for certificates of REST clients; if empty, clients need none.",
+        flag="http-tls-client-ca-path",
+    ),
+    Setting(
+        "server.http.cors_allowed_origins",
+        "Web origins that may call from browsers, such as https://app.example.com or https://*.example.com, or *.",
+        ValueKind.LIST,
+        "*",
+    ),
+    Setting(
+        "server.http.cors_allowed_headers",
+        "Request headers that browsers may send from there; * means all.",
+        ValueKind.LIST,
+        "*",
+    ),
+    # profiler
+    Setting(
+        "profiler.enabled",
+        "Serve /debug/pprof/, which shows where the node spends time and memory.",
+        ValueKind.SWITCH,
+        "false",
+    ),
+    Setting("profiler.port", "Port for profiles; empty means 6060, 0 picks a free one."),
+    Setting(
+        "profiler.token",
+        "Token or password for the profiler; without one it listens on 127.0.0.1 only.",
+        secrecy=Secrecy.WHOLE,
+    ),
+    # metrics and health for operations
+    Setting(
+        "metrics.enabled",
+        "Serve /metrics, /livez and /readyz on a separate port, which clients should not reach.",
+        ValueKind.SWITCH,
+        "false",
+    ),
+    Setting("metrics.port", "Port for metrics and health; 0 picks a free one.", ValueKind.PORT, "9464"),
+    # logger
+    Setting(
+        "logger.level",
+        "The least severe events to log: debug, info, warn or error.",
+        default="info",
+        choices=("debug", "info", "warn", "error"),
+    ),
+    Setting(
+        "logger.output",
+        "Format of log lines: text (the default) or json.",
+        choices=("", "text", "json"),
+    ),
+    Setting("logger.enabled", "Also send logs to a collector.", ValueKind.SWITCH, "false"),
+    Setting("logger.exporter", f"How logs are sent: {_ALL_EXPORTERS}.", default="otlp"),
+    Setting("logger.endpoint", "Address of the log collector."),
+    Setting("logger.insecure", "Send logs unencrypted.", ValueKind.SWITCH, "false"),
+    Setting("logger.urlpath", "Path at the log collector.", env="LOG_URL_PATH"),
+    Setting("logger.headers", "Headers sent with logs, name:value each.", ValueKind.LIST, secrecy=Secrecy.WHOLE),
+    Setting("logger.protocol", "Protocol to the log collector: http or grpc.", default="http"),
+    Setting("logger.service_name", "Name of this service in sent logs.", default="ringward"),
+    # authn
+    Setting("authn.enabled", "Require a token from every client.", ValueKind.SWITCH, "false"),
+    Setting("authn.method", "Which tokens are accepted: preshared or oidc."),
+    Setting(
+        "authn.preshared.keys", "Tokens that clients may authenticate with.", ValueKind.LIST, secrecy=Secrecy.WHOLE
+    ),
+    Setting("authn.oidc.issuer", "URL of the identity provider that issues the tokens."),
+    Setting("authn.oidc.audience", "Audience that the tokens must name."),
+    Setting(
+        "authn.oidc.client_ids",
+        "Clients whose tokens need no audience, such as access tokens of Amazon Cognito.",
+        ValueKind.LIST,
+    ),
+    Setting("authn.oidc.refresh_interval", "How often the issuer's keys are fetched.", ValueKind.DURATION, "15m0s"),
+    Setting(
+        "authn.oidc.backoff_interval",
+        "Period in which tokens with unknown keys cause a limited number of fetches of the issuer's keys.",
+        ValueKind.DURATION,
+        "12s",
+    ),
+    Setting(
+        "authn.oidc.backoff_max_retries",
+        "How many more fetches than one are allowed in that period.",
+        ValueKind.INTEGER,
+        "5",
+        env="AUTHN_OIDC_BACKOFF_RETRIES",
+        least=0,
+    ),
+    Setting(
+        "authn.oidc.backoff_frequency",
+        "Shortest pause between those fetches; 0s spreads them evenly over the period.",
+        ValueKind.DURATION,
+        "0s",
+    ),
+    Setting("authn.oidc.valid_methods", "Signature methods accepted in tokens.", ValueKind.LIST, "RS256,HS256"),
+    Setting(
+        "authn.oidc.clock_skew",
+        "How far the issuer's clock may differ; expired tokens are accepted for that long.",
+        ValueKind.DURATION,
+        "30s",
+    ),
+    # insight
+    Setting(
+        "insight.keys",
+        "Tokens that may have checks explained and read the decision log, and do all else that clients may.",
+        ValueKind.LIST,
+        secrecy=Secrecy.WHOLE,
+    ),
+    Setting("insight.scope", "OIDC scope that gives this right to a token.", default="ringward:insight"),
+    # decisions
+    Setting("decisions.enabled", "Record checks in the decision log.", ValueKind.SWITCH, "false"),
+    Setting(
+        "decisions.sink",
+        "Where records go: file; otlp, to the collector of logger.endpoint; or postgres, a table of the database.",
+        default="file",
+        choices=("file", "otlp", "postgres"),
+    ),
+    Setting("decisions.path", "File of the decision log, another one for each node.", default="decisions.jsonl"),
+    Setting(
+        "decisions.max_size_mb", "Size at which a new file is begun, in megabytes.", ValueKind.INTEGER, "100", least=1
+    ),
+    Setting("decisions.max_files", "Most files that are kept.", ValueKind.INTEGER, "10", least=1),
+    Setting("decisions.keep", "How long the table keeps records.", ValueKind.DURATION, "720h0m0s"),
+    Setting(
+        "decisions.sample_allowed", "Fraction of allowed checks that is recorded, 0 to 1.", ValueKind.NUMBER, "0.01"
+    ),
+    Setting(
+        "decisions.sample_denied",
+        "Fraction of all other checks that is recorded, 0 to 1.",
+        ValueKind.NUMBER,
+        "1",
+    ),
+    Setting(
+        "decisions.rules",
+        "Fractions for some checks, TENANT:PERMISSION:FRACTION each, * for any; the first that fits counts.",
+        ValueKind.LIST,
+    ),
+    Setting(
+        "decisions.mask",
+        "Fields of the context's data that are not recorded, such as ip or user.email; * for all.",
+        ValueKind.LIST,
+    ),
+    Setting(
+        "decisions.queue_size",
+        "Most records that wait to be written, about 1 kB each.",
+        ValueKind.INTEGER,
+        "10000",
+        least=1,
+    ),
+    Setting(
+        "decisions.when_full",
+        "With a full queue, drop loses the oldest records and wait delays checks. A crash loses the queue in both.",
+        default="drop",
+        choices=("drop", "wait"),
+    ),
+    Setting(
+        "decisions.durable",
+        "Answer a recorded check only after its record is committed to the file or table; else fail it.",
+        ValueKind.SWITCH,
+        "false",
+    ),
+    # tracer
+    Setting("tracer.enabled", "Send traces of requests to a collector.", ValueKind.SWITCH, "false"),
+    Setting("tracer.exporter", f"How traces are sent: zipkin, jaeger, signoz, {_ALL_EXPORTERS}."),
+    Setting("tracer.endpoint", "Address of the trace collector."),
+    Setting("tracer.insecure", "Send traces unencrypted.", ValueKind.SWITCH, "false"),
+    Setting("tracer.urlpath", "Path at the trace collector.", env="TRACER_URL_PATH"),
+    Setting("tracer.headers", "Headers sent with traces, name:value each.", ValueKind.LIST, secrecy=Secrecy.WHOLE),
+    Setting("tracer.protocol", "Protocol to the trace collector: http or grpc.", default="http"),
+    Setting("tracer.service_name", "Name of this service in traces.", default="ringward"),
+    Setting(
+        "tracer.sampler",
+        "Which calls are traced: parent (as the caller decided, else by the ratio), ratio, always or never.",
+        default="parent",
+        choices=("parent", "ratio", "always", "never"),
+    ),
+    Setting(
+        "tracer.sample_ratio",
+        "Fraction of calls that is traced, 0 to 1; 0.01 is enough at many calls per second.",
+        ValueKind.NUMBER,
+        "1",
+    ),
+    # meter
+    Setting("meter.enabled", "Send metrics to a collector.", ValueKind.SWITCH, "false"),
+    Setting("meter.exporter", f"How metrics are sent: {_ALL_EXPORTERS}.", default="otlp"),
+    Setting("meter.endpoint", "Address of the metrics collector."),
+    Setting("meter.insecure", "Send metrics unencrypted.", ValueKind.SWITCH, "false"),
+    Setting("meter.urlpath", "Path at the metrics collector.", env="METER_URL_PATH"),
+    Setting("meter.headers", "Headers sent with metrics, name:value each.", ValueKind.LIST, secrecy=Secrecy.WHOLE),
+    Setting("meter.interval", "Seconds between two exports of metrics.", ValueKind.INTEGER, "300", least=1),
+    Setting("meter.protocol", "Protocol to the metrics collector: http or grpc.", default="http"),
+    Setting("meter.service_name", "Name of this service in metrics.", default="ringward"),
+    # service
+    Setting(
+        "service.circuit_breaker",
+        "Accepted for compatibility, without effect: other settings limit what waits for the database.",
+        ValueKind.SWITCH,
+        "false",
+        has_effect=False,
+    ),
+    Setting(
+        "service.watch.enabled",
+        "Let clients watch changes of relationships and attributes.",
+        ValueKind.SWITCH,
+        "false",
+    ),
+    Setting(
+        "service.watch.heartbeat_interval",
+        "How long a watch stream may be silent before it gets an empty message.",
+        ValueKind.DURATION,
+        "30s",
+        least=1,
+    ),
+    Setting(
+        "service.watch.stall_timeout",
+        "How long a client may leave a message of its watch stream unread before the stream is ended.",
+        ValueKind.DURATION,
+        "30s",
+        least=1,
+    ),
+    Setting(
+        "service.schema.cache.number_of_counters",
+        "How many schema versions stay compiled in memory.",
+        ValueKind.INTEGER,
+        "1000",
+        least=1,
+    ),
+    Setting(
+        "service.schema.cache.max_cost", "Most memory for compiled schemas.", ValueKind.SIZE, "10MiB", has_effect=False
+    ),
+    Setting(
+        "service.permission.bulk_limit",
+        "How many checks of a bulk request run at once.",
+        ValueKind.INTEGER,
+        "100",
+        least=1,
+        has_effect=False,
+    ),
+    Setting(
+        "service.permission.concurrency_limit",
+        "How many reads of one check run at once.",
+        ValueKind.INTEGER,
+        "100",
+        least=2,
+        has_effect=False,
+    ),
+    Setting(
+        "service.permission.cache.number_of_counters",
+        "How many answers stay cached, not counting those to sub-checks.",
+        ValueKind.INTEGER,
+        "1000000",
+        least=1,
+    ),
+    Setting(
+        "service.permission.cache.max_cost",
+        "Most memory for cached answers, as a size or as a share of the memory the node may use.",
+        ValueKind.SIZE,
+        "2%",
+    ),
+    Setting(
+        "service.permission.index.max_size",
+        "Most memory for the tenant index, which holds relationships and attributes; 0 turns it off. "
+        "The default is limited to a quarter of the memory the node may use.",
+        ValueKind.SIZE,
+        "512MiB",
+    ),
+    Setting(
+        "service.max_staleness",
+        "How old an answer may be if the call does not say so (ringward-max-staleness); 0s means exact.",
+        ValueKind.DURATION,
+        "0s",
+        least=0,
+    ),
+    Setting(
+        "service.max_outage_staleness",
+        "How old an answer may be while the writable database cannot be reached; 0s means that calls fail.",
+        ValueKind.DURATION,
+        "0s",
+        least=0,
+    ),
+    # database
+    Setting(
+        "database.engine",
+        "Where data is stored: sqlite (one file), memory (lost at exit) or postgres (implied by its address).",
+        default="sqlite",
+        choices=("sqlite", "memory", "postgres"),
+    ),
+    Setting(
+        "database.uri",
+        "postgres://… address, or for sqlite a file, by default ringward/ringward.db in your data folder.",
+        secrecy=Secrecy.ADDRESS,
+    ),
+    Setting(
+        "database.writer.uri",
+        "PostgreSQL server for writes, if database.uri is not given.",
+        secrecy=Secrecy.ADDRESS,
+    ),
+    Setting(
+        "database.reader.uri",
+        "PostgreSQL replica for the reads that it is recent enough for; needs database.writer.uri.",
+        secrecy=Secrecy.ADDRESS,
+    ),
+    Setting("database.auto_migrate", "Migrate PostgreSQL's tables when a node starts.", ValueKind.SWITCH, "true"),
+    Setting(
+        "database.max_connections",
+        "Most connections to each PostgreSQL server; 0 means database.max_open_connections.",
+        ValueKind.INTEGER,
+        "0",
+        least=0,
+    ),
+    Setting(
+        "database.max_open_connections",
+        "Older name of database.max_connections; 0 means 20.",
+        ValueKind.INTEGER,
+        "20",
+        least=0,
+    ),
+    Setting(
+        "database.max_idle_connections",
+        "Fewest connections kept open if database.min_connections is 0.",
+        ValueKind.INTEGER,
+        "1",
+        least=0,
+    ),
+    Setting(
+        "database.max_connection_lifetime",
+        "Age at which a connection is replaced; 0s means never.",
+        ValueKind.DURATION,
+        "5m0s",
+    ),
+    Setting(
+        "database.max_connection_idle_time",
+        "How long a connection may be idle before it is closed; 0s means any time.",
+        ValueKind.DURATION,
+        "1m0s",
+    ),
+    Setting("database.min_connections", "Fewest connections kept open.", ValueKind.INTEGER, "0", least=0),
+    Setting(
+        "database.min_idle_connections",
+        "Another name of database.min_connections; the larger value counts.",
+        ValueKind.INTEGER,
+        "1",
+        least=0,
+    ),
+    Setting(
+        "database.health_check_period",
+        "How often idle connections are probed; 0s means every minute.",
+        ValueKind.DURATION,
+        "0s",
+    ),
+    Setting(
+        "database.max_connection_lifetime_jitter",
+        "Random part added to a connection's lifetime; 0s means a fifth of it.",
+        ValueKind.DURATION,
+        "0s",
+    ),
+    Setting(
+        "database.connect_timeout", "How long opening a connection may take; 0s means 5s.", ValueKind.DURATION, "0s"
+    ),
+    Setting(
+        "database.max_data_per_write",
+        "Most relationships and attributes in one write.",
+        ValueKind.INTEGER,
+        "1000",
+        least=1,
+    ),
+    Setting(
+        "database.max_retries",
+        "How often a write that conflicts with another is tried again.",
+        ValueKind.INTEGER,
+        "10",
+        least=0,
+    ),
+    Setting(
+        "database.watch_buffer_size",
+        "How many recent transactions of each watched tenant are kept in memory.",
+        ValueKind.INTEGER,
+        "100",
+        least=1,
+    ),
+    Setting(
+        "database.garbage_collection.enabled",
+        "Delete old versions of data; needs interval, window and timeout.",
+        ValueKind.SWITCH,
+        "false",
+    ),
+    Setting(
+        "database.garbage_collection.interval",
+        "Pause between two runs of garbage collection.",
+        ValueKind.DURATION,
+        "0s",
+    ),
+    Setting(
+        "database.garbage_collection.timeout",
+        "How long one run of garbage collection may take.",
+        ValueKind.DURATION,
+        "0s",
+    ),
+    Setting(
+        "database.garbage_collection.window",
+        "How long old versions of data, and so snap tokens, stay readable.",
+        ValueKind.DURATION,
+        "0s",
+    ),
+    # distributed
+    Setting("distributed.enabled", "Run as a member of a cluster.", ValueKind.SWITCH, "false"),
+    Setting(
+        "distributed.address",
+        "How the other nodes are found: a URL that begins with serf, consul, redis, kubernetes, dns or static.",
+        secrecy=Secrecy.ADDRESS,
+    ),
+    Setting("distributed.port", "Port for calls between nodes.", ValueKind.PORT, "5000"),
+    Setting("distributed.advertise", "host:port at which other nodes reach this one; also its name in the cluster."),
+    Setting("distributed.zone", "Availability zone of this node."),
+    Setting(
+        "distributed.weight", "This node's share of the keys relative to the others'.", ValueKind.INTEGER, "1", least=1
+    ),
+    Setting(
+        "distributed.scope",
+        "Which nodes share the keys: all of the cluster, or those of each zone.",
+        default="cluster",
+        choices=("cluster", "zone"),
+    ),
+    Setting(
+        "distributed.cluster_key",
+        "Secret that all nodes know and no client does; without it, the first preshared key is used.",
+        secrecy=Secrecy.WHOLE,
+    ),
+    Setting("distributed.tls.enabled", "Encrypt calls between nodes with TLS.", ValueKind.SWITCH, "false"),
+    Setting("distributed.tls.cert", "File with the certificate of this node for other nodes."),
+    Setting("distributed.tls.key", "File with the private key of that certificate, unencrypted."),
+    Setting("distributed.tls.client_ca", "File with the CA that signed the certificates of all nodes."),
+    Setting(
+        "distributed.partition_count",
+        "Number of partitions of the keys; 0 means 271.",
+        ValueKind.INTEGER,
+        "0",
+        least=0,
+        has_effect=False,
+    ),
+    Setting(
+        "distributed.replication_factor",
+        "Ring positions per node; 0 means 20.",
+        ValueKind.INTEGER,
+        "0",
+        least=0,
+        has_effect=False,
+    ),
+    Setting(
+        "distributed.load",
+        "Highest load of a node relative to the mean; 0 means 1.25.",
+        ValueKind.NUMBER,
+        "0",
+        least=0,
+        has_effect=False,
+    ),
+    Setting(
+        "distributed.picker_width",
+        "How many owners a key may have; 0 means 1.",
+        ValueKind.INTEGER,
+        "0",
+        least=0,
+        has_effect=False,
+    ),
+)
+
+SETTINGS_BY_KEY = {setting.key: setting for setting in SETTINGS}
+
+UNUSED_KEYS = frozenset({"logger.file", "service.data"})
+"""Keys of Permify's sample file that Permify does not read either."""

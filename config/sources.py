@@ -1,0 +1,183 @@
+"""Reads settings as text from flags, environment variables and configuration files.
+
+Values are parsed later, in ``config``, once it is known which source wins.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterable, Mapping, Sequence
+from dataclasses import dataclass, field
+from pathlib import Path
+from typing import NamedTuple
+
+from ringward.config.setting import ValueKind
+from ringward.config.settings_table import SETTINGS, SETTINGS_BY_KEY, UNUSED_KEYS
+from ringward.model.errors import InvalidRequest
+from ringward.model.suggestions import closest_name
+from ringward.text.encoding import decode_text
+from ringward.text.located_yaml import YamlList, YamlMap, YamlNode, YamlScalar, read_yaml
+
+_DEFAULT_FILE = Path("config/config.yaml")
+
+ENV_PREFIX = "RINGWARD_"
+COMPATIBLE_ENV_PREFIX = "PERMIFY_"
+_CLIENT_VARIABLES = ("RINGWARD_TOKEN",)  # of the commands that call a node; see client/connection.py
+
+_SIMILAR = 0.7  # from 0 to 1; below it, suggestions for long keys are arbitrary
+
+
+class RawSetting(NamedTuple):
+    """The text of a setting, and its place: a flag, a variable, or a line of a file."""
+
+    text: str | tuple[str, ...]
+    place: str
+
+
+@dataclass(slots=True)
+class SourceSettings:
+    """The settings of one source by key, with the problems and warnings found while reading it."""
+
+    given: dict[str, RawSetting] = field(default_factory=dict)
+    problems: list[str] = field(default_factory=list)
+    warnings: list[str] = field(default_factory=list)
+
+
+def suggestion(word: str, known: Iterable[str]) -> str:
+    """``; did you mean x?`` for the known word nearest to a wrong one, or nothing if none is near."""
+    closest = closest_name(word, known, cutoff=_SIMILAR)
+    return f"; did you mean {closest}?" if closest else ""
+
+
+def from_flags(flags: Mapping[str, Sequence[str]]) -> SourceSettings:
+    """Settings by key as given on the command line; a list's flag may be repeated."""
+    given: dict[str, RawSetting] = {}
+    for key, texts in flags.items():
+        if texts:
+            setting = SETTINGS_BY_KEY[key]
+            text = ",".join(texts) if setting.kind is ValueKind.LIST else texts[-1]
+            given[key] = RawSetting(text, f"--{setting.flag_name}")
+    return SourceSettings(given)
+
+
+def from_environment(environment: Mapping[str, str]) -> SourceSettings:
+    """Settings from ``RINGWARD_…``, else ``PERMIFY_…``. An empty variable counts as not set.
+
+    Unknown RINGWARD_ names are problems, unknown PERMIFY_ names warnings: those may be meant for the other program.
+    What Kubernetes sets in each container for the Services of its namespace is ignored.
+    """
+    readings = SourceSettings()
+    key_of = {setting.env_suffix: setting.key for setting in SETTINGS}
+    for prefix in (COMPATIBLE_ENV_PREFIX, ENV_PREFIX):
+        for name in sorted(environment):
+            suffix, text = name.removeprefix(prefix), environment[name]
+            if suffix == name or not text.strip() or name in _CLIENT_VARIABLES or _is_service_link(suffix, text):
+                continue
+            if suffix in key_of:
+                readings.given[key_of[suffix]] = RawSetting(text, name)
+            else:
+                complaint = f"{name}: unknown environment variable{suggestion(name, (prefix + s for s in key_of))}"
+                (readings.problems if prefix == ENV_PREFIX else readings.warnings).append(complaint)
+    return readings
+
+
+_SERVICE_LINK = re.compile(
+    r"(.+_)?(SERVICE_HOST|SERVICE_PORT(_[A-Z0-9_]+)?|PORT_\d+_(TCP|UDP|SCTP)(_(PROTO|PORT|ADDR))?)", re.ASCII
+)
+_SERVICE_PORT = re.compile(r"(.+_)?PORT")
+_SERVICE_ADDRESS = re.compile(r"(tcp|udp|sctp)://")
+
+
+def _is_service_link(suffix: str, text: str) -> bool:
+    """True for the variables that Kubernetes sets for each Service, such as RINGWARD_PORT=tcp://10.0.0.1:3478.
+
+    A Service called ringward-http has RINGWARD_HTTP_PORT, which is a setting too: the value tells them apart.
+    """
+    if _SERVICE_PORT.fullmatch(suffix) and _SERVICE_ADDRESS.match(text):
+        return True
+    return _SERVICE_LINK.fullmatch(suffix) is not None
+
+
+def default_file(folder: Path = Path()) -> Path | None:
+    """The file that is read where no other is named: config/config.yaml below a folder; None if it is not there."""
+    path = folder / _DEFAULT_FILE
+    try:
+        return path if path.is_file() else None
+    except PermissionError:  # it may exist, so reading it must fail
+        return path
+
+
+def from_file(path: Path) -> SourceSettings:
+    """Settings from a YAML file with nested keys, in any case. A file that cannot be read is one problem."""
+    try:
+        root = read_yaml(decode_text(path.read_bytes()), name=str(path))
+    except InvalidRequest as error:
+        return SourceSettings(problems=[str(error)])
+    except (OSError, ValueError) as error:
+        reason = error.strerror if isinstance(error, OSError) else error
+        return SourceSettings(problems=[f"{path}: cannot read the configuration file: {reason}"])
+    if _is_empty(root):
+        return SourceSettings(warnings=[f"{path}: has no settings"])
+    reader = _ConfigFileReader(path)
+    reader.read_section("", root, line=1)
+    return reader.readings
+
+
+class _ConfigFileReader:
+    """Collects the settings in the sections of a file."""
+
+    def __init__(self, path: Path) -> None:
+        self.readings = SourceSettings()
+        self._path = path
+
+    def read_section(self, prefix: str, node: YamlNode, *, line: int) -> None:
+        if _is_empty(node):
+            return
+        if not isinstance(node, YamlMap):
+            self._complain(line, f"{prefix.removesuffix('.') or 'the file'}: expected a section with keys")
+            return
+        for name, entry in node.entries.items():
+            self._read_entry(prefix + name.lower(), entry, line=node.lines[name])
+
+    def _read_entry(self, key: str, node: YamlNode, *, line: int) -> None:
+        if key in SETTINGS_BY_KEY:
+            self._read_setting(key, node, line=line)
+        elif key in UNUSED_KEYS:
+            if not _is_empty(node):
+                self.readings.warnings.append(f"{self._path}:{line}: {key}: nothing reads this key")
+        elif any(known.startswith(f"{key}.") for known in SETTINGS_BY_KEY):
+            self.read_section(f"{key}.", node, line=line)
+        else:
+            self._complain(line, f"{key}: unknown key{_suggested_key(key)}")
+
+    def _read_setting(self, key: str, node: YamlNode, *, line: int) -> None:
+        place = f"{self._path}:{line}"
+        match node:
+            case YamlScalar(value=None):
+                return
+            case YamlScalar():
+                self.readings.given[key] = RawSetting(node.text, place)
+            case YamlList() if all(isinstance(item, YamlScalar) for item in node.items):
+                items = tuple(item.text for item in node.items if isinstance(item, YamlScalar))
+                self.readings.given[key] = RawSetting(items, place)
+            case _:
+                self._complain(line, f"{key}: expected a value, not a section")
+
+    def _complain(self, line: int, complaint: str) -> None:
+        self.readings.problems.append(f"{self._path}:{line}: {complaint}")
+
+
+def _is_empty(node: YamlNode) -> bool:
+    return isinstance(node, YamlScalar) and node.value is None
+
+
+def _suggested_key(key: str) -> str:
+    """A suggestion from the keys of the same section; else from all keys and flags."""
+    depth = key.count(".") + 1
+    section = key.rpartition(".")[0]
+    beside = {".".join(known.split(".")[:depth]) for known in SETTINGS_BY_KEY if known.startswith(section)}
+    if found := suggestion(key, beside):
+        return found
+    names = {name: known for known in SETTINGS for name in (known.key, known.flag_name.replace("-", "_"))}
+    closest = closest_name(key, names, cutoff=_SIMILAR)
+    return f"; did you mean {names[closest].key}?" if closest else ""

@@ -1,0 +1,1 @@
+"""Explains checks, records them in the decision log, and replays them under another schema."""

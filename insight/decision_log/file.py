@@ -1,0 +1,366 @@
+"""The decision log as a file with a record in each line, which is rotated when it has grown large.
+
+``decisions.jsonl`` is the one that is written; ``decisions.jsonl.1`` was written before it, and so on.
+
+Files are read and written on threads that end with the process: a disk that hangs, or a pipe that nobody reads, holds
+up neither checks nor the end of the node.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import os
+import stat
+import time
+from collections import deque
+from collections.abc import AsyncGenerator, Callable, Sequence
+from contextlib import suppress
+from pathlib import Path
+from threading import Lock, Thread
+from typing import NamedTuple, TypeVar
+
+import structlog
+from google.protobuf.json_format import ParseError
+
+from ringward.insight.decision_log.search import LineFilter, as_decision
+from ringward.model.decision_log import DecisionQuery
+from ringward.model.errors import InvalidRequest, Misconfigured, StorageFailed
+from ringward.proto.ringward.v1.insight_pb2 import Decision
+from ringward.telemetry.export_queue import NotTaken
+
+log = structlog.get_logger(__name__)
+
+T = TypeVar("T")
+
+_STDOUT = Path("/dev/stdout")
+_POLL_S = 0.25
+_POLLS_PER_SIGN = 4  # of life, while nothing is found
+_TURN_S = 0.05  # of a thread, after which what was found is sent
+_PAUSE_S = 0.0005  # between blocks, or the thread would keep the interpreter's lock for most of its turn
+_BLOCK_BYTES = 64 * 1024
+_PARSED_PER_TURN = 20  # of the event loop, some 40 µs each
+
+
+class DecisionFile:
+    """Writes and searches the log. max_files: how many there are at most, with the one that is written.
+
+    A path that is no regular file, such as ``/dev/stdout``, is written only. is_durable: whether a write returns only
+    after fsync. The path is opened for each write, so another program may rotate the file.
+    """
+
+    def __init__(self, path: Path, *, max_bytes: int, max_files: int, is_durable: bool = False) -> None:
+        self._path = path
+        self._max_bytes = max_bytes
+        self._max_files = max_files
+        self._is_durable = is_durable
+        self._is_regular = True
+        self._last_end: tuple[int, int] | None = None  # inode and size after the last successful write
+        self._writing: _Writing | None = None
+
+    def __repr__(self) -> str:
+        return f"<DecisionFile {self._path}>"
+
+    def prepare(self) -> None:
+        """Make the file if there is none. Raises Misconfigured if it can't be written."""
+        try:
+            self._make_folder()
+            self._is_regular = not str(self._path).startswith("/dev/") and (
+                not self._path.exists() or stat.S_ISREG(self._path.stat().st_mode)
+            )
+            if self._is_regular:
+                os.close(self._open())
+                self._end_last_line()
+            elif self._is_durable:
+                raise Misconfigured(f"decisions.path: decisions.durable needs a regular file, not {self._path}")
+            elif self._path.is_dir() or (self._path != _STDOUT and not os.access(self._path, os.W_OK)):
+                raise Misconfigured(f"decisions.path: {self._path} is no file that can be written")
+        except OSError as error:
+            reason = (error.strerror or "").lower()
+            raise Misconfigured(f"decisions.path: cannot write {self._path}: {reason}") from error
+
+    def reopen(self) -> None:
+        """Create the file again if it was moved away. Returns at once, and logs the outcome."""
+
+        def create() -> None:
+            try:
+                self._make_folder()
+                os.close(self._open())
+            except OSError as error:
+                log.warning("the decision log cannot be reopened", path=str(self._path), reason=error.strerror)
+            else:
+                log.info("reopened the decision log", path=str(self._path))
+
+        if self._is_regular:
+            _on_thread(create)
+
+    async def write(self, records: Sequence[str]) -> None:
+        """Append records. Raises NotTaken if the disk does not take all of them; then it has none of them.
+
+        If this is cancelled, the disk may still take them: a second call with the same records waits for that.
+        """
+        writing = self._writing
+        if writing is None or writing.records is not records:
+            if writing is not None:
+                await asyncio.wait([writing.end])
+            text = "\n".join((*records, "")).encode()
+            writing = self._writing = _Writing(records, _on_thread(lambda: self._append(text)))
+        try:
+            await asyncio.shield(writing.end)
+        except OSError as error:
+            self._writing = None
+            raise NotTaken((error.strerror or str(error)).lower(), may_come_again=True) from error
+        self._writing = None
+
+    async def search(self, query: DecisionQuery) -> AsyncGenerator[Decision | None]:
+        """See ``DecisionSearch``."""
+        if not self._is_regular:
+            raise InvalidRequest(f"the decision log is written to {self._path}, which cannot be searched")
+        files: list[_ReadFile] = []
+        try:
+            async for lines in self._found(query, files):
+                if not lines:
+                    yield None
+                for number, line in enumerate(lines, 1):
+                    try:
+                        yield as_decision(line)
+                    except ParseError:  # cut by a crash, or written by another program
+                        log.warning("skipped a damaged line of the decision log", path=str(self._path))
+                    if number % _PARSED_PER_TURN == 0:
+                        await asyncio.sleep(0)
+        except OSError as error:
+            reason = (error.strerror or "").lower()
+            raise StorageFailed(f"the decision log cannot be read: {reason}") from error
+        finally:
+            for file in files:
+                file.close()
+
+    async def _found(self, query: DecisionQuery, files: list[_ReadFile]) -> AsyncGenerator[Sequence[bytes]]:
+        """The lines that a query wants, and no line as a sign of life. files: gets those that are open."""
+        wanted = LineFilter(query)
+        files += await _on_thread(lambda: self._opened(query))
+        if query.most:
+            if newest := await _newest(files, wanted, query.most):
+                yield newest
+        else:
+            for file in files:
+                async for lines in file.found(wanted):
+                    yield lines
+        if query.follows:
+            async for lines in self._followed(wanted, files):
+                yield lines
+
+    async def _followed(self, wanted: LineFilter, files: list[_ReadFile]) -> AsyncGenerator[Sequence[bytes]]:
+        """New lines as they are written, from where the last of the files was read to."""
+        polls = 0
+        while True:
+            following = await _on_thread(lambda: self._after(files[-1] if files else None))
+            for file in files[-1:]:
+                async for lines in file.found(wanted):  # to its very end if another file follows
+                    polls = 0
+                    yield lines
+            if following is not None:
+                while files:
+                    files.pop().close()
+                files.append(following)
+                continue
+            polls += 1
+            if polls % _POLLS_PER_SIGN == 0:
+                yield ()
+            await asyncio.sleep(_POLL_S)
+
+    def _append(self, text: bytes) -> None:
+        file = self._open()
+        try:
+            size = os.fstat(file).st_size
+            if self._is_regular and size and size + len(text) > self._max_bytes:
+                os.close(file)
+                file = -1
+                self._rotate()
+                file = self._open()
+                size = os.fstat(file).st_size
+            inode = os.fstat(file).st_ino
+            if self._is_regular and (inode, size) != self._last_end:  # a new file, or not as the last write left it
+                self._end_last_line()
+                size = os.fstat(file).st_size
+                self._sync_folder(self._path.resolve().parent)
+            try:
+                rest = memoryview(text)
+                while rest:
+                    rest = rest[os.write(file, rest) :]
+                if self._is_durable:
+                    os.fsync(file)
+                self._last_end = inode, size + len(text)
+            except OSError:
+                with suppress(OSError):
+                    os.ftruncate(file, size)  # no half of a line stays, and nothing is written twice
+                raise
+        finally:
+            if file >= 0:
+                os.close(file)
+
+    def _make_folder(self) -> None:
+        missing = [folder for folder in self._path.parents if not folder.exists()]
+        self._path.parent.mkdir(mode=0o700, parents=True, exist_ok=True)
+        for folder in missing:
+            self._sync_folder(folder.parent)
+
+    def _sync_folder(self, folder: Path) -> None:
+        """In a durable log, make the names in a folder survive a power failure."""
+        if self._is_durable:
+            descriptor = os.open(folder, os.O_RDONLY | os.O_CLOEXEC)
+            try:
+                os.fsync(descriptor)
+            finally:
+                os.close(descriptor)
+
+    def _open(self) -> int:
+        if self._path == _STDOUT:
+            return os.dup(1)  # which, unlike its path, can be written by a user that did not open it
+        return os.open(self._path, os.O_WRONLY | os.O_APPEND | os.O_CREAT | os.O_CLOEXEC, 0o600)
+
+    def _end_last_line(self) -> None:
+        """End a line that broke off with the process or the machine, so that only this one is lost."""
+        with suppress(FileNotFoundError), self._path.open("rb+") as file:
+            if file.seek(0, os.SEEK_END):
+                file.seek(-1, os.SEEK_END)
+                if file.read(1) != b"\n":
+                    file.write(b"\n")
+
+    def _rotate(self) -> None:
+        """Number each file one higher; the oldest is replaced."""
+        if (oldest := self._numbered(self._max_files - 1)).exists():
+            log.info("removing the oldest file of the decision log", path=str(oldest), max_files=self._max_files)
+        if self._max_files == 1:
+            self._path.unlink(missing_ok=True)
+        for number in range(self._max_files - 1, 0, -1):
+            with suppress(FileNotFoundError):
+                self._numbered(number - 1).replace(self._numbered(number))
+
+    def _numbered(self, number: int) -> Path:
+        return self._path.with_name(f"{self._path.name}.{number}") if number else self._path
+
+    def _opened(self, query: DecisionQuery) -> Sequence[_ReadFile]:
+        """The files that may have what a query wants, and the one that is written, the oldest first."""
+        since_s = query.since.timestamp() if query.since else 0.0
+        files: list[_ReadFile] = []
+        for number in range(self._max_files):
+            try:
+                file = _ReadFile(self._numbered(number))
+            except FileNotFoundError:
+                break
+            if file.changed_s < since_s and number:
+                file.close()
+                break
+            files.insert(0, file)
+        return files
+
+    def _after(self, current: _ReadFile | None) -> _ReadFile | None:
+        """The file that was begun after this one; None if it is the one that is written."""
+        following: _ReadFile | None = None
+        for number in range(self._max_files):
+            try:
+                file = _ReadFile(self._numbered(number))
+            except FileNotFoundError:
+                break
+            if current is not None and file.inode == current.inode:
+                file.close()
+                break
+            if following is not None:
+                following.close()
+            following = file
+        return following
+
+
+class _Writing(NamedTuple):
+    """Records that are being written, and the end of that."""
+
+    records: Sequence[str]
+    end: asyncio.Future[None]
+
+
+class _ReadFile:
+    """A file that is read while it is written, and may be renamed meanwhile."""
+
+    def __init__(self, path: Path) -> None:
+        self._file = path.open("rb", buffering=0)
+        found = os.fstat(self._file.fileno())
+        self.inode = found.st_ino
+        self.changed_s = found.st_mtime
+        self._begun_line = b""
+        self._reading = Lock()
+        self._is_over = False
+
+    def close(self) -> None:
+        """Close the file, or have the thread that reads it close it. Never waits."""
+        self._is_over = True
+        if self._reading.acquire(blocking=False):
+            self._file.close()
+            self._reading.release()
+
+    async def found(self, wanted: LineFilter) -> AsyncGenerator[Sequence[bytes]]:
+        """The lines that are wanted from here to the present end, some at a time."""
+        is_at_end = False
+        while not is_at_end:
+            lines, is_at_end = await _on_thread(lambda: self._read_on(wanted))
+            if lines:
+                yield lines
+
+    def _read_on(self, wanted: LineFilter) -> tuple[Sequence[bytes], bool]:
+        """Read on for a moment: what was found, and whether that was all."""
+        with self._reading:
+            found = self._read(wanted)
+        if self._is_over:
+            self.close()
+        return found
+
+    def _read(self, wanted: LineFilter) -> tuple[Sequence[bytes], bool]:
+        found: list[bytes] = []
+        until_s = time.monotonic() + _TURN_S
+        while time.monotonic() < until_s:
+            block = self._file.read(_BLOCK_BYTES)
+            if not block:
+                return found, True
+            *lines, self._begun_line = (self._begun_line + block).split(b"\n")
+            found += filter(wanted, lines)
+            time.sleep(_PAUSE_S)
+        return found, False
+
+
+async def _newest(files: Sequence[_ReadFile], wanted: LineFilter, most: int) -> Sequence[bytes]:
+    """The last lines that are wanted; files are read from the newest on until there are enough."""
+    newest: list[bytes] = []
+    for file in reversed(files):
+        found: deque[bytes] = deque(maxlen=most - len(newest))
+        async for lines in file.found(wanted):
+            found.extend(lines)
+        newest[:0] = found
+        if len(newest) == most:
+            break
+    return newest
+
+
+def _on_thread(work: Callable[[], T]) -> asyncio.Future[T]:
+    """The result of work that is done on a thread of its own, which the end of the process does not wait for."""
+    loop = asyncio.get_running_loop()
+    result: asyncio.Future[T] = loop.create_future()
+
+    def finish(value: T | None, error: BaseException | None) -> None:
+        if result.cancelled():
+            return
+        if error is not None:
+            result.set_exception(error)
+        else:
+            result.set_result(value)  # type: ignore[arg-type]
+
+    def run() -> None:
+        value: T | None = None
+        failure: BaseException | None = None
+        try:
+            value = work()
+        except BaseException as error:  # raised where the result is awaited
+            failure = error
+        with suppress(RuntimeError):  # the loop has ended
+            loop.call_soon_threadsafe(finish, value, failure)
+
+    Thread(target=run, name="decision log", daemon=True).start()
+    return result

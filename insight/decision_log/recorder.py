@@ -1,0 +1,171 @@
+"""Records the answers of checks: the one place that all of them pass, whatever brought them.
+
+Sampling is decided here, and ``records.py`` encodes. A check waits for room in the queue with ``when_full: wait``, and
+for the commit of its records in a durable log.
+"""
+
+from __future__ import annotations
+
+import json
+import random
+from collections.abc import Callable, Iterator
+from functools import lru_cache
+from json.encoder import encode_basestring_ascii as quoted
+
+from ringward.api.observation import CallHead
+from ringward.api.settings import DecisionLogSettings, WhenFull
+from ringward.cluster.invoker.results import CheckResults
+from ringward.insight.decision_log.callers import key_id_of
+from ringward.insight.decision_log.group_commit import GroupCommit
+from ringward.insight.decision_log.records import DecisionEncoder, context_text, is_masked_text
+from ringward.model.check import NO_CONTEXT, CheckRequest, Verdict
+from ringward.model.current_call import REQUEST_ID, current_call, usable_id
+from ringward.model.errors import AuthzError
+from ringward.telemetry.export_queue import ExportQueue
+from ringward.telemetry.sampling import TraceParent
+from ringward.telemetry.spans import current_span
+
+_MOST_AGENT = 200
+_ALLOWED = Verdict.ALLOWED  # which takes a while to look up
+
+
+class DecisionRecorder:
+    """Decides which checks are recorded, and hands their records to a queue.
+
+    names_callers: whether callers show keys or tokens.
+    """
+
+    def __init__(
+        self,
+        settings: DecisionLogSettings,
+        encoder: DecisionEncoder,
+        queue: ExportQueue[str] | GroupCommit,
+        *,
+        names_callers: bool,
+        chance: Callable[[], float] = random.random,
+    ) -> None:
+        self._encoder = encoder
+        self._mask = settings.mask
+        self._rules = settings.rules
+        self._sample_allowed = settings.sample_allowed
+        self._sample_denied = settings.sample_denied
+        self._queue = queue
+        self._waits = settings.when_full is WhenFull.WAIT
+        self._names_callers = names_callers
+        self._chance = chance
+
+    def has_room_for(self, checks: int) -> bool:
+        """False if so many checks may have to wait for the log; always in a durable one."""
+        return self._ready_queue(checks) is not None
+
+    async def record(
+        self, method: str, request: CheckRequest, outcome: CheckResults | AuthzError, began_s: float
+    ) -> None:
+        """Record the sampled answers to a request of the present call. began_s: by ``perf_counter``.
+
+        Raises Unavailable if a durable log cannot commit them.
+        """
+        records = self._records(method, request, outcome, began_s)
+        if isinstance(self._queue, GroupCommit):
+            await self._queue.commit(list(records))
+            return
+        for record in records:
+            if self._waits:
+                await self._queue.room()
+            self._queue.put(record)
+
+    def try_record(self, method: str, request: CheckRequest, results: CheckResults, began_s: float) -> bool:
+        """``record`` without waiting; False, and nothing is recorded, if it might have to wait."""
+        queue = self._ready_queue(len(request.questions))
+        if queue is None:
+            return False
+        for record in self._records(method, request, results, began_s):
+            queue.put(record)
+        return True
+
+    def record_cached(self, request: CheckRequest, results: CheckResults, call: CallHead, began_s: float) -> bool:
+        """The same for a Check whose response is replayed.
+
+        False if it would have to wait until other records are written; then nothing is recorded.
+        """
+        rate = self._rate(request.tenant, request.questions[0].permission, results.answers[0].outcome)
+        if rate < 1 and self._chance() >= rate:
+            return True
+        queue = self._ready_queue(1)
+        if queue is None:
+            return False
+        encoder = self._encoder
+        answer = encoder.cached_answer(request, results, rate)
+        rest = self._call_text(call)
+        if request.context is not NO_CONTEXT:
+            rest += context_text(request.context, self._mask)
+        queue.put(encoder.record(answer, rest, began_s))
+        return True
+
+    def _ready_queue(self, checks: int) -> ExportQueue[str] | None:
+        """The queue, if so many checks can put their records and be answered at once."""
+        queue = self._queue
+        return None if isinstance(queue, GroupCommit) or (self._waits and queue.room_now < checks) else queue
+
+    def _records(
+        self, method: str, request: CheckRequest, outcome: CheckResults | AuthzError, began_s: float
+    ) -> Iterator[str]:
+        rest = context = ""
+        for number, question in enumerate(request.questions):
+            verdict = outcome if isinstance(outcome, AuthzError) else outcome.answers[number].outcome
+            rate = self._rate(request.tenant, question.permission, verdict)
+            if rate < 1 and self._chance() >= rate:
+                continue
+            if not rest:
+                context = "" if request.context is NO_CONTEXT else context_text(request.context, self._mask)
+                rest = self._current_call_text() + context
+            is_masked = bool(self._mask) and is_masked_text(context)
+            answer = self._encoder.answer(method, request, number, outcome, rate, is_masked=is_masked)
+            yield self._encoder.record(answer, rest, began_s)
+
+    def _rate(self, tenant: str, permission: str, outcome: Verdict | AuthzError) -> float:
+        for rule in self._rules:
+            if rule.tenant in ("", tenant) and rule.permission in ("", permission):
+                return rule.sample
+        return self._sample_allowed if outcome is _ALLOWED else self._sample_denied
+
+    def _current_call_text(self) -> str:
+        call, span = current_call(), current_span()
+        return self._call_text(
+            call.headers if call and call.headers else _NO_HEADERS,
+            call.request_id if call else "",
+            span.trace_id if span else "",
+        )
+
+    def _call_text(self, call: CallHead, request_id: str = "", trace_id: str = "") -> str:
+        """The part of a record that tells of a call. Its own ids count if none are given."""
+        header = call.header
+        key = header("authorization") if self._names_callers else None
+        text = _caller_text(key, getattr(call, "peer", ""), header("user-agent"))
+        if request_id or (request_id := usable_id(header(REQUEST_ID))):
+            text += f',"request_id":{quoted(request_id)}'
+        if trace_id or (trace_id := _trace_id(header("traceparent"))):
+            text += f',"trace_id":"{trace_id}"'
+        return text
+
+
+@lru_cache(1_000)
+def _caller_text(authorization: str | None, address: str, agent: str | None) -> str:
+    known = {"key_id": key_id_of(authorization), "address": address, "agent": (agent or "")[:_MOST_AGENT]}
+    return f',"caller":{json.dumps({name: value for name, value in known.items() if value}, separators=(",", ":"))}'
+
+
+class _NoHeaders:
+    """Stands for a call that is none of a client."""
+
+    def header(self, name: str) -> None:
+        """None."""
+
+
+_NO_HEADERS = _NoHeaders()
+
+
+def _trace_id(traceparent: str | None) -> str:
+    """The trace that a caller names, whether it is sampled or not."""
+    parent = TraceParent.parse(traceparent) if traceparent else None
+    return f"{parent.trace_id:032x}" if parent else ""

@@ -1,0 +1,196 @@
+"""Puts checks into the words of the decision log: the JSON form of ``ringward.v1.Decision``, in one line.
+
+Records are written by hand and in parts, since most of a record repeats when a cached check is asked for again: that
+part is remembered. So a record costs some microseconds the first time, and a fraction of that later.
+"""
+
+from __future__ import annotations
+
+import json
+import secrets
+from collections.abc import Mapping, Sequence
+from datetime import UTC, datetime
+from functools import lru_cache
+from itertools import count
+from json.encoder import encode_basestring_ascii as quoted
+from time import perf_counter, time_ns
+from typing import Any
+
+from google.protobuf import json_format
+
+from ringward.api.convert import context_to_proto
+from ringward.api.errors import code_of, explanation_of, shorten
+from ringward.cluster.invoker.results import CheckResults
+from ringward.engine.decisions import Reason
+from ringward.insight.decision_log.search import RESULT_NAMES
+from ringward.model.check import CheckRequest, Context, Verdict
+from ringward.model.context_mask import apply_masks
+from ringward.model.decision_log import id_prefix
+from ringward.model.errors import AuthzError, RuleFailed
+from ringward.model.snapshot import Snapshot, encode_snap_token
+
+_MOST_CONTEXT_CHARACTERS = 16 * 1024
+_MOST_CONTEXTUAL = 100
+_REMEMBERED = 4_096  # about 1 kB each
+_MASKED = ',"masked":true'
+_MASKED_FAILURE = RuleFailed("failed to evaluate expression: details omitted, as they may quote masked context data")
+
+
+class DecisionEncoder:
+    """Makes records of checks. node: the name of this node. mark: of the store, for snap tokens."""
+
+    def __init__(self, node: str, mark: int) -> None:
+        self._node = quoted(node)
+        self._mark = mark
+        self._process = secrets.token_hex(3)
+        self._numbers = count(1)
+        self._token = lru_cache(16)(self._encoded_token)
+        self._known: dict[int, _KnownAnswer] = {}
+        self._second = self._begin = self._time = ""  # the present second, and how records begin in it
+
+    def record(self, answer: str, rest: str, began_s: float) -> str:
+        """The record of a check that was answered just now.
+
+        answer: of ``answer``. rest: of ``call_text`` and ``context_text``. began_s: by ``perf_counter``.
+        """
+        now = str(time_ns())
+        if now[:-9] != self._second:
+            self._second = now[:-9]
+            self._begin = f'{{"id":"{id_prefix(int(self._second))}{self._process}'
+            self._time = f'","time":"{datetime.fromtimestamp(int(self._second), UTC):%Y-%m-%dT%H:%M:%S}.'
+        duration_us = int((perf_counter() - began_s) * 1e6)
+        return f'{self._begin}{next(self._numbers)}{self._time}{now[-9:-3]}Z"{answer}{duration_us}}}{rest}}}'
+
+    def cached_answer(self, request: CheckRequest, results: CheckResults, rate: float) -> str:
+        """The same as ``answer`` for a single question that is answered from the cache."""
+        known = self._known.get(id(request))
+        if known is None or not known.is_of(request, results):
+            if len(self._known) >= _REMEMBERED:
+                self._known.clear()
+            known = _KnownAnswer(request, results, self.answer("Check", request, 0, results, rate))
+            self._known[id(request)] = known
+        return known.text
+
+    def answer(
+        self,
+        method: str,
+        request: CheckRequest,
+        number: int,
+        results: CheckResults | AuthzError,
+        rate: float,
+        *,
+        is_masked: bool = False,
+    ) -> str:
+        """The part of a record that is the same whenever a question is answered alike; the duration comes next.
+
+        method: such as ``Check``. number: of the question. rate: the share of such checks that is recorded.
+        is_masked: whether a part of the context is left out of the record.
+        """
+        question = request.questions[number]
+        text = (
+            f',"node":{self._node},"tenant_id":{quoted(request.tenant)},"method":"{method}"'
+            f',"entity":{quoted(str(question.entity))},"permission":{quoted(question.permission)}'
+            f',"subject":{quoted(str(question.subject))}'
+        )
+        if question.arguments:
+            text += f',"arguments":{_list_text(question.arguments)}'
+        version, cost = request.schema_version, ""
+        if isinstance(results, AuthzError):
+            text += _outcome_text(results, is_masked=is_masked)
+        else:
+            answer, version = results.answers[number], results.schema_version
+            text += _outcome_text(answer.outcome, is_masked=is_masked)
+            if reason := results.reason(number):
+                text += f',"evidence":{_list_text(reason)}'
+            if results.cached and results.cached[number]:
+                text += ',"cached":true'
+            elif results.tally:
+                cost = f'"rounds":{results.tally.rounds},"entities_read":{results.tally.entities_read},'
+            text += f',"snap_token":"{self._token(results.snapshot)}"'
+            cost += f'"check_count":{answer.check_count},'
+        return (
+            f'{text},"schema_version":{quoted(version)},"depth":{request.depth},"sampling_rate":{rate}'
+            f',"cost":{{{cost}"duration_us":'
+        )
+
+    def _encoded_token(self, snapshot: Snapshot) -> str:
+        return encode_snap_token(snapshot, self._mark)
+
+
+class _KnownAnswer:
+    """The text of an answer from the cache. What it is made of is compared by identity: equal parts are shared."""
+
+    __slots__ = ("_answer", "_reason", "_request", "_snapshot", "text")
+
+    def __init__(self, request: CheckRequest, results: CheckResults, text: str) -> None:
+        self._request = request
+        self._answer = results.answers[0]
+        self._reason = results.reason()
+        self._snapshot = results.snapshot
+        self.text = text
+
+    def is_of(self, request: CheckRequest, results: CheckResults) -> bool:
+        """True if the text is that of these results, too. Another schema version would come with another snapshot."""
+        return (
+            self._request is request
+            and self._snapshot is results.snapshot
+            and self._answer is results.answers[0]
+            and self._reason is results.reason()
+        )
+
+
+def context_text(context: Context, mask: Sequence[str]) -> str:
+    """The part of a record that has the context. It is the last, so that nothing in it is taken for another field.
+
+    mask: paths of data to leave out, such as ``user.email``; ``*`` for all. A context that is too long is left out as a
+    whole.
+    """
+    data, matched = apply_masks(context.data, mask)
+    if len(context.tuples) + len(context.attributes) > _MOST_CONTEXTUAL or _is_long(data):
+        return _MASKED
+    message = context_to_proto(Context(context.tuples, context.attributes, data))
+    try:
+        written = json_format.MessageToDict(message, preserving_proto_field_name=True)
+    except json_format.SerializeToJsonError:  # a number that JSON does not have
+        return _MASKED
+    text = json.dumps(written, separators=(",", ":"))
+    if len(text) > _MOST_CONTEXT_CHARACTERS:
+        return _MASKED
+    masked = f'{_MASKED},"masked_fields":{_list_text(matched)}' if matched else ""
+    return f'{masked},"context":{text}' if written else masked
+
+
+def is_masked_text(text: str) -> bool:
+    """True if a result of ``context_text`` leaves something out."""
+    return text.startswith(_MASKED)
+
+
+def _is_long(data: Mapping[str, Any]) -> bool:
+    """True if the data is surely too long as text; stops looking as soon as that is known."""
+    characters = 0
+    values: list[Any] = [data]
+    while values and characters <= _MOST_CONTEXT_CHARACTERS:
+        value = values.pop()
+        if isinstance(value, str):
+            characters += len(value)
+        elif isinstance(value, Mapping):
+            characters += sum(map(len, value)) + len(value)
+            values += value.values()
+        elif isinstance(value, Sequence):
+            characters += len(value)
+            values += value
+    return characters > _MOST_CONTEXT_CHARACTERS
+
+
+def _outcome_text(outcome: Verdict | AuthzError, *, is_masked: bool) -> str:
+    """The verdict, or the code of an error and what it says to clients."""
+    if isinstance(outcome, Verdict):
+        return f',"can":"{RESULT_NAMES[outcome]}"'
+    if is_masked and isinstance(outcome, RuleFailed):
+        outcome = _MASKED_FAILURE  # a rule may quote parts of a value or derive others, so no search would find all
+    code = outcome.code.wire_name if outcome.code else code_of(outcome).name
+    return f',"error":{quoted(f"{code}: {shorten(explanation_of(outcome))}")}'
+
+
+def _list_text(texts: Sequence[str] | Reason) -> str:
+    return f"[{','.join(map(quoted, texts))}]"

@@ -1,0 +1,74 @@
+"""Streams records of the decision log to clients."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import AsyncGenerator, AsyncIterator
+from contextlib import aclosing, asynccontextmanager
+
+from ringward.api.convert import VERDICTS, time_from_proto
+from ringward.api.streams import STALL_TIMEOUT_S, StreamOpened
+from ringward.insight.decision_log.search import DecisionSearch
+from ringward.model.decision_log import DecisionQuery
+from ringward.model.errors import NotServed, Unavailable
+from ringward.proto.ringward.v1.insight_pb2 import DecisionsRequest, DecisionsResponse
+
+_HEARTBEAT_S = 30.0  # below the time after which balancers close a silent stream
+
+
+class DecisionStreams:
+    """Answers from the decision log. obstacle: why it can't be searched, if there is none to search."""
+
+    def __init__(self, log: DecisionSearch | None, obstacle: str = "") -> None:
+        self._log = log
+        self._obstacle = obstacle
+        self._is_ending = False
+
+    @asynccontextmanager
+    async def running(self) -> AsyncIterator[None]:
+        """Let clients follow the log while the context lasts; at its end they get Unavailable, within a second."""
+        try:
+            yield
+        finally:
+            self._is_ending = True
+
+    async def answers(self, request: DecisionsRequest) -> AsyncGenerator[DecisionsResponse | StreamOpened]:
+        """The records that are asked for, and then new ones if the request follows. An empty response is a heartbeat.
+
+        Raises NotServed without a log, InvalidRequest for a time that is none, Unavailable and StorageFailed.
+        """
+        if self._log is None:
+            raise NotServed(self._obstacle)
+        query = _query(request)
+        now_s = asyncio.get_running_loop().time
+        if query.follows:
+            yield StreamOpened(STALL_TIMEOUT_S)
+        async with aclosing(self._log.search(query)) as found:
+            heard_s = now_s()
+            async for decision in found:
+                if decision is not None:
+                    yield DecisionsResponse(decision=decision)
+                elif self._is_ending:
+                    raise Unavailable("the node is stopping")
+                elif now_s() - heard_s < _HEARTBEAT_S:
+                    continue
+                else:
+                    yield DecisionsResponse()
+                heard_s = now_s()
+
+
+def _query(request: DecisionsRequest) -> DecisionQuery:
+    return DecisionQuery(
+        tenant=request.tenant_id,
+        since=time_from_proto(request.since) if request.HasField("since") else None,
+        until=time_from_proto(request.until) if request.HasField("until") else None,
+        id=request.id,
+        verdict=VERDICTS.get(request.can),
+        only_failed=request.failed,
+        permission=request.permission,
+        entity=request.entity,
+        subject=request.subject,
+        request_id=request.request_id,
+        most=request.limit,
+        follows=request.follow,
+    )

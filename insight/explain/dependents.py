@@ -1,0 +1,181 @@
+"""Finds the relations and permissions that a change of the data can affect, by following the schema in reverse."""
+
+from __future__ import annotations
+
+from collections import Counter, defaultdict
+from collections.abc import Awaitable, Callable, Iterable, Iterator, Mapping, Sequence
+from operator import attrgetter
+from typing import NamedTuple
+
+from cachetools import LRUCache, cached
+
+from ringward.insight.explain.evaluation import Evaluation
+from ringward.insight.explain.explanation import FactChange
+from ringward.insight.explain.members import Place
+from ringward.insight.explain.witness import negated_leaves
+from ringward.model.attributes import Attribute
+from ringward.model.tuples import EntityRef
+from ringward.schema.compiled import Arrow, CompiledSchema, RuleCall
+from ringward.storage.reads import EntitiesHolding, IdRange
+
+MAX_ENTITIES = 25
+"""Entities that are followed for each relation or permission of the schema."""
+
+_MAX_PLACES = 250  # beyond these, one entity is followed for each relation or permission
+_MAX_SCHEMAS = 16
+
+MemberKind = tuple[str, str]
+"""An entity type, and one of its relations, permissions or attributes."""
+
+ListIds = Callable[[Sequence[EntitiesHolding]], Awaitable[Sequence[IdRange]]]
+"""Returns the first ids of each listing, at the snapshot that is explained."""
+
+
+class Influence(NamedTuple):
+    """A place that a change can affect. grants: False if it revokes. on_others: on more subjects than the one asked."""
+
+    place: Place
+    grants: bool
+    on_others: bool
+
+
+class _Edge(NamedTuple):
+    """Leads to a dependent member. via: relation and subject relation of linking tuples; None on the same entity."""
+
+    kind: MemberKind
+    negates: bool = False
+    via: tuple[str, str] | None = None
+
+
+class ReverseSchema:
+    """edges: what depends on each member. arrows: the permissions that follow each relation to other entities."""
+
+    def __init__(self, schema: CompiledSchema) -> None:
+        self.edges: dict[MemberKind, list[_Edge]] = defaultdict(list)
+        self.arrows: dict[MemberKind, list[_Edge]] = defaultdict(list)
+        self._schema = schema
+        self._permissions: dict[MemberKind, frozenset[MemberKind]] = {}
+        for entity in schema.entities.values():
+            for relation, targets in entity.relations.items():
+                for target in targets:
+                    if target.relation:
+                        self.edges[target].append(_Edge((entity.name, relation), via=(relation, target.relation)))
+            for permission in entity.permissions:
+                self._add_permission(entity.name, permission)
+
+    def permissions_using(self, kind: MemberKind) -> frozenset[MemberKind]:
+        """The permissions of all entity types that can depend on a member, whatever is stored."""
+        if kind not in self._permissions:
+            seen, stack = {kind}, [kind]
+            while stack:
+                found = {edge.kind for edge in self.edges[stack.pop()]} - seen
+                seen |= found
+                stack += found
+            self._permissions[kind] = frozenset(filter(self.is_permission, seen))
+        return self._permissions[kind]
+
+    def is_permission(self, kind: MemberKind) -> bool:
+        """False for a relation or an attribute."""
+        return kind[1] in self._schema.entities[kind[0]].permissions
+
+    def _add_permission(self, entity_type: str, permission: str) -> None:
+        entity = self._schema.entities[entity_type]
+        for leaf, negations in negated_leaves(entity.permissions[permission]):
+            edge = _Edge((entity_type, permission), negates=bool(negations % 2))
+            match leaf:
+                case Arrow(relation, name):
+                    self.arrows[entity_type, relation].append(edge)
+                    for target in entity.relations[relation]:
+                        self.edges[target.type, name].append(edge._replace(via=(relation, target.relation)))
+                case RuleCall(_, arguments):
+                    for name in arguments:  # another value can turn a rule either way
+                        self.edges[entity_type, name] += [edge, edge._replace(negates=not edge.negates)]
+                case _:
+                    self.edges[entity_type, leaf.name].append(edge)
+
+
+@cached(LRUCache(_MAX_SCHEMAS), key=attrgetter("text"))
+def reverse_schema(schema: CompiledSchema) -> ReverseSchema:
+    """The dependencies of a schema in reverse; cached."""
+    return ReverseSchema(schema)
+
+
+def place_of(change: FactChange) -> Place:
+    """The relation or attribute that is changed."""
+    return EntityRef(*change.fact[:2]), change.fact[2]
+
+
+def kind_of(place: Place) -> MemberKind:
+    """A place without the id of its entity."""
+    return place[0].type, place[1]
+
+
+async def influences_of(
+    changes: Iterable[FactChange], evaluation: Evaluation, list_ids: ListIds
+) -> tuple[Sequence[Influence], bool]:
+    """What the changes can affect, nearest first, and whether that is all of it."""
+    reverse = reverse_schema(evaluation.plan.schema)
+    found: dict[Influence, None] = {}
+    places: set[Place] = set()
+    counts: Counter[MemberKind] = Counter()
+    is_complete = evaluation.overlay.fits_schema
+    frontier = [one for change in changes for one in _direct_influences(change, evaluation)]
+    while frontier:
+        remote: dict[tuple[_Edge, str, bool, bool], list[str]] = defaultdict(list)
+        for one in frontier:  # grows by the dependents on the same entities
+            entity, kind = one.place[0], kind_of(one.place)
+            if one in found:
+                continue
+            if one.place not in places:
+                if counts[kind] >= (MAX_ENTITIES if len(places) < _MAX_PLACES else 1):
+                    is_complete = False
+                    continue
+                counts[kind] += 1
+                places.add(one.place)
+            found[one] = None
+            for edge in reverse.edges[kind]:
+                grants = one.grants != edge.negates
+                if edge.via is None:
+                    frontier.append(Influence((entity, edge.kind[1]), grants, one.on_others))
+                else:
+                    remote[edge, entity.type, grants, one.on_others].append(entity.id)
+        frontier, is_all = await _follow(remote, evaluation, list_ids) if remote else ([], True)
+        is_complete = is_complete and is_all
+    return list(found), is_complete
+
+
+def _direct_influences(change: FactChange, evaluation: Evaluation) -> Iterator[Influence]:
+    place = place_of(change)
+    if isinstance(change.fact, Attribute):
+        yield Influence(place, change.adds and bool(change.fact.value.value), on_others=True)
+        return
+    yield Influence(place, change.adds, on_others=not change.names(evaluation.subject))
+    for edge in reverse_schema(evaluation.plan.schema).arrows[kind_of(place)]:
+        yield Influence((place[0], edge.kind[1]), change.adds != edge.negates, on_others=True)
+
+
+async def _follow(
+    remote: Mapping[tuple[_Edge, str, bool, bool], Sequence[str]], evaluation: Evaluation, list_ids: ListIds
+) -> tuple[list[Influence], bool]:
+    """The influences at the other ends of stored and contextual tuples, and whether all of these were listed."""
+    listings = [
+        EntitiesHolding(edge.kind[0], edge.via[0], subject_type, edge.via[1], tuple(sorted(ids)))
+        for (edge, subject_type, _, _), ids in remote.items()
+        if edge.via
+    ]
+    distinct = list(dict.fromkeys(listings))
+    ranges = dict(zip(distinct, await list_ids(distinct), strict=True))
+    found = [
+        Influence((EntityRef(listing.entity_type, entity_id), edge.kind[1]), grants, on_others)
+        for (edge, _, grants, on_others), listing in zip(remote, listings, strict=True)
+        for entity_id in (*ranges[listing].ids, *_contextual_ids(listing, evaluation))
+    ]
+    return found, all(one.through is None for one in ranges.values())
+
+
+def _contextual_ids(listing: EntitiesHolding, evaluation: Evaluation) -> Iterator[str]:
+    shape = (listing.entity_type, listing.relation, listing.subject_type, listing.subject_relation)
+    for row in evaluation.request.context.tuples:
+        has_shape = (row.entity_type, row.relation, row.subject_type, row.subject_relation) == shape
+        if has_shape and row.subject_id in listing.subject_ids:
+            yield row.entity_id

@@ -1,0 +1,91 @@
+"""Finds what else proposed changes grant or remove, and ranks them by least privilege.
+
+The subject is checked before and after the change, on everything that depends on the changed facts. Other subjects are
+not enumerated: for them the result is an upper bound, taken from the direction of each dependency.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Iterator, Sequence
+
+from ringward.engine.decisions import FAILED, Outcome
+from ringward.insight.explain.changes import Changes, breadth_of, privileged_names_in
+from ringward.insight.explain.dependents import Influence, ListIds, influences_of, kind_of, place_of, reverse_schema
+from ringward.insight.explain.evaluation import Evaluation
+from ringward.insight.explain.explanation import Effect, Proposal
+from ringward.insight.explain.members import Place
+from ringward.model.errors import LimitExceeded
+
+_MAX_PROPOSALS = 5
+_FEW_PROPOSALS = 3  # in a short explanation
+
+
+async def ranked_proposals(
+    evaluation: Evaluation, candidates: Sequence[Changes], list_ids: ListIds, *, shows_all: bool
+) -> Sequence[Proposal]:
+    """The candidates that grant least, with their effects. Those of equal rank keep their order.
+
+    shows_all: whether to include broad changes even if there is one that names the subject alone.
+    """
+    if not shows_all:
+        candidates = [one for one in candidates if not breadth_of(one, evaluation.subject)] or candidates
+    most = _MAX_PROPOSALS if shows_all else _FEW_PROPOSALS
+    tiers: dict[tuple[int, bool], dict[Changes, Sequence[Influence]]] = {}
+    for changes in candidates:
+        await asyncio.sleep(0)  # a candidate can take milliseconds, and the embedded store does not yield
+        found, is_complete = await influences_of(changes, evaluation, list_ids)
+        tiers.setdefault((breadth_of(changes, evaluation.subject), not is_complete), {})[changes] = found
+    proposals: list[Proposal] = []
+    for (_, is_cut), tier in sorted(tiers.items()):
+        if len(proposals) < most:  # later tiers are not shown, so they need no checks
+            checked = [await _proposal(evaluation, *one, is_complete=not is_cut) for one in tier.items()]
+            proposals += sorted(checked, key=lambda proposal: _rank(evaluation, proposal))
+    return proposals[:most]
+
+
+def _rank(evaluation: Evaluation, proposal: Proposal) -> tuple[int, ...]:
+    reverse = reverse_schema(evaluation.plan.schema)
+    effects = [one for one in proposal.effects if reverse.is_permission((one.entity.type, one.name))]
+    gained = [(one.entity.type, one.name) for one in effects if one.grants]
+    lost = [(one.entity.type, one.name) for one in effects if not one.grants]
+    # Counts that were cut off say little, so those proposals are compared by the kinds of permission.
+    gains, losses = (len(kinds if proposal.is_complete else set(kinds)) for kinds in (gained, lost))
+    return gains, privileged_names_in(proposal.changes), losses
+
+
+async def _proposal(
+    evaluation: Evaluation, changes: Changes, found: Sequence[Influence], *, is_complete: bool
+) -> Proposal:
+    reverse = reverse_schema(evaluation.plan.schema)
+    changed = set(map(place_of, changes))
+    influences = [one for one in found if one.place not in changed]
+    influences.sort(key=lambda one: not reverse.is_permission(kind_of(one.place)))
+    (question,) = evaluation.request.questions
+    own = [one for one in influences if one.place != (question.entity, question.permission)]
+    places = list(dict.fromkeys(one.place for one in own))
+    before, after = await _outcomes(evaluation, places), await _outcomes(evaluation.changed(changes), places)
+    effects = [
+        *dict.fromkeys(_own_effects(own, before, after)),
+        *(Effect(*one.place, one.grants, on_others=True, is_certain=False) for one in influences if one.on_others),
+    ]
+    return Proposal(changes, effects, is_complete, is_broad=bool(breadth_of(changes, evaluation.subject)))
+
+
+async def _outcomes(evaluation: Evaluation, places: Sequence[Place]) -> dict[Place, Outcome]:
+    await asyncio.sleep(0)
+    try:
+        return dict(zip(places, await evaluation.outcomes(places) if places else (), strict=True))
+    except LimitExceeded:  # the explanation stands, and these effects are reported as uncertain
+        return dict.fromkeys(places, FAILED)
+
+
+def _own_effects(
+    influences: Sequence[Influence], before: dict[Place, Outcome], after: dict[Place, Outcome]
+) -> Iterator[Effect]:
+    for place, grants, _ in influences:
+        old, new = before[place], after[place]
+        if old != new:
+            yield Effect(*place, new > old, is_certain=FAILED not in (old, new))
+        elif old == FAILED:
+            yield Effect(*place, grants, is_certain=False)

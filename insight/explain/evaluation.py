@@ -1,0 +1,184 @@
+"""Evaluates questions about one subject at one snapshot, with facts left out or added, and remembers what it read."""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Iterable, Sequence
+from contextlib import closing
+from dataclasses import replace
+from functools import partial
+from typing import cast
+
+from ringward.engine.check.check import answer_of, check
+from ringward.engine.check.reads import NO_FACTS, FactBatcher, FactReader, Member, Tally
+from ringward.engine.check.walk import Walk, walk_question
+from ringward.engine.decisions import ALLOWED, DENIED, Outcome
+from ringward.engine.overlay import Overlay, overlay_of
+from ringward.engine.plan import Plan
+from ringward.engine.rewrites import RuleLeaf
+from ringward.insight.explain.explanation import Fact, FactChange
+from ringward.model.attributes import Attribute, EntityAttribute
+from ringward.model.check import CheckAnswer, CheckRequest, Context, Question
+from ringward.model.snapshot import Snapshot
+from ringward.model.tuples import EntityRef, RelationTuple, SubjectRef
+from ringward.schema.compiled import RelationTarget
+from ringward.storage.reads import EntityRead, Facts, Wanted
+
+
+class Evaluation:
+    """The questions of one explanation. request: its context counts for all of them, and its question is the first.
+
+    tally: what the evaluation of the questions has cost so far. answer: that of the request's own question, once asked.
+    """
+
+    def __init__(
+        self,
+        reader: FactReader,
+        plan: Plan,
+        snapshot: Snapshot,
+        request: CheckRequest,
+        without: Iterable[Fact] = (),
+    ) -> None:
+        (question,) = request.questions
+        self.plan = plan
+        self.subject: SubjectRef = question.subject
+        self.request = request
+        self.overlay: Overlay = overlay_of(request.context, plan.schema)
+        self.tally = Tally()
+        self._snapshot = snapshot
+        self._reader = _EditedReader(reader, frozenset(_key_of(fact) for fact in without), {})
+        self._facts = FactBatcher(partial(self._reader.read, request.tenant, snapshot), plan, self.overlay, self.tally)
+        self._decided: dict[Member, Outcome] = {}
+
+    def __repr__(self) -> str:
+        return f"<Evaluation for {self.subject}, {self.tally}>"
+
+    async def answer(self) -> CheckAnswer:
+        """The answer to the request's own question. Walks it, so that the members nearest to it are decided too."""
+        target = RelationTarget(self.subject.type, self.subject.relation)
+        await self.plan.prepare([target], fits_schema=self.overlay.fits_schema)
+        (question,) = self.request.questions
+        return answer_of(await walk_question(self._facts, question, self.request.depth, decided=self._decided))
+
+    async def answer_about(self, member: tuple[EntityRef, str]) -> CheckAnswer:
+        """Whether the subject has a relation, permission or attribute."""
+        request = self.request.with_questions(Question(*member, self.subject))
+        (answer,) = await check(self._reader, self.plan, self._snapshot, request)
+        return answer
+
+    async def outcomes(self, members: Sequence[tuple[EntityRef, str]]) -> Sequence[Outcome]:
+        """Whether the subject has each of these relations, permissions and attributes, given as (entity, name)."""
+        with closing(Walk(self._facts, self.subject, self.request.depth, decided=self._decided)) as walk:
+            nodes = [walk.node(*entity, name) for entity, name in members]
+            await walk.run([node for node in nodes if node])
+        return [
+            cast(Outcome, node.outcome) if node else ALLOWED if self.subject == (*entity, name) else DENIED
+            for node, (entity, name) in zip(nodes, members, strict=True)
+        ]
+
+    def known_outcome(self, member: tuple[EntityRef, str]) -> Outcome | None:
+        """What a member came to in an evaluation before; None if it was not needed."""
+        (entity_type, entity_id), name = member
+        return self._decided.get((entity_type, entity_id, name))
+
+    async def facts(self, members: Sequence[tuple[EntityRef, str]]) -> Sequence[Facts]:
+        """What is stored of the entity of each member, as far as it may count for the member and the subject.
+
+        That is what a check reads for the member, so after a check it is known.
+        """
+        target = RelationTarget(self.subject.type, self.subject.relation)
+        await self.plan.prepare([target], fits_schema=self.overlay.fits_schema)
+        plans = self.plan.members_for(target, fits_schema=self.overlay.fits_schema)
+        found = [plans.get((entity.type, name)) for entity, name in members]
+        facts = iter(
+            await self._read([(one[0], plan.wanted) for one, plan in zip(members, found, strict=True) if plan])
+        )
+        return [next(facts) if plan else NO_FACTS for plan in found]
+
+    async def facts_for(self, entity: EntityRef, rule: RuleLeaf) -> Facts:
+        """What is stored of an entity, as far as a rule call sees it."""
+        (facts,) = await self._read([(entity, rule.wanted)])
+        return facts
+
+    async def _read(self, reads: Sequence[tuple[EntityRef, Wanted]]) -> Sequence[Facts]:
+        wanted = [EntityRead(*entity, self.subject, wanted) for entity, wanted in reads]
+        return await self._reader.read(self.request.tenant, self._snapshot, wanted)
+
+    def changed(self, changes: Collection[FactChange]) -> Evaluation:
+        """The same question as if the stored data had been changed."""
+        added = [change.fact for change in changes if change.adds]
+        removed = {_key_of(change.fact) for change in changes if not change.adds}
+        context = self.request.context
+        laid_over = Context(
+            tuples=(*context.tuples, *(fact for fact in added if isinstance(fact, RelationTuple))),
+            attributes=(*(fact for fact in added if isinstance(fact, Attribute)), *context.attributes),
+            data=context.data,
+        )
+        return self._other(laid_over, self._reader.without(removed))
+
+    def reduced_to(self, facts: Collection[Fact]) -> Evaluation:
+        """The same question as if nothing but these facts were stored."""
+        context = self.request.context
+        laid_over = Context(
+            tuples=(*context.tuples, *(fact for fact in facts if isinstance(fact, RelationTuple))),
+            attributes=(*(fact for fact in facts if isinstance(fact, Attribute)), *context.attributes),
+            data=context.data,
+        )
+        return self._other(laid_over, _NothingStored())
+
+    def _other(self, context: Context, reader: FactReader) -> Evaluation:
+        request = replace(self.request, context=context)
+        return Evaluation(reader, self.plan, self._snapshot, request)
+
+
+_FactKey = RelationTuple | EntityAttribute
+
+
+def _key_of(fact: Fact) -> _FactKey:
+    return fact.key if isinstance(fact, Attribute) else fact
+
+
+class _EditedReader:
+    """Reads each entity once, and leaves out what is to be left out."""
+
+    def __init__(self, reader: FactReader, left_out: Collection[_FactKey], remembered: dict[EntityRead, Facts]) -> None:
+        self._reader = reader
+        self._left_out = frozenset(left_out)
+        self._entities = {(key[0], key[1]) for key in self._left_out}
+        self._remembered = remembered
+
+    def without(self, facts: Collection[_FactKey]) -> _EditedReader:
+        """A reader that leaves out these as well, and shares what was read."""
+        return _EditedReader(self._reader, self._left_out.union(facts), self._remembered)
+
+    async def read(self, tenant: str, snapshot: Snapshot, reads: Sequence[EntityRead]) -> Sequence[Facts]:
+        """As ``GraphReader.read``."""
+        unknown = [read for read in dict.fromkeys(reads) if read not in self._remembered]
+        if unknown:
+            found = await self._reader.read(tenant, snapshot, unknown)
+            self._remembered.update(zip(unknown, found, strict=True))
+        return [self._edited(read, self._remembered[read]) for read in reads]
+
+    def _edited(self, read: EntityRead, facts: Facts) -> Facts:
+        if (read.entity_type, read.entity_id) not in self._entities:
+            return facts
+        entity = (read.entity_type, read.entity_id)
+
+        def kept(relation: str, subjects: Sequence[SubjectRef]) -> list[SubjectRef]:
+            return [one for one in subjects if RelationTuple(*entity, relation, *one) not in self._left_out]
+
+        return Facts(
+            memberships={name for name in facts.memberships if kept(name, [read.subject])},
+            usersets={name: found for name, all_ in facts.usersets.items() if (found := kept(name, all_))},
+            subjects={name: found for name, all_ in facts.subjects.items() if (found := kept(name, all_))},
+            attributes={
+                name: value
+                for name, value in facts.attributes.items()
+                if EntityAttribute(*entity, name) not in self._left_out
+            },
+        )
+
+
+class _NothingStored:
+    async def read(self, tenant: str, snapshot: Snapshot, reads: Sequence[EntityRead]) -> Sequence[Facts]:  # noqa: ARG002
+        """As ``GraphReader.read``."""
+        return [Facts(frozenset(), {}, {}, {}) for _ in reads]

@@ -1,0 +1,234 @@
+"""Explains the answer to one question: in a sentence, by the facts that decided, and by the steps between."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator, Sequence
+from dataclasses import replace
+from functools import partial
+from time import perf_counter
+
+from ringward.engine.check.reads import FactReader
+from ringward.engine.decisions import ALLOWED
+from ringward.engine.plan import Plan
+from ringward.insight.explain.barriers import Barrier, nearest_barrier
+from ringward.insight.explain.causes import causes_of
+from ringward.insight.explain.changes import candidate_changes, confirmed_changes
+from ringward.insight.explain.dependents import MAX_ENTITIES, ListIds
+from ringward.insight.explain.effects import ranked_proposals
+from ringward.insight.explain.evaluation import Evaluation
+from ringward.insight.explain.explanation import Evidence, ExplainRequest, Explanation, ExplanationCost, Fact, Paths
+from ringward.insight.explain.members import (
+    AllOf,
+    AnyOf,
+    Formula,
+    Leaf,
+    MemberOf,
+    Members,
+    Not,
+    Place,
+    RuleResult,
+    StoredFact,
+    members_in,
+)
+from ringward.insight.explain.search import Search
+from ringward.insight.explain.sentences import Sentences
+from ringward.insight.explain.steps import Steps
+from ringward.insight.explain.witness import Proof, known_witness_of, rank_of_proof, read_proofs, witness_of
+from ringward.model.attributes import Attribute, EntityAttribute
+from ringward.model.check import CheckRequest, Question, Verdict
+from ringward.model.snapshot import Snapshot
+from ringward.schema.compiled import RelationTarget
+from ringward.storage.reads import GraphReader
+
+
+async def explain(reader: GraphReader, plan: Plan, snapshot: Snapshot, request: ExplainRequest) -> Explanation:
+    """The explanation of a check at a snapshot.
+
+    Raises the error that keeps the question from being decided, LimitExceeded if it takes too much to explain, and what
+    ``check`` raises.
+    """
+    list_ids = partial(reader.list_ids, request.check.tenant, snapshot, beyond="", about=4 * MAX_ENTITIES)
+    return await _explain(Evaluation(reader, plan, snapshot, request.check, request.without), request, list_ids)
+
+
+async def sentence_of(reader: FactReader, plan: Plan, snapshot: Snapshot, request: CheckRequest) -> str:
+    """The sentence of a check's explanation, without the cost of its proposals. Raises as ``explain``."""
+    return (await _explain(Evaluation(reader, plan, snapshot, request), ExplainRequest(request), None)).sentence
+
+
+async def _explain(evaluation: Evaluation, request: ExplainRequest, list_ids: ListIds | None) -> Explanation:
+    """The explanation; without ``list_ids`` it has no proposals."""
+    began_s = perf_counter()
+    answer = await evaluation.answer()
+    verdict = answer.verdict()
+    cost = ExplanationCost(
+        perf_counter() - began_s, evaluation.tally.rounds, evaluation.tally.entities_read, answer.check_count
+    )
+    question = request.question
+    if question.permission in evaluation.plan.schema.rules:
+        return replace(await _explained_rule(evaluation, question, verdict), cost=cost)
+    shows_all = request.paths is Paths.ALL
+    place = (question.entity, question.permission)
+    if verdict is Verdict.ALLOWED:
+        explanation = await _allowed(evaluation, place, question, shows_all=shows_all)
+    else:
+        explanation = await _denied(evaluation, place, question, list_ids, shows_all=shows_all)
+    return replace(explanation, cost=cost)
+
+
+async def _allowed(evaluation: Evaluation, place: Place, question: Question, *, shows_all: bool) -> Explanation:
+    members = Members(evaluation, evaluates=False)
+    found = None if shows_all else await known_witness_of(members, place)
+    if found is None:
+        members = Members(evaluation)
+        found = await witness_of(members, place, read_all=shows_all)
+    proofs, facts = found
+    steps = Steps(members, proofs, shows_all=shows_all)
+    return Explanation(
+        question=question,
+        verdict=Verdict.ALLOWED,
+        sentence=Sentences(members, steps).allowed(place),
+        witness=_evidence(members, facts),
+        tree=steps.of(place),
+    )
+
+
+async def _denied(
+    evaluation: Evaluation, place: Place, question: Question, list_ids: ListIds | None, *, shows_all: bool
+) -> Explanation:
+    members = Members(evaluation)
+    candidates = await candidate_changes(members, place, read_all=shows_all)
+    barrier = nearest_barrier(members, place)
+    against = _evidence(members, await _read_what_holds(members, place, barrier))
+    proofs = Search(members.read, Proof(members), most=1, rank=rank_of_proof)
+    if ALLOWED in members.outcomes.values():  # only what holds is proved
+        proofs.solve(place)
+    steps = Steps(members, proofs, shows_all=shows_all, way=barrier.way if barrier else ())
+    explanation = Explanation(
+        question=question,
+        verdict=Verdict.DENIED,
+        sentence=Sentences(members, steps).denied(place, barrier),
+        witness=against,
+        tree=steps.of(place),
+    )
+    if list_ids is None:
+        return explanation
+    confirmed = await confirmed_changes(evaluation, place, candidates)
+    proposals = await ranked_proposals(evaluation, confirmed, list_ids, shows_all=shows_all)
+    if not proposals:
+        return replace(explanation, obstacle=_obstacle(members, place, against))
+    return replace(
+        explanation, proposals=proposals, obstacle=_only_broad(members, place) if proposals[0].is_broad else ""
+    )
+
+
+def _only_broad(members: Members, place: Place) -> str:
+    """The obstacle if all proposals are broad; names the data of the request that the false rules read."""
+    rules = causes_of(members, MemberOf(place), place[0]).rules
+    keys = sorted({f"context.data.{key}" for one in rules for key in one.call.rule.context_keys or ()})
+    text = f"no change found for {members.evaluation.subject} alone"
+    return f"{text}; the answer depends on {', '.join(keys)} of the request" if keys else text
+
+
+async def _read_what_holds(members: Members, place: Place, barrier: Barrier | None) -> Sequence[Fact]:
+    """Read the reasons of what holds beside what is denied; returns the facts that stand against the permission.
+
+    These are the facts behind what is excluded, and the attributes of rules that do not hold.
+    """
+    facts: list[Fact] = []
+    holding = list(_holding(members, members.read[place].formula, {place}))
+    if barrier is not None and barrier.place[0] != place[0]:
+        holding += _holding(members, barrier.intersection, {barrier.place})
+    for operand, is_excluded in holding:
+        for one in members_in(operand):
+            if members.outcomes[one.place] == ALLOWED and is_excluded:
+                _, found = await witness_of(members, one.place)
+                facts += (*([one.link.fact] if one.link else ()), *found)
+            elif members.outcomes[one.place] == ALLOWED:
+                await read_proofs(members, one.place)
+        if isinstance(operand, StoredFact) and is_excluded:
+            facts.append(operand.fact)
+        if isinstance(operand, RuleResult):
+            facts += operand.attributes
+    return list(dict.fromkeys(facts))
+
+
+def _holding(members: Members, formula: Formula, seen: set[Place]) -> Iterator[tuple[Formula, bool]]:
+    """The operands of intersections that hold, and what stands against the others; True for the latter."""
+    match formula:
+        case AllOf(operands):
+            for operand in operands:
+                if isinstance(operand, Not) and members.outcome(operand) != ALLOWED:
+                    yield operand.operand, True
+                elif isinstance(operand, Leaf) and isinstance(operand.formula, RuleResult):
+                    yield operand.formula, members.outcome(operand) != ALLOWED
+                elif members.outcome(operand) == ALLOWED:
+                    yield operand, False
+                else:
+                    yield from _holding(members, operand, seen)
+        case AnyOf(operands):
+            for operand in operands:
+                yield from _holding(members, operand, seen)
+        case Leaf(formula=inner):
+            yield from _holding(members, inner, seen)
+        case MemberOf(place, None) if place in members.read and place not in seen:
+            seen.add(place)
+            yield from _holding(members, members.read[place].formula, seen)
+
+
+async def _explained_rule(evaluation: Evaluation, question: Question, verdict: Verdict) -> Explanation:
+    """The explanation of a question that names a rule."""
+    members = Members(evaluation)
+    rule = await members.rule(question.entity, question.permission, tuple(question.arguments))
+    steps = Steps(members, Search({}, Proof(members), most=1, rank=rank_of_proof), shows_all=False)
+    step = steps.of_rule(f"{question.permission}({', '.join(question.arguments)})", rule)
+    return Explanation(
+        question=question,
+        verdict=verdict,
+        sentence=f"{step.name} {'holds' if verdict is Verdict.ALLOWED else 'does not hold'} for {question.entity}",
+        witness=step.evidence,
+        tree=step,
+    )
+
+
+def _evidence(members: Members, facts: Iterable[Fact]) -> Sequence[Evidence]:
+    overlay = members.evaluation.overlay
+    return [
+        Evidence(
+            fact,
+            fact.key in overlay.attributes
+            if isinstance(fact, Attribute)
+            else fact.subject in overlay.subjects.get(fact.entity_relation, ()),
+        )
+        for fact in facts
+    ]
+
+
+def _obstacle(members: Members, place: Place, against: Iterable[Evidence]) -> str:
+    """What no change of relationships or attributes overcomes."""
+    overlay = members.evaluation.overlay
+    brought = [str(one.fact) for one in against if one.is_contextual]
+    if (value := overlay.attributes.get(EntityAttribute(*place[0], place[1]))) is not None:
+        brought.append(str(Attribute(*place[0], place[1], value)))
+    if brought:
+        return f"nothing short of a request without {' and '.join(brought)}"
+    subject, schema = members.evaluation.subject, members.evaluation.plan.schema
+    reach = schema.reach.get((place[0].type, place[1]))
+    if reach and not reach.anyone and RelationTarget(subject.type, subject.relation) not in reach.targets:
+        kind = f"{subject.type}#{subject.relation}" if subject.relation else subject.type
+        return f"nothing short of another schema, as this one gives {place[1]} on {place[0].type} to no {kind}"
+    for member in members.read.values():
+        for rule in _failing_rules(member.formula):
+            return f"nothing short of other data in the request, for the rule {rule.call.rule.name}"
+    return "nothing short of relationships to entities that are not related yet, or of another schema"
+
+
+def _failing_rules(formula: Formula) -> Iterator[RuleResult]:
+    match formula:
+        case RuleResult(outcome=outcome) if outcome != ALLOWED:
+            yield formula
+        case AnyOf(operands) | AllOf(operands):
+            for operand in operands:
+                yield from _failing_rules(operand)
+        case Leaf(formula=inner) | Not(inner):
+            yield from _failing_rules(inner)

@@ -1,0 +1,136 @@
+"""Explains checks: resolves the moment and the schema version that are asked for, and tells since when facts hold."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from dataclasses import replace
+from datetime import UTC, datetime, timedelta
+from typing import NamedTuple, Protocol
+
+from ringward.cluster.invoker.invoker import Invoker
+from ringward.engine.plan import Plan
+from ringward.insight.explain.explain import explain
+from ringward.insight.explain.explanation import Evidence, ExplainRequest, Explanation, Fact, Step
+from ringward.model.errors import ErrorCode, InvalidRequest, NotFound
+from ringward.model.snapshot import Snapshot, encode_snap_token
+from ringward.schema.admission import admit_tuple
+from ringward.storage.base import StoredSince, TimeReader
+from ringward.storage.reads import EntityRead, SnapshotReader, Wanted
+
+_CLOCK_SKEW = timedelta(seconds=5)  # by which the clock of a caller may be ahead
+
+
+class Store(SnapshotReader, TimeReader, Protocol):
+    """What explanations read."""
+
+    @property
+    def mark(self) -> int:
+        """See ``Storage.mark``."""
+
+
+class _Moment(NamedTuple):
+    """What a check is explained at. latest_version: set if the moment selected an older schema version."""
+
+    snapshot: Snapshot
+    schema_version: str
+    plan: Plan
+    time: datetime | None
+    latest_version: str = ""
+
+
+class Explainer:
+    """Explains checks over one store."""
+
+    def __init__(self, store: Store, invoker: Invoker, now: Callable[[], datetime] = lambda: datetime.now(UTC)) -> None:
+        self._store = store
+        self._invoker = invoker
+        self._now = now
+
+    def __repr__(self) -> str:
+        return f"<Explainer over {self._store!r}>"
+
+    async def explain(self, request: ExplainRequest) -> Explanation:
+        """The explanation at the request's time or snap token, else at the newest state.
+
+        Raises SnapshotExpired for a moment that has been collected, InvalidRequest for one in the future, a token of
+        another database or a relationship in ``without`` that is not stored, NotFound if there is no schema, and as
+        ``engine.explain``.
+        """
+        moment = await self._moment_of(request)
+        await self._ensure_stored(request, moment)
+        explanation = await explain(self._store, moment.plan, moment.snapshot, request)
+        times = await self._times_of(request.check.tenant, moment.snapshot, explanation)
+        return replace(
+            explanation,
+            witness=_dated(explanation.witness, times),
+            tree=_dated_step(explanation.tree, times),
+            schema_version=moment.schema_version,
+            latest_schema_version=moment.latest_version,
+            snap_token=encode_snap_token(moment.snapshot, self._store.mark),
+            at=moment.time,
+        )
+
+    async def _moment_of(self, request: ExplainRequest) -> _Moment:
+        check, now = request.check, self._now()
+        if request.at is not None and check.snap_token:
+            raise InvalidRequest("a check is explained at a time or at a snap token, not at both")
+        if request.at is not None and request.at > now + _CLOCK_SKEW:
+            raise InvalidRequest(f"the time {request.at.isoformat()} lies in the future")
+        resolved = await self._invoker.resolve(check.tenant, check.snap_token, check.schema_version)
+        moment = _Moment(resolved.snapshot, resolved.schema_version, resolved.plan, now)
+        if request.at is not None:
+            moment = moment._replace(snapshot=await self._store.snapshot_at(request.at), time=request.at)
+        elif check.snap_token:
+            moment = moment._replace(time=await self._store.time_of(resolved.snapshot))
+        else:
+            return moment
+        if check.schema_version or moment.time is None:
+            return moment
+        version = await self._store.schema_version_at(check.tenant, moment.time)
+        if not version and request.at is not None:
+            message = f"tenant {check.tenant!r} had no schema at {request.at.isoformat()}"
+            raise NotFound(message, ErrorCode.SCHEMA_NOT_FOUND)
+        if version in ("", resolved.schema_version):  # a token of a tenant without data can be older than its schemas
+            return moment
+        plan = await self._invoker.plan(check.tenant, version)
+        return moment._replace(schema_version=version, plan=plan, latest_version=resolved.schema_version)
+
+    async def _ensure_stored(self, request: ExplainRequest, moment: _Moment) -> None:
+        """Raise InvalidRequest for a relationship in ``without`` that is not stored: it would seem not to matter."""
+        if not request.without:
+            return
+        wanted = {row.relation: Wanted(memberships=(row.relation,)) for row in request.without}
+        reads = [EntityRead(*row.entity, row.subject, wanted[row.relation]) for row in request.without]
+        found = await self._store.read(request.check.tenant, moment.snapshot, reads)
+        for row, facts in zip(request.without, found, strict=True):
+            if row.relation in facts.memberships:
+                continue
+            try:
+                admit_tuple(moment.plan.schema, row)
+            except (NotFound, InvalidRequest) as error:
+                raise InvalidRequest(f"cannot leave out {row}: {error}") from error
+            raise InvalidRequest(f"cannot leave out {row}: it is not stored at the explained moment; check its ids")
+
+    async def _times_of(
+        self, tenant: str, snapshot: Snapshot, explanation: Explanation
+    ) -> Mapping[Fact, StoredSince | None]:
+        stored = [one.fact for one in _evidence_in(explanation) if not one.is_contextual]
+        facts = list(dict.fromkeys(stored))
+        return dict(zip(facts, await self._store.stored_since(tenant, snapshot, facts), strict=True)) if facts else {}
+
+
+def _evidence_in(explanation: Explanation) -> Iterator[Evidence]:
+    yield from explanation.witness
+    for step in explanation.tree.walk():
+        yield from step.evidence
+
+
+def _dated(evidence: Sequence[Evidence], times: Mapping[Fact, StoredSince | None]) -> Sequence[Evidence]:
+    found = ((one, None if one.is_contextual else times[one.fact]) for one in evidence)
+    return [
+        one._replace(since=since.time, since_at_latest=since.is_at_latest) if since else one for one, since in found
+    ]
+
+
+def _dated_step(step: Step, times: Mapping[Fact, StoredSince | None]) -> Step:
+    return replace(step, evidence=_dated(step.evidence, times), steps=[_dated_step(one, times) for one in step.steps])

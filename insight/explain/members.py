@@ -1,0 +1,317 @@
+"""Reads relations, permissions and attributes around a question, as formulas over stored facts and other members.
+
+A formula has the shape of the schema's rewrite, with what is stored put in: a relation of an entity is a union of the
+tuple that names the subject and of the usersets it holds, an arrow a union over the entities it leads to.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
+from dataclasses import dataclass
+
+from ringward.engine.decisions import ALLOWED, DENIED, FAILED, Outcome
+from ringward.engine.rewrites import RuleLeaf
+from ringward.insight.explain.evaluation import Evaluation
+from ringward.insight.explain.explanation import Fact
+from ringward.model.attributes import Attribute, AttributeKind, AttributeValue, EntityAttribute
+from ringward.model.errors import AuthzError
+from ringward.model.tuples import EntityRef, EntityRelation, RelationTuple, SubjectRef
+from ringward.schema.compiled import (
+    Arrow,
+    ComputedAttribute,
+    ComputedUserset,
+    EntityDefinition,
+    Operator,
+    RelationTarget,
+    Rewrite,
+    RewriteLeaf,
+    RuleCall,
+    SetOperation,
+)
+from ringward.storage.reads import Facts
+
+Place = tuple[EntityRef, str]
+"""A relation, permission or attribute of an entity."""
+
+
+@dataclass(frozen=True, slots=True)
+class StoredFact:
+    """A relationship or boolean attribute that decides by being there. can_be_added: whether the schema admits it."""
+
+    fact: Fact
+    holds: bool
+    is_contextual: bool = False
+    can_be_added: bool = False
+
+
+@dataclass(frozen=True, slots=True)
+class MemberOf:
+    """Another relation, permission or attribute, and the relationship that leads to it, if it is another entity's."""
+
+    place: Place
+    link: StoredFact | None = None
+
+
+@dataclass(frozen=True, slots=True)
+class RuleResult:
+    """What a rule came to for the values it saw. attributes: those that are set."""
+
+    call: RuleLeaf
+    entity: EntityRef
+    outcome: Outcome
+    message: str
+    attributes: Sequence[Attribute]
+
+
+@dataclass(frozen=True, slots=True)
+class AnyOf:
+    """True if one operand is."""
+
+    operands: Sequence[Formula]
+
+
+@dataclass(frozen=True, slots=True)
+class AllOf:
+    """True if all operands are."""
+
+    operands: Sequence[Formula]
+
+
+@dataclass(frozen=True, slots=True)
+class Not:
+    """True if the operand is not."""
+
+    operand: Formula
+
+
+@dataclass(frozen=True, slots=True)
+class Leaf:
+    """A leaf of a rewrite with what it stands for. name: as in the schema, ``parent.view``."""
+
+    name: str
+    rewrite: RewriteLeaf
+    formula: Formula
+
+
+Formula = StoredFact | MemberOf | RuleResult | AnyOf | AllOf | Not | Leaf
+
+ALWAYS = AllOf(())
+NEVER = AnyOf(())
+
+
+@dataclass(frozen=True, slots=True)
+class ReadMember:
+    """What a place comes to, and why."""
+
+    place: Place
+    outcome: Outcome
+    formula: Formula
+
+
+class Members:
+    """The members that have been read so far, and the outcome of each member they refer to.
+
+    evaluates: False to leave what no check has needed undecided, which is FAILED, instead of evaluating it.
+    """
+
+    def __init__(self, evaluation: Evaluation, *, evaluates: bool = True) -> None:
+        self.evaluation = evaluation
+        self.evaluates = evaluates
+        self.read: dict[Place, ReadMember] = {}
+        self.outcomes: dict[Place, Outcome] = {}
+
+    def __repr__(self) -> str:
+        return f"<Members: {len(self.read)} read>"
+
+    async def explore(self, places: Collection[Place]) -> None:
+        """Read these places, and the members of the same entities that they refer to, and find the outcomes of all.
+
+        It takes one batch of reads, and one walk for members of other entities that no evaluation has needed before.
+        """
+        unread = [place for place in dict.fromkeys(places) if place not in self.read]
+        formulas = self._formulas_of(zip(unread, await self.evaluation.facts(unread), strict=True))
+        referred = (one.place for formula in formulas.values() for one in members_in(formula))
+        elsewhere = [one for one in dict.fromkeys(referred) if one not in formulas and one not in self.outcomes]
+        await self._find_outcomes(elsewhere)
+        await self._find_outcomes(self._settle(formulas))
+        self.read.update(
+            {place: ReadMember(place, self.outcomes[place], formula) for place, formula in formulas.items()}
+        )
+
+    def _formulas_of(self, facts_of: Iterable[tuple[Place, Facts]]) -> dict[Place, Formula]:
+        """The formulas of places, and of all that they refer to by name, as the same facts tell these."""
+        formulas: dict[Place, Formula] = {}
+        stack = [*facts_of]
+        while stack:
+            place, facts = stack.pop()
+            if place not in formulas and place not in self.read:
+                formulas[place] = formula = self._formula(place, facts)
+                stack += [(one.place, facts) for one in members_in(formula) if one.link is None]
+        return formulas
+
+    def _settle(self, formulas: dict[Place, Formula]) -> list[Place]:
+        """Find the outcomes of formulas from what they refer to; returns those that refer to each other."""
+        if not self.evaluates:  # what was left undecided from afar may be told by the facts of its own entity
+            for place in formulas:
+                if self.outcomes.get(place) == FAILED:
+                    del self.outcomes[place]
+        waiting = [place for place in reversed(formulas) if place not in self.outcomes]
+        while waiting:
+            left = []
+            for place in waiting:
+                known = self.evaluation.known_outcome(place)
+                if known is None and all(one.place in self.outcomes for one in members_in(formulas[place])):
+                    known = self.outcome(formulas[place])
+                if known is None:
+                    left.append(place)
+                else:
+                    self.outcomes[place] = known
+            if len(left) == len(waiting):
+                break
+            waiting = left
+        return waiting
+
+    async def _find_outcomes(self, places: Sequence[Place]) -> None:
+        if not self.evaluates:
+            known = ((place, self.evaluation.known_outcome(place)) for place in places)
+            self.outcomes.update((place, FAILED if outcome is None else outcome) for place, outcome in known)
+        elif places:
+            self.outcomes.update(dict.fromkeys(places, DENIED))
+            asked = [place for place in places if self._exists(place)]
+            self.outcomes.update(zip(asked, await self.evaluation.outcomes(asked), strict=True))
+
+    async def rule(self, entity: EntityRef, name: str, arguments: tuple[str, ...]) -> RuleResult:
+        """What a rule comes to for an entity."""
+        call = RuleLeaf.of(self.evaluation.plan.schema.rules[name], arguments)
+        return self._rule(name, arguments, entity, await self.evaluation.facts_for(entity, call))
+
+    def outcome(self, formula: Formula) -> Outcome:
+        """What a formula comes to, once the outcomes of all it refers to are known."""
+        while isinstance(formula, Leaf):
+            formula = formula.formula
+        match formula:  # the most frequent first
+            case MemberOf():
+                return self.outcomes[formula.place]
+            case AnyOf():
+                return max(map(self.outcome, formula.operands), default=DENIED)
+            case StoredFact():
+                return ALLOWED if formula.holds else DENIED
+            case AllOf():
+                return min(map(self.outcome, formula.operands), default=ALLOWED)
+            case Not():
+                return ALLOWED - self.outcome(formula.operand)
+            case RuleResult():
+                return formula.outcome
+
+    def _exists(self, place: Place) -> bool:
+        entity, name = place
+        definition = self.evaluation.plan.schema.entities.get(entity.type)
+        return (definition is not None and definition.has_member(name)) or self.evaluation.subject == (*entity, name)
+
+    def _formula(self, place: Place, facts: Facts) -> Formula:
+        entity, name = place
+        if (*entity, name) == self.evaluation.subject:
+            return ALWAYS
+        if not self._exists(place):
+            return NEVER
+        definition = self.evaluation.plan.schema.entities[entity.type]
+        if name in definition.permissions:
+            return self._rewrite(definition.permissions[name], entity, definition, facts)
+        if name in definition.relations:
+            return self._relation(entity, name, definition, facts)
+        return self._attribute(entity, name, facts)
+
+    def _rewrite(self, rewrite: Rewrite, entity: EntityRef, definition: EntityDefinition, facts: Facts) -> Formula:
+        match rewrite:
+            case SetOperation(operator, operands):
+                formulas = [self._rewrite(operand, entity, definition, facts) for operand in operands]
+                if operator is Operator.UNION:
+                    return AnyOf(formulas)
+                if operator is Operator.EXCLUSION:
+                    formulas[1:] = map(Not, formulas[1:])
+                return AllOf(formulas)
+            case ComputedUserset(name):
+                return Leaf(name, rewrite, MemberOf((entity, name)))
+            case ComputedAttribute(name):
+                return Leaf(name, rewrite, self._attribute(entity, name, facts))
+            case Arrow(relation, name):
+                ends = [
+                    MemberOf((EntityRef(end.type, end.id), name), link)
+                    for end, link in self._subjects(entity, relation, definition, facts.subjects)
+                ]
+                return Leaf(f"{relation}.{name}", rewrite, AnyOf(ends))
+            case RuleCall(rule, arguments):
+                return Leaf(f"{rule}({', '.join(arguments)})", rewrite, self._rule(rule, arguments, entity, facts))
+
+    def _relation(self, entity: EntityRef, name: str, definition: EntityDefinition, facts: Facts) -> Formula:
+        subject = self.evaluation.subject
+        contextual = self.evaluation.overlay.subjects.get(EntityRelation(*entity, name), ())
+        direct = StoredFact(
+            RelationTuple(*entity, name, *subject),
+            holds=subject in contextual or name in facts.memberships,
+            is_contextual=subject in contextual,
+            can_be_added=RelationTarget(subject.type, subject.relation) in definition.relations[name],
+        )
+        usersets = [
+            MemberOf((EntityRef(one.type, one.id), one.relation), link)
+            for one, link in self._subjects(entity, name, definition, facts.usersets)
+            if one.relation and one != subject
+        ]
+        return AnyOf((direct, *usersets))
+
+    def _subjects(
+        self,
+        entity: EntityRef,
+        relation: str,
+        definition: EntityDefinition,
+        stored: Mapping[str, Sequence[SubjectRef]],
+    ) -> Iterator[tuple[SubjectRef, StoredFact]]:
+        """The subjects of a relation that count, each with its relationship."""
+        targets = definition.relations[relation]
+        contextual = self.evaluation.overlay.subjects.get(EntityRelation(*entity, relation), ())
+        admitted = [one for one in stored.get(relation, ()) if RelationTarget(one.type, one.relation) in targets]
+        for one in dict.fromkeys((*contextual, *admitted)):
+            yield one, StoredFact(RelationTuple(*entity, relation, *one), holds=True, is_contextual=one in contextual)
+
+    def _attribute(self, entity: EntityRef, name: str, facts: Facts) -> Formula:
+        key = EntityAttribute(*entity, name)
+        overlay = self.evaluation.overlay
+        value = overlay.attributes.get(key) or facts.attributes.get(name)
+        if value is not None and value.kind is not AttributeKind.BOOLEAN:
+            return MemberOf((entity, name))  # fails, as its outcome tells
+        set_true = Attribute(*key, AttributeValue(AttributeKind.BOOLEAN, True))
+        return StoredFact(
+            set_true,
+            holds=value is not None and bool(value.value),
+            is_contextual=key in overlay.attributes,
+            can_be_added=key not in overlay.attributes,
+        )
+
+    def _rule(self, name: str, arguments: tuple[str, ...], entity: EntityRef, facts: Facts) -> RuleResult:
+        overlay = self.evaluation.overlay
+        call = RuleLeaf.of(self.evaluation.plan.schema.rules[name], arguments)
+        values = (
+            (one, overlay.attributes.get(EntityAttribute(*entity, one)) or facts.attributes.get(one))
+            for one in arguments
+        )
+        attributes = [Attribute(*entity, one, value) for one, value in values if value is not None]
+        try:
+            outcome, message = (ALLOWED if overlay.rule_holds(call, entity, facts.attributes) else DENIED), ""
+        except AuthzError as error:
+            outcome, message = FAILED, str(error)
+        return RuleResult(call, entity, outcome, message, attributes)
+
+
+def members_in(formula: Formula) -> Iterator[MemberOf]:
+    """The members that a formula refers to, in order."""
+    stack = [formula]
+    while stack:
+        match one := stack.pop():  # the most frequent first
+            case MemberOf():
+                yield one
+            case Leaf():
+                stack.append(one.formula)
+            case AnyOf() | AllOf():
+                stack += reversed(one.operands)
+            case Not():
+                stack.append(one.operand)

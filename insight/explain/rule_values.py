@@ -1,0 +1,118 @@
+"""Finds attribute values that change the result of a rule."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping, Sequence
+from itertools import chain, islice, product
+from math import isfinite
+from typing import cast
+
+from ringward.insight.explain.evaluation import Evaluation
+from ringward.insight.explain.members import RuleResult
+from ringward.model.attributes import INT32_MAX, INT32_MIN, Attribute, AttributeKind, AttributeValue, PlainValue, Scalar
+from ringward.model.errors import AuthzError
+from ringward.schema.cel_tree import (
+    Comprehension,
+    Constant,
+    FunctionCall,
+    Ident,
+    Literal,
+    Node,
+    Select,
+    nodes_of,
+    tree_of,
+)
+
+_MAX_VALUES = 300  # tried for the attributes of a rule, some microseconds each
+_CONNECTIVES = frozenset({"_&&_", "_||_", "!_", "_?_:_"})
+
+
+def values_for(result: RuleResult, evaluation: Evaluation, *, wanted: bool) -> Sequence[Attribute]:
+    """New values for stored attributes that make a rule come out as wanted; empty if none are found.
+
+    An attribute is tried only with values that the rule compares it to, and their neighbours, the nearest to its
+    present value first.
+    """
+    overlay, rule = evaluation.overlay, result.call.rule
+    current: dict[str, PlainValue] = {name: kind.zero for name, kind in rule.parameters.items()}
+    current.update({one.name: one.value.value for one in result.attributes})
+    conditions = list(_conditions(tree_of(rule.checked_expr)))
+    choices: dict[str, list[PlainValue]] = {}
+    for name in result.call.arguments:
+        if (*result.entity, name) not in overlay.attributes:
+            variables = {**current, name: None, "context": {"data": evaluation.request.context.data}}
+            operands = (_operands(one, variables) for one in conditions if Ident(name) in nodes_of(one))
+            compared = list(islice(chain.from_iterable(operands), _MAX_VALUES))
+            choices[name] = _values(rule.parameters[name], current[name], compared)
+    single = ({name: value} for name, values in choices.items() for value in values)
+    combinations = product(*([current[name], *values] for name, values in choices.items()))
+    several = (dict(zip(choices, values, strict=True)) for values in combinations) if len(choices) > 1 else ()
+    for attempt in islice(chain(single, several), _MAX_VALUES):
+        try:
+            if overlay.rules.holds(rule, {**current, **attempt}) != wanted:
+                continue
+        except AuthzError:
+            continue
+        return [
+            Attribute(*result.entity, name, AttributeValue(rule.parameters[name], value))
+            for name, value in attempt.items()
+            if value != current[name]
+        ]
+    return []
+
+
+def _conditions(node: Node) -> Iterator[Node]:
+    """The parts of an expression between its logical operators."""
+    if isinstance(node, FunctionCall) and node.function in _CONNECTIVES:
+        for argument in node.arguments:
+            yield from _conditions(argument)
+    else:
+        yield node
+
+
+def _operands(node: Node, variables: Mapping[str, object]) -> Iterator[Scalar]:
+    """The constants of a condition, and the values of the variables and fields that it reads."""
+    match node:
+        case Constant(text, number):
+            yield from _scalars([text, number])
+        case Ident() | Select() | FunctionCall("_[_]", (_, Constant(str()))):
+            yield from _scalars(_value_at(node, variables))
+        case FunctionCall(_, parts) | Literal(parts):
+            for part in parts:
+                yield from _operands(part, variables)
+        case Comprehension():
+            yield from _operands(node.range, variables)
+            yield from _operands(node.step, variables)
+
+
+def _value_at(path: Node, variables: Mapping[str, object]) -> object:
+    match path:
+        case Ident(name):
+            return variables.get(name)
+        case Select(operand, key) | FunctionCall("_[_]", (operand, Constant(str(key)))):
+            parent = _value_at(operand, variables)
+            return parent.get(key) if isinstance(parent, Mapping) else None
+    return None
+
+
+def _scalars(value: object) -> Iterator[Scalar]:
+    for one in value if isinstance(value, list | tuple) else (value,):
+        if isinstance(one, str | int | float):
+            yield one
+
+
+def _values(kind: AttributeKind, current: PlainValue, compared: Sequence[Scalar]) -> list[PlainValue]:
+    """Values of a kind to try; for a list, the current one with one element more or less."""
+    if isinstance(current, tuple):
+        elements = _values(kind.element, kind.element.zero, compared)
+        shorter = [tuple(one for one in current if one != gone) for gone in compared if gone in current]
+        return [*((*current, cast(Scalar, one)) for one in elements), *shorter]
+    if isinstance(current, bool):
+        return [not current]
+    if isinstance(current, str):
+        return [*dict.fromkeys(one for one in compared if isinstance(one, str))]
+    numbers = [float(one) for one in compared if not isinstance(one, str | bool) and isfinite(one)]
+    near = sorted({one + step for one in numbers for step in (-1, 0, 1)}, key=lambda one: (abs(one - current), one))
+    if kind is AttributeKind.DOUBLE:
+        return [*near]
+    return [*dict.fromkeys(int(one) for one in near if INT32_MIN <= one <= INT32_MAX)]

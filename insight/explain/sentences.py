@@ -1,0 +1,273 @@
+"""Says in one sentence why something is allowed or denied.
+
+While a sentence is put together, entities stand in it between NULs, which no name and no id has. So it is known which
+were named last, and "it" can stand for them.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Collection, Iterable, Sequence
+
+from ringward.engine.decisions import ALLOWED
+from ringward.insight.explain.barriers import Barrier
+from ringward.insight.explain.causes import causes_of, is_in_reach
+from ringward.insight.explain.members import (
+    AllOf,
+    AnyOf,
+    Formula,
+    Leaf,
+    MemberOf,
+    Members,
+    Not,
+    Place,
+    RuleResult,
+    StoredFact,
+)
+from ringward.insight.explain.steps import Steps
+from ringward.model.attributes import Attribute
+from ringward.model.tuples import EntityRef, RelationTuple, SubjectRef
+
+_MOST_LINKS = 5  # told in a sentence; the steps tell all
+_MOST_NESTED = 5
+_MOST_CAUSES = 3  # of each kind
+_MOST_RELATIONS = 6
+
+
+class Sentences:
+    """Makes the sentences of one explanation."""
+
+    def __init__(self, members: Members, steps: Steps) -> None:
+        self._members = members
+        self._steps = steps
+        self._subject = _subject_text(members.evaluation.subject)
+
+    def __repr__(self) -> str:
+        return f"<Sentences about {self._subject}>"
+
+    def allowed(self, place: Place) -> str:
+        """Why a place is allowed: ``ann is owner of folder plans, which is parent of document budget``."""
+        entity, name = place
+        reasons = self._why(MemberOf(place)) or [f"{self._subject} has {name} on {_marked(entity)}"]
+        return _unmarked(self._joined(reasons))
+
+    def denied(self, place: Place, barrier: Barrier | None) -> str:
+        """Why a place is denied: what is missing, or what stands against it."""
+        schema = self._members.evaluation.plan.schema
+        entity, name = place
+        definition = schema.entities.get(entity.type)
+        if definition is not None and name in definition.attributes:
+            return _unmarked(f"{name} is not set for {_marked(entity)}")
+        lacks = _unmarked(self._lacks(place))
+        if self._members.evaluation.subject.type not in schema.entities:
+            return f"{lacks}, and the schema has no entity type {self._members.evaluation.subject.type!r}"
+        if barrier is None:
+            return lacks
+        operands = barrier.intersection.operands
+        holding = (one for one in operands if self._members.outcome(one) == ALLOWED and not isinstance(one, Not))
+        given = [reason for one in holding for reason in self._why(one, (barrier.place,))]
+        obstacle = self._causes(barrier.intersection, barrier.place[0])
+        if not given or not obstacle:
+            return lacks
+        if obstacle.startswith(f"{self._subject} is not ") and not any(map(self._is_about_subject, given)):
+            return _unmarked(obstacle)
+        return _unmarked(f"{self._joined(given)}, but {self._after(given[-1], obstacle)}")
+
+    def _lacks(self, place: Place) -> str:
+        entity, name = place
+        if causes := self._causes(MemberOf(place), entity):
+            return causes
+        if is_in_reach(self._members, entity.type, name):
+            return f"no relationship that {name} follows from {_marked(entity)} leads to {self._subject}"
+        subject = self._members.evaluation.subject
+        kind = f"{subject.type}#{subject.relation}" if subject.relation else subject.type
+        return f"no {kind} can have {name} on {_marked(entity)}"
+
+    def _causes(self, formula: Formula, entity: EntityRef) -> str:
+        """The blocking and missing parts of a denied formula of an entity; empty if none are known."""
+        causes = causes_of(self._members, formula, entity)
+        # Every hierarchy ends somewhere: a missing link is worth naming at the start, or where nothing else is missing.
+        named = {place[0] for place in causes.relations} - {entity}
+        kinds = [
+            [self._exclusion(*one) for one in causes.exclusions],
+            [self._missing_relations(causes.relations[:_MOST_RELATIONS])] if causes.relations else [],
+            [_false_rule(rule, entity) for rule in causes.rules],
+            [f"{name} is not set for {_marked(owner)}" for owner, name in causes.attributes],
+            [f"{_marked(owner)} has no {name}" for owner, name in causes.links if owner not in named],
+            [f"{self._subject} lacks {name} on {_marked(owner)}" for owner, name in causes.unread],
+        ]
+        kinds = [list(dict.fromkeys(clauses)) for clauses in kinds]
+        is_cut = len(causes.relations) > _MOST_RELATIONS or max(map(len, kinds)) > _MOST_CAUSES
+        text = self._joined(clause for clauses in kinds for clause in clauses[:_MOST_CAUSES])
+        return f"{text} (among others)" if is_cut else text
+
+    def _exclusion(self, entity: EntityRef, operand: Formula) -> str:
+        by = f" by {operand.name}" if isinstance(operand, Leaf) else ""
+        return self._joined(self._why(operand)) or f"{self._subject} is excluded from {_marked(entity)}{by}"
+
+    def _missing_relations(self, places: Iterable[Place]) -> str:
+        """As ``ann is not owner or viewer of document plan, nor member of group staff``."""
+        roles: dict[tuple[EntityRef, str], list[str]] = {}
+        for entity, name in places:
+            role, _, preposition = _role(name).rpartition(" ")
+            roles.setdefault((entity, preposition), []).append(role)
+        parts = (f"{' or '.join(names)} {word} {_marked(entity)}" for (entity, word), names in roles.items())
+        return f"{self._subject} is not {', nor '.join(parts)}"
+
+    def _why(self, formula: Formula, seen: Collection[Place] = (), nesting: int = 0) -> Sequence[str]:
+        """Why a formula holds: the fact at the end of the way to the subject, then the way back; empty if unknown.
+
+        It is one clause, or one for each operand of an intersection.
+        """
+        way: list[str] = []
+        first: Place | None = None
+        place: Place | None = None
+        while True:
+            formula = self._chosen(formula)
+            if not isinstance(formula, MemberOf):
+                break
+            first = first or formula.place
+            member = self._members.read.get(formula.place)
+            if member is None or formula.place in seen:
+                return ()
+            if formula.link is not None and isinstance(formula.link.fact, RelationTuple):
+                link = formula.link.fact
+                is_userset = place == (EntityRef(link.entity_type, link.entity_id), link.relation)
+                way.append(self._link(link, is_userset=is_userset))
+            seen = {*seen, formula.place}
+            place = formula.place
+            formula = member.formula
+        if formula == AllOf(()) and first and place:  # the subject is a userset, and this is it
+            return [self._from_userset(place, way, first[1])]
+        reasons = self._reasons(formula, seen, nesting)
+        return [", ".join((self._joined(reasons), *_shortened(way)))] if reasons and way else reasons
+
+    def _link(self, link: RelationTuple, *, is_userset: bool) -> str:
+        """How the entity named before leads on to another one; by all of it, or by those who hold a relation of it."""
+        entity = _marked(EntityRef(link.entity_type, link.entity_id))
+        userset = link.subject_relation
+        if not is_userset or userset == "member":
+            return f"which is {_role(link.relation)} {entity}"
+        if self._is_relation((EntityRef(link.subject_type, link.subject_id), userset)):
+            return f"whose {_plural(userset)} are {_role(link.relation, is_plural=True)} {entity}"
+        return f"and whoever has {userset} on it is {_role(link.relation)} {entity}"
+
+    def _from_userset(self, place: Place, way: Sequence[str], wanted: str) -> str:
+        """Why a userset has what is wanted, if a way leads to the userset itself."""
+        entity, name = place
+        if way:
+            return ", ".join((f"{_marked(entity)} {way[-1].removeprefix('which ')}", *_shortened(way[:-1])))
+        return f"whoever has {name} on {_marked(entity)} has {f'{wanted} on it' if wanted != name else 'it'}"
+
+    def _chosen(self, formula: Formula) -> Formula:
+        """What a formula comes down to where it leaves a choice, or has one operand beside those it excludes."""
+        while True:
+            match formula:
+                case Leaf(formula=inner):
+                    formula = inner
+                case AnyOf(operands) if operands:
+                    formula = self._steps.shortest(operands)
+                case AllOf(operands) if len(needed := [one for one in operands if not isinstance(one, Not)]) == 1:
+                    formula = needed[0]
+                case _:
+                    return formula
+
+    def _reasons(self, formula: Formula, seen: Collection[Place], nesting: int) -> Sequence[str]:
+        """Why something holds that leaves no choice."""
+        match formula:
+            case StoredFact(Attribute() as attribute):
+                return [f"{attribute.name} is set for {_marked(EntityRef(*attribute.key[:2]))}"]
+            case StoredFact(fact):
+                return [f"{self._subject} is {_role(fact[2])} {_marked(EntityRef(*fact[:2]))}"]
+            case RuleResult(call, entity):
+                return [f"{call.rule.name} holds for {_marked(entity)}"]
+            case AllOf(operands) if nesting < _MOST_NESTED:
+                needed = (one for one in operands if not isinstance(one, Not))
+                return [reason for one in needed for reason in self._why(one, seen, nesting + 1)]
+            case _:
+                return ()
+
+    def _joined(self, clauses: Iterable[str]) -> str:
+        """The clauses as a list, each once."""
+        different = list(dict.fromkeys(clauses))
+        if not different:
+            return ""
+        said = different[0]
+        for number, clause in enumerate(different[1:], 1):
+            before = different[number - 1]
+            comma = "," if "," in said or len(different) > 2 else ""
+            and_ = " and" if number == len(different) - 1 or "," in before else ""
+            said += f"{comma}{and_} {self._after(before, clause)}"
+        return said
+
+    def _after(self, before: str, clause: str) -> str:
+        """A clause without what the one before it has just named, where that is clear."""
+        entities = _ENTITY.findall(clause)
+        if entities == _ENTITY.findall(before)[-1:]:
+            clause = _ENTITY.sub("it", clause)
+        if "," not in before and self._is_about_subject(before):
+            clause = clause.removeprefix(f"{self._subject} ")
+        return clause
+
+    def _is_about_subject(self, clause: str) -> bool:
+        return clause.startswith(f"{self._subject} is ")
+
+    def _is_relation(self, place: Place) -> bool:
+        definition = self._members.evaluation.plan.schema.entities.get(place[0].type)
+        return definition is not None and place[1] in definition.relations
+
+
+_ENTITY = re.compile("\0(.*?)\0", re.DOTALL)
+
+
+def _marked(entity: EntityRef) -> str:
+    """An entity as it stands in a sentence that is not finished."""
+    return f"\0{entity.type} {entity.id}\0"
+
+
+def _unmarked(text: str) -> str:
+    return text.replace("\0", "")
+
+
+def _false_rule(rule: RuleResult, entity: EntityRef) -> str:
+    text = f"{rule.call.rule.name}({', '.join(rule.call.arguments)}) does not hold"
+    return text if rule.entity == entity else f"{text} for {_marked(rule.entity)}"
+
+
+def _shortened(way: Sequence[str]) -> Sequence[str]:
+    """The links of a way, the nearest to the subject first; without some in the middle if there are many."""
+    links = [*reversed(way)]
+    if len(links) > _MOST_LINKS:
+        links[_MOST_LINKS - 2 : -1] = [f"… {links[-1]}"]
+        del links[-1]
+    return links
+
+
+def _role(relation: str, *, is_plural: bool = False) -> str:
+    """A relation before the entity it belongs to: ``owner of``, ``blocked on``, ``among the viewers of``."""
+    if relation.endswith(("ed", "away", "absent", "active")):
+        return f"{relation} on"
+    if relation.endswith(("_to", "_with", "_by", "_for", "_in")):
+        return f"in {relation} of"
+    if _is_plural(relation):
+        return f"among the {relation} of"
+    return f"{_plural(relation) if is_plural else relation} of"
+
+
+def _is_plural(word: str) -> bool:
+    return word.endswith("s") and not word.endswith(("ss", "us", "is"))
+
+
+def _plural(word: str) -> str:
+    if _is_plural(word) or word.endswith("ed"):
+        return word
+    if word.endswith("y") and word[-2:-1] not in tuple("aeiou"):
+        return f"{word[:-1]}ies"
+    return f"{word}{'es' if word.endswith(('s', 'x', 'z', 'ch', 'sh')) else 's'}"
+
+
+def _subject_text(subject: SubjectRef) -> str:
+    if subject.relation:
+        return f"{subject.type} {subject.id}#{subject.relation}"
+    is_name = any(letter.isalpha() for letter in subject.id)
+    return subject.id if is_name else f"{subject.type} {subject.id}"

@@ -1,0 +1,217 @@
+"""Puts what an explanation has read into steps, in the order of the schema."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Collection, Iterator, Mapping, Sequence
+from operator import attrgetter
+from typing import NamedTuple
+
+from cachetools import LRUCache, cached
+
+from ringward.engine.decisions import ALLOWED, DENIED, FAILED, Outcome
+from ringward.insight.explain.explanation import Evidence, Step
+from ringward.insight.explain.members import (
+    AllOf,
+    AnyOf,
+    Formula,
+    Leaf,
+    MemberOf,
+    Members,
+    Not,
+    Place,
+    RuleResult,
+    StoredFact,
+)
+from ringward.insight.explain.search import Search
+from ringward.insight.explain.witness import rank_of_proof
+from ringward.model.check import Verdict
+from ringward.schema.compiled import CompiledSchema, text_of
+
+_MOST_STEPS = 8  # beside each other in a short explanation
+_MOST_STEPS_IN_ALL = 100
+_MOST_LEVELS = 80  # clients read messages in messages up to a hundred levels deep
+
+
+class _Operand(NamedTuple):
+    """A leaf to show, or a way to another entity. is_excluded: it stands behind a ``not``."""
+
+    formula: Leaf | MemberOf | StoredFact
+    is_excluded: bool
+
+
+class Steps:
+    """Makes the steps of one explanation. proofs: tells the shortest way to what is allowed. shows_all: every way.
+
+    way: what is denied at other entities and worth showing all the same.
+    """
+
+    def __init__(self, members: Members, proofs: Search, *, shows_all: bool, way: Collection[Place] = ()) -> None:
+        self._members = members
+        self._proofs = proofs
+        self._most = _MOST_STEPS_IN_ALL if shows_all else _MOST_STEPS
+        self._shows_all = shows_all
+        self._way = way
+        self._lines = lines_of(members.evaluation.plan.schema)
+        self._shown: set[Place] = set()
+
+    def __repr__(self) -> str:
+        return f"<Steps: {len(self._shown)} members shown>"
+
+    def of(
+        self, place: Place, *, name: str = "", links: Sequence[Evidence] = (), is_excluded: bool = False, level: int = 0
+    ) -> Step:
+        """The step of a member, with what it rests on. name: as the schema refers to it. links: what leads to it."""
+        entity, member_name = place
+        schema = self._members.evaluation.plan.schema
+        definition = schema.entities.get(entity.type)
+        rewrite = definition.permissions.get(member_name) if definition else None
+        member = self._members.read.get(place)
+        shown: Sequence[_Operand] = []
+        if member is not None and self._is_unfolded(place, is_excluded=is_excluded) and level < _MOST_LEVELS:
+            self._shown.add(place)
+            shown = list(self._relevant(member.formula, is_excluded=False))
+        evidence = [*links, *(_evidence(one.formula) for one in shown if isinstance(one.formula, StoredFact))]
+        below = [one for one in shown if not isinstance(one.formula, StoredFact)]
+        return Step(
+            entity=entity,
+            name=name or member_name,
+            outcome=_verdict(self._members.outcomes[place]),
+            is_excluded=is_excluded,
+            definition=text_of(rewrite) if rewrite else "",
+            line=self._lines.get((entity.type, member_name), 0),
+            evidence=evidence,
+            steps=[self._operand(one, level + 1) for one in below[: self._most]],
+            left_out=max(0, len(below) - self._most),
+        )
+
+    def _is_unfolded(self, place: Place, *, is_excluded: bool) -> bool:
+        """Whether to show what a place rests on: once, and if it is denied, only what tells something."""
+        if place in self._shown:
+            return False
+        if self._shows_all or self._members.outcomes[place] == ALLOWED:
+            return True
+        question = self._members.evaluation.request.questions[0]
+        return not is_excluded and (place[0] == question.entity or place in self._way)
+
+    def _operand(self, operand: _Operand, level: int) -> Step:
+        formula, is_excluded = operand
+        match formula:
+            case MemberOf(place, link):
+                links = [_evidence(link)] if link else []
+                return self.of(place, links=links, is_excluded=is_excluded, level=level)
+            case Leaf(name, _, MemberOf(place)):
+                return self.of(place, name=name, is_excluded=is_excluded, level=level)
+            case Leaf(name, _, RuleResult() as rule):
+                return self.of_rule(name, rule, is_excluded=is_excluded)
+            case Leaf(name, _, inner):
+                return self._leaf(name, inner, is_excluded=is_excluded, level=level)
+        raise AssertionError(f"{formula} is evidence, not a step")
+
+    def _leaf(self, name: str, formula: Formula, *, is_excluded: bool, level: int) -> Step:
+        """A boolean attribute, or an arrow. An arrow to one entity takes one step, that of the member there."""
+        shown = list(self._relevant(formula, is_excluded=False))
+        ends = [one for one in shown if isinstance(one.formula, MemberOf)]
+        if len(ends) == 1 and isinstance(ends[0].formula, MemberOf):
+            end = ends[0].formula
+            links = [_evidence(end.link)] if end.link else []
+            return self.of(end.place, name=name, links=links, is_excluded=is_excluded, level=level)
+        return Step(
+            entity=self._members.evaluation.request.questions[0].entity,
+            name=name,
+            outcome=_verdict(self._members.outcome(formula)),
+            is_excluded=is_excluded,
+            evidence=[_evidence(one.formula) for one in shown if isinstance(one.formula, StoredFact)],
+            steps=[self._operand(one, level + 1) for one in ends[: self._most]],
+            left_out=max(0, len(ends) - self._most),
+        )
+
+    def of_rule(self, name: str, rule: RuleResult, *, is_excluded: bool = False) -> Step:
+        """The step of a rule call, with the values it saw."""
+        found = rule.call.rule
+        values = {one: kind.zero for one, kind in found.parameters.items()}
+        values.update({one.name: one.value.value for one in rule.attributes})
+        data = self._members.evaluation.request.context.data
+        words = set(re.findall(r"\w+", found.body))
+        seen = {f"context.data.{one}": value for one, value in data.items() if one in words}
+        contextual = self._members.evaluation.overlay.attributes
+        return Step(
+            entity=rule.entity,
+            name=name,
+            outcome=rule.message or _verdict(rule.outcome),
+            is_excluded=is_excluded,
+            definition=" ".join(found.body.split()),
+            line=self._lines.get(("", found.name), 0),
+            evidence=[Evidence(one, one.key in contextual) for one in rule.attributes],
+            values=[(one, _value_text(value)) for one, value in {**values, **seen}.items()],
+        )
+
+    def _relevant(self, formula: Formula, *, is_excluded: bool) -> Iterator[_Operand]:
+        """What decided a formula: of a union that holds the operand with the shortest proof, else all operands."""
+        match formula:
+            case AnyOf(operands) if not self._shows_all and self._members.outcome(formula) == ALLOWED:
+                yield from self._relevant(self.shortest(operands), is_excluded=is_excluded)
+            case AnyOf(operands) | AllOf(operands):
+                for operand in operands:
+                    if self._shows_all or self._may_have_decided(operand, formula):
+                        yield from self._relevant(operand, is_excluded=is_excluded)
+            case Not(operand):
+                yield from self._relevant(operand, is_excluded=not is_excluded)
+            case StoredFact(holds=False):
+                pass
+            case MemberOf() | Leaf() | StoredFact():
+                yield _Operand(formula, is_excluded)
+
+    def _may_have_decided(self, operand: Formula, formula: Formula) -> bool:
+        """False for an operand that has no outcome, perhaps since none was needed, of a formula that has one."""
+        return self._members.outcome(operand) != FAILED or self._members.outcome(formula) == FAILED
+
+    def shortest(self, operands: Sequence[Formula]) -> Formula:
+        """The operand that holds with the fewest facts. If none is known to hold, it is one of all."""
+        holding = [operand for operand in operands if self._members.outcome(operand) == ALLOWED] or operands
+        proofs = [self._proofs.sets(operand, wanted=True) for operand in holding]
+        proven = [(rank_of_proof(found[0]), number) for number, found in enumerate(proofs) if found]
+        return holding[min(proven)[1]] if proven else holding[0]
+
+
+def _evidence(fact: StoredFact) -> Evidence:
+    return Evidence(fact.fact, fact.is_contextual)
+
+
+def _verdict(outcome: Outcome) -> Verdict | str:
+    if outcome == ALLOWED:
+        return Verdict.ALLOWED
+    return Verdict.DENIED if outcome == DENIED else "could not be decided"
+
+
+def _value_text(value: object) -> str:
+    match value:
+        case bool():
+            return str(value).lower()
+        case str():
+            return repr(value)
+        case tuple() | list():
+            return f"[{', '.join(map(_value_text, value))}]"
+        case float() if value.is_integer():
+            return str(int(value))
+        case _:
+            return str(value)
+
+
+@cached(LRUCache(16), key=attrgetter("text"))
+def lines_of(schema: CompiledSchema) -> Mapping[tuple[str, str], int]:
+    """The line of each member in what ``ringward schema read`` prints, by (entity type, name); rules have the type "".
+
+    That text is sorted by name, with rules last. The file that a schema was written from is not stored.
+    """
+    lines: dict[tuple[str, str], int] = {}
+    line = 1
+    for entity_type, entity in sorted(schema.entities.items()):
+        for section in (entity.relations, entity.attributes, entity.permissions):
+            lines.update({(entity_type, name): number for number, name in enumerate(sorted(section), line + 1)})
+            line += len(section) + bool(section)  # an empty line or the closing brace ends a section
+        line += 2
+    for name in sorted(schema.rules):
+        lines["", name] = line
+        line += 4  # head, body, closing brace, empty line
+    return lines

@@ -1,0 +1,154 @@
+"""Prints an explanation for people: the sentence, the steps as a tree, and what would change the answer."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+from datetime import UTC, datetime, timedelta
+from itertools import chain
+from typing import NamedTuple
+
+from ringward.insight.explain.explanation import Effect, Evidence, Explanation, FactChange, Proposal, Step
+from ringward.model.attributes import Attribute
+from ringward.model.check import Verdict
+from ringward.model.tuples import EntityRef, SubjectRef
+
+_WIDEST_COLUMN = 60
+_MOST_NAMED = 3  # entities in a list of effects
+_INDENT = " " * len("To allow: ")
+_RECENT = timedelta(days=2)  # before the moment that is explained; what is older is told to the day
+
+
+class _Row(NamedTuple):
+    """A line of the tree: what was looked at, what was found, and where or since when."""
+
+    what: str
+    found: str = ""
+    note: str = ""
+
+
+def text_of(explanation: Explanation) -> str:
+    """The explanation as lines of text. Control characters in ids are escaped, so a terminal shows them as they are."""
+    tree, at = explanation.tree, explanation.at
+    rows = [_Row(_definition(tree, "  "), note=f"schema:{tree.line}" if tree.line else "")]
+    if not tree.definition:
+        rows = [_Row(f"  {_mark(tree)} {tree.name}", *_evidence(tree.evidence[:1], at))]
+    rows += chain.from_iterable(_rows(tree, "  ", at))
+    lines = [f"{explanation.verdict.name}  {explanation.sentence}", *_aligned(rows)]
+    if explanation.obstacle:
+        lines.append(f"To allow: {explanation.obstacle}")
+    for number, proposal in enumerate(explanation.proposals):
+        label = " Broader" if proposal.is_broad else "      or" if number else "To allow"
+        lines.append(f"{label}: {', '.join(map(str, proposal.changes))}")
+        lines += (_INDENT + line for line in effect_lines(proposal, explanation.question.subject))
+    if explanation.latest_schema_version:
+        lines.append(f"The schema has changed since; checks now use version {explanation.latest_schema_version}")
+    if at is not None:
+        lines.append(
+            f"As of {_minute(at)}:{at:%S} UTC, schema {explanation.schema_version};"
+            f" the check took {explanation.cost.duration_s * 1000:.1f} ms"
+        )
+    return "\n".join(map(_printable, lines)) + "\n"
+
+
+def effect_lines(proposal: Proposal, subject: SubjectRef) -> list[str]:
+    """What else a proposal grants or removes, and for whom."""
+    lines = [_scope(change) for change in proposal.changes if not change.names(subject)]
+    groups: dict[str, list[Effect]] = {}
+    for effect in proposal.effects:
+        who, verb = "others" if effect.on_others else subject, "gain" if effect.grants else "lose"
+        groups.setdefault(f"{who} also {verb}s" if effect.is_certain else f"{who} may {verb}", []).append(effect)
+    lines += (f"{start} {_effects_text(effects)}" for start, effects in groups.items())
+    if not proposal.is_complete:
+        lines.append("and possibly more: not everything that depends on it was examined")
+    return [*map(_printable, lines)] or ["grants and removes nothing else"]
+
+
+def _scope(change: FactChange) -> str:
+    fact = change.fact
+    if isinstance(fact, Attribute):
+        return f"changes {fact.name} of {EntityRef(*fact[:2])} for everybody"
+    if fact.subject_relation:
+        return f"applies to everybody in {fact.subject}"
+    return f"detaches {fact.entity} from {fact.subject} for everybody"
+
+
+def _effects_text(effects: Sequence[Effect]) -> str:
+    """As ``edit, delete on doc:1; view on doc:2, doc:3, doc:4 and 7 more``."""
+    names: dict[EntityRef, list[str]] = {}
+    for effect in effects:
+        names.setdefault(effect.entity, []).append(effect.name)
+    entities: dict[tuple[str, str], list[str]] = {}
+    for entity, found in names.items():
+        entities.setdefault((entity.type, ", ".join(sorted(found))), []).append(str(entity))
+    parts = []
+    for (_, what), where in entities.items():
+        more = f" and {len(where) - _MOST_NAMED} more" if len(where) > _MOST_NAMED else ""
+        parts.append(f"{what} on {', '.join(where[:_MOST_NAMED])}{more}")
+    return "; ".join(parts)
+
+
+def _rows(step: Step, indent: str, at: datetime | None) -> Iterator[Sequence[_Row]]:
+    for number, below in enumerate(step.steps, 1):
+        is_last = number == len(step.steps) and not step.left_out
+        name = f"{indent}{'└─' if is_last else '├─'} {_mark(below)} {_name(below)}"
+        inner = f"{indent}{'   ' if is_last else '│  '}"
+        values = ", ".join(f"{name} = {value}" for name, value in below.values)
+        first, *others = below.evidence or (None,)
+        yield [_Row(name, *(_evidence([first], at) if first and not values else (values, "")))]
+        yield [_Row(inner, *_evidence([one], at)) for one in others if one and not values]
+        if not isinstance(below.outcome, Verdict):
+            yield [_Row(f"{inner}{below.outcome}")]
+        yield from _rows(below, inner, at)
+    if step.left_out:
+        yield [_Row(f"{indent}└─ and {step.left_out} more")]
+
+
+def _definition(step: Step, indent: str) -> str:
+    return f"{indent}{step.name} = {step.definition}"
+
+
+def _name(step: Step) -> str:
+    return f"not {step.name}" if step.is_excluded and step.outcome is Verdict.DENIED else step.name
+
+
+def _mark(step: Step) -> str:
+    """Whether a step speaks for the permission: what is excluded does if it does not hold."""
+    if not isinstance(step.outcome, Verdict):
+        return "?"
+    return "✓" if (step.outcome is Verdict.ALLOWED) != step.is_excluded else "✗"
+
+
+def _evidence(evidence: Sequence[Evidence], at: datetime | None) -> tuple[str, str]:
+    for one in evidence:
+        if one.is_contextual:
+            return str(one.fact), "from the request"
+        if one.since is not None:
+            is_recent = at is not None and at - one.since < _RECENT
+            since = f"{_minute(one.since)} UTC" if is_recent else _day(one.since)
+            return str(one.fact), f"since {'before ' if one.since_at_latest else ''}{since}"
+        return str(one.fact), ""
+    return "", ""
+
+
+def _day(moment: datetime) -> str:
+    moment = moment.astimezone(UTC)
+    return f"{moment.day} {moment:%b %Y}"
+
+
+def _minute(moment: datetime) -> str:
+    return f"{_day(moment)} {moment.astimezone(UTC):%H:%M}"
+
+
+def _aligned(rows: Sequence[_Row]) -> Iterator[str]:
+    whats = [len(row.what) for row in rows if row.found and len(row.what) <= _WIDEST_COLUMN]
+    founds = [max(len(row.what), max(whats, default=0)) + 3 + len(row.found) for row in rows if row.note]
+    first, second = max(whats, default=0) + 3, min(max(founds, default=0), 2 * _WIDEST_COLUMN) + 3
+    for row in rows:
+        left = f"{row.what:<{first}}{row.found}" if row.found else row.what
+        yield (f"{left:<{second}}{row.note}" if row.note else left).rstrip()
+
+
+def _printable(line: str) -> str:
+    if line.isprintable():
+        return line
+    return "".join(one if one.isprintable() else one.encode("unicode_escape").decode() for one in line)

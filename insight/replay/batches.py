@@ -1,0 +1,61 @@
+"""Replays records in batches, by several calls at once, in bounded memory."""
+
+from __future__ import annotations
+
+from collections import defaultdict, deque
+from collections.abc import Callable, Iterable, Iterator, Sequence
+from concurrent.futures import Future, ThreadPoolExecutor
+
+from ringward.insight.replay.comparison import ReplayComparison, ReplayedBatch
+from ringward.insight.replay.record_reader import LoggedCheck
+
+_BATCH_SIZE = 500
+_BATCH_BYTES = 1 << 20  # nodes take messages of 4 MB unless set otherwise
+_MOST_WAITING = 10_000  # checks of all tenants together
+
+
+def replay_checks(
+    checks: Iterable[LoggedCheck],
+    comparison: ReplayComparison,
+    settle: Callable[[ReplayedBatch], None],
+    *,
+    calls: int,
+) -> None:
+    """Replay checks, and hand over what became of each batch, in order. Raises CallFailed."""
+    pending: deque[Future[ReplayedBatch]] = deque()
+    with ThreadPoolExecutor(calls) as pool:
+        try:
+            for batch in _batches(checks):
+                pending.append(pool.submit(comparison.compare, batch))
+                if len(pending) > 2 * calls:
+                    settle(pending.popleft().result())
+            while pending:
+                settle(pending.popleft().result())
+        except BaseException:
+            comparison.stop()
+            pool.shutdown(wait=False, cancel_futures=True)
+            raise
+
+
+def _batches(checks: Iterable[LoggedCheck]) -> Iterator[Sequence[LoggedCheck]]:
+    """Checks of one tenant at a time."""
+    waiting: dict[str, list[LoggedCheck]] = defaultdict(list)
+    sizes_bytes: dict[str, int] = defaultdict(int)
+    count = 0
+    for check in checks:
+        tenant = check.decision.tenant_id
+        size_bytes = check.decision.ByteSize()
+        if len(waiting[tenant]) >= _BATCH_SIZE or sizes_bytes[tenant] + size_bytes > _BATCH_BYTES:
+            count -= len(waiting[tenant])
+            sizes_bytes[tenant] = 0
+            if batch := waiting.pop(tenant):
+                yield batch
+        waiting[tenant].append(check)
+        sizes_bytes[tenant] += size_bytes
+        count += 1
+        if count >= _MOST_WAITING:
+            yield from waiting.values()
+            waiting.clear()
+            sizes_bytes.clear()
+            count = 0
+    yield from waiting.values()

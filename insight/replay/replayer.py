@@ -1,0 +1,166 @@
+"""Answers recorded checks again, under their own schema version or one that is not stored."""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Sequence
+from contextlib import suppress
+from dataclasses import dataclass, replace
+from hashlib import sha256
+from typing import NamedTuple
+
+from cachetools import LRUCache
+
+from ringward.cluster.invoker.invoker import Invoker
+from ringward.cluster.invoker.snapshot_resolver import ResolvedRequest
+from ringward.cluster.task_group import all_results
+from ringward.engine.check.check import check
+from ringward.engine.plan import Plan
+from ringward.engine.thread_jobs import ThreadJobs
+from ringward.insight.explain.explain import sentence_of
+from ringward.model.check import CheckRequest, Context, Question, Verdict
+from ringward.model.errors import AuthzError, InvalidRequest, LimitExceeded, NotFound, RuleFailed, SnapshotExpired
+from ringward.model.snapshot import is_of_store
+from ringward.schema.compiler import compile_schema
+from ringward.schema.masked_rules import with_masked_rules
+
+_MOST_CANDIDATES = 8  # plans of schemas that are not stored
+_MOST_MASKED_PLANS = 32
+_CHECKS_AT_ONCE = 32
+
+_Plans = dict[str, tuple[str, Plan] | NotFound]
+"""By recorded version: the name and plan of the schema to answer under."""
+
+
+class MaskedContextNeeded(InvalidRequest):
+    """A recorded check is undecided, and its masked context data might have decided it."""
+
+
+@dataclass(frozen=True, slots=True)
+class RecordedCheck:
+    """A check as it was asked. recorded: how it was answered; None for an error. masks: of its context data."""
+
+    question: Question
+    depth: int
+    snap_token: str
+    schema_version: str
+    context: Context
+    recorded: Verdict | None
+    masks: tuple[str, ...] = ()
+
+
+class ReplayedCheck(NamedTuple):
+    """The answer to a recorded check now.
+
+    is_at_present: True if its moment could not be read any more, so that it was answered at the newest state. sentence:
+    the reason, if it was asked for and the answer differs from the recorded one.
+    """
+
+    outcome: Verdict | AuthzError
+    is_at_present: bool
+    sentence: str = ""
+
+
+class Replayer:
+    """Replays recorded checks on this node. The tenant index has older row versions, so most need no read."""
+
+    def __init__(self, invoker: Invoker, *, mark: int) -> None:
+        self._invoker = invoker
+        self._mark = mark
+        self._candidates: LRUCache[str, Plan] = LRUCache(_MOST_CANDIDATES)
+        self._compiling: ThreadJobs[str, Plan] = ThreadJobs()
+        self._masked_plans: LRUCache[tuple[Plan, tuple[str, ...]], Plan] = LRUCache(_MOST_MASKED_PLANS)
+
+    def __repr__(self) -> str:
+        return f"<Replayer with {len(self._candidates)} schemas>"
+
+    async def replay(
+        self, tenant: str, schema: str, checks: Sequence[RecordedCheck], *, explains: bool
+    ) -> Sequence[ReplayedCheck]:
+        """The answers, in order. schema: the text to answer under; empty for the version that each check names.
+
+        Each check is answered at its own moment while that can be read, otherwise at the newest state, which is the
+        same for all. explains: whether to tell the reasons of answers that differ. Raises InvalidSchema for the text.
+        """
+        if schema:
+            name = f"unstored {sha256(schema.encode()).hexdigest()}"  # for the keys of cached sub-checks
+            plans: _Plans = dict.fromkeys((one.schema_version for one in checks), (name, await self._candidate(schema)))
+        else:
+            plans = await self._plans(tenant, {one.schema_version for one in checks})
+        locate = await self._invoker.locator(tenant)
+        present = locate("")
+
+        async def replay_one(one: RecordedCheck) -> ReplayedCheck:
+            token, plan = self._readable(one.snap_token), plans[one.schema_version]
+            if isinstance(plan, NotFound):
+                return ReplayedCheck(plan, is_at_present=not token)
+            version, compiled = plan
+            if token:
+                with suppress(SnapshotExpired):
+                    return await self._replay_at(
+                        tenant, one, ResolvedRequest(version, compiled, *locate(token)), explains=explains
+                    )
+            replayed = await self._replay_at(
+                tenant, one, ResolvedRequest(version, compiled, *present), explains=explains
+            )
+            return replayed._replace(is_at_present=True)
+
+        found: list[ReplayedCheck] = []
+        for start in range(0, len(checks), _CHECKS_AT_ONCE):
+            found += await all_results(map(replay_one, checks[start : start + _CHECKS_AT_ONCE]))
+        return found
+
+    async def _replay_at(
+        self, tenant: str, one: RecordedCheck, at: ResolvedRequest, *, explains: bool
+    ) -> ReplayedCheck:
+        request = CheckRequest(tenant, (one.question,), one.depth, context=one.context)
+        plan = self._masked_plan(at.plan, one.masks)
+        if has_masked_rules := plan is not at.plan:
+            at = replace(at, schema_version=f"{at.schema_version} without {one.masks}", plan=plan)  # own cache keys
+        memory = self._invoker.memory(at, request)
+        try:
+            (answer,) = await check(memory, at.plan, at.snapshot, request, memory=memory)
+        except LimitExceeded as error:
+            return ReplayedCheck(error, is_at_present=False)
+        if has_masked_rules and isinstance(answer.outcome, AuthzError):
+            # Only the first failure is reported, so any failure of a defined member may hide that of a masked rule.
+            member = (one.question.entity.type, one.question.permission)
+            if member in plan.schema.reach or isinstance(answer.outcome, RuleFailed):
+                return ReplayedCheck(MaskedContextNeeded(str(answer.outcome)), is_at_present=False)
+        sentence = ""
+        if explains and isinstance(answer.outcome, Verdict) and answer.outcome is not one.recorded:
+            with suppress(LimitExceeded):
+                sentence = await sentence_of(memory, at.plan, at.snapshot, request)
+        return ReplayedCheck(answer.outcome, is_at_present=False, sentence=sentence)
+
+    def _masked_plan(self, plan: Plan, masks: tuple[str, ...]) -> Plan:
+        """The plan in which rules fail that read masked data; the same plan if there are none."""
+        if not masks:
+            return plan
+        if (plan, masks) not in self._masked_plans:
+            schema = with_masked_rules(plan.schema, masks)
+            self._masked_plans[plan, masks] = plan if schema is plan.schema else Plan(schema)
+        return self._masked_plans[plan, masks]
+
+    async def _plans(self, tenant: str, versions: Collection[str]) -> _Plans:
+        """The plans of stored versions, or why there is none; the empty version is the latest."""
+        plans: _Plans = {}
+        for version in versions:
+            try:
+                resolved = await self._invoker.resolve(tenant, "", version)
+                plans[version] = resolved.schema_version, resolved.plan
+            except NotFound as error:
+                plans[version] = error
+        return plans
+
+    async def _candidate(self, text: str) -> Plan:
+        plan = self._candidates.get(text)
+        if plan is None:
+            plan = await self._compiling.join(text, lambda: Plan(compile_schema(text)), self._candidates.setdefault)
+        return plan
+
+    def _readable(self, snap_token: str) -> str:
+        """The token, if it is one of this store."""
+        try:
+            return snap_token if snap_token and is_of_store(snap_token, self._mark) else ""
+        except InvalidRequest:
+            return ""

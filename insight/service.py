@@ -1,0 +1,215 @@
+"""Handles the Insight service: explains checks, searches the decision log, and answers recorded checks again."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Sequence
+from dataclasses import dataclass
+
+from ringward.api.convert import (
+    RESULTS,
+    VERDICTS,
+    attribute_to_proto,
+    context_from_proto,
+    time_from_proto,
+    time_to_proto,
+    tuple_from_proto,
+    tuple_to_proto,
+)
+from ringward.api.rpc.permission import check_request_of
+from ringward.api.services import answered_again, takes
+from ringward.api.streams import Responses
+from ringward.cluster.invoker.invoker import Invoker
+from ringward.insight.decision_log.streams import DecisionStreams
+from ringward.insight.explain.explainer import Explainer
+from ringward.insight.explain.explanation import (
+    Evidence,
+    ExplainRequest,
+    Explanation,
+    FactChange,
+    Paths,
+    Proposal,
+    Step,
+)
+from ringward.insight.explain.text import effect_lines, text_of
+from ringward.insight.replay.replayer import MaskedContextNeeded, RecordedCheck, ReplayedCheck, Replayer
+from ringward.model.check import Question, Verdict
+from ringward.model.context_mask import EVERYTHING
+from ringward.model.errors import AuthzError, InvalidRequest
+from ringward.model.tuples import EntityRef, RelationTuple, SubjectRef
+from ringward.proto.base.v1 import base_pb2
+from ringward.proto.ringward.v1 import insight_pb2 as pb
+
+_USUAL_DEPTH = 100  # of a recorded check that does not tell how deep it was allowed to go
+
+
+def _explain_request(request: pb.ExplainRequest) -> ExplainRequest:
+    return ExplainRequest(
+        check_request_of(request),
+        paths=Paths.ALL if request.paths == pb.Paths.PATHS_ALL else Paths.SHORTEST,
+        at=time_from_proto(request.at) if request.HasField("at") else None,
+        without=tuple(tuple_from_proto(row) for row in request.without),
+    )
+
+
+@dataclass(frozen=True, slots=True)
+class _ReplayBatch:
+    """A batch of recorded checks. checks: an error for a record that is none."""
+
+    tenant: str
+    schema: str
+    checks: Sequence[RecordedCheck | InvalidRequest]
+    explains: bool
+
+
+def _replay_request(request: pb.ReplayRequest) -> _ReplayBatch:
+    return _ReplayBatch(request.tenant_id, request.schema, [*map(_recorded, request.decisions)], request.explain)
+
+
+def _recorded(decision: pb.Decision) -> RecordedCheck | InvalidRequest:
+    if decision.masked and not decision.masked_fields and not decision.context.ByteSize():
+        return InvalidRequest("the context was not recorded: it was too large, or masked as a whole")
+    try:
+        question = Question(
+            EntityRef.parse(decision.entity),
+            decision.permission,
+            SubjectRef.parse(decision.subject),
+            tuple(decision.arguments),
+        )
+        return RecordedCheck(
+            question,
+            depth=decision.depth or _USUAL_DEPTH,
+            snap_token=decision.snap_token,
+            schema_version=decision.schema_version,
+            context=context_from_proto(decision.context),
+            recorded=VERDICTS.get(decision.can),
+            masks=tuple(decision.masked_fields or [EVERYTHING]) if decision.masked else (),
+        )
+    except InvalidRequest as error:
+        return error
+
+
+class InsightService:
+    """Answers through the explainer, the decision log and the replayer."""
+
+    def __init__(
+        self, invoker: Invoker, explainer: Explainer, replayer: Replayer, decision_streams: DecisionStreams
+    ) -> None:
+        self._invoker = invoker
+        self._explainer = explainer
+        self._replayer = replayer
+        self._decision_streams = decision_streams
+
+    @takes(_explain_request)
+    @answered_again
+    async def explain(self, request: ExplainRequest) -> pb.ExplainResponse:
+        """Why a check is answered as it is; raises the error that keeps it from being decided."""
+        return _explanation_to_proto(await self._explainer.explain(request))
+
+    def decisions(self, request: pb.DecisionsRequest) -> Responses:
+        """See ``DecisionStreams.answers``."""
+        return self._decision_streams.answers(request)
+
+    @takes(_replay_request)
+    @answered_again
+    async def replay(self, request: _ReplayBatch) -> pb.ReplayResponse:
+        """The answers to recorded checks now, in order."""
+        checks = [check for check in request.checks if isinstance(check, RecordedCheck)]
+        answers = iter(await self._replayer.replay(request.tenant, request.schema, checks, explains=request.explains))
+        return pb.ReplayResponse(
+            decisions=[
+                pb.ReplayedDecision(error=str(check)) if isinstance(check, InvalidRequest) else _answered(next(answers))
+                for check in request.checks
+            ]
+        )
+
+
+def _answered(answer: ReplayedCheck) -> pb.ReplayedDecision:
+    message = pb.ReplayedDecision(
+        at_present=answer.is_at_present,
+        sentence=answer.sentence,
+        independent_of_masked=not isinstance(answer.outcome, MaskedContextNeeded),
+    )
+    if isinstance(answer.outcome, AuthzError):
+        message.error = str(answer.outcome)
+    else:
+        message.can = RESULTS[answer.outcome]
+    return message
+
+
+def _explanation_to_proto(explanation: Explanation) -> pb.ExplainResponse:
+    cost = explanation.cost
+    return pb.ExplainResponse(
+        can=RESULTS[explanation.verdict],
+        sentence=explanation.sentence,
+        evidence=_evidence_to_proto(explanation.witness),
+        changes=[_proposal_to_proto(one, explanation.question.subject) for one in explanation.proposals],
+        obstacle=explanation.obstacle,
+        tree=_step_to_proto(explanation.tree),
+        schema_version=explanation.schema_version,
+        latest_schema_version=explanation.latest_schema_version,
+        snap_token=explanation.snap_token,
+        at=time_to_proto(explanation.at) if explanation.at else None,
+        cost=pb.Cost(
+            duration_us=round(cost.duration_s * 1e6),
+            rounds=cost.rounds,
+            entities_read=cost.entities_read,
+            check_count=cost.check_count,
+        ),
+        text=text_of(explanation),
+    )
+
+
+def _evidence_to_proto(evidence: Iterable[Evidence]) -> list[pb.Evidence]:
+    found = []
+    for one in evidence:
+        message = pb.Evidence(contextual=one.is_contextual, since_or_earlier=one.since_at_latest)
+        if isinstance(one.fact, RelationTuple):
+            message.tuple.CopyFrom(tuple_to_proto(one.fact))
+        else:
+            message.attribute.CopyFrom(attribute_to_proto(one.fact))
+        if one.since is not None:
+            message.since.CopyFrom(time_to_proto(one.since))
+        found.append(message)
+    return found
+
+
+def _proposal_to_proto(proposal: Proposal, subject: SubjectRef) -> pb.ChangeSet:
+    return pb.ChangeSet(
+        changes=map(_change_to_proto, proposal.changes),
+        effects=[
+            pb.Effect(
+                entity=base_pb2.Entity(type=one.entity.type, id=one.entity.id),
+                permission=one.name,
+                granted=one.grants,
+                others=one.on_others,
+                certain=one.is_certain,
+            )
+            for one in proposal.effects
+        ],
+        effects_complete=proposal.is_complete,
+        broad=proposal.is_broad,
+        summary=effect_lines(proposal, subject),
+    )
+
+
+def _change_to_proto(change: FactChange) -> pb.Change:
+    if isinstance(change.fact, RelationTuple):
+        return pb.Change(add=change.adds, tuple=tuple_to_proto(change.fact))
+    return pb.Change(add=change.adds, attribute=attribute_to_proto(change.fact))
+
+
+def _step_to_proto(step: Step) -> pb.Step:
+    is_decided = isinstance(step.outcome, Verdict)
+    return pb.Step(
+        entity=base_pb2.Entity(type=step.entity.type, id=step.entity.id),
+        name=step.name,
+        can=RESULTS[step.outcome] if isinstance(step.outcome, Verdict) else None,
+        error="" if is_decided else str(step.outcome),
+        excluded=step.is_excluded,
+        definition=step.definition,
+        line=step.line,
+        evidence=_evidence_to_proto(step.evidence),
+        values=[pb.SeenValue(name=name, value=value) for name, value in step.values],
+        steps=map(_step_to_proto, step.steps),
+        left_out=step.left_out,
+    )

@@ -1,0 +1,251 @@
+"""The process that compares: it asks the second system what the first was asked.
+
+It reads observed calls from its standard input, so that it takes no time from the process that relays them. It reads on
+only while it has room for more, and the relaying process skips what finds no room in the pipe.
+
+Where the answers differ, the second system is asked again after a while, as it may have been behind. Then both are
+asked, as the data may have changed since the call, or the call have asked for an older state. What still differs is
+explained by ``difference.py``.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import os
+import signal
+import sys
+from collections.abc import AsyncIterator, Callable
+from concurrent.futures import ThreadPoolExecutor
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Any, TypeVar
+
+import grpc
+import msgpack
+
+from ringward.client.connection import FAILED, NodeAccess, connected
+from ringward.shadow.answers import ComparableCall, FoundIds, NotReadable, Refusal, SystemAnswer, read_call
+from ringward.shadow.difference import DifferenceExplainer, difference_of, is_alike
+from ringward.shadow.known_differences import TOKEN_REFUSED
+from ringward.shadow.observed import MOST_CALL_BYTES, ObservedCall
+from ringward.shadow.report import AnswerDifference, ComparisonReport, print_difference
+from ringward.shadow.system import ComparedSystem, at_head, from_first_page
+from ringward.shadow.token_filter import is_ringward_token
+
+DIFFERENT = 1
+"""The exit code if there was a difference without an explanation."""
+
+_T = TypeVar("_T")
+_MOST_AT_ONCE = 500  # comparisons; most of them wait for a second system that is behind
+_THREADS = 16
+_PAUSES = (0.05, 0.25, 0.7)  # before the second system is asked again, in parts of the time it may be behind
+_MOST_UNEXPLAINED = 50
+_MOST_REMEMBERED = 10_000
+_ENDING_S = 2.0
+_NICENESS = 5  # passing calls on comes first
+_READ_BYTES = 2**16
+
+
+@dataclass(frozen=True, slots=True)
+class ComparisonSettings:
+    """What the comparing process has to know. token: see ComparedSystem. lag_s: how far the second may be behind."""
+
+    primary: NodeAccess
+    second: NodeAccess
+    folder: str
+    lag_s: float
+    summary_every_s: float
+    is_json: bool
+
+    @classmethod
+    def of(cls, values: dict[str, Any]) -> ComparisonSettings:
+        """The settings that ``asdict`` made the values of."""
+        return cls(**{**values, "primary": NodeAccess(**values["primary"]), "second": NodeAccess(**values["second"])})
+
+
+class CallComparer:
+    """Compares calls, many at once."""
+
+    def __init__(self, settings: ComparisonSettings, first: ComparedSystem, second: ComparedSystem) -> None:
+        self.report = ComparisonReport()
+        self._settings = settings
+        self._first = first
+        self._second = second
+        self._explainer = DifferenceExplainer(first, second, Path(settings.folder))
+        self._explained: dict[str, str] = {}  # by question: the known difference that it is, or nothing
+        self._explaining = asyncio.Lock()
+        self._unexplained = 0
+        self._threads = ThreadPoolExecutor(_THREADS)
+        self._places = asyncio.Semaphore(_MOST_AT_ONCE)
+
+    async def run(self, items: AsyncIterator[Any]) -> None:
+        """Compare observed calls, and take over counts. Once they end, finish what has begun, within a time."""
+        running: set[asyncio.Task[None]] = set()
+        async with asyncio.TaskGroup() as group:
+            summaries = group.create_task(self._print_summaries())
+            async for item in items:
+                if isinstance(item, dict):
+                    self.report.passed_on = item["passed_on"]
+                    for reason, count in item["skipped"].items():
+                        self.report.skip(reason, count)
+                    continue
+                await self._places.acquire()
+                task = group.create_task(self._compare(ObservedCall(*item)))
+                running.add(task)
+                task.add_done_callback(running.discard)
+            if running:
+                await asyncio.wait(running, timeout=self._settings.lag_s + _ENDING_S)
+            if running:  # still
+                self.report.skip("not finished at the end", len(running))
+            for task in (summaries, *running):
+                task.cancel()
+        self._threads.shutdown(wait=False, cancel_futures=True)
+
+    async def _compare(self, observed: ObservedCall) -> None:
+        try:
+            await self._settle(read_call(observed))
+        except NotReadable:
+            self.report.skip("calls that cannot be read")
+        except _NotCompared as error:
+            self.report.skip(str(error))
+        except Exception as error:  # one odd answer must not end the comparison
+            self.report.skip(f"an answer that cannot be understood ({type(error).__name__})")
+        finally:
+            self._places.release()
+
+    async def _settle(self, call: ComparableCall) -> None:
+        """Count how a comparison ends. Raises _NotCompared."""
+        _ensure_answered(self._first, call.answer)
+        if isinstance(call.answer, FoundIds) and not (call.answer.is_last or call.answer.is_sorted):
+            raise _NotCompared("pages in the order of the database")
+        answer = await self._ask(self._second, call)
+        if needs_filter := await self._fails_on_token(self._second, call, answer):
+            call = at_head(call)
+            answer = await self._ask(self._second, call)
+        if is_alike(call, call.answer, answer):
+            if needs_filter:
+                self.report.known[TOKEN_REFUSED] += 1
+            else:
+                self.report.agree += 1
+            return
+        for pause in _PAUSES:
+            await asyncio.sleep(pause * self._settings.lag_s)
+            if is_alike(call, call.answer, await self._ask(self._second, call)):
+                self.report.behind += 1
+                return
+        await self._explain(call)
+
+    async def _explain(self, call: ComparableCall) -> None:
+        """Find out why the answers differ, once for each question, and count it. Raises _NotCompared.
+
+        One after the other: however much differs, the first system has no more than one call at a time from here.
+        """
+        question = f"{call.rpc} {bool(call.request.metadata.snap_token)} {from_first_page(at_head(call).request)}"
+        if self._unexplained == _MOST_UNEXPLAINED:
+            raise _NotCompared("more differences at once than can be explained")
+        self._unexplained += 1
+        try:
+            async with self._explaining:
+                if question not in self._explained:
+                    found = await self._find_cause(call)
+                    if found is None:
+                        self.report.behind += 1
+                        return
+                    self._remember(question, found)
+        finally:
+            self._unexplained -= 1
+        if known := self._explained[question]:
+            self.report.known[known] += 1
+        else:
+            self.report.different += 1
+
+    async def _find_cause(self, call: ComparableCall) -> str | AnswerDifference | None:
+        """Ask both again and explain the difference; None if there is none now. Raises _NotCompared."""
+        newest = at_head(call)
+        first, as_sent = await self._ask(self._first, newest), await self._ask(self._second, call)
+        if is_alike(call, first, as_sent):
+            if await self._fails_on_token(self._first, call, call.answer):
+                return difference_of(call, call.answer, as_sent, cause=TOKEN_REFUSED)
+            return None
+        second = await self._ask(self._second, newest) if call.request.metadata.snap_token else as_sent
+        if is_alike(call, first, second):
+            return await self._on_thread(self._explainer.explain_token, call, first, as_sent)
+        return await self._on_thread(self._explainer.explain, newest, first, second)
+
+    async def _fails_on_token(self, system: ComparedSystem, call: ComparableCall, answer: SystemAnswer) -> bool:
+        """Whether the answer is Permify's failure on a snap token of Ringward."""
+        return (
+            isinstance(answer, Refusal)
+            and answer.code is grpc.StatusCode.INTERNAL
+            and is_ringward_token(call.request.metadata.snap_token)
+            and not await self._on_thread(system.is_ringward)
+        )
+
+    def _remember(self, question: str, found: str | AnswerDifference) -> None:
+        if isinstance(found, AnswerDifference):
+            names = (self._first.name, self._second.name)
+            print_difference(found, names=names, is_json=self._settings.is_json)
+        if len(self._explained) == _MOST_REMEMBERED:
+            self._explained.clear()
+        self._explained[question] = found if isinstance(found, str) else ""
+
+    async def _ask(self, system: ComparedSystem, call: ComparableCall) -> SystemAnswer:
+        answer = await self._on_thread(system.ask, call)
+        _ensure_answered(system, answer)
+        return answer
+
+    async def _on_thread(self, work: Callable[..., _T], *arguments: Any) -> _T:
+        return await asyncio.get_running_loop().run_in_executor(self._threads, work, *arguments)
+
+    async def _print_summaries(self) -> None:
+        """Print the counts again and again, if there is anything new."""
+        passed_on = 0
+        while self._settings.summary_every_s:
+            await asyncio.sleep(self._settings.summary_every_s)
+            if self.report.passed_on != passed_on:
+                passed_on = self.report.passed_on
+                self.report.print_summary(is_json=self._settings.is_json)
+
+
+class _NotCompared(Exception):
+    """A call cannot be compared, for the reason in the text."""
+
+
+def _ensure_answered(system: ComparedSystem, answer: SystemAnswer) -> None:
+    if isinstance(answer, Refusal) and not answer.is_answer:
+        text = answer.text or answer.code.name
+        raise _NotCompared(text if system.name in text else f"no answer from {system.name}: {text}")
+
+
+async def _items(pipe: asyncio.StreamReader) -> AsyncIterator[Any]:
+    """What the relaying process has sent."""
+    unpacker = msgpack.Unpacker(max_buffer_size=8 * MOST_CALL_BYTES)
+    while data := await pipe.read(_READ_BYTES):
+        unpacker.feed(data)
+        for item in unpacker:
+            yield item
+
+
+async def _compare_calls() -> int:
+    """Read the settings, then calls, from standard input; the exit code."""
+    pipe = asyncio.StreamReader()
+    protocol = asyncio.StreamReaderProtocol(pipe)
+    await asyncio.get_running_loop().connect_read_pipe(lambda: protocol, sys.stdin.buffer)
+    items = _items(pipe)
+    settings = ComparisonSettings.of(await anext(items))
+    with connected(settings.primary) as first, connected(settings.second) as second:
+        systems = ComparedSystem(first, token=""), ComparedSystem(second, token=settings.second.token)
+        comparer = CallComparer(settings, *systems)
+        await comparer.run(items)
+    comparer.report.print_summary(is_json=settings.is_json)
+    if comparer.report.not_compared.total() and not comparer.report.compared:
+        return FAILED
+    return DIFFERENT if comparer.report.different else 0
+
+
+if __name__ == "__main__":
+    for number in (signal.SIGINT, signal.SIGTERM):  # it ends when the relaying process does
+        signal.signal(number, signal.SIG_IGN)
+    if hasattr(os, "nice"):
+        os.nice(_NICENESS)
+    sys.exit(asyncio.run(_compare_calls()))

@@ -1,0 +1,295 @@
+"""Explains why two systems answer a call differently: known, by other data, or by nothing that is known.
+
+What differs is taken apart into single checks. These are held against the known differences between Permify and
+Ringward, then against the stored data that they depend on, which is read from both systems.
+"""
+
+from __future__ import annotations
+
+import json
+import re
+from collections.abc import Iterator, Mapping
+from dataclasses import replace
+from hashlib import sha256
+from itertools import islice
+from pathlib import Path
+from typing import Any
+
+from ringward.api.convert import attribute_from_proto
+from ringward.cli.client.schema import read_schema
+from ringward.client.cel_text import NotPrintable
+from ringward.client.connection import CallFailed
+from ringward.client.pages import PAGE_SIZE, pages, schema_versions
+from ringward.model.errors import AuthzError
+from ringward.model.tuples import RelationTuple
+from ringward.proto.base.v1 import base_pb2
+from ringward.proto.base.v1 import service_pb2 as pb
+from ringward.shadow.answers import (
+    STREAM,
+    ComparableCall,
+    Decisions,
+    ExpandedTree,
+    FoundIds,
+    Refusal,
+    SystemAnswer,
+    question_of,
+)
+from ringward.shadow.known_differences import (
+    LIST_AND_CHECK,
+    NO_LONGER_FITS,
+    NOT_FOUND,
+    OLDER_STATE,
+    SCOPE_IGNORED,
+    STORED_BEFORE_CONTEXT,
+    USERSETS_LISTED,
+    is_overruled,
+    known_refusal,
+)
+from ringward.shadow.report import AnswerDifference
+from ringward.shadow.scenario import StoredAround, read_around, validation_file, what_differs
+from ringward.shadow.system import ComparedSystem, CoveredIds
+from ringward.shadow.token_filter import is_ringward_token
+
+_MOST_QUESTIONS = 10
+_MOST_PAGES = 20
+_MOST_FILES = 100
+_WORDS = {True: "allowed", False: "denied"}
+
+
+def is_alike(call: ComparableCall, first: SystemAnswer, second: SystemAnswer) -> bool:
+    """True if both say the same, as far as the call can tell."""
+    match first, second:
+        case Refusal(), Refusal():
+            return first.code is second.code
+        case FoundIds(), FoundIds():
+            covered = _covered(call, first, second)
+            return covered.among(first.ids) == covered.among(second.ids)
+    return first == second
+
+
+def difference_of(call: ComparableCall, first: SystemAnswer, second: SystemAnswer, *, cause: str) -> AnswerDifference:
+    """Describe two different answers by the first question on which they disagree."""
+    disputed = _disputed(call, first, second)
+    verdict = next(iter(disputed.values()), None)
+    return AnswerDifference(
+        question=_title(call, disputed),
+        primary=_said(first, verdict),
+        second=_said(second, None if verdict is None else not verdict),
+        cause=cause,
+    )
+
+
+class DifferenceExplainer:
+    """Asks both systems what it needs to know. Its methods wait for answers, so they belong on a thread.
+
+    folder: where scenarios are saved, of a hundred questions at most.
+    """
+
+    def __init__(self, first: ComparedSystem, second: ComparedSystem, folder: Path) -> None:
+        self._first = first
+        self._second = second
+        self._folder = folder
+        self._saved = 0
+
+    def explain(self, call: ComparableCall, first: SystemAnswer, second: SystemAnswer) -> str | AnswerDifference:
+        """The known difference between Permify and Ringward that it is, or the difference with its cause."""
+        disputed = _disputed(call, first, second)
+        found = difference_of(call, first, second, cause="")
+        version = call.request.metadata.schema_version
+        try:
+            for system in (self._first, self._second):
+                if version and version not in schema_versions(system.client_for(call)):
+                    return replace(found, cause=f"{system.name} lacks schema version {version}")
+            if known := self._known(call, first, second, disputed):
+                return known
+            stored = (
+                read_around(self._first.client_for(call), list(disputed), version=version),
+                read_around(self._second.client_for(call), list(disputed), version=version),
+            )
+            cause = what_differs(*stored, name=self._second.name)
+            if not cause and (known := self._known_by_data(call, stored, disputed)):
+                return known
+            if not cause and self._permify() and (unfit := stored[0].unfit | stored[1].unfit):
+                cause = f"{NO_LONGER_FITS}, such as {min(map(str, unfit))}"
+            found = replace(found, cause=cause or "schema and data are the same")
+            return replace(found, file=self._save(call, found, stored[0], disputed))
+        except (AuthzError, CallFailed, NotPrintable) as error:
+            return replace(found, cause=f"the cause was not found: {error}")
+        except OSError as error:
+            return replace(found, cause=f"{found.cause}; no scenario was saved: {error}")
+
+    def explain_token(self, call: ComparableCall, first: SystemAnswer, second: SystemAnswer) -> str | AnswerDifference:
+        """As ``explain``, where the second system agrees only without the call's snap token. Raises CallFailed."""
+        token = call.request.metadata.snap_token
+        is_issuer = self._permify() is not None and self._second.is_ringward() is is_ringward_token(token)
+        if is_issuer and not isinstance(second, Refusal):
+            return OLDER_STATE
+        return difference_of(call, first, second, cause=f"{self._second.name} agrees only without snap token {token}")
+
+    def _known(
+        self, call: ComparableCall, first: SystemAnswer, second: SystemAnswer, disputed: Mapping[RelationTuple, bool]
+    ) -> str:
+        """The known difference that the answers show, if single checks of Permify confirm it. Raises CallFailed."""
+        permify = self._permify()
+        if permify is None:
+            return ""
+        is_first = permify is self._first
+        theirs, ours = (first, second) if is_first else (second, first)
+        if isinstance(theirs, Refusal) or isinstance(ours, Refusal):
+            is_unknown = any(isinstance(answer, Refusal) and NOT_FOUND in answer.text for answer in (theirs, ours))
+            if is_unknown and _has_names(permify, call) is not isinstance(theirs, Refusal):
+                return ""  # the schemas differ
+            return known_refusal(theirs, ours)
+        if is_first and call.rpc == STREAM and call.request.scope:
+            return SCOPE_IGNORED
+        if isinstance(call.request, pb.PermissionCheckRequest | pb.PermissionExpandRequest):
+            return ""
+        reasons = set()
+        for question, answer in permify.check(disputed, call).items():
+            ringwards = Decisions({question: disputed[question] is not is_first})
+            if isinstance(answer, Refusal):  # which BulkCheck calls a denial
+                reasons.add(known_refusal(answer, ringwards))
+            elif isinstance(theirs, FoundIds) and answer == ringwards:
+                reasons.add(LIST_AND_CHECK)
+            elif disputed[question] is is_first and _is_listed_userset(permify, call, question):
+                reasons.add(USERSETS_LISTED)
+            else:
+                reasons.add("")
+        return min(reasons, default="")
+
+    def _known_by_data(
+        self, call: ComparableCall, stored: tuple[StoredAround, StoredAround], disputed: Mapping[RelationTuple, bool]
+    ) -> str:
+        """The known difference that the stored data shows, where both systems have the same."""
+        permify = self._permify()
+        if permify is None:
+            return ""
+        theirs = stored[permify is self._second]
+        if theirs.unfit and all(is_allowed is (permify is self._first) for is_allowed in disputed.values()):
+            return NO_LONGER_FITS
+        contextual = map(attribute_from_proto, call.request.context.attributes)
+        return STORED_BEFORE_CONTEXT if is_overruled(contextual, theirs.fit) else ""
+
+    def _permify(self) -> ComparedSystem | None:
+        """The one that is Permify, if the other is Ringward. Raises CallFailed."""
+        if self._first.is_ringward() is self._second.is_ringward():
+            return None
+        return self._second if self._first.is_ringward() else self._first
+
+    def _save(
+        self,
+        call: ComparableCall,
+        found: AnswerDifference,
+        stored: StoredAround,
+        disputed: Mapping[RelationTuple, bool],
+    ) -> str:
+        """Write the scenario, unless there are enough or it would assert nothing; its path. Raises OSError."""
+        if not disputed or isinstance(call.answer, Refusal) or self._saved == _MOST_FILES:
+            return ""
+        name = re.sub(r"[^\w.-]+", "-", found.question, flags=re.ASCII)[:60].strip("-")
+        digest = sha256(f"{call.request.tenant_id} {found.question}".encode()).hexdigest()[:8]
+        path = self._folder / f"{name}-{digest}.yaml"
+        description = (
+            f"{found.primary} by {self._first.name}, {found.second} by {self._second.name}; {found.cause}; "
+            f"tenant {call.request.tenant_id}"
+        )
+        self._folder.mkdir(parents=True, exist_ok=True)
+        path.write_text(validation_file(stored, disputed, call.request, description=description), encoding="utf-8")
+        self._saved += 1
+        return str(path)
+
+
+def _covered(call: ComparableCall, first: FoundIds, second: FoundIds) -> CoveredIds:
+    """The ids that the call's page covers, as far as both have listed them."""
+    covered = CoveredIds.of(call.request, call.answer if isinstance(call.answer, FoundIds) else first)
+    ends = [covered.last, *(found.ids[-1] for found in (first, second) if found.ids and not found.is_last)]
+    return replace(covered, last=min((end for end in ends if end is not None), default=None))
+
+
+def _disputed(call: ComparableCall, first: SystemAnswer, second: SystemAnswer) -> dict[RelationTuple, bool]:
+    """Checks on which the answers do not agree, with the first one's verdict; some, if there are many."""
+    match first, second:
+        case Decisions(allowed), _:
+            others = second.allowed if isinstance(second, Decisions) else {}
+            found = ((question, verdict) for question, verdict in allowed.items() if others.get(question) != verdict)
+        case FoundIds(), FoundIds() | Refusal():
+            other = second if isinstance(second, FoundIds) else FoundIds((), True)
+            covered = _covered(call, first, other)
+            ids = covered.among(first.ids), covered.among(other.ids)
+            found = ((_question_about(call.request, id_), id_ in ids[0]) for id_ in sorted(ids[0] ^ ids[1]))
+        case ExpandedTree(text), ExpandedTree(other_text):
+            subjects = set(_subjects_in(json.loads(text))), set(_subjects_in(json.loads(other_text)))
+            entity = call.request.entity
+            found = (
+                (RelationTuple(entity.type, entity.id, call.request.permission, *subject), subject in subjects[0])
+                for subject in sorted(subjects[0] ^ subjects[1])
+            )
+        case _:
+            return {}
+    return dict(islice(found, _MOST_QUESTIONS))
+
+
+def _question_about(request: Any, found_id: str) -> RelationTuple:
+    """The check that an id in the answer to a lookup stands for."""
+    if isinstance(request, pb.PermissionLookupEntityRequest):
+        subject = request.subject
+        return RelationTuple(
+            request.entity_type, found_id, request.permission, subject.type, subject.id, subject.relation
+        )
+    kind = request.subject_reference
+    return RelationTuple(request.entity.type, request.entity.id, request.permission, kind.type, found_id, kind.relation)
+
+
+def _subjects_in(tree: Any) -> Iterator[tuple[str, str, str]]:
+    """All subjects in the leaves of an expanded tree."""
+    if isinstance(tree, list):
+        for item in tree:
+            yield from _subjects_in(item)
+    elif isinstance(tree, dict):
+        for subject in tree.get("leaf", {}).get("subjects", {}).get("subjects", ()):
+            yield subject["type"], subject["id"], subject.get("relation", "")
+        yield from _subjects_in(tree.get("expand", {}).get("children", ()))
+
+
+def _is_listed_userset(permify: ComparedSystem, call: ComparableCall, question: RelationTuple) -> bool:
+    """True if a lookup of plain subjects found one that is stored with relations alone, such as ``team:a#member``."""
+    if not isinstance(call.request, pb.PermissionLookupSubjectRequest) or question.subject_relation:
+        return False
+    node = permify.client_for(call)
+    request = pb.RelationshipReadRequest(
+        tenant_id=node.tenant,
+        metadata=pb.RelationshipReadRequestMetadata(),
+        filter=base_pb2.TupleFilter(
+            subject=base_pb2.SubjectFilter(type=question.subject_type, ids=[question.subject_id])
+        ),
+        page_size=PAGE_SIZE,
+    )
+    found = pages(node, "/base.v1.Data/ReadRelationships", request, pb.RelationshipReadResponse)
+    relations = {row.subject.relation for page in islice(found, _MOST_PAGES) for row in page.tuples}
+    return bool(relations) and "" not in relations
+
+
+def _has_names(system: ComparedSystem, call: ComparableCall) -> bool:
+    """True if its schema has the type and the permission that a call is about, or the call names none."""
+    request = call.request
+    schema = read_schema(system.client_for(call), request.metadata.schema_version)
+    definition = schema.entity_definitions.get(getattr(request, "entity_type", "") or request.entity.type)
+    name = getattr(request, "permission", "")
+    return definition is not None and (not name or name in definition.references)
+
+
+def _title(call: ComparableCall, disputed: Mapping[RelationTuple, bool]) -> str:
+    """The first question, and how many more there are; else the call's name and what it asked about."""
+    if disputed:
+        more = f" and {len(disputed) - 1} more" if len(disputed) > 1 else ""
+        return f"{next(iter(disputed))}{more}"
+    request = call.request
+    if isinstance(request, pb.PermissionCheckRequest):
+        return str(question_of(request))
+    return f"{call.rpc.rpartition('/')[2]} of {getattr(request, 'entity_type', '') or request.entity.type}"
+
+
+def _said(answer: SystemAnswer, verdict: bool | None = None) -> str:
+    if isinstance(answer, Refusal):
+        return f"refused ({answer.text or answer.code.name})"
+    return "answered" if verdict is None else _WORDS[verdict]

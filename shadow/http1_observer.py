@@ -1,0 +1,135 @@
+"""Finds REST calls in copies of the bytes of an HTTP/1.1 connection."""
+
+from __future__ import annotations
+
+from collections import deque
+from collections.abc import Callable
+from dataclasses import dataclass, field
+
+import httptools
+
+from ringward.shadow.observed import MOST_CALL_BYTES, ComparisonQueue, ObservedCall, is_compared
+
+_FIRST_FINAL = 200  # lower statuses are announcements, and the response follows
+
+
+class Http1Observer:
+    """Reads what client and server send, each in its order."""
+
+    def __init__(self, queue: ComparisonQueue) -> None:
+        self._queue = queue
+        self._open: deque[_HttpCall] = deque()  # calls without a whole request or response
+        self._requests = _RequestReader(self._open, self._end)
+        self._responses = _ResponseReader(self._open, self._end)
+
+    @property
+    def is_idle(self) -> bool:
+        """True if no call is in progress."""
+        return not self._open
+
+    def client_sent(self, data: bytes) -> None:
+        """Read on. Raises what httptools raises."""
+        self._requests.parser.feed_data(data)
+
+    def server_sent(self, data: bytes) -> None:
+        """Read on. Raises what httptools raises."""
+        self._responses.read(data)
+
+    def farewell(self) -> bytes:
+        """Nothing: HTTP/1.1 has no such message."""
+        return b""
+
+    def _end(self) -> None:
+        """Pass on the oldest call if it is whole. A server may answer before it has received the whole request."""
+        if not (self._open[0].is_sent and self._open[0].status):
+            return
+        call = self._open.popleft()
+        self._queue.passed_on += 1
+        path = call.path.partition("?")[0]
+        if not is_compared(path):
+            return
+        if len(call.request) + len(call.response) > MOST_CALL_BYTES:
+            self._queue.skipped["large requests or responses"] += 1
+            return
+        request, response = bytes(call.request), bytes(call.response)
+        self._queue.put(ObservedCall(False, path, call.authorization, request, response, call.status, ""))
+
+
+@dataclass(slots=True)
+class _HttpCall:
+    """is_sent: the whole request. status: of a whole response, else 0."""
+
+    is_sent: bool = False
+    status: int = 0
+    is_head: bool = False
+    path: str = ""
+    authorization: str = ""
+    request: bytearray = field(default_factory=bytearray)
+    response: bytearray = field(default_factory=bytearray)
+
+
+class _RequestReader:
+    """Has the methods that httptools calls as it reads requests."""
+
+    def __init__(self, calls: deque[_HttpCall], end: Callable[[], None]) -> None:
+        self.parser = httptools.HttpRequestParser(self)
+        self._calls = calls
+        self._end = end
+
+    def on_message_begin(self) -> None:
+        self._calls.append(_HttpCall())
+
+    def on_url(self, url: bytes) -> None:
+        self._calls[-1].path += url.decode(errors="replace")
+
+    def on_header(self, name: bytes, value: bytes) -> None:
+        if name.lower() == b"authorization":
+            self._calls[-1].authorization = value.decode(errors="replace")
+
+    def on_headers_complete(self) -> None:
+        self._calls[-1].is_head = self.parser.get_method() == b"HEAD"
+
+    def on_body(self, body: bytes) -> None:
+        _add(self._calls[-1], self._calls[-1].request, body)
+
+    def on_message_complete(self) -> None:
+        self._calls[-1].is_sent = True
+        self._end()
+
+
+class _ResponseReader:
+    """Has the methods that httptools calls as it reads responses."""
+
+    def __init__(self, calls: deque[_HttpCall], end: Callable[[], None]) -> None:
+        self.parser = httptools.HttpResponseParser(self)
+        self._calls = calls
+        self._end = end
+        self._head = b""
+
+    def read(self, data: bytes) -> None:
+        """Read on. The response to HEAD has a length and no body, which httptools would wait for."""
+        if not (self._calls and self._calls[0].is_head):
+            self.parser.feed_data(data)
+            return
+        self._head += data
+        _, blank_line, rest = self._head.partition(b"\r\n\r\n")
+        if blank_line:
+            self._head = b""
+            self._calls[0].status = _FIRST_FINAL
+            self._end()
+            self.read(rest)
+
+    def on_body(self, body: bytes) -> None:
+        _add(self._calls[0], self._calls[0].response, body)
+
+    def on_message_complete(self) -> None:
+        status = self.parser.get_status_code()
+        if status >= _FIRST_FINAL:
+            self._calls[0].status = status
+            self._end()
+
+
+def _add(call: _HttpCall, body: bytearray, data: bytes) -> None:
+    """Keep what will be compared, and one piece more than can be, so that it shows."""
+    if is_compared(call.path) and len(call.request) + len(call.response) <= MOST_CALL_BYTES:
+        body += data

@@ -1,0 +1,384 @@
+"""Relays TCP connections to another address byte for byte; observers read copies once the bytes are on their way."""
+
+from __future__ import annotations
+
+import asyncio
+import errno
+import socket
+import ssl
+from collections import deque
+from collections.abc import AsyncIterator, Callable
+from contextlib import asynccontextmanager
+from dataclasses import dataclass
+from typing import Protocol, cast
+
+from ringward.cli.terminal import say_line, warn
+from ringward.shadow.http1_observer import Http1Observer
+from ringward.shadow.http2_observer import PREFACE, Http2Observer
+from ringward.shadow.observed import ComparisonQueue
+
+_CAN_SHARE = hasattr(socket, "SO_REUSEPORT") or None
+_TLS_HANDSHAKE = 0x16
+_TELLING_BYTES = 4  # from the client, which tell the protocol; no request of any is shorter
+
+_GRACE_S = 10.0
+_LOOK_AGAIN_S = 0.05
+_PORTS_KEPT = 250
+_MOST_RETURNED = 5
+_ON_THE_WAY_S = 0.5  # for calls that a client has begun before it hears that it should not
+
+
+@dataclass(frozen=True, slots=True)
+class RelayRoute:
+    """From where to where.
+
+    listen_tls, target_tls: None if bytes pass as they are, encrypted or not. target_name: whom the target's certificate
+    is made out to, if not to its host. shares_port: another relay of this machine may listen there, too.
+    """
+
+    host: str
+    port: int
+    target_host: str
+    target_port: int
+    listen_tls: ssl.SSLContext | None = None
+    target_tls: ssl.SSLContext | None = None
+    target_name: str | None = None
+    shares_port: bool = False
+
+    @property
+    def target(self) -> str:
+        """The address that connections are relayed to."""
+        return f"{self.target_host}:{self.target_port}"
+
+
+class _Observer(Protocol):
+    """Reads both directions of a connection; whatever it raises, the connection goes on without it."""
+
+    @property
+    def is_idle(self) -> bool:
+        """True if no call is in progress."""
+        ...
+
+    def client_sent(self, data: bytes) -> None: ...
+
+    def server_sent(self, data: bytes) -> None: ...
+
+    def farewell(self) -> bytes | None:
+        """What to send to the client so that it begins no more calls, if anything; None if it is not the time."""
+        ...
+
+
+class Relay:
+    """Accepts connections on one port, and opens one to the target for each."""
+
+    def __init__(self, route: RelayRoute, queue: ComparisonQueue) -> None:
+        self._route = route
+        self._queue = queue
+        self._connections: set[_Connection] = set()
+        self._is_ending = False
+        self._is_reachable = True
+        self._has_told_of_tls = False
+        self._own_ports: deque[int] = deque(maxlen=_PORTS_KEPT)  # from which the target was called
+        self._returned = 0
+
+    @asynccontextmanager
+    async def serving(self) -> AsyncIterator[int]:
+        """Relay while the context lasts, and tell the port. At its end calls in progress get 10 s. Raises OSError."""
+        route, loop = self._route, asyncio.get_running_loop()
+        async with asyncio.TaskGroup() as group:
+
+            def begin(connection: _Connection) -> None:
+                if self._is_ending:
+                    connection.client.abort()
+                    return
+                self._connections.add(connection)
+                connection.closed.add_done_callback(lambda _: self._connections.discard(connection))
+                connection.opening = group.create_task(self._open(connection))
+                connection.opening.add_done_callback(connection.end_has_closed)
+
+            def accept() -> _End:
+                return _Connection(self._observer_for, begin, self._queue).client
+
+            host = route.host or None
+            if not route.shares_port:
+                await _ensure_free(host, route.port)
+            server = await loop.create_server(accept, host, route.port, ssl=route.listen_tls, reuse_port=_CAN_SHARE)
+            try:
+                yield server.sockets[0].getsockname()[1]
+            finally:
+                server.close()
+                await self._drain()
+
+    async def _open(self, connection: _Connection) -> None:
+        route = self._route
+        if self._returned >= _MOST_RETURNED:
+            await asyncio.sleep(_LOOK_AGAIN_S)  # for the port that the client may have here to be known
+            if self._leads_back(connection.client.port):
+                connection.client.close()
+                return
+        try:
+            transport, _ = await asyncio.get_running_loop().create_connection(
+                lambda: connection.server,
+                route.target_host,
+                route.target_port,
+                ssl=route.target_tls,
+                server_hostname=route.target_name,
+            )
+        except OSError as error:  # those of TLS among them
+            connection.client.close()
+            if self._is_reachable:
+                say_line(f"error: {route.target} cannot be reached: {error}", style="red", is_error=True)
+            self._is_reachable = False
+        else:
+            self._is_reachable = True
+            self._own_ports.append(transport.get_extra_info("sockname")[1])
+            if self._leads_back(connection.client.port):
+                connection.client.close()
+
+    def _leads_back(self, client_port: int) -> bool:
+        """True if connections keep coming from here: each would open another one, without end.
+
+        Addresses may be translated on the way, so the port tells. Now and then somebody else has the same one.
+        """
+        if client_port not in self._own_ports:
+            self._returned = max(self._returned - 1, 0)
+            return False
+        self._returned += 1
+        if self._returned == _MOST_RETURNED:
+            text = f"error: {self._route.target} leads back to this command; name the primary by an address of its own"
+            say_line(text, style="red", is_error=True)
+        return self._returned >= _MOST_RETURNED
+
+    def _observer_for(self, begin: bytes) -> _Observer | None:
+        """The one for the protocol of a client, by its first bytes; None if they are encrypted."""
+        if begin[0] != _TLS_HANDSHAKE:
+            return Http2Observer(self._queue) if PREFACE.startswith(begin) else Http1Observer(self._queue)
+        self._queue.skipped["encrypted connections"] += 1
+        if not self._has_told_of_tls:
+            self._has_told_of_tls = True
+            warn(
+                f"calls on port {self._route.port} are encrypted, so they are passed on and not compared; "
+                "--grpc-tls-cert-path or --http-tls-cert-path makes it possible"
+            )
+        return None
+
+    async def _drain(self) -> None:
+        """Make clients move on where that loses no call, and cut off those that are left after a while."""
+        loop = asyncio.get_running_loop()
+        end = loop.time() + _GRACE_S
+        while any(connection.client.is_open for connection in self._connections) and loop.time() < end:
+            for connection in tuple(self._connections):
+                connection.end()
+            await asyncio.sleep(_LOOK_AGAIN_S)
+        self._is_ending = True
+        left = tuple(self._connections)
+        for connection in left:
+            connection.abort()
+        if left:
+            await asyncio.wait([connection.closed for connection in left])
+
+
+async def _ensure_free(host: str | None, port: int) -> None:
+    """Raise OSError if somebody listens on a port: another relay would share it without a word."""
+    loop = asyncio.get_running_loop()
+    try:
+        probe = await loop.create_server(asyncio.Protocol, host, port, start_serving=False)
+    except OSError as error:
+        if error.errno != errno.EADDRINUSE:
+            raise
+        hint = "to take the place of a `ringward shadow` that listens there, give --take-over"
+        raise OSError(error.errno, f"port {port} is in use; {hint}") from error
+    probe.close()
+
+
+class _Connection:
+    """A client's connection and the one to the target.
+
+    opening: makes the latter. closed: done once nothing is open, nor will be.
+    """
+
+    opening: asyncio.Task[None] | None = None
+
+    def __init__(
+        self,
+        observer_for: Callable[[bytes], _Observer | None],
+        begin: Callable[[_Connection], None],
+        queue: ComparisonQueue,
+    ) -> None:
+        self.client = _End(
+            lambda data: self._read_later(data, is_from_client=True), self.end_has_closed, made=lambda: begin(self)
+        )
+        self.server = _End(lambda data: self._read_later(data, is_from_client=False), self.end_has_closed)
+        self.client.other, self.server.other = self.server, self.client
+        self.closed = asyncio.get_running_loop().create_future()
+        self._observer_for = observer_for
+        self._queue = queue
+        self._observer: _Observer | None = None
+        self._is_observed = True
+        self._early: list[tuple[bytes, bool]] = []  # until the client's first bytes tell the protocol
+        self._unread = 0
+        self._close_from: float | None = None
+
+    def abort(self) -> None:
+        """End it at once."""
+        if self.opening:
+            self.opening.cancel()
+        self.client.abort()
+        self.server.abort()
+
+    def end_has_closed(self, _: object = None) -> None:
+        """See whether that was all."""
+        is_opening = self.opening is not None and not self.opening.done()
+        if not (is_opening or self.client.is_open or self.server.is_open or self.closed.done()):
+            self.closed.set_result(None)
+
+    def end(self) -> None:
+        """Take a step towards the end: tell the client to begin no more calls, or close if none is in progress."""
+        if self._observer is None or self._unread:
+            return
+        now = asyncio.get_running_loop().time()
+        if self._close_from is None:
+            farewell = self._observer.farewell()
+            if farewell is None:
+                return
+            self.client.write(farewell)
+            self._close_from = now + (_ON_THE_WAY_S if farewell else 0)
+        if now >= self._close_from and self._observer.is_idle:
+            self.client.close()
+
+    def _read_later(self, data: bytes, *, is_from_client: bool) -> None:
+        """Read in the next turn of the loop: what was written is sent at the end of this one."""
+        if self._is_observed:
+            self._unread += 1
+            asyncio.get_running_loop().call_soon(self._read, data, is_from_client)
+
+    def _read(self, data: bytes, is_from_client: bool) -> None:
+        self._unread -= 1
+        try:
+            if self._observer:
+                _pass_to(self._observer, data, is_from_client)
+            elif self._is_observed:
+                self._choose_observer(data, is_from_client)
+        except Exception:  # whatever cannot be understood, the connection goes on
+            self._is_observed, self._observer = False, None
+            self._queue.skipped["connections that cannot be followed"] += 1
+
+    def _choose_observer(self, data: bytes, is_from_client: bool) -> None:
+        """Find out the protocol as soon as the client has sent enough; until then keep what both have sent."""
+        self._early.append((data, is_from_client))
+        begin = b"".join(piece for piece, is_clients in self._early if is_clients)[:_TELLING_BYTES]
+        if len(begin) < _TELLING_BYTES:
+            return
+        early, self._early = self._early, []
+        self._observer = self._observer_for(begin)
+        self._is_observed = self._observer is not None
+        for piece, is_clients in early:
+            if self._observer:
+                _pass_to(self._observer, piece, is_clients)
+
+
+def _pass_to(observer: _Observer, data: bytes, is_from_client: bool) -> None:
+    (observer.client_sent if is_from_client else observer.server_sent)(data)
+
+
+class _End(asyncio.Protocol):
+    """One side of a connection. What it receives is written to the other side at once."""
+
+    other: _End
+
+    def __init__(
+        self, received: Callable[[bytes], None], lost: Callable[[], None], made: Callable[[], None] = lambda: None
+    ) -> None:
+        self._received = received
+        self._lost = lost
+        self._made = made
+        self._transport: asyncio.Transport | None = None
+        self._waiting = b""  # for the connection to stand
+        self.is_open = False
+        self._is_ended = False
+        self._is_closed = False
+
+    @property
+    def port(self) -> int:
+        """From which the other end of this connection calls; 0 without a connection."""
+        address = self._transport.get_extra_info("peername") if self._transport else None
+        return address[1] if address else 0
+
+    def write(self, data: bytes) -> None:
+        """Send, once there is a connection."""
+        if self._transport:
+            if not self._is_ended:
+                self._transport.write(data)
+        else:
+            self._waiting += data
+            self.other.pause()
+
+    def pause(self) -> None:
+        """Receive nothing for a while."""
+        if self._transport:
+            self._transport.pause_reading()
+
+    def resume(self) -> None:
+        """Receive again."""
+        if self._transport:
+            self._transport.resume_reading()
+
+    def close(self) -> None:
+        """End the connection once everything is sent."""
+        self._is_closed = True
+        if self._transport:
+            self._transport.close()
+
+    def abort(self) -> None:
+        """End the connection at once."""
+        self._is_closed = True
+        if self._transport:
+            self._transport.abort()
+
+    def connection_made(self, transport: asyncio.BaseTransport) -> None:
+        """Send what has been waiting."""
+        self.is_open = True
+        self._transport = cast("asyncio.Transport", transport)
+        if self._waiting:
+            self._transport.write(self._waiting)
+            self._waiting = b""
+        if self._is_ended:
+            self.end_writing()
+        if self._is_closed:
+            transport.close()
+        self.other.resume()
+        self._made()
+
+    def data_received(self, data: bytes) -> None:
+        """Pass it on, then let it be read."""
+        self.other.write(data)
+        self._received(data)
+
+    def eof_received(self) -> bool:
+        """Tell the other side that nothing more will come. It may still answer, unless the connection is encrypted."""
+        return self.other.end_writing() and not self._is_ended
+
+    def end_writing(self) -> bool:
+        """Send an end of file; False if this kind of connection has none."""
+        self._is_ended = True
+        if self._transport is None:
+            return True
+        if self._transport.can_write_eof():
+            self._transport.write_eof()
+            return True
+        return False
+
+    def pause_writing(self) -> None:
+        """Take no more than the slower side does."""
+        self.other.pause()
+
+    def resume_writing(self) -> None:
+        """The slower side has caught up."""
+        self.other.resume()
+
+    def connection_lost(self, exc: Exception | None) -> None:  # noqa: ARG002 - asyncio's name
+        """Close the other side as well."""
+        self.is_open = False
+        self._is_closed = True
+        self.other.close()
+        self._lost()

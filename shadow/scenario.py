@@ -1,0 +1,191 @@
+"""Reads what two systems have stored around a question, and writes the question as a file for ``ringward validate``."""
+
+from __future__ import annotations
+
+import json
+from collections import defaultdict
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
+from contextlib import suppress
+from dataclasses import dataclass
+from itertools import islice
+from typing import Any
+
+from google.protobuf import json_format
+
+from ringward.api.convert import attribute_from_proto, tuple_from_proto
+from ringward.cli.client.schema import read_schema
+from ringward.client.connection import NodeClient
+from ringward.client.data_text import Stored
+from ringward.client.pages import pages
+from ringward.client.schema_diff import changes_between
+from ringward.client.schema_text import print_definition
+from ringward.model.attributes import Attribute
+from ringward.model.errors import AuthzError, InvalidRequest
+from ringward.model.tuples import EntityRef, RelationTuple
+from ringward.proto.base.v1 import base_pb2
+from ringward.proto.base.v1 import service_pb2 as pb
+from ringward.schema.admission import admit_attribute, admit_tuple
+from ringward.schema.compiler import compile_schema
+
+MOST_STORED = 5000
+"""Relationships and attributes that are read around a question."""
+
+_PAGE_SIZE = 1000
+_MOST_TOLD = 3
+
+
+@dataclass(frozen=True, slots=True)
+class StoredAround:
+    """What a system has stored of the entities that its answer to some questions can depend on.
+
+    unfit: what the schema does not admit any more. is_whole: False if there is more than MOST_STORED.
+    """
+
+    schema: base_pb2.SchemaDefinition
+    fit: frozenset[Stored]
+    unfit: frozenset[Stored]
+    is_whole: bool
+
+
+def read_around(node: NodeClient, questions: Sequence[RelationTuple], *, version: str) -> StoredAround:
+    """Follow relationships from the questions' entities to the entities they lead to.
+
+    Of subjects without relations, permissions and attributes, such as users, only those asked about are read. Raises
+    CallFailed, and NotPrintable for a schema with a rule that has no text of ours.
+    """
+    schema = read_schema(node, version)
+    asked: dict[str, set[str]] = defaultdict(set)
+    for question in questions:
+        asked[question.subject_type].add(question.subject_id)
+    stored: set[Stored] = set()
+    seen: set[EntityRef] = set()
+    frontier = {question.entity for question in questions}
+    while frontier and len(stored) < MOST_STORED:
+        seen |= frontier
+        found = {
+            item
+            for entities in _by_type(frontier)
+            for item in islice(_stored_of(node, schema, entities, asked), MOST_STORED)
+        }
+        frontier = {EntityRef(*item.subject[:2]) for item in found if isinstance(item, RelationTuple)} - seen
+        stored |= found
+    fit = frozenset(_admitted(schema, stored))
+    return StoredAround(schema, fit, frozenset(stored - fit), is_whole=len(stored) < MOST_STORED)
+
+
+def _admitted(definition: base_pb2.SchemaDefinition, stored: Collection[Stored]) -> Iterator[Stored]:
+    if not stored:
+        return
+    schema = compile_schema(print_definition(definition))
+    for item in stored:
+        with suppress(AuthzError):
+            if isinstance(item, RelationTuple):
+                admit_tuple(schema, item)
+            else:
+                admit_attribute(schema, item)
+            yield item
+
+
+def what_differs(first: StoredAround, second: StoredAround, *, name: str) -> str:
+    """How the second system's schema or data differs from the first's; empty if it does not."""
+    changes = changes_between(first.schema, second.schema)
+    if changes:
+        return f"{name} has another schema: {_some([change.part for change in changes])}"
+    parts = [(f"{name} lacks", first.fit - second.fit), (f"only {name} has", second.fit - first.fit)]
+    return "; ".join(f"{what} {_some(sorted(map(str, items)))}" for what, items in parts if items)
+
+
+def validation_file(
+    stored: StoredAround, expected: Mapping[RelationTuple, bool], request: Any, *, description: str
+) -> str:
+    """The questions with the expected answers. request: the one that brought them up, with its context and depth."""
+    lines = ["schema: |", *(f"  {line}".rstrip() for line in print_definition(stored.schema).splitlines())]
+    data = sorted(stored.fit, key=str)
+    for heading, kind in (("relationships", RelationTuple), ("attributes", Attribute)):
+        if items := [text for item in data if isinstance(item, kind) and (text := _text_of(item))]:
+            lines += ["", f"{heading}:", *(f"  - {_quoted(text)}" for text in items)]
+    lines += ["", "scenarios:", f"  - name: {_quoted(str(next(iter(expected))))}"]
+    lines += [f"    description: {_quoted(description)}", "    checks:"]
+    for question, is_allowed in expected.items():
+        lines += [
+            f"      - entity: {_quoted(str(question.entity))}",
+            f"        subject: {_quoted(str(question.subject))}",
+        ]
+        if depth := getattr(request.metadata, "depth", 0):
+            lines.append(f"        depth: {depth}")
+        if request.HasField("context"):
+            lines.append(f"        context: {json.dumps(_context(request.context), ensure_ascii=False)}")
+        lines += ["        assertions:", f"          {question.relation}: {str(is_allowed).lower()}"]
+    return "\n".join(lines) + "\n"
+
+
+def _by_type(entities: Iterable[EntityRef]) -> Iterator[base_pb2.EntityFilter]:
+    """A filter for the entities of each type."""
+    ids: dict[str, list[str]] = defaultdict(list)
+    for entity in sorted(entities):
+        ids[entity.type].append(entity.id)
+    return (base_pb2.EntityFilter(type=type_, ids=found) for type_, found in ids.items())
+
+
+def _stored_of(
+    node: NodeClient,
+    schema: base_pb2.SchemaDefinition,
+    entities: base_pb2.EntityFilter,
+    asked: Mapping[str, set[str]],
+) -> Iterator[Stored]:
+    """Relationships to the subjects asked about and to all that lead on, fit for the schema or not, and attributes."""
+    definition = schema.entity_definitions.get(entities.type)
+    if definition is None:
+        return
+    subjects = [base_pb2.SubjectFilter(type=type_, ids=sorted(ids)) for type_, ids in asked.items()]
+    subjects += [
+        base_pb2.SubjectFilter(type=name) for name, other in schema.entity_definitions.items() if _leads_on(other)
+    ]
+    for subject in subjects:
+        request = pb.RelationshipReadRequest(
+            tenant_id=node.tenant,
+            metadata=pb.RelationshipReadRequestMetadata(),
+            filter=base_pb2.TupleFilter(entity=entities, subject=subject),
+            page_size=_PAGE_SIZE,
+        )
+        for page in pages(node, "/base.v1.Data/ReadRelationships", request, pb.RelationshipReadResponse):
+            yield from map(tuple_from_proto, page.tuples)
+    if definition.attributes:
+        wanted = pb.AttributeReadRequest(
+            tenant_id=node.tenant,
+            metadata=pb.AttributeReadRequestMetadata(),
+            filter=base_pb2.AttributeFilter(entity=entities),
+            page_size=_PAGE_SIZE,
+        )
+        for values in pages(node, "/base.v1.Data/ReadAttributes", wanted, pb.AttributeReadResponse):
+            yield from map(attribute_from_proto, values.attributes)
+
+
+def _leads_on(definition: base_pb2.EntityDefinition) -> bool:
+    return bool(definition.relations or definition.permissions or definition.attributes)
+
+
+def _context(context: base_pb2.Context) -> dict[str, Any]:
+    return {
+        "tuples": [str(tuple_from_proto(item)) for item in context.tuples],
+        "attributes": [text for item in context.attributes if (text := _text_of(attribute_from_proto(item)))],
+        "data": json_format.MessageToDict(context.data),
+    }
+
+
+def _text_of(item: Stored) -> str:
+    """The text form; empty if that does not mean the same when it is read."""
+    text = str(item)
+    try:
+        return text if type(item).parse(text) == item else ""
+    except InvalidRequest:
+        return ""
+
+
+def _some(texts: Sequence[str]) -> str:
+    more = f" and {len(texts) - _MOST_TOLD} more" if len(texts) > _MOST_TOLD else ""
+    return ", ".join(texts[:_MOST_TOLD]) + more
+
+
+def _quoted(text: str) -> str:
+    return json.dumps(text, ensure_ascii=False)

@@ -1,0 +1,135 @@
+"""Asks one of the two systems the question of an observed call."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Mapping
+from copy import deepcopy
+from dataclasses import dataclass, replace
+from typing import Any
+
+from ringward.api.convert import tuple_to_proto
+from ringward.cli.client.questions import DEPTH
+from ringward.client.connection import CallFailed, NodeClient
+from ringward.client.pages import pages
+from ringward.model.tuples import RelationTuple
+from ringward.proto.base.v1 import service_pb2 as pb
+from ringward.shadow.answers import STREAM, ComparableCall, FoundIds, Refusal, SystemAnswer, answer_of, response_type
+
+_LOOKUP = "/base.v1.Permission/LookupEntity"
+_CHECK = "/base.v1.Permission/Check"
+_BEARER = "bearer "
+_MOST_PAGES = 20
+
+
+@dataclass(frozen=True, slots=True)
+class CoveredIds:
+    """Which ids a page of a lookup says something about: those from first to last, or all from first on."""
+
+    first: str
+    last: str | None
+
+    @classmethod
+    def of(cls, request: Any, page: FoundIds) -> CoveredIds:
+        """Those of a page that the request asked for."""
+        if not page.ids:
+            return cls("", "") if request.continuous_token or not page.is_last else cls("", None)
+        return cls(page.ids[0] if request.continuous_token else "", None if page.is_last else page.ids[-1])
+
+    def among(self, ids: Iterable[str]) -> set[str]:
+        """Those of the ids that are covered."""
+        return {id_ for id_ in ids if id_ >= self.first and (self.last is None or id_ <= self.last)}
+
+
+class ComparedSystem:
+    """One of the two systems. Its methods wait for answers, so they belong on a thread.
+
+    token: what to show in place of the callers' tokens; empty to show theirs.
+    """
+
+    def __init__(self, node: NodeClient, token: str) -> None:
+        self.name = node.address
+        self._node = node
+        self._token = token
+        self._is_ringward: bool | None = None
+
+    def ask(self, call: ComparableCall) -> SystemAnswer:
+        """Its present answer to the question of a call.
+
+        It gets the snap token and the schema version that the application sent. A lookup begins at its first page,
+        and lists as much as the page in the call covers.
+        """
+        request = from_first_page(call.request)
+        node = self.client_for(call)
+        try:
+            if isinstance(request, pb.PermissionLookupEntityRequest | pb.PermissionLookupSubjectRequest):
+                return _list_ids(node, call, request)
+            return answer_of(request, [node.call(call.rpc, request, response_type(call.rpc))])
+        except CallFailed as error:
+            return Refusal(error.code, error.reason or str(error))
+
+    def check(self, questions: Iterable[RelationTuple], call: ComparableCall) -> Mapping[RelationTuple, SystemAnswer]:
+        """Its answers to single checks, with the schema version, depth and context of a call."""
+        metadata = pb.PermissionCheckRequestMetadata(depth=getattr(call.request.metadata, "depth", 0) or DEPTH)
+        metadata.schema_version = call.request.metadata.schema_version
+        answers = {}
+        for question in questions:
+            asked = tuple_to_proto(question)
+            request = pb.PermissionCheckRequest(
+                tenant_id=call.request.tenant_id,
+                metadata=metadata,
+                entity=asked.entity,
+                permission=question.relation,
+                subject=asked.subject,
+                context=call.request.context if call.request.HasField("context") else None,
+            )
+            answers[question] = self.ask(ComparableCall(_CHECK, request, call.answer, call.authorization))
+        return answers
+
+    def client_for(self, call: ComparableCall) -> NodeClient:
+        """A client for the tenant of a call, with the token of its caller."""
+        theirs = call.authorization[len(_BEARER) :] if call.authorization.lower().startswith(_BEARER) else ""
+        return self._node.acting_for(self._token or theirs, call.request.tenant_id)
+
+    def is_ringward(self) -> bool:
+        """True for Ringward, False for Permify, which says of any service that it serves. Raises CallFailed."""
+        if self._is_ringward is None:
+            self._is_ringward = self._node.is_ringward()
+        return self._is_ringward
+
+
+def at_head(call: ComparableCall) -> ComparableCall:
+    """The call without its snap token."""
+    request = deepcopy(call.request)
+    if request.metadata.snap_token:
+        request.metadata.ClearField("snap_token")
+    return replace(call, request=request)
+
+
+def from_first_page(request: Any) -> Any:
+    """A copy of the request, for the beginning of a list."""
+    copied = deepcopy(request)
+    if getattr(request, "continuous_token", ""):
+        copied.ClearField("continuous_token")
+        copied.ClearField("page_size")
+    return copied
+
+
+def _list_ids(
+    node: NodeClient,
+    call: ComparableCall,
+    request: pb.PermissionLookupEntityRequest | pb.PermissionLookupSubjectRequest,
+) -> FoundIds:
+    """Page after page, until what the call covers is there. Raises CallFailed."""
+    rpc = _LOOKUP if call.rpc == STREAM else call.rpc
+    last = CoveredIds.of(call.request, call.answer).last if isinstance(call.answer, FoundIds) else ""
+    ids: list[str] = []
+    response: Any = response_type(rpc)
+    for number, page in enumerate(pages(node, rpc, request, response), 1):
+        found = answer_of(request, [page])
+        assert isinstance(found, FoundIds)
+        ids += found.ids
+        if found.is_last:
+            return FoundIds(ids, True)
+        if number == _MOST_PAGES or (last is not None and found.is_sorted and ids and ids[-1] >= last):
+            break
+    return FoundIds(ids, False)

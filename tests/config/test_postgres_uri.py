@@ -1,0 +1,177 @@
+"""Addresses of PostgreSQL: as people and providers write them, and as the driver gets them."""
+
+from __future__ import annotations
+
+from pathlib import Path
+from urllib.parse import quote, unquote, urlsplit
+
+import pytest
+from hypothesis import given, settings
+from hypothesis import strategies as st
+
+from ringward.config.postgres_uri import PostgresUri, is_postgres_address
+
+
+def credentials(text: str) -> tuple[str | None, str | None, str | None]:
+    """User, password and host as the driver reads them."""
+    parts = urlsplit(PostgresUri.parse(text).uri)
+    return unquote(parts.username or ""), unquote(parts.password or ""), parts.hostname
+
+
+@pytest.mark.parametrize(
+    "uri",
+    [
+        "postgres://h/d",
+        "postgresql://user:p%40ss@h1:1,h2:2/d?sslmode=verify-full&sslrootcert=/etc/ca.pem",
+        "postgres:///d?host=/var/run/postgresql",
+        "postgres://u@[::1]:5432/d",
+        "postgres://[fe80::1]/d",
+        "postgres://u:p@h:/d",
+        "postgres://u:p@%2Frun%2Fpostgresql/d",
+        "postgres://h/d?application_name=me%40home&search_path=a,b",
+    ],
+)
+def test_a_clean_address_stays_as_it_is(uri: str) -> None:
+    assert PostgresUri.parse(uri) == PostgresUri(uri)
+
+
+# --- options ---
+
+
+@pytest.mark.parametrize("mode", ["cache_describe", "describe_exec", "mode_exec", "simple_protocol"])
+def test_every_mode_but_the_usual_keeps_no_statements(mode: str) -> None:
+    assert PostgresUri.parse(f"postgres://h/d?default_query_exec_mode={mode}") == PostgresUri("postgres://h/d", False)
+    usual = PostgresUri.parse("postgres://h/d?default_query_exec_mode=cache_statement")
+    assert usual == PostgresUri("postgres://h/d", True)
+    assert PostgresUri.parse("postgres://h/d?pgbouncer=true").keeps_statements is False
+
+
+@pytest.mark.parametrize("mode", ["auto", "force_custom_plan", "disable"])
+def test_the_way_to_plan_is_read_and_dropped(mode: str) -> None:
+    assert PostgresUri.parse(f"postgres://h/d?plan_cache_mode={mode}&sslmode=require").uri == (
+        "postgres://h/d?sslmode=require"
+    )
+
+
+def test_options_that_have_a_setting_are_handed_on_as_that() -> None:
+    options = "connect_timeout=5&pool_max_conns=7&pool_min_conns=2&pool_max_conn_lifetime=1h&keepalives_idle=30"
+    assert PostgresUri.parse(f"postgres://h/d?{options}") == PostgresUri(
+        "postgres://h/d",
+        settings={
+            "database.connect_timeout": "5s",
+            "database.max_open_connections": "7",
+            "database.max_idle_connections": "2",
+            "database.max_connection_lifetime": "1h",
+            "database.health_check_period": "30s",
+        },
+    )
+    assert PostgresUri.parse("postgres://h/d?connect_timeout=0").settings == {}
+
+
+def test_what_is_harmless_is_left_out_and_named() -> None:
+    found = PostgresUri.parse("postgres://h/d?sslmode=require&channel_binding=require&keepalives=1&gssencmode=prefer")
+    assert found == PostgresUri(
+        "postgres://h/d?sslmode=require", ignored=("channel_binding", "keepalives", "gssencmode")
+    )
+
+
+@pytest.mark.parametrize(
+    "option",
+    ["gssencmode=require", "require_auth=scram-sha-256", "ssl=true", "replication=database", "connect_timeout=soon"],
+)
+def test_what_cannot_be_obeyed_is_refused_by_name(option: str) -> None:
+    with pytest.raises(ValueError, match=option.partition("=")[0]):
+        PostgresUri.parse(f"postgres://u:hush@h/d?{option}")
+
+
+def test_public_authorities_are_trusted_only_with_the_name_of_the_host(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setenv("HOME", str(tmp_path))
+    monkeypatch.delenv("PGSSLROOTCERT", raising=False)
+    monkeypatch.setenv("SSL_CERT_FILE", str(tmp_path / "public.pem"))
+    (tmp_path / "public.pem").touch()
+
+    for options in ("sslrootcert=system", "sslmode=verify-full&sslrootcert=system", "sslmode=verify-full"):
+        found = PostgresUri.parse(f"postgres://h/d?{options}")
+        assert found.uri == f"postgres://h/d?sslmode=verify-full&sslrootcert={tmp_path}/public.pem"
+    own = "postgres://h/d?sslmode=verify-full&sslrootcert=/etc/ca.pem"
+    assert PostgresUri.parse(own).uri == own
+    with pytest.raises(ValueError, match="expected sslmode to be verify-full"):
+        PostgresUri.parse("postgres://h/d?sslmode=require&sslrootcert=system")
+
+
+# --- passwords ---
+
+
+@pytest.mark.parametrize(
+    "password", ["p@ss", "p@ss:w0rd", "-.$[_", "S3c@ret#Hush/Word", "se/cret", "a?b", "100%", "ü b", "a+b&c=d;e", "]@["]
+)
+def test_a_password_may_stand_as_it_is(password: str) -> None:
+    for written in (password, quote(password, safe="")):
+        assert credentials(f"postgres://app:{written}@127.0.0.1:5432/authz") == ("app", password, "127.0.0.1")
+
+
+def test_a_user_may_have_an_at_sign_and_an_option_too() -> None:
+    assert credentials("postgres://me@server:pw@host/d") == ("me@server", "pw", "host")
+    assert credentials("postgres://app:pw@host:1/d?application_name=me@home") == ("app", "pw", "host")
+
+
+@pytest.mark.parametrize("password", ["p@ss/word", "12/34", "p@ss?x=y", "p@ss?user=y"])
+def test_a_password_that_could_be_a_host_must_be_encoded(password: str) -> None:
+    with pytest.raises(ValueError, match="must be percent-encoded") as refusal:
+        PostgresUri.parse(f"postgres://app:{password}@127.0.0.1:5432/authz")
+    assert not any(part in str(refusal.value) for part in (password, "app", "authz"))
+
+
+@settings(deadline=None)
+@given(st.text(st.characters(codec="utf-8", exclude_characters="%"), min_size=1))
+def test_no_part_of_a_password_is_ever_a_host_or_told(password: str) -> None:
+    address = f"postgres://app:{password}@127.0.0.1:5432/authz"
+    try:
+        found = credentials(address)
+    except ValueError:
+        with pytest.raises(ValueError, match="must be percent-encoded"):
+            PostgresUri.parse(address)
+    else:
+        assert found == ("app", password, "127.0.0.1")
+
+
+# --- other forms ---
+
+
+@pytest.mark.parametrize(
+    ("text", "uri"),
+    [
+        ("host=h port=5433 dbname=d user=u password=p@ss", "postgres://u:p%40ss@h:5433/d"),
+        ("user='me too' password='it\\'s' host=h1,h2 port=1,2", "postgres://me%20too:it%27s@h1:1,h2:2"),
+        ("host=::1 dbname = d sslmode=require", "postgres://[::1]/d?sslmode=require"),
+        ("host=/run/postgresql dbname=d", "postgres:///d?host=/run/postgresql"),
+    ],
+)
+def test_the_form_with_keywords_is_read_too(text: str, uri: str) -> None:
+    assert PostgresUri.parse(text).uri == uri
+    assert is_postgres_address(text)
+
+
+@pytest.mark.parametrize(
+    "text",
+    [
+        "hush",
+        "hush.db",
+        "mysql://u:hush@h/d",
+        "host=h password='hush",
+        "host=h,g port=1,2,3 password=hush",
+        "postgres://",
+        "postgres://u:hush@h/d?plan_cache_mode=x",
+        "postgres://u:hush@h:99x/d",
+        "postgres://u:hush@h:1,g:65536/d",
+        "postgres://u:hush@h:0",
+        "postgres://u@[::1]:hush/d",
+        "postgres://u:hush@h h/d",
+    ],
+)
+def test_anything_else_is_refused_without_being_told(text: str) -> None:
+    with pytest.raises(ValueError, match="expected ") as refusal:
+        PostgresUri.parse(text)
+    assert "hush" not in str(refusal.value)

@@ -1,0 +1,38 @@
+"""The memory a process may use is the machine's, or what the tightest cgroup around it allows."""
+
+from __future__ import annotations
+
+from pathlib import Path
+
+import pytest
+
+from ringward.text.value_forms import usable_memory_bytes
+
+GIB = 2**30
+
+
+def cgroups(folder: Path, limits: dict[str, str], own: str) -> tuple[Path, Path]:
+    for name, text in limits.items():
+        (folder / name).parent.mkdir(parents=True, exist_ok=True)
+        (folder / name).write_text(f"{text}\n", encoding="ascii")
+    (folder / "own").write_text(f"{own}\n", encoding="ascii")
+    return folder, folder / "own"
+
+
+@pytest.mark.parametrize(
+    ("limits", "own", "expected"),
+    [
+        ({"memory.max": "1073741824"}, "0::/", GIB),
+        ({"a/memory.max": "1073741824", "a/b/memory.max": "max"}, "0::/a/b", GIB),
+        ({"a/memory.max": "1073741824", "a/b/memory.max": "536870912"}, "0::/a/b", GIB // 2),
+        ({"memory/docker/1/memory.limit_in_bytes": "1073741824"}, "5:cpu,memory:/docker/1", GIB),
+    ],
+)
+def test_the_tightest_limit_counts(tmp_path: Path, limits: dict[str, str], own: str, expected: int) -> None:
+    assert usable_memory_bytes(*cgroups(tmp_path, limits, own)) == expected
+
+
+def test_without_a_limit_it_is_the_machines(tmp_path: Path) -> None:
+    unlimited = usable_memory_bytes(tmp_path, tmp_path / "nowhere")
+    assert unlimited > GIB // 4
+    assert usable_memory_bytes(*cgroups(tmp_path, {"memory.max": "max"}, "0::/")) == unlimited

@@ -1,0 +1,189 @@
+"""Explanations hold what they say, over random schemas, data, context and questions."""
+
+import asyncio
+import re
+from functools import lru_cache
+
+import pytest
+from hypothesis import given, settings
+from hypothesis import strategies as st
+
+from ringward.api.convert_schema import schema_to_proto
+from ringward.client.schema_text import print_definition
+from ringward.engine.decisions import ALLOWED, DENIED, FAILED
+from ringward.engine.plan import Plan
+from ringward.insight.explain.causes import causes_of
+from ringward.insight.explain.changes import candidate_changes
+from ringward.insight.explain.dependents import place_of
+from ringward.insight.explain.evaluation import Evaluation
+from ringward.insight.explain.explain import explain
+from ringward.insight.explain.explanation import ExplainRequest, Paths
+from ringward.insight.explain.members import MemberOf, Members
+from ringward.insight.explain.steps import lines_of
+from ringward.model.attributes import Attribute
+from ringward.model.check import CheckRequest, Question, Verdict
+from ringward.model.errors import AuthzError
+from ringward.model.snapshot import Snapshot
+from ringward.model.tuples import EntityRef, RelationTuple
+from ringward.schema.compiler import compile_schema
+from tests.support.cases import cases
+from tests.support.memory_reader import MemoryReader
+from tests.support.naive import NaiveEvaluator
+
+DEEP = 10_000
+
+
+@pytest.fixture(scope="module")
+def runner():
+    with asyncio.Runner() as runner:
+        yield runner
+
+
+@settings(max_examples=100, deadline=None)
+@given(case=cases(), paths=st.sampled_from(Paths))
+def test_a_witness_alone_allows_and_a_proposed_change_allows(runner, case, paths):
+    for question in case.questions:
+        outcome = _naive(case, question, case.tuples, case.attributes)
+        request = ExplainRequest(CheckRequest("t1", (question,), DEEP, context=case.context), paths)
+        if outcome == FAILED:
+            with pytest.raises(AuthzError):
+                runner.run(_explained(case, request))
+            continue
+        explanation = runner.run(_explained(case, request))
+        assert explanation.sentence
+        if outcome == ALLOWED:
+            assert explanation.verdict is Verdict.ALLOWED
+            stored = [one.fact for one in explanation.witness if not one.is_contextual]
+            tuples, attributes = _split(stored)
+            assert set(tuples) <= set(case.tuples)
+            assert set(attributes) <= set(case.attributes)
+            assert _naive(case, question, tuples, attributes) == ALLOWED
+        else:
+            assert explanation.verdict is Verdict.DENIED
+            assert explanation.proposals or explanation.obstacle
+            for changes in (one.changes for one in explanation.proposals):
+                assert _naive(case, question, *_changed(case, changes)) == ALLOWED
+                for one in changes:
+                    fewer = [change for change in changes if change != one]
+                    assert _naive(case, question, *_changed(case, fewer)) != ALLOWED
+
+
+@settings(max_examples=100, deadline=None)
+@given(case=cases(), data=st.data())
+def test_what_is_left_out_does_not_count(runner, case, data):
+    left_out = data.draw(st.lists(st.sampled_from(case.tuples), unique=True)) if case.tuples else []
+    kept = [row for row in case.tuples if row not in left_out]
+    for question in case.questions:
+        request = ExplainRequest(CheckRequest("t1", (question,), DEEP, context=case.context), without=left_out)
+        outcome = _naive(case, question, kept, case.attributes)
+        if outcome == FAILED:
+            with pytest.raises(AuthzError):
+                runner.run(_explained(case, request))
+        else:
+            verdict = runner.run(_explained(case, request)).verdict
+            assert verdict is (Verdict.ALLOWED if outcome == ALLOWED else Verdict.DENIED)
+
+
+@settings(max_examples=60, deadline=None)
+@given(case=cases())
+def test_certain_effects_are_real_and_complete_lists_omit_nothing(runner, case):
+    for question in _denied(case)[:2]:
+        request = ExplainRequest(CheckRequest("t1", (question,), DEEP, context=case.context), Paths.ALL)
+        for proposal in runner.run(_explained(case, request)).proposals:
+            own = _flips(case, proposal, question.subject)
+            own.discard((question.entity, question.permission, True))
+            assert {one[:3] for one in proposal.effects if one.is_certain} <= own
+            if proposal.is_complete:
+                assert own <= {one[:3] for one in proposal.effects if one.is_certain}
+            if proposal.is_complete and not question.subject.relation:  # a userset stands for its members
+                for other in {one.subject for one in case.questions} - {question.subject}:
+                    assert _flips(case, proposal, other) <= {one[:3] for one in proposal.effects if one.on_others}
+
+
+@settings(max_examples=60, deadline=None)
+@given(case=cases())
+def test_what_a_denial_names_as_missing_is_missing(runner, case):
+    schema = _compiled(case.schema)
+    admitted = [
+        row
+        for row in case.tuples
+        if row.entity_type in schema.entities
+        and (row.subject_type, row.subject_relation) in schema.entities[row.entity_type].relations.get(row.relation, ())
+    ]
+    for question in _denied(case):
+        check = CheckRequest("t1", (question,), DEEP, context=case.context)
+        reader = MemoryReader(case.tuples, case.attributes)
+        members = Members(Evaluation(reader, Plan(schema), Snapshot.at_commit(1), check))
+        place = (question.entity, question.permission)
+        runner.run(members.evaluation.answer())
+        runner.run(candidate_changes(members, place, read_all=False))
+        causes = causes_of(members, MemberOf(place), question.entity)
+        for missing in (*causes.relations, *causes.attributes, *causes.unread):
+            assert _naive(case, Question(*missing, question.subject), case.tuples, case.attributes) == DENIED
+        assert not {(row.entity, row.relation) for row in (*admitted, *case.context.tuples)} & set(causes.links)
+
+
+@settings(max_examples=30, deadline=None)
+@given(case=cases())
+def test_line_numbers_match_the_printed_schema(case):
+    schema = _compiled(case.schema)
+    printed, entity = {}, ""
+    for number, line in enumerate(print_definition(schema_to_proto(schema)).splitlines(), 1):
+        if line.startswith("entity "):
+            entity = line.split()[1]
+        elif found := re.match(r"(rule|  relation|  attribute|  permission) (\w+)", line):
+            printed["" if found[1] == "rule" else entity, found[2]] = number
+    assert lines_of(schema) == printed
+
+
+def _denied(case):
+    return [one for one in case.questions if _naive(case, one, case.tuples, case.attributes) == DENIED]
+
+
+def _flips(case, proposal, subject):
+    """Each (entity, name, is granted) whose answer the proposal turns around, except what it changes directly."""
+    facts = (*case.tuples, *case.context.tuples, *(one.fact for one in proposal.changes))
+    definitions = _compiled(case.schema).entities
+    places = {
+        (EntityRef(*fact[:2]), name)
+        for fact in facts
+        if fact[0] in definitions
+        for name in (*definitions[fact[0]].relations, *definitions[fact[0]].permissions)
+    }
+    changed, flips = _changed(case, proposal.changes), set()
+    for place in places - set(map(place_of, proposal.changes)):
+        question = Question(*place, subject)
+        after = _naive(case, question, *changed)
+        if {_naive(case, question, case.tuples, case.attributes), after} == {ALLOWED, DENIED}:
+            flips.add((*place, after == ALLOWED))
+    return flips
+
+
+async def _explained(case, request):
+    reader = MemoryReader(case.tuples, case.attributes)
+    return await explain(reader, Plan(_compiled(case.schema)), Snapshot.at_commit(1), request)
+
+
+def _naive(case, question, tuples, attributes):
+    return NaiveEvaluator(_compiled(case.schema), tuples, attributes, case.context).outcome(question)
+
+
+def _split(facts):
+    return (
+        [fact for fact in facts if isinstance(fact, RelationTuple)],
+        [fact for fact in facts if isinstance(fact, Attribute)],
+    )
+
+
+def _changed(case, changes):
+    added_tuples, added_attributes = _split([change.fact for change in changes if change.adds])
+    removed_tuples, removed_attributes = _split([change.fact for change in changes if not change.adds])
+    gone = {attribute.key for attribute in (*removed_attributes, *added_attributes)}
+    tuples = [*(row for row in case.tuples if row not in removed_tuples), *added_tuples]
+    attributes = [*(one for one in case.attributes if one.key not in gone), *added_attributes]
+    return tuples, attributes
+
+
+@lru_cache(maxsize=4)
+def _compiled(schema):
+    return compile_schema(schema)

@@ -1,0 +1,68 @@
+"""The garbage collector of a running node."""
+
+from __future__ import annotations
+
+import gc
+
+from ringward.node.memory import ShortCollections
+from tests.support.eventually import eventually
+
+
+class Ring:
+    """Refers to itself, so that only the collector can free it."""
+
+    ended = 0
+
+    def __init__(self) -> None:
+        self.itself = self
+
+    def __del__(self) -> None:
+        Ring.ended += 1
+
+
+def is_looked_at(wanted: object) -> bool:
+    """True if the next collection will look at an object."""
+    return any(each is wanted for each in gc.get_objects())
+
+
+async def test_objects_are_looked_at_once_by_the_collector() -> None:
+    before = gc.get_threshold()
+    kept = Ring()
+    async with ShortCollections():
+        later = Ring()
+        assert is_looked_at(later)
+        assert not is_looked_at(kept)
+        gc.collect()
+        assert not is_looked_at(later)
+        ended = Ring.ended
+        Ring()
+        [[] for _ in range(2 * gc.get_threshold()[0])]
+        kept_lists = [[] for _ in range(2 * gc.get_threshold()[0])]
+        assert Ring.ended == ended + 1
+        assert not is_looked_at(kept_lists[0])
+    assert gc.get_threshold() == before
+    assert gc.get_freeze_count() == 0
+    assert is_looked_at(kept)
+
+
+async def test_what_becomes_unreachable_later_is_freed_when_objects_have_piled_up(monkeypatch) -> None:
+    monkeypatch.setattr("ringward.node.memory._LOOK_EVERY_S", 0.01)
+    async with ShortCollections() as collections:
+        old = Ring()
+        gc.collect()
+        ended = Ring.ended
+        del old
+        gc.collect()
+        assert Ring.ended == ended
+        assert not collections.is_due
+        lists = []
+        while not collections.is_due:
+            lists += [[] for _ in range(10_000)]
+        assert Ring.ended == ended
+        await eventually(lambda: is_over(ended))
+        assert not collections.is_due
+
+
+async def is_over(ended: int) -> bool:
+    """True if another ring has ended."""
+    return Ring.ended == ended + 1

@@ -1,0 +1,75 @@
+from __future__ import annotations
+
+import pytest
+
+from ringward.schema.compiler import compile_schema
+from ringward.text.documents import UnusableFile
+from ringward.transfer.foreign.openfga import direct_relations, translate_openfga
+
+MODEL = """
+model
+  schema 1.1
+
+# people
+type user
+
+type group
+  relations
+    define member: [user, group#member] # nested
+
+type folder
+  relations
+    define viewer: [user, group#member]
+
+type document
+  relations
+    define parent: [folder]
+    define blocked: [user]
+    define editor: [user]
+    define viewer: [user] or editor or viewer from parent
+    define can_view: viewer but not blocked
+"""
+
+
+def test_a_model_means_the_same_here_and_checks_keep_their_names() -> None:
+    model = translate_openfga(MODEL, "store.yaml")
+    assert "relation viewer_direct @user\n" in model
+    assert "permission viewer = viewer_direct or editor or parent.viewer\n" in model
+    assert "permission can_view = viewer not blocked\n" in model
+    compile_schema(model)
+
+
+def test_tuples_go_to_the_relations_that_store_them() -> None:
+    schema = compile_schema(translate_openfga(MODEL, "store.yaml"))
+    assert direct_relations(schema) == {("document", "viewer"): "viewer_direct"}
+
+
+@pytest.mark.parametrize(
+    "use",
+    ["permission b = a_direct", "relation b @doc#a_direct", "permission b = up.a_direct", "permission b = a_direct.up"],
+)
+def test_tuples_do_not_go_to_a_relation_that_grants_more(use: str) -> None:
+    schema = f"entity doc {{\n relation up @doc\n relation a_direct @doc\n permission a = a_direct\n {use}\n}}"
+    assert direct_relations(compile_schema(schema)) == {}
+
+
+@pytest.mark.parametrize(
+    ("define", "problem"),
+    [
+        ("define a: [user:*]", "no wildcards"),
+        ("define action: [user]", "'action' is a keyword"),
+        ("define a: [user]\n define a: [document]", "already defined at store.yaml:6"),
+        ("extend type folder", "no module defines it"),
+        ("define a: [user with x]", "no conditions"),
+        (
+            "define a: [user] or b\n    define b: [user]\n    define c: [document#a]",
+            "takes document#a, which is computed",
+        ),
+        ("define a: [user", "expected ',' or ']', got the end"),
+    ],
+)
+def test_what_has_no_counterpart_is_named(define: str, problem: str) -> None:
+    text = f"model\n  schema 1.1\ntype user\ntype document\n  relations\n    {define}\n"
+    with pytest.raises(UnusableFile) as caught:
+        translate_openfga(text, "store.yaml")
+    assert problem in str(caught.value).replace("'the end'", "the end")

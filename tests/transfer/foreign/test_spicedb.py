@@ -1,0 +1,73 @@
+from __future__ import annotations
+
+import pytest
+
+from ringward.schema.compiler import compile_schema
+from ringward.text.documents import UnusableFile
+from ringward.transfer.foreign.spicedb import read_spicedb_relationship, translate_spicedb
+
+SCHEMA = """
+/** who
+ * asks */
+definition user {}
+
+definition group {
+  relation member: user | group#member  // nested
+}
+
+definition folder {
+  relation reader: user | group#member
+  permission view = reader
+}
+
+definition document {
+  relation parent: folder
+  relation writer: user
+  relation reader: user | group#member
+  relation banned: user
+  permission edit = writer
+  permission view = reader + edit + parent->view - banned
+  permission both = (reader & writer) + parent.any(view)
+}
+"""
+
+
+def permissions(schema: str) -> list[str]:
+    return [line.strip() for line in schema.splitlines() if "permission" in line]
+
+
+def test_a_schema_means_the_same_here() -> None:
+    translated = translate_spicedb(SCHEMA, "a.yaml")
+    assert permissions(translated)[1:] == [
+        "permission edit = writer",
+        "permission view = (reader or edit or parent.view) not banned",
+        "permission both = (reader and writer) or parent.view",
+    ]
+    assert "relation reader @user @group#member" in translated
+    compile_schema(translated)
+
+
+@pytest.mark.parametrize(
+    ("member", "problem"),
+    [
+        ("relation r: user:*", "no wildcards"),
+        ("relation r: user with at_night", "no conditions"),
+        ("relation r2: user", "letters and _ only"),
+        ("permission p = nil", "nil"),
+        ("relation r: user permission p = r & r - r", "put one of them in parentheses"),
+        ("relation r: document permission p = r.all(p)", "asks for any"),
+        ("permission c = a relation a: user relation r: document#c", "takes document#c, which is computed"),
+        ("relation r user", "expected ':', got 'user'"),
+    ],
+)
+def test_what_has_no_counterpart_is_named_with_its_line(member: str, problem: str) -> None:
+    with pytest.raises(UnusableFile) as caught:
+        translate_spicedb(f"definition user {{}}\ndefinition document {{\n {member}\n}}", "a.yaml", 10)
+    assert problem in str(caught.value)
+    assert "a.yaml:12: " in str(caught.value)
+
+
+def test_relationships_with_conditions_are_rejected() -> None:
+    assert str(read_spicedb_relationship("doc:1#reader@group:a#member")) == "doc:1#reader@group:a#member"
+    assert str(read_spicedb_relationship("doc:1#reader@user:a#...")) == "doc:1#reader@user:a"
+    assert "is limited by at_night" in str(read_spicedb_relationship('doc:1#reader@user:a[at_night:{"a":1}]'))

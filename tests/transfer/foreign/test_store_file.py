@@ -1,0 +1,70 @@
+from __future__ import annotations
+
+from pathlib import Path
+
+import pytest
+
+from ringward.text.documents import UnusableFile
+from ringward.transfer.opening import open_source
+from ringward.transfer.reading import ReadOptions
+from ringward.transfer.source import Rejected, Source
+
+SPICEDB = """schema: |-
+  definition user {}
+  definition document {
+    relation reader: user
+  }
+relationships: |
+  // first
+  document:1#reader@user:ann
+
+  document:2#reader@user:*
+assertions:
+  assertTrue: []
+"""
+
+OPENFGA = """name: Documents
+model: |
+  model
+    schema 1.1
+  type user
+  type document
+    relations
+      define reader: [user]
+tuples:
+  - user: user:ann
+    relation: reader
+    object: document:1
+  - {user: "user:*", relation: reader, object: "document:2"}
+tests: []
+"""
+
+
+@pytest.mark.parametrize(("content", "lines"), [(SPICEDB, [8, 10]), (OPENFGA, [10, 13])])
+def test_schema_and_relationships_are_read_together(tmp_path: Path, content: str, lines: list[int]) -> None:
+    source = opened(tmp_path, content)
+    (schema,) = source.schemas()
+    assert "relation reader @user" in schema
+    first, second = source.rows(0)
+    assert [first.position, second.position] == lines
+    assert str(first.items[0]) == "document:1#reader@user:ann"
+    assert isinstance(second.items[0], Rejected)
+    assert [row.position for row in source.rows(lines[0])] == lines[1:]
+
+
+def test_what_has_no_counterpart_is_found_at_its_line(tmp_path: Path) -> None:
+    with pytest.raises(UnusableFile, match=r"store.yaml:4: user:\*: there are no wildcards"):
+        opened(tmp_path, SPICEDB.replace("reader: user", "reader: user:*")).schemas()
+    with pytest.raises(UnusableFile, match=r"store.yaml:8: user:\*: there are no wildcards"):
+        opened(tmp_path, OPENFGA.replace("[user]", "[user:*]")).schemas()
+
+
+def test_a_file_of_tuples_alone_is_read(tmp_path: Path) -> None:
+    (row,) = opened(tmp_path, "- user: user:ann\n  relation: reader\n  object: document:1\n").rows(0)
+    assert str(row.items[0]) == "document:1#reader@user:ann"
+
+
+def opened(tmp_path: Path, content: str) -> Source:
+    file = tmp_path / "store.yaml"
+    file.write_text(content)
+    return open_source(str(file), ReadOptions(), lambda *_: None)

@@ -1,0 +1,115 @@
+"""Properties of every import: read = written + rejected + skipped on request, also across an interruption."""
+
+from __future__ import annotations
+
+import csv
+import json
+from collections.abc import Mapping, Sequence
+from contextlib import suppress
+from pathlib import Path
+from tempfile import TemporaryDirectory
+from unittest.mock import patch
+
+import yaml
+from hypothesis import given
+from hypothesis import strategies as st
+
+from ringward.client.data_text import Stored
+from ringward.model.attributes import AttributeKind
+from ringward.text.text_file import TextFile
+from ringward.transfer import importing, json_values
+from ringward.transfer.import_log import ImportLog
+from ringward.transfer.opening import open_source
+from ringward.transfer.reading import ReadOptions
+from ringward.transfer.source import RowRules
+
+TEMPLATES = ("doc:{id}#viewer@user:{viewer}", "doc:{id}#banned@user:{banned}")
+USERS = st.sampled_from(["ann", "ann", "bob", "", "", "*", "a b", "refused"])
+ROWS = st.fixed_dictionaries(
+    {"id": st.sampled_from("12"), "viewer": USERS, "banned": USERS, "expires": st.sampled_from(["", "", "2020"])}
+)
+
+
+class FakeWriter:
+    """Refuses items that contain ``refused``, and fails once, at the given call."""
+
+    def __init__(self, fails_at: int = 0) -> None:
+        self.stored: set[str] = set()
+        self._calls_left = fails_at
+
+    def write(self, items: Sequence[Stored]) -> Mapping[Stored, str]:
+        self._calls_left -= 1
+        if self._calls_left == 0:
+            raise ConnectionError
+        self.stored |= {str(item) for item in items if "refused" not in str(item)}
+        return {item: "no" for item in items if "refused" in str(item)}
+
+    def stop(self) -> None:
+        pass
+
+
+def run_import(file: Path, options: ReadOptions, writer: FakeWriter) -> ImportLog:
+    source = open_source(str(file), options, lambda *_: AttributeKind.STRING)
+    with patch.dict("os.environ", XDG_STATE_HOME=str(file.parent)), patch.object(importing, "BATCH_SIZE", 4):
+        log = ImportLog([file], 1, file.with_name("rejected.csv"))
+        log.resume()
+        importing.import_rows(source, RowRules(None), writer, log, calls=1, tell=lambda: None)
+    return log
+
+
+def formats(rows: list[dict[str, str]]) -> dict[str, str]:
+    columns = ("id", "viewer", "banned", "expires")
+    return {
+        "a.csv": "".join(",".join(cells) + "\n" for cells in [columns, *([row[c] for c in columns] for row in rows)]),
+        "a.jsonl": "\n".join(map(json.dumps, rows)),
+        "one-line.json": json.dumps(rows),
+        "indented.json": json.dumps(rows, indent=2),
+        "page.json": json.dumps({"tuples": rows}),
+        "a.yaml": yaml.dump({"tuples": rows}),
+        "one-line.yaml": f"tuples: {json.dumps(rows)}",
+        "store.yaml": "tuple_file: a.csv",
+    }
+
+
+@given(st.lists(ROWS, max_size=12), st.sampled_from(list(formats([]))), st.booleans(), st.integers(0, 3))
+def test_every_row_has_one_outcome(rows: list[dict[str, str]], name: str, skip: bool, fails_at: int) -> None:
+    expected: list[str] = []
+    rejected = skipped = 0
+    for row in rows:
+        users = {relation: row[relation] for relation in ("viewer", "banned") if row[relation]}
+        if not users and skip:
+            skipped += 1
+        elif not users or row["expires"] or {"*", "a b"} & set(users.values()):
+            rejected += 1
+        else:
+            rejected += "refused" in users.values()
+            expected += [f"doc:{row['id']}#{key}@user:{user}" for key, user in users.items() if user != "refused"]
+    writer, options = FakeWriter(fails_at), ReadOptions(templates=TEMPLATES, skip_unmatched=skip)
+    with TemporaryDirectory() as folder:
+        for each, content in formats(rows).items():
+            Path(folder, each).write_text(content)
+        with suppress(ConnectionError):
+            run_import(Path(folder, name), options, writer)
+        log = run_import(Path(folder, name), options, writer)
+        listed = log.rejected_file.read_text().splitlines() if log.rejected_file.exists() else []
+    assert (log.progress.read, log.progress.rejected, log.progress.skipped) == (len(rows), rejected, skipped)
+    assert (log.progress.written, writer.stored) == (len(expected), set(expected))
+    assert len(list(csv.DictReader(listed))) == rejected
+
+
+def test_a_refused_value_does_not_displace_an_earlier_one(tmp_path: Path) -> None:
+    file, writer = tmp_path / "values", FakeWriter()
+    file.write_text("doc:1$title|string:first\ndoc:1$title|string:refused\n")
+    assert run_import(file, ReadOptions(), writer).progress.written == 1
+    assert writer.stored == {"doc:1$title|string:first"}
+
+
+SCALARS = st.none() | st.booleans() | st.floats(allow_nan=False) | st.integers() | st.text()
+
+
+@given(st.lists(SCALARS | st.dictionaries(st.text(), SCALARS)), st.sampled_from([None, 2]), st.integers(1, 40))
+def test_json_lists_are_split_at_any_buffer_size(values: list[object], indent: int | None, chunk: int) -> None:
+    with TemporaryDirectory() as folder, patch.object(json_values, "_CHUNK", chunk):
+        file = Path(folder, "list.json")
+        file.write_text(json.dumps(values, indent=indent))
+        assert [json.loads(text) for _, text in json_values.json_texts(TextFile(str(file)))] == values

@@ -1,0 +1,1 @@
+"""Reads and escapes text: encodings, documents, YAML, and the written forms of values."""

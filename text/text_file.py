@@ -1,0 +1,155 @@
+"""Reads and writes text files of any size: plain or gzip, in UTF-8, or in the encoding of their byte-order mark."""
+
+from __future__ import annotations
+
+import codecs
+import gzip
+import io
+import os
+import sys
+import weakref
+import zlib
+from collections.abc import Callable, Iterator
+from contextlib import ExitStack, contextmanager, suppress
+from functools import cached_property
+from pathlib import Path
+from typing import IO, Any, TextIO, cast
+
+from ringward.text.documents import STANDARD_INPUT, UnusableFile
+from ringward.text.encoding import encoding_of
+
+_GZIP = b"\x1f\x8b"
+_BUFFER_BYTES = 1 << 18
+_HEAD_BYTES = 4096
+
+Emit = Callable[[str], None]
+"""Writes text."""
+
+NO_TEXT = "is no text in the file's encoding; --encoding says which it has"
+
+
+def is_text(characters: str) -> bool:
+    """False if there are lone surrogates, as ``TextFile`` has them for bytes that are none in its encoding."""
+    return characters.isascii() or not any("\ud800" <= character <= "\udfff" for character in characters)
+
+
+def is_stream(path: Path) -> bool:
+    """Return whether a path names a pipe, a device or an open descriptor, which can be read or written only once."""
+    if str(path).startswith(("/dev/fd/", "/dev/std", "/proc/self/fd/")):
+        return True
+    with suppress(OSError):
+        return path.is_fifo() or path.is_char_device()
+    return False
+
+
+class TextFile:
+    """A file that can be read again and again, or a stream, once. encoding: empty to find it out.
+
+    path: None for a stream, such as standard input or a pipe.
+    """
+
+    def __init__(self, place: str, encoding: str = "") -> None:
+        self.path = None if place == STANDARD_INPUT or is_stream(Path(place)) else Path(place)
+        self._is_standard_input = place == STANDARD_INPUT
+        self.place = "standard input" if place == STANDARD_INPUT else place
+        self._encoding = encoding
+        self._size_bytes = 0
+        self._reader: io.BufferedReader | None = None
+
+    def head(self) -> str:
+        """The first characters. Raises UnusableFile if it cannot be read."""
+        with self._bytes() as content:
+            head = content.peek(_HEAD_BYTES)[:_HEAD_BYTES]
+            return head.decode(self._encoding_of(head), "ignore")
+
+    @contextmanager
+    def opened(self) -> Iterator[TextIO]:
+        """The text, its line ends as they are. Bytes that are none in the encoding are lone surrogates.
+
+        Raises UnusableFile if it cannot be read, also while the context lasts.
+        """
+        with self._bytes() as content:
+            encoding = self._encoding_of(content.peek(_HEAD_BYTES)[:_HEAD_BYTES])
+            with io.TextIOWrapper(content, encoding, errors="surrogateescape", newline="") as text:
+                yield text
+
+    def share_read(self) -> float | None:
+        """How much has been read, from 0 to 1; None for a stream."""
+        if self._reader is None or not self._size_bytes:
+            return None
+        return 1.0 if self._reader.closed else min(self._reader.tell() / self._size_bytes, 1.0)
+
+    @cached_property
+    def _stream(self) -> io.BufferedReader:
+        """The unpacked stream. It stays open, so that ``head`` consumes nothing."""
+        source = sys.stdin.buffer
+        if not self._is_standard_input:
+            source = Path(self.place).open("rb")  # noqa: SIM115 - closed with this object
+            weakref.finalize(self, source.close)
+        return _unpacked(io.BufferedReader(_FullReads(source), _BUFFER_BYTES))
+
+    @contextmanager
+    def _bytes(self) -> Iterator[io.BufferedReader]:
+        """The content, unpacked."""
+        try:
+            if self.path is None:
+                yield self._stream
+                return
+            file: Any = io.FileIO(self.path)
+            with io.BufferedReader(file, _BUFFER_BYTES) as reader:
+                self._reader = reader
+                self._size_bytes = os.fstat(reader.fileno()).st_size
+                yield _unpacked(reader)
+        except (OSError, EOFError, zlib.error, UnicodeDecodeError) as error:
+            reason = error.strerror if isinstance(error, OSError) and error.strerror else str(error)
+            raise UnusableFile(f"{self.place}: cannot read: {reason}") from error
+
+    def _encoding_of(self, head: bytes) -> str:
+        try:
+            return codecs.lookup(self._encoding).name if self._encoding else encoding_of(head)
+        except LookupError as error:
+            raise UnusableFile(f"there is no encoding {self._encoding!r}") from error
+        except ValueError as error:
+            raise UnusableFile(f"{self.place}: {error}") from error
+
+
+class _FullReads(io.RawIOBase):
+    """Fills each read completely, so that ``peek`` sees the whole head of a pipe whose writer is slow."""
+
+    def __init__(self, source: IO[bytes]) -> None:
+        self._source = source
+
+    def readable(self) -> bool:
+        return True
+
+    def readinto(self, buffer: Any) -> int:
+        content = self._source.read(len(buffer))
+        buffer[: len(content)] = content
+        return len(content)
+
+
+def _unpacked(content: io.BufferedReader) -> io.BufferedReader:
+    if content.peek(2)[:2] != _GZIP:
+        return content
+    unpacked: Any = gzip.GzipFile(fileobj=content)
+    return io.BufferedReader(unpacked, _BUFFER_BYTES)
+
+
+@contextmanager
+def written_text(place: str) -> Iterator[Emit]:
+    """What writes text to a file, which gets its name when it is whole, or to standard output for ``-``."""
+    if place == STANDARD_INPUT:
+        yield lambda line: cast("None", sys.stdout.buffer.write(line.encode()))
+        return
+    file = Path(place)
+    is_device = file.exists() and not file.is_file()  # such as /dev/stderr, or a folder, which is refused
+    part = file if is_device else file.with_name(f"{file.name}.part")
+    file.parent.mkdir(parents=True, exist_ok=True)
+    with ExitStack() as stack:
+        if not is_device:
+            stack.callback(part.unlink, missing_ok=True)
+        out: IO[str] = (gzip.open if place.endswith(".gz") else open)(part, "wt", encoding="utf-8", newline="\n")
+        with out:
+            yield lambda line: cast("None", out.write(line))
+        if not is_device:
+            part.replace(file)

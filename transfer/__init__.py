@@ -1,0 +1,1 @@
+"""Imports, exports, restores and compares the data of tenants."""

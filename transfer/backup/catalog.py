@@ -1,0 +1,143 @@
+"""Reads and restores a node's tenants and schema versions, with their ids and times.
+
+Permify and older releases lack the Backup service. With them, these functions use ``base.v1`` and report what is lost.
+All raise CallFailed.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import AbstractContextManager
+from dataclasses import dataclass
+from datetime import UTC, datetime
+
+import grpc
+
+from ringward.api.convert import time_from_proto, time_to_proto
+from ringward.cli.client.schema import read_schema
+from ringward.cli.terminal import warn
+from ringward.client.connection import CallFailed, NodeClient
+from ringward.client.pages import PAGE_SIZE, pages
+from ringward.client.retries import RetryingCaller
+from ringward.client.schema_text import print_definition
+from ringward.proto.base.v1 import base_pb2
+from ringward.proto.base.v1 import service_pb2 as pb
+from ringward.proto.ringward.v1 import backup_pb2 as backup
+from ringward.storage.base import SchemaRecord, Tenant
+
+_MAX_WRITE_BYTES = 512 * 1024  # of schema versions in one call, which compiles them all
+
+
+@dataclass(frozen=True, slots=True)
+class _SuppressFailure(AbstractContextManager[object, bool]):
+    matches: Callable[[CallFailed], bool]
+
+    def __exit__(self, _type: object, error: object, _traceback: object) -> bool:
+        return isinstance(error, CallFailed) and self.matches(error)
+
+
+def if_implemented() -> _SuppressFailure:
+    """Suppress the failure of a call that the node does not implement."""
+    return _SuppressFailure(lambda error: error.code is grpc.StatusCode.UNIMPLEMENTED)
+
+
+def if_schema_exists() -> _SuppressFailure:
+    """Suppress the failure of a call for a tenant without a schema. Permify names the reason in the text only."""
+    return _SuppressFailure(lambda error: "ERROR_CODE_SCHEMA_NOT_FOUND" in (error.reason or str(error)))
+
+
+def list_tenant_ids(node: NodeClient) -> tuple[list[str], bool]:
+    """The ids of the node's tenants, and whether they include those that were never registered."""
+    with if_implemented():
+        request = backup.BackupListTenantsRequest(page_size=PAGE_SIZE)
+        listed = pages(node, "/ringward.v1.Backup/ListTenants", request, backup.BackupListTenantsResponse)
+        return [tenant for page in listed for tenant in page.tenant_ids], True
+    return [tenant.id for tenant in registered_tenants(node)], False
+
+
+def registered_tenants(node: NodeClient) -> Iterator[base_pb2.Tenant]:
+    """The tenants that Tenancy.List returns."""
+    for page in pages(node, "/base.v1.Tenancy/List", pb.TenantListRequest(page_size=100), pb.TenantListResponse):
+        yield from page.tenants
+
+
+def restore_tenant(node: NodeClient, tenant: Tenant) -> None:
+    """Register a tenant with its name and time, or replace these."""
+    with if_implemented():
+        request = backup.BackupWriteTenantRequest(
+            tenant_id=tenant.id, name=tenant.name, created_at=time_to_proto(tenant.created_at)
+        )
+        RetryingCaller(node).call("/ringward.v1.Backup/WriteTenant", request, backup.BackupWriteTenantResponse)
+        return
+    lost = "name and creation time"
+    if all(each.id != tenant.id for each in registered_tenants(node)):
+        created = pb.TenantCreateRequest(id=tenant.id, name=tenant.name)
+        node.call("/base.v1.Tenancy/Create", created, pb.TenantCreateResponse)
+        lost = "creation time"
+    warn(f"tenant {tenant.id!r}: {node.address} cannot restore its {lost}")
+
+
+def read_versions(node: NodeClient) -> list[SchemaRecord]:
+    """The schema versions of the node's tenant, oldest first.
+
+    Without the Backup service the texts are printed from the compiled form, which may raise NotPrintable.
+    """
+    with if_implemented():
+        request = backup.BackupListSchemasRequest(tenant_id=node.tenant)
+        return [
+            SchemaRecord(each.version, each.schema, time_from_proto(each.created_at))
+            for page in pages(node, "/ringward.v1.Backup/ListSchemas", request, backup.BackupListSchemasResponse)
+            for each in page.versions
+        ][::-1]
+    listed: list[pb.SchemaListResponse] = []
+    with if_schema_exists():
+        asked = pb.SchemaListRequest(tenant_id=node.tenant, page_size=100)
+        listed = list(pages(node, "/base.v1.Schema/List", asked, pb.SchemaListResponse))
+    return [
+        SchemaRecord(each.version, print_definition(read_schema(node, each.version)), parse_time(each.created_at))
+        for page in listed
+        for each in page.schemas
+    ][::-1]
+
+
+def restore_versions(node: NodeClient, records: Sequence[SchemaRecord]) -> list[SchemaRecord]:
+    """Append schema versions, oldest first, to the node's tenant; return them with the ids that they have there.
+
+    A version that exists with the same text is skipped, and one with another text is refused. Versions are written
+    together where they fit into one call, so that no check is answered under an old one meanwhile. A node without the
+    Backup service stores each as a new version, with a warning.
+    """
+    with if_implemented():
+        for request in _write_requests(node.tenant, records):
+            RetryingCaller(node).call("/ringward.v1.Backup/WriteSchemas", request, backup.BackupWriteSchemasResponse)
+        return list(records)
+    warn(
+        f"tenant {node.tenant!r}: {node.address} cannot keep the ids and times of schema versions; "
+        "requests that pin one need its new id"
+    )
+    return [write_version(node, record.text) for record in records]
+
+
+def write_version(node: NodeClient, text: str) -> SchemaRecord:
+    """Write a schema as the latest version, under a new id."""
+    request = pb.SchemaWriteRequest(tenant_id=node.tenant, schema=text)
+    version = node.call("/base.v1.Schema/Write", request, pb.SchemaWriteResponse).schema_version
+    return SchemaRecord(version, text, datetime.now(UTC))
+
+
+def parse_time(text: str) -> datetime:
+    """Read a time as Schema.List prints it, ``2024-01-15 09:30:00 +0000 UTC``. Raises ValueError."""
+    day, time, offset, *_ = text.split()
+    return datetime.fromisoformat(f"{day}T{time}{offset}").astimezone(UTC)
+
+
+def _write_requests(tenant: str, records: Sequence[SchemaRecord]) -> Iterator[backup.BackupWriteSchemasRequest]:
+    request, size_bytes = backup.BackupWriteSchemasRequest(tenant_id=tenant), 0
+    for record in records:
+        time = time_to_proto(record.created_at)
+        size_bytes += request.versions.add(version=record.version, schema=record.text, created_at=time).ByteSize()
+        if size_bytes >= _MAX_WRITE_BYTES:
+            yield request
+            request, size_bytes = backup.BackupWriteSchemasRequest(tenant_id=tenant), 0
+    if request.versions:
+        yield request

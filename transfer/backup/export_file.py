@@ -1,0 +1,191 @@
+"""Writes and reads export files.
+
+A file is JSON lines: a header, the schema versions from the oldest, bundles, relationships, attributes, and a trailer
+with counts and the SHA-256 of all lines before it. Rows are read exactly as they were written: none of the guesses that
+other formats need apply. Older releases ignore header fields that they do not know.
+"""
+
+from __future__ import annotations
+
+import json
+import weakref
+from collections.abc import Iterator, Sequence
+from contextlib import contextmanager
+from datetime import datetime
+from hashlib import sha256
+from tempfile import NamedTemporaryFile
+from typing import Any, NamedTuple
+
+from google.protobuf import json_format
+
+from ringward.api.convert import value_to_any
+from ringward.client.data_text import Stored
+from ringward.model.attributes import Attribute, AttributeKind, AttributeValue
+from ringward.model.errors import InvalidRequest
+from ringward.model.tuples import EntityRef, RelationTuple
+from ringward.proto.base.v1.base_pb2 import DataBundle
+from ringward.storage.base import SchemaRecord, Tenant
+from ringward.text.documents import UnusableFile
+from ringward.text.text_file import Emit, TextFile
+from ringward.transfer.backup.catalog import parse_time
+from ringward.transfer.backup.state import Gap, TenantState
+from ringward.transfer.source import Row
+
+_FORMAT = "ringward-export-1"
+_START = f'{{"format": "{_FORMAT}"'
+_DEFINITIONS = ('{"format":', '{"schema":', '{"bundle":')
+_GAPS_OF_OLD_FILES = (Gap.REGISTRATION, Gap.SCHEMA_LAYOUT)
+
+_encode = json.JSONEncoder(ensure_ascii=False).encode
+
+
+class ExportRun(NamedTuple):
+    """Identifies the files of one ``export --all-tenants``.
+
+    started_at: ISO 8601, in UTC. tenants: how many files it writes. has_unregistered: whether the node could list the
+    tenants that were never registered.
+    """
+
+    started_at: str
+    tenants: int
+    has_unregistered: bool
+
+
+def write_export(state: TenantState, emit: Emit, run: ExportRun | None = None) -> None:
+    """Write the lines of an export file."""
+    digest = sha256()
+
+    def emit_value(value: object) -> None:
+        line = _encode(value) + "\n"
+        digest.update(line.encode())
+        emit(line)
+
+    header: dict[str, object] = {"format": _FORMAT, "tenant": state.id, "snap_token": state.snap_token}
+    if state.registration:
+        header |= {"name": state.registration.name, "created_at": state.registration.created_at.isoformat()}
+    if run:
+        header["run"] = run._asdict()
+    emit_value({**header, "gaps": sorted(state.gaps)})
+    for record in state.versions:
+        time = f"{record.created_at:%Y-%m-%d %H:%M:%S} +0000 UTC"
+        emit_value({"schema": record.text, "version": record.version, "created_at": time})
+    for bundle in state.bundles:
+        emit_value({"bundle": json_format.MessageToDict(bundle)})
+    counts = {"relationships": 0, "attributes": 0}
+    for item in state.read_rows():
+        emit_value(encode_row(item))
+        counts["relationships" if isinstance(item, RelationTuple) else "attributes"] += 1
+    emit(json.dumps({"sha256": digest.hexdigest(), **counts}) + "\n")
+
+
+def encode_row(item: Stored) -> object:
+    """The JSON value of a row. Unlike the text form of an attribute, it is unambiguous."""
+    if isinstance(item, RelationTuple):
+        return str(item)
+    entity = f"{item.entity_type}:{item.entity_id}"
+    return {"entity": entity, "attribute": item.name, "kind": item.value.kind.keyword, "value": item.value.value}
+
+
+def is_export(file: TextFile) -> bool:
+    """Whether a file starts like an export, even if it is cut within the first line. Raises UnusableFile."""
+    head = file.head()[: len(_START)]
+    return bool(head) and _START.startswith(head)
+
+
+class ExportFile:
+    """An export file, as a Source; a position is the number of a line.
+
+    Raises UnusableFile for a file that is not whole, before any of its rows are read.
+    """
+
+    columns: Sequence[str] = ("json",)
+
+    def __init__(self, file: TextFile) -> None:
+        if not is_export(file):
+            raise UnusableFile(f"{file.place}: not a file that `ringward export` wrote")
+        self._place = file.place
+        self._file = file if file.path else self._copy_of(file)
+        lines = [line for line in self._verified_lines() if line.startswith(_DEFINITIONS)]
+        with self._decoding():
+            header, *values = map(json.loads, lines)
+            self.run = ExportRun(**header["run"]) if "run" in header else None
+            self.state = self._state_of(header, values)
+
+    def schemas(self) -> Sequence[str]:
+        """See Source."""
+        return [record.text for record in self.state.versions]
+
+    def share_read(self) -> float | None:
+        """See Source."""
+        return self._file.share_read()
+
+    def rows(self, after: int) -> Iterator[Row]:
+        """See Source."""
+        return (Row(number, [item], [line.rstrip()]) for number, item, line in self._decoded(after))
+
+    def _copy_of(self, stream: TextFile) -> TextFile:
+        """A temporary copy of a stream, since an export is read twice. It is deleted with this object."""
+        with stream.opened() as lines:
+            copy = NamedTemporaryFile(prefix="ringward-")  # noqa: SIM115 - closed with this object
+            weakref.finalize(self, copy.close)
+            copy.writelines(line.encode(errors="surrogateescape") for line in lines)
+            copy.flush()
+        return TextFile(copy.name)
+
+    def _decoded(self, after: int) -> Iterator[tuple[int, Stored, str]]:
+        with self._decoding():
+            for number, line in enumerate(self._verified_lines(), 1):
+                if number > after and not line.startswith(_DEFINITIONS):
+                    yield number, _decode_row(json.loads(line)), line
+
+    def _state_of(self, header: dict[str, Any], values: Sequence[dict[str, Any]]) -> TenantState:
+        registration = None
+        if "created_at" in header:
+            registration = Tenant(header["tenant"], header["name"], datetime.fromisoformat(header["created_at"]))
+        return TenantState(
+            id=header["tenant"],
+            registration=registration,
+            versions=[
+                SchemaRecord(value["version"], value["schema"], parse_time(value["created_at"]))
+                for value in values
+                if "schema" in value
+            ],
+            bundles=[json_format.ParseDict(value["bundle"], DataBundle()) for value in values if "bundle" in value],
+            read_rows=lambda: (item for _, item, _ in self._decoded(0)),
+            snap_token=header["snap_token"],
+            gaps=frozenset(map(Gap, header.get("gaps", _GAPS_OF_OLD_FILES))),
+        )
+
+    def _verified_lines(self) -> Iterator[str]:
+        """All lines but the trailer. Raises UnusableFile at the end if the trailer does not match them."""
+        digest = sha256()
+        relationships = attributes = 0
+        with self._file.opened() as lines:
+            last = next(lines, "")
+            for line in lines:
+                digest.update(last.encode(errors="surrogateescape"))
+                relationships += last.startswith('"')
+                attributes += last.startswith('{"entity":')
+                yield last
+                last = line
+        trailer = {"sha256": digest.hexdigest(), "relationships": relationships, "attributes": attributes}
+        if last.rstrip() != json.dumps(trailer):
+            raise UnusableFile(f"{self._place}: the checksum at its end is missing or another: it is not whole")
+
+    @contextmanager
+    def _decoding(self) -> Iterator[None]:
+        try:
+            yield
+        except UnusableFile:
+            raise
+        except (ValueError, KeyError, TypeError, AttributeError, InvalidRequest, json_format.Error) as error:
+            raise UnusableFile(f"{self._place}: invalid export file: {error!r}") from error
+
+
+def _decode_row(value: Any) -> Stored:
+    if isinstance(value, str):
+        return RelationTuple.parse(value)
+    kind = AttributeKind.parse(value["kind"])
+    typed = AttributeValue(kind, tuple(value["value"]) if kind.is_array else value["value"])
+    value_to_any(typed)  # raises for a value of another kind
+    return Attribute(*EntityRef.parse(value["entity"]), value["attribute"], typed)

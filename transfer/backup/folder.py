@@ -1,0 +1,53 @@
+"""Reads the folder that ``export --all-tenants`` wrote.
+
+Each file names its run and the number of files in that run. This reveals a missing file, an interrupted export, and the
+file of a deleted tenant that an earlier export left behind.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from pathlib import Path
+from typing import NamedTuple
+
+from ringward.cli.terminal import warn
+from ringward.text.documents import UnusableFile
+from ringward.text.text_file import TextFile
+from ringward.transfer.backup.export_file import ExportFile, ExportRun
+
+
+class ExportFolder(NamedTuple):
+    """files: the path of each tenant's file. is_complete: whether the source is known to have had no other tenant."""
+
+    files: Mapping[str, str]
+    is_complete: bool
+
+
+def read_folder(folder: str, *, only: str | None = None) -> ExportFolder:
+    """Verify the files of a folder, and return those of its newest run. Raises UnusableFile if one is missing.
+
+    only: the one tenant to return.
+    """
+    found: list[tuple[str, str, ExportRun | None]] = []
+    for path in sorted([*Path(folder).glob("*.jsonl"), *Path(folder).glob("*.jsonl.gz")]):
+        export = ExportFile(TextFile(str(path)))
+        found.append((str(path), export.state.id, export.run))
+    if not found:
+        raise UnusableFile(f"{folder}: the folder has no export files")
+    newest = max((run for _, _, run in found if run), default=None)
+    files: dict[str, str] = {}
+    for file, tenant, run in found:
+        if run != newest:
+            warn(f"{file} is skipped: it is not part of the newest export in the folder")
+        elif files.setdefault(tenant, file) != file:
+            raise UnusableFile(f"{files[tenant]} and {file} both hold tenant {tenant!r}; remove one")
+    if only is not None:
+        if only not in files:
+            raise UnusableFile(f"{folder}: its newest export has no tenant {only!r}")
+        return ExportFolder({only: files[only]}, is_complete=False)
+    if newest and len(files) != newest.tenants:
+        raise UnusableFile(
+            f"{folder}: has {len(files)} of the {newest.tenants} files of the export of {newest.started_at}: "
+            "it is not whole; each file can still be used by itself"
+        )
+    return ExportFolder(files, is_complete=bool(newest and newest.has_unregistered))

@@ -1,0 +1,98 @@
+"""Finds the schema version under which a stored row can be written again.
+
+A schema change deletes no rows, and a request that pins an older version still sees them. Each was admitted by some
+version, and Data.Write takes a version to hold its rows to::
+
+    rules = HistoryRules(read_versions(node))
+    import_rows(source, rules, BatchWriter(node, rules.version_for), ...)
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from contextlib import suppress
+from functools import lru_cache
+
+from ringward.api.convert_schema import schema_to_proto
+from ringward.client.cel_text import NotPrintable
+from ringward.client.data_text import Stored
+from ringward.client.schema_text import print_definition
+from ringward.model.errors import AuthzError
+from ringward.model.tuples import RelationTuple
+from ringward.schema.admission import admit_attribute, admit_tuple
+from ringward.schema.compiled import CompiledSchema
+from ringward.schema.compiler import compile_schema
+from ringward.storage.base import SchemaRecord
+from ringward.transfer.source import Rejected, RowRules
+
+_MAX_SHAPES = 10_000
+
+_compile = lru_cache(32)(compile_schema)
+
+
+class HistoryRules(RowRules):
+    """Accepts the rows that any of a tenant's schema versions admits. Thread-safe.
+
+    versions: oldest first, with the ids that they have at the target. Older ones are compiled only if a row needs them.
+    """
+
+    def __init__(self, versions: Sequence[SchemaRecord]) -> None:
+        super().__init__(None)
+        self._versions = versions
+        self._admissions: dict[tuple[object, ...], tuple[str, str]] = {}
+
+    @property
+    def latest(self) -> CompiledSchema | None:
+        """The latest version; None if there is none or it does not compile."""
+        with suppress(AuthzError):
+            return _compile(self._versions[-1].text) if self._versions else None
+        return None
+
+    def fault_of(self, item: Stored | Rejected) -> str:
+        """Why the item cannot be stored, in terms of the latest version; empty if it can."""
+        if isinstance(item, Rejected):
+            return item.reason
+        return super().fault_of(item) or self._admission(item)[1]
+
+    def version_for(self, item: Stored) -> str:
+        """The id of the newest version that admits the item; empty if none does."""
+        return self._admission(item)[0]
+
+    def _admission(self, item: Stored) -> tuple[str, str]:
+        """The version and the fault, of which one is empty. They depend on names and kinds only."""
+        if isinstance(item, RelationTuple):
+            shape: tuple[object, ...] = (item.entity_type, item.relation, item.subject_type, item.subject_relation)
+        else:
+            shape = (item.entity_type, item.name, item.value.kind)
+        found = self._admissions.get(shape)
+        if found is None:
+            found = self._search(item)
+            if len(self._admissions) < _MAX_SHAPES:
+                self._admissions[shape] = found
+        return found
+
+    def _search(self, item: Stored) -> tuple[str, str]:
+        fault = ""
+        for record in reversed(self._versions):
+            try:
+                if isinstance(item, RelationTuple):
+                    admit_tuple(_compile(record.text), item._replace(entity_id="a", subject_id="b"))
+                else:
+                    admit_attribute(_compile(record.text), item)
+            except AuthzError as error:
+                fault = fault or str(error)
+            else:
+                return record.version, ""
+        return "", fault or "the tenant has no schema"
+
+
+def is_same_schema(first: str, second: str) -> bool:
+    """Whether two texts define the same, apart from layout, comments and the order of definitions."""
+    try:
+        return first == second or _normalized(first) == _normalized(second)
+    except (AuthzError, NotPrintable):
+        return False
+
+
+def _normalized(text: str) -> str:
+    return print_definition(schema_to_proto(_compile(text)))

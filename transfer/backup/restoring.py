@@ -1,0 +1,95 @@
+"""Restores the registration, schema versions and bundles of an export, before its rows are imported."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+
+from ringward.cli.terminal import say_line, warn
+from ringward.client.cel_text import NotPrintable
+from ringward.client.connection import NodeClient
+from ringward.client.retries import RetryingCaller
+from ringward.model.errors import InvalidRequest
+from ringward.proto.base.v1 import service_pb2 as pb
+from ringward.storage.base import SchemaRecord
+from ringward.text.documents import UnusableFile
+from ringward.text.text_file import TextFile
+from ringward.transfer.backup.catalog import restore_tenant, restore_versions, write_version
+from ringward.transfer.backup.export_file import ExportFile
+from ringward.transfer.backup.folder import ExportFolder
+from ringward.transfer.backup.history import HistoryRules, is_same_schema
+from ringward.transfer.backup.state import Gap, TenantState, client_for, read_state
+
+_EXAMPLE_ID, _EXAMPLE_NAME = "t1", "example tenant"  # of every new database
+
+
+def restore_definitions(node: NodeClient, state: TenantState, *, choice: str | None, is_dry_run: bool) -> HistoryRules:
+    """Restore all but the rows into the node's tenant, and return the rules for the rows.
+
+    choice: ``write`` or ``keep``, for a tenant with another schema. Raises UnusableFile, before anything is written, if
+    that choice is needed or a version id has another schema there. Raises CallFailed.
+    """
+    target = _read_target(node)
+    if choice == "keep" or not state.versions:
+        if state.versions and not target.versions:
+            raise UnusableFile(f"tenant {node.tenant!r} has no schema; `ringward schema write` gives it one")
+        versions = target.versions[-1:]
+    else:
+        missing = _missing_versions(state, target, may_replace=choice == "write")
+        versions = [*target.versions, *(missing if is_dry_run else restore_versions(node, missing))]
+        latest = state.versions[-1].text
+        if not (is_dry_run or is_same_schema(versions[-1].text, latest)):  # its id is that of an older version here
+            versions.append(write_version(node, latest))
+    if target.versions:
+        say_line(f"tenant {node.tenant!r} is not empty; `ringward compare` lists what else it holds", is_error=True)
+    if not is_dry_run:
+        if state.registration and state.id == target.id and state.registration != target.registration:
+            restore_tenant(node, state.registration)
+        for bundle in state.bundles:  # together they may exceed the size of a request
+            request = pb.BundleWriteRequest(tenant_id=node.tenant, bundles=[bundle])
+            RetryingCaller(node).call("/base.v1.Bundle/Write", request, pb.BundleWriteResponse)
+    return HistoryRules(versions)
+
+
+def can_resume(node: NodeClient, state: TenantState) -> bool:
+    """Whether the tenant has the file's schema versions. If not, the rows of an interrupted import may be gone too."""
+    return {record.version for record in state.versions} <= {record.version for record in _read_target(node).versions}
+
+
+def remove_example_tenant(node: NodeClient, folder: ExportFolder) -> None:
+    """Delete the example tenant of a new database, if it is unused and the source of the export had deleted it."""
+    file = folder.files.get(_EXAMPLE_ID)
+    if not folder.is_complete or (file and ExportFile(TextFile(file)).state.registration):
+        return
+    target = _read_target(client_for(node, _EXAMPLE_ID))
+    is_unused = not (target.versions or target.bundles or target.gaps)
+    if is_unused and target.registration and target.registration.name == _EXAMPLE_NAME:
+        node.call("/base.v1.Tenancy/Delete", pb.TenantDeleteRequest(id=_EXAMPLE_ID), pb.TenantDeleteResponse)
+        warn(f"deleted the empty example tenant {_EXAMPLE_ID!r}, as the source of the export had")
+
+
+def _read_target(node: NodeClient) -> TenantState:
+    try:
+        return read_state(node)
+    except (NotPrintable, InvalidRequest) as error:
+        raise UnusableFile(f"tenant {node.tenant!r} cannot be read: {error}") from error
+
+
+def _missing_versions(state: TenantState, target: TenantState, *, may_replace: bool) -> Sequence[SchemaRecord]:
+    """The versions to append to the target. Raises UnusableFile as ``restore_definitions``."""
+    stored = {record.version: record.text for record in target.versions}
+    for record in state.versions:
+        if not is_same_schema(stored.get(record.version, record.text), record.text):
+            raise UnusableFile(
+                f"schema version {record.version} of the file exists in tenant {target.id!r} with another text; "
+                "import into another tenant, or choose --schema keep"
+            )
+    missing = [record for record in state.versions if record.version not in stored]
+    if list(stored) == [record.version for record in state.versions[: len(stored)]]:
+        return missing  # the tenant is new, or the file continues its history
+    if is_same_schema(target.versions[-1].text, state.versions[-1].text):
+        if missing and Gap.SCHEMA_LAYOUT in target.gaps:  # no Backup service: each import would add them all again
+            warn(f"tenant {target.id!r} keeps its schema versions: the node cannot restore those of the file by id")
+            return []
+    elif not may_replace:
+        raise UnusableFile("the file has another schema than the tenant: choose --schema write or keep")
+    return missing

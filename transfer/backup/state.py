@@ -1,0 +1,125 @@
+"""Describes everything that a tenant holds, and reads it from a node.
+
+Export writes a ``TenantState``, import restores one, and ``ringward compare`` compares two.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator, Sequence, Set
+from dataclasses import dataclass
+from enum import StrEnum
+from functools import partial
+
+from ringward.api.convert import time_from_proto
+from ringward.client.connection import NodeClient
+from ringward.client.data_text import DataPattern, Stored
+from ringward.client.pages import current_snap_token, pages, read_data
+from ringward.model.errors import InvalidRequest
+from ringward.proto.base.v1 import base_pb2
+from ringward.proto.base.v1 import service_pb2 as pb
+from ringward.proto.ringward.v1.backup_pb2 import BackupReadTenantRequest, BackupReadTenantResponse
+from ringward.proto.ringward.v1.bundles_pb2 import BundleListRequest, BundleListResponse
+from ringward.storage.base import SchemaRecord, Tenant
+from ringward.transfer.backup.catalog import if_implemented, if_schema_exists, read_versions, registered_tenants
+from ringward.transfer.writing import DELETION_BUNDLE
+
+_PAGE_SIZE = 5000
+
+
+class Gap(StrEnum):
+    """What a source could not provide. Export files store the values."""
+
+    REGISTRATION = "registration"  # whether the tenant is registered, its name and its time
+    BUNDLES = "bundles"  # there may be more
+    SCHEMA_LAYOUT = "schema_layout"  # texts were printed from the compiled form
+    SNAPSHOT = "snapshot"  # each page of rows shows another moment
+
+
+@dataclass(frozen=True, slots=True)
+class TenantState:
+    """A tenant at one moment.
+
+    registration: None if it is not registered. versions: oldest first. read_rows: yields relationships, then
+    attributes; the same ones with each call.
+    """
+
+    id: str
+    registration: Tenant | None
+    versions: Sequence[SchemaRecord]
+    bundles: Sequence[base_pb2.DataBundle]
+    read_rows: Callable[[], Iterator[Stored]]
+    snap_token: str
+    gaps: Set[Gap]
+
+    @property
+    def is_absent(self) -> bool:
+        """Whether nothing at all is stored under the id."""
+        return not (self.registration or self.versions or self.bundles)
+
+
+def client_for(node: NodeClient, tenant: str) -> NodeClient:
+    """A client of the same node for another tenant."""
+    return node.acting_for(node.access.token, tenant)
+
+
+def read_state(node: NodeClient, bundle_names: Sequence[str] = ()) -> TenantState:
+    """The state of the node's tenant, with the named bundles or else all.
+
+    Raises CallFailed, NotPrintable, and InvalidRequest if the tenant is deleted meanwhile.
+    """
+    gaps: set[Gap] = set()
+    if head := _read_head(node):
+        tenant, snap_token = head.tenant if head.HasField("tenant") else None, head.snap_token
+        versions = _up_to(head.schema_version, read_versions(node))
+    else:
+        tenant = next((each for each in registered_tenants(node) if each.id == node.tenant), None)
+        snap_token, versions = _read_by_contract(node)
+        if versions:
+            gaps = {Gap.SCHEMA_LAYOUT} if snap_token else {Gap.SCHEMA_LAYOUT, Gap.SNAPSHOT}
+    bundles = None if bundle_names else _list_bundles(node)
+    if bundles is None:
+        bundles = [_read_bundle(node, name) for name in dict.fromkeys(bundle_names)]
+        gaps.add(Gap.BUNDLES)
+    return TenantState(
+        id=node.tenant,
+        registration=Tenant(tenant.id, tenant.name, time_from_proto(tenant.created_at)) if tenant else None,
+        versions=versions,
+        bundles=bundles,
+        read_rows=partial(read_data, node, DataPattern(), snap_token=snap_token, page_size=_PAGE_SIZE),
+        snap_token=snap_token,
+        gaps=gaps,
+    )
+
+
+def _read_head(node: NodeClient) -> BackupReadTenantResponse | None:
+    with if_implemented():
+        request = BackupReadTenantRequest(tenant_id=node.tenant)
+        return node.call("/ringward.v1.Backup/ReadTenant", request, BackupReadTenantResponse)
+    return None
+
+
+def _read_by_contract(node: NodeClient) -> tuple[str, Sequence[SchemaRecord]]:
+    """A snap token, and the versions. These are read last, so that each row has one that admits it."""
+    with if_schema_exists():
+        return current_snap_token(node), read_versions(node)
+    return "", ()
+
+
+def _up_to(latest: str, versions: Sequence[SchemaRecord]) -> Sequence[SchemaRecord]:
+    """The versions without those that were written after the head was read."""
+    ids = ["", *(record.version for record in versions)]
+    if latest not in ids:
+        raise InvalidRequest("the tenant was deleted while it was read")
+    return versions[: ids.index(latest)]
+
+
+def _list_bundles(node: NodeClient) -> list[base_pb2.DataBundle] | None:
+    with if_implemented():
+        listed = pages(node, "/ringward.v1.Bundles/List", BundleListRequest(tenant_id=node.tenant), BundleListResponse)
+        return [bundle for page in listed for bundle in page.bundles if bundle.name != DELETION_BUNDLE]
+    return None
+
+
+def _read_bundle(node: NodeClient, name: str) -> base_pb2.DataBundle:
+    request = pb.BundleReadRequest(tenant_id=node.tenant, name=name)
+    return node.call("/base.v1.Bundle/Read", request, pb.BundleReadResponse).bundle

@@ -1,0 +1,235 @@
+"""Makes relationships and attributes of rows with columns, by templates such as ``document:{id}#owner@user:{owner}``.
+
+The separators of a template divide it into parts before any cell is put in, so a cell cannot say more than its part.
+Only where a template has no colon, the cell brings type and id: ``{entity}#{relation}@{subject}``.
+"""
+
+from __future__ import annotations
+
+import json
+import re
+from collections.abc import Callable, Sequence
+from dataclasses import dataclass
+from operator import itemgetter
+
+from ringward.client.data_text import Stored, parse_stored
+from ringward.model.attributes import Attribute, AttributeKind, AttributeValue
+from ringward.model.errors import InvalidRequest
+from ringward.model.suggestions import closest_name
+from ringward.model.tuples import ELLIPSIS_RELATION, EntityRef, RelationTuple, SubjectRef
+
+KindOf = Callable[[str, str], AttributeKind | None]
+"""The kind of an entity type's attribute by the schema; None if it has none of this name."""
+
+Cells = Sequence[str]
+
+SHAPE = "TYPE:ID#RELATION@TYPE:ID[#RELATION] or TYPE:ID$ATTRIBUTE|[KIND:]VALUE, with {COLUMN} for what a column holds"
+
+_REFERENCE = re.compile(r"\{([^{}]+)\}")
+_MARKS = range(0xE000, 0xF900)  # private characters, which stand for columns while a template is taken apart
+
+_ENTITIES = ("entity", "object", "resource")  # the first is ours, the others are OpenFGA's and SpiceDB's
+_SUBJECTS = ("subject", "user")
+_WHOLE = ("relationship", "tuple")
+
+_DECIMAL_COMMA = re.compile(r"[+-]?(?![1-9]\d{0,2},\d{3}$)\d+,\d+")  # not 1,234, which may be a thousand
+_ARRAY_ITEM = re.compile(r'\s*+(?:"((?:[^"\\]|\\.)*+)"\s*|([^",{}]++)),', re.DOTALL)
+
+
+@dataclass(frozen=True, slots=True)
+class RowTemplate:
+    """Makes a relationship or attribute of a row's cells. needed: the columns without which a row has none.
+
+    used: all columns that it reads. make raises InvalidRequest for cells that cannot be read.
+    """
+
+    make: Callable[[Cells], Stored]
+    needed: Sequence[int]
+    used: Sequence[int]
+
+    def __call__(self, cells: Cells) -> Stored | None:
+        """What the row says; None if a cell that is needed is empty. Raises as ``make``."""
+        for place in self.needed:
+            if not cells[place]:
+                return None
+        return self.make(cells)
+
+
+def column_name(cell: str) -> str:
+    """A column's name as it is compared: ``Entity Type`` and ``entity-type`` are ``entity_type``."""
+    return re.sub(r"[\s\-]+", "_", cell.strip().lower())
+
+
+def template_of(text: str, columns: Sequence[str], kind_of: KindOf) -> RowTemplate:
+    """The template of a text. Raises InvalidRequest for another shape, and for a column that is not there."""
+    places = {name: _place_of(name, columns) for name in _REFERENCE.findall(text)}
+    marked = _marked(text, places)
+    required = marked
+    if marked.count("#") == 2 and re.search(r"#\{[^{}]*relation\}$", text, re.IGNORECASE):
+        required = marked[:-1]  # an empty subject relation means the subject itself
+    return RowTemplate(_maker(marked, text, kind_of), _places_in(required), _places_in(marked))
+
+
+def templates_for(columns: Sequence[str], kind_of: KindOf) -> Sequence[RowTemplate]:
+    """The templates for columns with names that are known, such as ``entity_type``; none if some are missing."""
+    places = {column_name(name): place for place, name in reversed(list(enumerate(columns)))}
+
+    def known(*names: str) -> str:
+        return next((name for name in names if name in places), "")
+
+    def owner(words: Sequence[str]) -> str:
+        kind, name = known(*(f"{word}_type" for word in words)), known(*(f"{word}_id" for word in words))
+        if kind and name:
+            return f"{{{kind}}}:{{{name}}}"
+        return f"{{{whole}}}" if (whole := known(*words)) else ""
+
+    entity, subject = owner(_ENTITIES), owner(_SUBJECTS)
+    userset = known(*(f"{word}_relation" for word in _SUBJECTS))
+    found = []
+    if whole := known(*_WHOLE):
+        found.append((f"{{{whole}}}", whole))
+    if entity and subject and "relation" in places:
+        ending = f"#{{{userset}}}" if userset else ""
+        found.append((f"{entity}#{{relation}}@{subject}{ending}", "relation"))
+    if entity and "attribute" in places and "value" in places:
+        kind = "{kind}:" if "kind" in places else ""
+        found.append((f"{entity}${{attribute}}|{kind}{{value}}", "attribute"))
+    templates = []
+    for text, needed in found:
+        marked = _marked(text, places)
+        templates.append(RowTemplate(_maker(marked, text, kind_of), [places[needed]], _places_in(marked)))
+    return templates
+
+
+def references_in(templates: Sequence[str]) -> Sequence[str]:
+    """The columns that templates name."""
+    return [name for text in templates for name in _REFERENCE.findall(text)]
+
+
+def _place_of(name: str, columns: Sequence[str]) -> int:
+    """Where a column is, by its name or by its number from 1."""
+    names = [column_name(column) for column in columns]
+    if column_name(name) in names:
+        return names.index(column_name(name))
+    if name.isdecimal() and 1 <= int(name) <= len(columns):
+        return int(name) - 1
+    near = closest_name(column_name(name), names)
+    raise InvalidRequest(f"there is no column {name!r}{f'; did you mean {near!r}?' if near else ''}")
+
+
+def _marked(text: str, places: dict[str, int]) -> str:
+    """The template with one character for each reference, so that none of its separators is part of a name."""
+    return _REFERENCE.sub(lambda found: chr(_MARKS[places[found[1]]]), text)
+
+
+def _places_in(marked: str) -> Sequence[int]:
+    return sorted({ord(character) - _MARKS.start for character in marked if ord(character) in _MARKS})
+
+
+def _maker(marked: str, text: str, kind_of: KindOf) -> Callable[[Cells], Stored]:
+    """Takes a template apart."""
+    owner, hash_sign, rest = marked.partition("#")
+    if "$" in owner:
+        return _attribute_maker(marked, text, kind_of)
+    if not hash_sign and len(marked) == 1:
+        whole = _part(marked)
+        return lambda cells: parse_stored(whole(cells))
+    relation_text, at_sign, subject_text = rest.partition("@")
+    if not (owner and at_sign and relation_text and subject_text):
+        raise InvalidRequest(f"expected {SHAPE}, got {text!r}")
+    entity, relation, subject = _entity(owner), _part(relation_text), _subject(subject_text)
+    return lambda cells: RelationTuple(*entity(cells), relation(cells), *subject(cells))
+
+
+def _attribute_maker(marked: str, text: str, kind_of: KindOf) -> Callable[[Cells], Stored]:
+    owner, _, rest = marked.partition("$")
+    name_text, bar, typed = rest.partition("|")
+    kind_text, colon, value_text = typed.partition(":")
+    if not (owner and name_text and bar and typed):
+        raise InvalidRequest(f"expected {SHAPE}, got {text!r}")
+    entity, name, value = _entity(owner), _part(name_text), _part(value_text if colon else typed)
+    kind = _part(kind_text) if colon else lambda _: ""
+
+    def make(cells: Cells) -> Attribute:
+        type_, id_ = entity(cells)
+        return Attribute(type_, id_, name(cells), read_value(kind(cells), value(cells), kind_of(type_, name(cells))))
+
+    return make
+
+
+def read_value(kind_text: str, value: str, declared: AttributeKind | None) -> AttributeValue:
+    """A value in a cell: a list is ``a,b``, ``["a", "b"]`` or PostgreSQL's ``{a,b}``. Raises InvalidRequest."""
+    kind = AttributeKind.parse(kind_text) if kind_text else declared
+    if kind is None:
+        raise InvalidRequest("the schema has no such attribute, and the row does not say of which kind it is")
+    if kind is AttributeKind.DOUBLE and _DECIMAL_COMMA.fullmatch(value):
+        value = value.replace(",", ".")
+    if not kind.is_array:
+        return AttributeValue.parse(kind, [value])
+    if value.startswith("["):
+        try:
+            items = json.loads(value)
+        except ValueError as error:
+            raise InvalidRequest(f"expected a list, got {value!r}") from error
+        if any(item is None or isinstance(item, list | dict) for item in items):
+            raise InvalidRequest(f"expected a flat list without null, got {value!r}")
+        return AttributeValue.parse(kind, [item if isinstance(item, str) else json.dumps(item) for item in items])
+    if value.startswith("{") and value.endswith("}"):
+        return AttributeValue.parse(kind, _postgres_array(value))
+    return AttributeValue.parse(kind, value.split(",") if value else [])
+
+
+def _postgres_array(value: str) -> list[str]:
+    """Return the items of an array such as ``{"New York",Rome}``. Raises InvalidRequest."""
+    text = f"{value[1:-1]}," if value[1:-1].strip() else ""
+    items, start = [], 0
+    while start < len(text):
+        found = _ARRAY_ITEM.match(text, start)
+        if found is None or found[2] == "NULL":
+            raise InvalidRequest(f"expected a flat array without NULL, got {value!r}")
+        items.append(found[2].strip() if found[2] else re.sub(r"\\(.)", r"\1", found[1], flags=re.DOTALL))
+        start = found.end()
+    return items
+
+
+def _part(marked: str) -> Callable[[Cells], str]:
+    """What makes one part of the cells: a constant, a cell, or both together."""
+    places = [ord(character) - _MARKS.start if ord(character) in _MARKS else None for character in marked]
+    if len(places) == 1 and places[0] is not None:
+        return itemgetter(places[0])
+    if not any(place is not None for place in places):
+        return lambda _: marked
+    pieces = list(zip(marked, places, strict=True))
+    return lambda cells: "".join(character if place is None else cells[place] for character, place in pieces)
+
+
+def _entity(marked: str) -> Callable[[Cells], tuple[str, str]]:
+    kind_text, colon, id_text = marked.partition(":")
+    kind, name = _part(kind_text), _part(id_text)
+    if colon:
+        return lambda cells: (kind(cells), name(cells))
+    return lambda cells: EntityRef.part_of_text(kind(cells))
+
+
+def _subject(marked: str) -> Callable[[Cells], tuple[str, str, str]]:
+    owner, _, relation_text = marked.partition("#")
+    kind_text, colon, id_text = owner.partition(":")
+    kind, name, relation = _part(kind_text), _part(id_text), _part(relation_text)
+    if not (colon or relation_text):
+        return lambda cells: SubjectRef.part_of_text(kind(cells))
+    if not colon:
+        return lambda cells: _with_relation(SubjectRef.part_of_text(kind(cells)), relation(cells))
+
+    def subject(cells: Cells) -> tuple[str, str, str]:
+        userset = relation(cells)
+        return kind(cells), name(cells), "" if userset == ELLIPSIS_RELATION else userset
+
+    return subject
+
+
+def _with_relation(subject: SubjectRef, relation: str) -> SubjectRef:
+    if relation in ("", ELLIPSIS_RELATION, subject.relation):
+        return subject
+    if subject.relation:
+        raise InvalidRequest(f"the subject {subject} has a second relation, {relation!r}")
+    return subject._replace(relation=relation)

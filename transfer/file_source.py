@@ -1,0 +1,103 @@
+"""Applies the checks that rows of every file format get: wildcards, damaged ids, and OpenFGA's relation names."""
+
+from __future__ import annotations
+
+import math
+import re
+from collections.abc import Iterator, Mapping, Sequence
+
+from ringward.client.data_text import Stored
+from ringward.model.attributes import Attribute
+from ringward.model.tuples import RelationTuple
+from ringward.schema.compiled import CompiledSchema
+from ringward.transfer.foreign.openfga import direct_relations
+from ringward.transfer.reading import FileReader, ReadContext
+from ringward.transfer.source import Rejected, Row, Source
+
+_SUSPECT_ID = re.compile(
+    r"(?P<wildcard>\*)|(?P<shortened>\d([.,]\d+)?[eE]\+\d+)|(?P<point>-?\d+[.,]0+)"
+    r"|(?P<missing>NaN|nan|NULL|null|None|N/A|NA|undefined)"
+).fullmatch
+_REJECTIONS = {
+    "wildcard": "is for everybody, but Ringward has no wildcards",
+    "shortened": "is a number that a spreadsheet has shortened",
+}
+_WARNINGS = {
+    "point": "whole numbers seem to have got a decimal point; 7.0 and 7 are different ids",
+    "missing": "an id looks like a missing value, and is taken literally",
+}
+
+
+class FileSource(FileReader):
+    """The checked rows of a file, as a Source. is_native: a validation file, whose ids and names are taken as is."""
+
+    def __init__(self, reader: Source, context: ReadContext, *, is_native: bool = False) -> None:
+        self.warnings = context.warnings
+        self.files = context.files
+        self._reader = reader
+        self._is_native = is_native
+        self._has_schema = False
+        self._checks_ids = not context.options.literal_ids
+        self._direct: Mapping[tuple[str, str], str] = {}
+
+    def use_schema(self, schema: CompiledSchema | None) -> None:
+        """Set the schema that the rows are written under."""
+        self._direct = direct_relations(schema) if schema and not self._is_native else {}
+
+    def schemas(self) -> Sequence[str]:
+        """As Source says."""
+        schemas = self._reader.schemas()
+        self._has_schema = bool(schemas)
+        return schemas
+
+    def share_read(self) -> float | None:
+        """As Source says."""
+        return self._reader.share_read()
+
+    def rows(self, after: int) -> Iterator[Row]:
+        """As Source says."""
+        row = None
+        for row in self._reader.rows(after):
+            self.columns = self._reader.columns
+            for item in row.items:
+                if self._direct or type(item) is not RelationTuple or _SUSPECT_ID(item[1]) or _SUSPECT_ID(item[4]):
+                    items = [self._checked(each, row.line or row.position) for each in row.items]
+                    yield Row(row.position, items, row.cells, row.line)
+                    break
+            else:
+                yield row
+        if row is None and not after:
+            content = "has only a schema" if self._has_schema else "is empty"
+            self.warnings.add(f"{self.files[0].place} {content}: no relationships or attributes were found")
+
+    def _checked(self, item: Stored | Rejected, line: int | str) -> Stored | Rejected:
+        if isinstance(item, Rejected):
+            return item
+        if isinstance(item, Attribute):
+            value = item.value.value
+            if any(map(_is_nan, value)) if isinstance(value, tuple) else _is_nan(value):
+                self.warnings.add("a value is NaN, which often stands for a missing value", line, str(item))
+            return self._check_id(item.entity_id, line) or item
+        if rejected := self._check_id(item.entity_id, line) or self._check_id(item.subject_id, line):
+            return rejected
+        if direct := self._direct.get((item.entity_type, item.relation)):
+            self.warnings.add(f"{item.entity_type}#{item.relation} is a permission; its tuples are stored as {direct}")
+            return item._replace(relation=direct)
+        return item
+
+    def _check_id(self, text: str, line: int | str) -> Rejected | None:
+        kind = found.lastgroup if self._checks_ids and (found := _SUSPECT_ID(text)) else None
+        if kind is None:
+            return None
+        if self._is_native:
+            if kind == "wildcard":
+                self.warnings.add("* is stored as a plain id: Ringward has no wildcards", line)
+        elif kind in _REJECTIONS:
+            return Rejected(f"{text} {_REJECTIONS[kind]}; --literal-ids stores it as a plain id")
+        else:
+            self.warnings.add(_WARNINGS[kind], line, text)
+        return None
+
+
+def _is_nan(value: object) -> bool:
+    return math.isnan(value) if isinstance(value, float) else value in ("NaN", "nan")

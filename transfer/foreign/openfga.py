@@ -1,0 +1,126 @@
+"""Translates OpenFGA's models, written in its modelling language.
+
+A relation there may be stored and computed at once, ``define viewer: [user] or editor``. Here that is a permission
+``viewer``, so that checks keep their names, over a relation ``viewer_direct``, to which its tuples go. If the model
+uses that name, underscores are appended until it is the longest of its form. So ``direct_relations`` finds the relation
+in the translated schema alone, also for tuples that are imported later.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterable, Mapping, Sequence
+
+from ringward.schema.compiled import Arrow, CompiledSchema, ComputedUserset, leaves_of
+from ringward.text.documents import SourceDocument, UnusableFile
+from ringward.transfer.foreign.translation import Expression, Operation, Tokens, Translation, take_target
+
+_COMMENT = re.compile(r"(^|\s)#[^\n]*")
+_WORD = r"[\w/.\-]+"
+
+
+def translate_openfga(text: str, place: str, first_line: int = 1) -> str:
+    """Return the model in our language. Raises UnusableFile with all that has no counterpart, each with its line."""
+    return translate_modules([SourceDocument(place, text)], place, first_line)
+
+
+def translate_modules(modules: Sequence[SourceDocument], place: str, first_line: int = 1) -> str:
+    """As ``translate_openfga``, for a model in several files."""
+    schema = Translation(place)
+    texts = [_COMMENT.sub(r"\1", module.text) for module in modules]
+    taken = {word for text in texts for word in re.findall(_WORD, text) if "_direct" in word}
+    for module, text in zip(modules, texts, strict=True):
+        if text.lstrip().startswith("{"):
+            raise UnusableFile(f"{module.place}: the model is JSON; convert it with `fga model transform`")
+        schema.place = module.place
+        _module(Tokens(text, module.place, first_line, word=_WORD), schema, taken)
+    schema.place = place
+    return schema.text()
+
+
+def direct_relations(schema: CompiledSchema) -> Mapping[tuple[str, str], str]:
+    """Return the relation that stores the tuples of a permission, by type and permission.
+
+    A relation qualifies only if nothing but that permission uses it, so a tuple never grants more than it names.
+    """
+    shared: set[tuple[str, str]] = set()
+    found = {}
+    for type_, entity in schema.entities.items():
+        shared.update(target for targets in entity.relations.values() for target in targets)
+        for name, rewrite in entity.permissions.items():
+            direct = _longest_direct_name(name, entity.relations)
+            for leaf in leaves_of(rewrite):
+                if isinstance(leaf, Arrow):
+                    shared.add((type_, leaf.relation))
+                    shared.update((target.type, leaf.name) for target in entity.relations[leaf.relation])
+                elif leaf == ComputedUserset(direct):
+                    found[type_, name] = direct
+                elif isinstance(leaf, ComputedUserset):
+                    shared.add((type_, leaf.name))
+    return {key: direct for key, direct in found.items() if (key[0], direct) not in shared}
+
+
+def _longest_direct_name(name: str, names: Iterable[str]) -> str:
+    return max((each for each in names if each.rstrip("_") == f"{name}_direct"), default="")
+
+
+def _module(tokens: Tokens, schema: Translation, taken: set[str]) -> None:
+    if tokens.take("model", "module") == "model":
+        tokens.take("schema")
+    tokens.take()  # the version, or the name of the module
+    while tokens.next:
+        line, keyword = tokens.line, tokens.take("type", "extend", "condition")
+        if keyword == "condition":
+            schema.complain(line, f"condition {tokens.take()}: relationships have no conditions here")
+            tokens.skip_braces()
+            continue
+        if keyword == "extend":
+            tokens.take("type")
+        type_ = tokens.take()
+        schema.begin_type(type_, line, is_extension=keyword == "extend")
+        tokens.skip("relations")
+        while tokens.skip("define"):
+            _define(tokens, schema, type_, taken)
+
+
+def _define(tokens: Tokens, schema: Translation, type_: str, taken: set[str]) -> None:
+    line, name = tokens.line, tokens.take()
+    schema.begin_member(type_, name, line)
+    tokens.take(":")
+    longest = _longest_direct_name(name, taken)
+    direct = f"{longest}_" if longest else f"{name}_direct"
+    targets: list[str] = []
+    expression = _expression(tokens, schema, direct, targets)
+    if expression == direct:
+        schema.relations[type_][name] = targets
+        return
+    schema.permissions[type_][name] = expression
+    if targets:
+        schema.relations[type_][direct] = targets
+
+
+def _expression(tokens: Tokens, schema: Translation, direct: str, targets: list[str]) -> Expression:
+    """Operands with one operator between them, as the language demands. targets: receives what is stored directly."""
+    operands = [_operand(tokens, schema, direct, targets)]
+    operator = tokens.next
+    if operator not in ("or", "and", "but"):
+        return operands[0]
+    while tokens.skip(operator):
+        if operator == "but":
+            tokens.take("not")
+        operands.append(_operand(tokens, schema, direct, targets))
+    return Operation("not" if operator == "but" else operator, operands)
+
+
+def _operand(tokens: Tokens, schema: Translation, direct: str, targets: list[str]) -> Expression:
+    if tokens.skip("("):
+        inner = _expression(tokens, schema, direct, targets)
+        tokens.take(")")
+        return inner
+    if tokens.skip("["):
+        while True:
+            take_target(tokens, schema, targets)
+            if tokens.take(",", "]") == "]":
+                return direct
+    name = tokens.take()
+    return f"{tokens.take()}.{name}" if tokens.skip("from") else name

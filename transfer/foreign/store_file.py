@@ -1,0 +1,186 @@
+"""Reads the YAML files in which SpiceDB and OpenFGA keep a schema and relationships, and the files that they name."""
+
+from __future__ import annotations
+
+import json
+import re
+from collections.abc import Callable, Iterator, Mapping, Sequence
+
+from ringward.model.errors import InvalidRequest
+from ringward.text.documents import SourceDocument, UnusableFile, place_beside, read_beside
+from ringward.text.field_reader import Field, FieldReader
+from ringward.text.located_yaml import YamlList, YamlMap, YamlNode, YamlScalar, read_yaml
+from ringward.transfer.foreign.openfga import translate_modules, translate_openfga
+from ringward.transfer.foreign.spicedb import read_spicedb_relationship, translate_spicedb
+from ringward.transfer.json_file import JsonMapper
+from ringward.transfer.reading import FileReader, ReadContext, with_unique_positions
+from ringward.transfer.source import Row, Source
+
+OpenFile = Callable[[str], Source]
+
+_SPICEDB_SCHEMA = re.compile(r"^\s*(/\*.*\*/\s*)?(definition|caveat|use)\s+[\w/]+", re.MULTILINE)
+_SPICEDB_KEYS = ("schema", "schemaFile", "relationships", "attributes")
+_OPENFGA_KEYS = ("model", "model_file", "tuples", "tuple_file", "tuple_files")
+_KEYS_WITHOUT_DATA = ("name", "tests", "assertions", "validation", "scenarios")
+_FGA_EXPORT_LIMIT = 100
+
+
+class _StoreFile(FileReader):
+    """A YAML map with the given keys. Raises UnusableFile for a misspelt key, and warns about other unknown ones."""
+
+    def __init__(self, document: SourceDocument, root: YamlMap, context: ReadContext, *, keys: Sequence[str]) -> None:
+        reader = FieldReader(document.place)
+        fields = reader.section(Field("", root), (*keys, *_KEYS_WITHOUT_DATA))
+        if reader.problems:
+            raise UnusableFile(*reader.problems)
+        for warning in reader.warnings:
+            context.warnings.add(warning)
+        self._entries: Mapping[str, YamlNode] = {key: field.node for key, field in fields.items()}
+        self._document = document
+        self._context = context
+
+    def _schema(self, key: str, file_key: str) -> tuple[SourceDocument, int] | None:
+        """Return the text under a key, or in the file that another key names, with its first line."""
+        node, file = self._entries.get(key), self._entries.get(file_key)
+        if node and (text := _text(self._document, node, key)):
+            if file:
+                self._context.warnings.add(f"{file_key} is not read, because the file has a {key} of its own")
+            return SourceDocument(self._document.place, text), node.line + ("\n" in text)
+        return (read_beside(self._document, _text(self._document, file, file_key)), 1) if file else None
+
+
+class SpiceDbFile(_StoreFile):
+    """A file as of ``zed import``, or one with data and no schema, as a Source."""
+
+    def schemas(self) -> Sequence[str]:
+        """Return the translated schema. Raises UnusableFile for what has no counterpart."""
+        found = self._schema("schema", "schemaFile")
+        if found is None:
+            return []
+        document, line = found
+        if re.search(r"^schema:", document.text, re.MULTILINE):  # schemaFile may name another YAML file
+            node = _required(document, "schema")
+            return [translate_spicedb(_text(document, node, "schema"), document.place, node.line + 1)]
+        return [translate_spicedb(document.text, document.place, line)]
+
+    def rows(self, after: int) -> Iterator[Row]:
+        """As Source says."""
+        return with_unique_positions(self._rows(), after)
+
+    def _rows(self) -> Iterator[Row]:
+        for key in ("relationships", "attributes"):
+            for node in _items(self._entries.get(key)):
+                block = _text(self._document, node, key)
+                for number, line in enumerate(block.split("\n"), node.line + ("\n" in block)):
+                    if (text := line.strip()) and not text.startswith("//"):
+                        yield Row(number, [read_spicedb_relationship(text)], [text])
+
+
+class OpenFgaFile(_StoreFile):
+    """A file as of ``fga store export``, as a Source. Its tuple files are opened before anything is written."""
+
+    columns: Sequence[str] = ("json",)
+
+    def __init__(self, document: SourceDocument, root: YamlMap, context: ReadContext, *, open_file: OpenFile) -> None:
+        super().__init__(document, root, context, keys=_OPENFGA_KEYS)
+        names = [
+            _text(document, node, key)
+            for key in ("tuple_file", "tuple_files")
+            for node in _items(self._entries.get(key))
+        ]
+        self._tuple_files = {name: open_file(place_beside(document, name)) for name in dict.fromkeys(names)}
+
+    def schemas(self) -> Sequence[str]:
+        """Return the translated model. Raises UnusableFile for what has no counterpart."""
+        found = self._schema("model", "model_file")
+        if found is None:
+            return []
+        document, line = found
+        if not document.place.endswith(".mod"):
+            return [translate_openfga(document.text, document.place, line)]
+        names = [_text(document, node, "contents") for node in _items(_required(document, "contents"))]
+        return [translate_modules([read_beside(document, name) for name in names], document.place)]
+
+    def rows(self, after: int) -> Iterator[Row]:
+        """As Source says."""
+        return with_unique_positions(self._rows(), after)
+
+    def _rows(self) -> Iterator[Row]:
+        tuples = _items(self._entries.get("tuples"))
+        if len(tuples) == _FGA_EXPORT_LIMIT:
+            self._context.warnings.add(
+                f"{self._document.place} has exactly {_FGA_EXPORT_LIMIT} tuples, where `fga store export` stops by "
+                "default; if the store has more, export it with a higher --max-tuples"
+            )
+        mapper = JsonMapper(self._context)
+        for node in tuples:
+            yield mapper.row(_as_written(node), node.line)
+        for name, source in self._tuple_files.items():
+            row = None
+            for row in source.rows(0):
+                cell = _as_json(source.columns, row.cells)
+                yield Row(row.position, row.items, [cell], f"{row.line or row.position} of {name}")
+            if row is None:
+                self._context.warnings.add(f"{name} is empty: it has no rows")
+
+
+def store_file_of(
+    document: SourceDocument, root: YamlNode, context: ReadContext, *, open_file: OpenFile
+) -> Source | None:
+    """Return the file as a Source; None if it may be a validation file."""
+    if isinstance(root, YamlList) or (isinstance(root, YamlScalar) and root.value is None):  # tuples alone, if any
+        root = YamlMap({"tuples": root}, {"tuples": root.line}, root.line)
+    if not isinstance(root, YamlMap):
+        return None
+    if root.entries.keys() & _OPENFGA_KEYS:
+        return OpenFgaFile(document, root, context, open_file=open_file)
+    schema = root.entries.get("schema")
+    has_other_schema = isinstance(schema, YamlScalar) and schema.text and not _SPICEDB_SCHEMA.search(schema.text)
+    if has_other_schema or not root.entries.keys() & _SPICEDB_KEYS:
+        return None
+    return SpiceDbFile(document, root, context, keys=_SPICEDB_KEYS)
+
+
+def parse_yaml(document: SourceDocument) -> YamlNode:
+    """Parse a document. Raises UnusableFile."""
+    try:
+        return read_yaml(document.text, name=document.place)
+    except InvalidRequest as error:
+        raise UnusableFile(str(error)) from error
+
+
+def _required(document: SourceDocument, key: str) -> YamlNode:
+    root = parse_yaml(document)
+    if not (isinstance(root, YamlMap) and key in root.entries):
+        raise UnusableFile(f"{document.place}: {key} is missing")
+    return root.entries[key]
+
+
+def _text(document: SourceDocument, node: YamlNode, key: str) -> str:
+    if not isinstance(node, YamlScalar):
+        raise UnusableFile(f"{document.place}:{node.line}: {key}: expected a text")
+    return node.text
+
+
+def _items(node: YamlNode | None) -> Sequence[YamlNode]:
+    """Return the items of a list; any other value is a list of one."""
+    if node is None:
+        return ()
+    return node.items if isinstance(node, YamlList) else (node,)
+
+
+def _as_written(node: YamlNode) -> object:
+    """Return plain values with scalars as text, so that ``007`` and ``no`` stay what they are."""
+    if isinstance(node, YamlScalar):
+        return None if node.value is None else node.text
+    if isinstance(node, YamlList):
+        return [_as_written(item) for item in node.items]
+    return {key: _as_written(item) for key, item in node.entries.items()}
+
+
+def _as_json(columns: Sequence[str], cells: Sequence[str]) -> str:
+    """Return a row of a tuple file as JSON; as a list if an object could not hold all its cells."""
+    if tuple(columns) == ("json",) and len(cells) == 1:
+        return cells[0]
+    fits = len(set(columns)) == len(columns) == len(cells)
+    return json.dumps(dict(zip(columns, cells, strict=True)) if fits else list(cells), ensure_ascii=False)

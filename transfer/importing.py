@@ -1,0 +1,156 @@
+"""Imports the rows of a source: reads and checks them in order, and writes them by several calls at once.
+
+Each row has exactly one outcome: it is written, rejected with a reason, or skipped on request.
+"""
+
+from __future__ import annotations
+
+from collections import deque
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from concurrent.futures import Future, ThreadPoolExecutor
+from dataclasses import dataclass, field
+from itertools import groupby
+from typing import Protocol
+
+from ringward.client.data_text import Stored
+from ringward.model.attributes import Attribute
+from ringward.transfer.import_log import ImportProgress
+from ringward.transfer.source import Row, RowRules, Source
+
+BATCH_SIZE = 1000
+"""Items in one write, which is what nodes accept unless set otherwise."""
+
+
+class Writer(Protocol):
+    """Where items go, from several threads at once."""
+
+    def write(self, items: Sequence[Stored]) -> Mapping[Stored, str]:
+        """Write the items, and return those that are refused, each with its reason."""
+        ...
+
+    def stop(self) -> None:
+        """Make no more attempts at what fails."""
+        ...
+
+
+class ProgressLog(Protocol):
+    """Where it is noted how far an import has come, as in an ImportLog."""
+
+    progress: ImportProgress
+
+    def settle(self, position: int, written: int, rejected: Sequence[tuple[Row, str]], columns: Sequence[str]) -> None:
+        """Note that all rows up to a position are done."""
+        ...
+
+    def save(self) -> None:
+        """Write the progress down."""
+        ...
+
+
+@dataclass(slots=True)
+class _Batch:
+    """Rows that follow each other. rows: of each item. rejected: rows with a reason. read, skipped: row counts."""
+
+    end: int = 0
+    read: int = 0
+    skipped: int = 0
+    items: list[Stored] = field(default_factory=list)
+    rows: list[Row] = field(default_factory=list)
+    rejected: list[tuple[Row, str]] = field(default_factory=list)
+    has_attributes: bool = False
+
+
+def import_rows(
+    source: Source, rules: RowRules, writer: Writer, log: ProgressLog, *, calls: int, tell: Callable[[], None]
+) -> None:
+    """Import what is behind the log's position. tell: called whenever the log has moved on.
+
+    Batches are written side by side and settled in order, so that the log never says more than is done. If an error
+    ends it, the log says how far it came.
+    """
+    pending: deque[tuple[_Batch, Future[Mapping[Stored, str]]]] = deque()
+
+    def settle_first() -> None:
+        batch, written = pending[0]
+        refused = written.result()
+        failed = [(row, refused[item]) for item, row in _pairs(batch) if item in refused] if refused else []
+        rejected = _once_per_row([*batch.rejected, *failed])
+        pending.popleft()
+        log.settle(batch.end, len(batch.items) - len(failed), rejected, source.columns)
+        log.progress.read += batch.read
+        log.progress.skipped += batch.skipped
+        tell()
+
+    with ThreadPoolExecutor(calls) as pool:
+        last_attributes: Future[Mapping[Stored, str]] | None = None
+        try:
+            for batch in _batches(source, rules, log.progress.position):
+                after = last_attributes if batch.has_attributes else None
+                pending.append((batch, pool.submit(_write_batch, writer, batch, after)))
+                if batch.has_attributes:
+                    last_attributes = pending[-1][1]
+                if len(pending) > 2 * calls:
+                    settle_first()
+            while pending:
+                settle_first()
+        except BaseException:
+            writer.stop()
+            _settle_done(pending, settle_first)
+            raise
+        finally:
+            log.save()
+
+
+def _settle_done(pending: deque[tuple[_Batch, Future[Mapping[Stored, str]]]], settle_first: Callable[[], None]) -> None:
+    """Settle the first batches for as long as they are written or being written; the others are not begun."""
+    for _, written in pending:
+        written.cancel()
+    while pending and not pending[0][1].cancelled() and pending[0][1].exception() is None:
+        settle_first()
+
+
+def _write_batch(writer: Writer, batch: _Batch, after: Future[Mapping[Stored, str]] | None) -> Mapping[Stored, str]:
+    """Write a batch. Attributes are written in the order of their rows, as the last value of each counts."""
+    if after is not None:
+        after.exception()
+    refused: dict[Stored, str] = {}
+    items = batch.items
+    while items:
+        latest = {item.key if isinstance(item, Attribute) else item: item for item in items}
+        newly_refused = writer.write(list(latest.values()))
+        refused |= newly_refused
+        unset = {item.key for item in newly_refused if isinstance(item, Attribute)}  # these get their previous value
+        items = [item for item in items if isinstance(item, Attribute) and item.key in unset and item not in refused]
+    return refused
+
+
+def _batches(source: Source, rules: RowRules, after: int) -> Iterator[_Batch]:
+    batch = _Batch()
+    fault_of = rules.fault_of
+    for row in source.rows(after):
+        batch.read += 1
+        if not row.items:
+            batch.skipped += 1
+        elif any(map(fault_of, row.items)):  # all or nothing: the faulty item may restrict the others
+            batch.rejected += [(row, fault) for fault in map(fault_of, row.items) if fault]
+        else:
+            for item in row.items:
+                batch.items.append(item)  # type: ignore[arg-type]  # what is Rejected has a fault
+                batch.rows.append(row)
+                batch.has_attributes = batch.has_attributes or isinstance(item, Attribute)
+        batch.end = row.position
+        if max(len(batch.items), len(batch.rejected)) > BATCH_SIZE - max(len(row.items), 1):
+            yield batch
+            batch = _Batch()
+    if batch.read:
+        yield batch
+
+
+def _once_per_row(faults: Sequence[tuple[Row, str]]) -> list[tuple[Row, str]]:
+    """Return the rejected rows in order, each with all its reasons."""
+    by_row = groupby(sorted(faults, key=lambda each: each[0].position), key=lambda each: each[0])
+    return [(row, "; ".join(dict.fromkeys(reason for _, reason in group))) for row, group in by_row]
+
+
+def _pairs(batch: _Batch) -> Iterator[tuple[Stored, Row]]:
+    return zip(batch.items, batch.rows, strict=True)

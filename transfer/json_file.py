@@ -1,0 +1,150 @@
+"""Reads rows from JSON: what ``ringward data`` prints, responses of REST APIs, and objects with any keys."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Iterator, Mapping, Sequence
+from functools import lru_cache
+from typing import Any
+
+from ringward.client.data_text import Stored, parse_stored
+from ringward.model.attributes import AttributeKind
+from ringward.model.errors import InvalidRequest
+from ringward.text.text_file import NO_TEXT, TextFile, is_text
+from ringward.transfer.columns import column_name, references_in
+from ringward.transfer.json_values import json_texts
+from ringward.transfer.reading import FileReader, ReadContext, with_unique_positions
+from ringward.transfer.row_mapping import RowMapper
+from ringward.transfer.source import Rejected, Row
+
+_PAGE_LISTS = ("tuples", "relation_tuples", "attributes")
+_PAGE_TOKENS = ("continuous_token", "continuation_token", "next_page_token")
+_PAGE_KEYS = frozenset(_PAGE_LISTS + _PAGE_TOKENS)
+_MAX_SHAPES = 1000  # sets of keys whose mappers are cached
+
+
+class JsonFile(FileReader):
+    """The values of a JSON file, as a Source."""
+
+    columns: Sequence[str] = ("json",)
+
+    def __init__(self, file: TextFile, context: ReadContext) -> None:
+        self._file = file
+        self._mapper = JsonMapper(context)
+
+    def share_read(self) -> float | None:
+        """As Source says."""
+        return self._file.share_read()
+
+    def rows(self, after: int) -> Iterator[Row]:
+        """As Source says."""
+        rows = (row for line, text in json_texts(self._file) for row in self._mapper.rows(text, line))
+        return with_unique_positions(rows, after)
+
+
+class JsonMapper:
+    """Maps JSON values to rows. The keys of an object are its columns."""
+
+    def __init__(self, context: ReadContext) -> None:
+        self._context = context
+        self._named = references_in(context.options.templates)
+        self._decode = json.JSONDecoder(object_pairs_hook=_unique_keys).decode
+        self._mapper_for = lru_cache(_MAX_SHAPES)(self._new_mapper)
+
+    def rows(self, text: str, line: int) -> Sequence[Row]:
+        """Return the row of a JSON text, or all rows of a response page such as ``{"tuples": [...]}``."""
+        try:
+            value = self._decode(text)
+        except InvalidRequest as error:
+            return [Row(line, [Rejected(str(error))], [text])]
+        except (ValueError, RecursionError) as error:
+            return [Row(line, [Rejected(f"is no JSON: {error}; each line holds one value")], [text])]
+        if not _is_page(value):
+            return [Row(line, self._items(value, line), [text])]
+        if any(value.get(key) for key in _PAGE_TOKENS):
+            self._context.warnings.add("a response has a token for a next page; make sure to import all pages", line)
+        return [self.row(each, line) for key in _PAGE_LISTS for each in value.get(key, ())]
+
+    def row(self, value: object, line: int) -> Row:
+        """Return the row of a decoded value."""
+        return Row(line, self._items(value, line), [json.dumps(value, ensure_ascii=False)])
+
+    def _items(self, value: object, line: int) -> Sequence[Stored | Rejected]:
+        try:
+            if isinstance(value, str):
+                return [parse_stored(value) if is_text(value) else Rejected(NO_TEXT)]
+            if not isinstance(value, dict):
+                return [Rejected("expected a text or an object")]
+            columns: list[str] = []
+            cells: list[str] = []
+            _flatten(value, columns, cells)
+            if not is_text("".join(cells)):
+                return [Rejected(NO_TEXT)]
+            return self._mapper_for(tuple(columns)).items(cells + [""] * len(self._named), line)
+        except InvalidRequest as error:
+            return [Rejected(str(error))]
+
+    def _new_mapper(self, keys: tuple[str, ...]) -> RowMapper:
+        """Columns that the templates name and the object lacks are empty."""
+        present = set(map(column_name, keys))
+        return RowMapper([*keys, *(name for name in self._named if column_name(name) not in present)], self._context)
+
+
+def _unique_keys(pairs: list[tuple[str, Any]]) -> dict[str, Any]:
+    value = dict(pairs)
+    if len(value) < len(pairs):
+        for key, item in pairs:
+            if value[key] != item:
+                raise InvalidRequest(f"key {key!r} has two different values")
+    return value
+
+
+def _is_page(value: object) -> bool:
+    if not (isinstance(value, dict) and value.keys() <= _PAGE_KEYS):
+        return False
+    return {type(value[key]) for key in _PAGE_LISTS if key in value} == {list}
+
+
+def _flatten(value: Mapping[str, Any], columns: list[str], cells: list[str]) -> None:
+    """Append a column and a cell for each key: ``{"entity": {"type": …}}`` has the column ``entity_type``.
+
+    Raises InvalidRequest for a deletion from a change feed.
+    """
+    if "operation" in value:
+        if value["operation"] != "OPERATION_CREATE":
+            raise InvalidRequest("is a deletion, which cannot be imported")
+        value = {key: item for key, item in value.items() if key not in ("operation", "snap_token")}
+    for key, item in value.items():
+        if not isinstance(item, dict):
+            columns.append(key)
+            cells.append(_cell(item))
+        elif key in ("tuple", "attribute", "key") and ("relation" in item or "attribute" in item):
+            _flatten(item, columns, cells)
+        else:
+            nested = _nested_cells(key, item)
+            columns += nested
+            cells += map(_cell, nested.values())
+
+
+def _nested_cells(key: str, item: Mapping[str, Any]) -> Mapping[str, Any]:
+    if "@type" in item:
+        if unknown := item.keys() - {"@type", "data"}:
+            raise InvalidRequest(f"expected '@type' and 'data' in {key!r}, got {min(unknown)!r}")
+        kind = _kind_of_message(str(item["@type"]))
+        return {"kind": kind.keyword, key: item.get("data", kind.zero)}
+    if ("type" in item and "id" in item) or ("namespace" in item and "object" in item):  # the latter is Keto's
+        return {f"{key}_{part}": each for part, each in item.items()}
+    return {key: item}
+
+
+def _cell(value: Any) -> str:
+    if value is None:
+        return ""
+    return value if isinstance(value, str) else json.dumps(value, ensure_ascii=False)
+
+
+def _kind_of_message(type_url: str) -> AttributeKind:
+    """The kind of a value by its message, such as ``type.googleapis.com/base.v1.StringArrayValue``."""
+    name = type_url.rpartition(".")[2].removesuffix("Value")
+    scalar = name.removesuffix("Array").lower()
+    return AttributeKind.parse(f"{scalar}[]" if name.endswith("Array") else scalar)

@@ -1,0 +1,86 @@
+"""Finds out what kind of file an import is pointed at, and opens it as a Source."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterable, Iterator, Sequence
+from functools import partial
+from itertools import chain
+from pathlib import Path
+
+from ringward.client.data_text import Stored
+from ringward.text.documents import SourceDocument, UnusableFile
+from ringward.text.located_yaml import YamlMap, YamlScalar
+from ringward.text.text_file import NO_TEXT, TextFile, is_text
+from ringward.transfer.columns import KindOf
+from ringward.transfer.file_source import FileSource
+from ringward.transfer.foreign.store_file import parse_yaml, store_file_of
+from ringward.transfer.json_file import JsonFile
+from ringward.transfer.reading import FileReader, ReadContext, ReadOptions
+from ringward.transfer.source import Row, Source
+from ringward.transfer.table_file import TableFile
+from ringward.validation.reader import read_validation_file
+
+_YAML = re.compile(
+    r"^((schema|schemaFile|relationships|attributes|scenarios|model|model_file|tuples|tuple_files?)"
+    r"|[ ]*-[ \t]+\{?[ ]*(user|relation|object|condition))[ \t]*:\s",
+    re.MULTILINE,
+)
+_JSON = re.compile(r'\s*(\{|\[\s*($|[\[\]{"])|"[^"]*[#$][^"]*"\s*$)', re.MULTILINE)
+_SCHEMA_KEYS = {".fga": "model_file", ".mod": "model_file", ".zed": "schemaFile"}
+
+
+def open_source(place: str | TextFile, options: ReadOptions, kind_of: KindOf, *, encoding: str = "") -> FileSource:
+    """Open a file of any format but that of exports; ``-`` is standard input. Raises UnusableFile."""
+    context = ReadContext(options, kind_of)
+    reader = _open_reader(place, context=context, encoding=encoding)
+    return FileSource(reader, context, is_native=isinstance(reader, ScenarioFile))
+
+
+def _open_reader(place: str | TextFile, *, context: ReadContext, encoding: str) -> Source:
+    file = TextFile(place, encoding) if isinstance(place, str) else place
+    head = file.head()
+    if file.path and any(other.path and file.path.samefile(other.path) for other in context.files):
+        raise UnusableFile(f"{file.place} is included more than once")
+    context.files.append(file)
+    suffix = Path(file.place.lower().removesuffix(".gz")).suffix
+    if suffix not in (".yaml", ".yml", *_SCHEMA_KEYS):
+        if _JSON.match(head):
+            return JsonFile(file, context)
+        if context.options.templates or context.options.columns or not _YAML.search(head):
+            return TableFile(file, context)
+    with file.opened() as text:
+        document = SourceDocument(file.place, text.read())
+    if not is_text(document.text):
+        raise UnusableFile(f"{file.place} {NO_TEXT}")
+    key = _SCHEMA_KEYS.get(suffix)  # a schema alone is read as a store that names it
+    name = Path(file.place).name
+    root = YamlMap({key: YamlScalar(name, name, 1)}, {key: 1}, 1) if key else parse_yaml(document)
+    open_file = partial(_open_reader, context=context, encoding=encoding)
+    return store_file_of(document, root, context, open_file=open_file) or ScenarioFile(document, context)
+
+
+class ScenarioFile(FileReader):
+    """The schema and data of a validation file, as a Source; a position is the number of an item."""
+
+    def __init__(self, document: SourceDocument, context: ReadContext) -> None:
+        self._file = read_validation_file(document)
+        for warning in self._file.warnings:
+            context.warnings.add(warning)
+        self._read = 0
+
+    def schemas(self) -> Sequence[str]:
+        """As Source says."""
+        return [self._file.schema]
+
+    def share_read(self) -> float | None:
+        """As Source says."""
+        return self._read / max(len(self._file.relationships) + len(self._file.attributes), 1)
+
+    def rows(self, after: int) -> Iterator[Row]:
+        """As Source says."""
+        stored: Iterable[Stored] = chain(self._file.relationships, self._file.attributes)
+        for position, item in enumerate(stored, 1):
+            self._read = position
+            if position > after:
+                yield Row(position, [item], [str(item)])

@@ -1,0 +1,389 @@
+"""Brings tenants of a node to the state of a Permify, from wherever an earlier run has left them.
+
+Kept are the moment up to which all changes are taken over, and for each tenant how far its rows are copied. A run, and
+every round while following, does the same: changes since that moment, then the rest of the rows. So it does not matter
+where the last one ended: a change that is made twice changes nothing.
+"""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
+from contextlib import suppress
+from dataclasses import dataclass
+from itertools import islice
+from pathlib import Path
+from urllib.parse import quote
+
+from ringward.cli.progress import progress_shown
+from ringward.cli.terminal import warn
+from ringward.client.cel_text import NotPrintable
+from ringward.client.connection import NodeClient
+from ringward.client.data_text import DataPattern, Stored
+from ringward.client.pages import current_snap_token, read_data
+from ringward.model.attributes import Attribute
+from ringward.schema.compiled import CompiledSchema
+from ringward.text.documents import UnusableFile
+from ringward.transfer.backup.catalog import list_tenant_ids
+from ringward.transfer.backup.history import HistoryRules
+from ringward.transfer.import_log import ImportLog, ImportProgress, save_state, state_file
+from ringward.transfer.importing import BATCH_SIZE, Writer, import_rows
+from ringward.transfer.permify.comparing import Comparison, compare
+from ringward.transfer.permify.database import PermifySnapshot
+from ringward.transfer.permify.definitions import (
+    bundle_names,
+    create_tenant,
+    delete_bundles,
+    find_schemas,
+    is_usable_id,
+    read_bundles,
+    write_bundles,
+    write_schemas,
+)
+from ringward.transfer.permify.outdated_rows import describe_outdated_rows
+from ringward.transfer.permify.tenant_rows import COPIED, PermifyRows, deleted_items, live_items
+from ringward.transfer.source import Rejected, Row, RowRules
+from ringward.transfer.writing import BatchWriter, NoWriter
+
+_PAGE_SIZE = 5000
+
+
+@dataclass(frozen=True, slots=True)
+class MirrorOptions:
+    """How tenants are brought over.
+
+    tenant: the only one; empty for all. schema: ``write`` or ``keep``, for tenants that have another one; None to ask.
+    rejected: the file for rejected rows; None for one in this folder. calls: how many at once.
+    reconciles: remove the differences that the final comparison finds.
+    """
+
+    tenant: str = ""
+    schema: str | None = None
+    rejected: Path | None = None
+    calls: int = 4
+    is_dry_run: bool = False
+    reconciles: bool = False
+
+
+@dataclass(frozen=True, slots=True)
+class TenantReport:
+    """The result for one tenant. failure: why its schema was not imported. rows: None if they were not compared."""
+
+    tenant: str
+    failure: str = ""
+    problems: Sequence[str] = ()
+    rows: Comparison | None = None
+
+
+class Mirror:
+    """The tenants of a node that are to be as in Permify. place: of Permify's database."""
+
+    def __init__(self, node: NodeClient, place: str, options: MirrorOptions) -> None:
+        self._node = node
+        self._place = place
+        self._options = options
+        self._tenants: dict[str, TenantMirror] = {}
+        self._subject = ("permify", place, node.address, options.tenant, options.is_dry_run)
+        self._identity = ""
+        self._moment = ""
+
+    @property
+    def rejected(self) -> Mapping[Path, int]:
+        """The number of rejected rows in each file that has any."""
+        logs = [tenant.log for tenant in self._tenants.values()]
+        return {log.rejected_file: log.progress.rejected for log in logs if log.progress.rejected}
+
+    @property
+    def changes(self) -> tuple[int, int]:
+        """How many changes were taken over so far: written, deleted."""
+        tenants = self._tenants.values()
+        return sum(tenant.written for tenant in tenants), sum(tenant.deleted for tenant in tenants)
+
+    @property
+    def is_resumed(self) -> bool:
+        """Whether there is a moment up to which all changes are taken over."""
+        return bool(self._moment)
+
+    def resume(self, snapshot: PermifySnapshot, *, from_start: bool) -> None:
+        """Take up what an earlier run has saved, if there was any. from_start: copy all rows again."""
+        self._identity = snapshot.identity()
+        bundles: dict[str, list[str]] = {}  # of every tenant that was imported, also if Permify has deleted it
+        with suppress(OSError, ValueError, KeyError, TypeError):
+            saved = json.loads(state_file(self._subject).read_text("utf-8"))
+            self._moment = str(saved["moment"]) if saved["database"] == self._identity else ""
+            bundles = dict(saved["bundles"])
+        if not self._moment:
+            return
+        collected = snapshot.collected_tenants(self._moment)
+        for tenant in self._selected({*snapshot.tenants(), *snapshot.definitions(), *bundles}):
+            mirror = self._tenants[tenant] = self._mirror_of(tenant)
+            mirror.bundles = set(bundles.get(tenant, ()))
+            is_begun = mirror.log.resume()
+            if is_begun and tenant in collected:
+                warn(
+                    f"tenant {tenant!r} is copied anew: Permify no longer tells what was deleted since the last run. "
+                    "The comparison at the end lists what is left over"
+                )
+            if from_start or (is_begun and tenant in collected):
+                mirror.log.begin_anew()
+
+    def update(self, snapshot: PermifySnapshot) -> None:
+        """Bring all tenants to the state of the snapshot."""
+        names, definitions = snapshot.tenants(), snapshot.definitions()
+        changed = snapshot.changed_tenants(self._moment) if self._moment else frozenset()
+        for tenant in self._selected({*names, *definitions, *self._tenants}):
+            if tenant not in self._tenants:
+                self._tenants[tenant] = self._mirror_of(tenant)
+                self._tenants[tenant].log.begin_anew()
+            self._node.tenant = tenant
+            mirror = self._tenants[tenant]
+            mirror.update_definitions(snapshot, definitions.get(tenant, ""), names.get(tenant))
+            if tenant in changed:
+                mirror.take_over_changes(snapshot, self._moment)
+        self._moment = snapshot.moment
+        if not self._options.is_dry_run:
+            bundles = {tenant: sorted(mirror.bundles) for tenant, mirror in self._tenants.items()}
+            state = {"database": self._identity, "moment": self._moment, "bundles": bundles}
+            save_state(state_file(self._subject), state)
+        self._copy(snapshot, [mirror for mirror in self._tenants.values() if not mirror.is_copied])
+
+    def verify(self, snapshot: PermifySnapshot, *, compares_all: bool) -> Iterator[TenantReport]:
+        """Verify each tenant against the snapshot it was brought to; see ``TenantMirror.verify``."""
+        for tenant, mirror in self._tenants.items():
+            self._node.tenant = tenant
+            yield mirror.verify(snapshot, compares_all=compares_all)
+
+    def other_tenants(self) -> Sequence[str]:
+        """The node's tenants that are not known to come from Permify; none if one tenant was chosen."""
+        if self._options.tenant:
+            return []
+        return sorted(set(list_tenant_ids(self._node)[0]) - self._tenants.keys())
+
+    def _copy(self, snapshot: PermifySnapshot, mirrors: Sequence[TenantMirror]) -> None:
+        if not mirrors:
+            return
+        logs = [mirror.log for mirror in mirrors]
+        total = snapshot.count([mirror.tenant for mirror in mirrors])
+
+        def share() -> float:
+            return min(sum(log.progress.written + log.progress.rejected for log in logs) / max(total, 1), 1.0)
+
+        done = "would be written" if self._options.is_dry_run else "written"
+        with progress_shown(lambda: sum(log.progress.written for log in logs), done=done, share=share) as tell:
+            for mirror in mirrors:
+                self._node.tenant = mirror.tenant
+                mirror.copy(snapshot, tell)
+
+    def _selected(self, there: Collection[str]) -> Sequence[str]:
+        """Those of Permify's tenants that are wanted. Raises UnusableFile if the only one wanted is not there."""
+        found = sorted(there)
+        if not self._options.tenant:
+            return found
+        if self._options.tenant not in found:
+            names = ", ".join(found[:20]) + (", …" if len(found) > 20 else "")
+            raise UnusableFile(f"{self._place} has no tenant {self._options.tenant!r}; there are: {names or 'none'}")
+        return [self._options.tenant]
+
+    def _mirror_of(self, tenant: str) -> TenantMirror:
+        rejected = self._options.rejected or Path("permify.rejected.csv")
+        if not (self._options.tenant and self._options.rejected):
+            rejected = rejected.with_name(f"{quote(tenant, safe='')}.{rejected.name}")
+        log = ImportLog((*self._subject, tenant), 1, rejected, has_lines=False)
+        return TenantMirror(self._node, tenant, log, self._options)
+
+
+class TenantMirror:
+    """One tenant of the node, which is the node's tenant whenever a method is called.
+
+    written, deleted: how many changes were taken over since this run began, besides what was copied.
+    bundles: the names of those that were imported.
+    """
+
+    def __init__(self, node: NodeClient, tenant: str, log: ImportLog, options: MirrorOptions) -> None:
+        self.tenant = tenant
+        self.log = log
+        self.written = 0
+        self.deleted = 0
+        self.bundles: set[str] = set()
+        self._node = node
+        self._options = options
+        self._definitions: str | None = None
+        self._failure = ""
+        self._problems: list[str] = []
+        self._schema: CompiledSchema | None = None
+        self._filled_from: PermifySnapshot | None = None  # set if the tenant was empty and got all rows of this
+        self._rules: HistoryRules | None = None
+        self._former: RowRules | None = None
+
+    @property
+    def is_copied(self) -> bool:
+        """Whether all rows were copied, or none can be, for want of a schema."""
+        return self._rules is None or self.log.progress.position >= COPIED
+
+    def update_definitions(self, snapshot: PermifySnapshot, definitions: str, name: str | None) -> None:
+        """Bring over schemas and bundles, if they are others than at the last call. name: None if it was not created.
+
+        Rows that the former schema did not admit may fit the new one, so after that all rows are copied again.
+        """
+        if definitions == self._definitions:
+            return
+        if is_usable_id(self.tenant):
+            if name is not None and not self._options.is_dry_run:
+                create_tenant(self._node, name)
+            self._failure, self._problems = "", []
+            try:
+                self._update_schemas(snapshot)
+                self._update_bundles(snapshot)
+            except (UnusableFile, NotPrintable) as error:
+                self._failure = str(error)
+                warn(f"tenant {self.tenant!r}: its schema is not imported; going on with the other tenants")
+                if self._rules is None:  # its changes are skipped, so a later run must copy all rows
+                    self.log.begin_anew()
+        else:
+            warn(f"tenant {self.tenant!r} is left out: no call accepts its id")
+        self._definitions = definitions
+
+    def take_over_changes(self, snapshot: PermifySnapshot, since: str) -> None:
+        """Delete and write what was deleted and written after an earlier moment."""
+        if self._rules is None:
+            return
+        form = RowRules(None)  # what has another was never stored
+        deleted = (item for item in deleted_items(snapshot, self.tenant, since) if not form.fault_of(item))
+        while batch := list(islice(deleted, BATCH_SIZE)):
+            BatchWriter(self._node).delete(batch)
+            self.deleted += len(batch)
+        log = _ChangeLog(self.log)
+        source = PermifyRows.written(snapshot, self.tenant, since)
+        writer = BatchWriter(self._node, self._rules.version_for)
+        import_rows(source, self._rules, writer, log, calls=self._options.calls, tell=lambda: None)
+        self.written += log.progress.written
+
+    def copy(self, snapshot: PermifySnapshot, tell: Callable[[], None]) -> None:
+        """Copy the rows that are not yet copied."""
+        if self._rules is None:
+            return
+        writer: Writer = NoWriter() if self._options.is_dry_run else BatchWriter(self._node, self._rules.version_for)
+        is_from_start = not (self.log.progress.position or self._former)
+        if is_from_start and next(read_data(self._node, DataPattern(), page_size=1), None) is None:
+            self._filled_from = snapshot
+        if self._former:
+            writer = _LateWriter(writer, self._former)
+        source = PermifyRows.live(snapshot, self.tenant)
+        import_rows(source, self._rules, writer, self.log, calls=self._options.calls, tell=tell)
+        self._former = None
+        self.log.progress.position = COPIED
+        self.log.save()
+
+    def verify(self, snapshot: PermifySnapshot, *, compares_all: bool) -> TenantReport:
+        """Report all that differs from the snapshot, after reconciling if that is asked for.
+
+        Permify keeps no lasting trace of deletions, so only a comparison finds every revoked row. It is skipped, unless
+        ``compares_all``, for a tenant that was empty and was filled from this snapshot.
+        """
+        if self._failure or not is_usable_id(self.tenant):
+            return TenantReport(self.tenant, self._failure)
+        problems = list(self._problems)
+        if self._schema:
+            problems += describe_outdated_rows(snapshot, self.tenant, self._schema)
+        elif snapshot.has_data(self.tenant):
+            problems.append("it has no schema, without which its data cannot be stored")
+        if self._options.is_dry_run:
+            return TenantReport(self.tenant, problems=problems)
+        problems += self._verify_bundles(snapshot)
+        if self._rules is None or (self._filled_from is snapshot and not compares_all):
+            return TenantReport(self.tenant, problems=problems)
+        return TenantReport(self.tenant, problems=problems, rows=self._verify_rows(snapshot, self._rules))
+
+    def _update_schemas(self, snapshot: PermifySnapshot) -> None:
+        found = find_schemas(self._node, snapshot, self._options.schema)
+        if found is None:
+            self._rules = self._schema = None
+            return
+        added = found.missing
+        if found.missing or found.rewrite:
+            self._former = self._rules if found.stored and self.log.progress.position >= COPIED else None
+            self.log.begin_anew()  # before the schema is written, as this run may end in between
+            if not self._options.is_dry_run:
+                added = write_schemas(self._node, found)
+        self._rules, self._schema = HistoryRules([*found.stored, *added]), found.latest
+        self._problems += found.problems
+
+    def _update_bundles(self, snapshot: PermifySnapshot) -> None:
+        bundles, problems = read_bundles(snapshot, self.tenant)
+        if not self._options.is_dry_run:
+            delete_bundles(self._node, self.bundles - bundles.keys())
+            problems += write_bundles(self._node, bundles.values())
+        self.bundles = set(bundles)
+        self._problems += problems
+
+    def _verify_bundles(self, snapshot: PermifySnapshot) -> Sequence[str]:
+        names = bundle_names(self._node)
+        if names is None:
+            return [f"{self._node.address} cannot list its bundles, so they are not compared; upgrade it"]
+        surplus = sorted(names - snapshot.bundles(self.tenant).keys())
+        if self._options.reconciles:
+            delete_bundles(self._node, surplus)
+            return []
+        return [f"only here: bundle {name!r}; --reconcile deletes it" for name in surplus]
+
+    def _verify_rows(self, snapshot: PermifySnapshot, rules: HistoryRules) -> Comparison:
+        """Compare. To reconcile, repeat while that reduces the differences: one comparison finds a bounded number."""
+        writer = BatchWriter(self._node, rules.version_for)
+        found = self._compare(snapshot, rules)
+        while self._options.reconciles and not found.is_equal:
+            replaced = {item.key for item in found.missing if isinstance(item, Attribute)}
+            surplus = [item for item in found.surplus if not (isinstance(item, Attribute) and item.key in replaced)]
+            for start in range(0, len(surplus), BATCH_SIZE):
+                writer.delete(surplus[start : start + BATCH_SIZE])
+            self.deleted += len(surplus)
+            for start in range(0, len(found.missing), BATCH_SIZE):
+                batch = found.missing[start : start + BATCH_SIZE]
+                self.written += len(batch) - len(writer.write(batch))
+            before, found = found, self._compare(snapshot, rules)
+            if before.is_complete or found == before:
+                break
+        return found
+
+    def _compare(self, snapshot: PermifySnapshot, rules: HistoryRules) -> Comparison:
+        """Compare Permify's rows, except the rejected ones, with all that the node has."""
+        token = current_snap_token(self._node)
+
+        def admitted() -> Iterator[Stored]:
+            items = live_items(snapshot, self.tenant)
+            return (item for item in items if not (isinstance(item, Rejected) or rules.fault_of(item)))
+
+        return compare(admitted, lambda: read_data(self._node, DataPattern(), snap_token=token, page_size=_PAGE_SIZE))
+
+
+class _ChangeLog:
+    """Notes what was written and rejected of changes in the log of a tenant, whose position stays as it is."""
+
+    def __init__(self, log: ImportLog) -> None:
+        self.progress = ImportProgress()
+        self._log = log
+
+    def settle(self, position: int, written: int, rejected: Sequence[tuple[Row, str]], columns: Sequence[str]) -> None:
+        """As ProgressLog says."""
+        self.progress.position = position
+        self.progress.written += written
+        self._log.settle(self._log.progress.position, written, rejected, columns)
+
+    def save(self) -> None:
+        """As ProgressLog says."""
+        self._log.save()
+
+
+class _LateWriter:
+    """Writes only what a former schema did not admit; the rest is there."""
+
+    def __init__(self, writer: Writer, former: RowRules) -> None:
+        self._writer = writer
+        self._former = former
+
+    def write(self, items: Sequence[Stored]) -> Mapping[Stored, str]:
+        """As Writer says."""
+        return self._writer.write([item for item in items if self._former.fault_of(item)])
+
+    def stop(self) -> None:
+        """As Writer says."""
+        self._writer.stop()

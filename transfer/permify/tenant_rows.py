@@ -1,0 +1,113 @@
+"""Makes relationships and attributes of Permify's rows, for the import and for the comparison."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Callable, Iterable, Iterator, Sequence
+from functools import lru_cache
+from itertools import chain
+from typing import Any
+
+from google.protobuf import any_pb2, json_format
+
+from ringward.api.convert import value_from_any
+from ringward.client.data_text import Stored
+from ringward.model.attributes import Attribute, AttributeKind, AttributeValue
+from ringward.model.tuples import ELLIPSIS_RELATION, RelationTuple
+from ringward.transfer.permify.database import ATTRIBUTES, RELATIONSHIPS, PermifySnapshot, PermifyTable
+from ringward.transfer.source import Rejected, Row
+
+COPIED = 1 << 64
+"""The position behind all rows."""
+
+_FIRST_ATTRIBUTE = 1 << 63  # ids of rows are lower
+
+Records = Iterable[Sequence[Any]]
+
+
+class PermifyRows:
+    """Relationships, then attributes, as a Source; a position is made of a row's table and its id.
+
+    read: the records of a table behind an id, as PermifySnapshot gives them.
+    """
+
+    columns: Sequence[str] = (*RELATIONSHIPS.key, "attribute", "kind", "value")
+
+    def __init__(self, read: Callable[[PermifyTable, int], Records]) -> None:
+        self._read = read
+
+    @classmethod
+    def live(cls, snapshot: PermifySnapshot, tenant: str) -> PermifyRows:
+        """All that a tenant has at the moment of the snapshot."""
+        return cls(lambda table, after: snapshot.live(table, tenant, after))
+
+    @classmethod
+    def written(cls, snapshot: PermifySnapshot, tenant: str, since: str) -> PermifyRows:
+        """What was written after an earlier moment, and is still there."""
+        return cls(lambda table, _: snapshot.written(table, tenant, since))
+
+    def schemas(self) -> Sequence[str]:
+        """None: schemas are brought over by themselves."""
+        return ()
+
+    def share_read(self) -> float | None:
+        """Unknown here; who imports several tenants counts them together."""
+        return None
+
+    def rows(self, after: int) -> Iterator[Row]:
+        """As Source says."""
+        if after < _FIRST_ATTRIBUTE:
+            for record in self._read(RELATIONSHIPS, after):
+                item = relationship_of(record)
+                yield Row(record[0], (item,), item)
+        if after < COPIED:
+            for record in self._read(ATTRIBUTES, max(after - _FIRST_ATTRIBUTE, 0)):
+                yield Row(_FIRST_ATTRIBUTE + record[0], (attribute_of(record),), _cells(record))
+
+
+def deleted_items(snapshot: PermifySnapshot, tenant: str, since: str) -> Iterator[Stored]:
+    """What was deleted after an earlier moment. The values of attributes are any."""
+    yield from map(relationship_of, snapshot.deleted(RELATIONSHIPS, tenant, since))
+    for _, entity_type, entity_id, name, _ in snapshot.deleted(ATTRIBUTES, tenant, since):
+        yield Attribute(entity_type, entity_id, name, _ANY_VALUE)
+
+
+def live_items(snapshot: PermifySnapshot, tenant: str) -> Iterator[Stored | Rejected]:
+    """All relationships and attributes of a tenant."""
+    return chain(
+        map(relationship_of, snapshot.live(RELATIONSHIPS, tenant)), map(attribute_of, snapshot.live(ATTRIBUTES, tenant))
+    )
+
+
+def relationship_of(record: Sequence[Any]) -> RelationTuple:
+    """The relationship in a record: an id, then the columns of its key."""
+    item = RelationTuple._make(record[1:])
+    return item._replace(subject_relation="") if item.subject_relation == ELLIPSIS_RELATION else item
+
+
+def attribute_of(record: Sequence[Any]) -> Attribute | Rejected:
+    """The attribute in a record: an id, the columns of its key, and the value as JSON."""
+    _, entity_type, entity_id, name, text = record
+    value = read_any(text)
+    return value if isinstance(value, Rejected) else Attribute(entity_type, entity_id, name, value)
+
+
+@lru_cache(maxsize=10_000)  # most are true, false or a small number
+def read_any(text: str | None) -> AttributeValue | Rejected:
+    """A value as Permify keeps it: ``{"@type": "type.googleapis.com/base.v1.BooleanValue", "data": true}``."""
+    try:
+        return value_from_any(json_format.Parse(text or "null", any_pb2.Any()))
+    except (ValueError, TypeError, json_format.ParseError) as error:
+        return Rejected(f"the value cannot be read: {error}")
+
+
+def _cells(record: Sequence[Any]) -> Sequence[str]:
+    _, entity_type, entity_id, name, text = record
+    value = read_any(text)
+    if isinstance(value, Rejected):
+        return (entity_type, entity_id, "", "", "", "", name, "", text or "")
+    plain = value.value if isinstance(value.value, str) else json.dumps(value.value)
+    return (entity_type, entity_id, "", "", "", "", name, value.kind.keyword, plain)
+
+
+_ANY_VALUE = AttributeValue.parse(AttributeKind.BOOLEAN, ["true"])

@@ -1,0 +1,102 @@
+"""Maps the cells of a row to relationships and attributes, and accounts for the cells that no template uses.
+
+An unused cell rejects its row if the column's name says that it restricts access. Any other gives a warning.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Sequence
+
+from ringward.client.data_text import Stored
+from ringward.model.errors import InvalidRequest
+from ringward.transfer.columns import Cells, column_name, template_of, templates_for
+from ringward.transfer.reading import ReadContext
+from ringward.transfer.source import Rejected
+
+_UNSET = frozenset({"null", "{}", "[]"})
+_NEVER = _UNSET | {"false", "f", "no", "n", "0", "never", "infinity", str(2**63 - 1)}  # the last: a live row's xid
+_GRANTED = frozenset({"true", "t", "yes", "y", "1", "allow", "permit", "grant"})
+
+# A pattern for the words of a column's name, what such a column says about a row, and the values that don't restrict.
+_RESTRICTIONS = (
+    (r"caveat|\bcondition", "has a condition", _UNSET),
+    (
+        r"expir|\b(ttl|until|valid ?(from|to|until)|not ?(before|after)|(start|end)s? ?(at|date|time))\b",
+        "has a time limit",
+        _NEVER,
+    ),
+    (r"\b(deleted|revoked|removed|disabled|suspended|inactive|deny|denied)\b", "is revoked", _NEVER),
+    (r"^(is ?)?(active|enabled|allow|allowed|granted|effect)$", "is not granted", _GRANTED),
+    (r"^(optional|subject|user).*relation$", "has a subject relation", _UNSET | {"..."}),
+)
+_WORD_BREAK = re.compile(r"[\W_]+|(?<=[a-z])(?=[A-Z])")
+
+
+class RowMapper:
+    """Maps rows with the given columns. Raises InvalidRequest for a template that does not fit the columns.
+
+    templates: those of the options, else those for well-known columns; empty if there are neither.
+    """
+
+    def __init__(self, columns: Sequence[str], context: ReadContext) -> None:
+        options, kind_of = context.options, context.kind_of
+        given = [template_of(text, columns, kind_of) for text in options.templates]
+        self.templates = given or templates_for(columns, kind_of)
+        self._columns = columns
+        self._context = context
+        names = [column_name(column) for column in columns]
+        ignored = set(map(column_name, options.ignored_columns))
+        used = {place for template in self.templates for place in template.used}
+        checked = [place for place, name in enumerate(names) if name not in ignored]
+        self._used = [place for place in checked if place in used]
+        self._unused = [place for place in checked if place not in used]
+        self._repeated = {place: first for place in self._unused if (first := names.index(names[place])) in used}
+        self._restrictions = [_restriction(column) for column in columns]
+        self._ignoring = [
+            f"column {column!r} is not imported; if it does not restrict access, pass --ignore-column {column!r}"
+            for column in columns
+        ]
+
+    def items(self, cells: Cells, line: int) -> Sequence[Stored | Rejected]:
+        """Return the items of a row. The result is empty only if the user asked to skip such rows."""
+        try:
+            items = [item for template in self.templates if (item := template(cells)) is not None]
+        except InvalidRequest as error:
+            return [Rejected(str(error))]
+        if not items:
+            return [] if self._context.options.skip_unmatched else [Rejected(self._why_unmatched(cells))]
+        for place in self._unused if len(items) == len(self.templates) else self._unused_in(cells):
+            if cells[place] and (fault := self._check_unused(cells, place, line)):
+                return [Rejected(fault)]
+        return items
+
+    def _unused_in(self, cells: Cells) -> Sequence[int]:
+        """Return the unused columns of a row that only some of the templates match."""
+        used = {place for each in self.templates if all(map(cells.__getitem__, each.needed)) for place in each.used}
+        return [*self._unused, *(place for place in self._used if place not in used)]
+
+    def _check_unused(self, cells: Cells, place: int, line: int) -> str:
+        """Return why an unused cell rejects its row; empty if it does not."""
+        column, cell = self._columns[place], cells[place]
+        if place in self._repeated:
+            return "" if cell == cells[self._repeated[place]] else f"column {column!r} has two different values"
+        restriction = self._restrictions[place]
+        if restriction is None:
+            self._context.warnings.add(self._ignoring[place], line)
+            return ""
+        meaning, harmless = restriction
+        if cell.lower() in harmless:
+            return ""
+        return f"{meaning} ({column}: {cell}), which would be lost; --ignore-column {column!r} imports it anyway"
+
+    def _why_unmatched(self, cells: Cells) -> str:
+        if not self._context.options.templates:
+            return "has no relation" if self.templates else "has neither a relation nor an attribute"
+        empty = {self._columns[place] for each in self.templates for place in each.needed if not cells[place]}
+        return f"matches no --row template (empty: {', '.join(sorted(empty))}); --skip-unmatched skips such rows"
+
+
+def _restriction(column: str) -> tuple[str, frozenset[str]] | None:
+    words = _WORD_BREAK.sub(" ", column).strip().lower()
+    return next(((meaning, values) for pattern, meaning, values in _RESTRICTIONS if re.search(pattern, words)), None)

@@ -1,0 +1,118 @@
+"""What an import reads from, and the rules that each of its rows must keep."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterator, Sequence
+from typing import NamedTuple, Protocol
+
+from ringward.api.convert import attribute_to_proto
+from ringward.api.validation import check_fields
+from ringward.client.data_text import Stored
+from ringward.model.errors import AuthzError
+from ringward.model.tuples import RelationTuple
+from ringward.schema.admission import admit_attribute, admit_tuple
+from ringward.schema.compiled import CompiledSchema
+
+_NAME = re.compile(r"[a-zA-Z_]{1,64}")
+_ID = re.compile(r"[a-zA-Z0-9_\-@.:+/|=,]{1,1024}|\*")
+
+_MOST_SHAPES = 10_000  # of relationships whose outcome is kept; a schema admits fewer
+
+
+class Rejected(NamedTuple):
+    """A part of a row that cannot be imported, and why."""
+
+    reason: str
+
+
+class Row(NamedTuple):
+    """A row of a source: what it says, and its cells as they were.
+
+    position: where it ends; it grows from row to row. items: none only if the row is skipped on request. line: where
+    it is in the file, if that differs from the position.
+    """
+
+    position: int
+    items: Sequence[Stored | Rejected]
+    cells: Sequence[str]
+    line: int | str = ""
+
+
+class Source(Protocol):
+    """Where an import gets its rows from. columns: what the cells of its rows are called."""
+
+    columns: Sequence[str]
+
+    def schemas(self) -> Sequence[str]:
+        """The schema texts to write before the rows, oldest first; often none."""
+        ...
+
+    def rows(self, after: int) -> Iterator[Row]:
+        """The rows behind a position, always in the same order. Raises UnusableFile if the rest cannot be read."""
+        ...
+
+    def share_read(self) -> float | None:
+        """How much has been read, from 0 to 1; None if nobody knows."""
+        ...
+
+
+class RowRules:
+    """Tells why a relationship or attribute cannot be stored: names, ids, and the schema if there is one.
+
+    Whether the schema admits a relationship depends on names alone, so the outcome is kept for each set of names.
+    """
+
+    def __init__(self, schema: CompiledSchema | None) -> None:
+        self._schema = schema
+        self._by_shape: dict[tuple[str, str, str, str], str] = {}
+
+    def fault_of(self, item: Stored | Rejected) -> str:
+        """Why it cannot be stored; empty if it can."""
+        if isinstance(item, RelationTuple):
+            return self._fault_of_relationship(item)
+        if isinstance(item, Rejected):
+            return item.reason
+        try:
+            check_fields(attribute_to_proto(item))
+            if self._schema:
+                admit_attribute(self._schema, item)
+        except AuthzError as error:
+            return _fault_of_id(item.entity_id) if ".Id: value" in str(error) else str(error)
+        return ""
+
+    def _fault_of_relationship(self, item: RelationTuple) -> str:
+        entity_type, entity_id, relation, subject_type, subject_id, subject_relation = item
+        shape = (entity_type, relation, subject_type, subject_relation)
+        fault = self._by_shape.get(shape)
+        if fault is None:
+            fault = self._fault_of_shape(item)
+            if len(self._by_shape) < _MOST_SHAPES:
+                self._by_shape[shape] = fault
+        if fault:
+            return fault
+        if not (_ID.fullmatch(entity_id) and _ID.fullmatch(subject_id)):
+            return _fault_of_id(subject_id if _ID.fullmatch(entity_id) else entity_id)
+        if subject_id == entity_id and subject_type == entity_type and subject_relation == relation:
+            return f"entity and subject are the same: {item}"
+        return ""
+
+    def _fault_of_shape(self, item: RelationTuple) -> str:
+        for name in (item.entity_type, item.relation, item.subject_type, item.subject_relation or "_"):
+            if not _NAME.fullmatch(name):
+                return f"names of types and relations have letters and _ only, 64 at most, got {name!r}"
+        if self._schema is None:
+            return ""
+        try:
+            admit_tuple(self._schema, item._replace(entity_id="a", subject_id="b"))
+        except AuthzError as error:
+            return str(error)
+        return ""
+
+
+def _fault_of_id(text: str) -> str:
+    if not text:
+        return "an id is empty"
+    if len(text) > 1024:
+        return "an id has more than 1024 characters"
+    return f"an id has only letters, digits and _ - @ . : + / | = , or is a single *, got {text!r}"

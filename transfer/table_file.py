@@ -1,0 +1,234 @@
+"""Reads CSV and TSV files as Excel, PostgreSQL and other programs write them."""
+
+from __future__ import annotations
+
+import csv
+import re
+from collections.abc import Callable, Iterable, Iterator, Sequence
+from contextlib import suppress
+from dataclasses import dataclass, replace
+from functools import partial
+from itertools import chain, islice, product
+from typing import Any
+
+from ringward.client.data_text import Stored, parse_stored
+from ringward.model.errors import InvalidRequest
+from ringward.text.documents import UnusableFile
+from ringward.text.text_file import NO_TEXT, TextFile, is_text
+from ringward.transfer.columns import Cells, references_in
+from ringward.transfer.json_file import JsonMapper
+from ringward.transfer.reading import FileReader, ReadContext
+from ringward.transfer.row_mapping import RowMapper
+from ringward.transfer.source import Rejected, Row
+
+_DELIMITERS = (",", ";", "\t", "|")
+_NO_DELIMITER = "\x1f"
+_HEAD_LINES = 200
+_MOST_ABOVE = 10  # rows above the header, such as a title
+_REJECTED_HEADINGS = (["line", "reason"], ["reason"])  # what a file of rejected rows has before the original columns
+_TOTALS = frozenset({"total", "totals", "total:", "subtotal", "grand total", "sum", "summe", "gesamt"})
+
+_NULL = r"\N"  # of PostgreSQL and MySQL
+_ESCAPE = re.compile(r"\\(.)", re.DOTALL)
+_ESCAPED = {"t": "\t", "n": "\n", "r": "\r", "b": "\b", "f": "\f", "v": "\v"}
+
+_COLUMNS_HELP = (
+    "name them entity_type, entity_id, relation, subject_type, subject_id and perhaps subject_relation, "
+    "or say with --row what a row means, such as --row 'document:{id}#owner@user:{owner}'"
+)
+
+
+@dataclass(frozen=True, slots=True)
+class _Layout:
+    """How a table is read.
+
+    header_line: where its header ends, 0 if it has none. is_escaped: as COPY writes text. first_cell: where the data of
+    a row begins, which in a file of rejected rows is after the line and the reason.
+    """
+
+    delimiter: str
+    columns: list[str]
+    items: Callable[[Cells, int], Sequence[Stored | Rejected]]
+    header_line: int = 0
+    is_escaped: bool = False
+    first_cell: int = 0
+
+    def reader(self, lines: Iterable[str]) -> Any:
+        """The rows of some lines, as ``csv.reader``."""
+        if self.is_escaped or self.delimiter == _NO_DELIMITER:
+            return csv.reader(lines, delimiter=self.delimiter, quoting=csv.QUOTE_NONE, strict=True)
+        return csv.reader(lines, delimiter=self.delimiter, strict=True)
+
+
+class TableFile(FileReader):
+    """The rows of a table, as a Source. Reading raises UnusableFile if the columns are not recognized."""
+
+    def __init__(self, file: TextFile, context: ReadContext) -> None:
+        self._file = file
+        self._context = context
+        self._last_line = "\n"
+
+    def share_read(self) -> float | None:
+        """As Source says."""
+        return self._file.share_read()
+
+    def rows(self, after: int) -> Iterator[Row]:
+        """As Source says; a position is the number of the line in which a row ends."""
+        with self._file.opened() as text:
+            blank = 0
+            while (first := text.readline()) and not first.strip(' \t\r\n,;|"\xa0'):
+                blank += 1
+            if not first:
+                return
+            head = [*["\n"] * blank, first, *islice(text, _HEAD_LINES)]
+            try:
+                layout = self._layout(head)
+            except (InvalidRequest, csv.Error) as error:
+                raise UnusableFile(f"{self._file.place}: {error}") from error
+            if layout.delimiter == "\t" and any(_NULL in line.rstrip("\r\n").split("\t") for line in head):
+                layout = replace(layout, is_escaped=True)
+            self.columns = layout.columns
+            yield from self._rows(layout, self._noting_the_last(chain(head, text)), after)
+
+    def _noting_the_last(self, lines: Iterable[str]) -> Iterator[str]:
+        for line in lines:
+            self._last_line = line
+            yield line
+
+    def _rows(self, layout: _Layout, lines: Iterator[str], after: int) -> Iterator[Row]:
+        reader = layout.reader(lines)
+        begins = 1
+        while True:
+            try:
+                cells = next(reader, None)
+            except csv.Error as error:
+                if "expected after" not in str(error) or reader.line_num > begins:  # the cell has swallowed other rows
+                    message = f"{self._file.place}:{begins}: a quoted cell does not end; is the file whole?"
+                    raise UnusableFile(message) from error
+                if begins > after:
+                    reason = "a quote within a quoted cell must be doubled"
+                    yield Row(begins, [Rejected(reason)], [self._last_line.strip()])
+                begins += 1
+                continue
+            if cells is None:
+                return
+            line = reader.line_num
+            if line > begins:
+                self._context.warnings.add("a quoted cell spans several lines, which are read as one row", begins)
+            begins = line + 1
+            if line > after and line != layout.header_line and (row := self._row(line, cells, layout)):
+                yield row
+
+    def _row(self, line: int, cells: list[str], layout: _Layout) -> Row | None:
+        """Return the row for some cells; None for a blank row or a title."""
+        cells = [cell.strip() for cell in cells]
+        if not any(cells):
+            return None
+        del cells[: layout.first_cell]
+        text = "".join(cells)
+        if "\\" in text or "'" in text:
+            cells = _unescaped(cells, is_escaped=layout.is_escaped)
+        width = len(layout.columns)
+        if len(cells) < width:
+            if not self._last_line.endswith(("\n", "\r")):
+                return Row(line, [Rejected("the file ends within this row; is it whole?")], cells)
+            cells += [""] * (width - len(cells))  # Excel leaves out empty cells at the end
+        if line < layout.header_line:
+            return self._row_above_header(line, cells, layout)
+        if cells[0].lower() in _TOTALS:
+            self._context.warnings.add("a row looks like a total, not like data", line, cells[0])
+        if len(cells) > width and any(cells[width:]):
+            fault = f"has more cells than columns ({len(cells)} for {width}); quote cells with {layout.delimiter!r}"
+        elif cells == layout.columns:
+            fault = "repeats the header"
+        elif not is_text(text):
+            fault = NO_TEXT
+        else:
+            return Row(line, layout.items(cells, line), cells)
+        return Row(line, [Rejected(fault)], cells)
+
+    def _row_above_header(self, line: int, cells: list[str], layout: _Layout) -> Row | None:
+        if any(not isinstance(item, Rejected) for item in layout.items(cells, line)):
+            return Row(line, [Rejected(f"looks like data, but is above the header (line {layout.header_line})")], cells)
+        if not cells[0].lower().startswith("sep="):
+            self._context.warnings.add("a row above the header is taken as a title", line, cells[0])
+        return None
+
+    def _layout(self, head: Sequence[str]) -> _Layout:
+        """Detect how the table is written from its first lines. Raises InvalidRequest."""
+        options = self._context.options
+        first = 0
+        delimiters: Sequence[str] = [options.delimiter] if options.delimiter else _DELIMITERS
+        if head[0].lower().startswith("sep=") and len(head[0].strip()) == 5:  # written for Excel
+            first, delimiters, head = 1, [head[0][4]], ["\n", *head[1:]]
+        if layout := self._layout_of_rejected(head):
+            return layout
+        rows = {delimiter: _first_rows(head, delimiter)[:_MOST_ABOVE] for delimiter in delimiters}
+        tops = {delimiter: found[0][1] if found else [] for delimiter, found in rows.items()}
+        if options.columns:
+            delimiter = max(delimiters, key=lambda each: len(tops[each]) == len(options.columns))
+            return self._layout_of(delimiter, options.columns, first)
+        for delimiter in delimiters:
+            for line, cells in rows[delimiter]:
+                with suppress(InvalidRequest):
+                    layout = self._layout_of(delimiter, cells, line)
+                    if options.templates and all(map(str.isdecimal, references_in(options.templates))):
+                        message = "the first row is taken as the header; if it is data, pass --columns"
+                        self._context.warnings.add(message, line, delimiter.join(cells))
+                    return layout
+        if not options.templates and _is_stored(next(filter(str.strip, head), "").strip()):
+            return self._layout_of(_NO_DELIMITER, ["relationship"], first)
+        delimiter = max(delimiters, key=lambda each: len(tops[each]))
+        return self._layout_of(delimiter, tops[delimiter], first)  # raises, naming what the likeliest header lacks
+
+    def _layout_of(self, delimiter: str, header: Sequence[str], header_line: int) -> _Layout:
+        """Return the layout for a header. Raises InvalidRequest if its columns cannot be mapped."""
+        columns = list(header)
+        while columns and not columns[-1]:
+            columns.pop()
+        mapper = RowMapper(columns, self._context)
+        if not mapper.templates:
+            raise InvalidRequest(f"unrecognized columns {', '.join(columns)[:200]}; {_COLUMNS_HELP}")
+        return _Layout(delimiter, columns, mapper.items, header_line)
+
+    def _layout_of_rejected(self, head: Sequence[str]) -> _Layout | None:
+        """Return the layout of a file of rejected rows, whatever the format of their source; None for other files."""
+        for delimiter, heading in product(_DELIMITERS, _REJECTED_HEADINGS):
+            line, cells = next(iter(_first_rows(head, delimiter)), (0, []))
+            if cells[: len(heading)] != heading:
+                continue
+            columns = cells[len(heading) :]
+            if columns == ["json"]:
+                items = partial(_json_items, JsonMapper(self._context))
+                return _Layout(delimiter, columns, items, line, first_cell=len(heading))
+            with suppress(InvalidRequest):
+                layout = self._layout_of(delimiter, ["relationship"] if columns == ["text"] else columns, line)
+                return replace(layout, first_cell=len(heading))
+        return None
+
+
+def _json_items(mapper: JsonMapper, cells: Cells, line: int) -> Sequence[Stored | Rejected]:
+    rows = mapper.rows(cells[0], line)
+    return rows[0].items if len(rows) == 1 else [Rejected("expected one relationship or attribute")]
+
+
+def _first_rows(head: Sequence[str], delimiter: str) -> list[tuple[int, list[str]]]:
+    """The rows of the first lines that are not empty, each with the line it ends in."""
+    reader = csv.reader(head, delimiter=delimiter)
+    return [(reader.line_num, [cell.strip() for cell in cells]) for cells in reader if any(map(str.strip, cells))]
+
+
+def _is_stored(text: str) -> bool:
+    try:
+        parse_stored(text)
+    except InvalidRequest:
+        return False
+    return True
+
+
+def _unescaped(cells: list[str], *, is_escaped: bool) -> list[str]:
+    """Cells without what programs write for nothing, for control characters, and lest a cell is taken for a formula."""
+    cells = ["" if cell == _NULL else cell for cell in cells]
+    if is_escaped:
+        cells = [_ESCAPE.sub(lambda found: _ESCAPED.get(found[1], found[1]), cell) for cell in cells]
+    return [cell[1:] if cell[:1] == "'" and cell[1:2] in ("=", "+", "-", "@") else cell for cell in cells]

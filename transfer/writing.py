@@ -1,0 +1,142 @@
+"""Writes and deletes batches; what a node refuses to write is narrowed down to single items."""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from collections.abc import Callable, Iterable, Mapping, Sequence
+
+import grpc
+
+from ringward.api.convert import attribute_to_proto
+from ringward.client.connection import CallFailed, NodeClient
+from ringward.client.data_text import Stored
+from ringward.client.retries import RetryingCaller
+from ringward.model.attributes import Attribute
+from ringward.model.tuples import RelationTuple
+from ringward.proto.base.v1 import base_pb2
+from ringward.proto.base.v1 import service_pb2 as pb
+
+_REFUSALS = frozenset({
+    grpc.StatusCode.INVALID_ARGUMENT,
+    grpc.StatusCode.NOT_FOUND,
+    grpc.StatusCode.FAILED_PRECONDITION,
+    grpc.StatusCode.OUT_OF_RANGE,
+})  # fmt: skip
+_NO_SCHEMA = "ERROR_CODE_SCHEMA_NOT_FOUND"
+_NO_BUNDLE = "ERROR_CODE_BUNDLE_NOT_FOUND"
+_TOO_MANY = "ERROR_CODE_MAX_DATA_PER_WRITE_EXCEEDED"
+
+DELETION_BUNDLE = "ringward_import_deletions"
+"""The bundle that ``BatchWriter.delete`` needs for a moment."""
+
+
+class BatchWriter:
+    """Writes relationships and attributes. Its methods may be called from several threads.
+
+    version_for: returns the schema version to write an item under, empty for the latest; see ``HistoryRules``.
+    """
+
+    def __init__(self, node: NodeClient, version_for: Callable[[Stored], str] = lambda _: "") -> None:
+        self._version_for = version_for
+        self._tenant = node.tenant
+        self._caller = RetryingCaller(node)
+
+    def write(self, items: Sequence[Stored]) -> Mapping[Stored, str]:
+        """Write the items, and return those that the node refuses, each with its reason.
+
+        Writing what is there changes nothing, so a call without an answer is made again. Raises CallFailed if no
+        attempt is answered, and for refusals that are about the caller.
+        """
+        by_version: defaultdict[str, list[Stored]] = defaultdict(list)
+        for item in items:
+            by_version[self._version_for(item)].append(item)
+        refused: dict[Stored, str] = {}
+        for version, group in by_version.items():
+            refused.update(self._write(group, version))
+        return refused
+
+    def _write(self, items: Sequence[Stored], version: str) -> Mapping[Stored, str]:
+        request = write_request(self._tenant, items)
+        request.metadata.schema_version = version
+        try:
+            self._caller.call("/base.v1.Data/Write", request, pb.DataWriteResponse)
+        except CallFailed as error:
+            if error.code not in _REFUSALS or error.reason == _NO_SCHEMA:
+                raise
+            if len(items) == 1:
+                return {items[0]: str(error)}
+            middle = len(items) // 2
+            return {**self._write(items[:middle], version), **self._write(items[middle:], version)}
+        return {}
+
+    def delete(self, items: Sequence[Stored]) -> None:
+        """Delete exactly these items, in one transaction if the node takes as many. Raises CallFailed.
+
+        A filter of Data.Delete that names ``group:a`` would match ``group:a#member`` as well, so a bundle does it.
+        """
+        tenant = self._tenant
+        bundle = base_pb2.DataBundle(name=DELETION_BUNDLE, operations=[_deletion_of(items)])
+        self._caller.call(
+            "/base.v1.Bundle/Write", pb.BundleWriteRequest(tenant_id=tenant, bundles=[bundle]), pb.BundleWriteResponse
+        )
+        try:
+            self._caller.call(
+                "/base.v1.Data/RunBundle",
+                pb.BundleRunRequest(tenant_id=tenant, name=DELETION_BUNDLE),
+                pb.BundleRunResponse,
+            )
+        except CallFailed as error:
+            if error.reason != _TOO_MANY or len(items) == 1:
+                raise
+            middle = len(items) // 2
+            self.delete(items[:middle])
+            self.delete(items[middle:])
+            return
+        try:
+            self._caller.call(
+                "/base.v1.Bundle/Delete",
+                pb.BundleDeleteRequest(tenant_id=tenant, name=DELETION_BUNDLE),
+                pb.BundleDeleteResponse,
+            )
+        except CallFailed as error:
+            if error.reason != _NO_BUNDLE:  # an attempt without an answer has deleted it
+                raise
+
+    def stop(self) -> None:
+        """Make no more attempts at what fails."""
+        self._caller.stop()
+
+
+class NoWriter:
+    """Takes everything and writes nothing."""
+
+    def write(self, items: Sequence[Stored]) -> Mapping[Stored, str]:  # noqa: ARG002 - as the protocol has it
+        """Refuse none."""
+        return {}
+
+    def stop(self) -> None:
+        """Nothing is to be stopped."""
+
+
+def write_request(tenant: str, stored: Iterable[Stored]) -> pb.DataWriteRequest:
+    """The request that writes relationships and attributes under the latest schema."""
+    request = pb.DataWriteRequest(tenant_id=tenant, metadata=pb.DataWriteRequestMetadata())
+    for item in stored:
+        if not isinstance(item, RelationTuple):
+            request.attributes.append(attribute_to_proto(item))
+            continue
+        message = request.tuples.add()  # a third of the time that `tuple_to_proto` takes, for imports of millions
+        entity, subject = message.entity, message.subject
+        entity.type, entity.id, message.relation, subject.type, subject.id, subject.relation = item
+    return request
+
+
+def _deletion_of(items: Sequence[Stored]) -> base_pb2.Operation:
+    return base_pb2.Operation(
+        relationships_delete=dict.fromkeys(str(item) for item in items if not isinstance(item, Attribute)),
+        attributes_delete=dict.fromkeys(  # the value is there for the form only
+            f"{item.entity_type}:{item.entity_id}${item.name}|boolean:true"
+            for item in items
+            if isinstance(item, Attribute)
+        ),
+    )

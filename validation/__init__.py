@@ -1,0 +1,1 @@
+"""Reads validation files, runs their assertions, and measures their coverage of a schema."""

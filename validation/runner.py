@@ -1,0 +1,232 @@
+"""Loads the data of a validation file into a server and checks each of its assertions."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator
+from dataclasses import dataclass
+from enum import Enum
+from functools import partial
+from typing import assert_never
+
+from google.protobuf.message import Message
+
+from ringward.api.convert import attribute_to_proto, context_to_proto, tuple_to_proto
+from ringward.model.check import NO_CONTEXT, Context
+from ringward.model.errors import AuthzError
+from ringward.model.tuples import EntityRef, SubjectRef
+from ringward.proto.base.v1 import base_pb2, service_pb2
+from ringward.validation.clients import CHECK, LOOKUP_ENTITY, LOOKUP_SUBJECT, WRITE_DATA, WRITE_SCHEMA, ServiceClient
+from ringward.validation.file import Case, CheckCase, EntityFilterCase, SubjectFilterCase, ValidationFile
+
+Ids = frozenset[str]
+Answer = bool | Ids
+
+
+class Result(Enum):
+    """How an assertion ended. BROKEN: the question could not be answered; NOT_CHECKED: the server has no such call."""
+
+    PASSED = "passed"
+    FAILED = "failed"
+    BROKEN = "broken"
+    NOT_CHECKED = "not checked"
+
+
+@dataclass(frozen=True, slots=True)
+class Assertion:
+    """One expected answer: a verdict for checks, ids for filters."""
+
+    scenario: str
+    case: Case
+    permission: str
+    expected: Answer
+
+    @property
+    def kind(self) -> str:
+        """The key of the case's list in the file."""
+        match self.case:
+            case CheckCase():
+                return "checks"
+            case EntityFilterCase():
+                return "entity_filters"
+            case SubjectFilterCase():
+                return "subject_filters"
+            case unreachable:
+                assert_never(unreachable)
+
+    @property
+    def line(self) -> int:
+        """Where in the file it stands."""
+        return self.case.lines[self.permission]
+
+    @property
+    def title(self) -> str:
+        """``subject permission entity``, with a type in the place of what is looked for."""
+        match self.case:
+            case CheckCase(entity=entity, subject=subject):
+                return f"{subject} {self.permission} {entity}"
+            case EntityFilterCase(entity_type=entity_type, subject=subject):
+                return f"{subject} {self.permission} {entity_type}"
+            case SubjectFilterCase(entity=entity, subject_reference=reference):
+                return f"{reference} {self.permission} {entity}"
+            case unreachable:
+                assert_never(unreachable)
+
+
+@dataclass(frozen=True, slots=True)
+class AssertionResult:
+    """What became of an assertion. actual: None unless answered; error: why it was not."""
+
+    assertion: Assertion
+    result: Result
+    actual: Answer | None = None
+    error: str = ""
+
+
+def assertions_of(file: ValidationFile) -> list[Assertion]:
+    """All assertions in the order of the file."""
+    return [
+        Assertion(scenario.name, case, permission, expected)
+        for scenario in file.scenarios
+        for case in scenario.cases
+        for permission, expected in case.assertions.items()
+    ]
+
+
+async def load(server: ServiceClient, file: ValidationFile) -> None:
+    """Write the schema, then the data. Raises AuthzError where the server refuses, InvalidSchema for the schema."""
+    await server.answer(WRITE_SCHEMA, schema_request(file))
+    for request in data_requests(file):
+        await server.answer(WRITE_DATA, request)
+
+
+async def settle(server: ServiceClient, assertion: Assertion) -> AssertionResult:
+    """Put one assertion to the server; what the server cannot answer is an outcome too, never an error."""
+    try:
+        actual = await _ask(server, assertion)
+    except NotImplementedError:
+        return AssertionResult(assertion, Result.NOT_CHECKED, error="this server does not have the call yet")
+    except AuthzError as error:
+        return AssertionResult(assertion, Result.BROKEN, error=str(error))
+    return AssertionResult(assertion, Result.PASSED if actual == assertion.expected else Result.FAILED, actual)
+
+
+async def _ask(server: ServiceClient, assertion: Assertion) -> Answer:
+    permission = assertion.permission
+    match assertion.case:
+        case CheckCase() as case:
+            return _is_allowed(await server.answer(CHECK, check_request(case, permission)))
+        case EntityFilterCase() as case:
+            return await _all_ids(server, LOOKUP_ENTITY, partial(entity_filter_request, case, permission))
+        case SubjectFilterCase() as case:
+            return await _all_ids(server, LOOKUP_SUBJECT, partial(subject_filter_request, case, permission))
+        case unreachable:
+            assert_never(unreachable)
+
+
+def _is_allowed(response: Message) -> bool:
+    if not isinstance(response, service_pb2.PermissionCheckResponse):
+        raise TypeError(f"a check was answered with {type(response).__name__}")
+    return response.can == base_pb2.CHECK_RESULT_ALLOWED
+
+
+async def _all_ids(server: ServiceClient, method: str, page_request: Callable[[str], Message]) -> Ids:
+    """The ids of all pages; page_request makes the request that continues at a token, empty for the first page."""
+    ids: set[str] = set()
+    token = ""
+    while True:
+        page = await server.answer(method, page_request(token))
+        if isinstance(page, service_pb2.PermissionLookupEntityResponse):
+            ids.update(page.entity_ids)
+        elif isinstance(page, service_pb2.PermissionLookupSubjectResponse):
+            ids.update(page.subject_ids)
+        else:
+            raise TypeError(f"{method} was answered with {type(page).__name__}")
+        if not page.continuous_token:
+            return frozenset(ids)
+        token = page.continuous_token
+
+
+TENANT = "t1"
+_MOST_PER_WRITE = 1000
+
+
+def schema_request(file: ValidationFile) -> service_pb2.SchemaWriteRequest:
+    """Write the file's schema."""
+    return service_pb2.SchemaWriteRequest(tenant_id=TENANT, schema=file.schema)
+
+
+def data_requests(file: ValidationFile) -> Iterator[service_pb2.DataWriteRequest]:
+    """Write the file's data in pieces as large as a server takes; none if there is no data."""
+    tuples = [tuple_to_proto(item) for item in file.relationships]
+    attributes = [attribute_to_proto(item) for item in file.attributes]
+    for start in range(0, len(tuples), _MOST_PER_WRITE):
+        yield _data_request(tuples=tuples[start : start + _MOST_PER_WRITE])
+    for start in range(0, len(attributes), _MOST_PER_WRITE):
+        yield _data_request(attributes=attributes[start : start + _MOST_PER_WRITE])
+
+
+def check_request(case: CheckCase, permission: str) -> service_pb2.PermissionCheckRequest:
+    """Ask for one permission of a check case."""
+    return service_pb2.PermissionCheckRequest(
+        tenant_id=TENANT,
+        metadata=service_pb2.PermissionCheckRequestMetadata(depth=case.depth),
+        entity=_entity(case.entity),
+        permission=permission,
+        subject=_subject(case.subject),
+        context=_context(case.context),
+    )
+
+
+def entity_filter_request(
+    case: EntityFilterCase, permission: str, continuous_token: str
+) -> service_pb2.PermissionLookupEntityRequest:
+    """Ask for one page of the entities of a case."""
+    return service_pb2.PermissionLookupEntityRequest(
+        tenant_id=TENANT,
+        metadata=service_pb2.PermissionLookupEntityRequestMetadata(depth=case.depth),
+        entity_type=case.entity_type,
+        permission=permission,
+        subject=_subject(case.subject),
+        context=_context(case.context),
+        continuous_token=continuous_token,
+    )
+
+
+def subject_filter_request(
+    case: SubjectFilterCase, permission: str, continuous_token: str
+) -> service_pb2.PermissionLookupSubjectRequest:
+    """Ask for one page of the subjects of a case."""
+    reference = case.subject_reference
+    return service_pb2.PermissionLookupSubjectRequest(
+        tenant_id=TENANT,
+        metadata=service_pb2.PermissionLookupSubjectRequestMetadata(depth=case.depth),
+        entity=_entity(case.entity),
+        permission=permission,
+        subject_reference=base_pb2.RelationReference(type=reference.type, relation=reference.relation),
+        context=_context(case.context),
+        continuous_token=continuous_token,
+    )
+
+
+def _data_request(
+    tuples: list[base_pb2.Tuple] | None = None, attributes: list[base_pb2.Attribute] | None = None
+) -> service_pb2.DataWriteRequest:
+    return service_pb2.DataWriteRequest(
+        tenant_id=TENANT,
+        metadata=service_pb2.DataWriteRequestMetadata(),
+        tuples=tuples,
+        attributes=attributes,
+    )
+
+
+def _entity(entity: EntityRef) -> base_pb2.Entity:
+    return base_pb2.Entity(type=entity.type, id=entity.id)
+
+
+def _subject(subject: SubjectRef) -> base_pb2.Subject:
+    return base_pb2.Subject(type=subject.type, id=subject.id, relation=subject.relation)
+
+
+def _context(context: Context) -> base_pb2.Context | None:
+    """The context, or nothing where the case has none, as most clients would leave it out."""
+    return None if context == NO_CONTEXT else context_to_proto(context)
