@@ -19,10 +19,10 @@ INSTALL = { $(UV) pip install --quiet --python $(BIN)/python --no-deps --require
 	|| $(BIN)/python -m pip install --quiet --disable-pip-version-check --no-deps --require-hashes -r $(1); }
 PACKAGE = $(BIN)/python -m pip install --quiet --disable-pip-version-check --no-deps --no-build-isolation -e .
 
-.PHONY: help setup run cluster servers ready test bench check fmt proto lock clean
+.PHONY: help setup run cluster servers extended-programs ready ready-all test test-all bench check fmt proto lock clean
 
 help: ## list the tasks
-	@awk -F ':.*## ' '/^[a-z]+:.*## / { printf "  make %-7s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
+	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "  make %-8s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
 
 setup: $(SET_UP) ## create .venv with everything that is needed; .venv/bin/ringward is the program
 
@@ -39,13 +39,14 @@ $(RUNNING): $(TOOLS) requirements.txt pyproject.toml setup.py
 	@test -x $(BIN)/ringward || RINGWARD_NATIVE=0 $(PACKAGE)
 	@touch $@
 
-$(SET_UP): $(RUNNING) requirements-dev.txt native/Cargo.toml native/Cargo.lock $(wildcard native/src/*.rs native/src/*/*.rs)
-	@$(call INSTALL,requirements-dev.txt)
-	@echo "building the native transport" >&2
-	@PATH="$$PATH:$$HOME/.cargo/bin" $(PACKAGE)
+# The libraries, which include those for running, are downloaded while Rust compiles.
+$(SET_UP): $(TOOLS) requirements-dev.txt pyproject.toml setup.py native/Cargo.toml native/Cargo.lock \
+		$(wildcard native/src/*.rs native/src/*/*.rs)
+	@echo "installing libraries and building the native transport" >&2
+	@$(call INSTALL,requirements-dev.txt) & PATH="$$PATH:$$HOME/.cargo/bin" $(PACKAGE) || { wait; exit 1; }; wait $$!
 	@$(BIN)/python -c 'import ringward._native' 2>/dev/null \
 		|| echo "It was not built, so gRPC is served by grpcio, which is slower. It needs Rust 1.85 or newer (https://rustup.rs)." >&2
-	@touch $@
+	@touch $(RUNNING) $@
 
 run: $(RUNNING) ## start a node with sample data and ask it something; RUN_ONCE=1 stops after the first answers
 	@$(BIN)/ringward quickstart $(if $(RUN_ONCE),--once)
@@ -54,17 +55,29 @@ cluster: setup ## start a cluster to play with: three nodes, PostgreSQL, Redis, 
 	@.ci/install-servers postgresql redis-server serf haproxy
 	@$(BIN)/ringward local-cluster $(if $(RUN_ONCE),--once)
 
-servers: ## install the servers that tests start
+servers:
 	@.ci/install-servers
 
-# With -j 2 the two run side by side: they wait for downloads most of their time.
+# With -j 2 the prerequisites of these two run side by side.
 ready: setup servers
 	@:
 
+extended-programs:
+	@.ci/install-extended
+
+ready-all: setup extended-programs
+	@:
+
 # Tests wait for servers about half of their time: three at once keep two cores busy.
-test: ## run all tests; ARGS="tests/cli -k config" runs some
+PYTEST = $(BIN)/python -m pytest -n 3 --dist worksteal
+
+test: ## run the tests, on real PostgreSQL and real clusters; ARGS="tests/cli -k config" runs some
 	@$(MAKE) --no-print-directory -j 2 ready
-	@$(BIN)/python -m pytest -n 3 --dist worksteal $(ARGS)
+	@$(PYTEST) --quick $(ARGS)
+
+test-all: ## the same and the extended tests: third-party servers, Kubernetes, long histories; takes ARGS too
+	@$(MAKE) --no-print-directory -j 2 ready-all
+	@$(PYTEST) $(ARGS)
 
 bench: setup ## measure how fast it is, in about 40 minutes; ARGS="--openfga PATH --check" measures more
 	@.ci/install-servers postgresql nghttp2-client

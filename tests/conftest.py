@@ -2,6 +2,9 @@
 
 from __future__ import annotations
 
+import gc
+import os
+import sys
 from collections.abc import Iterator
 
 import pytest
@@ -13,6 +16,22 @@ from tests.support.postgres import Databases
 settings.register_profile("steady", deadline=None, derandomize=True)
 settings.register_profile("random", deadline=None)
 settings.load_profile("steady")
+
+# Tests start Python hundreds of times, and without cached bytecode each start compiles every library again.
+os.environ.pop("PYTHONDONTWRITEBYTECODE", None)
+sys.dont_write_bytecode = False
+
+
+@pytest.hookimpl(wrapper=True)
+def pytest_collection() -> Iterator[None]:
+    """Keep the garbage collector off the modules and collected tests: they live to the end, and are slow to visit."""
+    gc.disable()
+    try:
+        return (yield)
+    finally:
+        gc.collect()
+        gc.freeze()
+        gc.enable()
 
 
 def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
@@ -34,3 +53,10 @@ def database(databases: Databases) -> Iterator[str]:
     name = databases.new()
     yield databases.server.uri(name)
     databases.remove(name)
+
+
+@pytest.fixture(scope="module", autouse=True)
+def _frozen_again() -> None:
+    """A node that ran in this process has unfrozen everything when it stopped."""
+    gc.collect()
+    gc.freeze()

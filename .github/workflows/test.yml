@@ -22,7 +22,7 @@ jobs:
       - run: make check
   test:
     runs-on: ubuntu-24.04
-    timeout-minutes: 90
+    timeout-minutes: 45
     strategy:
       fail-fast: false
       matrix:
@@ -37,8 +37,8 @@ jobs:
       - uses: actions/cache@v4
         with:
           path: ~/.cache/ringward
-          key: servers-${{ hashFiles('.ci/install-servers', 'tests/servers/**') }}
-      - run: make test
+          key: servers-${{ hashFiles('.ci/install-*', 'tests/servers/**') }}
+      - run: make test-all
   schemas:
     runs-on: ubuntu-24.04
     timeout-minutes: 10

@@ -82,6 +82,7 @@ async def callers(dns: OwnDns, port: int) -> AsyncIterator[Counter[str]]:
                 task.cancel()
 
 
+@pytest.mark.extended
 async def test_a_client_that_never_pauses_finds_a_node_that_came_later_and_loses_no_call(
     transport: GrpcTransport,
 ) -> None:

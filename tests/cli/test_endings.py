@@ -124,6 +124,7 @@ def test_while_another_migrates(server: PostgresServer, database: str, tmp_path:
             assert process.wait(SOON_S) == 0
 
 
+@pytest.mark.extended
 def test_twice_as_the_first_process_of_a_container(tmp_path: Path) -> None:
     """To that one the system does nothing of its own accord, so it must end itself."""
     wait = "--server-drain-delay=1h"

@@ -162,6 +162,7 @@ async def test_a_database_restored_from_a_dump_is_served_from_once_it_is_repaire
                 assert await client.can("doc:2#view@user:ann")
 
 
+@pytest.mark.extended
 async def test_behind_pgbouncer_a_node_serves_once_it_is_told(server: PostgresServer, uri: str, tmp_path: Path) -> None:
     with pooled(server) as by_way:
         address = f"{by_way.uri(uri.rpartition('/')[2])}?default_query_exec_mode=simple_protocol"

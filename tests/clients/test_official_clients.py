@@ -64,6 +64,7 @@ def reached(script: str, request: pytest.FixtureRequest) -> Reached:
     return node
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("script", ["scenario.py", "guarded.py"])
 @pytest.mark.timeout(900)  # downloads and builds
 def test_all_that_the_python_client_does_works(script: str, reached: Reached) -> None:
@@ -76,6 +77,7 @@ def test_all_that_the_python_client_does_works(script: str, reached: Reached) ->
     assert result.stderr.endswith("\nOK\n")
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("script", ["scenario.js", "guarded.js"])
 @pytest.mark.timeout(900)  # downloads and builds
 def test_all_that_the_node_client_does_works(script: str, reached: Reached) -> None:

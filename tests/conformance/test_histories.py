@@ -33,6 +33,7 @@ from tests.conformance.examples import (
 )
 from tests.conformance.factories import KINDS, Factories, StoreFactory
 from tests.conformance.history import History
+from tests.support.extended import scaled
 
 T = TypeVar("T")
 
@@ -162,9 +163,11 @@ class Histories(RuleBasedStateMachine):
 
 
 @pytest.mark.parametrize("kind", KINDS)
-def test_any_history_reads_as_a_simple_model_reads(kind: str, factories: Factories) -> None:
+def test_any_history_reads_as_a_simple_model_reads(
+    kind: str, factories: Factories, pytestconfig: pytest.Config
+) -> None:
     machine = type("HistoriesOfKind", (Histories,), {"kind": kind, "factories": factories})
     limits = settings(
         max_examples=40, stateful_step_count=25, deadline=None, suppress_health_check=[HealthCheck.too_slow]
     )
-    run_state_machine_as_test(machine, settings=limits)
+    run_state_machine_as_test(machine, settings=scaled(limits, pytestconfig))

@@ -18,6 +18,8 @@ from tests.deploy.containers import Container, containers
 from tests.support.client import Client
 from tests.support.eventually import eventually
 
+pytestmark = pytest.mark.extended  # needs root and Prometheus
+
 SCHEMA = "entity user {}\nentity doc {\n relation viewer @user\n permission view = viewer\n}"
 PATIENCE_S = 120.0
 

@@ -13,8 +13,12 @@ from contextlib import contextmanager
 from itertools import pairwise
 from pathlib import Path
 
+import pytest
+
 from tests.cli.program import ROOT
 from tests.support.root import command_of_root
+
+pytestmark = pytest.mark.extended  # needs root
 
 PATIENCE_S = 60.0
 SETTINGS = {

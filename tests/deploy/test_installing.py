@@ -10,7 +10,7 @@ import pytest
 
 _ROOT = Path(__file__).parents[2]
 
-pytestmark = pytest.mark.timeout(900)  # downloads and builds
+pytestmark = [pytest.mark.extended, pytest.mark.timeout(900)]  # downloads and builds
 
 
 def _run(*command, **environment):

@@ -78,6 +78,7 @@ def rehearsed() -> Iterator[Path]:
         shutil.rmtree(folder)
 
 
+@pytest.mark.extended
 @pytest.mark.timeout(900)  # downloads and builds
 def test_the_steps_of_the_image_give_a_program_that_serves_and_a_bill_of_all_that_is_in_it() -> None:
     """One test, since there is one build for all of it."""

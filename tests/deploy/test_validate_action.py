@@ -151,6 +151,7 @@ def test_names_and_contents_of_files_command_nobody(tmp_path: Path) -> None:
     ]
 
 
+@pytest.mark.extended
 @pytest.mark.timeout(900)  # downloads and builds
 def test_the_program_of_the_same_commit_is_installed(tmp_path: Path) -> None:
     """From a checkout of the repository, as a runner makes one for the action; of its lock one package will do here."""

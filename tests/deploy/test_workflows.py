@@ -51,10 +51,11 @@ def test_they_are_what_github_says() -> None:
     valid("github-actions", ACTION)
 
 
+@pytest.mark.extended
 def test_actionlint_has_nothing_against_them() -> None:
     cache = Path(os.environ.get("XDG_CACHE_HOME") or Path.home() / ".cache")
-    program = cache / "ringward" / "actionlint-1.7.12" / "actionlint"
-    assert program.exists(), "actionlint is needed: .ci/install-servers builds it"
+    program = cache / "ringward" / "actionlint-1.7.12" / "bin" / "actionlint"
+    assert program.exists(), "actionlint is needed: make test-all installs it"
     subprocess.run([program, *WORKFLOWS], check=True)
 
 
@@ -83,9 +84,9 @@ def test_actions_have_a_version_and_leave_no_credentials_behind(file: Path) -> N
 
 @workflows()
 def test_what_they_have_make_do_it_can_do(file: Path) -> None:
-    targets = set(re.findall(r"^([a-z]+):", (ROOT / "Makefile").read_text(encoding="utf-8"), re.MULTILINE))
+    targets = set(re.findall(r"^([a-z-]+):", (ROOT / "Makefile").read_text(encoding="utf-8"), re.MULTILINE))
     for step in steps_of(file):
-        for target in re.findall(r"^make ([a-z]+)", step.get("run", ""), re.MULTILINE):
+        for target in re.findall(r"^make ([a-z-]+)", step.get("run", ""), re.MULTILINE):
             assert target in targets
 
 
@@ -118,6 +119,7 @@ def test_shell_scripts_have_no_slip() -> None:
     scripts = [
         ROOT / "deploy/image/build",
         ROOT / "deploy/rehearse",
+        *(ROOT / ".ci").iterdir(),
         *(ACTION.parent / n for n in ("install", "validate")),
     ]
     subprocess.run(["shellcheck", *scripts], check=True)

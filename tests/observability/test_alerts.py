@@ -29,10 +29,12 @@ def known_metrics() -> dict[str, frozenset[str]]:
     return metrics | {rule["record"]: frozenset(rule["record"].split(":")[0].split("_")) for rule in recorded}
 
 
+@pytest.mark.extended
 def test_prometheus_takes_the_rules() -> None:
     promtool("check", "rules", "--lint-fatal", FILE)
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize(("group", "step"), sorted({(GROUP_OF[story.alert], story.step) for story in STORIES}))
 def test_alerts_fire_when_they_should_and_are_silent_when_they_should_be(group: str, step: str, tmp_path: Path) -> None:
     """Only the rules of a group are looked at, as often as there are samples: all at each minute would take minutes."""

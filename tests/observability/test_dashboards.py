@@ -29,6 +29,7 @@ def test_grafana_knows_every_word_of_it(dashboard: Dashboard) -> None:
     assert json.loads(json.dumps(Model.from_json(content), cls=JSONEncoder)) == content
 
 
+@pytest.mark.extended
 @each_dashboard
 def test_prometheus_can_read_all_its_queries(dashboard: Dashboard, tmp_path: Path) -> None:
     check_expressions(queries_of(dashboard), tmp_path)

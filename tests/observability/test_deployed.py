@@ -5,6 +5,7 @@ from __future__ import annotations
 import shutil
 from pathlib import Path
 
+import pytest
 import yaml
 
 from tests.observability.rules import FILE
@@ -13,6 +14,7 @@ from tests.support.prometheus import JOB, promtool
 CONFIG = Path(__file__).parents[2] / "deploy" / "observability" / "prometheus.yml"
 
 
+@pytest.mark.extended
 def test_prometheus_takes_its_configuration_beside_the_rules_of_the_chart(tmp_path: Path) -> None:
     shutil.copy(FILE, tmp_path / "alerts.yaml")
     shutil.copy(CONFIG, tmp_path)

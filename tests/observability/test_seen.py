@@ -42,6 +42,7 @@ def of_nodes(series: Series) -> dict[str, float]:
     return {labels["instance"]: value for labels, value in series}
 
 
+@pytest.mark.extended
 def test_all_that_dashboards_speak_of_is_exported_by_real_nodes(scene: Scene) -> None:
     wrong = {
         (dashboard.name, title): found
@@ -52,6 +53,7 @@ def test_all_that_dashboards_speak_of_is_exported_by_real_nodes(scene: Scene) ->
     assert not wrong
 
 
+@pytest.mark.extended
 def test_all_that_rules_speak_of_is_exported_by_real_nodes(scene: Scene) -> None:
     recorded = {rule["record"]: frozenset[str]() for rule in RULES if "record" in rule}
     wrong = {
@@ -62,11 +64,13 @@ def test_all_that_rules_speak_of_is_exported_by_real_nodes(scene: Scene) -> None
     assert not wrong
 
 
+@pytest.mark.extended
 def test_every_panel_shows_something_while_all_is_well(scene: Scene) -> None:
     empty = {place for place, queries in scene.well.panels.items() if not all(queries)}
     assert empty == EMPTY_WHEN_WELL
 
 
+@pytest.mark.extended
 def test_series_are_named_by_labels_they_have(scene: Scene) -> None:
     for dashboard in DASHBOARDS:
         for row in dashboard.rows:
@@ -78,24 +82,29 @@ def test_series_are_named_by_labels_they_have(scene: Scene) -> None:
                     assert len(names) == len(set(names)), (dashboard.title, panel.title)
 
 
+@pytest.mark.extended
 def test_nobody_is_woken_while_all_is_well(scene: Scene) -> None:
     assert {name for name, _ in scene.well.alerts} <= OF_BUSY_MACHINES
 
 
+@pytest.mark.extended
 def test_prometheus_evaluates_all_rules(scene: Scene) -> None:
     assert {rule["name"] for rule in scene.rules} == {rule.get("alert") or rule["record"] for rule in RULES}
     assert [(rule["name"], rule.get("lastError")) for rule in scene.rules if rule["health"] != "ok"] == []
 
 
+@pytest.mark.extended
 def test_metrics_are_named_as_is_usual_with_prometheus(scene: Scene) -> None:
     promtool("check", "metrics", text=scene.told)
 
 
+@pytest.mark.extended
 def test_durations_of_calls_lead_to_their_traces(scene: Scene) -> None:
     assert scene.traces
     assert all(re.fullmatch("[0-9a-f]{32}", trace) for trace in scene.traces)
 
 
+@pytest.mark.extended
 def test_a_node_that_was_killed_is_found_on_the_overview(scene: Scene) -> None:
     well, broken = scene.well.panels, scene.broken.panels
     assert well["Ringward: overview", "Nodes that are not ready"][0][0][1] == 0
@@ -104,6 +113,7 @@ def test_a_node_that_was_killed_is_found_on_the_overview(scene: Scene) -> None:
     assert ready == {scene.instances["a"]: 1, scene.instances["b"]: 1}
 
 
+@pytest.mark.extended
 def test_the_others_are_seen_to_have_missed_it(scene: Scene) -> None:
     place = "Ringward: cluster", "Members each node sees"
     assert of_nodes(scene.well.panels[place][0]) == dict.fromkeys(scene.instances.values(), 3)
@@ -112,6 +122,7 @@ def test_the_others_are_seen_to_have_missed_it(scene: Scene) -> None:
     assert sum(of_nodes(shares).values()) == pytest.approx(1)
 
 
+@pytest.mark.extended
 def test_its_zone_is_seen_to_be_gone(scene: Scene) -> None:
     zones = [
         {labels["zone"] for labels, _ in view.panels["Ringward: cluster", "Members by zone"][0]}
@@ -120,6 +131,7 @@ def test_its_zone_is_seen_to_be_gone(scene: Scene) -> None:
     assert zones == [{"one", "two"}, {"one"}]
 
 
+@pytest.mark.extended
 def test_alerts_begin_that_tell_of_it(scene: Scene) -> None:
     told = dict(scene.broken.alerts)
     assert told["RingwardNodeGone"]["instance"] == scene.instances["c"]

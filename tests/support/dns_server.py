@@ -67,7 +67,7 @@ def _program() -> str:
     found = shutil.which("dnsmasq") or shutil.which("/usr/sbin/dnsmasq")
     if found is None:
         raise DnsmasqMissing(
-            "dnsmasq is needed for tests: make test installs it where it may, else do it by hand:"
+            "dnsmasq is needed for tests: make test-all installs it where it may, else do it by hand:"
             " apt-get install dnsmasq-base"
         )
     return found

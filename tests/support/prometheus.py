@@ -23,7 +23,7 @@ _TIMEOUT_S = 60
 def promtool(*arguments: str | Path, text: str | None = None) -> str:
     """What it says, to the text if it reads one, if it is content; else the test fails with that."""
     tool = shutil.which("promtool")
-    assert tool is not None, "there is no promtool here: see .ci/install-servers"
+    assert tool is not None, "there is no promtool here: make test-all installs it"
     command = [tool, *map(str, arguments)]
     done = subprocess.run(command, input=text, capture_output=True, text=True, timeout=_TIMEOUT_S, check=False)
     assert done.returncode == 0, done.stdout + done.stderr
@@ -70,7 +70,7 @@ class PrometheusServer:
 def prometheus_server(folder: Path, targets: Sequence[str], rules: Path) -> Iterator[PrometheusServer]:
     """It looks at the targets (``host:port``), and evaluates the rules, each second."""
     program = shutil.which("prometheus")
-    assert program is not None, "there is no Prometheus here: see .ci/install-servers"
+    assert program is not None, "there is no Prometheus here: make test-all installs it"
     config = folder / "prometheus.yaml"
     scraped = {"job_name": JOB, "static_configs": [{"targets": list(targets)}]}
     each_second = {"scrape_interval": "1s", "scrape_timeout": "1s", "evaluation_interval": "1s"}

@@ -5,6 +5,8 @@ from __future__ import annotations
 import os
 import subprocess
 
+from tests.support.extended import require_marker
+
 
 class RootNeeded(Exception):
     """We may not do something on this machine; the text says what, and what to do."""
@@ -23,4 +25,5 @@ def as_root(*command: object) -> None:
 
 def command_of_root(*words: str) -> tuple[str, ...]:
     """The command as it is to be run, so that root runs it."""
+    require_marker("root")
     return words if os.geteuid() == 0 else ("sudo", "-n", *words)

@@ -11,6 +11,7 @@ import pytest
 NATIVE = Path(__file__).parents[2] / "native"
 
 
+@pytest.mark.extended
 @pytest.mark.skipif(shutil.which("cargo") is None, reason="there is no Rust toolchain")
 @pytest.mark.timeout(900)  # downloads and builds
 def test_the_tests_in_rust_pass() -> None:

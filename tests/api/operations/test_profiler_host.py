@@ -155,6 +155,7 @@ async def test_a_profile_can_be_read() -> None:
         assert "keep_busy" in (await fetched(rest, f"{INDEX}profile?seconds=1&format=text")).decode()
 
 
+@pytest.mark.extended
 @pytest.mark.skipif(shutil.which("go") is None, reason="go tool pprof is not here")
 async def test_go_opens_what_it_is_given(tmp_path: Path) -> None:
     async with served() as rest, busy():

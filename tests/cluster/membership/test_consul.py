@@ -83,6 +83,7 @@ def test_a_membership_shows_where_it_is_and_no_secret() -> None:
     assert SECRET not in repr(ConsulMembership.of(url)) + repr(ConsulAgent.of(ServiceUrl.parse(url)))
 
 
+@pytest.mark.extended
 async def test_an_instance_has_what_consul_users_look_for(consul: OwnConsul) -> None:
     one = node_of(consul)
     async with announced(one, ANN), announced(one, BEN):
@@ -94,6 +95,7 @@ async def test_an_instance_has_what_consul_users_look_for(consul: OwnConsul) -> 
     assert services[f"ringward-{BEN.address}"]["Address"] == "fd00::1"
 
 
+@pytest.mark.extended
 async def test_an_instance_that_is_not_well_is_not_there(consul: OwnConsul) -> None:
     one = node_of(consul, check_s=60.0)
     async with announced(one, ANN), following(one) as views:
@@ -102,6 +104,7 @@ async def test_an_instance_that_is_not_well_is_not_there(consul: OwnConsul) -> N
         await wait_until(lambda: views[-1] == frozenset())
 
 
+@pytest.mark.extended
 async def test_an_agent_that_lost_its_state_is_told_anew(consul: OwnConsul) -> None:
     one = node_of(consul, check_s=1.5)
     async with announced(one, ANN):
@@ -111,6 +114,7 @@ async def test_an_agent_that_lost_its_state_is_told_anew(consul: OwnConsul) -> N
         await wait_for_members(one, ANN, within_s=5)
 
 
+@pytest.mark.extended
 async def test_a_consul_that_says_nothing_is_lost(consul: OwnConsul) -> None:
     one = node_of(consul)
     with consul.frozen():
@@ -121,6 +125,7 @@ async def test_a_consul_that_says_nothing_is_lost(consul: OwnConsul) -> None:
                 await anext(one.views())
 
 
+@pytest.mark.extended
 async def test_leaving_a_consul_that_says_nothing_takes_a_second(consul: OwnConsul) -> None:
     one = node_of(consul)
     announcing = asyncio.create_task(one.announce(ANN))
@@ -132,6 +137,7 @@ async def test_leaving_a_consul_that_says_nothing_takes_a_second(consul: OwnCons
                 await announcing
 
 
+@pytest.mark.extended
 async def test_what_is_no_member_is_warned_of_once(consul: OwnConsul) -> None:
     stranger = {"Name": "ringward", "ID": "stranger", "Address": "10.0.0.9", "Port": 80}
     await asyncio.to_thread(consul.ask, "PUT", "agent/service/register", stranger)
@@ -147,6 +153,7 @@ async def test_what_is_no_member_is_warned_of_once(consul: OwnConsul) -> None:
 # --- tokens ---
 
 
+@pytest.mark.extended
 async def test_the_right_token_opens(guarded: OwnConsul, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("CONSUL_HTTP_TOKEN", SECRET)  # what stands in the environment is somebody else's
     rules = 'service "ringward" { policy = "write" } node_prefix "" { policy = "read" }'
@@ -156,6 +163,7 @@ async def test_the_right_token_opens(guarded: OwnConsul, monkeypatch: pytest.Mon
     await wait_for_members(one)
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("check", HealthCheck)
 async def test_a_token_need_not_show_the_other_services_of_the_agent(guarded: OwnConsul, check: HealthCheck) -> None:
     await asyncio.to_thread(guarded.ask, "PUT", "agent/service/register", {"Name": "web", "ID": "web", "Port": 80})
@@ -169,6 +177,7 @@ async def test_a_token_need_not_show_the_other_services_of_the_agent(guarded: Ow
             await asyncio.sleep(0.3)
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("options", [f"token={SECRET}", ""])
 async def test_a_wrong_token_is_told_without_it(guarded: OwnConsul, options: str) -> None:
     one = node_of(guarded, options)
@@ -177,6 +186,7 @@ async def test_a_wrong_token_is_told_without_it(guarded: OwnConsul, options: str
     assert SECRET not in str(refused.value)
 
 
+@pytest.mark.extended
 async def test_a_token_that_does_not_show_all_is_no_empty_cluster(guarded: OwnConsul) -> None:
     half_blind = await asyncio.to_thread(token_that_may, guarded, 'service_prefix "" { policy = "read" }')
     async with announced(node_of(guarded, f"token={ROOT}"), ANN):
@@ -201,6 +211,7 @@ def healthy_port() -> Iterator[tuple[int, health.HealthServicer]]:
         server.stop(None).wait()
 
 
+@pytest.mark.extended
 async def test_consul_may_ask_the_node_itself(consul: OwnConsul) -> None:
     one = node_of(consul, "check=grpc")
     with healthy_port() as (port, servicer):
@@ -232,6 +243,7 @@ async def test_an_index_that_is_none_is_no_answer(text: object) -> None:
         next_index(3, text)
 
 
+@pytest.mark.extended
 async def test_views_wait_for_changes_and_do_not_ask_all_the_time(
     consul: OwnConsul, monkeypatch: pytest.MonkeyPatch
 ) -> None:

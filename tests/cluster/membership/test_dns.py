@@ -31,6 +31,7 @@ async def first_view(url: str, peer_port: int | None = None) -> frozenset[str]:
     return frozenset(member.address for member in view)
 
 
+@pytest.mark.extended
 async def test_all_addresses_of_a_name_are_members(server: OwnDns) -> None:
     server.serve("host-record=ringward.test,10.0.0.1", "host-record=ringward.test,10.0.0.2")
 
@@ -39,6 +40,7 @@ async def test_all_addresses_of_a_name_are_members(server: OwnDns) -> None:
     assert found == {"10.0.0.1:5000", "10.0.0.2:5000"}
 
 
+@pytest.mark.extended
 async def test_a_name_with_addresses_of_both_kinds_has_one_member_per_node(server: OwnDns) -> None:
     server.serve("host-record=ringward.test,10.0.0.1,fd00::1", "host-record=six.test,fd00::1")
 
@@ -46,6 +48,7 @@ async def test_a_name_with_addresses_of_both_kinds_has_one_member_per_node(serve
     assert await first_view(f"dns://127.0.0.1:{server.port}/six.test:5000") == {"[fd00::1]:5000"}
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("name", ["_peers._tcp.ringward.test", "srv+_peers._tcp.ringward.test", "srv+other.test"])
 async def test_srv_records_bring_names_and_ports(server: OwnDns, name: str) -> None:
     asked = name.removeprefix("srv+")
@@ -54,12 +57,14 @@ async def test_srv_records_bring_names_and_ports(server: OwnDns, name: str) -> N
     assert await first_view(f"dns://127.0.0.1:{server.port}/{name}") == {"n1.test:5001", "n2.test:5002"}
 
 
+@pytest.mark.extended
 async def test_another_name_for_the_name_is_followed(server: OwnDns) -> None:
     server.serve("host-record=ringward.test,10.0.0.1", "cname=alias.test,ringward.test")
 
     assert await first_view(f"dns://127.0.0.1:{server.port}/alias.test:5000") == {"10.0.0.1:5000"}
 
 
+@pytest.mark.extended
 async def test_more_members_than_a_datagram_holds(server: OwnDns) -> None:
     addresses = [f"10.0.{number // 250}.{number % 250 + 1}" for number in range(600)]
     server.serve(*(f"host-record=ringward.test,{address}" for address in addresses))
@@ -69,6 +74,7 @@ async def test_more_members_than_a_datagram_holds(server: OwnDns) -> None:
     assert found == {f"{address}:5000" for address in addresses}
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("asked", ["ringward.default", "ringward.default.svc.cluster.local."])
 async def test_a_service_of_kubernetes_is_found_in_its_namespace(server: OwnDns, asked: str) -> None:
     server.serve("host-record=ringward.default.svc.cluster.local,10.1.0.1", "host-record=ringward.default,10.9.9.9")
@@ -76,6 +82,7 @@ async def test_a_service_of_kubernetes_is_found_in_its_namespace(server: OwnDns,
     assert await first_view(f"kubernetes://127.0.0.1:{server.port}/{asked}:5000") == {"10.1.0.1:5000"}
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize(("place", "address"), [("authz.prod", "10.1.0.1:5050"), ("authz.prod:5000", "10.1.0.1:5000")])
 async def test_members_without_a_port_have_that_of_the_cluster(server: OwnDns, place: str, address: str) -> None:
     server.serve("host-record=authz.prod.svc.cluster.local,10.1.0.1")
@@ -83,6 +90,7 @@ async def test_members_without_a_port_have_that_of_the_cluster(server: OwnDns, p
     assert await first_view(f"kubernetes://127.0.0.1:{server.port}/{place}", peer_port=5050) == {address}
 
 
+@pytest.mark.extended
 async def test_a_cluster_of_another_domain_is_found_by_the_search_domains(
     server: OwnDns, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -103,6 +111,7 @@ def searching(domain: str) -> type[dns.asyncresolver.Resolver]:
     return SearchingResolver
 
 
+@pytest.mark.extended
 async def test_the_servers_of_the_system_are_asked_where_none_is_named(
     server: OwnDns, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -124,6 +133,7 @@ def system_with(server: OwnDns) -> type[dns.asyncresolver.Resolver]:
     return SystemResolver
 
 
+@pytest.mark.extended
 async def test_a_change_is_seen_when_the_records_have_grown_old(server: OwnDns) -> None:
     server.serve("host-record=ringward.test,10.0.0.1,1")
     views = DnsMembership.of(f"dns://127.0.0.1:{server.port}/ringward.test:5000").views()
@@ -136,6 +146,7 @@ async def test_a_change_is_seen_when_the_records_have_grown_old(server: OwnDns) 
         assert await anext(views) == {Member("10.0.0.1:5000"), Member("10.0.0.2:5000")}
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize(("ttl_s", "pause_s"), [(0, 1), (1, 1), (7, 7), (3600, 10)])
 async def test_it_asks_again_when_records_are_old_but_within_bounds(
     server: OwnDns, monkeypatch: pytest.MonkeyPatch, ttl_s: int, pause_s: int
@@ -158,6 +169,7 @@ async def test_it_asks_again_when_records_are_old_but_within_bounds(
     assert pauses == [pause_s, pause_s]
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize(
     ("records", "name"),
     [
@@ -175,11 +187,13 @@ async def test_an_empty_answer_is_no_view(server: OwnDns, records: tuple[str, ..
         await first_view(f"dns://127.0.0.1:{server.port}/{name}")
 
 
+@pytest.mark.extended
 async def test_a_service_of_kubernetes_without_nodes_is_no_view(server: OwnDns) -> None:
     with pytest.raises(Unavailable):
         await first_view(f"kubernetes://127.0.0.1:{server.port}/ringward.test:5000")
 
 
+@pytest.mark.extended
 async def test_a_name_that_loses_all_its_records_is_lost_and_found_again(server: OwnDns) -> None:
     records = "host-record=ringward.test,10.0.0.1,1"
     server.serve(records)
@@ -196,6 +210,7 @@ async def test_a_name_that_loses_all_its_records_is_lost_and_found_again(server:
         assert await anext(views) == {Member("10.0.0.1:5000")}
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("fault", ["stopped", "frozen"])
 async def test_a_server_that_does_not_answer_is_unavailable(
     server: OwnDns, monkeypatch: pytest.MonkeyPatch, fault: str

@@ -25,7 +25,9 @@ BEN = Member("node-2.example:5000", zone="", weight=1, release="0.2.0-rc.1")
 CLUSTER = "tests"
 
 
-@pytest.fixture(params=ENGINES)
+@pytest.fixture(
+    params=[pytest.param(name, marks=[pytest.mark.extended] if name == "consul" else []) for name in ENGINES]
+)
 def engine(request: pytest.FixtureRequest) -> Iterator[Engine]:
     with ENGINES[request.param]() as engine:
         yield engine

@@ -27,7 +27,9 @@ CLUSTER = "tests"
 ENGINES = {"consul": consul_engine, "redis": redis_engine}
 
 
-@pytest.fixture(params=ENGINES)
+@pytest.fixture(
+    params=[pytest.param(name, marks=[pytest.mark.extended] if name == "consul" else []) for name in ENGINES]
+)
 def engine(request: pytest.FixtureRequest) -> Iterator[Engine]:
     with ENGINES[request.param]() as engine:
         yield engine

@@ -76,6 +76,7 @@ async def checked_by(consul: OwnConsul, me: Member) -> bool:
     return check.get("Status") == "passing" and "success" in check["Output"]
 
 
+@pytest.mark.extended
 async def test_a_node_passes_the_check_by_which_consul_asks_it() -> None:
     with consul_server() as consul:
         async with serving(FakeOwn()) as there:
@@ -84,6 +85,7 @@ async def test_a_node_passes_the_check_by_which_consul_asks_it() -> None:
                 await eventually(lambda: checked_by(consul, me))
 
 
+@pytest.mark.extended
 async def test_a_node_whose_peer_port_is_encrypted_passes_it_too(tmp_path: Path) -> None:
     ca, files = trustme.CA(), Files(tmp_path)
     files.write(issue(ca))

@@ -6,6 +6,8 @@ from collections.abc import Iterator, Sequence
 from contextlib import ExitStack, contextmanager
 from pathlib import Path
 
+import pytest
+
 from tests.integration.cluster.fleet import ClusterNode, Fleet, fleet_of
 from tests.integration.cluster.load import load_on
 from tests.integration.cluster.test_faults import addresses, ensure_soon
@@ -48,6 +50,7 @@ async def test_nodes_that_find_each_other_by_serf(database_uri: str, tmp_path: P
             await loses_one(fleet)
 
 
+@pytest.mark.extended
 async def test_nodes_that_find_each_other_by_consul(database_uri: str, tmp_path: Path) -> None:
     with consul_server() as consul:
         engines = [consul.url(), *[consul.url(options="check=grpc")] * 2]

@@ -17,6 +17,8 @@ from tests.support.client import Client
 from tests.support.disk import SmallDisk, small_disk
 from tests.support.postgres import PostgresServer, postgres_server
 
+pytestmark = pytest.mark.extended  # needs root
+
 INTERNAL, UNAVAILABLE = grpc.StatusCode.INTERNAL, grpc.StatusCode.UNAVAILABLE
 _LOST = {UNAVAILABLE, grpc.StatusCode.DEADLINE_EXCEEDED}  # the latter if the server fell during the commit
 _MIB = 1 << 20

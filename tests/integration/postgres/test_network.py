@@ -14,6 +14,8 @@ from tests.support.eventually import eventually
 from tests.support.network import OtherHost, other_host
 from tests.support.postgres import PostgresServer, postgres_server
 
+pytestmark = pytest.mark.extended  # needs root
+
 _WAIT_FOR_LOCKS = "SELECT count(*) FROM pg_locks WHERE locktype = 'advisory' AND NOT granted"
 _OF_NODES = "SELECT pid FROM pg_stat_activity WHERE application_name = 'ringward'"
 

@@ -8,6 +8,8 @@ import subprocess
 from pathlib import Path
 from xml.etree import ElementTree
 
+import pytest
+
 from tests.integration.transport.conftest import Victim
 
 CACHE = Path(os.environ.get("XDG_CACHE_HOME") or Path.home() / ".cache") / "ringward"
@@ -20,10 +22,11 @@ def program() -> str:
     """Where h2spec is; fails saying how it is had."""
     built = CACHE / "h2spec-2.2.1" / "h2spec"
     found = shutil.which("h2spec") or (str(built) if built.exists() else "")
-    assert found, "h2spec is not here: make test builds it, given Go"
+    assert found, "h2spec is not here: make test-all builds it, given Go"
     return found
 
 
+@pytest.mark.extended
 def test_the_conformance_suite_passes_but_for_what_is_explained(victim: Victim, tmp_path: Path) -> None:
     host, _, port = victim.address.rpartition(":")
     report = tmp_path / "report.xml"

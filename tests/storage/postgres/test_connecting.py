@@ -107,6 +107,7 @@ async def test_a_missing_database_and_a_wrong_password_are_named(own_server: Pos
     assert refused.endswith('the user or the password in its URI (password authentication failed for user "guarded")')
 
 
+@pytest.mark.extended
 async def test_what_a_pooler_refuses_is_named(databases: Databases) -> None:
     with pooled(databases.server) as pooler:
         refused = await failure_at(f"{pooler.uri()}?search_path=public")

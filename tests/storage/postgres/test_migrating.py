@@ -194,6 +194,7 @@ async def test_of_ten_that_start_at_once_one_migrates_and_all_find_it_done(uri: 
     assert sorted(node.result() for node in nodes) == [0] * 9 + [len(ALL)]
 
 
+@pytest.mark.extended
 async def test_behind_pgbouncer_it_is_the_same(server: PostgresServer, uri: str) -> None:
     with pooled(server) as by_way:
         way = by_way.uri(uri.rpartition("/")[2])

@@ -17,6 +17,8 @@ from tests.support.eventually import eventually
 from tests.support.pgbouncer import pooled
 from tests.support.postgres import Databases
 
+pytestmark = pytest.mark.extended  # needs pgbouncer
+
 
 @pytest.fixture
 def settings(database: str, databases: Databases) -> Iterator[PostgresSettings]:

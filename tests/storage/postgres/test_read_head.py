@@ -303,6 +303,7 @@ async def test_of_a_head_that_has_lost_commits_nothing_is_told(store: PostgresSt
 # --- by way of others ---
 
 
+@pytest.mark.extended
 async def test_head_updates_come_through_a_pooler_and_from_tables_in_partitions(
     connection: asyncpg.Connection, database: str, databases: Databases
 ) -> None:

@@ -192,6 +192,7 @@ async def test_a_gap_too_wide_to_walk_is_leapt_over_with_the_server_stopped(rest
     assert (await fetch(restored, VISIBLE))[0][0] == 3
 
 
+@pytest.mark.extended
 async def test_a_repair_goes_through_pgbouncer(restored: PostgresServer) -> None:
     with pooled(restored) as by_way:
         assert (await Repair(settings_of(by_way)).run(told)).missing == 0

@@ -211,6 +211,7 @@ def test_a_node_that_has_lost_its_data_gets_it_again(
     assert stored(run, address, tenant) == sorted(OWNERS)
 
 
+@pytest.mark.extended
 def test_a_pooler_may_stand_before_the_database(
     run: Run, address: str, databases: Databases, permify: PermifyStore, permify_uri: str, tenant: str
 ) -> None:

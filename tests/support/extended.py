@@ -1,0 +1,123 @@
+"""A pytest plugin that keeps the quick tests of ``make test`` apart from the extended ones of ``make test-all``.
+
+``--quick`` leaves out the tests marked ``extended`` and gives property tests a share of their examples. With or without
+it, a test that lacks the marker fails when it starts a program that only ``make test-all`` installs.
+"""
+
+from __future__ import annotations
+
+import os
+import shlex
+import subprocess
+from collections.abc import Iterator
+from pathlib import Path
+from typing import Any
+
+import pytest
+from hypothesis import settings
+
+PROGRAMS = frozenset(
+    """
+    actionlint cargo chromedriver chromium consul dnsmasq etcd go h2spec helm ip kube-apiserver kubectl micromamba npm
+    pgbouncer prometheus promtool
+    """.split()  # noqa: SIM905 - easier to add to
+)
+"""Programs that only extended tests may start."""
+
+_SHARE_OF_EXAMPLES = 0.2
+_MIN_EXAMPLES = 5
+_SETTINGS = "_hypothesis_internal_use_settings"  # profiles do not override @settings, and there is no public way
+_LEFT_OUT = pytest.StashKey[int]()
+
+_unmarked: list[pytest.Item] = []  # the running test, if it is not extended
+
+
+def require_marker(what: str) -> None:
+    """Fail the running test unless it is marked ``extended``. what: the thing it needs, for the message."""
+    if _unmarked:
+        pytest.fail(_complaint(what))
+
+
+def pytest_addoption(parser: pytest.Parser) -> None:
+    parser.addoption("--quick", action="store_true", help="leave out extended tests; run fewer examples of properties")
+
+
+@pytest.hookimpl(trylast=True)  # after -k and -m, so that only tests that were asked for count as left out
+def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]) -> None:
+    if not config.getoption("quick"):
+        return
+    left_out = [item for item in items if _is_extended(item)]
+    items[:] = [item for item in items if not _is_extended(item)]
+    config.hook.pytest_deselected(items=left_out)
+    config.stash[_LEFT_OUT] = getattr(config, "workeroutput", {})["left_out"] = len(left_out)
+    for holder, name in {place for item in items if (place := _place_of_settings(item))}:
+        setattr(holder, name, scaled(getattr(holder, name), config))
+
+
+def scaled(full: settings, config: pytest.Config) -> settings:
+    """The settings of a property for this run. Only tests that call ``run_state_machine_as_test`` need to ask."""
+    if not config.getoption("quick"):
+        return full
+    few = max(_MIN_EXAMPLES, round(full.max_examples * _SHARE_OF_EXAMPLES))
+    return settings(full, max_examples=min(few, full.max_examples))
+
+
+@pytest.hookimpl(optionalhook=True)
+def pytest_testnodedown(node: Any) -> None:
+    """With xdist, only the workers collect."""
+    node.config.stash[_LEFT_OUT] = getattr(node, "workeroutput", {}).get("left_out", 0)
+
+
+def pytest_terminal_summary(terminalreporter: pytest.TerminalReporter, config: pytest.Config) -> None:
+    if count := config.stash.get(_LEFT_OUT, 0):
+        terminalreporter.write_line(f"Extended tests left out: {count}. make test-all runs them, with the same ARGS.")
+
+
+@pytest.hookimpl(wrapper=True)
+def pytest_runtest_protocol(item: pytest.Item) -> Iterator[None]:
+    _unmarked[:] = [] if _is_extended(item) else [item]
+    try:
+        return (yield)
+    finally:
+        _unmarked.clear()
+
+
+@pytest.fixture(scope="session", autouse=True)
+def _guarded_programs(tmp_path_factory: pytest.TempPathFactory) -> Iterator[None]:
+    """Check each program that a test starts. What that program starts in turn finds stand-ins that fail in its PATH."""
+    stand_ins = tmp_path_factory.mktemp("extended")
+    for name in PROGRAMS:
+        (stand_ins / name).write_text(f"#!/bin/sh\necho {shlex.quote(_complaint(name))} >&2\nexit 127\n")
+        (stand_ins / name).chmod(0o755)
+    start, usual_path = subprocess.Popen.__init__, os.environ["PATH"]
+
+    def guarded_start(process: subprocess.Popen[Any], args: Any, *more: Any, **options: Any) -> None:
+        if _unmarked:
+            program = Path(os.fsdecode(args if isinstance(args, str | bytes | os.PathLike) else args[0])).name
+            if program in PROGRAMS:
+                require_marker(program)
+            environment = os.environ if options.get("env") is None else options["env"]
+            if environment.get("PATH") == usual_path:  # a PATH of the test's own stays as it is
+                options["env"] = {**environment, "PATH": f"{stand_ins}{os.pathsep}{environment['PATH']}"}
+        start(process, args, *more, **options)
+
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr(subprocess.Popen, "__init__", guarded_start)
+        yield
+
+
+def _is_extended(item: pytest.Item) -> bool:
+    return item.get_closest_marker("extended") is not None
+
+
+def _place_of_settings(item: pytest.Item) -> tuple[object, str] | None:
+    """The object and the attribute that hold the settings of a property test or a state machine."""
+    test = getattr(item, "function", None)
+    if hasattr(test, _SETTINGS):
+        return test, _SETTINGS
+    case = getattr(item, "cls", None)
+    return (case, "settings") if isinstance(getattr(case, "settings", None), settings) else None
+
+
+def _complaint(what: str) -> str:
+    return f"this test needs {what}, which make test does not provide: mark it with @pytest.mark.extended"
