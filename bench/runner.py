@@ -12,9 +12,7 @@ from contextlib import AsyncExitStack, ExitStack
 from functools import cache
 from itertools import groupby
 from pathlib import Path
-from typing import TypeAlias
-
-from rich.progress import Progress
+from typing import Protocol, TypeAlias
 
 from ringward.bench.figures import row_text
 from ringward.bench.generator import GeneratorFailed, LoadGenerator
@@ -43,6 +41,22 @@ _Endpoints: TypeAlias = Mapping[BenchSystem, BenchEndpoint]
 _FAILURES = (RequestFailed, GeneratorFailed, H2loadFailed, MetricsUnavailable, IndexNotLoaded)
 
 
+class RunProgress(Protocol):
+    """Shows how far a run is."""
+
+    def set_total(self, rows: int) -> None:
+        """Set the number of rows that will be measured."""
+
+    def advance(self) -> None:
+        """Count a measured row."""
+
+    def describe(self, text: str) -> None:
+        """Show what is running now."""
+
+    def print(self, text: str) -> None:
+        """Print a result."""
+
+
 class Runner:
     """Measures workloads on systems.
 
@@ -50,13 +64,12 @@ class Runner:
     """
 
     def __init__(
-        self, options: BenchOptions, results: BenchRun, problems: list[str], progress: Progress, folder: Path
+        self, options: BenchOptions, results: BenchRun, problems: list[str], progress: RunProgress, folder: Path
     ) -> None:
         self._results = results
         self._problems = problems
         self._options = options
         self._progress = progress
-        self._task = progress.add_task("", total=None)
         self._folder = folder
         self._running: dict[BenchSystem, RunningSystem] = {}
         self._generators: dict[BenchSystem, LoadGenerator] = {}
@@ -77,7 +90,7 @@ class Runner:
                         started = system.start(self._new_folder(_text(system)), start_postgres)
                         self._add_system(system, await stack.enter_async_context(started))
                     rows = sum(len(self._systems_for(each)) for each in workloads if not each.measures_loading)
-                    self._progress.update(self._task, total=self._options.runs * rows)
+                    self._progress.set_total(self._options.runs * rows)
                     for _, group in groupby(workloads, key=lambda workload: workload.dataset):
                         await self._measure_group(list(group))
                     self._results.complete = True
@@ -135,7 +148,7 @@ class Runner:
             for figure, value in (await measure_loading(self._running[system], endpoint, workload)).items():
                 name = f"{_text(system)}: {workload}: {figure}"
                 self._results.measures[name] = value
-                self._progress.console.print(f"{name} {value:.1f}")
+                self._progress.print(f"{name} {value:.1f}")
 
     async def _compare_and_measure(self, workload: Workload, endpoints: _Endpoints) -> None:
         async with AsyncExitStack() as stack:
@@ -217,12 +230,12 @@ class Runner:
         if not row.samples:
             self._results.rows.append(row)
         row.samples.append(sample)
-        self._progress.advance(self._task)
+        self._progress.advance()
         if len(row.samples) == self._options.runs:
-            self._progress.console.print(row_text(row))
+            self._progress.print(row_text(row))
 
     def _say(self, text: str) -> None:
-        self._progress.update(self._task, description=text)
+        self._progress.describe(text)
 
     def _new_folder(self, name: str) -> Path:
         folder = self._folder / name.replace(" ", "-")

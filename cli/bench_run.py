@@ -81,7 +81,7 @@ def _measure(
             async with broken_off_by(stop):
                 if is_check:  # one of the targets is for the memory of the cache
                     results.measures[f"ringward: {MEASURE}"] = await bytes_per_answer()
-                await Runner(options, results, problems, progress, Path(folder)).run(workloads, systems)
+                await Runner(options, results, problems, ProgressBar(progress), Path(folder)).run(workloads, systems)
         except ToldToStop:
             is_stopped = True
 
@@ -115,3 +115,27 @@ def _write_report(results: BenchRun, compared: Sequence[TargetResult], folder: P
     except OSError as error:
         give_up(f"the report could not be written: {error}")
     say(f"\nreport in {folder / 'report.html'}, {folder / 'report.md'} and {folder / 'results.json'}")
+
+
+class ProgressBar:
+    """Implements ``RunProgress`` as a task of a progress bar."""
+
+    def __init__(self, progress: Progress) -> None:
+        self._progress = progress
+        self._task = progress.add_task("", total=None)
+
+    def set_total(self, rows: int) -> None:
+        """Set the length of the bar."""
+        self._progress.update(self._task, total=rows)
+
+    def advance(self) -> None:
+        """Advance the bar by one row."""
+        self._progress.advance(self._task)
+
+    def describe(self, text: str) -> None:
+        """Set the text beside the bar."""
+        self._progress.update(self._task, description=text)
+
+    def print(self, text: str) -> None:
+        """Print a line above the bar."""
+        self._progress.console.print(text)

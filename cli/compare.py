@@ -11,13 +11,14 @@ from pathlib import Path
 import click
 from click.core import ParameterSource
 
+from ringward.cli.arguments import DOCUMENT_PATH
+from ringward.cli.client.command import FAILED, ClientCommand, connected_to
 from ringward.cli.terminal import give_up, say_line
 from ringward.client.cel_text import NotPrintable
-from ringward.client.connection import FAILED, ClientCommand, NodeClient, connected_to
+from ringward.client.connection import NodeClient
 from ringward.client.data_text import Stored
 from ringward.model.errors import InvalidRequest
 from ringward.storage.base import Tenant
-from ringward.text.documents import DOCUMENT_PATH
 from ringward.text.text_file import TextFile
 from ringward.transfer.backup.catalog import list_tenant_ids
 from ringward.transfer.backup.export_file import ExportFile, encode_row

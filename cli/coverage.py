@@ -9,11 +9,12 @@ from typing import NamedTuple
 
 import click
 
+from ringward.cli.arguments import DOCUMENT_PATH
 from ringward.cli.terminal import say, say_json, say_line
 from ringward.cli.validate import UNUSABLE, outcomes_of, print_problems, print_summary
 from ringward.model.errors import AuthzError
 from ringward.schema.compiler import compile_schema
-from ringward.text.documents import DOCUMENT_PATH, read_document
+from ringward.text.documents import read_document
 from ringward.validation.coverage import Coverage, EntityCoverage, Share, coverage_of
 from ringward.validation.reader import read_validation_file
 from ringward.validation.runner import AssertionResult, Result

@@ -12,15 +12,17 @@ from urllib.parse import quote
 import click
 import grpc
 
+from ringward.cli.arguments import DOCUMENT_PATH
+from ringward.cli.client.command import FAILED, ClientCommand
 from ringward.cli.progress import progress_shown
 from ringward.cli.terminal import give_up, warn
 from ringward.client.cel_text import NotPrintable
-from ringward.client.connection import FAILED, CallFailed, ClientCommand, NodeClient
+from ringward.client.connection import CallFailed, NodeClient
 from ringward.client.data_text import Stored
 from ringward.model.attributes import Attribute
 from ringward.model.errors import InvalidRequest
 from ringward.model.tuples import RelationTuple
-from ringward.text.documents import DOCUMENT_PATH, STANDARD_INPUT
+from ringward.text.documents import STANDARD_INPUT
 from ringward.text.text_file import Emit, written_text
 from ringward.transfer.backup.catalog import list_tenant_ids
 from ringward.transfer.backup.export_file import ExportRun, write_export

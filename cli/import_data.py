@@ -11,12 +11,14 @@ import click
 from click.core import ParameterSource
 
 from ringward.api.convert_schema import schema_to_proto
-from ringward.cli.client.schema import read_schema
+from ringward.cli.arguments import DOCUMENT_PATH
+from ringward.cli.client.command import FAILED, ClientCommand
 from ringward.cli.import_report import rejected_path, report_rows
 from ringward.cli.progress import progress_shown
 from ringward.cli.terminal import give_up, say, warn
 from ringward.client.cel_text import NotPrintable
-from ringward.client.connection import FAILED, CallFailed, ClientCommand, NodeClient
+from ringward.client.connection import CallFailed, NodeClient
+from ringward.client.pages import read_schema
 from ringward.client.retries import TRANSIENT
 from ringward.client.schema_text import print_definition
 from ringward.config.postgres_uri import is_postgres_address
@@ -25,7 +27,7 @@ from ringward.model.errors import AuthzError
 from ringward.proto.base.v1 import service_pb2 as pb
 from ringward.schema.compiled import CompiledSchema
 from ringward.schema.compiler import compile_schema
-from ringward.text.documents import DOCUMENT_PATH, STANDARD_INPUT, UnusableFile
+from ringward.text.documents import STANDARD_INPUT, UnusableFile
 from ringward.text.text_file import TextFile
 from ringward.transfer.backup.export_file import ExportFile, is_export
 from ringward.transfer.backup.folder import read_folder

@@ -11,8 +11,10 @@ from types import FrameType
 
 import click
 
+from ringward.cli.client.command import FAILED
+from ringward.cli.progress import progress_shown
 from ringward.cli.terminal import give_up, say, say_line, warn
-from ringward.client.connection import FAILED, CallFailed, NodeClient
+from ringward.client.connection import CallFailed, NodeClient
 from ringward.client.retries import PAUSES_S, TRANSIENT
 from ringward.text.documents import UnusableFile
 from ringward.transfer.permify.comparing import Comparison
@@ -39,7 +41,7 @@ def import_permify(node: NodeClient, address: str, options: MirrorOptions, *, fo
     try:
         with closing(PermifyDatabase(address)) as database:
             database.connect()  # a wrong address fails at once, and what fails later is tried again
-            mirror = Mirror(node, database.place, options)
+            mirror = Mirror(node, database.place, options, progress=progress_shown)
             attempts = _Attempts(database)
             if not options.is_dry_run:
                 attempts.make(lambda snapshot: mirror.resume(snapshot, from_start=from_start))

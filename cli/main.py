@@ -90,7 +90,7 @@ class _LazyGroup(click.Group):
 
 def _print_version(context: click.Context, _option: click.Parameter, is_asked: bool) -> None:
     if is_asked and not context.resilient_parsing:
-        from ringward.cli.version import installed_version  # noqa: PLC0415 - as the commands are
+        from ringward.version import installed_version  # noqa: PLC0415 - as the commands are
 
         click.echo(f"v{installed_version()}")
         context.exit()

@@ -22,13 +22,13 @@ from ringward.cli.running import (
 )
 from ringward.cli.setting_options import SettingsCommand, configuration_of
 from ringward.cli.terminal import give_up, say, takes_colour
-from ringward.cli.version import installed_version
 from ringward.config.loading import Configuration, InvalidConfiguration, node_settings
 from ringward.config.security_checks import open_to_all
 from ringward.node.memory import ShortCollections, memory_trimmed
 from ringward.node.node import Node, open_node
 from ringward.node.settings import NodeSettings
 from ringward.telemetry.logs import LogLevel, LogTap, configure_logs
+from ringward.version import installed_version
 
 _EPILOG = """\b
 Examples:

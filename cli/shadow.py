@@ -15,10 +15,12 @@ from typing import Any
 import click
 import msgpack
 
+from ringward.cli.client.command import FAILED, ClientCommand, read_duration
 from ringward.cli.running import open_many_files, output_without_waiting, run_until_signal
+from ringward.cli.shadow_process import DIFFERENT
 from ringward.cli.terminal import give_up, say_line
-from ringward.client.connection import FAILED, ClientCommand, NodeAccess, NodeClient, read_duration
-from ringward.shadow.comparing import DIFFERENT, ComparisonSettings
+from ringward.client.connection import NodeAccess, NodeClient
+from ringward.shadow.comparing import ComparisonSettings
 from ringward.shadow.observed import ComparisonQueue
 from ringward.shadow.relay import Relay, RelayRoute
 from ringward.shadow.token_filter import LOOPBACK, grpc_filter, http_filter
@@ -163,7 +165,7 @@ async def _relay_and_compare(
 ) -> int:
     """Work until told to stop; the exit code. Raises OSError if a port cannot be had."""
     process = await asyncio.create_subprocess_exec(
-        sys.executable, "-m", "ringward.shadow.comparing", stdin=asyncio.subprocess.PIPE, start_new_session=True
+        sys.executable, "-m", "ringward.cli.shadow_process", stdin=asyncio.subprocess.PIPE, start_new_session=True
     )
     assert process.stdin is not None
     process.stdin.write(msgpack.packb(asdict(settings)))

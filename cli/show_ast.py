@@ -6,10 +6,12 @@ import click
 from google.protobuf import json_format
 
 from ringward.api.convert_schema import schema_to_proto
-from ringward.cli.terminal import give_up, printable_json
+from ringward.cli.arguments import DOCUMENT_PATH
+from ringward.cli.terminal import give_up
 from ringward.model.errors import InvalidSchema, LimitExceeded
 from ringward.schema.compiler import compile_schema
-from ringward.text.documents import DOCUMENT_PATH, UnusableFile, read_document
+from ringward.text.documents import UnusableFile, read_document
+from ringward.text.escapes import printable_json
 from ringward.validation.reader import schema_of
 
 _EPILOG = """\b

@@ -1,26 +1,20 @@
-"""Prints text, tables and JSON: coloured on a terminal, plain elsewhere and if NO_COLOR is set.
-
-Output may contain untrusted text, such as names in a file of a pull request. So control sequences for terminals and
-commands for the runner of a GitHub workflow are escaped.
-"""
+"""Prints text, tables and JSON: coloured on a terminal, plain elsewhere and if NO_COLOR is set. All text is escaped."""
 
 from __future__ import annotations
 
 import json
-import re
+import logging
 import sys
+from collections.abc import Sequence
+from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any, NoReturn, TextIO
 
 import click
 
+from ringward.text.escapes import one_line, printable, printable_json
+
 if TYPE_CHECKING:
     from rich.console import Console
-from collections.abc import Sequence
-from dataclasses import dataclass
-
-_INVISIBLE = re.compile("[\x00-\x08\x0b-\x1f\x7f-\x9f\u2028\u2029\u202a-\u202e\u2066-\u2069\ud800-\udfff]")
-_COMMAND = re.compile(r"^([^\S\n]*):(?=:.+::)", re.MULTILINE)  # ::error file=a::text
-_OLD_COMMAND = "##["  # ##[error]text, anywhere in a line
 
 
 def console(*, is_error: bool = False) -> Console:
@@ -43,26 +37,18 @@ def warn(text: str) -> None:
     say_line(f"warning: {text}", style="yellow", is_error=True)
 
 
+def print_library_logs() -> None:
+    """From now on, print what ``ringward.transfer`` and ``ringward.shadow`` log as lines on the error stream."""
+    for name in ("ringward.shadow", "ringward.transfer"):
+        logger = logging.getLogger(name)
+        logger.handlers = [_LineHandler()]
+        logger.setLevel(logging.INFO)
+        logger.propagate = False
+
+
 def say_json(value: object) -> None:
     """Print one JSON value, for machines."""
     print(printable_json(json.dumps(value, indent=2, ensure_ascii=False)))
-
-
-def printable(text: str) -> str:
-    """The text with escapes for control characters, except line breaks and tabs, and for what begins a command."""
-    text = _INVISIBLE.sub(lambda found: found[0].encode("unicode_escape").decode(), text)
-    return _COMMAND.sub(r"\1\\x3a", text).replace(_OLD_COMMAND, r"#\x23[")
-
-
-def printable_json(text: str) -> str:
-    """The same JSON value without such characters; what begins a command can only stand in its strings."""
-    text = _INVISIBLE.sub(lambda found: f"\\u{ord(found[0]):04x}", text)
-    return text.replace(_OLD_COMMAND, r"#\u0023[")
-
-
-def one_line(text: str) -> str:
-    """The text with an escape for each line break."""
-    return text.replace("\n", r"\n")
 
 
 def give_up(*problems: str, code: int = 1) -> NoReturn:
@@ -122,3 +108,14 @@ class TextTable:
             for column, (cell, width) in enumerate(zip(row, widths, strict=True))
         )
         return "  ".join(cells).rstrip()
+
+
+class _LineHandler(logging.Handler):
+    def emit(self, record: logging.LogRecord) -> None:
+        text = record.getMessage()
+        if record.levelno >= logging.ERROR:
+            say_line(f"error: {text}", style="red", is_error=True)
+        elif record.levelno >= logging.WARNING:
+            warn(text)
+        else:
+            say_line(text, is_error=True)

@@ -9,13 +9,15 @@ from collections.abc import AsyncIterator, Sequence
 import click
 from rich.progress import track
 
-from ringward.cli.terminal import console, is_watched, one_line, say, say_line, warn
+from ringward.cli.arguments import DOCUMENT_PATH
+from ringward.cli.terminal import console, is_watched, say, say_line, warn
 from ringward.model.errors import AuthzError, InvalidRequest, InvalidSchema, NotFound
 from ringward.node.node import open_services
 from ringward.node.settings import NodeSettings
 from ringward.schema.admission import admit_attribute, admit_tuple
 from ringward.schema.compiler import compile_schema
-from ringward.text.documents import DOCUMENT_PATH, UnusableFile, read_document
+from ringward.text.documents import UnusableFile, read_document
+from ringward.text.escapes import one_line
 from ringward.validation.clients import InProcessClient, ServiceClient
 from ringward.validation.file import ValidationFile
 from ringward.validation.reader import read_validation_file

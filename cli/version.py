@@ -2,19 +2,10 @@
 
 from __future__ import annotations
 
-from importlib.metadata import PackageNotFoundError, version
-
 import click
 
 from ringward.cli.terminal import say
-
-
-def installed_version() -> str:
-    """The version of the installed package; ``unknown`` when run from a source tree that is not installed."""
-    try:
-        return version("ringward")
-    except PackageNotFoundError:
-        return "unknown"
+from ringward.version import installed_version
 
 
 @click.command("version", short_help="Print the version.")

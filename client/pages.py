@@ -1,4 +1,4 @@
-"""Reads long lists of a node, page by page."""
+"""Reads a node's schemas and data; long lists are read page by page."""
 
 from __future__ import annotations
 
@@ -10,6 +10,7 @@ import grpc
 from ringward.api.convert import attribute_from_proto, tuple_from_proto
 from ringward.client.connection import CallFailed, NodeClient
 from ringward.client.data_text import DataPattern, Stored
+from ringward.proto.base.v1 import base_pb2
 from ringward.proto.base.v1 import service_pb2 as pb
 from ringward.proto.ringward.v1 import backup_pb2
 from ringward.proto.ringward.v1.bundles_pb2 import BundleListRequest, BundleListResponse
@@ -103,3 +104,19 @@ def current_snap_token(node: NodeClient) -> str:
         if error.reason:
             return ""
         raise
+
+
+def read_schema(node: NodeClient, version: str = "") -> base_pb2.SchemaDefinition:
+    """A version of the tenant's schema, the latest if none is given; an empty one if it has none. Raises CallFailed."""
+    try:
+        return read_version(node, version)
+    except CallFailed as error:
+        if error.reason == "ERROR_CODE_SCHEMA_NOT_FOUND" and not version:
+            return base_pb2.SchemaDefinition()
+        raise
+
+
+def read_version(node: NodeClient, version: str) -> base_pb2.SchemaDefinition:
+    """A version of the tenant's schema, the latest if ``version`` is empty. Raises CallFailed if there is none."""
+    request = pb.SchemaReadRequest(tenant_id=node.tenant, metadata=pb.SchemaReadRequestMetadata(schema_version=version))
+    return node.call("/base.v1.Schema/Read", request, pb.SchemaReadResponse).schema

@@ -27,7 +27,6 @@ from ringward.api.settings import (
     WatchSettings,
     WhenFull,
 )
-from ringward.cli.version import installed_version
 from ringward.cluster.redis_server import RedisServer
 from ringward.config.checks import check_together, decision_rule, destination_of, profiler_port, sqlite_path
 from ringward.config.postgres_uri import PostgresUri, is_postgres_address
@@ -49,6 +48,7 @@ from ringward.storage.postgres.settings import PostgresSettings
 from ringward.telemetry.sampling import Sampler
 from ringward.telemetry.settings import LogSettings, MeterSettings, TelemetrySettings, TraceSettings
 from ringward.text.value_forms import usable_memory_bytes
+from ringward.version import installed_version
 
 _INDEX_SIZE = "service.permission.index.max_size"
 _USUAL_CONNECTIONS = 20

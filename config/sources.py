@@ -6,7 +6,7 @@ Values are parsed later, in ``config``, once it is known which source wins.
 from __future__ import annotations
 
 import re
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from pathlib import Path
 from typing import NamedTuple
@@ -14,7 +14,7 @@ from typing import NamedTuple
 from ringward.config.setting import ValueKind
 from ringward.config.settings_table import SETTINGS, SETTINGS_BY_KEY, UNUSED_KEYS
 from ringward.model.errors import InvalidRequest
-from ringward.model.suggestions import closest_name
+from ringward.model.suggestions import KEY_CUTOFF, closest_name, suggestion
 from ringward.text.encoding import decode_text
 from ringward.text.located_yaml import YamlList, YamlMap, YamlNode, YamlScalar, read_yaml
 
@@ -23,8 +23,6 @@ _DEFAULT_FILE = Path("config/config.yaml")
 ENV_PREFIX = "RINGWARD_"
 COMPATIBLE_ENV_PREFIX = "PERMIFY_"
 _CLIENT_VARIABLES = ("RINGWARD_TOKEN",)  # of the commands that call a node; see client/connection.py
-
-_SIMILAR = 0.7  # from 0 to 1; below it, suggestions for long keys are arbitrary
 
 
 class RawSetting(NamedTuple):
@@ -41,12 +39,6 @@ class SourceSettings:
     given: dict[str, RawSetting] = field(default_factory=dict)
     problems: list[str] = field(default_factory=list)
     warnings: list[str] = field(default_factory=list)
-
-
-def suggestion(word: str, known: Iterable[str]) -> str:
-    """``; did you mean x?`` for the known word nearest to a wrong one, or nothing if none is near."""
-    closest = closest_name(word, known, cutoff=_SIMILAR)
-    return f"; did you mean {closest}?" if closest else ""
 
 
 def from_flags(flags: Mapping[str, Sequence[str]]) -> SourceSettings:
@@ -179,5 +171,5 @@ def _suggested_key(key: str) -> str:
     if found := suggestion(key, beside):
         return found
     names = {name: known for known in SETTINGS for name in (known.key, known.flag_name.replace("-", "_"))}
-    closest = closest_name(key, names, cutoff=_SIMILAR)
+    closest = closest_name(key, names, cutoff=KEY_CUTOFF)
     return f"; did you mean {names[closest].key}?" if closest else ""

@@ -9,6 +9,9 @@ from itertools import islice
 LONGEST_NAME = 64
 """Characters; longer names are neither compared nor suggested, as that takes a time that grows with their square."""
 
+KEY_CUTOFF = 0.7
+"""The least similarity for keys of files and settings; below it, suggestions for long keys are arbitrary."""
+
 _MOST_NAMES = 1_000
 
 
@@ -18,3 +21,9 @@ def closest_name(name: str, known: Iterable[str], *, cutoff: float = 0.6) -> str
         return None
     names = [other for other in islice(known, _MOST_NAMES) if len(other) <= LONGEST_NAME]
     return next(iter(get_close_matches(name, names, n=1, cutoff=cutoff)), None)
+
+
+def suggestion(word: str, known: Iterable[str]) -> str:
+    """``; did you mean x?`` for the known word nearest to a wrong one, or nothing if none is near."""
+    closest = closest_name(word, known, cutoff=KEY_CUTOFF)
+    return f"; did you mean {closest}?" if closest else ""

@@ -1,7 +1,4 @@
-"""The process that compares: it asks the second system what the first was asked.
-
-It reads observed calls from its standard input, so that it takes no time from the process that relays them. It reads on
-only while it has room for more, and the relaying process skips what finds no room in the pipe.
+"""Asks the second system what the first was asked, and compares the answers.
 
 Where the answers differ, the second system is asked again after a while, as it may have been behind. Then both are
 asked, as the data may have changed since the call, or the call have asked for an older state. What still differs is
@@ -11,9 +8,6 @@ explained by ``difference.py``.
 from __future__ import annotations
 
 import asyncio
-import os
-import signal
-import sys
 from collections.abc import AsyncIterator, Callable
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass
@@ -21,19 +15,15 @@ from pathlib import Path
 from typing import Any, TypeVar
 
 import grpc
-import msgpack
 
-from ringward.client.connection import FAILED, NodeAccess, connected
+from ringward.client.connection import NodeAccess
 from ringward.shadow.answers import ComparableCall, FoundIds, NotReadable, Refusal, SystemAnswer, read_call
 from ringward.shadow.difference import DifferenceExplainer, difference_of, is_alike
 from ringward.shadow.known_differences import TOKEN_REFUSED
-from ringward.shadow.observed import MOST_CALL_BYTES, ObservedCall
-from ringward.shadow.report import AnswerDifference, ComparisonReport, print_difference
+from ringward.shadow.observed import ObservedCall
+from ringward.shadow.report import AnswerDifference, ComparisonReport
 from ringward.shadow.system import ComparedSystem, at_head, from_first_page
 from ringward.shadow.token_filter import is_ringward_token
-
-DIFFERENT = 1
-"""The exit code if there was a difference without an explanation."""
 
 _T = TypeVar("_T")
 _MOST_AT_ONCE = 500  # comparisons; most of them wait for a second system that is behind
@@ -42,8 +32,6 @@ _PAUSES = (0.05, 0.25, 0.7)  # before the second system is asked again, in parts
 _MOST_UNEXPLAINED = 50
 _MOST_REMEMBERED = 10_000
 _ENDING_S = 2.0
-_NICENESS = 5  # passing calls on comes first
-_READ_BYTES = 2**16
 
 
 @dataclass(frozen=True, slots=True)
@@ -64,10 +52,20 @@ class ComparisonSettings:
 
 
 class CallComparer:
-    """Compares calls, many at once."""
+    """Compares calls, many at once. on_difference: called for each unexplained one. on_summary: called periodically."""
 
-    def __init__(self, settings: ComparisonSettings, first: ComparedSystem, second: ComparedSystem) -> None:
+    def __init__(
+        self,
+        settings: ComparisonSettings,
+        first: ComparedSystem,
+        second: ComparedSystem,
+        *,
+        on_difference: Callable[[AnswerDifference], None],
+        on_summary: Callable[[ComparisonReport], None],
+    ) -> None:
         self.report = ComparisonReport()
+        self._on_difference = on_difference
+        self._on_summary = on_summary
         self._settings = settings
         self._first = first
         self._second = second
@@ -82,7 +80,7 @@ class CallComparer:
         """Compare observed calls, and take over counts. Once they end, finish what has begun, within a time."""
         running: set[asyncio.Task[None]] = set()
         async with asyncio.TaskGroup() as group:
-            summaries = group.create_task(self._print_summaries())
+            summaries = group.create_task(self._send_summaries())
             async for item in items:
                 if isinstance(item, dict):
                     self.report.passed_on = item["passed_on"]
@@ -183,8 +181,7 @@ class CallComparer:
 
     def _remember(self, question: str, found: str | AnswerDifference) -> None:
         if isinstance(found, AnswerDifference):
-            names = (self._first.name, self._second.name)
-            print_difference(found, names=names, is_json=self._settings.is_json)
+            self._on_difference(found)
         if len(self._explained) == _MOST_REMEMBERED:
             self._explained.clear()
         self._explained[question] = found if isinstance(found, str) else ""
@@ -197,14 +194,14 @@ class CallComparer:
     async def _on_thread(self, work: Callable[..., _T], *arguments: Any) -> _T:
         return await asyncio.get_running_loop().run_in_executor(self._threads, work, *arguments)
 
-    async def _print_summaries(self) -> None:
-        """Print the counts again and again, if there is anything new."""
+    async def _send_summaries(self) -> None:
+        """Report the counts periodically, if they have changed."""
         passed_on = 0
         while self._settings.summary_every_s:
             await asyncio.sleep(self._settings.summary_every_s)
             if self.report.passed_on != passed_on:
                 passed_on = self.report.passed_on
-                self.report.print_summary(is_json=self._settings.is_json)
+                self._on_summary(self.report)
 
 
 class _NotCompared(Exception):
@@ -215,37 +212,3 @@ def _ensure_answered(system: ComparedSystem, answer: SystemAnswer) -> None:
     if isinstance(answer, Refusal) and not answer.is_answer:
         text = answer.text or answer.code.name
         raise _NotCompared(text if system.name in text else f"no answer from {system.name}: {text}")
-
-
-async def _items(pipe: asyncio.StreamReader) -> AsyncIterator[Any]:
-    """What the relaying process has sent."""
-    unpacker = msgpack.Unpacker(max_buffer_size=8 * MOST_CALL_BYTES)
-    while data := await pipe.read(_READ_BYTES):
-        unpacker.feed(data)
-        for item in unpacker:
-            yield item
-
-
-async def _compare_calls() -> int:
-    """Read the settings, then calls, from standard input; the exit code."""
-    pipe = asyncio.StreamReader()
-    protocol = asyncio.StreamReaderProtocol(pipe)
-    await asyncio.get_running_loop().connect_read_pipe(lambda: protocol, sys.stdin.buffer)
-    items = _items(pipe)
-    settings = ComparisonSettings.of(await anext(items))
-    with connected(settings.primary) as first, connected(settings.second) as second:
-        systems = ComparedSystem(first, token=""), ComparedSystem(second, token=settings.second.token)
-        comparer = CallComparer(settings, *systems)
-        await comparer.run(items)
-    comparer.report.print_summary(is_json=settings.is_json)
-    if comparer.report.not_compared.total() and not comparer.report.compared:
-        return FAILED
-    return DIFFERENT if comparer.report.different else 0
-
-
-if __name__ == "__main__":
-    for number in (signal.SIGINT, signal.SIGTERM):  # it ends when the relaying process does
-        signal.signal(number, signal.SIG_IGN)
-    if hasattr(os, "nice"):
-        os.nice(_NICENESS)
-    sys.exit(asyncio.run(_compare_calls()))

@@ -16,10 +16,9 @@ from pathlib import Path
 from typing import Any
 
 from ringward.api.convert import attribute_from_proto
-from ringward.cli.client.schema import read_schema
 from ringward.client.cel_text import NotPrintable
 from ringward.client.connection import CallFailed
-from ringward.client.pages import PAGE_SIZE, pages, schema_versions
+from ringward.client.pages import PAGE_SIZE, pages, read_schema, schema_versions
 from ringward.model.errors import AuthzError
 from ringward.model.tuples import RelationTuple
 from ringward.proto.base.v1 import base_pb2

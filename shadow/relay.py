@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import errno
+import logging
 import socket
 import ssl
 from collections import deque
@@ -12,10 +13,11 @@ from contextlib import asynccontextmanager
 from dataclasses import dataclass
 from typing import Protocol, cast
 
-from ringward.cli.terminal import say_line, warn
 from ringward.shadow.http1_observer import Http1Observer
 from ringward.shadow.http2_observer import PREFACE, Http2Observer
 from ringward.shadow.observed import ComparisonQueue
+
+_log = logging.getLogger(__name__)
 
 _CAN_SHARE = hasattr(socket, "SO_REUSEPORT") or None
 _TLS_HANDSHAKE = 0x16
@@ -127,7 +129,7 @@ class Relay:
         except OSError as error:  # those of TLS among them
             connection.client.close()
             if self._is_reachable:
-                say_line(f"error: {route.target} cannot be reached: {error}", style="red", is_error=True)
+                _log.error(f"{route.target} cannot be reached: {error}")
             self._is_reachable = False
         else:
             self._is_reachable = True
@@ -145,8 +147,7 @@ class Relay:
             return False
         self._returned += 1
         if self._returned == _MOST_RETURNED:
-            text = f"error: {self._route.target} leads back to this command; name the primary by an address of its own"
-            say_line(text, style="red", is_error=True)
+            _log.error(f"{self._route.target} leads back to this command; name the primary by an address of its own")
         return self._returned >= _MOST_RETURNED
 
     def _observer_for(self, begin: bytes) -> _Observer | None:
@@ -156,7 +157,7 @@ class Relay:
         self._queue.skipped["encrypted connections"] += 1
         if not self._has_told_of_tls:
             self._has_told_of_tls = True
-            warn(
+            _log.warning(
                 f"calls on port {self._route.port} are encrypted, so they are passed on and not compared; "
                 "--grpc-tls-cert-path or --http-tls-cert-path makes it possible"
             )

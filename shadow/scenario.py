@@ -13,10 +13,9 @@ from typing import Any
 from google.protobuf import json_format
 
 from ringward.api.convert import attribute_from_proto, tuple_from_proto
-from ringward.cli.client.schema import read_schema
 from ringward.client.connection import NodeClient
 from ringward.client.data_text import Stored
-from ringward.client.pages import pages
+from ringward.client.pages import pages, read_schema
 from ringward.client.schema_diff import changes_between
 from ringward.client.schema_text import print_definition
 from ringward.model.attributes import Attribute

@@ -8,8 +8,7 @@ from dataclasses import dataclass, replace
 from typing import Any
 
 from ringward.api.convert import tuple_to_proto
-from ringward.cli.client.questions import DEPTH
-from ringward.client.connection import CallFailed, NodeClient
+from ringward.client.connection import DEPTH, CallFailed, NodeClient
 from ringward.client.pages import pages
 from ringward.model.tuples import RelationTuple
 from ringward.proto.base.v1 import service_pb2 as pb

@@ -12,15 +12,11 @@ from dataclasses import dataclass
 from pathlib import Path, PurePosixPath
 from urllib.parse import unquote, urljoin, urlsplit
 
-import click
-
 from ringward.model.errors import InvalidRequest
 from ringward.text.encoding import decode_text
 
 STANDARD_INPUT = "-"
 
-DOCUMENT_PATH = click.Path(allow_dash=True, readable=False)
-"""The type of arguments for ``read_document``: shells complete file names for it."""
 
 _MOST_BYTES = 64 * 1024 * 1024
 _FETCH_TIMEOUT_S = 20.0

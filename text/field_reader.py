@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections.abc import Callable, Collection, Mapping
 from typing import NamedTuple, TypeVar
 
-from ringward.config.sources import suggestion
 from ringward.model.errors import InvalidRequest
+from ringward.model.suggestions import suggestion
 from ringward.text.located_yaml import YamlList, YamlMap, YamlNode, YamlScalar, plain
 
 T = TypeVar("T")

@@ -2,13 +2,13 @@
 
 from __future__ import annotations
 
+import logging
 import re
 from collections.abc import Sequence
 
 import grpc
 
 from ringward.api.convert import attribute_from_proto, tuple_from_proto
-from ringward.cli.terminal import warn
 from ringward.client.connection import CallFailed, NodeClient
 from ringward.client.data_text import DataPattern, Stored
 from ringward.client.pages import read_data, schema_versions
@@ -17,6 +17,8 @@ from ringward.model.tuples import RelationTuple
 from ringward.proto.base.v1 import base_pb2
 from ringward.proto.base.v1 import service_pb2 as pb
 from ringward.transfer.writing import BatchWriter, write_request
+
+_log = logging.getLogger(__name__)
 
 _SEPARATOR = re.compile("[@:|]")  # Permify cannot parse bundle text with one of these in an id
 _REFUSALS = (grpc.StatusCode.INVALID_ARGUMENT, grpc.StatusCode.NOT_FOUND, grpc.StatusCode.OUT_OF_RANGE)
@@ -98,7 +100,7 @@ class ChangeCopier:
             self._write(items[len(items) // 2 :])
         elif all(self._try_write(items, version) for version in self._versions):
             self.refused += 1
-            warn(f"{self._target.address} refuses {items[0]}: {refusal}")
+            _log.warning(f"{self._target.address} refuses {items[0]}: {refusal}")
 
     def _try_write(self, items: Sequence[Stored], version: str) -> str:
         """Return why the target refuses the items; empty if they were written."""

@@ -13,8 +13,8 @@ from hashlib import sha256
 from pathlib import Path
 from typing import TextIO
 
-from ringward.cli.client.output import as_text_cell
 from ringward.text.documents import UnusableFile
+from ringward.text.escapes import as_text_cell
 from ringward.text.text_file import is_stream
 from ringward.transfer.source import Row
 

@@ -14,10 +14,12 @@ import grpc
 
 from ringward.api.convert import attribute_to_proto, tuple_to_proto
 from ringward.api.rest.json_form import to_object
+from ringward.cli.arguments import TextForm, texts_to
+from ringward.cli.client.command import FAILED, ClientCommand, connected_to
 from ringward.cli.client.output import output_option, print_each, print_one
 from ringward.cli.terminal import confirm, give_up, say_line
-from ringward.client.connection import FAILED, CallFailed, ClientCommand, NodeClient, connected_to
-from ringward.client.data_text import DataPattern, Stored, TextForm, parse_stored, texts_to
+from ringward.client.connection import CallFailed, NodeClient
+from ringward.client.data_text import DataPattern, Stored, parse_stored
 from ringward.client.pages import current_snap_token, read_data
 from ringward.model.tuples import RelationTuple
 from ringward.proto.base.v1 import base_pb2

@@ -11,12 +11,12 @@ from typing import Any
 import click
 from google.protobuf import json_format
 
+from ringward.cli.arguments import TextForm
+from ringward.cli.client.command import FAILED, ClientCommand
 from ringward.cli.client.explain import say_explanation
 from ringward.cli.client.output import output_option, print_each, print_one
-from ringward.cli.client.questions import DEPTH
 from ringward.cli.terminal import give_up, say, say_line
-from ringward.client.connection import FAILED, CallFailed, ClientCommand, NodeClient
-from ringward.client.data_text import TextForm
+from ringward.client.connection import DEPTH, CallFailed, NodeClient
 from ringward.client.retries import TRANSIENT
 from ringward.model.errors import InvalidRequest
 from ringward.model.tuples import EntityRef, SubjectRef

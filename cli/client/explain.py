@@ -12,11 +12,12 @@ import click
 
 from ringward.api.convert import context_to_proto, tuple_to_proto
 from ringward.api.rest.json_form import to_object
+from ringward.cli.arguments import TextForm
+from ringward.cli.client.command import ClientCommand
 from ringward.cli.client.output import output_option, print_one
-from ringward.cli.client.questions import DENIED, DEPTH, context_of, context_options, first_known, readings
+from ringward.cli.client.questions import DENIED, context_of, context_options, first_known, readings
 from ringward.cli.terminal import say
-from ringward.client.connection import ClientCommand, NodeClient
-from ringward.client.data_text import TextForm
+from ringward.client.connection import DEPTH, NodeClient
 from ringward.model.attributes import Attribute
 from ringward.model.errors import InvalidRequest
 from ringward.model.snapshot import decode_snap_token

@@ -8,9 +8,7 @@ from typing import Any, TypeVar
 
 import click
 
-from ringward.cli.terminal import one_line, printable, printable_json
-
-_FORMULA = ("=", "+", "-", "@", "\t", "\r")  # how cells begin that spreadsheets compute
+from ringward.text.escapes import one_line, printable, printable_json
 
 _T = TypeVar("_T")
 _F = TypeVar("_F", bound=Callable[..., Any])
@@ -44,11 +42,6 @@ def print_each(items: Iterable[_T], *, text: Callable[[_T], str], value: Callabl
     for count, line in enumerate(lines, 1):  # noqa: B007 - the last is returned
         click.echo(line)
     return count - 2 if output == "json" else count
-
-
-def as_text_cell(text: str) -> str:
-    """The text for a cell of a CSV file, with an apostrophe if a spreadsheet would compute it."""
-    return f"'{text}" if text.startswith(_FORMULA) else text
 
 
 def _json_lines(values: Iterable[object], output: str) -> Iterator[str]:

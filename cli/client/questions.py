@@ -12,9 +12,11 @@ from typing import Any, TypeVar
 import click
 
 from ringward.api.convert import context_to_proto
+from ringward.cli.arguments import TextForm, texts_to
+from ringward.cli.client.command import ClientCommand
 from ringward.cli.client.output import output_option, print_each
-from ringward.client.connection import CallFailed, ClientCommand, NodeClient
-from ringward.client.data_text import DataPattern, Stored, TextForm, parse_stored, texts_to
+from ringward.client.connection import DEPTH, CallFailed, NodeClient
+from ringward.client.data_text import DataPattern, Stored, parse_stored
 from ringward.client.pages import pages
 from ringward.model.attributes import Attribute
 from ringward.model.check import NO_CONTEXT, Context
@@ -24,8 +26,6 @@ from ringward.proto.base.v1 import base_pb2
 from ringward.proto.base.v1 import service_pb2 as pb
 
 DENIED = 1
-DEPTH = 100
-"""How many levels a check may go down."""
 
 _F = TypeVar("_F", bound=Callable[..., Any])
 _T = TypeVar("_T")

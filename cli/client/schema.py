@@ -8,17 +8,19 @@ import click
 
 from ringward.api.convert_schema import schema_to_proto
 from ringward.api.rest.json_form import to_object
+from ringward.cli.arguments import DOCUMENT_PATH
+from ringward.cli.client.command import FAILED, ClientCommand
 from ringward.cli.client.output import output_option, print_each, print_one
 from ringward.cli.terminal import give_up, say
-from ringward.client.connection import FAILED, CallFailed, ClientCommand, NodeClient
-from ringward.client.pages import pages
+from ringward.client.connection import NodeClient
+from ringward.client.pages import pages, read_schema, read_version
 from ringward.client.schema_diff import Orphans, SchemaChange, changes_between, orphans_of
 from ringward.client.schema_text import print_definition
 from ringward.model.errors import InvalidSchema, LimitExceeded
 from ringward.proto.base.v1 import base_pb2
 from ringward.proto.base.v1 import service_pb2 as pb
 from ringward.schema.compiler import compile_schema
-from ringward.text.documents import DOCUMENT_PATH, UnusableFile, read_document
+from ringward.text.documents import UnusableFile, read_document
 from ringward.validation.reader import schema_of
 
 ORPHANS = 1
@@ -30,8 +32,6 @@ Examples:
   ringward schema read > schema.perm
   ringward schema list
   ringward schema diff schema.perm"""
-
-_NOT_FOUND = "ERROR_CODE_SCHEMA_NOT_FOUND"
 
 
 @click.group(epilog=_EPILOG, short_help="Write, read, list and compare schemas of a node.")
@@ -65,7 +65,7 @@ def read(node: NodeClient, version: str, output: str) -> None:
 
     The text is made from the compiled form: names are in alphabetical order, and comments are gone.
     """
-    found = _read(node, version)
+    found = read_version(node, version)
     print_one(to_object(found) if output != "text" else None, print_definition(found).rstrip("\n"), output)
 
 
@@ -99,16 +99,6 @@ def diff(node: NodeClient, source: str, version: str, output: str) -> None:
     _compare(node, read_schema(node, version), definition_in(source, schema_text_in(source)), output)
 
 
-def read_schema(node: NodeClient, version: str = "") -> base_pb2.SchemaDefinition:
-    """A version of the tenant's schema, the latest if none is given; an empty one if it has none. Raises CallFailed."""
-    try:
-        return _read(node, version)
-    except CallFailed as error:
-        if error.reason == _NOT_FOUND and not version:
-            return base_pb2.SchemaDefinition()
-        raise
-
-
 def _compare(
     node: NodeClient, before: base_pb2.SchemaDefinition, after: base_pb2.SchemaDefinition, output: str
 ) -> None:
@@ -137,11 +127,6 @@ def _print_changes(changes: Sequence[SchemaChange], orphans: Sequence[Orphans]) 
         say("nothing changes")
     for found in orphans:
         say(f"orphaned: {found}", style="yellow")
-
-
-def _read(node: NodeClient, version: str) -> base_pb2.SchemaDefinition:
-    request = pb.SchemaReadRequest(tenant_id=node.tenant, metadata=pb.SchemaReadRequestMetadata(schema_version=version))
-    return node.call("/base.v1.Schema/Read", request, pb.SchemaReadResponse).schema
 
 
 def schema_text_in(source: str) -> str:

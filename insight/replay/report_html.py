@@ -5,7 +5,6 @@ from __future__ import annotations
 from collections.abc import Iterator
 from html import escape
 
-from ringward.cli.terminal import printable
 from ringward.insight.replay.report_text import (
     change_text,
     facts_until_now,
@@ -15,6 +14,7 @@ from ringward.insight.replay.report_text import (
     result_text,
 )
 from ringward.insight.replay.summary import FlipGroup, GroupKey, ReplaySummary, answer_text
+from ringward.text.escapes import printable
 
 _MOST_OPEN = 50  # rows; of a longer page the groups are opened by the reader
 

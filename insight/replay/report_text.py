@@ -5,10 +5,10 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import NamedTuple
 
-from ringward.cli.terminal import one_line
 from ringward.insight.replay.comparison import AccessChange
 from ringward.insight.replay.summary import AskedQuestion, FlipGroup, GroupKey, ListedFlip, ReplaySummary, answer_text
 from ringward.proto.base.v1.base_pb2 import CHECK_RESULT_ALLOWED, CHECK_RESULT_DENIED
+from ringward.text.escapes import one_line
 
 _CHANGES = {  # of one check, and of several
     AccessChange.LOST: ("loses access", "lose access"),

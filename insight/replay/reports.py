@@ -9,12 +9,11 @@ from collections.abc import Callable, Iterator, Mapping
 from pathlib import PurePath
 from typing import Any, Protocol
 
-from ringward.cli.client.output import as_text_cell
-from ringward.cli.terminal import printable, printable_json
 from ringward.insight.replay.comparison import AccessChange, Flip
 from ringward.insight.replay.report_html import html_text
 from ringward.insight.replay.report_text import notes_of, text_lines
 from ringward.insight.replay.summary import ReplaySummary, answer_text
+from ringward.text.escapes import as_text_cell, printable, printable_json
 from ringward.text.text_file import Emit
 
 _COLUMNS = ("change", "tenant", "subject", "permission", "entity", "before", "after", "reason", "time", "id")

@@ -20,6 +20,7 @@ from ringward.bench.results import BenchRun, Parameter
 from ringward.bench.runner import Runner, schedule_of
 from ringward.bench.systems.system import NotStarted, RunningSystem, StartPostgres
 from ringward.bench.workloads.workload import Workload
+from ringward.cli.bench_run import ProgressBar
 from tests.support.stub_system import BROKEN, WRONG, StubEndpoint, StubServer, stub_workload
 
 QUICK = BenchOptions(runs=2, duration=0.15, warm_up=0.05)
@@ -62,7 +63,7 @@ class Session:
         self.problems: list[str] = []
         self.progress = Progress(disable=True)
         self._systems = systems
-        self._runner = Runner(options, self.results, self.problems, self.progress, folder)
+        self._runner = Runner(options, self.results, self.problems, ProgressBar(self.progress), folder)
 
     async def run(self, *workloads: Workload) -> None:
         await self._runner.run(workloads, self._systems)

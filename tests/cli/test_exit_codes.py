@@ -53,7 +53,7 @@ def test_if_nobody_reads_it_is_silent(words: tuple[str, ...]) -> None:
 
 def test_for_ctrl_c_it_ends_as_shells_expect(tmp_path: Path) -> None:
     interrupted = (
-        "import signal; from ringward.cli import documents; "
+        "import signal; from ringward.text import documents; "
         "documents._read_standard_input = lambda: signal.raise_signal(signal.SIGINT); "
     )
     with started("ast", "-", home=tmp_path, code=interrupted + RINGWARD) as process:

@@ -177,7 +177,8 @@ def test_it_loads_nothing_that_it_can_do_without(address: str, tmp_path: Path) -
     with started("health", "--address", address, home=tmp_path, code=ASKED) as process:
         _, loaded = process.communicate()
     assert {"ringward.cli.health", "grpc"} <= {*loaded.split()}
-    assert not {"rich", "google.protobuf", "structlog", "node", "api", "cluster", "storage"} & {*loaded.split()}
+    ours = {f"ringward.{name}" for name in ("node", "api", "cluster", "storage")}
+    assert not {"rich", "google.protobuf", "structlog", *ours} & {*loaded.split()}
 
 
 def asked(home: Path, *options: str, **variables: str) -> subprocess.CompletedProcess[str]:

@@ -7,7 +7,7 @@ import pytest
 from click.testing import CliRunner
 
 from ringward.cli.main import main
-from ringward.cli.version import installed_version
+from ringward.version import installed_version
 from tests.cli.program import ROOT
 
 COMMANDS = ["serve", "health", "quickstart", "validate", "ast", "config", "version", "completion"]

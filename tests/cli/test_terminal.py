@@ -8,7 +8,8 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from ringward.cli.terminal import printable, say, say_json, say_line
+from ringward.cli.terminal import say, say_json, say_line
+from ringward.text.escapes import printable
 from tests.support.workflow_commands import commands_in
 
 hostile = st.lists(st.sampled_from(["::", "error", "##[", "]", " ", "\n", "\r", "\x1b[31m", "\x9b", "a", "\u2028"]))

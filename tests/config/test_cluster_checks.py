@@ -8,9 +8,9 @@ from pathlib import Path
 import pytest
 
 from ringward.api.settings import TlsSettings
-from ringward.cli.version import installed_version
 from ringward.config.loading import Configuration, load_configuration, node_settings
 from ringward.node.settings import ClusterSettings
+from ringward.version import installed_version
 
 CLUSTER = {
     "distributed.enabled": "true",

@@ -8,11 +8,11 @@ from typing import Any
 
 import pytest
 
-from ringward.cli.version import installed_version
 from ringward.config.loading import Configuration, load_configuration, node_settings
 from ringward.telemetry.destinations import Destination, Wire
 from ringward.telemetry.sampling import Sampler
 from ringward.telemetry.settings import LogSettings, MeterSettings, TelemetrySettings, TraceSettings
+from ringward.version import installed_version
 
 GROUPS = ["tracer", "meter", "logger"]
 

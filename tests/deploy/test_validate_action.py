@@ -13,7 +13,7 @@ from pathlib import Path
 import pytest
 import yaml
 
-from ringward.cli.version import installed_version
+from ringward.version import installed_version
 from tests.cli.program import ROOT
 from tests.support.workflow_commands import commands_in
 

@@ -11,6 +11,7 @@ import grpc.aio
 import pytest
 import trustme
 
+from ringward.cli.terminal import print_library_logs
 from ringward.shadow.observed import ObservedCall
 from ringward.shadow.relay import Relay, RelayRoute
 from tests.support.processes import free_port
@@ -106,6 +107,7 @@ async def test_a_call_in_progress_ends_before_the_relay_does() -> None:
 
 
 async def test_a_target_that_leads_back_is_noticed(capsys: pytest.CaptureFixture[str]) -> None:
+    print_library_logs()
     port = free_port()
     async with Relay(RelayRoute("127.0.0.1", port, "127.0.0.1", port), Recorder()).serving():
         reader, writer = await asyncio.open_connection("127.0.0.1", port)
@@ -116,6 +118,7 @@ async def test_a_target_that_leads_back_is_noticed(capsys: pytest.CaptureFixture
 
 
 async def test_encrypted_calls_pass_as_they_are_and_are_counted(capsys: pytest.CaptureFixture[str]) -> None:
+    print_library_logs()
     authority = trustme.CA()
     issued = authority.issue_cert("localhost")
     chain = b"".join(part.bytes() for part in issued.cert_chain_pems)

@@ -6,6 +6,7 @@ All raise CallFailed.
 
 from __future__ import annotations
 
+import logging
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import AbstractContextManager
 from dataclasses import dataclass
@@ -14,16 +15,16 @@ from datetime import UTC, datetime
 import grpc
 
 from ringward.api.convert import time_from_proto, time_to_proto
-from ringward.cli.client.schema import read_schema
-from ringward.cli.terminal import warn
 from ringward.client.connection import CallFailed, NodeClient
-from ringward.client.pages import PAGE_SIZE, pages
+from ringward.client.pages import PAGE_SIZE, pages, read_schema
 from ringward.client.retries import RetryingCaller
 from ringward.client.schema_text import print_definition
 from ringward.proto.base.v1 import base_pb2
 from ringward.proto.base.v1 import service_pb2 as pb
 from ringward.proto.ringward.v1 import backup_pb2 as backup
 from ringward.storage.base import SchemaRecord, Tenant
+
+_log = logging.getLogger(__name__)
 
 _MAX_WRITE_BYTES = 512 * 1024  # of schema versions in one call, which compiles them all
 
@@ -74,7 +75,7 @@ def restore_tenant(node: NodeClient, tenant: Tenant) -> None:
         created = pb.TenantCreateRequest(id=tenant.id, name=tenant.name)
         node.call("/base.v1.Tenancy/Create", created, pb.TenantCreateResponse)
         lost = "creation time"
-    warn(f"tenant {tenant.id!r}: {node.address} cannot restore its {lost}")
+    _log.warning(f"tenant {tenant.id!r}: {node.address} cannot restore its {lost}")
 
 
 def read_versions(node: NodeClient) -> list[SchemaRecord]:
@@ -111,7 +112,7 @@ def restore_versions(node: NodeClient, records: Sequence[SchemaRecord]) -> list[
         for request in _write_requests(node.tenant, records):
             RetryingCaller(node).call("/ringward.v1.Backup/WriteSchemas", request, backup.BackupWriteSchemasResponse)
         return list(records)
-    warn(
+    _log.warning(
         f"tenant {node.tenant!r}: {node.address} cannot keep the ids and times of schema versions; "
         "requests that pin one need its new id"
     )

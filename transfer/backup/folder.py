@@ -6,14 +6,16 @@ file of a deleted tenant that an earlier export left behind.
 
 from __future__ import annotations
 
+import logging
 from collections.abc import Mapping
 from pathlib import Path
 from typing import NamedTuple
 
-from ringward.cli.terminal import warn
 from ringward.text.documents import UnusableFile
 from ringward.text.text_file import TextFile
 from ringward.transfer.backup.export_file import ExportFile, ExportRun
+
+_log = logging.getLogger(__name__)
 
 
 class ExportFolder(NamedTuple):
@@ -38,7 +40,7 @@ def read_folder(folder: str, *, only: str | None = None) -> ExportFolder:
     files: dict[str, str] = {}
     for file, tenant, run in found:
         if run != newest:
-            warn(f"{file} is skipped: it is not part of the newest export in the folder")
+            _log.warning(f"{file} is skipped: it is not part of the newest export in the folder")
         elif files.setdefault(tenant, file) != file:
             raise UnusableFile(f"{files[tenant]} and {file} both hold tenant {tenant!r}; remove one")
     if only is not None:

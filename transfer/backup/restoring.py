@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
+import logging
 from collections.abc import Sequence
 
-from ringward.cli.terminal import say_line, warn
 from ringward.client.cel_text import NotPrintable
 from ringward.client.connection import NodeClient
 from ringward.client.retries import RetryingCaller
@@ -18,6 +18,8 @@ from ringward.transfer.backup.export_file import ExportFile
 from ringward.transfer.backup.folder import ExportFolder
 from ringward.transfer.backup.history import HistoryRules, is_same_schema
 from ringward.transfer.backup.state import Gap, TenantState, client_for, read_state
+
+_log = logging.getLogger(__name__)
 
 _EXAMPLE_ID, _EXAMPLE_NAME = "t1", "example tenant"  # of every new database
 
@@ -40,7 +42,7 @@ def restore_definitions(node: NodeClient, state: TenantState, *, choice: str | N
         if not (is_dry_run or is_same_schema(versions[-1].text, latest)):  # its id is that of an older version here
             versions.append(write_version(node, latest))
     if target.versions:
-        say_line(f"tenant {node.tenant!r} is not empty; `ringward compare` lists what else it holds", is_error=True)
+        _log.info(f"tenant {node.tenant!r} is not empty; `ringward compare` lists what else it holds")
     if not is_dry_run:
         if state.registration and state.id == target.id and state.registration != target.registration:
             restore_tenant(node, state.registration)
@@ -64,7 +66,7 @@ def remove_example_tenant(node: NodeClient, folder: ExportFolder) -> None:
     is_unused = not (target.versions or target.bundles or target.gaps)
     if is_unused and target.registration and target.registration.name == _EXAMPLE_NAME:
         node.call("/base.v1.Tenancy/Delete", pb.TenantDeleteRequest(id=_EXAMPLE_ID), pb.TenantDeleteResponse)
-        warn(f"deleted the empty example tenant {_EXAMPLE_ID!r}, as the source of the export had")
+        _log.warning(f"deleted the empty example tenant {_EXAMPLE_ID!r}, as the source of the export had")
 
 
 def _read_target(node: NodeClient) -> TenantState:
@@ -88,7 +90,9 @@ def _missing_versions(state: TenantState, target: TenantState, *, may_replace: b
         return missing  # the tenant is new, or the file continues its history
     if is_same_schema(target.versions[-1].text, state.versions[-1].text):
         if missing and Gap.SCHEMA_LAYOUT in target.gaps:  # no Backup service: each import would add them all again
-            warn(f"tenant {target.id!r} keeps its schema versions: the node cannot restore those of the file by id")
+            _log.warning(
+                f"tenant {target.id!r} keeps its schema versions: the node cannot restore those of the file by id"
+            )
             return []
     elif not may_replace:
         raise UnusableFile("the file has another schema than the tenant: choose --schema write or keep")

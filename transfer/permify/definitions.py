@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import logging
 from collections.abc import Iterable, Sequence
 from datetime import UTC, datetime
 from typing import NamedTuple
@@ -12,7 +13,6 @@ from google.protobuf import json_format
 from ringward.api.bundle_changes import check_bundle
 from ringward.api.convert import bundle_from_proto
 from ringward.api.validation import check_fields
-from ringward.cli.terminal import warn
 from ringward.client.connection import CallFailed, NodeClient
 from ringward.client.pages import pages
 from ringward.model.errors import AuthzError
@@ -28,6 +28,8 @@ from ringward.transfer.backup.catalog import if_implemented, read_versions, rest
 from ringward.transfer.backup.history import is_same_schema
 from ringward.transfer.permify.database import PermifySnapshot
 from ringward.transfer.writing import DELETION_BUNDLE
+
+_log = logging.getLogger(__name__)
 
 _EXISTS = "ERROR_CODE_UNIQUE_CONSTRAINT"
 _NO_BUNDLE = "ERROR_CODE_BUNDLE_NOT_FOUND"
@@ -56,7 +58,7 @@ def create_tenant(node: NodeClient, name: str) -> None:
             return
         if error.code is not grpc.StatusCode.INVALID_ARGUMENT:
             raise
-        warn(f"tenant {node.tenant!r} is not registered: {error}")
+        _log.warning(f"tenant {node.tenant!r} is not registered: {error}")
 
 
 def is_usable_id(tenant: str) -> bool:

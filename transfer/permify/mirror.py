@@ -8,15 +8,15 @@ where the last one ended: a change that is made twice changes nothing.
 from __future__ import annotations
 
 import json
+import logging
 from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
-from contextlib import suppress
+from contextlib import AbstractContextManager, suppress
 from dataclasses import dataclass
 from itertools import islice
 from pathlib import Path
+from typing import Protocol
 from urllib.parse import quote
 
-from ringward.cli.progress import progress_shown
-from ringward.cli.terminal import warn
 from ringward.client.cel_text import NotPrintable
 from ringward.client.connection import NodeClient
 from ringward.client.data_text import DataPattern, Stored
@@ -44,6 +44,8 @@ from ringward.transfer.permify.outdated_rows import describe_outdated_rows
 from ringward.transfer.permify.tenant_rows import COPIED, PermifyRows, deleted_items, live_items
 from ringward.transfer.source import Rejected, Row, RowRules
 from ringward.transfer.writing import BatchWriter, NoWriter
+
+_log = logging.getLogger(__name__)
 
 _PAGE_SIZE = 5000
 
@@ -75,10 +77,20 @@ class TenantReport:
     rows: Comparison | None = None
 
 
+class ProgressDisplay(Protocol):
+    """Shows the progress of a copy while the context lasts; it yields a function to call after each batch."""
+
+    def __call__(
+        self, count: Callable[[], int], *, done: str, share: Callable[[], float | None]
+    ) -> AbstractContextManager[Callable[[], None]]:
+        """count: rows so far. done: what was done to them, such as ``written``. share: of all rows, from 0 to 1."""
+
+
 class Mirror:
     """The tenants of a node that are to be as in Permify. place: of Permify's database."""
 
-    def __init__(self, node: NodeClient, place: str, options: MirrorOptions) -> None:
+    def __init__(self, node: NodeClient, place: str, options: MirrorOptions, *, progress: ProgressDisplay) -> None:
+        self._progress = progress
         self._node = node
         self._place = place
         self._options = options
@@ -120,7 +132,7 @@ class Mirror:
             mirror.bundles = set(bundles.get(tenant, ()))
             is_begun = mirror.log.resume()
             if is_begun and tenant in collected:
-                warn(
+                _log.warning(
                     f"tenant {tenant!r} is copied anew: Permify no longer tells what was deleted since the last run. "
                     "The comparison at the end lists what is left over"
                 )
@@ -169,7 +181,7 @@ class Mirror:
             return min(sum(log.progress.written + log.progress.rejected for log in logs) / max(total, 1), 1.0)
 
         done = "would be written" if self._options.is_dry_run else "written"
-        with progress_shown(lambda: sum(log.progress.written for log in logs), done=done, share=share) as tell:
+        with self._progress(lambda: sum(log.progress.written for log in logs), done=done, share=share) as tell:
             for mirror in mirrors:
                 self._node.tenant = mirror.tenant
                 mirror.copy(snapshot, tell)
@@ -236,11 +248,11 @@ class TenantMirror:
                 self._update_bundles(snapshot)
             except (UnusableFile, NotPrintable) as error:
                 self._failure = str(error)
-                warn(f"tenant {self.tenant!r}: its schema is not imported; going on with the other tenants")
+                _log.warning(f"tenant {self.tenant!r}: its schema is not imported; going on with the other tenants")
                 if self._rules is None:  # its changes are skipped, so a later run must copy all rows
                     self.log.begin_anew()
         else:
-            warn(f"tenant {self.tenant!r} is left out: no call accepts its id")
+            _log.warning(f"tenant {self.tenant!r} is left out: no call accepts its id")
         self._definitions = definitions
 
     def take_over_changes(self, snapshot: PermifySnapshot, since: str) -> None:

@@ -1,0 +1,144 @@
+"""Defines ``ClientCommand``, which gives a command the options for a connection to a node and connects it."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from contextlib import contextmanager
+from pathlib import Path
+from typing import Any
+
+import click
+from click.core import ParameterSource
+
+from ringward.cli.client.contexts import load_contexts
+from ringward.cli.terminal import give_up, print_library_logs
+from ringward.client.connection import DEFAULT_ADDRESS, DEFAULT_TENANT, CallFailed, NodeAccess, NodeClient, connected
+from ringward.text.value_forms import parse_duration
+
+FAILED = 2
+"""The exit code of a command that got no answer; 1 may be an answer, such as "denied"."""
+
+TOKEN_VARIABLE = "RINGWARD_TOKEN"  # noqa: S105 - a name; a token on the command line shows in the list of processes
+_FILE = click.Path(path_type=Path, dir_okay=False)
+
+
+class ClientCommand(click.Command):
+    """A command with the options for a connection. Its callback gets ``node``, a NodeClient, in their place.
+
+    takes_tenant: False for a command that is about no single tenant. If a call fails, the command ends with a line on
+    the error stream and the exit code FAILED.
+    """
+
+    def __init__(self, *args: Any, takes_tenant: bool = True, **kwargs: Any) -> None:
+        super().__init__(*args, **kwargs)
+        self.params += [option for option in _options() if takes_tenant or option.name != "tenant"]
+
+    def invoke(self, ctx: click.Context) -> Any:
+        """Run the command, connected."""
+        print_library_logs()
+        given = {name: ctx.params.pop(name) for name in _OPTION_NAMES if name in ctx.params}
+        try:
+            with connected(_access_of(given)) as node:
+                ctx.params["node"] = node
+                return super().invoke(ctx)
+        except CallFailed as error:
+            give_up(str(error), code=FAILED)
+
+
+@contextmanager
+def connected_to(name: str) -> Iterator[NodeClient]:
+    """A client of a second node while the context lasts. name: of a saved connection, or ``HOST:PORT``.
+
+    What the command says of its own node, such as a token, does not count for this one.
+    """
+    is_saved = ":" not in name or name in load_contexts().named
+    options = _options()
+    for option in options:
+        option.envvar = None
+    words = ["--context" if is_saved else "--address", name]
+    given = click.Command(name, params=options).make_context(name, words).params
+    with connected(_access_of(given)) as node:
+        yield node
+
+
+def read_file(_context: click.Context, _option: click.Parameter, file: Path | None) -> bytes | None:
+    """The content of an option's file. Ends the command if it cannot be read."""
+    try:
+        return file.read_bytes() if file else None
+    except OSError as error:
+        give_up(f"cannot read {file}: {(error.strerror or '').lower()}", code=FAILED)
+
+
+def read_duration(_context: click.Context, _option: click.Parameter, text: str) -> float:
+    """The seconds in an option's text."""
+    try:
+        return parse_duration(text)
+    except ValueError as error:
+        raise click.BadParameter(f"{error}, got {text!r}") from error
+
+
+def _use_context(context: click.Context, _option: click.Parameter, name: str) -> str:
+    """Make the values of a saved context the defaults of the options.
+
+    With an address and no name, no context counts: a token goes only to the node it was saved for.
+    """
+    if name or context.get_parameter_source("address") is not ParameterSource.COMMANDLINE:
+        context.default_map = dict(load_contexts().options_of(name))
+    return name
+
+
+def _options() -> list[click.Parameter]:
+    def file_option(name: str, explanation: str) -> click.Option:
+        return click.Option([name], type=_FILE, callback=read_file, metavar="FILE", help=explanation)
+
+    def text_option(name: str, explanation: str, **more: Any) -> click.Option:
+        return click.Option([name], help=explanation, **{"default": "", **more})
+
+    return [
+        text_option(
+            "--context",
+            "A saved connection; else the one in use.",
+            is_eager=True,
+            callback=_use_context,
+            metavar="NAME",
+        ),
+        text_option(
+            "--address",
+            "gRPC port of a node.",
+            default=DEFAULT_ADDRESS,
+            show_default=True,
+            metavar="HOST:PORT",
+            is_eager=True,
+        ),
+        text_option("--tenant", "Whose data it is about.", default=DEFAULT_TENANT, show_default=True),
+        text_option("--token", "Preshared key or OIDC token, if the node asks for one.", envvar=TOKEN_VARIABLE),
+        click.Option(["--tls"], is_flag=True, help="The node encrypts gRPC. Every other --tls option says so, too."),
+        file_option("--tls-ca", "CA that signed its certificate; else one this system trusts."),
+        file_option("--tls-cert", "Certificate to show, for a node that asks for one."),
+        file_option("--tls-key", "Key of that certificate."),
+        text_option("--tls-name", "Whom its certificate is made out to, if not to HOST.", metavar="NAME"),
+        text_option(
+            "--timeout", "For each call.", default="30s", callback=read_duration, show_default=True, metavar="DURATION"
+        ),
+    ]
+
+
+_OPTION_NAMES = ("context", "address", "tenant", "token", "tls", "tls_ca", "tls_cert", "tls_key", "tls_name", "timeout")
+
+
+def _access_of(given: dict[str, Any]) -> NodeAccess:
+    if bool(given["tls_cert"]) != bool(given["tls_key"]):
+        raise click.UsageError("--tls-cert and --tls-key go together")
+    if not (given["token"].isascii() and given["token"].isprintable()):
+        raise click.UsageError("the token has characters that no token has")
+    return NodeAccess(
+        address=given["address"],
+        token=given["token"],
+        tenant=given.get("tenant", DEFAULT_TENANT),
+        is_encrypted=any(given[name] for name in _OPTION_NAMES if name.startswith("tls")),
+        ca=given["tls_ca"],
+        certificate=given["tls_cert"],
+        key=given["tls_key"],
+        server_name=given["tls_name"],
+        timeout_s=given["timeout"],
+    )

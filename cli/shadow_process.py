@@ -1,0 +1,106 @@
+"""Runs the comparing process of ``ringward shadow``, and prints its differences and summaries.
+
+It reads observed calls from its standard input, so that it takes no time from the process that relays them. It reads on
+only while it has room for more, and the relaying process skips what finds no room in the pipe.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import json
+import os
+import signal
+import sys
+from collections import Counter
+from collections.abc import AsyncIterator
+from dataclasses import asdict, fields
+from functools import partial
+from typing import Any
+
+import msgpack
+
+from ringward.cli.client.command import FAILED
+from ringward.cli.terminal import say, say_line
+from ringward.client.connection import connected
+from ringward.shadow.comparing import CallComparer, ComparisonSettings
+from ringward.shadow.observed import MOST_CALL_BYTES
+from ringward.shadow.report import AnswerDifference, ComparisonReport
+from ringward.shadow.system import ComparedSystem
+from ringward.text.escapes import printable_json
+
+DIFFERENT = 1
+"""The exit code if there was a difference without an explanation."""
+
+_NICENESS = 5  # passing calls on comes first
+_READ_BYTES = 2**16
+
+
+def print_summary(report: ComparisonReport, *, is_json: bool) -> None:
+    """Print all counts: as a few lines, or as JSON on one."""
+    if is_json:
+        _print_json({"summary": {each.name: getattr(report, each.name) for each in fields(report)}})
+        return
+    say(f"{report.passed_on} calls passed on, {report.compared} compared:")
+    for what, count, reasons in (
+        ("agree", report.agree, Counter[str]()),
+        ("differ as documented", report.known.total(), report.known),
+        ("the second was behind", report.behind, Counter[str]()),
+        ("different", report.different, Counter[str]()),
+        ("not compared", report.not_compared.total(), report.not_compared),
+    ):
+        say_line(f"  {what:<22}{count:>9}", style="red" if what == "different" and count else "")
+        for reason, number in reasons.most_common():
+            say_line(f"  {'':<22}{number:>9} {reason}", style="dim")
+
+
+def print_difference(found: AnswerDifference, *, names: tuple[str, str], is_json: bool) -> None:
+    """Print one line. names: of the primary and of the second system."""
+    if is_json:
+        _print_json({"difference": asdict(found)})
+        return
+    file = f"; saved as {found.file}" if found.file else ""
+    text = f"{found.question}: {found.primary} by {names[0]}, {found.second} by {names[1]}; {found.cause}{file}"
+    say_line(f"different: {text}", style="red")
+
+
+def _print_json(value: object) -> None:
+    print(printable_json(json.dumps(value, ensure_ascii=False)), flush=True)
+
+
+async def _items(pipe: asyncio.StreamReader) -> AsyncIterator[Any]:
+    """What the relaying process has sent."""
+    unpacker = msgpack.Unpacker(max_buffer_size=8 * MOST_CALL_BYTES)
+    while data := await pipe.read(_READ_BYTES):
+        unpacker.feed(data)
+        for item in unpacker:
+            yield item
+
+
+async def _compare_calls() -> int:
+    """Read the settings, then calls, from standard input; the exit code."""
+    pipe = asyncio.StreamReader()
+    protocol = asyncio.StreamReaderProtocol(pipe)
+    await asyncio.get_running_loop().connect_read_pipe(lambda: protocol, sys.stdin.buffer)
+    items = _items(pipe)
+    settings = ComparisonSettings.of(await anext(items))
+    with connected(settings.primary) as first, connected(settings.second) as second:
+        systems = ComparedSystem(first, token=""), ComparedSystem(second, token=settings.second.token)
+        comparer = CallComparer(
+            settings,
+            *systems,
+            on_difference=partial(print_difference, names=(systems[0].name, systems[1].name), is_json=settings.is_json),
+            on_summary=partial(print_summary, is_json=settings.is_json),
+        )
+        await comparer.run(items)
+    print_summary(comparer.report, is_json=settings.is_json)
+    if comparer.report.not_compared.total() and not comparer.report.compared:
+        return FAILED
+    return DIFFERENT if comparer.report.different else 0
+
+
+if __name__ == "__main__":
+    for number in (signal.SIGINT, signal.SIGTERM):  # it ends when the relaying process does
+        signal.signal(number, signal.SIG_IGN)
+    if hasattr(os, "nice"):
+        os.nice(_NICENESS)
+    sys.exit(asyncio.run(_compare_calls()))
