@@ -5,13 +5,14 @@ from __future__ import annotations
 from collections.abc import Awaitable, Callable, Sequence
 from functools import lru_cache
 from time import perf_counter
-from typing import TYPE_CHECKING, Any, ClassVar, Protocol
+from typing import Any, ClassVar, Protocol
 
 from google.protobuf.message import Message
 
 from ringward.api.batches import CheckBatches
 from ringward.api.convert import RESULTS
 from ringward.api.headers import note_reason
+from ringward.api.observation import CallHead
 from ringward.cluster.invoker.results import CheckResults
 from ringward.model.check import CheckRequest, Verdict
 from ringward.model.current_call import set_wants_reasons
@@ -21,9 +22,6 @@ from ringward.proto.base.v1.service_pb2 import (
     PermissionCheckResponse,
     PermissionCheckResponseMetadata,
 )
-
-if TYPE_CHECKING:
-    from ringward.insight.decision_log.recorder import DecisionRecorder
 
 _ALLOWED, _DENIED = Verdict.ALLOWED, Verdict.DENIED  # members of an enum are slow to look up
 
@@ -39,6 +37,24 @@ class CheckPipeline(Protocol):
 
     def count_replayed(self, requests: Sequence[CheckRequest]) -> None:
         """Count requests whose responses were sent again."""
+
+
+class CheckRecorder(Protocol):
+    """Writes checks to the decision log. began_s: when the call began, by ``perf_counter``."""
+
+    def has_room_for(self, checks: int) -> bool:
+        """True if this many checks can be recorded without waiting."""
+
+    async def record(
+        self, method: str, request: CheckRequest, outcome: CheckResults | AuthzError, began_s: float
+    ) -> None:
+        """Record a request of the current call. Raises Unavailable if a durable log cannot commit it."""
+
+    def try_record(self, method: str, request: CheckRequest, results: CheckResults, began_s: float) -> bool:
+        """Record without waiting; False, and nothing is recorded, if it might have to wait."""
+
+    def record_cached(self, request: CheckRequest, results: CheckResults, call: CallHead, began_s: float) -> bool:
+        """Like ``try_record``, for a Check whose response is sent again."""
 
 
 class CheckHandler:
@@ -57,7 +73,7 @@ class CheckHandler:
         *,
         batches: CheckBatches,
         pipeline: CheckPipeline,
-        recorder: DecisionRecorder | None = None,
+        recorder: CheckRecorder | None = None,
     ) -> None:
         self.form = form
         self.batches = batches

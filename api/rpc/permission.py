@@ -10,7 +10,7 @@ from time import perf_counter
 from typing import TYPE_CHECKING, TypeVar
 
 from ringward.api.batches import CheckBatches
-from ringward.api.check_handler import BulkCheckHandler, CheckHandler
+from ringward.api.check_handler import BulkCheckHandler, CheckHandler, CheckRecorder
 from ringward.api.convert import (
     RESULTS,
     arguments_from_proto,
@@ -43,7 +43,6 @@ from ringward.proto.base.v1.service_pb2 import (
 )
 
 if TYPE_CHECKING:
-    from ringward.insight.decision_log.recorder import DecisionRecorder
     from ringward.proto.ringward.v1.insight_pb2 import ExplainRequest
 
 R = TypeVar("R", EntitiesRequest, SubjectsRequest)
@@ -140,7 +139,7 @@ def _subjects_request(request: PermissionLookupSubjectRequest) -> PageOf[Subject
 class PermissionService:
     """Answers through the invoker. recorder: of the decision log."""
 
-    def __init__(self, invoker: Invoker, recorder: DecisionRecorder | None = None) -> None:
+    def __init__(self, invoker: Invoker, recorder: CheckRecorder | None = None) -> None:
         self._invoker = invoker
         self._recorder = recorder
         batches = CheckBatches(invoker)
