@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import os
+import time
 from pathlib import Path
 
 import pytest
@@ -71,12 +72,14 @@ def test_latencies_of_successes_are_read_from_its_log(tmp_path: Path) -> None:
 
 async def test_it_finds_the_rate_of_a_real_server(tmp_path: Path) -> None:
     async with StubServer().serving() as server:
+        began_s = time.monotonic()
         outcome = await result_for(server, tmp_path)
+        took_s = time.monotonic() - began_s
         assert set(server.seen) == {b"plan"}
         assert 0 < outcome.completed == outcome.sent <= len(server.seen)
     assert outcome.errors == {}
     assert len(outcome.latencies_s) == outcome.completed
-    assert 0.2 < outcome.ended_s - outcome.began_s < 0.5
+    assert 0 < outcome.ended_s - outcome.began_s < took_s - 0.1  # without the warm-up
 
 
 async def test_a_server_that_begins_to_fail_completes_nothing(tmp_path: Path) -> None:

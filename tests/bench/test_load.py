@@ -5,10 +5,11 @@ from __future__ import annotations
 import asyncio
 import itertools
 import statistics
-import time
 from collections import Counter
 from collections.abc import Iterator
+from contextlib import nullcontext
 from itertools import pairwise
+from types import SimpleNamespace
 
 import pytest
 from hypothesis import given
@@ -16,10 +17,29 @@ from hypothesis.strategies import floats, integers, sampled_from
 
 from ringward.bench.load import CHECKED_ANSWERS, UNANSWERED, WRONG, Arrivals, Call, LoadResult, Schedule, generate_load
 from ringward.bench.operations import Answer, Operation, Reply, Request, RequestFailed, Write
+from tests.support.leaping_loop import leaping
 from tests.support.stub_system import StubEndpoint, stub_check
 
 RATES = floats(min_value=0.5, max_value=500)
 STALL = (0.3, 0.2)  # a fifth of the requests that come at a constant rate within a second
+
+
+def now_s() -> float:
+    return asyncio.get_running_loop().time()
+
+
+@pytest.fixture
+def on_virtual_time(monkeypatch: pytest.MonkeyPatch):
+    """Runs a coroutine with the generator's clock and timer on a loop whose time leaps."""
+
+    async def wait_until(time_s: float) -> None:
+        if time_s > now_s():
+            await asyncio.sleep(time_s - now_s())
+
+    timer = SimpleNamespace(wait_until=wait_until)
+    monkeypatch.setattr("ringward.bench.load.time", SimpleNamespace(monotonic=now_s))
+    monkeypatch.setattr("ringward.bench.load.PreciseTimer.open", lambda: nullcontext(timer))
+    return leaping
 
 
 class StubConnection:
@@ -40,17 +60,17 @@ class StubConnection:
         self.is_called = asyncio.Event()
         self.open = self.most_open = 0
         self._takes_s, self._stall, self._failing, self._never = takes_s, stall, failing, never
-        self._first_s = 0.0
+        self._first_s: float | None = None
 
     async def call(self, request: Request) -> Reply:
-        self._first_s = self._first_s or time.monotonic()
+        self._first_s = now_s() if self._first_s is None else self._first_s
         self.seen.append(request.body)
         self.is_called.set()
         self.open += 1
         self.most_open = max(self.open, self.most_open)
         try:
             begins_s, lasts_s = self._stall
-            into_s = time.monotonic() - self._first_s - begins_s
+            into_s = now_s() - self._first_s - begins_s
             await asyncio.sleep(self._takes_s + (lasts_s - into_s if 0 <= into_s < lasts_s else 0))
             if request.body in self._failing:
                 raise RequestFailed("UNAVAILABLE", "no")
@@ -94,35 +114,36 @@ def percentile_ms(times_s: object, percentile: int) -> float:
     return statistics.quantiles(times_s, n=100, method="inclusive")[percentile - 1] * 1e3  # type: ignore[arg-type]
 
 
-async def test_an_open_loop_counts_a_stall_for_all_requests_meanwhile() -> None:
-    result = await load(StubConnection(stall=STALL), calls(), Schedule(1.0, rate_per_s=100, arrivals="constant"))
+def test_an_open_loop_counts_a_stall_for_all_requests_meanwhile(on_virtual_time) -> None:
+    schedule = Schedule(1.0, rate_per_s=100, arrivals="constant")
+    result = on_virtual_time(load(StubConnection(stall=STALL), calls(), schedule))
     assert result.completed == result.sent == 100
     assert percentile_ms(result.latencies_s, 50) < 50
     assert 70 < percentile_ms(result.latencies_s, 90) < 140  # one in ten waited for more than half of it
     assert percentile_ms(result.latencies_s, 99) >= 180
 
 
-async def test_a_closed_loop_hides_the_same_stall() -> None:
-    result = await load(StubConnection(takes_s=0.001, stall=STALL), calls(), Schedule(1.0, callers=1))
+def test_a_closed_loop_hides_the_same_stall(on_virtual_time) -> None:
+    result = on_virtual_time(load(StubConnection(takes_s=0.001, stall=STALL), calls(), Schedule(1.0, callers=1)))
     assert max(result.latencies_s) >= 0.15
     assert percentile_ms(result.latencies_s, 99) < 50
 
 
-async def test_delays_of_the_generator_are_recorded_and_latency_counts_from_the_intended_start() -> None:
-    async with asyncio.TaskGroup() as group:
-        schedule = Schedule(0.6, rate_per_s=100, arrivals="constant")
-        running = group.create_task(load(StubConnection(), calls(), schedule))
-        await asyncio.sleep(0.3)
-        time.sleep(0.2)  # noqa: ASYNC251 - to block the event loop
-    result = running.result()
+def test_delays_of_the_generator_are_recorded_and_latency_counts_from_the_intended_start(on_virtual_time) -> None:
+    async def blocked_once() -> LoadResult:
+        loop = asyncio.get_running_loop()
+        loop.call_later(0.3, loop.leap, 0.2)
+        return await load(StubConnection(), calls(), Schedule(0.6, rate_per_s=100, arrivals="constant"))
+
+    result = on_virtual_time(blocked_once())
     assert result.sent == result.completed == 60
     assert percentile_ms(result.delays_s, 99) > 150
     assert percentile_ms(result.latencies_s, 99) > 150
 
 
-async def test_requests_start_on_time() -> None:
-    result = await load(StubConnection(), calls(), Schedule(1.0, rate_per_s=200))
-    assert percentile_ms(result.delays_s, 50) < 1.5  # timers of event loops are a millisecond late, on average half
+def test_requests_start_on_time(on_virtual_time) -> None:
+    result = on_virtual_time(load(StubConnection(), calls(), Schedule(1.0, rate_per_s=200)))
+    assert max(result.delays_s) == pytest.approx(0, abs=1e-6)
     assert result.ended_s - result.began_s == pytest.approx(1.0, abs=0.1)
 
 
@@ -142,9 +163,9 @@ async def test_a_number_of_requests_is_sent_however_long_it_takes() -> None:
     assert next(sent)[1].body == b"20"
 
 
-async def test_errors_count_by_status_and_have_no_latency() -> None:
+def test_errors_count_by_status_and_have_no_latency(on_virtual_time) -> None:
     connection = StubConnection(failing=frozenset({b"1", b"3"}), never=frozenset({b"2"}))
-    result = await load(connection, itertools.islice(calls(), 5), Schedule(0.1, callers=5), answer_timeout_s=0.1)
+    result = on_virtual_time(load(connection, itertools.islice(calls(), 5), Schedule(0.1, callers=5), 0.1))
     assert result.errors == {"UNAVAILABLE": 2, UNANSWERED: 1}
     assert (result.sent, result.completed, len(result.latencies_s)) == (5, 2, 2)
 
@@ -172,9 +193,9 @@ async def test_only_errors_of_background_writes_count() -> None:
     assert (result.sent, result.completed, result.errors) == (0, 0, {"UNAVAILABLE": 1})
 
 
-async def test_a_closed_loop_has_one_open_request_for_each_caller_and_ends_on_time() -> None:
+def test_a_closed_loop_has_one_open_request_for_each_caller_and_ends_on_time(on_virtual_time) -> None:
     connection = StubConnection(takes_s=0.01)
-    result = await load(connection, calls(), Schedule(0.3, callers=3))
+    result = on_virtual_time(load(connection, calls(), Schedule(0.3, callers=3)))
     assert connection.most_open == 3
     assert 0.3 <= result.ended_s - result.began_s < 0.4
     assert result.sent == result.completed <= 3 * 31

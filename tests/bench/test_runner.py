@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import time
 from collections.abc import AsyncIterator, Mapping, Sequence
 from contextlib import asynccontextmanager
 from dataclasses import dataclass, field
@@ -89,7 +90,9 @@ async def test_systems_take_turns_and_each_time_another_is_first(
 async def test_results_have_rows_samples_systems_and_measures(tmp_path: Path) -> None:
     session = Session(tmp_path, StubSystem("a", parameters={"nodes": 2}))
     assert not session.results.complete
+    began_s = time.monotonic()
     await session.run(stub_workload("w", {"depth": 3}, rate_per_s=100.0, items=5), stub_workload("v"))
+    took_s = time.monotonic() - began_s
     run = session.results
     assert run.complete
     assert [(system.name, system.version, system.note) for system in run.systems] == [("a", "7", "small")]
@@ -103,7 +106,8 @@ async def test_results_have_rows_samples_systems_and_measures(tmp_path: Path) ->
         assert sample.completed == sample.sent > 0
         assert percentiles_ms(sample.latency, [50])[0] > 0
         assert (sample.errors, sample.dropped, list(sample.processes)) == ({}, 0, [])
-        assert 0 < sample.elapsed_s < 0.5
+        assert sample.elapsed_s > 0
+    assert sum(sample.elapsed_s for sample in (*first.samples, *second.samples)) < took_s
 
 
 async def test_peaks_are_measured_by_h2load(tmp_path: Path) -> None:

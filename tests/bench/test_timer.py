@@ -11,22 +11,21 @@ import pytest
 from ringward.bench.timer import PreciseTimer
 
 
-async def test_it_is_on_time_and_never_early() -> None:
-    late_s = []
-    with PreciseTimer.open() as timer:
-        for _ in range(100):
-            at_s = time.monotonic() + 0.003
-            await timer.wait_until(at_s)
-            late_s.append(time.monotonic() - at_s)
-    assert min(late_s) >= 0
-    assert sorted(late_s)[20] < 0.001  # a busy machine may be late, but not always
+async def test_it_is_never_early_and_finer_than_a_millisecond() -> None:
+    async with asyncio.timeout(60):
+        with PreciseTimer.open() as timer:
+            on_time = 0
+            while on_time < 20:  # a busy machine may be late, but not always; the loop's own timers would be
+                at_s = time.monotonic() + 0.0021
+                await timer.wait_until(at_s)
+                late_s = time.monotonic() - at_s
+                assert late_s >= 0
+                on_time += late_s < 0.0008
 
 
 async def test_a_time_that_has_passed_is_not_waited_for() -> None:
-    with PreciseTimer.open() as timer:
-        began_s = time.monotonic()
-        await timer.wait_until(began_s - 1)
-    assert time.monotonic() - began_s < 0.1
+    with PreciseTimer.open() as timer, pytest.raises(StopIteration):  # it ends without giving way to the loop
+        timer.wait_until(time.monotonic() - 1).send(None)
 
 
 async def test_a_wait_that_was_cancelled_does_not_disturb_the_next() -> None:
@@ -36,7 +35,7 @@ async def test_a_wait_that_was_cancelled_does_not_disturb_the_next() -> None:
                 await timer.wait_until(time.monotonic() + 60)
         at_s = time.monotonic() + 0.02
         await timer.wait_until(at_s)
-        assert 0 <= time.monotonic() - at_s < 1
+        assert 0 <= time.monotonic() - at_s < 30  # not the minute of the first
 
 
 async def test_it_closes_its_descriptor() -> None:

@@ -21,7 +21,7 @@ class LeapingLoop(asyncio.SelectorEventLoop):
 
     def __init__(self) -> None:
         self._leapt_s = 0.0
-        super().__init__(_LeapingSelector(self._leap))
+        super().__init__(_LeapingSelector(self.leap))
 
     def time(self) -> float:
         return self._leapt_s
@@ -34,7 +34,8 @@ class LeapingLoop(asyncio.SelectorEventLoop):
             done.set_exception(error)
         return done
 
-    def _leap(self, seconds: float) -> None:
+    def leap(self, seconds: float) -> None:
+        """Let time pass, as if something had blocked the loop."""
         self._leapt_s += seconds
 
 

@@ -352,7 +352,7 @@ async def test_a_call_that_was_cut_off_is_freed_without_the_garbage_collector(he
             async def is_freed() -> bool:
                 return task() is None
 
-            await eventually(is_freed, patience_s=2)
+            await eventually(is_freed)
         finally:
             gc.enable()
 

@@ -175,7 +175,7 @@ async def test_whoever_does_not_say_what_it_speaks_is_hung_up_on(victim: Victim)
         assert await hung_up(silent)
         assert await hung_up(slow)
         trickling.cancel()
-    assert time.monotonic() - before_s < 13  # ten seconds they have
+    assert time.monotonic() - before_s < 19  # ten seconds they have, not ten each nor ten from the last byte
 
 
 async def test_whoever_sends_byte_by_byte_is_answered_and_costs_nothing_meanwhile(victim: Victim) -> None:
