@@ -76,6 +76,27 @@ class PostgresServer:
         """Run one of PostgreSQL's programs as the user of the server."""
         _run(program, *arguments, through=self.through, environment=self.environment)
 
+    def initialize(self, log_at: Path | None = None) -> None:
+        """Create its data directory. log_at: see ``postgres_server``."""
+        data = self.folder / "data"
+        log = ("-X", log_at, "--wal-segsize=1") if log_at else ()
+        _run("initdb", "-D", data, "-U", SUPERUSER, "-A", "trust", "-E", "UTF8", "--locale=C", "--no-sync", *log)
+        with (data / "pg_hba.conf").open("a", encoding="ascii") as rules:
+            rules.write("host all all samenet trust\n")
+        if log_at:
+            self.configure(min_wal_size="2MB", max_wal_size="4MB")
+
+    @contextmanager
+    def running(self, **settings: str) -> Iterator[None]:
+        """Run the server while the context lasts. By default it is fast and not durable."""
+        chosen = {**_QUICK, "listen_addresses": self.host, **settings}
+        self.configure(port=str(self.port), unix_socket_directories="", **chosen)
+        self.start()
+        try:
+            yield
+        finally:
+            self.stop("immediate")
+
     def start(self) -> None:
         """Start the server, and wait until it accepts connections."""
         self.run("pg_ctl", "-D", self.folder / "data", "-l", self.folder / "log", "-w", "-t", "60", "start")
@@ -123,27 +144,20 @@ def postgres_server(
     host, through, environment: see PostgresServer. log_at: an empty folder for its write-ahead log, which then has
     segments of 1 MiB and stays small.
     """
+    with server_folder() as folder:
+        server = PostgresServer(folder, free_port(), host, through, environment)
+        server.initialize(log_at)
+        with server.running(**settings):
+            yield server
+
+
+@contextmanager
+def server_folder() -> Iterator[Path]:
+    """A temporary folder that the user of a server may write to."""
     folder = Path(tempfile.mkdtemp(prefix="ringward-pg-", dir="/tmp"))
     try:
         give_to_plain_user(folder)
-        server = PostgresServer(folder, free_port(), host, through, environment)
-        log = ("-X", log_at, "--wal-segsize=1") if log_at else ()
-        _run(
-            *("initdb", "-D", folder / "data", "-U", SUPERUSER, "-A", "trust", "-E", "UTF8", "--locale=C", "--no-sync"),
-            *log,
-        )
-        with (folder / "data" / "pg_hba.conf").open("a", encoding="ascii") as rules:
-            rules.write("host all all samenet trust\n")
-        if log_at:
-            server.configure(min_wal_size="2MB", max_wal_size="4MB")
-        server.configure(
-            port=str(server.port), unix_socket_directories="", **{**_QUICK, "listen_addresses": host, **settings}
-        )
-        server.start()
-        try:
-            yield server
-        finally:
-            server.stop("immediate")
+        yield folder
     finally:
         shutil.rmtree(folder, ignore_errors=True)
 

@@ -6,16 +6,18 @@ import asyncio
 from collections.abc import Awaitable, Callable
 
 _PATIENCE_S = 30.0
-_PAUSE_S = 0.01
+_FIRST_PAUSE_S = 0.005
+_LONGEST_PAUSE_S = 0.05  # asking costs CPU time that the awaited process needs
 
 
 async def eventually(claim: Callable[[], Awaitable[bool]], *, patience_s: float = _PATIENCE_S) -> None:
     """Return once the claim is true; fails if it does not become so."""
-    for _ in range(int(patience_s / _PAUSE_S)):
-        if await claim():
-            return
-        await asyncio.sleep(_PAUSE_S)
-    raise AssertionError("it never became true")
+    waited_s = 0.0  # pauses only, so a busy machine gets longer
+    while not await claim():
+        assert waited_s < patience_s, "it never became true"
+        pause_s = min(max(_FIRST_PAUSE_S, waited_s / 10), _LONGEST_PAUSE_S)
+        await asyncio.sleep(pause_s)
+        waited_s += pause_s
 
 
 async def wait_until(claim: Callable[[], bool]) -> None:

@@ -24,7 +24,7 @@ PROGRAMS = frozenset(
 )
 """Programs that only extended tests may start."""
 
-_SHARE_OF_EXAMPLES = 0.2
+_SHARE_OF_EXAMPLES = 0.1
 _MIN_EXAMPLES = 5
 _SETTINGS = "_hypothesis_internal_use_settings"  # profiles do not override @settings, and there is no public way
 _LEFT_OUT = pytest.StashKey[int]()

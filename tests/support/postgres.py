@@ -2,11 +2,12 @@
 
 from __future__ import annotations
 
+import atexit
 import shutil
-import tempfile
+import subprocess
 from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager
-from functools import cached_property
+from functools import cache, cached_property
 from pathlib import Path
 
 from ringward.bench.postgres_server import (
@@ -17,7 +18,7 @@ from ringward.bench.postgres_server import (
     give_to_plain_user,
     migrate,
     plain_user,
-    postgres_server,
+    server_folder,
 )
 from ringward.bench.processes import free_port
 
@@ -64,14 +65,44 @@ END $$"""
 
 
 @contextmanager
+def postgres_server(
+    *,
+    host: str = "127.0.0.1",
+    through: tuple[str, ...] = (),
+    environment: tuple[str, ...] = (),
+    log_at: Path | None = None,
+    **settings: str,
+) -> Iterator[PostgresServer]:
+    """As the function of that name in ``bench``, from a copy of a new data directory, since initdb is slow.
+
+    The copies have one system identifier; a test that tells servers apart by it takes the original function.
+    """
+    with server_folder() as folder:
+        server = PostgresServer(folder, free_port(), host, through, environment)
+        if log_at:
+            server.initialize(log_at)
+        else:
+            subprocess.run(["cp", "-a", _new_data_directory(), folder], check=True)
+        with server.running(**settings):
+            yield server
+
+
+@cache
+def _new_data_directory() -> Path:
+    kept = ExitStack()
+    atexit.register(kept.close)
+    folder = kept.enter_context(server_folder())
+    PostgresServer(folder, port=0).initialize()
+    return folder / "data"
+
+
+@contextmanager
 def replica_of(primary: PostgresServer) -> Iterator[PostgresServer]:
     """A hot standby that streams from a running server, taken by pg_basebackup."""
     # Each backup makes a checkpoint, which would remove log that a lagging standby needs to catch up.
     primary.execute("ALTER SYSTEM SET wal_keep_size = '256MB'")
     primary.execute("SELECT pg_reload_conf()")
-    folder = Path(tempfile.mkdtemp(prefix="ringward-pg-", dir="/tmp"))
-    try:
-        give_to_plain_user(folder)
+    with server_folder() as folder:
         server = PostgresServer(folder, free_port())
         primary.run(
             "pg_basebackup", "-D", folder / "data", "-d", primary.uri(), "-R", "-X", "stream", "-c", "fast", "--no-sync"
@@ -82,8 +113,6 @@ def replica_of(primary: PostgresServer) -> Iterator[PostgresServer]:
             yield server
         finally:
             server.stop("immediate")
-    finally:
-        shutil.rmtree(folder, ignore_errors=True)
 
 
 def change_places(primary: PostgresServer, standby: PostgresServer) -> None:

@@ -78,5 +78,5 @@ def test_a_quick_run_has_fewer_examples_and_says_what_it_left_out(run, tmp_path)
     *_, note, last = run("--quick", "-n1", "-k", "not unmarked").splitlines()
     assert note == "Extended tests left out: 1. make test-all runs them, with the same ARGS."
     assert "3 passed" in last
-    assert len((tmp_path / "examples").read_text()) == 2 * 10
-    assert 10 <= len((tmp_path / "histories").read_text()) < 50
+    assert len((tmp_path / "examples").read_text()) == 2 * 5
+    assert 5 <= len((tmp_path / "histories").read_text()) < 50
