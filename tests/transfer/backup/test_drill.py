@@ -1,4 +1,4 @@
-"""Runs the commands of the restore drill in docs/guides/operations.md."""
+"""Runs the commands of the restore drill in docs/guides/backup.md."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from tests.transfer.backup.nodes import command, fill, on_postgres, serving
 
 
 def test_the_drill_passes_a_whole_backup_and_finds_a_lost_row(database: str, tmp_path: Path) -> None:
-    section = (ROOT / "docs" / "guides" / "operations.md").read_text("utf-8").partition("### The restore drill")[2]
+    section = (ROOT / "docs" / "guides" / "backup.md").read_text("utf-8").partition("## The restore drill")[2]
     back_up, restore, compare = re.findall(r"```sh\n(.*?)```", section.partition("\n## ")[0], re.DOTALL)
     path = os.pathsep.join([str(Path(sys.executable).parent), str(programs_folder()), os.environ["PATH"]])
 

@@ -1,0 +1,1 @@
+"""Tests of the manual: its commands and its links."""

@@ -1,0 +1,99 @@
+"""Runs the commands of one page as a reader would: in one folder, with variables kept and nodes left running."""
+
+from __future__ import annotations
+
+import os
+import re
+import shutil
+import signal
+import subprocess
+import sys
+from collections import defaultdict
+from contextlib import ExitStack, suppress
+from pathlib import Path
+
+from ringward.bench.processes import free_port
+from tests.cli.program import ROOT, TIMEOUT_S, read_until
+from tests.docs.steps import Command, File, matches
+
+_PORT = re.compile(r"(localhost:|127\.0\.0\.1:|-port[ =])(\d+)")
+_DEFAULT_PORTS = {"GRPC": "3478", "HTTP": "3476", "METRICS": "9464", "DISTRIBUTED": "5000", "PROFILER": "6060"}
+_BASH = ("bash", "-a", "-e", "-o", "pipefail", "-c")
+
+
+class Session(ExitStack):
+    """A shell in a folder with the examples. Each port of the page, the defaults included, stands for a free one."""
+
+    def __init__(self, folder: Path, variables: dict[str, str]) -> None:
+        super().__init__()
+        self._folder = folder
+        self._ports: dict[str, int] = defaultdict(free_port)
+        self._nodes: dict[str, ExitStack] = defaultdict(lambda: self.enter_context(ExitStack()))
+        self._variables = {
+            "PATH": os.pathsep.join([str(Path(sys.executable).parent), os.environ["PATH"]]),
+            "HOME": str(folder),
+            "TZ": "UTC",
+            "PYTHONUTF8": "1",
+            "RINGWARD_SERVER_HOST": "127.0.0.1",
+            **{f"RINGWARD_{name}_PORT": str(self._ports[port]) for name, port in _DEFAULT_PORTS.items()},
+            **variables,
+        }
+        shutil.copytree(ROOT / "examples", folder / "examples")
+        context = "current-context: page\ncontexts: {page: {address: '127.0.0.1:3478'}}\n"
+        self.do(File(".config/ringward/contexts.yaml", context))
+
+    def do(self, step: Command | File) -> None:
+        """Save the file, or run the command and assert that it does what the page says."""
+        if isinstance(step, File):
+            (self._folder / step.name).parent.mkdir(parents=True, exist_ok=True)
+            (self._folder / step.name).write_text(self._with_free_ports(step.text), encoding="utf-8")
+        elif step.script.startswith("ringward serve"):
+            self._serve(step.script)
+        else:
+            self._run(step)
+
+    def _run(self, command: Command) -> None:
+        script = f"trap 'env -0 > \"$HOME/.variables\"' EXIT\n{self._with_free_ports(command.script)}"
+        with self._start(script) as process:
+            try:
+                output, _ = process.communicate(timeout=TIMEOUT_S)
+            finally:
+                _kill(process)
+        variables = (self._folder / ".variables").read_text("utf-8").split("\0")[:-1]
+        self._variables = dict(variable.split("=", 1) for variable in variables)
+        report = f"{command.script}\nexit code {process.returncode}\n{output}"
+        if command.shown is None:
+            assert process.returncode == 0, report
+        else:
+            assert process.returncode in {0, 1}, report  # 1 is an answer: denied, rejected, different
+            assert matches(self._with_free_ports(command.shown), output), f"{report}\nthe page shows\n{command.shown}"
+
+    def _serve(self, script: str) -> None:
+        """Start a node in place of the one on the same gRPC port, and wait until it serves."""
+        port = re.search(r"--grpc-port[ =](\d+)", script)
+        node = self._nodes[port[1] if port else "3478"]
+        node.close()
+        process = node.enter_context(self._start(f"exec {self._with_free_ports(script)}"))
+        node.callback(_kill, process)
+        read_until(process, "  gRPC  ")
+
+    def _start(self, script: str) -> subprocess.Popen[str]:
+        return subprocess.Popen(
+            [*_BASH, script],
+            cwd=self._folder,
+            env=self._variables,
+            stdin=subprocess.DEVNULL,
+            stdout=subprocess.PIPE,
+            stderr=subprocess.STDOUT,
+            text=True,
+            start_new_session=True,
+        )
+
+    def _with_free_ports(self, text: str) -> str:
+        return _PORT.sub(lambda found: f"{found[1]}{self._ports[found[2]]}", text)
+
+
+def _kill(process: subprocess.Popen[str]) -> None:
+    """Kill a shell and everything that it started."""
+    with suppress(ProcessLookupError):
+        os.killpg(process.pid, signal.SIGKILL)
