@@ -18,17 +18,18 @@ left alone for a pause, so that thousands of rejected calls cost one request to 
 from __future__ import annotations
 
 import asyncio
-import random
 import time
 from collections import deque
 from collections.abc import AsyncIterator, Callable
 from contextlib import asynccontextmanager
+from itertools import count
 from typing import TYPE_CHECKING, NamedTuple, Protocol
 
 import structlog
 
 from ringward.api.settings import LimitSettings
 from ringward.cluster.redis_server import RedisServer
+from ringward.model.backoff import Backoff
 from ringward.model.errors import LimitExceeded, Unavailable
 
 if TYPE_CHECKING:
@@ -90,7 +91,7 @@ class ClusterLimit:
         self._per_s = per_s
         self._clock = clock
         self._trip_s = trip_s
-        self._pause_s = pause_s
+        self._backoff = Backoff(pause_s, _LONGEST_PAUSE_S, jitter=(0.75, 1.25))
         self._lease = TokenLease(per_s, clock())
         self._waiting: deque[asyncio.Future[float]] = deque()  # each is told for how long it is refused, 0 for not
         self._is_needed = asyncio.Event()
@@ -172,9 +173,8 @@ class ClusterLimit:
 
     async def _wait_for_bucket(self) -> None:
         """Return when the bucket answers again. Logs only a second failure."""
-        pause_s = self._pause_s
         is_reported = False
-        while True:
+        for retries in count():
             try:
                 await self._tokens.lease(0, within_s=_CONNECT_S)
                 break
@@ -182,8 +182,7 @@ class ClusterLimit:
                 if not is_reported:
                     log.warning("the cluster's rate limit cannot be kept, each node keeps it alone", reason=str(error))
                     is_reported = True
-            await asyncio.sleep(pause_s * random.uniform(0.75, 1.25))  # noqa: S311 - spreads the nodes, hides nothing
-            pause_s = min(2 * pause_s, _LONGEST_PAUSE_S)
+            await asyncio.sleep(self._backoff.pause_s(retries))
         if is_reported:
             log.info("the cluster's rate limit is kept again")
         self._is_away = False

@@ -42,3 +42,12 @@ def member_from_texts(address: str, texts: Mapping[str, object]) -> Member:
     if not _WEIGHT.fullmatch(weight):
         raise ValueError(f"expected a weight of at least 1, got {weight!r}")
     return Member(address, zone=str(values["zone"]), weight=int(weight), release=str(values["release"]))
+
+
+@dataclass(frozen=True, slots=True)
+class MembershipCounts:
+    """Members that joined and left since the node started, and how often the backend was lost."""
+
+    joined: int = 0
+    left: int = 0
+    engine_losses: int = 0

@@ -10,7 +10,7 @@ from urllib.parse import unquote, urlsplit
 
 from ringward.api.settings import DecisionRule
 from ringward.cluster.hashring.ring import LARGEST_WEIGHT
-from ringward.cluster.membership.base import membership_of
+from ringward.cluster.membership.backends import membership_of
 from ringward.config.postgres_uri import PostgresUri
 from ringward.config.security_checks import security_problems, security_warnings
 from ringward.config.setting import Value

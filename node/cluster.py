@@ -22,7 +22,8 @@ from ringward.cluster.invoker.routed_checker import RoutedChecker
 from ringward.cluster.invoker.traced import TracedPeerChecker, answer_span
 from ringward.cluster.invoker.warm_up import WarmUp
 from ringward.cluster.member import Member
-from ringward.cluster.membership.base import Membership, PeerTls, membership_of
+from ringward.cluster.membership.backends import membership_of
+from ringward.cluster.membership.base import Membership, PeerTls
 from ringward.cluster.membership.member_tracker import MemberTracker
 from ringward.cluster.peers.admin import NodeCounts
 from ringward.cluster.peers.client import PeerClient

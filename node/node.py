@@ -38,7 +38,8 @@ from ringward.node.cluster import Cluster, cluster_of
 from ringward.node.decision_log import NO_DECISION_LOG, DecisionLog, opened_decision_log
 from ringward.node.exporting import ExportQueues, logs_sent, opened_tracer
 from ringward.node.housekeeping import CollectionCounts, garbage_collected
-from ringward.node.operating import MeasuredParts, measurements_of, measuring, operations_served, profiles_served
+from ringward.node.metrics.parts import MeasuredParts
+from ringward.node.operating import measurements_of, measuring, operations_served, profiles_served
 from ringward.node.settings import NodeSettings
 from ringward.node.stores import opened_storage, storage_place, warning_about
 from ringward.node.transports import Transports

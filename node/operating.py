@@ -7,25 +7,17 @@ metrics are on.
 from __future__ import annotations
 
 # ruff: noqa: PLC0415 - see above
-from collections.abc import AsyncIterator, Mapping
+from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
-from dataclasses import dataclass
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING
 
 import structlog
 
-from ringward.api.admission import AdmissionControl
-from ringward.api.grpc_host import GrpcHost
 from ringward.api.health import Health
 from ringward.api.operations.host import OperationsHost
-from ringward.api.tls import ListenerTls
-from ringward.cluster.watch.tails import Tails
-from ringward.node.check_stack import CheckStack
-from ringward.node.cluster import Cluster
-from ringward.node.exporting import ExportQueues, metrics_sent
-from ringward.node.housekeeping import CollectionCounts
+from ringward.node.exporting import metrics_sent
+from ringward.node.metrics.parts import MeasuredParts
 from ringward.node.settings import NodeSettings
-from ringward.storage.base import Storage
 
 if TYPE_CHECKING:
     from ringward.node.metrics.measurements import Measurements
@@ -70,22 +62,6 @@ async def profiles_served(settings: NodeSettings) -> AsyncIterator[str]:
         yield host.url
     finally:
         await host.stop(_GRACE_S)
-
-
-@dataclass(frozen=True, slots=True)
-class MeasuredParts:
-    """The parts of a node that metrics read. tls: encrypted listeners by protocol."""
-
-    storage: Storage
-    answering: CheckStack
-    admission: AdmissionControl
-    tails: Tails[Any]
-    collections: CollectionCounts
-    health: Health
-    host: GrpcHost
-    tls: Mapping[str, ListenerTls]
-    cluster: Cluster | None
-    export_queues: ExportQueues
 
 
 def measurements_of(settings: NodeSettings) -> Measurements | None:

@@ -24,6 +24,7 @@ from jwt import PyJWK, PyJWTError
 from jwt.algorithms import AllowedPublicKeys
 
 from ringward.api.settings import ASYMMETRIC_METHODS, OidcSettings
+from ringward.model.backoff import Backoff
 from ringward.model.errors import Misconfigured, Unavailable
 
 log = structlog.get_logger(__name__)
@@ -73,15 +74,15 @@ async def found_issuer(settings: OidcSettings) -> AsyncIterator[tuple[Issuer, Is
 
 
 async def _found(session: aiohttp.ClientSession, settings: OidcSettings) -> tuple[Issuer, IssuerKeys]:
-    for left in reversed(range(settings.start_tries)):
+    for retries in range(settings.start_tries):
         try:
             issuer = Issuer(session, await _discover(session, settings.issuer))
             return issuer, await issuer.fetch_keys()
         except Unavailable as error:
-            if not left:
+            if retries == settings.start_tries - 1:
                 raise Unavailable(f"cannot start without the keys of the token issuer: {error}") from error
             log.warning("the token issuer cannot be reached yet", issuer=settings.issuer, error=str(error))
-        await asyncio.sleep(settings.start_pause_s * 2 ** (settings.start_tries - 1 - left))
+        await asyncio.sleep(Backoff(settings.start_pause_s).pause_s(retries))
     raise AssertionError("the last try returns or raises")
 
 

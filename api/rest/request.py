@@ -8,15 +8,12 @@ from collections.abc import Callable, Coroutine, Iterable
 from email.utils import formatdate
 from functools import lru_cache
 from http import HTTPStatus
-from typing import TYPE_CHECKING, Any
+from typing import Any, Protocol
 from urllib.parse import unquote
 
 import httptools
 
 from ringward.model.errors import AuthzError
-
-if TYPE_CHECKING:
-    from ringward.api.rest.connection import HttpConnection
 
 HttpHandler = Callable[["HttpRequest"], Coroutine[Any, Any, None] | None]
 """Begins to answer a request. If it returns a coroutine, the server runs that in a task."""
@@ -24,6 +21,20 @@ HttpHandler = Callable[["HttpRequest"], Coroutine[Any, Any, None] | None]
 
 class ClientLeft(AuthzError):
     """The client has closed its connection."""
+
+
+class RequestConnection(Protocol):
+    """The part of ``HttpConnection`` that a request uses. writable: clear while the send buffer is full."""
+
+    peer: str
+    transport: asyncio.Transport
+    writable: asyncio.Event
+
+    def update_reading(self) -> None:
+        """Pause or resume reading, according to how much is unread."""
+
+    def end_response(self, request: HttpRequest) -> None:
+        """Go on to the next request, or close the connection."""
 
 
 class HttpRequest:
@@ -34,7 +45,7 @@ class HttpRequest:
     Headers of responses are given as ``encode_headers`` returns them. Writing to a closed connection does nothing.
     """
 
-    def __init__(self, connection: HttpConnection, method: str, url: bytes, headers: dict[str, str]) -> None:
+    def __init__(self, connection: RequestConnection, method: str, url: bytes, headers: dict[str, str]) -> None:
         target = httptools.parse_url(url)
         path = target.path.decode("ascii")
         self.method = method

@@ -10,23 +10,23 @@ import asyncio
 import random
 from collections.abc import Callable, Mapping
 from contextlib import aclosing
-from dataclasses import dataclass
 from typing import Protocol
 
 import structlog
 
 from ringward.cluster.hashring.ring import Ring
 from ringward.cluster.invoker.results import NoAnswer
-from ringward.cluster.member import Member
+from ringward.cluster.member import Member, MembershipCounts
 from ringward.cluster.membership.base import Membership
 from ringward.cluster.membership.member_table import MemberTable
 from ringward.cluster.peers.node_info import NodeInfo, PeerRefused
+from ringward.model.backoff import Backoff
 from ringward.model.errors import AuthzError
 
 log = structlog.get_logger(__name__)
 
 _MOST_PROBES = 32  # at the same time
-_FIRST_PAUSE_S, _LONGEST_PAUSE_S = 0.5, 15.0  # before the backend is tried again
+_BACKOFF = Backoff(0.5, 15.0, jitter=(0.5, 1.0))  # before the backend is tried again
 _STEADY_S = 10.0  # after so long without a failure, pauses are short again
 
 
@@ -35,15 +35,6 @@ class NodeInfoSource(Protocol):
 
     async def fetch_node_info(self, address: str) -> NodeInfo:
         """The node info of the node at an address. Raises PeerRefused if it is of another cluster, NoAnswer if none."""
-
-
-@dataclass(frozen=True, slots=True)
-class MembershipCounts:
-    """Members that joined and left since the node started, and how often the backend was lost."""
-
-    joined: int = 0
-    left: int = 0
-    engine_losses: int = 0
 
 
 class MemberTracker:
@@ -246,9 +237,9 @@ class _Retries:
             self._failing_since_s = now_s
             if now_s >= self._succeeded_at_s + _STEADY_S:
                 self._failures = 0
-        pause_s = min(_FIRST_PAUSE_S * 2.0 ** min(self._failures, 10), _LONGEST_PAUSE_S)
+        pause_s = _BACKOFF.pause_s(self._failures, self._chance)
         self._failures += 1
-        return pause_s * (0.5 + 0.5 * self._chance())
+        return pause_s
 
     def succeeded(self, now_s: float) -> None:
         """Note a success."""

@@ -14,6 +14,7 @@ from base64 import b64decode
 from collections.abc import AsyncGenerator, Iterator, Mapping, Sequence
 from contextlib import AbstractAsyncContextManager, AsyncExitStack, contextmanager, suppress
 from dataclasses import dataclass, field
+from itertools import count
 
 import structlog
 
@@ -21,13 +22,13 @@ from ringward.cluster.member import Member, member_from_texts, member_to_texts
 from ringward.cluster.membership.serf_agent import AgentSettings, running_agent
 from ringward.cluster.membership.serf_rpc import SerfMember, SerfRpc, connected
 from ringward.cluster.service_url import ServiceUrl, joined_address
+from ringward.model.backoff import Backoff
 from ringward.model.errors import Unavailable
 
 log = structlog.get_logger(__name__)
 
 _GATHER_S = 0.05  # changes within this time are reported together
-_FIRST_PAUSE_S = 0.5
-_LONGEST_PAUSE_S = 15.0
+_BACKOFF = Backoff(0.5, 15.0)
 _JOINING_S = 12.0  # the agent allows 10 s for an address
 _WITHDRAWING_S = 1.0
 _STARTING_S = 10.0
@@ -128,13 +129,11 @@ class SerfMembership:
         """Keep the tags set, and the agent joined to the others, until the connection is lost."""
         own_name = await rpc.own_name()
         tags = tags_of(me, self._settings.cluster)
-        pause_s = _FIRST_PAUSE_S
         try:
             await rpc.tag(tags)
-            while True:
+            for rounds in count():
                 await self._join()
-                await rpc.stay(pause_s)
-                pause_s = min(2 * pause_s, _LONGEST_PAUSE_S)
+                await rpc.stay(_BACKOFF.pause_s(rounds))
                 found = await _own_tags(rpc, own_name)
                 if not tags.items() <= found.items():
                     log.warning("our tags were changed by others", engine=self._settings.shown, found=found)
@@ -155,7 +154,7 @@ class SerfMembership:
                 await rpc.join(address, within_s=_JOINING_S)
 
     async def _keep_agent_running(self, settings: AgentSettings, me: Member) -> None:
-        pause_s = _FIRST_PAUSE_S
+        restarts = 0
         while True:
             async with AsyncExitStack() as stack:
                 rpc = await self._start_agent(stack, settings, me)
@@ -165,11 +164,12 @@ class SerfMembership:
                 except Unavailable:
                     if rpc.is_open:  # the agent is running, and refuses a request
                         raise
-            if _now_s() - started_at_s > _LONGEST_PAUSE_S:
-                pause_s = _FIRST_PAUSE_S
+            if _now_s() - started_at_s > _BACKOFF.longest_s:
+                restarts = 0
+            pause_s = _BACKOFF.pause_s(restarts)
             log.warning("the serf agent ended and is started again", engine=self._settings.shown, pause_s=pause_s)
             await asyncio.sleep(pause_s)
-            pause_s = min(2 * pause_s, _LONGEST_PAUSE_S)
+            restarts += 1
 
     async def _start_agent(self, stack: AsyncExitStack, settings: AgentSettings, me: Member) -> SerfRpc:
         """Start an agent and connect to it; both last as long as the stack."""

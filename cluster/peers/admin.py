@@ -15,8 +15,7 @@ from ringward.cluster.hashring.ring import Ring
 from ringward.cluster.invoker.cache import CacheCounts
 from ringward.cluster.invoker.results import NoAnswer
 from ringward.cluster.invoker.routed_checker import RoutingCounts
-from ringward.cluster.member import Member
-from ringward.cluster.membership.member_tracker import MembershipCounts
+from ringward.cluster.member import Member, MembershipCounts
 from ringward.cluster.peers.breaker import BreakerState
 from ringward.cluster.peers.client import PeerClient
 from ringward.cluster.peers.node_info import DESCRIBE, DRAIN, OWNER, NodeInfo, node_info_from_proto, node_info_to_proto

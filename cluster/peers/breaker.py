@@ -18,6 +18,8 @@ from __future__ import annotations
 from dataclasses import dataclass
 from enum import Enum
 
+from ringward.model.backoff import Backoff
+
 
 @dataclass(frozen=True, slots=True)
 class BreakerSettings:
@@ -60,8 +62,7 @@ class Breaker:
     @property
     def pause_s(self) -> float:
         """How long to wait, while OPEN, before the stream is opened anew."""
-        doubled = self._settings.first_pause_s * 2.0 ** min(self._attempts - 1, 60)
-        return min(doubled, self._settings.most_pause_s)
+        return Backoff(self._settings.first_pause_s, self._settings.most_pause_s).pause_s(self._attempts - 1)
 
     def admit(self) -> bool:
         """True if the peer may be asked now."""

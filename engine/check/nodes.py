@@ -8,7 +8,7 @@ all paths to it share its outcome.
 from __future__ import annotations
 
 from collections.abc import Iterable, Mapping, Sequence, Set
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Protocol
 
 from ringward.engine.check.gates import Gate
 from ringward.engine.decisions import ALLOWED, DENIED, Outcome
@@ -33,7 +33,24 @@ from ringward.storage.reads import Facts
 
 if TYPE_CHECKING:
     from ringward.engine.check.reads import KnownFacts
-    from ringward.engine.check.walk import Walk
+    from ringward.engine.overlay import Overlay
+
+
+class WalkState(Protocol):
+    """The part of ``Walk`` that nodes use; it describes the fields."""
+
+    subject: SubjectRef
+    overlay: Overlay
+    is_exhaustive: bool
+    is_plain: bool
+    count: int
+
+    @property
+    def settles_leaves(self) -> bool:
+        """True if a permission may settle its relations and attributes without nodes for them."""
+
+    def node(self, entity_type: str, entity_id: str, name: str, call: RuleLeaf | None = None) -> SubCheck | None:
+        """The node of a member or rule call; None if it can never allow the subject."""
 
 
 class SubCheck(Gate):
@@ -44,7 +61,7 @@ class SubCheck(Gate):
 
     __slots__ = ("entity_id", "entity_type", "known", "name", "plan", "walk")
 
-    def __init__(self, walk: Walk, entity_type: str, entity_id: str, name: str, plan: NodePlan) -> None:
+    def __init__(self, walk: WalkState, entity_type: str, entity_id: str, name: str, plan: NodePlan) -> None:
         Gate.__init__(self, plan.decisive)  # a call less than super(), for every node (bench/engine_cost.py)
         self.walk = walk
         self.entity_type = entity_type
@@ -217,7 +234,7 @@ def _attribute(name: str, node: SubCheck, facts: Facts) -> Gate | Outcome:
     return walk.node(node.entity_type, node.entity_id, name) or DENIED
 
 
-def _add_sub_checks(gate: Gate, walk: Walk, members: Iterable[tuple[str, str, str]]) -> None:
+def _add_sub_checks(gate: Gate, walk: WalkState, members: Iterable[tuple[str, str, str]]) -> None:
     """Add the sub-checks of members, by (type, id, name), to a union until one decides it, then close it."""
     for entity_type, entity_id, name in members:
         node = walk.node(entity_type, entity_id, name)

@@ -15,8 +15,8 @@ from ringward.node.exporting import ExportQueues
 from ringward.node.metrics.calls import declare_admission, declare_calls, declare_checks
 from ringward.node.metrics.cluster import declare_cluster
 from ringward.node.metrics.measurements import Measurements, ReadLag
+from ringward.node.metrics.parts import MeasuredParts
 from ringward.node.metrics.store import declare_collection, declare_postgres, declare_store
-from ringward.node.operating import MeasuredParts
 from ringward.node.settings import DatabaseEngine, NodeSettings
 from ringward.node.transports import chosen
 from ringward.storage.base import Storage

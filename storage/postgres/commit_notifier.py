@@ -24,6 +24,7 @@ from hashlib import blake2b
 import asyncpg
 import structlog
 
+from ringward.model.backoff import Backoff
 from ringward.model.errors import AuthzError, ErrorCode, Unavailable
 from ringward.model.snapshot import Snapshot
 from ringward.storage.postgres.errors import DRIVER_ERRORS
@@ -190,7 +191,7 @@ class PostgresCommitNotifier:
             except (AuthzError, *DRIVER_ERRORS) as error:
                 failures += 1
                 log.warning("no notifications of changes, polling meanwhile", reason=str(error), failures=failures)
-            await asyncio.sleep(min(self._poll_s * 2**failures, _LONGEST_PAUSE_S))
+            await asyncio.sleep(Backoff(self._poll_s, _LONGEST_PAUSE_S).pause_s(failures))
 
     async def _listen_once(self) -> None:
         """Listen until the connection is lost."""

@@ -6,7 +6,7 @@ import asyncio
 import sys
 
 from ringward.cluster.member import Member
-from ringward.cluster.membership.base import membership_of
+from ringward.cluster.membership.backends import membership_of
 from ringward.model.errors import Unavailable
 
 

@@ -7,7 +7,7 @@ import sys
 
 import pytest
 
-from ringward.cluster.membership.base import URL_FORMS, membership_of
+from ringward.cluster.membership.backends import URL_FORMS, membership_of
 from ringward.cluster.membership.dns import DnsMembership
 from ringward.cluster.membership.serf import SerfMembership
 from ringward.cluster.membership.static import StaticMembership
@@ -52,7 +52,7 @@ def test_a_secret_that_has_no_place_is_not_told(url: str) -> None:
 
 def test_drivers_load_only_for_the_engine_that_needs_them() -> None:
     program = (
-        "import sys; from ringward.cluster.membership.base import membership_of; membership_of('static://a:5000');"
+        "import sys; from ringward.cluster.membership import backends; backends.membership_of('static://a:5000');"
         "print(sorted({'consul', 'dns', 'msgpack', 'redis'} & sys.modules.keys()))"
     )
     told = subprocess.run([sys.executable, "-c", program], capture_output=True, text=True, check=True, timeout=60)

@@ -14,7 +14,8 @@ import uvloop
 from structlog.testing import capture_logs
 
 from ringward.cluster.member import Member
-from ringward.cluster.membership.base import Membership, membership_of
+from ringward.cluster.membership.backends import membership_of
+from ringward.cluster.membership.base import Membership
 from ringward.model.errors import Unavailable
 from tests.cluster.membership.engine import Engine, Place
 from tests.cluster.membership.factories import ENGINES

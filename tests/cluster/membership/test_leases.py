@@ -14,7 +14,7 @@ from contextlib import contextmanager
 import pytest
 
 from ringward.cluster.member import Member
-from ringward.cluster.membership.base import membership_of
+from ringward.cluster.membership.backends import membership_of
 from tests.cluster.membership.consul_engine import consul_engine
 from tests.cluster.membership.engine import Engine
 from tests.cluster.membership.redis_engine import redis_engine

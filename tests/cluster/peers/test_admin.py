@@ -8,8 +8,7 @@ import pytest
 
 from ringward.cluster.invoker.cache import CacheCounts
 from ringward.cluster.invoker.routed_checker import RoutingCounts
-from ringward.cluster.member import Member
-from ringward.cluster.membership.member_tracker import MembershipCounts
+from ringward.cluster.member import Member, MembershipCounts
 from ringward.cluster.peers.admin import (
     KeyOwners,
     NodeCounts,

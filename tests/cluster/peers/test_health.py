@@ -14,7 +14,8 @@ from grpc_health.v1.health_pb2 import HealthCheckRequest, HealthCheckResponse
 from grpc_health.v1.health_pb2_grpc import HealthStub
 
 from ringward.cluster.member import Member
-from ringward.cluster.membership.base import PeerTls, membership_of
+from ringward.cluster.membership.backends import membership_of
+from ringward.cluster.membership.base import PeerTls
 from ringward.cluster.peers.node_info import NodeState
 from tests.cluster.membership.watching import announced
 from tests.cluster.peers.two_nodes import CARRIERS, PATIENCE_S, Carrier, Certificates, FakeOwn, serving
