@@ -1,9 +1,21 @@
-"""What pyproject.toml cannot say: the parts of the package that are compiled, each of which it can do without."""
+"""What pyproject.toml cannot say: where the packages are, and the compiled parts, which are optional."""
 
 import os
+import sys
+from pathlib import Path
 
-from setuptools import setup
+from setuptools import find_namespace_packages, setup
 from setuptools_rust import Binding, RustExtension
+
+# The packages of ringward are folders at the root, and src/ringward links to them. A clone made without symbolic links,
+# or an unpacked ZIP file, has text files or nothing in their place; then the packages are taken from the root.
+at_root = {path.parent.name for path in Path().glob("*/__init__.py")} - {"helm", "tests"} | {"examples"}
+unlinked = sorted(name for name in at_root if not Path("src/ringward", name).is_dir())
+packages = find_namespace_packages("src")
+for name in filter(os.path.isdir, unlinked):
+    packages += [f"ringward.{name}", *(f"ringward.{name}.{each}" for each in find_namespace_packages(name))]
+if "ringward.cli" not in packages:
+    sys.exit("error: the sources are incomplete: neither cli/ nor src/ringward/cli/ exists")
 
 # The native transport. Where Rust is missing or too old the package is installed without it, and grpcio serves gRPC.
 # RINGWARD_NATIVE=0 leaves it out, which saves a minute; RINGWARD_NATIVE=1 fails where it cannot be built.
@@ -18,4 +30,8 @@ native = RustExtension(
     optional=wanted != "1",
 )
 
-setup(rust_extensions=[] if wanted == "0" else [native])
+setup(
+    packages=packages,
+    package_dir={"": "src", **{f"ringward.{name}": name for name in unlinked}},
+    rust_extensions=[] if wanted == "0" else [native],
+)
