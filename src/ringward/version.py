@@ -1,8 +1,13 @@
-"""Finds the version of the installed package."""
+"""Finds the version and the origin of the installed package."""
 
 from __future__ import annotations
 
-from importlib.metadata import PackageNotFoundError, version
+import json
+import shlex
+import sys
+from importlib.metadata import PackageNotFoundError, distribution, version
+from pathlib import Path
+from urllib.parse import unquote, urlsplit
 
 
 def installed_version() -> str:
@@ -11,3 +16,20 @@ def installed_version() -> str:
         return version("ringward")
     except PackageNotFoundError:
         return "unknown"
+
+
+def install_command(extra: str) -> str:
+    """The command that adds an extra to this installation, from the folder that it was installed from.
+
+    Ringward is in no package index, so its name alone would make pip fetch a package of somebody else.
+    """
+    pip = [sys.executable, "-m", "pip", "install"]
+    try:
+        origin = json.loads(distribution("ringward").read_text("direct_url.json") or "{}")  # PEP 610
+    except PackageNotFoundError:
+        origin = {}
+    folder = Path(unquote(urlsplit(origin.get("url", "")).path))
+    if "dir_info" not in origin or not (folder / "pyproject.toml").is_file():
+        return f"{shlex.join([*pip, f'.[{extra}]'])} in a checkout of Ringward"
+    editable = ["-e"] if origin["dir_info"].get("editable") else []
+    return shlex.join([*pip, *editable, f"{folder}[{extra}]"])
