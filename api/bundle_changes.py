@@ -10,7 +10,7 @@ Only where a template has no separator must an argument bring it, as part of a w
 Of Go's template language ``{{.name}}`` is understood, also with spaces and trim markers (``{{- .name -}}``), and
 nothing else: no functions, conditionals or comments. A value is not escaped, and never read as a template itself.
 
-What comes out must keep the rules of the contract for a Data.Write. Source: reference semantics §11, S-20.
+What comes out must keep the rules of the contract for a Data.Write.
 """
 
 from __future__ import annotations

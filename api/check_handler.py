@@ -137,7 +137,7 @@ class BulkCheckHandler(CheckHandler):
         """The serialized response.
 
         It has no room for an item's error, so an item that cannot be decided is DENIED with a count of 1. What fails
-        all items (storage, an unknown schema) fails the call. Source: reference semantics §4, S-30.
+        all items (storage, an unknown schema) fails the call.
         """
         items = []
         for answer in results.answers:

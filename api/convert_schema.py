@@ -1,4 +1,4 @@
-"""Converts a compiled schema to the contract's SchemaDefinition message. Source: reference schema-language §8."""
+"""Converts a compiled schema to the contract's SchemaDefinition message."""
 
 from __future__ import annotations
 

@@ -74,7 +74,7 @@ def status_of(error: AuthzError) -> EdgeStatus:
 
     The contract derives the status from the code's number, and some of its codes say 404 for what is a mistake in the
     request (SUBJECT_TYPE_NOT_FOUND, ATTRIBUTE_TYPE_MISMATCH). Who is not known stays unknown whatever the number: the
-    contract sends INVALID_KEY, 2022, as 401. Source: reference wire-api §5, §6, W-2.
+    contract sends INVALID_KEY, 2022, as 401.
     """
     if error.code is not None and error.code // 1000 in (2, 4) and not isinstance(error, Unauthenticated):
         return INVALID if error.code // 1000 == 2 else NOT_FOUND
@@ -87,7 +87,7 @@ def code_of(error: Exception) -> StatusCode:
 
 
 def message_of(error: AuthzError) -> str:
-    """The status message. Schema errors keep their ``line:col: text`` form. Source: reference wire-api §5, W-1."""
+    """The status message. Schema errors keep their ``line:col: text`` form."""
     if isinstance(error, InvalidSchema):
         return shorten(str(error))
     if error.code is None:

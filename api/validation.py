@@ -12,7 +12,7 @@ numbers and returns the first failure. Parts below which no rule stands are neve
 The source is made of descriptors alone; nothing of a request enters it.
 
 Only the kinds of rule that the contract uses are understood. Any other is refused while compiling, since a rule that
-is skipped in silence is a hole. Source: reference wire-api §4 and §6; the options are those of protoc-gen-validate.
+is skipped in silence is a hole. The options are those of protoc-gen-validate.
 """
 
 from __future__ import annotations

@@ -23,8 +23,8 @@ _PERCENT = click.IntRange(0, 100)
 
 _EPILOG = """\b
 Examples:
-  ringward coverage examples/drive.yaml
-  ringward coverage examples/drive.yaml --coverage-relationships 80 --output json
+  ringward coverage schema.test.yaml
+  ringward coverage schema.test.yaml --coverage-relationships 80 --output json
 
 Exit code: 0 all assertions hold and enough is covered, 1 not so, 2 the file cannot be used."""
 

@@ -17,7 +17,7 @@ from ringward.validation.reader import schema_of
 _EPILOG = """\b
 Examples:
   ringward ast schema.perm --pretty
-  ringward ast examples/drive.yaml | jq .entityDefinitions.document
+  ringward ast schema.perm | jq .entityDefinitions.document
 
 Exit code: 0 the schema compiles, 1 it does not, 2 it is larger than a node accepts."""
 

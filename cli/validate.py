@@ -29,7 +29,7 @@ _LONG = 200  # assertions: from here on a person wants to see progress instead o
 
 _EPILOG = """\b
 Examples:
-  ringward validate examples/drive.yaml
+  ringward validate schema.test.yaml
   ringward validate https://gist.github.com/somebody/0123456789abcdef
 
 Exit code: 0 all assertions hold, 1 some do not, 2 a file cannot be used."""

@@ -1,4 +1,4 @@
-"""Expands a permission into the tree of usersets and subjects that it consists of. Source: reference semantics §5.
+"""Expands a permission into the tree of usersets and subjects that it consists of.
 
 The tree is in schema order. Each entity is read once, with all of its relations and attributes. A member that occurs on
 its own path becomes an empty leaf, so cyclic data ends; a tree too large for a message is refused.

@@ -40,7 +40,7 @@ class Context:
     """What a request adds to the snapshot for its own evaluation only.
 
     tuples and attributes overlay the stored ones and are not held against the schema; data is JSON-shaped, numbers as
-    floats, and visible to rules alone. Source: reference semantics §3.6.
+    floats, and visible to rules alone.
     """
 
     tuples: Sequence[RelationTuple] = ()

@@ -27,7 +27,7 @@ from enum import IntEnum
 
 
 class ErrorCode(IntEnum):
-    """The contract's error codes that Ringward raises. Source: reference wire-api §5."""
+    """The contract's error codes that Ringward raises."""
 
     MISSING_BEARER_TOKEN = 1001
     INVALID_AUDIENCE = 1004

@@ -47,8 +47,6 @@ def encode_snap_token(snapshot: Snapshot, mark: int | None = None) -> str:
     The newest transaction below xmax must have committed, as it has in every snapshot a store gives: it takes the
     place of the token's own. mark: that of the store, below 2**62. It stands at the end of the list, as an id that no
     transaction has, so that nodes of the first release read such tokens too.
-
-    Source: reference wire-api §10.
     """
     ids = [*sorted(snapshot.in_progress), *(() if mark is None else (_MARKS_FROM + mark,))]
     in_progress = ",".join(map(str, ids))

@@ -1,4 +1,4 @@
-"""Creates ids that sort by time and are unique without coordination. Source: reference wire-api §10 (xid)."""
+"""Creates ids that sort by time and are unique without coordination, in the xid format that Permify uses."""
 
 from __future__ import annotations
 

@@ -1,7 +1,6 @@
 """Which tuples and attributes a schema admits when they are written.
 
 Whether the entities exist is nobody's business; only their types, relations and kinds are held against the schema.
-Source: reference semantics §9.1.
 """
 
 from __future__ import annotations

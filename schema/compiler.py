@@ -1,7 +1,7 @@
 """Schema text to compiled form: parse, check references, compile each definition; the first fault stops.
 
-The phases follow the reference (schema-language §7): a fault of syntax anywhere speaks before a dangling target, and
-that before a fault inside a definition. Within a phase the first fault in source order speaks.
+The phases are Permify's: a syntax error anywhere is reported before a dangling target, and that before an error inside
+a definition. Within a phase the first error in source order is reported.
 """
 
 from __future__ import annotations

@@ -1,7 +1,4 @@
-"""What each name of a schema stands for, and whether relations point at something that exists.
-
-Source: reference schema-language §5 and §7, checks 5 to 7.
-"""
+"""What each name of a schema stands for, and whether relations point at something that exists."""
 
 from __future__ import annotations
 

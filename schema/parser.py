@@ -2,7 +2,7 @@
 
 LALR keeps its own stack, so deep input costs memory in proportion and never Python frames; how deep a tree may get is
 bounded in tokens.py all the same, since everybody after the parser walks it. Duplicate names are faults of syntax here,
-as in the reference: the builder sees definitions in source order, so whichever fault comes first in the text is raised.
+as in Permify: the builder sees definitions in source order, so whichever fault comes first in the text is raised.
 """
 
 from __future__ import annotations

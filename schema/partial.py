@@ -1,9 +1,8 @@
 """Partial writes: members added to, replaced in and deleted from the entities of a schema.
 
 Entities are taken in order of name, and within one entity all writes, then all updates, then all deletes, so the result
-does not depend on the order a map was sent in. A string holds exactly one member; where the reference ignores what
+does not depend on the order a map was sent in. A string holds exactly one member; where Permify ignores what
 stands before or after its first statement, more is an error here.
-Source: reference schema-language §11.
 """
 
 from __future__ import annotations

@@ -2,8 +2,7 @@
 
 It parses back to an equal tree, and printing that gives the same text. Order is as declared, members keep their
 sections: relations, attributes, permissions. Comments are dropped, except inside rule bodies, and ``action`` becomes
-``permission``. Unlike the reference, parameters keep their order and bodies do not grow (L-17).
-Source: reference schema-language §9.
+``permission``. Unlike in Permify, parameters keep their order and bodies do not grow.
 """
 
 from __future__ import annotations

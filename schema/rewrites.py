@@ -1,7 +1,4 @@
-"""Permission expressions to rewrites: every name resolved, or the fault that keeps it from being.
-
-Source: reference schema-language §7, checks 8 to 16, and §8.
-"""
+"""Permission expressions to rewrites: every name resolved, or the fault that keeps it from being."""
 
 from __future__ import annotations
 
@@ -92,8 +89,8 @@ class Resolver:
     def _is_asked_beyond(self, relation: Name, name: Name) -> bool:
         """True if all types found by following usersets to their end have the name.
 
-        This is how the reference checks an arrow, though it evaluates on the userset's own type; schemas that
-        satisfy either are accepted (L-14).
+        This is how Permify checks an arrow, though it evaluates on the userset's own type; schemas that
+        satisfy either are accepted.
         """
         ends = {target.type for target in self.reach[self.entity, relation.text] if not target.relation}
         return bool(ends) and all(self._is_asked(end, name.text) for end in ends)

@@ -3,7 +3,7 @@
 Nothing a user writes may hang a node or bring it down, and the library cannot be interrupted, so both sides are bounded
 before it runs: the expression by the library's own depth limit, MAX_BODY_CHARACTERS and the work it can cause
 (rule_cost.py), the values by MAX_VALUE_DEPTH and by their size.
-Source: reference schema-language §6; the choice of library: docs/adr/0002-cel-library.md.
+The choice of library: docs/adr/0002-cel-library.md.
 """
 
 from __future__ import annotations

@@ -37,7 +37,7 @@ class SchemaText:
 
     @classmethod
     def of(cls, text: str) -> SchemaText:
-        """The text, made ready to parse, without a byte-order mark. A NUL ends it, as in the reference lexer (§2).
+        """The text, made ready to parse, without a byte-order mark. A NUL ends it, as in Permify.
 
         Raises LimitExceeded beyond MAX_SCHEMA_BYTES and InvalidSchema for text that has no UTF-8 form.
         """

@@ -1,7 +1,4 @@
-"""What to say when the next token fits nowhere: the reference's words, and a hint for people.
-
-Source: reference schema-language §7, checks 1, 2 and 4.
-"""
+"""Builds the error for an unexpected token: the message that Permify's clients expect, and a hint."""
 
 from __future__ import annotations
 

@@ -1,8 +1,8 @@
 """The lexer: schema text to tokens, newlines kept, a rule's body as one raw token.
 
-A token's type is the reference's kind name; those without a value in the tree begin with an underscore, which is how
+A token's type is the name in Permify's errors; those without a value in the tree begin with an underscore, which is how
 the grammar drops them. The body of a rule is not tokenised: it is CEL, whose strings, comments and braces differ, so it
-is cut out whole, up to the brace that closes it. Source: reference schema-language §2, §6 and L-4 to L-9.
+is cut out whole, up to the brace that closes it.
 """
 
 from __future__ import annotations

@@ -15,7 +15,7 @@ R = TypeVar("R")
 
 
 def token_of(lower_bound: str) -> str:
-    """Return the token of a page that begins at ``lower_bound``. Source: reference wire-api §10."""
+    """Return the token of a page that begins at ``lower_bound``."""
     return base64.b64encode(lower_bound.encode()).decode()
 
 

@@ -5,7 +5,7 @@
     assertions      ``entity#permission``, once for each scenario: the scenario says what the permission should give
 
 Tuples and values count wherever the file has them, under ``relationships`` and ``attributes`` or in the context of a
-case. Percentages are whole and rounded down, so that 100 means everything. Source: reference wire-api §14.
+case. Percentages are whole and rounded down, so that 100 means everything.
 """
 
 from __future__ import annotations

@@ -1,13 +1,11 @@
 """The validation file: a schema, data written under it, and scenarios that say who may do what.
 
-    schema, relationships[], attributes[], scenarios[]
-      scenarios: name, description, checks[], entity_filters[], subject_filters[]
-        checks: entity, subject, assertions{permission: bool}
-        entity_filters: entity_type, subject, assertions{permission: [ids]}
-        subject_filters: entity, subject_reference, assertions{permission: [ids]}
-        all of them also: depth, context{tuples[], attributes[], data{}}
-
-Source: reference wire-api §14.
+schema, relationships[], attributes[], scenarios[]
+  scenarios: name, description, checks[], entity_filters[], subject_filters[]
+    checks: entity, subject, assertions{permission: bool}
+    entity_filters: entity_type, subject, assertions{permission: [ids]}
+    subject_filters: entity, subject_reference, assertions{permission: [ids]}
+    all of them also: depth, context{tuples[], attributes[], data{}}
 """
 
 from __future__ import annotations

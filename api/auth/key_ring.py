@@ -34,7 +34,7 @@ class KeySource(Protocol):
 class FetchAllowance:
     """How often unknown keys may cause a fetch: so many within a window that begins with the first, and not too close.
 
-    Finding new keys begins anew, but for the pause. Source: reference wire-api §8.
+    Finding new keys begins anew, but for the pause.
     """
 
     def __init__(self, settings: OidcSettings) -> None:

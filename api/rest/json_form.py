@@ -2,7 +2,6 @@
 
 ``json_printer`` prints, and ``json_reader`` reads plain JSON. Other JSON is read by protobuf's ``json_format``, after
 a check of its shape: ``json_format`` would take a string or a list where a message belongs for an empty message.
-Source: reference wire-api §3.
 """
 
 from __future__ import annotations

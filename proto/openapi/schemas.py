@@ -1,6 +1,6 @@
 """Messages as JSON Schemas, with the rules of the contract as far as JSON Schema can say them.
 
-Source: ProtoJSON for the forms of well-known types; reference wire-api §3 for what is written when a field is not set.
+Source: ProtoJSON for the forms of well-known types. Responses include unset fields, as in Permify.
 """
 
 from __future__ import annotations

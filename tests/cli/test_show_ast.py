@@ -1,4 +1,4 @@
-"""``ringward ast``: compiled schemas as JSON. The sample is that of the schema language reference, §8."""
+"""``ringward ast``: compiled schemas as JSON."""
 
 from __future__ import annotations
 

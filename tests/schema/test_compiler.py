@@ -183,7 +183,7 @@ def test_what_the_reference_does_not_check_is_accepted(text: str) -> None:
     [
         # the userset's own type has the name: evaluation asks there
         ("entity u {} entity g { relation m @u permission see = m } entity d { relation v @g#m permission p = v.see }", True),
-        # only the types at the end of the userset have it: the reference checks there
+        # only the types at the end of the userset have it: Permify checks there
         ("entity u { permission see = see } entity g { relation m @u } entity d { relation v @g#m permission p = v.see }", True),
         ("entity u {} entity g { relation m @u } entity d { relation v @g#m permission p = v.see }", False),
         ("entity g { relation m @g#m } entity d { relation v @g#m permission p = v.see }", False),

@@ -1,4 +1,4 @@
-"""A database as Permify keeps it, written to as Permify does. Source: the reference's semantics §14."""
+"""A database as Permify keeps it, written to as Permify does."""
 
 from __future__ import annotations
 

@@ -2,7 +2,7 @@
 
 Every row tells the transaction that created it and the one that expired it. A moment is PostgreSQL's own snapshot: the
 transactions that had ended by then. So what a transaction writes that is still open, and commits later than others with
-higher ids, belongs to the changes since that moment. Source: the reference's semantics §14.
+higher ids, belongs to the changes since that moment.
 """
 # ruff: noqa: S608 - statements are put together of constants
 
