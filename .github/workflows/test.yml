@@ -38,6 +38,10 @@ jobs:
         with:
           path: ~/.cache/ringward
           key: servers-${{ hashFiles('.ci/install-*', 'tests/servers/**') }}
+      - name: Install micromamba
+        run: |
+          "$CONDA/bin/conda" create --quiet --yes --prefix "$RUNNER_TEMP/mamba" --override-channels --channel conda-forge micromamba
+          mkdir -p ~/.local/bin && ln -s "$RUNNER_TEMP/mamba/bin/micromamba" ~/.local/bin/
       - run: make test-all
   schemas:
     runs-on: ubuntu-24.04

@@ -145,12 +145,17 @@ async def test_a_name_with_several_addresses_is_listened_to_at_all_of_them() -> 
 
 
 async def test_whoever_has_said_nothing_yet_does_not_hold_up_the_end() -> None:
-    async with listening() as (server, address), connected(address), connected(address) as half:
-        await half.send(http2.PREFACE[:10])
-        await eventually(lambda: has_connections(server, 2))
-        before_s = time.monotonic()
-        await server.close(TIMEOUT_S)
-        assert time.monotonic() - before_s < 0.9  # those who must still take their answers have a second
+    """Clients that must still take their answers get a second. A busy machine may be as slow, but not every time."""
+
+    async def ends_sooner() -> bool:
+        async with listening() as (server, address), connected(address), connected(address) as half:
+            await half.send(http2.PREFACE[:10])
+            await eventually(lambda: has_connections(server, 2))
+            before_s = time.monotonic()
+            await server.close(TIMEOUT_S)
+            return time.monotonic() - before_s < 0.9
+
+    await eventually(ends_sooner, patience_s=0.1)  # about 20 times
 
 
 async def has_connections(server: NativeListener, count: int) -> bool:

@@ -56,11 +56,12 @@ async def test_an_answer_takes_the_delay_once() -> None:
 async def test_requests_one_after_the_other_are_on_their_way_together() -> None:
     async with connected() as (reader, writer):
         began_s = time.monotonic()
-        for number in range(100):
+        sent = bytes(range(250)) * 8
+        for number in sent:
             writer.write(bytes([number]))
             await asyncio.sleep(0)
-        assert await reader.readexactly(100) == bytes(range(100))
-        assert time.monotonic() - began_s < 50 * DELAY_S  # one after the other would take 100 delays
+        assert await reader.readexactly(len(sent)) == sent
+        assert time.monotonic() - began_s < len(sent) / 4 * DELAY_S  # one after the other would take a delay each
 
 
 async def test_many_bytes_arrive_in_order() -> None:
