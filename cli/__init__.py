@@ -1,1 +1,1 @@
-"""The command line: reads the configuration, runs nodes, tests schemas, and manages clusters and databases."""
+"""The command line: parses arguments, calls the other packages, and prints."""

@@ -1,4 +1,4 @@
-"""Prints a checked CEL expression as text: a node tells what a rule compiled to, and not how it was written."""
+"""Prints a checked CEL expression as text; nodes return rules in their compiled form."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Makes calls again that got no answer, for as long as a node takes to restart or a database to fail over."""
+"""Retries failed calls for about as long as a node takes to restart or a database to fail over."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Compares two versions of a schema: what changes, and which stored data the new one has no place for."""
+"""Compares two versions of a schema, and finds stored data that the new one does not admit."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Reads the address of a PostgreSQL server as people and providers write it, and makes one for the driver of it.
+"""Parses the address of a PostgreSQL server, and converts it to the form that the driver takes.
 
 In a URL, user and password may stand as they are: they end at the last ``@`` before the host. What could be read in two
 ways is refused, so that no part of a password is taken for a host. The ``host=… user=…`` form of libpq is read too.

@@ -1,4 +1,4 @@
-"""The ports and configuration files of the demo cluster."""
+"""Chooses the ports of the demo cluster and writes its configuration files."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Keeps the memory of a process that runs for long small, and the pauses of Python's garbage collector short."""
+"""Limits the memory of a long-running process, and the pauses of Python's garbage collector."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Reads the questions and answers in observed calls, in a form in which answers of two systems can be compared."""
+"""Decodes the questions and answers of observed calls into a form that can be compared."""
 
 from __future__ import annotations
 

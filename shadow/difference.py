@@ -1,4 +1,4 @@
-"""Explains why two systems answer a call differently: known, by other data, or by nothing that is known.
+"""Finds the cause of two different answers: a documented difference, different data, or unknown.
 
 What differs is taken apart into single checks. These are held against the known differences between Permify and
 Ringward, then against the stored data that they depend on, which is read from both systems.

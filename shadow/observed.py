@@ -1,4 +1,4 @@
-"""A call as it passed by, and the queue to the process that compares such calls."""
+"""Defines an observed call, and the queue that sends such calls to the comparing process."""
 
 from __future__ import annotations
 

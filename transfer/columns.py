@@ -1,4 +1,4 @@
-"""Makes relationships and attributes of rows with columns, by templates such as ``document:{id}#owner@user:{owner}``.
+"""Builds relationships and attributes from rows, by templates such as ``document:{id}#owner@user:{owner}``.
 
 The separators of a template divide it into parts before any cell is put in, so a cell cannot say more than its part.
 Only where a template has no colon, the cell brings type and id: ``{entity}#{relation}@{subject}``.

@@ -1,4 +1,4 @@
-"""Keeps how far an import has come and which rows it rejected, so that it can go on after a break."""
+"""Saves the position of an import and its rejected rows, so that it can be resumed."""
 
 from __future__ import annotations
 

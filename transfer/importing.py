@@ -1,4 +1,4 @@
-"""Imports the rows of a source: reads and checks them in order, and writes them by several calls at once.
+"""Imports the rows of a source: reads and checks them in order, and writes them concurrently.
 
 Each row has exactly one outcome: it is written, rejected with a reason, or skipped on request.
 """

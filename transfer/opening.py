@@ -1,4 +1,4 @@
-"""Finds out what kind of file an import is pointed at, and opens it as a Source."""
+"""Detects the format of a file to import, and opens it as a Source."""
 
 from __future__ import annotations
 

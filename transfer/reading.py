@@ -1,4 +1,4 @@
-"""The options, warnings and base class that the readers of all file formats share."""
+"""Defines the options, warnings and base class that the readers of all file formats share."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""What an import reads from, and the rules that each of its rows must keep."""
+"""Defines the source of an import, and the rules that each of its rows must follow."""
 
 from __future__ import annotations
 

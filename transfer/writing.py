@@ -1,4 +1,4 @@
-"""Writes and deletes batches; what a node refuses to write is narrowed down to single items."""
+"""Writes and deletes batches, and splits a refused batch to find the items at fault."""
 
 from __future__ import annotations
 

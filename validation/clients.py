@@ -1,4 +1,4 @@
-"""Clients for validation and quickstart, which call a node by gRPC or in the same process."""
+"""Calls a node by gRPC or in the same process, for validation and quickstart."""
 
 from __future__ import annotations
 

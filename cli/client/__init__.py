@@ -1,1 +1,1 @@
-"""What the commands share that are clients of a node."""
+"""Defines the commands that call a running node."""

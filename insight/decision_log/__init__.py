@@ -1,1 +1,1 @@
-"""The decision log: a record of each check that was answered, or of a sample of them."""
+"""Records answered checks in the decision log, and searches it."""

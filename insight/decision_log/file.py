@@ -1,4 +1,4 @@
-"""The decision log as a file with a record in each line, which is rotated when it has grown large.
+"""Writes the decision log to a file of JSON lines, and rotates it by size.
 
 ``decisions.jsonl`` is the one that is written; ``decisions.jsonl.1`` was written before it, and so on.
 

@@ -1,4 +1,4 @@
-"""Puts checks into the words of the decision log: the JSON form of ``ringward.v1.Decision``, in one line.
+"""Encodes a check as a record: the JSON form of ``ringward.v1.Decision``, on one line.
 
 Records are written by hand and in parts, since most of a record repeats when a cached check is asked for again: that
 part is remembered. So a record costs some microseconds the first time, and a fraction of that later.

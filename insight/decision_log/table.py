@@ -1,4 +1,4 @@
-"""The decision log as a table, which all nodes of a cluster share."""
+"""Writes the decision log to a table that all nodes of a cluster share."""
 
 from __future__ import annotations
 

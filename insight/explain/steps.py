@@ -1,4 +1,4 @@
-"""Puts what an explanation has read into steps, in the order of the schema."""
+"""Arranges what an explanation has read as steps, in the order of the schema."""
 
 from __future__ import annotations
 

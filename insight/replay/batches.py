@@ -1,4 +1,4 @@
-"""Replays records in batches, by several calls at once, in bounded memory."""
+"""Replays records in concurrent batches, in bounded memory."""
 
 from __future__ import annotations
 

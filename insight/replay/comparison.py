@@ -1,4 +1,4 @@
-"""Asks recorded checks again, and finds those that are answered otherwise.
+"""Replays recorded checks on a node, and finds those whose answer changes.
 
 What a check is compared with depends on whether it can be repeated. If its moment can still be read, that is its
 recorded answer. If not, both schemas are asked over the same data: the new one, and the one of then. Otherwise a write

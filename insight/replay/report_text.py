@@ -1,4 +1,4 @@
-"""Puts the outcome of a replay into words: the lines for a terminal, and the notes that every report has."""
+"""Formats the outcome of a replay: the lines for a terminal, and the notes that every report has."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Writes what a replay finds in the form that is asked for: a summary at the end, or each flip as it is found."""
+"""Writes the report of a replay in the chosen format: a summary at the end, or each changed answer."""
 
 from __future__ import annotations
 

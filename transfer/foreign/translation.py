@@ -1,4 +1,4 @@
-"""A schema on its way from another language: its members, what has no counterpart, and its text here."""
+"""Holds a schema during translation from another language, and prints it as schema text."""
 
 from __future__ import annotations
 

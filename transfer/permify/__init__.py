@@ -1,1 +1,1 @@
-"""Brings over the data of a running Permify, and keeps up with it."""
+"""Imports the data of a running Permify, and follows its changes."""

@@ -1,4 +1,4 @@
-"""Brings over the versions of a tenant's schema, and its bundles."""
+"""Imports a tenant's schema versions and bundles from Permify."""
 
 from __future__ import annotations
 

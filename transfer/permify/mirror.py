@@ -1,4 +1,4 @@
-"""Brings tenants of a node to the state of a Permify, from wherever an earlier run has left them.
+"""Synchronizes a node's tenants with a Permify, resuming where an earlier run stopped.
 
 Kept are the moment up to which all changes are taken over, and for each tenant how far its rows are copied. A run, and
 every round while following, does the same: changes since that moment, then the rest of the rows. So it does not matter

@@ -1,4 +1,4 @@
-"""Makes relationships and attributes of Permify's rows, for the import and for the comparison."""
+"""Converts Permify's rows to relationships and attributes, for the import and the comparison."""
 
 from __future__ import annotations
 
