@@ -81,6 +81,11 @@ def load_text(workload: str, parameters: Mapping[str, Parameter], rate_per_s: fl
     return f"{workload} ({', '.join(sizes + rate)})" if sizes or rate else workload
 
 
+def system_text(row: ResultRow) -> str:
+    """The system of a row with its number of nodes."""
+    return f"{row.system}, {row.parameters['nodes']} nodes" if "nodes" in row.parameters else row.system
+
+
 def row_text(row: ResultRow) -> str:
     """The most important figures of a row, on one line."""
     medians = medians_of(row)

@@ -1,4 +1,4 @@
-"""Draws the plots of the report: latency by percentile, and cost by depth, width and number of nodes."""
+"""Draws the plots of the report: an overview, latency by percentile, and cost by depth, width and nodes."""
 
 from __future__ import annotations
 
@@ -12,10 +12,11 @@ from statistics import median
 from matplotlib import rc_context
 from matplotlib.axes import Axes
 from matplotlib.figure import Figure as Drawing
+from matplotlib.patches import Patch
 
-from ringward.bench.figures import FIGURES, figures_of, load_text
+from ringward.bench.figures import FIGURES, figures_of, load_text, size_text, system_text
 from ringward.bench.latency import percentiles_ms
-from ringward.bench.results import ResultRow
+from ringward.bench.results import BenchRun, ResultRow
 
 _PERCENTILES = (25, 50, 75, 90, 95, 97.5, 99, 99.5, 99.75, 99.9, 99.95, 99.975, 99.99)
 _TICKS = (50, 90, 99, 99.9, 99.99)
@@ -27,12 +28,68 @@ _SIZES = {
     "nodes": "nodes",
 }
 _MARKERS = "os^DvPX*"
+_OVERVIEW = {"per_s": "requests a second", "cpu_us": "CPU time a request or item, µs", "p99_ms": "latency at p99, ms"}
+_COLOURS = ("#0072b2", "#e69f00", "#009e73", "#cc79a7", "#56b4e9", "#d55e00", "#999999")  # safe for colour blindness
+
+
+def draw_overview(run: BenchRun) -> str:
+    """An SVG element with a bar for each workload, system and main figure; empty if nothing was measured."""
+    rows = [row for row in run.rows if figures_of(row)]
+    return _svg(_overview(rows, run.machine)) if rows else ""
 
 
 def draw_plots(rows: Sequence[ResultRow]) -> Iterator[str]:
     """The plots as SVG elements, each with ids of its own."""
     for number, drawing in enumerate(_drawings(rows)):
+        drawing.axes[0].legend(fontsize=8)
         yield re.sub(r'(\bid="|href="#|url\(#)', rf"\g<1>plot{number}-", _svg(drawing))
+
+
+def _overview(rows: Sequence[ResultRow], machine: str) -> Drawing:
+    loads = _short_loads(rows)
+    lines, systems = list(dict.fromkeys(loads)), list(dict.fromkeys(map(system_text, rows)))
+    names = [name for name in _OVERVIEW if any(name in figures_of(row) for row in rows)]
+    drawing = Drawing(figsize=(10, 1.3 + len(lines) * (0.12 + 0.15 * len(systems))), layout="constrained")
+    colours, height = dict(zip(systems, cycle(_COLOURS), strict=False)), 0.8 / len(systems)
+    for name, axes in zip(names, drawing.subplots(1, len(names), sharey=True, squeeze=False)[0], strict=True):
+        for row, load in zip(rows, loads, strict=True):
+            if value := median(figures_of(row).get(name, (0,))):
+                place = lines.index(load) - 0.4 + height * (systems.index(system_text(row)) + 0.5)
+                bar = axes.barh(place, value, height, color=colours[system_text(row)], log=True)
+                axes.bar_label(bar, [FIGURES[name].text(value)], padding=3, fontsize=7)
+        _style_overview(axes, _OVERVIEW[name], lines)
+    handles = [Patch(color=colour, label=system) for system, colour in colours.items()]
+    drawing.legend(handles=handles, loc="outside upper center", ncols=min(4, len(systems)), frameon=False, fontsize=9)
+    drawing.supxlabel(f"Medians on logarithmic scales; {machine}", fontsize=7, color="#555555", parse_math=False)
+    return drawing
+
+
+def _style_overview(axes: Axes, title: str, lines: Sequence[str]) -> None:
+    low, high = axes.get_xlim()
+    if low > 0:
+        axes.set_xlim(10 ** math.floor(math.log10(low * 0.8)), high * 3)  # with room for the labels
+    axes.set_ylim(len(lines) - 0.5, -0.5)
+    axes.set_yticks(range(len(lines)), lines, parse_math=False)
+    axes.set_title(title, fontsize=10, loc="left")
+    axes.xaxis.set_major_formatter(lambda value, _: size_text(value))
+    axes.minorticks_off()
+    axes.tick_params(labelsize=8, length=0)
+    axes.grid(axis="x", linewidth=0.3)
+    axes.set_axisbelow(True)
+    for side in ("top", "right", "bottom"):
+        axes.spines[side].set_visible(False)
+
+
+def _short_loads(rows: Sequence[ResultRow]) -> list[str]:
+    """The load of each row, with only those sizes that tell rows of its workload apart."""
+
+    def varies(workload: str, name: str) -> bool:
+        return name != "nodes" and len({row.parameters.get(name) for row in rows if row.workload == workload}) > 1
+
+    return [
+        load_text(row.workload, {k: v for k, v in row.parameters.items() if varies(row.workload, k)}, row.rate_per_s)
+        for row in rows
+    ]
 
 
 def _drawings(rows: Sequence[ResultRow]) -> Iterator[Drawing]:
@@ -97,7 +154,6 @@ def _new_plot(title: str) -> tuple[Drawing, Axes]:
 
 def _svg(drawing: Drawing) -> str:
     """The element without the XML declaration."""
-    drawing.axes[0].legend(fontsize=8)
     svg = io.StringIO()
     with rc_context({"svg.fonttype": "none"}):
         drawing.savefig(svg, format="svg")

@@ -59,6 +59,11 @@ class PostgresServer:
         return f"postgresql://{SUPERUSER}@{self.host}:{self.port}/{database}"
 
     @property
+    def version(self) -> str:
+        """Its major version."""
+        return (self.folder / "data" / "PG_VERSION").read_text(encoding="ascii").strip()
+
+    @property
     def pid(self) -> int:
         """The process whose children all other processes of the running server are."""
         return int((self.folder / "data" / "postmaster.pid").read_text(encoding="ascii").split()[0])

@@ -38,6 +38,13 @@ def machine() -> str:
     return f"{name}, {processor}, {os.cpu_count()} cores, Python {platform.python_version()}"
 
 
+def machine_state() -> str:
+    """Operating system, memory and load average, on one line."""
+    memory_gb = os.sysconf("SC_PAGE_SIZE") * os.sysconf("SC_PHYS_PAGES") / 1e9
+    system = f"{platform.system()} {platform.release()} {platform.machine()}"
+    return f"{system}, {memory_gb:.0f} GB of memory, load average {os.getloadavg()[0]:.2f} at the start"
+
+
 class CpuMeter:
     """Measures what named processes use from now on, each with its children."""
 

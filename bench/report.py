@@ -1,4 +1,4 @@
-"""Writes the report of a run: ``results.json``, ``report.md``, and ``report.html`` with plots."""
+"""Writes the report of a run: ``results.json``, ``overview.svg``, ``report.md``, and ``report.html`` with more plots."""
 
 from __future__ import annotations
 
@@ -16,8 +16,9 @@ from ringward.bench.figures import (
     lateness_ms,
     load_text,
     medians_of,
+    system_text,
 )
-from ringward.bench.plots import draw_plots
+from ringward.bench.plots import draw_overview, draw_plots
 from ringward.bench.results import BenchRun, ResultRow, to_json
 from ringward.bench.tables import MISSING, ReportTable, markdown_text
 from ringward.bench.targets import TargetResult, is_same_load
@@ -38,18 +39,21 @@ body { font: 16px/1.5 system-ui, sans-serif; margin: 2rem auto; max-width: 80rem
 table { border-collapse: collapse; display: block; overflow-x: auto }
 td, th { border-bottom: 1px solid #ccc; padding: .2rem .6rem; text-align: left; vertical-align: top }
 .number { text-align: right }
+svg { height: auto; max-width: 100% }
 figure { display: inline-block; margin: 1rem 1rem 1rem 0 }
 """
 
 
 def write_report(run: BenchRun, results: Sequence[TargetResult], folder: Path) -> None:
     """Write the files, replacing older ones only when all are complete. Raises OSError."""
-    facts = {"machine": run.machine, "began": run.began, "command": run.command}
+    facts = {"machine": run.machine, "began": run.began, "command": run.command, **run.conditions}
+    overview = draw_overview(run)
     warnings, tables = tuple(_warnings(run)), tuple(_tables(run, results))
     markdown = (
         f"# {_TITLE}",
         "\n".join(f"- {name}: {markdown_text(value)}" for name, value in facts.items()),
         *(f"**{markdown_text(warning)}**" for warning in warnings),
+        *(["![Throughput, CPU time and latency of each workload](overview.svg)"] if overview else []),
         *(table.markdown() for table in tables),
     )
     html = (
@@ -58,11 +62,13 @@ def write_report(run: BenchRun, results: Sequence[TargetResult], folder: Path) -
         *(f"<li>{name}: {escape(value)}</li>" for name, value in facts.items()),
         "</ul>",
         *(f"<p><strong>{escape(warning)}</strong></p>" for warning in warnings),
-        *(f"<figure>{plot}</figure>" for plot in draw_plots(run.rows)),
+        *(f"<figure>{plot}</figure>" for plot in (overview, *draw_plots(run.rows)) if plot),
         *(table.html() for table in tables),
         "</body></html>",
     )
     files = {"results.json": to_json(run), "report.md": "\n\n".join(markdown) + "\n", "report.html": "\n".join(html)}
+    if overview:
+        files["overview.svg"] = overview
     folder.mkdir(parents=True, exist_ok=True)
     with tempfile.TemporaryDirectory(prefix=".report-", dir=folder) as temporary:
         for name, text in files.items():
@@ -93,7 +99,7 @@ def _tables(run: BenchRun, results: Sequence[TargetResult]) -> Iterator[ReportTa
 
 
 def _row_cells(row: ResultRow, names: Sequence[str]) -> Iterator[str]:
-    yield from (_load(row), _system(row), row.generator)
+    yield from (_load(row), system_text(row), row.generator)
     figures = figures_of(row)
     for name in names:
         if values := figures.get(name):
@@ -117,7 +123,7 @@ def _ratios(rows: Sequence[ResultRow]) -> Iterator[Sequence[str]]:
                     f"{values[name] / references[name]:.2f}" if name in values and references.get(name) else MISSING
                     for name in _RATIOS
                 )
-                yield (_load(row), _system(row), other.system, *ratios)
+                yield (_load(row), system_text(row), other.system, *ratios)
 
 
 def _warnings(run: BenchRun) -> Iterator[str]:
@@ -127,16 +133,12 @@ def _warnings(run: BenchRun) -> Iterator[str]:
         if (ratio := failure_ratio(row)) > MOST_FAILURES:
             statuses = {status for sample in row.samples for status in sample.errors}
             reasons = ", ".join(sorted(statuses)) or "dropped"
-            yield f"{_load(row)} on {_system(row)}: {ratio:.2%} of the requests failed or were dropped ({reasons})."
+            yield f"{_load(row)} on {system_text(row)}: {ratio:.2%} of the requests failed or were dropped ({reasons})."
         if row.loop == "open" and lateness_ms(row) > medians_of(row).get("p99_ms", 0) / 2:
-            yield f"{_load(row)} on {_system(row)}: the load generator itself was {lateness_ms(row):.1f} ms late."
+            yield f"{_load(row)} on {system_text(row)}: the load generator itself was {lateness_ms(row):.1f} ms late."
 
 
 def _load(row: ResultRow) -> str:
     """The workload with its sizes, without those of the system."""
     parameters = {name: value for name, value in row.parameters.items() if name != "nodes"}
     return load_text(row.workload, parameters, row.rate_per_s)
-
-
-def _system(row: ResultRow) -> str:
-    return f"{row.system}, {row.parameters['nodes']} nodes" if "nodes" in row.parameters else row.system

@@ -86,7 +86,8 @@ class BenchRun:
     """A whole run.
 
     machine: version, processor, cores, Python. began: in ISO 8601. complete: it was not interrupted. measures: figures
-    of systems without load, such as ``ringward: start to ready, s``.
+    of systems without load, such as ``ringward: start to ready, s``. conditions: of the machine and of the
+    measurements, by name.
     """
 
     machine: str
@@ -96,6 +97,7 @@ class BenchRun:
     systems: list[SystemRecord] = field(default_factory=list)
     rows: list[ResultRow] = field(default_factory=list)
     measures: dict[str, float] = field(default_factory=dict)
+    conditions: dict[str, str] = field(default_factory=dict)
 
 
 class InvalidResults(ValueError):

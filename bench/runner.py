@@ -18,7 +18,7 @@ from ringward.bench.figures import row_text
 from ringward.bench.generator import GeneratorFailed, LoadGenerator
 from ringward.bench.h2load import H2load, H2loadFailed, h2load_version
 from ringward.bench.latency import encode_latencies
-from ringward.bench.load import Schedule
+from ringward.bench.load import WRONG, Schedule
 from ringward.bench.node_metrics import MetricsUnavailable, read_check_counts
 from ringward.bench.operations import Answer, BenchEndpoint, Check, Operation, RequestFailed
 from ringward.bench.options import BenchOptions
@@ -81,7 +81,9 @@ class Runner:
 
             @cache
             def start_postgres() -> PostgresServer:
-                return servers.enter_context(durable_server())
+                server = servers.enter_context(durable_server())
+                self._results.conditions["database"] = f"PostgreSQL {server.version} on the same machine, with fsync"
+                return server
 
             try:
                 async with self._stack as stack:
@@ -230,6 +232,8 @@ class Runner:
         if not row.samples:
             self._results.rows.append(row)
         row.samples.append(sample)
+        if wrong := sample.errors.get(WRONG):
+            self._problems.append(f"{row.workload} on {row.system}: {wrong} of the verified answers were wrong")
         self._progress.advance()
         if len(row.samples) == self._options.runs:
             self._progress.print(row_text(row))

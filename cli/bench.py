@@ -5,12 +5,16 @@
 
 from __future__ import annotations
 
+import secrets
 from pathlib import Path
 from typing import Any, NoReturn
 
 import click
 
+from ringward.cli.client.command import ClientCommand
 from ringward.cli.terminal import give_up
+from ringward.client.connection import NodeClient
+from ringward.model.extras import install_command
 
 _EPILOG = """\b
 Examples:
@@ -21,20 +25,31 @@ Examples:
   ringward bench -s ringward-postgres-away -w sessions --baseline ../before/.venv/bin/ringward
   ringward bench -s ringward-postgres -w '* schema=*'     all request shapes, on three schemas
   ringward bench compare before/ after/
+  ringward bench load --address node1:3478 --rate 2000    load a running cluster
 
 Exit code: 0 if everything was measured (and, with --check, every target is met), 1 if not, 130 after Ctrl-C. An
 interrupted run has a report of what was measured."""
 
+_LOAD_EPILOG = """\b
+Examples:
+  ringward bench load --address node1:3478
+  ringward bench load --context staging --node node2:3478 --node node3:3478 --callers 32
+  ringward bench load -w mixed --rate 500 --duration 600
+
+Exit code: 0 if all requests were answered and no answer was wrong, 1 if not, 130 after Ctrl-C."""
+
 _RUN = "run"
+_DEFAULT_RATE = 1_000.0
 
 
 class _RunByDefault(click.Group):
-    """A group whose command is ``run`` if none is given."""
+    """A group whose command is ``run`` if none is given, or ``load`` if the arguments name a cluster."""
 
     def parse_args(self, context: click.Context, args: list[str]) -> list[str]:
         """Add the name of the command if it is missing."""
         if not args or (args[0].startswith("-") and args[0] not in context.help_option_names):
-            args = [_RUN, *args]
+            names_cluster = any(word.partition("=")[0] in ("--address", "--context") for word in args)
+            args = ["load" if names_cluster else _RUN, *args]
         return super().parse_args(context, args)
 
 
@@ -130,7 +145,7 @@ def bench() -> None:
     default=Path("bench-results"),
     show_default=True,
     metavar="FOLDER",
-    help="For results.json, report.md and report.html.",
+    help="For results.json, report.md, report.html and overview.svg.",
 )
 def run(*, output: Path, targets: Path | None, check: bool, is_list: bool, **given: Any) -> None:
     """Measure workloads on systems, and write results.json, report.md and report.html.
@@ -145,6 +160,46 @@ def run(*, output: Path, targets: Path | None, check: bool, is_list: bool, **giv
     options = BenchOptions(**{name: value for name, value in given.items() if value != ()})
     code = run_bench(options, output=output, targets_file=targets, is_check=check, is_list=is_list)
     raise click.exceptions.Exit(code)
+
+
+@bench.command(cls=ClientCommand, takes_tenant=False, epilog=_LOAD_EPILOG, short_help="Load a running cluster.")
+@click.option(
+    "-w",
+    "--workload",
+    "workloads",
+    type=click.Choice(("cached", "never-seen", "mixed")),
+    multiple=True,
+    help="Repeated checks, new checks, or both with 1 % of writes; default all three in turn.",
+)
+@click.option("--rate", type=click.FloatRange(1, 1e6), metavar="PER_S", help="Requests a second; default 1000.")
+@click.option("--callers", type=click.IntRange(1), metavar="N", help="In place of a rate: N concurrent callers.")
+@click.option("--duration", type=click.FloatRange(0.1, 3600), default=10, metavar="S", help="Of each; default 10.")
+@click.option("--warm-up", type=click.FloatRange(0, 3600), default=2, metavar="S", help="Before each; default 2.")
+@click.option("--tuples", type=click.IntRange(1_000), default=100_000, metavar="N", help="Data size; default 100000.")
+@click.option("--generators", type=click.IntRange(1), default=1, metavar="N", help="Processes that send; default 1.")
+@click.option("--node", "more_addresses", multiple=True, metavar="HOST:PORT", help="Another node to share the load.")
+@click.option("--tenant", "tenant_id", default="", metavar="ID", help="A new tenant; default bench-RANDOM.")
+@click.option(
+    "-o", "--output", type=click.Path(file_okay=False, path_type=Path), metavar="FOLDER", help="For a report."
+)
+def load(
+    node: NodeClient, *, more_addresses: tuple[str, ...], tenant_id: str, tuples: int, output: Path | None, **given: Any
+) -> None:
+    """Load a running cluster over gRPC, verify its answers, and print throughput and latency.
+
+    The data goes into a new tenant, which is deleted at the end, also after Ctrl-C. Other tenants are not touched.
+    """
+    if given["rate"] and given["callers"]:
+        raise click.UsageError("--rate and --callers exclude each other")
+    try:
+        from ringward.bench.options import BenchOptions  # noqa: PLC0415 - see above
+        from ringward.bench.systems.running_cluster import RunningCluster  # noqa: PLC0415 - see above
+        from ringward.cli.bench_run import load_cluster  # noqa: PLC0415 - see above
+    except ModuleNotFoundError as error:
+        _give_up_without(error)
+    given["rate"] = None if given["callers"] else given["rate"] or _DEFAULT_RATE
+    cluster = RunningCluster(node, tenant_id or f"bench-{secrets.token_hex(6)}", more_addresses)
+    raise click.exceptions.Exit(load_cluster(BenchOptions(tuples=(tuples,), runs=1, **given), cluster, output=output))
 
 
 @bench.command(short_help="Show what changed between two runs.")
@@ -174,4 +229,4 @@ def compare(before: Path, after: Path) -> None:
 
 
 def _give_up_without(error: ModuleNotFoundError) -> NoReturn:
-    give_up(f"benchmarks need {error.name}, which is not installed: pip install 'ringward[bench]'")
+    give_up(f"benchmarks need {error.name}, which is not installed: {install_command('bench')}")

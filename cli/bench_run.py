@@ -7,6 +7,7 @@ import logging
 import shlex
 import sys
 import tempfile
+from collections import Counter
 from collections.abc import Sequence
 from datetime import UTC, datetime
 from pathlib import Path
@@ -14,19 +15,23 @@ from pathlib import Path
 from rich.progress import BarColumn, MofNCompleteColumn, Progress, TextColumn, TimeRemainingColumn
 
 from ringward.bench.cache_memory import MEASURE, bytes_per_answer
+from ringward.bench.figures import FIGURES, medians_of
 from ringward.bench.options import BenchOptions
-from ringward.bench.processes import machine
+from ringward.bench.processes import machine, machine_state
 from ringward.bench.results import BenchRun
 from ringward.bench.runner import Runner, schedule_of
 from ringward.bench.shares import share_tables
 from ringward.bench.systems.choice import choose_systems
+from ringward.bench.systems.running_cluster import RunningCluster
 from ringward.bench.systems.system import BenchSystem
 from ringward.bench.targets import TARGETS, TargetResult, compare_with_targets, read_targets
-from ringward.bench.workloads.catalogue import choose_workloads
+from ringward.bench.workloads.catalogue import choose_workloads, cluster_workloads
 from ringward.bench.workloads.workload import Workload
 from ringward.cli.exit_codes import INTERRUPTED
 from ringward.cli.running import ToldToStop, broken_off_by, run_until_signal
 from ringward.cli.terminal import TextTable, console, give_up, is_watched, say
+
+_SECRETS = ("--token", "--spicedb-key")
 
 
 def run_bench(options: BenchOptions, *, output: Path, targets_file: Path | None, is_check: bool, is_list: bool) -> int:
@@ -39,8 +44,7 @@ def run_bench(options: BenchOptions, *, output: Path, targets_file: Path | None,
     if is_list:
         _print_list(workloads, systems, options)
         return 0
-    command = shlex.join(("ringward", *sys.argv[1:]))
-    results = BenchRun(machine(), datetime.now(UTC).isoformat(timespec="seconds"), command)
+    results = _new_run(options)
     problems: list[str] = []
     try:
         is_complete = _measure(options, workloads, systems, results, problems, is_check=is_check)
@@ -55,6 +59,47 @@ def run_bench(options: BenchOptions, *, output: Path, targets_file: Path | None,
             if not result.is_failure:
                 say(str(result))
         problems += [str(result) for result in compared if result.is_failure]
+    return _exit_code(problems, is_complete=is_complete)
+
+
+def load_cluster(options: BenchOptions, cluster: RunningCluster, *, output: Path | None) -> int:
+    """Load a running cluster, print the figures and return the exit code. output: the folder for a report."""
+    results, problems = _new_run(options), cluster.problems
+    say(f"loading {cluster.node.address} in the temporary tenant {cluster.tenant}")
+    workloads = cluster_workloads(options.tuples[0], options.workloads)
+    is_complete = _measure(options, workloads, [cluster], results, problems, is_check=False)
+    names = ("per_s", "p50_ms", "p90_ms", "p99_ms", "p99_9_ms", "max_ms")
+    measured = [(row.workload, figures) for row in results.rows if (figures := medians_of(row))]
+    if rows := [(workload, *(FIGURES[name].text(figures[name]) for name in names)) for workload, figures in measured]:
+        say("")
+        TextTable(("workload", *(FIGURES[name].title for name in names)), rows, numbers=frozenset(range(1, 7))).print()
+    for row in results.rows:
+        failures: Counter[str] = Counter()
+        for sample in row.samples:
+            failures += Counter({**sample.errors, "not sent": sample.dropped})
+        if counts := ", ".join(f"{count} {status}" for status, count in failures.items()):
+            problems.append(f"{row.workload}: requests failed: {counts}")
+    if output is not None:
+        _write_report(results, (), output)
+    return _exit_code(problems, is_complete=is_complete)
+
+
+def _new_run(options: BenchOptions) -> BenchRun:
+    words = ["ringward"]
+    for word in sys.argv[1:]:  # reports are passed around, so keys are masked
+        name, equals, _ = word.partition("=")
+        words.append("****" if words[-1] in _SECRETS else f"{name}=****" if equals and name in _SECRETS else word)
+    conditions = {
+        "system": machine_state(),
+        "samples": f"{options.runs} of {options.duration:g} s each, after {options.warm_up:g} s of warm-up",
+        "load generators": f"{options.generators} on this machine",
+    }
+    began = datetime.now(UTC).isoformat(timespec="seconds")
+    return BenchRun(machine(), began, shlex.join(words), conditions=conditions)
+
+
+def _exit_code(problems: Sequence[str], *, is_complete: bool) -> int:
+    """Print the problems, and return the exit code."""
     for problem in problems:
         say(f"error: {problem}", style="red", is_error=True)
     if not is_complete:

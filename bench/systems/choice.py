@@ -13,6 +13,7 @@ from pathlib import Path
 from ringward.bench.options import BenchOptions
 from ringward.bench.systems.ringward import RingwardSystem
 from ringward.bench.systems.system import BenchSystem
+from ringward.model.extras import install_command
 
 RINGWARD = ("ringward", "ringward-postgres", "ringward-postgres-away", "ringward-cluster", "ringward-cluster-away")
 PEERS = ("permify", "spicedb", "openfga")
@@ -68,7 +69,7 @@ def _peer(name: str, options: BenchOptions) -> BenchSystem:
 
             return spicedb(where, options.spicedb_key)
     except ModuleNotFoundError as error:
-        raise ValueError(f"{name} needs {error.name}: pip install 'ringward[bench]'") from error
+        raise ValueError(f"{name} needs {error.name}: {install_command('bench')}") from error
     from ringward.bench.systems.permify import permify  # noqa: PLC0415
 
     return permify(where)

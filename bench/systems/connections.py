@@ -1,8 +1,8 @@
 """Sends encoded requests over gRPC and HTTP.
 
-gRPC uses the client of the native transport where it was built. It takes a tenth of the CPU time of ``grpc.aio``, which
-at a thousand requests a second delays them by about a millisecond. HTTP has a minimal client for the same reason: a
-client that is slower than the server cannot keep the intended number of requests open.
+gRPC uses the client of the native transport where it was built, except with TLS. It takes a tenth of the CPU time of
+``grpc.aio``, which at a thousand requests a second delays them by about a millisecond. HTTP has a minimal client for
+the same reason: a client that is slower than the server cannot keep the intended number of requests open.
 """
 
 from __future__ import annotations
@@ -19,13 +19,13 @@ import grpc.aio
 import httptools
 
 from ringward.bench.operations import BenchConnection, Reply, Request, RequestFailed
+from ringward.client.connection import NodeAccess, channel_options
 from ringward.transport.calls import Bounds, StatusError
 
 if TYPE_CHECKING:
     from ringward import _native as native
     from ringward.transport.native import NativeTransport
 
-_OPTIONS = [("grpc.use_local_subchannel_pool", 1), ("grpc.max_receive_message_length", -1)]
 _BOUNDS = Bounds(
     message_bytes=2**30, metadata_bytes=2**20, connections=0, calls_per_connection=0, ping_s=60.0, pong_s=20.0
 )
@@ -33,11 +33,11 @@ _BOUNDS = Bounds(
 
 @asynccontextmanager
 async def connect_grpc(
-    addresses: Sequence[str], connections: int, headers: Mapping[str, str]
+    addresses: Sequence[str], connections: int, headers: Mapping[str, str], access: NodeAccess | None = None
 ) -> AsyncIterator[BenchConnection]:
-    """Open this many connections to each address, which are used in turn."""
+    """Open this many connections to each address, which are used in turn. access: says how to encrypt them."""
     targets = [address for _ in range(connections) for address in addresses]
-    if find_spec("ringward._native") is not None:
+    if find_spec("ringward._native") is not None and not (access and access.is_encrypted):
         from ringward.transport.native import NativeTransport  # noqa: PLC0415 - it may not be built
 
         transport = NativeTransport()
@@ -48,7 +48,7 @@ async def connect_grpc(
             await transport.leave()
         return
     async with AsyncExitStack() as stack:
-        channels = [grpc.aio.insecure_channel(target, _OPTIONS) for target in targets]
+        channels = [_channel(target, access or NodeAccess()) for target in targets]
         for channel in channels:
             await stack.enter_async_context(channel)
         yield _GrpcConnection(channels, headers)
@@ -62,6 +62,15 @@ async def connect_http(addresses: Sequence[str], headers: Mapping[str, str]) -> 
         yield connection
     finally:
         connection.close()
+
+
+def _channel(target: str, access: NodeAccess) -> grpc.aio.Channel:
+    options = [("grpc.use_local_subchannel_pool", 1), *channel_options(access)]
+    if not access.is_encrypted:
+        return grpc.aio.insecure_channel(target, options)
+    return grpc.aio.secure_channel(
+        target, grpc.ssl_channel_credentials(access.ca, access.key, access.certificate), options
+    )
 
 
 class _NativeConnection:

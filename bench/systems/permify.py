@@ -34,6 +34,7 @@ from ringward.bench.operations import (
 )
 from ringward.bench.systems.connections import connect_grpc, connect_http
 from ringward.bench.systems.system import BenchDatabase, Load, PeerProgram, send_writes, store
+from ringward.client.connection import NodeAccess
 from ringward.model.check import NO_CONTEXT, Context, Question
 from ringward.model.tuples import EntityRef
 from ringward.proto.base.v1 import base_pb2 as base
@@ -123,7 +124,7 @@ class PermifyEndpoint:
     """The tenants of one dataset in Permify or Ringward.
 
     tenant: the id of the first. versions: the schema version of each. tokens: by tenant and created entity, and under
-    None that of the tenant's last write.
+    None that of the tenant's last write. access: the key and certificates of a cluster that needs them.
     """
 
     addresses: Sequence[str]
@@ -132,6 +133,7 @@ class PermifyEndpoint:
     rest_addresses: Sequence[str] = ()
     versions: Sequence[str] = ()
     tokens: Mapping[tuple[int, EntityRef | None], str] = field(default_factory=dict)
+    access: NodeAccess | None = field(default=None, repr=False)
 
     @property
     def transport(self) -> Literal["grpc", "http"]:
@@ -140,8 +142,9 @@ class PermifyEndpoint:
 
     @property
     def headers(self) -> Mapping[str, str]:
-        """The type of the bodies, for REST."""
-        return {"content-type": "application/json"} if self.transport == "http" else {}
+        """The key, and for REST the type of the bodies."""
+        key = {"authorization": f"Bearer {self.access.token}"} if self.access and self.access.token else {}
+        return {**key, "content-type": "application/json"} if self.transport == "http" else key
 
     def with_style(self, style: RequestStyle) -> PermifyEndpoint:
         """An endpoint for the same data that sends requests in this style."""
@@ -157,7 +160,7 @@ class PermifyEndpoint:
         """Connect by gRPC or HTTP."""
         if self.transport == "http":
             return connect_http(self.addresses, self.headers)
-        return connect_grpc(self.addresses, connections, self.headers)
+        return connect_grpc(self.addresses, connections, self.headers, self.access)
 
     def request(self, operation: Operation) -> Request:
         """Encode an operation."""

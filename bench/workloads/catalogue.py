@@ -11,7 +11,7 @@ from ringward.bench.operations import RequestStyle
 from ringward.bench.options import BenchOptions
 from ringward.bench.workloads.applications import Application, DriveApplication, ProjectsApplication, RolesApplication
 from ringward.bench.workloads.drive import DriveData
-from ringward.bench.workloads.drive_operations import DriveChecks, DriveLookups, DriveWrites
+from ringward.bench.workloads.drive_operations import PARTS, DriveChecks, DriveLookups, DriveWrites
 from ringward.bench.workloads.requests import LookupRequests, NewRequests, RepeatedChecks, SingleWrites
 from ringward.bench.workloads.sessions import Sessions
 from ringward.bench.workloads.shapes import ShapeChecks, ShapesData
@@ -58,6 +58,24 @@ def all_workloads(options: BenchOptions) -> Iterator[Workload]:
             yield from _request_shapes(application)
     large = DriveApplication(10 * min(options.tuples))
     yield Workload("index-load", {"tuples": large.size}, large, NewRequests(large, part=1), measures_loading=True)
+
+
+def cluster_workloads(size: int, names: Sequence[str]) -> Sequence[Workload]:
+    """The named workloads for a running cluster, or all. They share one tenant, and their answers are known."""
+    data = DriveData(size)
+    supply = data.documents // PARTS * data.users // 4  # half of the new checks there are: the last are slow to find
+    workloads = (
+        Workload("cached", {"tuples": size}, data, DriveChecks(data, cached=1, is_verified=True)),
+        Workload("never-seen", {"tuples": size}, data, DriveChecks(data, is_verified=True), supply=supply),
+        Workload(
+            "mixed",
+            {"tuples": size, "writes": 0.01},
+            data,
+            DriveChecks(data, 2, cached=0.8, writes=0.01, is_verified=True),
+            supply=4 * supply,
+        ),
+    )
+    return [workload for workload in workloads if workload.name in names or not names]
 
 
 def _request_shapes(data: Application) -> Iterator[Workload]:

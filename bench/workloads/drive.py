@@ -107,6 +107,23 @@ class DriveData:
                 asked.add((document, user))
                 yield Question(EntityRef("document", document), chance.choice(PERMISSIONS), SubjectRef("user", user))
 
+    def is_allowed(self, question: Question) -> bool:
+        """The answer to one of the questions, computed from the tuples without the engine."""
+        subjects = _subjects(self)
+
+        def has(entity: str, relation: str) -> bool:
+            found = subjects.get((entity, relation), ())
+            return any(each == question.subject.id or (each[0] == "g" and has(each, "member")) for each in found)
+
+        def inherits(entity: str, *relations: str) -> bool:
+            parents = subjects.get((entity, "parent"), ())
+            return any(has(entity, each) for each in relations) or any(inherits(each, *relations) for each in parents)
+
+        document = question.entity.id
+        if question.permission == "view":
+            return inherits(document, "viewer", "owner", "editor") and not has(document, "blocked")
+        return inherits(document, "owner", "editor") and (question.permission == "edit" or has(document, "cleared"))
+
     def _entities(self, chance: random.Random) -> Iterator[Iterator[RelationTuple]]:
         for group in range(self.groups):
             yield self._group(chance, group)
@@ -175,3 +192,12 @@ def _owners_and_parents(data: DriveData) -> tuple[Mapping[str, str], Mapping[str
         if row.relation in {"owner", "parent"}:
             (owners if row.relation == "owner" else parents)[row.entity_id] = row.subject_id
     return owners, parents
+
+
+@lru_cache(maxsize=1)
+def _subjects(data: DriveData) -> Mapping[tuple[str, str], list[str]]:
+    """The ids of the subjects of each entity id and relation. The first letter of an id is that of its type."""
+    subjects: dict[tuple[str, str], list[str]] = {}
+    for row in data.tuples():
+        subjects.setdefault((row.entity_id, row.relation), []).append(row.subject_id)
+    return subjects

@@ -10,6 +10,7 @@ from itertools import cycle, islice
 from ringward.bench.operations import Check, LookupEntities, Operation, Write
 from ringward.bench.workloads.drive import DriveData
 from ringward.bench.workloads.workload import Popularity, pick
+from ringward.model.check import Question
 from ringward.model.tuples import RelationTuple, SubjectRef
 
 CACHED_CHECKS = 500
@@ -28,7 +29,8 @@ class DriveChecks:
     """Checks of documents, some of them repeated, the others new each time.
 
     part: of the documents, from 1 to ``PARTS`` - 1, for new checks; part 0 is for repeated ones. cached: the share of
-    checks that are repeated. writes: the share of all operations that are writes in the background.
+    checks that are repeated. writes: the share of all operations that are writes in the background. is_verified:
+    each check has its expected result, for a system that has no other to be compared with.
     """
 
     data: DriveData
@@ -36,6 +38,7 @@ class DriveChecks:
     cached: float = 0.0
     writes: float = 0.0
     popularity: Popularity = "uniform"
+    is_verified: bool = False
 
     def warm_up(self) -> Iterator[Operation]:
         """The checks that will be repeated."""
@@ -46,7 +49,7 @@ class DriveChecks:
         chance = random.Random(process)
         repeated = self._repeated()
         picked = pick(len(repeated), self.popularity, chance)
-        new = map(Check, self.data.questions(self.part + PARTS * process, PARTS * processes))
+        new = map(self._check, self.data.questions(self.part + PARTS * process, PARTS * processes))
         while True:
             if chance.random() < self.writes:
                 yield self._grant(chance)
@@ -62,7 +65,10 @@ class DriveChecks:
         return iter(self._repeated()[:_SAMPLE])
 
     def _repeated(self) -> list[Check]:
-        return [Check(question) for question in islice(self.data.questions(0, PARTS), CACHED_CHECKS)]
+        return [self._check(question) for question in islice(self.data.questions(0, PARTS), CACHED_CHECKS)]
+
+    def _check(self, question: Question) -> Check:
+        return Check(question, self.data.is_allowed(question) if self.is_verified else None)
 
     def _grant(self, chance: random.Random) -> Write:
         """Give access to a user who never asks, so that no answer changes.

@@ -7,9 +7,9 @@ from xml.etree import ElementTree
 
 import pytest
 
-from ringward.bench.plots import draw_plots
+from ringward.bench.plots import draw_overview, draw_plots
 from ringward.bench.results import ResultRow
-from tests.support.bench_results import row, sample
+from tests.support.bench_results import bench_run, row, sample
 
 
 def texts(svg: str) -> Sequence[str]:
@@ -49,3 +49,10 @@ def test_rows_that_differ_in_more_than_the_size_are_not_in_one_plot() -> None:
 def test_a_row_without_answers_is_left_out() -> None:
     dead = row(samples=[sample(completed=0, errors={"UNAVAILABLE": 10})], loop="open", rate_per_s=9.0)
     assert list(draw_plots([dead])) == []
+
+
+def test_overview_names_loads_systems_and_only_the_sizes_that_differ() -> None:
+    rows = [row(parameters={"tuples": 5, "depth": depth, "nodes": 3}) for depth in (1, 2)]
+    drawn = draw_overview(bench_run(*rows))
+    assert all(text in drawn for text in ("cached (depth 1)", "cached (depth 2)", "ringward, 3 nodes"))
+    assert draw_overview(bench_run()) == ""

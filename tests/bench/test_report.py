@@ -19,7 +19,7 @@ TARGETS = Targets(
     (MeasureTarget("ringward: start to ready, s", 1.5, "because"),),
 )
 MEASURES = {"ringward: start to ready, s": 1.2}
-NAMES = ["report.html", "report.md", "results.json"]
+NAMES = ["overview.svg", "report.html", "report.md", "results.json"]
 
 
 def report_of(run: BenchRun, folder: Path, targets: Targets = TARGETS) -> str:
@@ -139,7 +139,7 @@ def test_other_loads_are_not_compared(tmp_path: Path) -> None:
     assert ratios(tmp_path, row("cached"), row("never-seen", "openfga"), row("cached", "openfga", callers=4)) == []
 
 
-def test_a_report_is_three_files_in_a_new_folder(tmp_path: Path) -> None:
+def test_a_report_is_four_files_in_a_new_folder(tmp_path: Path) -> None:
     folder, run = tmp_path / "new" / "folder", bench_run(row(), measures=MEASURES)
     write_report(run, [], folder)
     assert sorted(path.name for path in folder.iterdir()) == NAMES

@@ -73,6 +73,7 @@ def test_a_run_to_its_end_measures_a_real_node_and_leaves_a_report_and_nothing_e
     assert run.command.startswith("ringward bench") or run.command.endswith("--duration=0.4")
     assert {name.partition(":")[0] for name in run.measures} == {"ringward"}
     assert sorted(each.name for each in (tmp_path / "bench-results").iterdir()) == [
+        "overview.svg",
         "report.html",
         "report.md",
         "results.json",
@@ -214,4 +215,5 @@ def test_where_the_extra_is_not_installed_that_is_said(tmp_path: Path) -> None:
     with started("bench", home=tmp_path, code=code) as process:
         _, errors = process.communicate(timeout=PATIENCE_S)
     assert process.returncode == 1
-    assert errors == "error: benchmarks need hdrh.histogram, which is not installed: pip install 'ringward[bench]'\n"
+    assert errors.startswith("error: benchmarks need hdrh.histogram, which is not installed: ")
+    assert errors.endswith(f" -m pip install -e '{Path(__file__).resolve().parents[2]}[bench]'\n")

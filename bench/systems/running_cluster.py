@@ -1,0 +1,91 @@
+"""Loads a cluster that is already running, in a tenant that is created for the run and deleted after it."""
+
+from __future__ import annotations
+
+from collections.abc import AsyncIterator, Mapping, Sequence
+from contextlib import asynccontextmanager
+from dataclasses import dataclass, field
+from pathlib import Path
+
+import grpc
+
+from ringward.bench.operations import Dataset, RequestFailed
+from ringward.bench.results import Parameter
+from ringward.bench.systems.permify import PermifyEndpoint
+from ringward.bench.systems.system import NotStarted, RunningSystem, StartPostgres, store
+from ringward.client.connection import CallFailed, NodeClient
+from ringward.proto.base.v1 import service_pb2 as pb
+from ringward.proto.ringward.v1 import bundles_pb2
+
+_ABSENT = (grpc.StatusCode.NOT_FOUND, grpc.StatusCode.UNIMPLEMENTED)
+
+
+@dataclass(frozen=True, slots=True, eq=False)
+class RunningCluster:
+    """A cluster behind a client. more_addresses: further nodes that get their share of the load.
+
+    problems: gets a line if the tenant cannot be deleted. The calls that create and delete it block, so that
+    cancellation cannot interrupt them.
+    """
+
+    node: NodeClient
+    tenant: str
+    more_addresses: Sequence[str] = ()
+    problems: list[str] = field(default_factory=list)
+    name: str = "running-cluster"
+    parameters: Mapping[str, Parameter] = field(default_factory=dict)
+
+    @asynccontextmanager
+    async def start(self, folder: Path, start_postgres: StartPostgres) -> AsyncIterator[RunningSystem]:  # noqa: ARG002
+        """Create the tenant, and delete it at the end of the context. Raises NotStarted if it exists."""
+        addresses = (self.node.address, *self.more_addresses)
+        endpoint = PermifyEndpoint(addresses, self.tenant, access=self.node.access)
+
+        async def load(dataset: Dataset) -> PermifyEndpoint:
+            request = pb.SchemaWriteRequest(tenant_id=self.tenant, schema=dataset.schema)
+            try:
+                self.node.call("/base.v1.Schema/Write", request, pb.SchemaWriteResponse)
+            except CallFailed as error:
+                raise RequestFailed(error.code.name, str(error)) from error
+            async with endpoint.connect(1) as connection:
+                await store(endpoint, connection, dataset, None)
+            return endpoint
+
+        self._create_tenant()
+        try:
+            yield RunningSystem("unknown", f"tenant {self.tenant} at {', '.join(addresses)}", load)
+        finally:
+            self._delete_tenant()
+
+    def _create_tenant(self) -> None:
+        refusal = f"tenant {self.tenant!r} exists and is left as it is; name a new one, or leave out --tenant"
+        try:
+            if self._has_content():
+                raise NotStarted(refusal)
+            request = pb.TenantCreateRequest(id=self.tenant, name="ringward bench")
+            self.node.call("/base.v1.Tenancy/Create", request, pb.TenantCreateResponse)
+        except CallFailed as error:
+            exists = error.code is grpc.StatusCode.ALREADY_EXISTS or "UNIQUE_CONSTRAINT" in error.reason
+            raise NotStarted(refusal if exists else f"cannot create tenant {self.tenant!r}: {error}") from error
+
+    def _has_content(self) -> bool:
+        """A tenant can have schemas, data and bundles without having been created. Data needs a schema."""
+        schemas = pb.SchemaListRequest(tenant_id=self.tenant, page_size=1)
+        bundles = bundles_pb2.BundleListRequest(tenant_id=self.tenant, page_size=1)
+        for method, request, response, items in (
+            ("/base.v1.Schema/List", schemas, pb.SchemaListResponse, "schemas"),
+            ("/ringward.v1.Bundles/List", bundles, bundles_pb2.BundleListResponse, "bundles"),
+        ):
+            try:
+                if getattr(self.node.call(method, request, response), items):
+                    return True
+            except CallFailed as error:
+                if error.code not in _ABSENT:
+                    raise
+        return False
+
+    def _delete_tenant(self) -> None:
+        try:
+            self.node.call("/base.v1.Tenancy/Delete", pb.TenantDeleteRequest(id=self.tenant), pb.TenantDeleteResponse)
+        except CallFailed as error:
+            self.problems.append(f"the tenant was not deleted: {error}; run ringward tenant delete {self.tenant}")
