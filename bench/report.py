@@ -1,4 +1,4 @@
-"""Writes the report of a run: ``results.json``, ``overview.svg``, ``report.md``, and ``report.html`` with more plots."""
+"""Writes the report of a run: ``results.json``, ``overview.svg``, ``report.md`` and ``report.html``."""
 
 from __future__ import annotations
 

@@ -192,7 +192,7 @@ def test_the_page_has_a_language_a_title_and_plots(html: str) -> None:
     page = taken_apart(html)
     assert page.one("html").attributes["lang"] == "en"
     assert page.one("title").text == page.one("h1").text == "Ringward benchmarks"
-    assert len(page.all("svg")) == 3  # latencies, and two figures by depth
+    assert len(page.all("svg")) == 4  # overview, latencies, and two figures by depth
 
 
 def test_the_page_loads_nothing_from_a_network(html: str) -> None:
