@@ -33,7 +33,7 @@ async def clients(any_store: DatabaseSettings, transport: GrpcTransport) -> Asyn
         yield [Client(await stack.enter_async_context(channel)) for channel in channels]
 
 
-async def test_no_check_after_a_write_is_stale(clients: list[Client]) -> None:
+async def test_no_check_after_a_write_is_stale(clients: list[Client], rounds) -> None:
     writer = clients[0]
     await writer.write_schema(SCHEMA)
     await writer.write("doc:0#viewer@user:1")
@@ -55,7 +55,7 @@ async def test_no_check_after_a_write_is_stale(clients: list[Client]) -> None:
 
     async with asyncio.timeout(TIMEOUT_S), asyncio.TaskGroup() as group:
         loads = [group.create_task(load(client)) for client in clients for _ in range(4)]
-        for number in range(ROUNDS):
+        for number in rounds(ROUNDS):
             is_viewer = number % 2 == 0
             await change(1, is_viewer=is_viewer)
             asked = [client.can("doc:1#view@user:1") for client in clients for _ in range(CHECKS)]

@@ -9,7 +9,7 @@ from __future__ import annotations
 import os
 import shlex
 import subprocess
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from pathlib import Path
 from typing import Any
 
@@ -56,10 +56,13 @@ def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item
 
 def scaled(full: settings, config: pytest.Config) -> settings:
     """The settings of a property for this run. Only tests that call ``run_state_machine_as_test`` need to ask."""
-    if not config.getoption("quick"):
-        return full
-    few = max(_MIN_EXAMPLES, round(full.max_examples * _SHARE_OF_EXAMPLES))
-    return settings(full, max_examples=min(few, full.max_examples))
+    return settings(full, max_examples=_share(full.max_examples, config))
+
+
+@pytest.fixture(scope="session")
+def rounds(pytestconfig: pytest.Config) -> Callable[[int], range]:
+    """``range`` for a test that repeats its steps to provoke a race: a quick run has fewer of them."""
+    return lambda full: range(_share(full, pytestconfig))
 
 
 @pytest.hookimpl(optionalhook=True)
@@ -104,6 +107,10 @@ def _guarded_programs(tmp_path_factory: pytest.TempPathFactory) -> Iterator[None
     with pytest.MonkeyPatch.context() as patch:
         patch.setattr(subprocess.Popen, "__init__", guarded_start)
         yield
+
+
+def _share(full: int, config: pytest.Config) -> int:
+    return min(full, max(_MIN_EXAMPLES, round(full * _SHARE_OF_EXAMPLES))) if config.getoption("quick") else full
 
 
 def _is_extended(item: pytest.Item) -> bool:

@@ -7,6 +7,8 @@ import json
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 
+import pytest
+
 from tests.integration.cluster.fleet import Fleet
 from tests.integration.cluster.load import Load, client_of, load_on
 from tests.integration.cluster.test_faults import addresses, ensure_soon
@@ -36,6 +38,7 @@ async def test_a_node_that_joins_has_taken_over_answers_before_it_serves(fleet: 
     load.ensure_exact()
 
 
+@pytest.mark.extended  # a longer variant of the test above
 async def test_what_a_node_has_taken_over_is_as_exact_as_what_it_found_itself(fleet: Fleet) -> None:
     async with load_on(addresses(fleet)) as load:
         await load.goes_on("a", "b", "c", more=100)

@@ -7,6 +7,8 @@ from __future__ import annotations
 
 import asyncio
 
+import pytest
+
 from tests.integration.cluster.fleet import Fleet
 from tests.integration.cluster.load import Load, load_on
 
@@ -68,6 +70,7 @@ async def test_a_node_cut_off_from_its_peers_serves_by_itself_and_so_do_they(fle
     load.ensure_exact()
 
 
+@pytest.mark.extended  # a variant of the test above
 async def test_where_none_hears_another_each_goes_on_alone(fleet: Fleet) -> None:
     async with load_on(addresses(fleet)) as load:
         await load.goes_on("a", "b", "c")
@@ -80,6 +83,7 @@ async def test_where_none_hears_another_each_goes_on_alone(fleet: Fleet) -> None
     load.ensure_exact()
 
 
+@pytest.mark.extended  # may wait for over a minute
 async def test_two_that_do_not_hear_each_other_have_different_rings_and_the_same_answers(fleet: Fleet) -> None:
     async with load_on(addresses(fleet)) as load:
         await load.goes_on("a", "b", "c")

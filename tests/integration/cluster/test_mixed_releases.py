@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import AsyncIterator
 from pathlib import Path
 
+import pytest
 import pytest_asyncio
 
 from tests.integration.cluster.fleet import ClusterNode, Fleet, fleet_of
@@ -59,6 +60,7 @@ async def test_schema_changes_tokens_and_contexts_cross_releases(mixed: Fleet) -
         assert peer.answered > 10 * (1 + peer.failed)
 
 
+@pytest.mark.extended  # starts both releases several times
 async def test_nodes_of_both_releases_join_and_warm_up_under_writes(mixed: Fleet) -> None:
     async with load_on(addresses(mixed, "ao")) as load, client_of(mixed["a"].client_address) as client:
         await client.write(*(f"doc:{n}#viewer@{user}" for n in "pb" for user in USERS))

@@ -6,6 +6,7 @@ from contextlib import AsyncExitStack
 from pathlib import Path
 
 import grpc
+import pytest
 
 from ringward.proto.base.v1 import base_pb2 as base
 from tests.integration.cluster.fleet import ClusterNode, fleet_of
@@ -36,6 +37,7 @@ async def test_a_node_whose_replica_lags_answers_as_the_others_do(tmp_path: Path
                 assert not fleet.troubles()
 
 
+@pytest.mark.extended  # tests/integration/postgres/test_writer_lost.py has this for one node
 async def test_a_cluster_goes_on_answering_while_its_writer_hangs(tmp_path: Path) -> None:
     with postgres_server() as primary:
         migrate(primary.uri())

@@ -9,6 +9,7 @@ from contextlib import asynccontextmanager
 from dataclasses import dataclass, field
 
 import grpc
+import pytest
 
 from tests.integration.cluster.fleet import Fleet
 from tests.integration.cluster.load import SCHEMA, client_of
@@ -68,6 +69,7 @@ async def steady_checks(client: Client) -> AsyncIterator[Steady]:
             is_over.set()
 
 
+@pytest.mark.extended  # thousands of checks; test_coming_and_going.py has a lighter rolling restart
 async def test_a_rolling_restart_under_load_loses_no_check(fleet: Fleet) -> None:
     everybody = "ipv4:" + ",".join(addresses(fleet).values())
     async with client_of(everybody, *BALANCED) as client:

@@ -58,6 +58,7 @@ async def test_a_node_with_another_key_is_kept_out_by_both_sides_and_answers_rig
     assert "another key" not in odd_fleet["a"].log.read_text(encoding="utf-8")
 
 
+@pytest.mark.extended  # a cluster of its own for a rare fault
 async def test_while_a_nodes_clock_jumps_by_hours_it_stays_in_the_ring_and_every_answer_is_right(
     odd_fleet: Fleet, clock: SetClock
 ) -> None:
@@ -73,6 +74,7 @@ async def test_while_a_nodes_clock_jumps_by_hours_it_stays_in_the_ring_and_every
     load.ensure_exact()
 
 
+@pytest.mark.extended  # a cluster of its own for a rare fault
 async def test_a_node_of_another_protocol_is_kept_out_and_asked_nothing(fleet: Fleet) -> None:
     newer = Protocols(3, 4)
     address = fleet["d"].address

@@ -43,9 +43,9 @@ def nodes(durable_server: PostgresServer, tmp_path_factory: pytest.TempPathFacto
         yield one, other
 
 
-@pytest.mark.parametrize(("many", "rounds"), [(1, 200), (2, 250)], ids=["one node", "two nodes"])
+@pytest.mark.parametrize(("many", "bursts"), [(1, 200), (2, 250)], ids=["one node", "two nodes"])
 async def test_after_every_burst_every_node_answers_exactly(
-    nodes: tuple[Addresses, ...], many: int, rounds: int
+    nodes: tuple[Addresses, ...], many: int, bursts: int, rounds
 ) -> None:
     chance, entity = random.Random(many), f"doc:{many}"
     async with AsyncExitStack() as stack:
@@ -54,7 +54,7 @@ async def test_after_every_burst_every_node_answers_exactly(
         await clients[0].write_schema(SCHEMA)
         await clients[0].call("Bundle.Write", pb.BundleWriteRequest(tenant_id=TENANT, bundles=[_TAKE]))
         granted: set[str] = set()
-        for round_ in range(rounds):
+        for round_ in rounds(bursts):
             grants = {f"u{round_}-{n}" for n in range(_GRANTS)}
             revokes = set(chance.sample(sorted(granted), min(_REVOKES, len(granted))))
             async with asyncio.TaskGroup() as burst:
