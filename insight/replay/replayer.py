@@ -17,11 +17,11 @@ from ringward.engine.check.check import check
 from ringward.engine.plan import Plan
 from ringward.engine.thread_jobs import ThreadJobs
 from ringward.insight.explain.explain import sentence_of
+from ringward.insight.replay.masked_rules import with_masked_rules
 from ringward.model.check import CheckRequest, Context, Question, Verdict
 from ringward.model.errors import AuthzError, InvalidRequest, LimitExceeded, NotFound, RuleFailed, SnapshotExpired
 from ringward.model.snapshot import is_of_store
 from ringward.schema.compiler import compile_schema
-from ringward.schema.masked_rules import with_masked_rules
 
 _MOST_CANDIDATES = 8  # plans of schemas that are not stored
 _MOST_MASKED_PLANS = 32

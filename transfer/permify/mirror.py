@@ -40,8 +40,7 @@ from ringward.transfer.permify.definitions import (
     write_bundles,
     write_schemas,
 )
-from ringward.transfer.permify.outdated_rows import describe_outdated_rows
-from ringward.transfer.permify.tenant_rows import COPIED, PermifyRows, deleted_items, live_items
+from ringward.transfer.permify.tenant_rows import COPIED, PermifyRows, deleted_items, describe_outdated_rows, live_items
 from ringward.transfer.source import Rejected, Row, RowRules
 from ringward.transfer.writing import BatchWriter, NoWriter
 

@@ -14,6 +14,7 @@ from ringward.api.convert import value_from_any
 from ringward.client.data_text import Stored
 from ringward.model.attributes import Attribute, AttributeKind, AttributeValue
 from ringward.model.tuples import ELLIPSIS_RELATION, RelationTuple
+from ringward.schema.compiled import CompiledSchema, RelationTarget
 from ringward.transfer.permify.database import ATTRIBUTES, RELATIONSHIPS, PermifySnapshot, PermifyTable
 from ringward.transfer.source import Rejected, Row
 
@@ -111,3 +112,27 @@ def _cells(record: Sequence[Any]) -> Sequence[str]:
 
 
 _ANY_VALUE = AttributeValue.parse(AttributeKind.BOOLEAN, ["true"])
+
+
+def describe_outdated_rows(snapshot: PermifySnapshot, tenant: str, schema: CompiledSchema) -> Iterator[str]:
+    """One message for each group of rows that Permify's checks follow, but the latest schema no longer admits.
+
+    Rows of a member that no longer exists count in neither system.
+    """
+    for entity_type, relation, subject_type, subject_relation, count in snapshot.relationship_shapes(tenant):
+        entity = schema.entities.get(entity_type)
+        subject = RelationTarget(subject_type, "" if subject_relation == ELLIPSIS_RELATION else subject_relation)
+        if entity and relation in entity.relations and subject not in entity.relations[relation]:
+            yield _outdated_message(count, f"{entity_type}#{relation}@{'#'.join(filter(None, subject))}")
+    for entity_type, name, example, count in snapshot.attribute_shapes(tenant):
+        entity, value = schema.entities.get(entity_type), read_any(example)
+        declared = entity.attributes.get(name) if entity else None
+        if declared and not isinstance(value, Rejected) and value.kind is not declared:
+            yield _outdated_message(count, f"{entity_type}${name}|{value.kind.keyword}")
+
+
+def _outdated_message(count: int, shape: str) -> str:
+    return (
+        f"{count} rows of {shape} do not fit the latest schema. Permify follows them and Ringward does not, so access "
+        "that they deny is GRANTED here, and access that they give ends. In Permify, admit them again or delete them"
+    )
