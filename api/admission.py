@@ -1,9 +1,9 @@
-"""Admits calls: authentication and limits, applied on every transport before the request is read.
+"""Admits calls: authentication, roles and limits, applied on every transport before the request is read.
 
-The order is: authentication, the node's rate limit, the cluster's rate limit if there is one, and the limit of
-concurrent calls. So unauthenticated callers use up no limit; refusing them takes a few microseconds, or one signature
-check. The request of a refused call is neither read nor validated (W-6). Limits refuse a call at once instead of
-queueing it: with a queue in front of an overloaded node every answer is late.
+The order is: authentication, the caller's role, the node's rate limit, the cluster's rate limit if there is one, and
+the limit of concurrent calls. So refused callers use up no limit, and their requests are neither read nor validated.
+The tenant is known only once the request is parsed; ``api/services.py`` checks it. These limits refuse a call at once
+instead of queueing it: with a queue in front of an overloaded node every answer is late.
 """
 
 from __future__ import annotations
@@ -13,10 +13,13 @@ from collections.abc import Callable
 from types import TracebackType
 from typing import NamedTuple
 
-from ringward.api.auth.authenticator import INSIGHT_SERVICE, Anyone, Authenticator, InsightRight
+from ringward.api.auth.authenticator import Authenticator, NoAuthentication
+from ringward.api.auth.roles import authorize
 from ringward.api.cluster_limit import ClusterLimit
 from ringward.api.observation import CallHead
-from ringward.api.settings import InsightSettings, LimitSettings
+from ringward.api.request_memory import RequestMemory
+from ringward.api.settings import LimitSettings
+from ringward.model.caller import Caller, set_caller
 from ringward.model.current_call import EXACT, StalenessBound
 from ringward.model.errors import LimitExceeded, Unauthenticated
 from ringward.proto.served import SERVICE_FILES
@@ -39,7 +42,7 @@ class AdmissionControl:
     """Authenticates and limits calls, except those of health: a load balancer has no key, and must reach a busy node.
 
     staleness: how old answers may be for calls that do not say it. unauthenticated: how many calls were refused for a
-    missing or invalid token. insight_right: who of those that may call may have insight; everybody unless given.
+    missing or invalid token.
     """
 
     def __init__(
@@ -48,17 +51,16 @@ class AdmissionControl:
         limits: LimitSettings | None = None,
         cluster_limit: ClusterLimit | None = None,
         staleness: StalenessBound = EXACT,
-        insight_right: InsightRight | None = None,
     ) -> None:
         limits = limits or LimitSettings()
-        self.authenticator = authenticator or Anyone()
-        self._lets_all_in = self.authenticator.knows(None)
+        self.authenticator = authenticator or NoAuthentication()
+        self._anonymous = self.authenticator.known(None)
         self.bucket = TokenBucket(limits.calls_per_s)
         self.cluster_limit = cluster_limit
         self.staleness = staleness
-        self.insight_right = insight_right or InsightRight(None, InsightSettings())
         self.calls = ConcurrencyLimit(limits.calls_at_once, "calls")
         self.streams = ConcurrencyLimit(limits.streams_at_once, "streams")
+        self.memory = RequestMemory(limits.request_bytes)
         self.unauthenticated = 0
         self._streaming = _streaming_rpcs()
 
@@ -76,14 +78,18 @@ class AdmissionControl:
         """Where calls of an RPC have their places."""
         return self.streams if rpc in self._streaming else self.calls
 
-    def admit(self, rpc: str) -> None:
-        """Admit a unary call if ``can_decide``; the caller gives its place in ``calls`` back. Raises LimitExceeded."""
+    def admit(self, rpc: str, caller: Caller) -> None:
+        """Admit a unary call of a ``known_caller``; its place in ``calls`` must be given back.
+
+        Raises PermissionDenied or LimitExceeded.
+        """
+        authorize(caller, rpc)
         if self.bucket.per_s > 0:
             self.bucket.take(rpc)
         self.calls.take(rpc)
 
     def admit_all(self, calls: int) -> bool:
-        """``admit`` for several calls; False, and none is admitted, if there is no room for all."""
+        """Apply the limits to several authorized calls; False, and none is admitted, if there is no room for all."""
         if not self.calls.take_all(calls):
             return False
         if self.bucket.take_all(calls):
@@ -91,11 +97,11 @@ class AdmissionControl:
         self.calls.give_back(calls)
         return False
 
-    def can_decide(self, call: CallHead) -> bool:
-        """True if admission takes no waiting: the call is known to be authenticated, and all limits are local."""
+    def known_caller(self, call: CallHead) -> Caller | None:
+        """The caller, if admission needs no waiting: its token is known to be valid, and all limits are local."""
         if self.cluster_limit is not None:
-            return False
-        return self._lets_all_in or self.authenticator.knows(call.header("authorization"))
+            return None
+        return self._anonymous or self.authenticator.known(call.header("authorization"))
 
 
 class Admission:
@@ -110,12 +116,12 @@ class Admission:
 
     async def __aenter__(self) -> None:
         try:
-            await self._control.authenticator.authenticate(self._call.authorization)
+            caller = await self._control.authenticator.authenticate(self._call.authorization)
         except Unauthenticated:
             self._control.unauthenticated += 1
             raise
-        if self._call.rpc.startswith(INSIGHT_SERVICE):
-            self._control.insight_right.ensure(self._call.authorization)
+        authorize(caller, self._call.rpc)
+        set_caller(caller)
         self._control.bucket.take(self._call.rpc)
         if self._control.cluster_limit is not None:
             await self._take_of_cluster(self._control.cluster_limit)
@@ -147,7 +153,7 @@ def _streaming_rpcs() -> frozenset[str]:
 
 
 class TokenBucket:
-    """``per_s`` tokens, refilled at ``per_s`` a second; each call takes one. Source: reference wire-api §9, W-16.
+    """``per_s`` tokens, refilled at ``per_s`` a second; each call takes one.
 
     refused: how many calls found none.
     """

@@ -22,6 +22,7 @@ from ringward.api.headers import reason_headers, staleness_bound_of, staleness_h
 from ringward.api.observation import CallHead, CallRecord, GroupRecord, RpcRecords
 from ringward.api.traces import describe
 from ringward.cluster.invoker.results import CheckResults
+from ringward.model.caller import Caller, set_caller
 from ringward.model.check import CheckRequest
 from ringward.model.current_call import EXACT, CallStaleness, StalenessBound, time_limited
 from ringward.model.errors import AuthzError, Unavailable
@@ -40,20 +41,22 @@ class CheckRoute:
 
 
 class BatchedCall(ABC):
-    """A call that ``AdmissionControl.can_decide``; a ``BatchMember``. A subclass connects it to its transport."""
+    """A call of an ``AdmissionControl.known_caller``; a ``BatchMember``. A subclass connects it to its transport."""
 
-    __slots__ = ("_batch", "_context", "_head", "_is_open", "_record", "_request", "_route", "_task")
+    __slots__ = ("_batch", "_caller", "_context", "_head", "_is_open", "_record", "_request", "_route", "_task")
 
-    def begin(self, route: CheckRoute, head: CallHead) -> None:
+    def begin(self, route: CheckRoute, head: CallHead, caller: Caller) -> None:
         """Observe, admit and parse the call, and join a batch."""
-        self._route, self._head = route, head
+        self._route, self._head, self._caller = route, head, caller
         self._is_open = False
         self._context = Context()
         self._context.run(self._begin)
 
-    def begin_from_group(self, route: CheckRoute, head: CallHead, *, group: GroupRecord, batch: Batch) -> None:
+    def begin_from_group(
+        self, route: CheckRoute, head: CallHead, *, caller: Caller, group: GroupRecord, batch: Batch
+    ) -> None:
         """Continue a valid call that was observed and admitted with a group, in the batch of that group."""
-        self._route, self._head, self._batch = route, head, batch
+        self._route, self._head, self._caller, self._batch = route, head, caller, batch
         self._context = Context()
         self._record = self._context.run(route.records.split, group, head)
         self._context.run(self._prepare)
@@ -103,7 +106,7 @@ class BatchedCall(ABC):
         route = self._route
         self._record = route.records.begin(self._head)
         try:
-            route.admission.admit(route.rpc)
+            route.admission.admit(route.rpc, self._caller)
         except AuthzError as error:
             self._send_error(error, self._record)
             self._release()
@@ -120,12 +123,13 @@ class BatchedCall(ABC):
         """Read the headers and the request of an admitted call."""
         self._is_open = True
         self._task: asyncio.Task[None] | None = None
-        admission = self._route.admission
-        want_reason(self._head, admission.insight_right)
-        bound = staleness_bound_of(self._head, admission.staleness)
+        set_caller(self._caller)
+        want_reason(self._head)
+        bound = staleness_bound_of(self._head, self._route.admission.staleness)
         if bound != EXACT:
             CallStaleness(bound).set_current()
         self._request = self._read()
+        self._caller.require_tenant(self._request.tenant)
         if (span := current_span()) is not None:
             describe(span, self._request)
         return bound

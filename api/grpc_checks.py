@@ -12,15 +12,18 @@ import asyncio
 from collections.abc import Callable, Sequence
 from typing import TYPE_CHECKING
 
+from ringward.api.auth.roles import authorize
 from ringward.api.batched_call import BatchedCall, CheckRoute
 from ringward.api.errors import fail_call
 from ringward.api.headers import MAX_STALENESS, REASON, asks_for_reason, staleness_bound_of
 from ringward.api.observation import CallRecord
-from ringward.api.services import MOST_BYTES_AT_ONCE, MOST_BYTES_REMEMBERED, REMEMBERED
+from ringward.api.request_memory import SMALL_REQUEST_BYTES
+from ringward.api.services import MOST_BYTES_REMEMBERED, REMEMBERED, ParsedRequest
 from ringward.cluster.invoker.results import CheckResults
+from ringward.model.caller import Caller
 from ringward.model.check import CheckRequest
 from ringward.model.current_call import EXACT, StalenessBound
-from ringward.model.errors import InvalidRequest
+from ringward.model.errors import InvalidRequest, PermissionDenied
 from ringward.transport.calls import Metadata
 from ringward.transport.native_calls import NativeCall
 
@@ -34,7 +37,7 @@ _GROUP_HEADERS = ("authorization", MAX_STALENESS, REASON)  # equal for all calls
 class GrpcChecks:
     """The ``BatchHandler`` of one RPC. read: parses and validates a request."""
 
-    def __init__(self, route: CheckRoute, read: Callable[[bytes], CheckRequest], transport: NativeTransport) -> None:
+    def __init__(self, route: CheckRoute, read: Callable[[bytes], ParsedRequest], transport: NativeTransport) -> None:
         self.route = route
         self.read = read
         self.transport = transport
@@ -45,8 +48,8 @@ class GrpcChecks:
 
     def handle(self, call: native.Call, message: bytes) -> None:
         """See ``BatchHandler``."""
-        if len(message) <= MOST_BYTES_AT_ONCE and self.route.admission.can_decide(call):
-            _GrpcCheck(self, call, message).begin(self.route, call)
+        if len(message) <= SMALL_REQUEST_BYTES and (caller := self.route.admission.known_caller(call)):
+            _GrpcCheck(self, call, message).begin(self.route, call, caller)
         else:
             self.transport.start(call, message)
 
@@ -67,16 +70,27 @@ class GrpcChecks:
         if (
             bound is not None
             and not asks_for_reason(calls)
-            and admission.can_decide(calls)
+            and (caller := admission.known_caller(calls))
+            and self._is_authorized(caller, parts)
             and not self.route.records.must_see_each(calls, count)
             and admission.admit_all(count)
         ):
             for group in [parts] if bound == EXACT else [[part] for part in parts]:
-                self.transport.groups.add(_RepeatedChecks(self, group, bound))
+                self.transport.groups.add(_RepeatedChecks(self, group, bound=bound, caller=caller))
             return
         for part in parts:
             for call, message in part.take():
                 self.handle(call, message)
+
+    def _is_authorized(self, caller: Caller, parts: Sequence[native.KnownCalls]) -> bool:
+        """Responses are remembered by request alone, so the caller of a replay is checked like any other."""
+        try:
+            authorize(caller, self.route.rpc)
+            for calls in parts:
+                caller.require_tenant(calls.tenant)
+        except PermissionDenied:
+            return False
+        return True
 
 
 class _GrpcCheck(BatchedCall):
@@ -91,7 +105,8 @@ class _GrpcCheck(BatchedCall):
         checks.transport.taskless[call.id] = self
 
     def _read(self) -> CheckRequest:
-        return self._checks.read(self._message)
+        request: CheckRequest = self._checks.read(self._message).argument
+        return request
 
     def _time_left_s(self) -> float | None:
         return self.native.time_left_s()
@@ -120,9 +135,12 @@ class _GrpcCheck(BatchedCall):
 class _RepeatedChecks:
     """Admitted calls with remembered responses; a ``BatchMember`` and a ``CallGroup``. parts: one for each tenant."""
 
-    __slots__ = ("_batch", "_checks", "_record", "parts")
+    __slots__ = ("_batch", "_caller", "_checks", "_record", "parts")
 
-    def __init__(self, checks: GrpcChecks, parts: Sequence[native.KnownCalls], bound: StalenessBound) -> None:
+    def __init__(
+        self, checks: GrpcChecks, parts: Sequence[native.KnownCalls], *, bound: StalenessBound, caller: Caller
+    ) -> None:
+        self._caller = caller
         self._checks = checks
         self.parts = parts
         self._record = checks.route.records.begin_together(sum(map(len, parts)))
@@ -144,7 +162,7 @@ class _RepeatedChecks:
         for calls in self.parts:
             for call, message in calls.take():
                 check = _GrpcCheck(checks, call, message)
-                check.begin_from_group(checks.route, call, group=self._record, batch=self._batch)
+                check.begin_from_group(checks.route, call, caller=self._caller, group=self._record, batch=self._batch)
         self._batch.discard(self)
         checks.transport.groups.discard(self)
 
@@ -164,7 +182,9 @@ class _RepeatedChecks:
                 requests += calls.reply(revision)
             elif recorder.has_room_for(len(calls)):
                 for (request, results), call in calls.reply_to_each(revision):
-                    recorder.record_cached(request, results, call, self._record.began_s)
+                    recorder.record_cached(
+                        request, results, call=call, caller=self._caller, began_s=self._record.began_s
+                    )
                     requests.append(request)
         if requests:
             route.admission.calls.give_back(len(requests))

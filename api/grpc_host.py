@@ -15,6 +15,7 @@ from google.protobuf.message import Message
 
 from ringward.api.addresses import local_address, wanted_address
 from ringward.api.admission import Admission, AdmissionControl, CallOrigin
+from ringward.api.auth.roles import is_public
 from ringward.api.batched_call import CheckRoute
 from ringward.api.check_handler import CheckHandler
 from ringward.api.context import REFLECTION_SERVICES, ApiContext
@@ -23,6 +24,7 @@ from ringward.api.grpc_checks import GrpcChecks
 from ringward.api.headers import reason_headers, staleness_bound_of, staleness_headers, want_reason
 from ringward.api.observation import EdgeTransport, Observation
 from ringward.api.reflection import Reflection
+from ringward.api.request_memory import Reservation
 from ringward.api.services import StreamEndpoint, UnaryEndpoint
 from ringward.api.time_limits import TimeLimits
 from ringward.api.tls import ListenerTls
@@ -118,8 +120,11 @@ class GrpcHost:
             else:
                 yield self._unary_method(endpoint)
         health = HealthService(self._context.health.is_serving, self._context.names)
-        yield self._open_method(CHECK_HEALTH, health.check, MethodKind.UNARY)
-        yield self._open_method(WATCH_HEALTH, health.watch, MethodKind.SERVER_STREAMING)
+        public = (
+            (CHECK_HEALTH, health.check, MethodKind.UNARY),
+            (WATCH_HEALTH, health.watch, MethodKind.SERVER_STREAMING),
+        )
+        yield from (self._open_method(name, handle, kind) for name, handle, kind in public if is_public(name))
         reflection = Reflection(self._context.names, self._context.admission)
         for service in REFLECTION_SERVICES:
             name = f"/{service}/ServerReflectionInfo"
@@ -131,7 +136,7 @@ class GrpcHost:
         if not isinstance(endpoint.handler, CheckHandler):
             return Method(name, handler.handle)
         route = CheckRoute(name, endpoint.handler, admission, observation.records_of(EdgeTransport.GRPC, name))
-        return Method(name, handler.handle, batched=partial(GrpcChecks, route, endpoint.read))
+        return Method(name, handler.handle, batched=partial(GrpcChecks, route, endpoint.reader.of_bytes))
 
     def _open_method(self, name: str, handle: Handle, kind: MethodKind) -> Method:
         """A method of health or reflection.
@@ -180,15 +185,16 @@ class UnaryHandler:
         with self._observe(call) as record:
             try:
                 async with admitted(self._rpc, self._admission, call):
-                    want_reason(call, self._admission.insight_right)
-                    with time_limited(call.time_left_s()):
-                        bound = staleness_bound_of(call, self._admission.staleness)
+                    want_reason(call)
+                    bound = staleness_bound_of(call, self._admission.staleness)
+                    with time_limited(call.time_left_s()), Reservation(self._admission.memory) as reservation:
+                        raw = await _request_of(call, reservation)
                         if bound == EXACT:  # as for most calls, which are spared the context
-                            response = await self._answer(call.take_message() or b"")
+                            response = await self._answer(raw)
                             metadata = staleness_headers()
                         else:
                             with CallStaleness(bound):
-                                response = await self._answer(call.take_message() or b"")
+                                response = await self._answer(raw)
                                 metadata = staleness_headers()
                 call.reply(response.SerializeToString(), (*metadata, *reason_headers(call)))
             except Exception as error:
@@ -200,14 +206,23 @@ def admitted(rpc: str, admission: AdmissionControl, call: Call) -> Admission:
     return admission.admitted(CallOrigin(rpc, call.header("authorization")))
 
 
+async def _request_of(call: Call, reservation: Reservation) -> bytes:
+    """The bytes of the request, once there is memory to parse them. Raises LimitExceeded."""
+    raw = call.take_message() or b""
+    reservation.receive(len(raw))
+    await reservation.wait_to_parse()
+    return raw
+
+
 def _streaming(endpoint: StreamEndpoint, admission: AdmissionControl) -> Handle:
     """The handler of an RPC with a stream of responses."""
     serialize = SharedSerializer()
 
     async def handle(call: Call) -> None:
         async with admitted(endpoint.rpc.name, admission, call):
-            with CallStaleness(staleness_bound_of(call, admission.staleness)):
-                request = endpoint.rpc.parse(call.take_message() or b"")
+            bound = staleness_bound_of(call, admission.staleness)
+            with CallStaleness(bound), Reservation(admission.memory) as reservation:
+                request = endpoint.rpc.parse(await _request_of(call, reservation))
                 await endpoint.pour(request, _GrpcResponses(call, serialize))
 
     return handle

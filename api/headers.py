@@ -12,9 +12,9 @@ import re
 from contextvars import ContextVar
 from functools import lru_cache
 
-from ringward.api.auth.authenticator import InsightRight
 from ringward.api.observation import CallHead
 from ringward.engine.decisions import Reason
+from ringward.model.caller import Role, current_caller
 from ringward.model.current_call import StalenessBound, answer_age_s, is_token_replaced, set_wants_reasons
 from ringward.model.errors import InvalidRequest
 from ringward.transport.calls import Metadata
@@ -29,7 +29,7 @@ SNAP_TOKEN = "ringward-snap-token"  # noqa: S105 - a header
 """``replaced`` if the call's snap token is too old or of another database: it was answered at the newest state."""
 
 REASON = "ringward-reason"
-"""``true`` from a client that wants to know what decided its check, for which it needs the right to insight.
+"""``true`` from a client that wants to know what decided its check, for which it needs the role insight.
 
 In the answer: a JSON list of texts.
 """
@@ -75,10 +75,10 @@ def asks_for_reason(call: CallHead) -> bool:
     return (call.header(REASON) or "").strip().lower() == "true"
 
 
-def want_reason(call: CallHead, right: InsightRight) -> None:
+def want_reason(call: CallHead) -> None:
     """Have the reason found for the present call, if it asks for it. Raises PermissionDenied if it may not."""
     if asks_for_reason(call):
-        right.ensure(call.header("authorization"))
+        current_caller().require_role(Role.INSIGHT, f"the header {REASON}")
         set_wants_reasons(True)
 
 

@@ -1,7 +1,7 @@
-"""Serves the contract's RPCs as endpoints: each parses and validates its requests and calls the handler that answers.
+"""Serves the contract's RPCs as endpoints: each validates a request, checks the caller's tenant, and calls a handler.
 
 Endpoints are made from the descriptors, so that what is served is what the contract says. Every transport goes through
-``UnaryEndpoint.answer`` or ``StreamEndpoint.answers``, or gives them bytes. Handlers are the methods of the classes in
+``UnaryEndpoint.answer`` or ``StreamEndpoint.pour``, or gives them bytes. Handlers are the methods of the classes in
 ``api/rpc/``; ``takes`` and ``answered_again`` decorate them.
 """
 
@@ -9,19 +9,21 @@ from __future__ import annotations
 
 import asyncio
 import re
-from collections.abc import AsyncGenerator, Awaitable, Callable, Iterator, Mapping
+from collections.abc import Awaitable, Callable, Iterator, Mapping
 from contextlib import aclosing
 from dataclasses import dataclass
 from functools import lru_cache, partial, wraps
-from typing import Any, Protocol, TypeVar, cast
+from typing import Any, NamedTuple, Protocol, TypeVar, cast
 
 from google.protobuf.descriptor import MethodDescriptor, ServiceDescriptor
 from google.protobuf.message import DecodeError, Message
 from google.protobuf.message_factory import GetMessageClass
 
-from ringward.api.streams import Responses, ResponseStream, StreamOpened, pour
+from ringward.api.auth.roles import tenant_field_of
+from ringward.api.streams import Responses, ResponseStream, pour
 from ringward.api.traces import describe
 from ringward.api.validation import check_fields
+from ringward.model.caller import current_caller
 from ringward.model.errors import InvalidRequest
 from ringward.proto.served import SERVICE_FILES
 from ringward.telemetry.spans import current_span
@@ -90,30 +92,39 @@ def answered_again(handler: Callable[[Any, Any], Awaitable[R]]) -> Callable[[Any
     return answered
 
 
-class Reading:
-    """Parses and validates the requests of one RPC. parse: see ``Rpc.parse``.
+class ParsedRequest(NamedTuple):
+    """A valid request. tenant: None if its RPC names none. argument: what its handler takes."""
+
+    tenant: str | None
+    argument: Any
+
+
+class RequestReader:
+    """Parses and validates the requests of one RPC.
 
     The result depends on the bytes alone, and common checks arrive in the same bytes again and again. So results are
     cached for handlers that declare a conversion: reading a check costs more than answering it from the cache.
     """
 
-    def __init__(self, parse: Callable[[bytes], Message], handler: Callable[..., object]) -> None:
-        self._parse = parse
+    def __init__(self, rpc: Rpc, handler: Callable[..., object]) -> None:
+        self._parse = rpc.parse
+        self._tenant_field = tenant_field_of(rpc.name)
         self._form: Form | None = getattr(handler, "form", None)
         self._known = lru_cache(REMEMBERED)(self._read)
 
-    def of_bytes(self, raw: bytes) -> Any:
-        """The argument of the handler. Raises InvalidRequest for bytes that are not a valid request."""
+    def of_bytes(self, raw: bytes) -> ParsedRequest:
+        """Raises InvalidRequest for bytes that are not a valid request."""
         if self._form is None or len(raw) > MOST_BYTES_REMEMBERED:
             return self._read(raw)
         return self._known(raw)
 
-    def of_message(self, message: Message) -> Any:
-        """The argument of the handler, from a parsed message."""
+    def of_message(self, message: Message) -> ParsedRequest:
+        """The same for a parsed message."""
         check_fields(message)
-        return message if self._form is None else self._form(message)
+        tenant = getattr(message, self._tenant_field) if self._tenant_field else None
+        return ParsedRequest(tenant, message if self._form is None else self._form(message))
 
-    def _read(self, raw: bytes) -> Any:
+    def _read(self, raw: bytes) -> ParsedRequest:
         return self.of_message(self._parse(raw))
 
 
@@ -131,53 +142,39 @@ class UnaryEndpoint:
     def __init__(self, rpc: Rpc, handler: Callable[[Any], Awaitable[Message]]) -> None:
         self.rpc = rpc
         self.handler = handler
-        self._reading = Reading(rpc.parse, handler)
-        self.read = self._reading.of_bytes
-        self.read_message = self._reading.of_message
+        self.reader = RequestReader(rpc, handler)
 
     async def answer(self, request: Message) -> Message:
         """Validate, then answer. Raises AuthzError, and nothing else but bugs and cancellation."""
-        taken = await parsed_off_loop(request, self._reading.of_message, request.ByteSize())
-        if (span := current_span()) is not None:
-            describe(span, taken)
-        return await self.handler(taken)
+        return await self.handler(_accept(await parsed_off_loop(request, self.reader.of_message, request.ByteSize())))
 
     async def answer_bytes(self, raw: bytes) -> Message:
         """The same for a request in its wire form."""
-        taken = await parsed_off_loop(raw, self.read, len(raw))
-        if (span := current_span()) is not None:
-            describe(span, taken)
-        return await self.handler(taken)
+        return await self.handler(_accept(await parsed_off_loop(raw, self.reader.of_bytes, len(raw))))
 
 
-@dataclass(frozen=True, slots=True)
 class StreamEndpoint:
     """An RPC with a stream of responses; the handler is an asynchronous generator, as ``api.streams`` describes."""
 
-    rpc: Rpc
-    handler: Callable[[Message], Responses]
-
-    async def answers(self, request: Message) -> AsyncGenerator[Message]:
-        """Validate, then answer. Raises as ``UnaryEndpoint.answer``, before the first response or after some.
-
-        Whoever leaves early closes the iterator (``aclosing``), and with it everything it holds.
-        """
-        await parsed_off_loop(request, check_fields, request.ByteSize())
-        async with aclosing(self._handled(request)) as responses:
-            async for response in responses:
-                if not isinstance(response, StreamOpened):
-                    yield response
+    def __init__(self, rpc: Rpc, handler: Callable[[Any], Responses]) -> None:
+        self.rpc = rpc
+        self.handler = handler
+        self._reader = RequestReader(rpc, handler)
 
     async def pour(self, request: Message, stream: ResponseStream) -> None:
-        """Validate, then send all responses. Raises as ``answers`` and ``streams.pour``."""
-        await parsed_off_loop(request, check_fields, request.ByteSize())
-        async with aclosing(self._handled(request)) as responses:
+        """Validate, then send all responses. Raises as ``UnaryEndpoint.answer`` and ``streams.pour``."""
+        argument = _accept(await parsed_off_loop(request, self._reader.of_message, request.ByteSize()))
+        async with aclosing(self.handler(argument)) as responses:
             await pour(responses, stream)
 
-    def _handled(self, request: Message) -> Responses:
-        if (span := current_span()) is not None:
-            describe(span, request)
-        return self.handler(request)
+
+def _accept(request: ParsedRequest) -> Any:
+    """Return the handler's argument. Raises PermissionDenied if the caller may not use the request's tenant."""
+    if (span := current_span()) is not None:
+        describe(span, request.argument)
+    if request.tenant is not None:
+        current_caller().require_tenant(request.tenant)
+    return request.argument
 
 
 Endpoint = UnaryEndpoint | StreamEndpoint

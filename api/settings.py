@@ -46,10 +46,20 @@ class ProfilerSettings:
 
 
 @dataclass(frozen=True, slots=True)
+class KeyFileSettings:
+    """A file of named keys. cluster_key: no key in the file may equal it. check_interval_s: how soon changes apply."""
+
+    path: Path
+    cluster_key: str = field(default="", repr=False)
+    check_interval_s: float = 2.0
+
+
+@dataclass(frozen=True, slots=True)
 class PresharedSettings:
-    """Preshared keys, at least one, none empty."""
+    """Preshared keys, none empty; at least one unless there is a key file."""
 
     keys: tuple[str, ...] = field(repr=False)
+    key_file: KeyFileSettings | None = None
 
 
 @dataclass(frozen=True, slots=True)
@@ -66,6 +76,9 @@ class OidcSettings:
     ``unknown_key_window_s`` and never sooner than ``unknown_key_pause_s`` after the last time: more finds a new key
     sooner and lets strangers cause more requests to the issuer. fetch_timeout_s: for one request to the issuer.
     start_tries: how often the issuer is asked at start, with pauses of ``start_pause_s`` doubling each time.
+
+    roles_claim: if set, a token has only the roles that this claim lists, each after ``role_prefix``. tenants_claim: if
+    set, a token may use only the tenants that this claim lists. key_file: named keys that are accepted beside tokens.
     """
 
     issuer: str
@@ -80,6 +93,10 @@ class OidcSettings:
     fetch_timeout_s: float = 5.0
     start_tries: int = 5
     start_pause_s: float = 0.5
+    roles_claim: str = ""
+    tenants_claim: str = ""
+    role_prefix: str = "ringward:"
+    key_file: KeyFileSettings | None = None
 
 
 AuthSettings = PresharedSettings | OidcSettings
@@ -117,14 +134,16 @@ class LimitSettings:
 
     calls_per_s: also how many may come at one instant after a quiet second. calls_at_once and streams_at_once: calls
     that have been admitted and not answered yet; raise them if callers wait long for good reasons (deep walks, many
-    watchers), at the price of memory: some 20 KiB per call, more for large requests. shared_in: the Redis through which
-    all nodes of a cluster keep calls_per_s together; without one n nodes accept n times as many.
+    watchers), at the price of memory: some 20 KiB per call. request_bytes: the memory of large requests in progress.
+    shared_in: the Redis through which all nodes of a cluster keep calls_per_s together; without one n nodes accept n
+    times as many.
     """
 
     calls_per_s: int = 10_000
     calls_at_once: int = 10_000
     streams_at_once: int = 10_000
     shared_in: RedisServer | None = None
+    request_bytes: int = 384 * 2**20
 
 
 @dataclass(frozen=True, slots=True)

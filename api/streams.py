@@ -16,6 +16,7 @@ from typing import Protocol
 from google.protobuf.message import Message
 
 from ringward.api.headers import staleness_headers
+from ringward.model.caller import current_caller
 from ringward.model.errors import LimitExceeded
 from ringward.transport.calls import Metadata
 
@@ -48,10 +49,15 @@ class ResponseStream(Protocol):
 
 
 async def pour(responses: Responses, stream: ResponseStream) -> None:
-    """Send all responses. Raises what the handler raises, and LimitExceeded if the client stalls."""
+    """Send all responses. Raises what the handler raises, and LimitExceeded if the client stalls.
+
+    Raises Unauthenticated instead of sending a response if the caller's key has been revoked.
+    """
+    caller = current_caller()
     stall_timeout_s = STALL_TIMEOUT_S
     is_open = False
     async for response in responses:
+        caller.require_valid()
         if isinstance(response, StreamOpened):
             stall_timeout_s = response.stall_timeout_s
             is_open = True

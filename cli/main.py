@@ -16,7 +16,7 @@ from ringward.model.suggestions import closest_name
 _EPILOG = """\b
 First steps:
   ringward quickstart                     a node with sample data, and a first answer
-  ringward validate examples/drive.yaml   test a schema
+  ringward validate schema.test.yaml      test a schema
   ringward serve                          a node of your own
 
 `ringward COMMAND --help` explains a command. Exit codes of all: 130 for Ctrl-C, 141 if what reads the output has ended,
@@ -41,6 +41,7 @@ _COMMANDS = {  # where each is, in the order in which help lists them
     "shadow": "ringward.cli.shadow:shadow",
     "decisions": "ringward.cli.client.decisions:decisions",
     "tenant": "ringward.cli.client.tenant:tenant",
+    "key": "ringward.cli.keys:key",
     "context": "ringward.cli.client.contexts:context",
     "migrate": "ringward.cli.database:migrate",
     "repair": "ringward.cli.database:repair",

@@ -194,11 +194,17 @@ def _cluster_problems(values: Mapping[str, Value]) -> Iterator[str]:
     if values["distributed.tls.enabled"] is True and not values["distributed.tls.client_ca"]:
         yield "distributed.tls.client_ca: must be given, since distributed.tls.enabled is true: nodes check each other"
     is_open = not values["distributed.cluster_key"] and values["distributed.tls.enabled"] is not True
-    if is_open and values["authn.enabled"] is True and values["authn.method"] == "oidc":
+    if is_open and values["authn.enabled"] is True and _has_no_fallback_key(values):
         yield (
             "distributed.cluster_key: must be given, or distributed.tls.enabled be true, since authn.enabled is true:"
             " whoever can reach the port of the nodes could ask anything"
         )
+
+
+def _has_no_fallback_key(values: Mapping[str, Value]) -> bool:
+    """True if no preshared key can stand in for the cluster key; a named key never does."""
+    has_only_named_keys = bool(values["authn.keys_file"]) and not values["authn.preshared.keys"]
+    return values["authn.method"] == "oidc" or has_only_named_keys
 
 
 def _cluster_warnings(values: Mapping[str, Value]) -> Iterator[str]:
@@ -209,17 +215,19 @@ def _cluster_warnings(values: Mapping[str, Value]) -> Iterator[str]:
 
 
 def _open_port_warnings(values: Mapping[str, Value]) -> Iterator[str]:
-    """Warnings about an open port for nodes. With OIDC it is a problem instead, see above."""
+    """Warnings about an open port for nodes. With OIDC or named keys alone it is a problem instead, see above."""
     if values["distributed.cluster_key"] or values["distributed.tls.enabled"] is True:
         return
     remedy = "give all nodes a secret of their own here, or set distributed.tls"
     method = values["authn.method"] if values["authn.enabled"] is True else ""
+    if method and _has_no_fallback_key(values):
+        return
     if method == "preshared":
         yield (
             "distributed.cluster_key: not given, so the first preshared key takes its place: EVERY CLIENT THAT HAS IT"
             f" MAY ACT AS A NODE, AND STOP NODES; {remedy}"
         )
-    elif method != "oidc":
+    else:
         asks_clients = any(values[f"server.{name}.tls.client_ca"] for name in ("grpc", "http"))
         but = ", though clients must show certificates" if asks_clients else ""
         yield (

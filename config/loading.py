@@ -10,13 +10,13 @@ from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, replace
 from enum import Enum
 from pathlib import Path
-from typing import cast
 
 from ringward.api.settings import (
     AuthSettings,
     DecisionLogSettings,
     DecisionSink,
     InsightSettings,
+    KeyFileSettings,
     LimitSettings,
     OidcSettings,
     OperationsSettings,
@@ -29,6 +29,7 @@ from ringward.api.settings import (
 )
 from ringward.cluster.redis_server import RedisServer
 from ringward.config.checks import check_together, decision_rule, destination_of, profiler_port, sqlite_path
+from ringward.config.memory_budget import derived_budgets, overcommit_warning
 from ringward.config.postgres_uri import PostgresUri, is_postgres_address
 from ringward.config.setting import Secrecy, Setting, Value
 from ringward.config.settings_table import SETTINGS, SETTINGS_BY_KEY
@@ -50,7 +51,6 @@ from ringward.telemetry.settings import LogSettings, MeterSettings, TelemetrySet
 from ringward.text.value_forms import usable_memory_bytes
 from ringward.version import installed_version
 
-_INDEX_SIZE = "service.permission.index.max_size"
 _USUAL_CONNECTIONS = 20
 _USUAL_PROBE_PERIOD_S = 60.0
 _USUAL_CONNECT_TIMEOUT_S = 5.0
@@ -152,9 +152,11 @@ def load_configuration(
     _apply_address_options(values, origins, problems)
     if values["database.engine"] == "sqlite" and not values["database.uri"]:
         values["database.uri"] = str(_default_database(environment))
-    if origins[_INDEX_SIZE].source is ValueSource.DEFAULT:
-        values[_INDEX_SIZE] = min(cast("int", values[_INDEX_SIZE]), usable_memory_bytes() // 4)
     places = {key: origin.place for key, origin in origins.items() if origin.source is not ValueSource.DEFAULT}
+    limit = usable_memory_bytes()
+    values.update(derived_budgets(values, given=places, limit=limit))
+    if warning := overcommit_warning(values, limit=limit):
+        warnings.append(warning)
     more_problems, more_warnings = check_together(values, places)
     return Configuration(values, origins, (*problems, *more_problems), (*warnings, *more_warnings))
 
@@ -174,7 +176,7 @@ def node_settings(configuration: Configuration) -> NodeSettings:
         schema_cache_entries=configuration.integer("service.schema.cache.number_of_counters"),
         answer_cache_entries=configuration.integer("service.permission.cache.number_of_counters"),
         answer_cache_bytes=configuration.integer("service.permission.cache.max_cost"),
-        index_bytes=configuration.integer(_INDEX_SIZE),
+        index_bytes=configuration.integer("service.permission.index.max_size"),
         database=_database_settings(configuration),
         auth=_auth_settings(configuration),
         insight=InsightSettings(configuration.items("insight.keys"), configuration.text("insight.scope")),
@@ -334,8 +336,13 @@ def _auth_settings(configuration: Configuration) -> AuthSettings | None:
     if not configuration.is_on("authn.enabled"):
         return None
     if configuration.text("authn.method") == "preshared":
-        return PresharedSettings(configuration.items("authn.preshared.keys"))
+        return PresharedSettings(configuration.items("authn.preshared.keys"), _key_file(configuration))
     return _oidc_settings(configuration)
+
+
+def _key_file(configuration: Configuration) -> KeyFileSettings | None:
+    path = configuration.text("authn.keys_file")
+    return KeyFileSettings(Path(path).expanduser(), configuration.text("distributed.cluster_key")) if path else None
 
 
 def _oidc_settings(configuration: Configuration) -> OidcSettings:
@@ -352,6 +359,10 @@ def _oidc_settings(configuration: Configuration) -> OidcSettings:
         unknown_key_window_s=window_s,
         unknown_key_pause_s=configuration.seconds("authn.oidc.backoff_frequency") or window_s / tries,
         clock_skew_s=configuration.seconds("authn.oidc.clock_skew"),
+        roles_claim=configuration.text("authn.oidc.roles_claim"),
+        tenants_claim=configuration.text("authn.oidc.tenants_claim"),
+        role_prefix=configuration.text("authn.oidc.role_prefix"),
+        key_file=_key_file(configuration),
     )
 
 
@@ -361,6 +372,7 @@ def _limit_settings(configuration: Configuration) -> LimitSettings:
         calls_per_s=configuration.integer("server.rate_limit"),
         calls_at_once=configuration.integer("server.max_concurrent_requests"),
         streams_at_once=configuration.integer("server.max_concurrent_streams"),
+        request_bytes=configuration.integer("server.max_request_memory"),
         shared_in=RedisServer.of(shared_in) if shared_in else None,
     )
 

@@ -26,7 +26,7 @@ def security_problems(values: Mapping[str, Value]) -> Iterator[str]:
     if values["authn.enabled"] is True:
         method = values["authn.method"]
         if method == "preshared":
-            yield from _key_problems(_items(values, "authn.preshared.keys"))
+            yield from _key_problems(_items(values, "authn.preshared.keys"), has_file=bool(values["authn.keys_file"]))
         elif method == "oidc":
             yield from _oidc_problems(values)
         else:
@@ -44,7 +44,7 @@ def security_warnings(values: Mapping[str, Value]) -> Iterator[str]:
         yield from _method_warnings(values)
         yield from _plain_text_warnings(values)
     else:
-        for key in ("authn.preshared.keys", "authn.oidc.issuer", "insight.keys"):
+        for key in ("authn.preshared.keys", "authn.keys_file", "authn.oidc.issuer", "insight.keys"):
             if values[key]:
                 yield f"{key}: given, but authn.enabled is false: EVERYBODY MAY ASK AND CHANGE EVERYTHING"
     for prefix in ("server.grpc.tls", "server.http.tls", "distributed.tls"):
@@ -75,9 +75,9 @@ def _asks_for_certificates(values: Mapping[str, Value], prefix: str) -> bool:
     return values[f"{prefix}.enabled"] is True and bool(values[f"{prefix}.client_ca"])
 
 
-def _key_problems(keys: tuple[str, ...]) -> Iterator[str]:
-    if not keys:
-        yield "authn.preshared.keys: at least one key must be given, since authn.method is preshared"
+def _key_problems(keys: tuple[str, ...], *, has_file: bool) -> Iterator[str]:
+    if not keys and not has_file:
+        yield "authn.preshared.keys: at least one key must be given, since authn.method is preshared (or a keys_file)"
     if not all(keys):
         yield "authn.preshared.keys: a key is empty; whoever sent nothing would be let in"
 
@@ -139,6 +139,9 @@ def _method_warnings(values: Mapping[str, Value]) -> Iterator[str]:
             yield f"{name}: a key is shorter than {_SHORT_KEY} characters and may be guessed"
     if is_preshared and set(_items(values, "insight.keys")) & set(_items(values, "authn.preshared.keys")):
         yield "insight.keys: a key is among authn.preshared.keys, too, so clients that have it may have insight"
+    for name in ("authn.oidc.roles_claim", "authn.oidc.tenants_claim") if is_preshared else ():
+        if values[name]:
+            yield f"{name}: ignored, since authn.method is preshared; authn.keys_file limits keys"
     if values["authn.method"] == "oidc":
         issuer = str(values["authn.oidc.issuer"])
         if issuer.lower().startswith("http:") and not _is_loopback(urlsplit(issuer).hostname or ""):

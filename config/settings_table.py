@@ -28,9 +28,16 @@ SETTINGS: tuple[Setting, ...] = (
     ),
     Setting(
         "server.max_concurrent_requests",
-        "Most calls in progress at once; 0 means no limit.",
+        "Most calls in progress at once; 0 means no limit. The default is lowered to fit server.max_request_memory.",
         ValueKind.INTEGER,
         "10000",
+    ),
+    Setting(
+        "server.max_request_memory",
+        "Most memory for requests in progress. The default is limited to what the cache and the index leave.",
+        ValueKind.SIZE,
+        "384MiB",
+        least=2**20,
     ),
     Setting(
         "server.max_concurrent_streams",
@@ -158,6 +165,7 @@ SETTINGS: tuple[Setting, ...] = (
     Setting(
         "authn.preshared.keys", "Tokens that clients may authenticate with.", ValueKind.LIST, secrecy=Secrecy.WHOLE
     ),
+    Setting("authn.keys_file", "YAML file of named keys with roles and tenants; changes apply without a restart."),
     Setting("authn.oidc.issuer", "URL of the identity provider that issues the tokens."),
     Setting("authn.oidc.audience", "Audience that the tokens must name."),
     Setting(
@@ -165,6 +173,12 @@ SETTINGS: tuple[Setting, ...] = (
         "Clients whose tokens need no audience, such as access tokens of Amazon Cognito.",
         ValueKind.LIST,
     ),
+    Setting(
+        "authn.oidc.roles_claim",
+        "Claim that lists a token's roles, such as scope or realm_access.roles; empty gives all roles but insight.",
+    ),
+    Setting("authn.oidc.tenants_claim", "Claim that lists a token's tenants, such as org_id; empty allows all."),
+    Setting("authn.oidc.role_prefix", "What precedes the name of a role in its claim.", default="ringward:"),
     Setting("authn.oidc.refresh_interval", "How often the issuer's keys are fetched.", ValueKind.DURATION, "15m0s"),
     Setting(
         "authn.oidc.backoff_interval",
@@ -196,11 +210,11 @@ SETTINGS: tuple[Setting, ...] = (
     # insight
     Setting(
         "insight.keys",
-        "Tokens that may have checks explained and read the decision log, and do all else that clients may.",
+        "Preshared keys with every role, insight included.",
         ValueKind.LIST,
         secrecy=Secrecy.WHOLE,
     ),
-    Setting("insight.scope", "OIDC scope that gives this right to a token.", default="ringward:insight"),
+    Setting("insight.scope", "OIDC scope that gives a token the role insight.", default="ringward:insight"),
     # decisions
     Setting("decisions.enabled", "Record checks in the decision log.", ValueKind.SWITCH, "false"),
     Setting(
@@ -354,7 +368,7 @@ SETTINGS: tuple[Setting, ...] = (
     Setting(
         "service.permission.index.max_size",
         "Most memory for the tenant index, which holds relationships and attributes; 0 turns it off. "
-        "The default is limited to a quarter of the memory the node may use.",
+        "The default is limited to a quarter of the memory the node may use, and leaves room for requests.",
         ValueKind.SIZE,
         "512MiB",
     ),

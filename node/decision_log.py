@@ -90,7 +90,7 @@ async def opened_decision_log(
             place, send = await stack.enter_async_context(_collector(settings, decisions))
         queue = await stack.enter_async_context(_running_queue(decisions, place, send))
         export_queues["decisions"] = queue
-        recorder = DecisionRecorder(decisions, encoder, queue, names_callers=settings.auth is not None)
+        recorder = DecisionRecorder(decisions, encoder, queue)
         yield DecisionLog(
             recorder, DecisionStreams(search, f"the decision log is sent to {place}: search it there"), reopen
         )

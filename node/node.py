@@ -10,7 +10,7 @@ from functools import partial
 from typing import TYPE_CHECKING
 
 from ringward.api.admission import AdmissionControl
-from ringward.api.auth.authenticator import InsightRight, opened_authenticator
+from ringward.api.auth.keys import opened_authenticator
 from ringward.api.cluster_limit import opened_cluster_limit
 from ringward.api.context import ApiContext
 from ringward.api.grpc_host import GrpcHost
@@ -108,7 +108,7 @@ async def open_node(settings: NodeSettings, log_tap: LogTap | None = None) -> As
         operations_served(settings, health, measured) as operations_url,
         profiles_served(settings) as profiler_url,
         opened_storage(settings.database) as storage,
-        opened_authenticator(settings.auth, settings.insight.keys) as authenticator,
+        opened_authenticator(settings.auth, settings.insight) as authenticator,
         opened_cluster_limit(settings.limits) as cluster_limit,
         opened_decision_log(settings, storage, export_queues) as decisions,
     ):
@@ -125,13 +125,7 @@ async def open_node(settings: NodeSettings, log_tap: LogTap | None = None) -> As
         )
         invoker = answering.invoker(cluster.checks if cluster else None)
         services = _services(settings, storage, invoker, tails, decisions)
-        admission = AdmissionControl(
-            authenticator,
-            settings.limits,
-            cluster_limit,
-            settings.staleness,
-            InsightRight(settings.auth, settings.insight),
-        )
+        admission = AdmissionControl(authenticator, settings.limits, cluster_limit, settings.staleness)
         edge = ApiContext(services, health, admission, _observation(tracer, measured))
         host = transports.clients(settings, edge, tls.get("grpc"))
         rest_host = _rest_host(settings, edge, tls.get("http"))

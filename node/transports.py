@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from importlib.util import find_spec
 
 import structlog
@@ -53,6 +53,8 @@ class Transports:
         bounds = client_bounds(
             settings.max_message_bytes, age_s=settings.connection_age_s, age_grace_s=settings.connection_age_grace_s
         )
+        buffer_bytes = max(context.admission.memory.max_received, 2 * settings.max_message_bytes)
+        bounds = replace(bounds, buffer_bytes=buffer_bytes)
         return GrpcHost(context, self._transport, host=settings.host, port=settings.grpc_port, bounds=bounds, tls=tls)
 
     def peers(

@@ -32,7 +32,8 @@ class Bounds:
     connections: never more than three of four files this process may open, or stores and peers would find none left.
     ping_s, pong_s: how often a connection is pinged, and how long the answer may take. age_s: after about this time a
     connection takes no new calls, and its client opens another one. age_grace_s: how long the calls in progress may
-    then go on before the connection is closed.
+    then go on before the connection is closed. buffer_bytes: of the requests in progress of all connections, and as
+    many of answers not sent yet; only the native transport keeps this limit.
     """
 
     message_bytes: int
@@ -43,6 +44,7 @@ class Bounds:
     pong_s: float
     age_s: float = math.inf
     age_grace_s: float = math.inf
+    buffer_bytes: int = 256 * 2**20
 
 
 class StatusError(Exception):

@@ -1,7 +1,9 @@
-"""Authenticates callers by bearer tokens: preshared keys, or tokens signed by an OpenID Connect issuer.
+"""Authenticates callers by bearer tokens, and assigns each RPC to a role.
 
-``authenticator.py`` has the interface and the preshared keys. ``oidc.py`` checks an issuer's token: it is parsed by
-``json_web_token.py`` and verified with a key from ``key_ring.py``, which fetches keys through ``issuer.py``.
+``authenticator.py`` has the interface. ``keys.py`` looks up preshared keys and the named keys of ``key_file.py``.
+``oidc.py`` checks an issuer's token: it is parsed by ``json_web_token.py``, verified with a key from ``key_ring.py``,
+which fetches keys through ``issuer.py``, and given its rights by ``token_rights.py``.
+``roles.py`` has the table of roles.
 
-Keys and tokens are kept only as digests, and no error, log line or repr quotes them.
+No error, log line or repr quotes a key or a token.
 """

@@ -81,14 +81,6 @@ def _decoded(segment: bytes) -> bytes:
     return decoded
 
 
-def unverified_claims(token: str) -> dict[str, object]:
-    """What a token says, for one whose signature was verified before. Raises Unauthenticated if it is none."""
-    try:
-        return _claims(_decoded(token.encode("ascii").split(b".")[1]))
-    except (ValueError, IndexError) as error:
-        raise _invalid("the bearer token is not a signed JSON web token") from error
-
-
 @dataclass(frozen=True, slots=True)
 class ClaimRules:
     """For whom and by whom tokens must be issued, and by how much clocks may differ.
@@ -105,9 +97,9 @@ class ClaimRules:
         """Until when the token is good, in seconds since 1970; infinity if it does not expire.
 
         Times that are given must hold: ``exp`` lies ahead, ``nbf`` and ``iat`` do not; each give or take the skew.
-        Raises Unauthenticated with the contract's code for what does not hold. Source: RFC 7519 §4.1; wire-api §8.
+        Raises Unauthenticated with the contract's code for what does not hold. Source: RFC 7519 §4.1.
         """
-        claims = _claims(payload)
+        claims = claims_of(payload)
         expires_s, not_before_s, issued_s = (_time(claims, name) for name in ("exp", "nbf", "iat"))
         if expires_s is not None and now_s >= expires_s + self.clock_skew_s:
             raise _invalid("the token has expired")
@@ -130,7 +122,8 @@ class ClaimRules:
         return bool(self.audience) and self.audience in audiences
 
 
-def _claims(payload: bytes) -> dict[str, object]:
+def claims_of(payload: bytes) -> dict[str, object]:
+    """The claims in a payload. Raises Unauthenticated (INVALID_CLAIMS) if it is not a JSON object."""
     try:
         claims = json.loads(payload)
     except (ValueError, RecursionError):

@@ -1,30 +1,34 @@
-"""Authenticates tokens of an OpenID Connect issuer, and remembers those that were valid.
+"""Authenticates tokens of an OpenID Connect issuer, and caches those that were valid.
 
-Checking a token takes 70 µs (RS256) to 140 µs (ES256), finding it among those found good 3 µs, so callers who come
-again with the same token pay once. What was not good is never remembered: it could only push out what was.
+A cached token needs no signature check. Invalid tokens are never cached: they could only evict valid ones.
 """
 
 from __future__ import annotations
 
 import time
-from collections.abc import Callable
-from hashlib import sha256
+from collections.abc import AsyncIterator, Callable
+from contextlib import asynccontextmanager
 
-from ringward.api.auth.authenticator import bearer_token
-from ringward.api.auth.issuer import IssuerKeys
-from ringward.api.auth.json_web_token import ClaimRules, InvalidJws, Jws
+from ringward.api.auth.authenticator import bearer_token, digest_of
+from ringward.api.auth.issuer import IssuerKeys, found_issuer
+from ringward.api.auth.json_web_token import ClaimRules, InvalidJws, Jws, claims_of
 from ringward.api.auth.key_ring import KeyRing
+from ringward.api.auth.token_rights import TokenRights
 from ringward.api.settings import OidcSettings
+from ringward.model.caller import Caller
 from ringward.model.errors import ErrorCode, Unauthenticated
 
-_MOST_REMEMBERED = 10_000  # tokens, some 200 bytes each
+_MOST_REMEMBERED = 10_000  # tokens, some 500 bytes each
 _LONGEST_KEY_ID = 1_000  # characters
 
 
 class OidcTokens:
-    """Checks tokens against the keys of a ring. Source: reference wire-api §8, RFC 8725."""
+    """Checks tokens against the keys of a ring. insight_scope: see ``TokenRights``. Source: RFC 8725."""
 
-    def __init__(self, settings: OidcSettings, ring: KeyRing, now_s: Callable[[], float] = time.time) -> None:
+    def __init__(
+        self, settings: OidcSettings, ring: KeyRing, now_s: Callable[[], float] = time.time, *, insight_scope: str = ""
+    ) -> None:
+        self._rights = TokenRights(settings.roles_claim, settings.tenants_claim, settings.role_prefix, insight_scope)
         self._ring = ring
         self._methods = settings.methods
         self._rules = ClaimRules(settings.issuer, settings.audience, settings.clock_skew_s, settings.client_ids)
@@ -34,31 +38,32 @@ class OidcTokens:
     def __repr__(self) -> str:
         return f"<OidcTokens of {self._rules.issuer} {self._ring} {self._good}>"
 
-    def knows(self, authorization: str | None) -> bool:
-        """See ``Authenticator``: true for tokens that were found good before and still are."""
-        if authorization is None:
-            return False
+    def known(self, authorization: str | None) -> Caller | None:
+        """See ``Authenticator``: the caller of a cached token that is still valid."""
         try:
-            digest = _digest(bearer_token(authorization))
+            digest = digest_of(bearer_token(authorization))
         except Unauthenticated:
-            return False
-        return self._good.knows(digest, self._ring.keys, self._now_s())
+            return None
+        return self._good.get(digest, self._ring.keys, self._now_s())
 
-    async def authenticate(self, authorization: str | None) -> None:
-        """Return if the token is the issuer's, for this audience, and good now.
+    async def authenticate(self, authorization: str | None) -> Caller:
+        """Return the caller if the token is the issuer's, for this audience, and valid now.
 
         Raises Unauthenticated with the contract's code if not; for Unavailable and LimitExceeded see ``KeyRing.find``.
         """
         token = bearer_token(authorization)
-        digest = _digest(token)
-        if self._good.knows(digest, self._ring.keys, self._now_s()):
-            return
+        digest = digest_of(token)
+        if caller := self._good.get(digest, self._ring.keys, self._now_s()):
+            return caller
         jws, key_id, method = self._read(token)
         if not await self._ring.find(key_id):
             raise _invalid("the issuer has no such key as the token names")
         keys = self._ring.keys
-        expires_s = self._rules.check(_verified(jws, keys, key_id, method), self._now_s())
-        self._good.remember(digest, keys, expires_s)
+        payload = _verified(jws, keys, key_id, method)
+        expires_s = self._rules.check(payload, self._now_s())
+        caller = self._rights.caller(claims_of(payload))
+        self._good.remember(digest, keys, expires_s, caller)
+        return caller
 
     async def keep_current(self) -> None:
         """Fetch the issuer's keys, until cancelled."""
@@ -77,8 +82,11 @@ class OidcTokens:
         return jws, jws.key_id, jws.method
 
 
-def _digest(token: str) -> bytes:
-    return sha256(token.encode("utf-8", "surrogatepass")).digest()
+@asynccontextmanager
+async def opened_tokens(settings: OidcSettings, *, insight_scope: str) -> AsyncIterator[OidcTokens]:
+    """The authenticator of an issuer. Raises Misconfigured or Unavailable if its keys cannot be fetched."""
+    async with found_issuer(settings) as (issuer, keys):
+        yield OidcTokens(settings, KeyRing(issuer, keys, settings), insight_scope=insight_scope)
 
 
 def _verified(jws: Jws, keys: IssuerKeys, key_id: str, method: str) -> bytes:
@@ -93,28 +101,29 @@ def _verified(jws: Jws, keys: IssuerKeys, key_id: str, method: str) -> bytes:
 
 
 class GoodTokens:
-    """Digests of tokens found good, each until it expires, all until the issuer's keys change; the oldest go first."""
+    """Caches the callers of valid tokens by digest, until the token expires or the issuer's keys change."""
 
     def __init__(self, most: int = _MOST_REMEMBERED) -> None:
         self._most = most
-        self._expiry_s: dict[bytes, float] = {}
+        self._entries: dict[bytes, tuple[float, Caller]] = {}
         self._keys: IssuerKeys | None = None
 
     def __repr__(self) -> str:
-        return f"<GoodTokens {len(self._expiry_s)} of {self._most}>"
+        return f"<GoodTokens {len(self._entries)} of {self._most}>"
 
-    def knows(self, digest: bytes, keys: IssuerKeys, now_s: float) -> bool:
-        """True if the token was found good under these keys and has not expired since."""
-        return keys is self._keys and now_s < self._expiry_s.get(digest, float("-inf"))
+    def get(self, digest: bytes, keys: IssuerKeys, now_s: float) -> Caller | None:
+        """The caller of a token that was valid under these keys and has not expired since."""
+        entry = self._entries.get(digest)
+        return entry[1] if entry is not None and keys is self._keys and now_s < entry[0] else None
 
-    def remember(self, digest: bytes, keys: IssuerKeys, expires_s: float) -> None:
-        """Keep in mind that a token was found good under these keys."""
+    def remember(self, digest: bytes, keys: IssuerKeys, expires_s: float, caller: Caller) -> None:
+        """Add a token that is valid under these keys; evicts the oldest if the cache is full."""
         if keys is not self._keys:
-            self._expiry_s, self._keys = {}, keys
-        self._expiry_s.pop(digest, None)
-        while len(self._expiry_s) >= self._most:
-            del self._expiry_s[next(iter(self._expiry_s))]
-        self._expiry_s[digest] = expires_s
+            self._entries, self._keys = {}, keys
+        self._entries.pop(digest, None)
+        while len(self._entries) >= self._most:
+            del self._entries[next(iter(self._entries))]
+        self._entries[digest] = expires_s, caller
 
 
 def _invalid(text: str) -> Unauthenticated:

@@ -19,6 +19,7 @@ from ringward.api.admission import AdmissionControl, CallOrigin
 from ringward.api.errors import code_of
 from ringward.api.headers import reason_headers, staleness_bound_of, staleness_headers, want_reason
 from ringward.api.observation import EdgeTransport, Observation
+from ringward.api.request_memory import Reservation
 from ringward.api.rest.exchange import ErrorResponse, Exchange, PathFields
 from ringward.api.rest.json_form import from_json, to_json
 from ringward.api.rest.request import ClientLeft
@@ -61,7 +62,7 @@ class UnaryCall:
 
     async def _answer(self, exchange: Exchange) -> tuple[bytes, Metadata]:
         async with self._context.opened(exchange, self._endpoint.rpc, self._binding) as request:
-            want_reason(exchange.request, self._context.admission.insight_right)
+            want_reason(exchange.request)
             response = await self._endpoint.answer(request)
             headers = (*staleness_headers(), *reason_headers(exchange.request))
             return await aside(to_json, response, size_bytes=response.ByteSize()), headers
@@ -71,7 +72,7 @@ class StreamCall:
     """An RPC with a stream of responses: a line of JSON for each, sent as soon as it is known.
 
     An error is the last line. If it is also the first, the response has the error's HTTP status.
-    Source: reference wire-api §11.
+
     """
 
     def __init__(
@@ -138,18 +139,20 @@ class HttpCallContext:
         call = CallOrigin(rpc.name, exchange.request.header("authorization"))
         async with self.limits.limited(exchange.timeout_s()) as limit, self.admission.admitted(call):
             staleness = CallStaleness(staleness_bound_of(exchange.request, self.admission.staleness))
-            request = await self._read(exchange, rpc, binding)
-            if exchange.request.is_disconnected:
-                raise ClientLeft("before it was answered")
-            exchange.request.on_disconnect = lambda: limit.cancel(ClientLeft("before it was answered"))
-            try:
-                with staleness:
-                    yield request
-            finally:
-                exchange.request.on_disconnect = None
+            with Reservation(self.admission.memory) as reservation:
+                request = await self._read(exchange, rpc, binding, reservation)
+                if exchange.request.is_disconnected:
+                    raise ClientLeft("before it was answered")
+                exchange.request.on_disconnect = lambda: limit.cancel(ClientLeft("before it was answered"))
+                try:
+                    with staleness:
+                        yield request
+                finally:
+                    exchange.request.on_disconnect = None
 
-    async def _read(self, exchange: Exchange, rpc: Rpc, binding: Binding) -> Message:
-        body = await exchange.read_body(self.max_message_bytes) if binding.has_body else b""
+    async def _read(self, exchange: Exchange, rpc: Rpc, binding: Binding, reservation: Reservation) -> Message:
+        body = await exchange.read_body(self.max_message_bytes, reservation) if binding.has_body else b""
+        await reservation.wait_to_parse()
         return await aside(partial(parse_request, rpc, exchange.path_fields), body, size_bytes=len(body))
 
 

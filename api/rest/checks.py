@@ -11,10 +11,11 @@ from ringward.api.batched_call import BatchedCall, CheckRoute
 from ringward.api.check_handler import CheckHandler
 from ringward.api.errors import code_of
 from ringward.api.observation import CallRecord, EdgeTransport, Observation
+from ringward.api.request_memory import SMALL_REQUEST_BYTES
 from ringward.api.rest.calls import Binding, HttpCallContext, UnaryCall, parse_request
 from ringward.api.rest.exchange import ErrorResponse, Exchange, PathFields
 from ringward.api.rest.json_form import to_json
-from ringward.api.services import MOST_BYTES_AT_ONCE, MOST_BYTES_REMEMBERED, REMEMBERED, UnaryEndpoint
+from ringward.api.services import MOST_BYTES_REMEMBERED, REMEMBERED, UnaryEndpoint
 from ringward.api.time_limits import timed_out
 from ringward.model.check import CheckRequest
 from ringward.transport.calls import Metadata
@@ -35,7 +36,7 @@ class RestChecks:
         self._endpoint = endpoint
         self._route = CheckRoute(rpc, handler, context.admission, observation.records_of(EdgeTransport.HTTP, rpc))
         self._in_task = UnaryCall(endpoint, binding, context, observation)
-        self._most_bytes = min(MOST_BYTES_AT_ONCE, context.max_message_bytes)
+        self._most_bytes = min(SMALL_REQUEST_BYTES, context.max_message_bytes)
         self._parse_cached = lru_cache(REMEMBERED)(self._parse)
 
     def __call__(self, exchange: Exchange) -> Coroutine[Any, Any, None] | None:
@@ -45,18 +46,19 @@ class RestChecks:
             not request.is_complete
             or len(request.body) > self._most_bytes
             or self.limits.is_over
-            or not self._route.admission.can_decide(request)
+            or (caller := self._route.admission.known_caller(request)) is None
         ):
             return self._in_task(exchange)
-        _RestCheck(self, exchange).begin(self._route, request)
+        _RestCheck(self, exchange).begin(self._route, request, caller)
         return None
 
     def read(self, body: bytes, fields: PathFields) -> CheckRequest:
-        """Parse and validate a request; small ones are cached, as in ``services.Reading``. Raises InvalidRequest."""
+        """Parse and validate a request; small ones are cached, as in ``RequestReader``. Raises InvalidRequest."""
         return self._parse_cached(body, fields) if len(body) <= MOST_BYTES_REMEMBERED else self._parse(body, fields)
 
     def _parse(self, body: bytes, fields: PathFields) -> CheckRequest:
-        request: CheckRequest = self._endpoint.read_message(parse_request(self._endpoint.rpc, fields, body))
+        message = parse_request(self._endpoint.rpc, fields, body)
+        request: CheckRequest = self._endpoint.reader.of_message(message).argument
         return request
 
 

@@ -12,6 +12,7 @@ from google.rpc.status_pb2 import Status
 from grpc import StatusCode
 
 from ringward.api.errors import rich_status, status_of, status_of_bug
+from ringward.api.request_memory import Reservation
 from ringward.api.rest.json_form import print_json, to_object
 from ringward.api.rest.request import HttpRequest, encode_headers
 from ringward.api.time_limits import parse_timeout
@@ -45,28 +46,29 @@ class Exchange:
         header = self.request.headers.get("grpc-timeout")
         return None if header is None else parse_timeout(header)
 
-    async def read_body(self, most_bytes: int) -> bytes:
+    async def read_body(self, most_bytes: int, reservation: Reservation) -> bytes:
         """The whole body. Raises LimitExceeded, without reading further, as soon as it is seen to be longer.
 
-        Raises DeadlineExceeded for one that does not arrive in time, and ClientLeft.
+        Raises as ``Reservation.receive``, DeadlineExceeded for one that does not arrive in time, and ClientLeft.
         """
         declared = self.request.headers.get("content-length", "0")
         if int(declared) > most_bytes:
             raise _too_large(most_bytes)
         if self.request.is_complete:
-            return await self._read_pieces(most_bytes)
+            return await self._read_pieces(most_bytes, reservation)
         try:
             async with asyncio.timeout(BODY_TIMEOUT_S):
-                return await self._read_pieces(most_bytes)
+                return await self._read_pieces(most_bytes, reservation)
         except TimeoutError as error:
             raise DeadlineExceeded(f"the body did not arrive within {BODY_TIMEOUT_S:.0f} s") from error
 
-    async def _read_pieces(self, most_bytes: int) -> bytes:
+    async def _read_pieces(self, most_bytes: int, reservation: Reservation) -> bytes:
         body = bytearray()
         while piece := await self.request.read():
             body += piece
             if len(body) > most_bytes:
                 raise _too_large(most_bytes)
+            reservation.receive(len(piece))
         return bytes(body)
 
     def respond(self, body: bytes, http_status: int = 200, headers: Collection[tuple[str, str]] = ()) -> None:

@@ -16,9 +16,10 @@ from starlette.exceptions import HTTPException
 from starlette.middleware.cors import CORSMiddleware
 from starlette.requests import Request
 from starlette.responses import Response
-from starlette.routing import compile_path
+from starlette.routing import Mount, Route, compile_path
 from starlette.types import ASGIApp
 
+from ringward.api.auth.roles import is_public
 from ringward.api.check_handler import CheckHandler
 from ringward.api.context import ApiContext
 from ringward.api.rest.asgi import asgi_handler
@@ -105,8 +106,9 @@ class _Router:
                 handler = UnaryCall(endpoint, binding, context, edge.observation)
             self._routes.append((binding.method, compile_path(binding.path)[0], handler))
         self._match_cached = lru_cache(_PATHS_REMEMBERED)(self._match)
+        others = (*health_routes(edge.health), *description_routes())
         app = Starlette(
-            routes=[*health_routes(edge.health), *description_routes()],
+            routes=[route for route in others if isinstance(route, Route | Mount) and is_public(route.path)],
             exception_handlers={HTTPException: self._refuse_path},
         )
         app.router.redirect_slashes = False
@@ -129,7 +131,7 @@ class _Router:
         return None
 
     async def _refuse_path(self, request: Request, error: Exception) -> Response:
-        """Paths and methods that are not served, in the contract's words. Source: reference wire-api §2."""
+        """Paths and methods that are not served, in the contract's words."""
         assert isinstance(error, HTTPException)
         allowed = next((method for method, pattern, _ in self._routes if pattern.match(request.scope["path"])), None)
         if allowed or error.status_code == 405:

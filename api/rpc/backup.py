@@ -8,7 +8,7 @@ from datetime import datetime
 from google.protobuf.timestamp_pb2 import Timestamp
 
 from ringward.api.convert import time_from_proto, time_to_proto
-from ringward.api.rpc.pages import page_request
+from ringward.api.rpc.pages import page_request, permitted_tenants
 from ringward.api.rpc.tenancy import tenant_to_proto
 from ringward.cluster.invoker.invoker import Invoker
 from ringward.model.errors import ErrorCode, InvalidRequest
@@ -29,8 +29,9 @@ class BackupService:
         self._invoker = invoker
 
     async def list_tenants(self, request: pb.BackupListTenantsRequest) -> pb.BackupListTenantsResponse:
-        """A page of the tenants that are registered or have anything stored."""
-        page = await self._storage.list_tenant_ids(page_request(request.page_size, request.continuous_token))
+        """A page of the caller's tenants that are registered or have anything stored."""
+        wanted = page_request(request.page_size, request.continuous_token)
+        page = await permitted_tenants(self._storage.list_tenant_ids, wanted, id_of=str)
         return pb.BackupListTenantsResponse(tenant_ids=page.items, continuous_token=page.next_token)
 
     async def read_tenant(self, request: pb.BackupReadTenantRequest) -> pb.BackupReadTenantResponse:

@@ -10,12 +10,13 @@ fit together whatever is written between them, and the node keeps no state for t
 from __future__ import annotations
 
 import asyncio
-from collections.abc import AsyncGenerator, Callable, Sequence
+from collections.abc import AsyncGenerator, Awaitable, Callable, Sequence
 from contextlib import aclosing
 from typing import Generic, NamedTuple, Protocol, TypeVar
 
 from ringward.cluster.invoker.invoker import Lookup
-from ringward.storage.reads import PageRequest
+from ringward.model.caller import current_caller
+from ringward.storage.reads import Page, PageRequest
 from ringward.storage.tokens import bad_token, lower_bound_of, token_of
 
 MOST_ITEMS = 10_000
@@ -35,6 +36,25 @@ class PageOf(NamedTuple, Generic[T]):
 def page_request(asked: int, token: str) -> PageRequest:
     """The page to read from a store, if so many items were asked for; 0 if that was left open."""
     return PageRequest(min(asked or _DEFAULT_ITEMS, MOST_ITEMS), token)
+
+
+async def permitted_tenants(
+    read: Callable[[PageRequest], Awaitable[Page[T]]], page: PageRequest, *, id_of: Callable[[T], str]
+) -> Page[T]:
+    """A page of a list of tenants in order of id, with only those that the caller may use.
+
+    Reading skips to the next permitted id, and the token names a permitted tenant too: a token is not secret.
+    """
+    scope = current_caller().tenants
+    if scope.is_all:
+        return await read(page)
+    found: list[T] = []
+    start = scope.first_from(lower_bound_of(page.token))
+    while start is not None and len(found) <= page.size:
+        listed = await read(PageRequest(page.size + 1, token_of(start)))
+        found += (item for item in listed.items if id_of(item) in scope)
+        start = scope.first_from(lower_bound_of(listed.next_token)) if listed.next_token else None
+    return Page(found[: page.size], token_of(id_of(found[page.size])) if len(found) > page.size else "")
 
 
 async def messages_of(items: Sequence[T], message_of: Callable[[T], M]) -> list[M]:

@@ -5,7 +5,7 @@ from __future__ import annotations
 import re
 
 from ringward.api.convert import time_to_proto
-from ringward.api.rpc.pages import page_request
+from ringward.api.rpc.pages import page_request, permitted_tenants
 from ringward.cluster.invoker.invoker import Invoker
 from ringward.model.errors import ErrorCode, InvalidRequest
 from ringward.proto.base.v1 import base_pb2
@@ -42,9 +42,9 @@ class TenancyService:
         return pb.TenantDeleteResponse(tenant_id=request.id)
 
     async def list(self, request: pb.TenantListRequest) -> pb.TenantListResponse:
-        """A page of tenants by id."""
+        """A page of the caller's tenants, by id."""
         page = page_request(request.page_size, request.continuous_token)
-        listed = await self._tenants.list_tenants(page)
+        listed = await permitted_tenants(self._tenants.list_tenants, page, id_of=lambda tenant: tenant.id)
         return pb.TenantListResponse(
             tenants=[tenant_to_proto(tenant) for tenant in listed.items], continuous_token=listed.next_token
         )

@@ -19,7 +19,7 @@ from ringward.cluster.invoker.recent_counts import RecentCounts
 from ringward.cluster.invoker.results import Checker, CheckResults, NoAnswer, PeerChecker, Pending, completed
 from ringward.cluster.invoker.snapshot_resolver import ResolvedRequest
 from ringward.cluster.invoker.stages import CACHE
-from ringward.model.check import CheckRequest, Verdict
+from ringward.model.check import NO_CONTEXT, CheckRequest, Verdict
 from ringward.model.current_call import (
     CallStaleness,
     answer_age_s,
@@ -39,6 +39,7 @@ Longer spares work when owners are slow under load, shorter spares callers waiti
 _HOT_AT = 4
 """How often a question is recently passed on before it is answered and cached here. Fewer means more copies."""
 
+_MAX_FORWARDED_CONTEXT = 1_000  # tuples and attributes
 _HEAD_TIMEOUT_S = 1.5  # longer than ``outage.PATIENCE_S``, which must expire first
 _HEAD_RETRY_S = 10.0
 
@@ -102,7 +103,7 @@ class RoutedChecker:
 
     async def forward_without_head(self, request: CheckRequest) -> CheckResults | None:
         """The owner's results for a request that is not resolved; None if this node must answer."""
-        owner = self.placement.place(request.tenant, request.questions[0])
+        owner = self._owner_of(request)
         if owner == self._me:
             self._owned += 1
             return None
@@ -111,7 +112,7 @@ class RoutedChecker:
 
     def check(self, request: CheckRequest, at: ResolvedRequest) -> CheckResults | Pending:
         """See ``Checker``."""
-        owner = self.placement.place(request.tenant, request.questions[0])
+        owner = self._owner_of(request)
         if owner == self._me:
             self._owned += 1
             return self._local.check(request, at)
@@ -150,6 +151,13 @@ class RoutedChecker:
                 return None
             note_staleness(staleness.age_s)
         return results
+
+    def _owner_of(self, request: CheckRequest) -> str:
+        """A large context stays here, inside the request memory that admitted it; sending it costs more than a miss."""
+        context = request.context
+        if context is not NO_CONTEXT and len(context.tuples) + len(context.attributes) > _MAX_FORWARDED_CONTEXT:
+            return self._me
+        return self.placement.place(request.tenant, request.questions[0])
 
     def _is_hot(self, request: CheckRequest) -> bool:
         """Count a single question that is passed on. Two that share a hash count as one, and may be kept needlessly."""

@@ -15,9 +15,9 @@ from json.encoder import encode_basestring_ascii as quoted
 from ringward.api.observation import CallHead
 from ringward.api.settings import DecisionLogSettings, WhenFull
 from ringward.cluster.invoker.results import CheckResults
-from ringward.insight.decision_log.callers import key_id_of
 from ringward.insight.decision_log.group_commit import GroupCommit
 from ringward.insight.decision_log.records import DecisionEncoder, context_text, is_masked_text
+from ringward.model.caller import Caller, current_caller
 from ringward.model.check import NO_CONTEXT, CheckRequest, Verdict
 from ringward.model.current_call import REQUEST_ID, current_call, usable_id
 from ringward.model.errors import AuthzError
@@ -30,10 +30,7 @@ _ALLOWED = Verdict.ALLOWED  # which takes a while to look up
 
 
 class DecisionRecorder:
-    """Decides which checks are recorded, and hands their records to a queue.
-
-    names_callers: whether callers show keys or tokens.
-    """
+    """Decides which checks are recorded, and hands their records to a queue."""
 
     def __init__(
         self,
@@ -41,7 +38,6 @@ class DecisionRecorder:
         encoder: DecisionEncoder,
         queue: ExportQueue[str] | GroupCommit,
         *,
-        names_callers: bool,
         chance: Callable[[], float] = random.random,
     ) -> None:
         self._encoder = encoder
@@ -51,7 +47,6 @@ class DecisionRecorder:
         self._sample_denied = settings.sample_denied
         self._queue = queue
         self._waits = settings.when_full is WhenFull.WAIT
-        self._names_callers = names_callers
         self._chance = chance
 
     def has_room_for(self, checks: int) -> bool:
@@ -83,7 +78,9 @@ class DecisionRecorder:
             queue.put(record)
         return True
 
-    def record_cached(self, request: CheckRequest, results: CheckResults, call: CallHead, began_s: float) -> bool:
+    def record_cached(
+        self, request: CheckRequest, results: CheckResults, *, call: CallHead, caller: Caller, began_s: float
+    ) -> bool:
         """The same for a Check whose response is replayed.
 
         False if it would have to wait until other records are written; then nothing is recorded.
@@ -96,7 +93,7 @@ class DecisionRecorder:
             return False
         encoder = self._encoder
         answer = encoder.cached_answer(request, results, rate)
-        rest = self._call_text(call)
+        rest = self._call_text(call, caller)
         if request.context is not NO_CONTEXT:
             rest += context_text(request.context, self._mask)
         queue.put(encoder.record(answer, rest, began_s))
@@ -133,15 +130,15 @@ class DecisionRecorder:
         call, span = current_call(), current_span()
         return self._call_text(
             call.headers if call and call.headers else _NO_HEADERS,
-            call.request_id if call else "",
-            span.trace_id if span else "",
+            current_caller(),
+            request_id=call.request_id if call else "",
+            trace_id=span.trace_id if span else "",
         )
 
-    def _call_text(self, call: CallHead, request_id: str = "", trace_id: str = "") -> str:
+    def _call_text(self, call: CallHead, caller: Caller, *, request_id: str = "", trace_id: str = "") -> str:
         """The part of a record that tells of a call. Its own ids count if none are given."""
         header = call.header
-        key = header("authorization") if self._names_callers else None
-        text = _caller_text(key, getattr(call, "peer", ""), header("user-agent"))
+        text = _caller_text(caller.name, getattr(call, "peer", ""), header("user-agent"))
         if request_id or (request_id := usable_id(header(REQUEST_ID))):
             text += f',"request_id":{quoted(request_id)}'
         if trace_id or (trace_id := _trace_id(header("traceparent"))):
@@ -150,9 +147,9 @@ class DecisionRecorder:
 
 
 @lru_cache(1_000)
-def _caller_text(authorization: str | None, address: str, agent: str | None) -> str:
-    known = {"key_id": key_id_of(authorization), "address": address, "agent": (agent or "")[:_MOST_AGENT]}
-    return f',"caller":{json.dumps({name: value for name, value in known.items() if value}, separators=(",", ":"))}'
+def _caller_text(name: str, address: str, agent: str | None) -> str:
+    known = {"key_id": name, "address": address, "agent": (agent or "")[:_MOST_AGENT]}
+    return f',"caller":{json.dumps({key: value for key, value in known.items() if value}, separators=(",", ":"))}'
 
 
 class _NoHeaders:

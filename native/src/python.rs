@@ -164,6 +164,7 @@ struct Bounds {
     pong_s: f64,
     age_s: f64,
     age_grace_s: f64,
+    buffer_bytes: usize,
 }
 
 impl Bounds {
@@ -321,6 +322,7 @@ impl Transport {
             service: Arc::new(Service::new(
                 numbered,
                 bounds.metadata_bytes as usize,
+                bounds.buffer_bytes,
                 arrivals.clone(),
                 numbers.clone(),
             )),

@@ -64,10 +64,11 @@ impl Service {
     pub fn new(
         methods: HashMap<String, Method>,
         most_metadata_bytes: usize,
+        buffer_bytes: usize,
         arrivals: Arc<Arrivals>,
         calls: Arc<AtomicU64>,
     ) -> Self {
-        let (budget, refusals) = (Arc::default(), Arc::default());
+        let (budget, refusals) = (Arc::new(Budget::new(buffer_bytes, buffer_bytes)), Arc::default());
         Self { methods, most_metadata_bytes, arrivals, calls, budget, refusals }
     }
 

@@ -49,6 +49,7 @@ def declare_admission(metrics: Metrics, admission: AdmissionControl) -> None:
             ("cluster_rate_limit",): admission.cluster_limit.refused if admission.cluster_limit else 0,
             ("calls_at_once",): admission.calls.refused,
             ("streams_at_once",): admission.streams.refused,
+            ("request_memory",): admission.memory.refused,
         },
     )
     metrics.gauge(

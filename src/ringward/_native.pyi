@@ -78,7 +78,8 @@ class Call:
 class Bounds(Protocol):
     """Limits for connections and calls: bytes of a message and of a call's metadata; connections that were accepted, of
     which those beyond are closed at once, and calls on each; seconds between pings, and until one must be answered;
-    seconds until an accepted connection takes no new calls, and from then until it is closed; both may be infinite.
+    seconds until an accepted connection takes no new calls, and from then until it is closed; both may be infinite;
+    bytes of all requests in progress, and as many of answers not sent yet.
     """
 
     @property
@@ -97,6 +98,8 @@ class Bounds(Protocol):
     def age_s(self) -> float: ...
     @property
     def age_grace_s(self) -> float: ...
+    @property
+    def buffer_bytes(self) -> int: ...
 
 @final
 class CallerTls:

@@ -14,8 +14,10 @@ from grpc_health.v1.health_pb2 import HealthCheckRequest, HealthCheckResponse
 from grpc_reflection.v1alpha.reflection_pb2 import ServerReflectionRequest, ServerReflectionResponse
 
 from ringward.api.admission import AdmissionControl, CallOrigin
-from ringward.api.auth.authenticator import Authenticator, PresharedKeys
+from ringward.api.auth.authenticator import Authenticator
+from ringward.api.auth.keys import Keys
 from ringward.api.settings import LimitSettings, PresharedSettings
+from ringward.model.caller import ANONYMOUS
 from ringward.model.errors import LimitExceeded, Unauthenticated
 from ringward.node.node import open_node
 from ringward.node.settings import GrpcTransport, NodeSettings
@@ -37,7 +39,7 @@ def node_settings(transport: GrpcTransport) -> NodeSettings:
 
 
 def admission_control(limits: LimitSettings = LIMITS) -> AdmissionControl:
-    return AdmissionControl(PresharedKeys(PresharedSettings((KEY,))), limits)
+    return AdmissionControl(Keys([KEY]), limits)
 
 
 def call(rpc: str = CHECK, key: str = KEY) -> CallOrigin:
@@ -91,8 +93,9 @@ class Doubt(Authenticator):
     def __init__(self) -> None:
         self.may_answer = asyncio.Event()
 
-    async def authenticate(self, authorization: str | None) -> None:  # noqa: ARG002
+    async def authenticate(self, authorization: str | None):  # noqa: ARG002
         await self.may_answer.wait()
+        return ANONYMOUS
 
     async def keep_current(self) -> None: ...
 

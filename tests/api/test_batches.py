@@ -13,12 +13,15 @@ from hypothesis import strategies as st
 
 from ringward import _native as native
 from ringward.api.admission import AdmissionControl
-from ringward.api.auth.authenticator import Authenticator, PresharedKeys
+from ringward.api.auth.authenticator import Authenticator
+from ringward.api.auth.keys import Keys
 from ringward.api.batched_call import CheckRoute
 from ringward.api.batches import CheckBatches
 from ringward.api.grpc_checks import GrpcChecks
 from ringward.api.observation import EdgeTransport, Observation
-from ringward.api.settings import LimitSettings, PresharedSettings
+from ringward.api.services import ParsedRequest
+from ringward.api.settings import LimitSettings
+from ringward.model.caller import ANONYMOUS
 from ringward.model.current_call import EXACT
 from ringward.model.errors import Unavailable
 from ringward.transport.native import NativeTransport
@@ -104,7 +107,7 @@ async def test_places_are_held_while_a_batch_waits() -> None:
 
 async def test_whoever_has_no_key_is_refused_and_the_others_are_answered() -> None:
     pipeline = FakePipeline()
-    admission = AdmissionControl(PresharedKeys(PresharedSettings((KEY,))), NO_LIMITS)
+    admission = AdmissionControl(Keys([KEY]), NO_LIMITS)
     good, bad = ((b"authorization", f"Bearer {key}".encode()) for key in (KEY, "none"))
     async with serving(pipeline, admission) as (wire, onlooker, _):
         await wire.send(check(1, "cached", good), check(3, "cached", bad), check(5, "cached"), check(7, "new", good))
@@ -118,11 +121,12 @@ async def test_authentication_that_has_to_wait_holds_up_its_own_call_only() -> N
     may_answer = asyncio.Event()
 
     class Doubt(Authenticator):
-        def knows(self, authorization: str | None) -> bool:
-            return authorization == "known"
+        def known(self, authorization: str | None):
+            return ANONYMOUS if authorization == "known" else None
 
-        async def authenticate(self, authorization: str | None) -> None:  # noqa: ARG002 - whatever is shown
+        async def authenticate(self, authorization: str | None):  # noqa: ARG002 - whatever is shown
             await may_answer.wait()
+            return ANONYMOUS
 
         async def keep_current(self) -> None: ...
 
@@ -265,7 +269,7 @@ async def test_cancelling_a_call_before_its_task_starts_cleans_up() -> None:
             transport.taskless[1].cancel()
 
     before = asyncio.all_tasks()
-    GrpcChecks(route, lambda _: pipeline.handler.form(message_of("hanging")), transport).handle(
+    GrpcChecks(route, lambda _: ParsedRequest("t1", pipeline.handler.form(message_of("hanging"))), transport).handle(
         cast("native.Call", Call()), b""
     )
     pipeline.handler.batches.join(Canceller(), ["t1"], EXACT)

@@ -7,9 +7,9 @@ from typing import Any
 import pytest
 
 from ringward.api.admission import AdmissionControl
-from ringward.api.auth.authenticator import PresharedKeys
+from ringward.api.auth.keys import Keys
 from ringward.api.headers import MAX_STALENESS
-from ringward.api.settings import LimitSettings, PresharedSettings
+from ringward.api.settings import LimitSettings
 from ringward.api.traces import CallTraces
 from ringward.telemetry.sampling import Sampler, Sampling
 from ringward.telemetry.tracing import Tracer
@@ -123,7 +123,7 @@ async def test_limits_count_each_of_them(pipeline: FakePipeline) -> None:
 
 
 async def test_what_a_caller_may_know_depends_on_the_caller(pipeline: FakePipeline) -> None:
-    admission = AdmissionControl(PresharedKeys(PresharedSettings((KEY,))), NO_LIMITS)
+    admission = AdmissionControl(Keys([KEY]), NO_LIMITS)
     good, bad = ((b"authorization", f"Bearer {key}".encode()) for key in (KEY, "none"))
     async with serving(pipeline, admission, Counter()) as (wire, _, _):
         await wire.send(check(1, "cached", good))

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import AsyncIterator, Sequence
+from collections.abc import Sequence
 from contextlib import aclosing
 
 import pytest
@@ -141,12 +141,6 @@ async def test_an_endpoint_validates_before_it_pours_and_closes_the_handler_when
     await asyncio.wait([pouring])
     assert pouring.cancelled()
     assert handler.ended_by == "GeneratorExit"
-
-
-async def test_answers_are_the_messages_alone() -> None:
-    endpoint = StreamEndpoint(WATCH, Handler().watch)
-    answers: AsyncIterator[Message] = endpoint.answers(pb.WatchRequest(tenant_id="t1"))
-    assert [answer async for answer in answers] == MESSAGES
 
 
 def test_what_goes_to_many_streams_is_serialized_once() -> None:

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-import hmac
+import hashlib
 from collections.abc import Sequence
 
 import grpc
@@ -10,9 +10,10 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from ringward.api.auth import authenticator
-from ringward.api.auth.authenticator import Anyone, PresharedKeys, bearer_token
+from ringward.api.auth.authenticator import NoAuthentication, bearer_token
+from ringward.api.auth.keys import Keys
 from ringward.api.settings import PresharedSettings
+from ringward.model.caller import ANONYMOUS
 from ringward.model.errors import ErrorCode, Misconfigured, Unauthenticated
 from ringward.node.node import open_node
 from ringward.node.settings import NodeSettings
@@ -22,8 +23,8 @@ from tests.support.client import Client
 KEYS = ("first-key-of-the-node", "second-key-of-the-node")
 
 
-def keys(*keys: str) -> PresharedKeys:
-    return PresharedKeys(PresharedSettings(keys))
+def keys(*keys: str) -> Keys:
+    return Keys(keys)
 
 
 @given(st.text(min_size=1, max_size=40))
@@ -55,20 +56,10 @@ async def test_nothing_but_a_key_opens_the_door(token: str) -> None:
     assert token.strip() not in str(refused.value)
 
 
-@pytest.mark.parametrize("token", [KEYS[0], KEYS[1], "neither"])
-async def test_every_key_is_compared_whichever_fits(token: str, monkeypatch: pytest.MonkeyPatch) -> None:
-    compared: list[int] = []
-
-    def counting(one: bytes, other: bytes) -> bool:
-        compared.append(len(other))
-        return hmac.compare_digest(one, other)
-
-    monkeypatch.setattr(authenticator, "compare_digest", counting)
-    try:
-        await keys(*KEYS).authenticate(f"Bearer {token}")
-    except Unauthenticated:
-        assert token == "neither"
-    assert compared == [32, 32]
+def test_a_preshared_key_has_a_stable_name_that_does_not_reveal_it() -> None:
+    first, second = (keys(*KEYS).known(f"Bearer {key}").name for key in KEYS)
+    assert first == keys(KEYS[0]).known(f"bearer {KEYS[0]}").name != second
+    assert first == hashlib.pbkdf2_hmac("sha256", KEYS[0].encode(), b"ringward", 10_000).hex()[:8]
 
 
 @pytest.mark.parametrize("given", [(), ("",), ("good-key-of-the-node", ""), (" ",)])
@@ -80,12 +71,12 @@ def test_a_lock_without_a_key_is_refused(given: Sequence[str]) -> None:
 def test_no_repr_shows_a_key() -> None:
     settings = NodeSettings(auth=PresharedSettings(KEYS))
     assert "key-of-the-node" not in f"{settings!r} {settings.auth!r} {keys(*KEYS)!r}"
-    assert repr(keys(*KEYS)) == "<PresharedKeys of 2>"
+    assert repr(keys(*KEYS)) == "<Keys 2 only>"
 
 
 async def test_without_authentication_anybody_may_ask() -> None:
-    await Anyone().authenticate(None)
-    await Anyone().authenticate("nonsense")
+    assert await NoAuthentication().authenticate(None) is ANONYMOUS
+    assert await NoAuthentication().authenticate("nonsense") is ANONYMOUS
 
 
 async def test_a_node_with_keys_lets_in_who_shows_one() -> None:

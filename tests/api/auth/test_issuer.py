@@ -10,8 +10,8 @@ import pytest
 from aiohttp import web
 from structlog.testing import capture_logs
 
-from ringward.api.auth.authenticator import opened_authenticator
 from ringward.api.auth.issuer import _may_follow, found_issuer
+from ringward.api.auth.keys import opened_authenticator
 from ringward.model.errors import Misconfigured, Unavailable
 from ringward.node.node import open_node
 from ringward.node.settings import NodeSettings

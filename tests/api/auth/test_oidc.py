@@ -14,6 +14,7 @@ from aiohttp import web
 from structlog.testing import capture_logs
 
 from ringward.api.auth.oidc import GoodTokens
+from ringward.model.caller import ANONYMOUS
 from ringward.node.node import open_node
 from ringward.node.settings import NodeSettings
 from ringward.proto.base.v1 import service_pb2 as pb
@@ -251,14 +252,14 @@ def test_the_memory_of_good_tokens_is_bounded_and_forgets_when_keys_change() -> 
     memory = GoodTokens(most=2)
     keys: Any = object()
     for name in (b"a", b"b", b"c"):
-        memory.remember(name, keys, expires_s=10.0)
-    assert [memory.knows(name, keys, 0.0) for name in (b"a", b"b", b"c")] == [False, True, True]
-    assert not memory.knows(b"c", keys, 10.0)
+        memory.remember(name, keys, expires_s=10.0, caller=ANONYMOUS)
+    assert [memory.get(name, keys, 0.0) for name in (b"a", b"b", b"c")] == [None, ANONYMOUS, ANONYMOUS]
+    assert not memory.get(b"c", keys, 10.0)
     other: Any = object()
-    assert not memory.knows(b"c", other, 0.0)
-    memory.remember(b"d", other, expires_s=10.0)
-    assert memory.knows(b"d", other, 0.0)
-    assert not memory.knows(b"b", other, 0.0)
+    assert not memory.get(b"c", other, 0.0)
+    memory.remember(b"d", other, expires_s=10.0, caller=ANONYMOUS)
+    assert memory.get(b"d", other, 0.0)
+    assert not memory.get(b"b", other, 0.0)
     assert repr(memory) == "<GoodTokens 1 of 2>"
 
 

@@ -101,7 +101,7 @@ async def test_a_call_gets_the_same_response_with_and_without_a_task(
 ) -> None:
     async with connected() as client:
         without = await client.ask(post(kind, header))
-        monkeypatch.setattr(client.admission, "can_decide", lambda _call: False)
+        monkeypatch.setattr(client.admission, "known_caller", lambda _call: None)
         with_task = await client.ask(post(kind, header))
         await eventually(lambda: has(not client.pipeline.pending))
     assert (without.status, without.body) == (status, with_task.body)

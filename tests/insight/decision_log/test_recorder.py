@@ -13,6 +13,7 @@ from ringward.cluster.invoker.results import CheckResults
 from ringward.insight.decision_log.recorder import DecisionRecorder
 from ringward.insight.decision_log.records import DecisionEncoder
 from ringward.insight.decision_log.search import as_decision
+from ringward.model.caller import ALL_ROLES, Caller
 from ringward.model.check import CheckAnswer, CheckRequest, Question, Verdict
 from ringward.model.errors import AuthzError, Unavailable
 from ringward.model.snapshot import Snapshot
@@ -20,6 +21,8 @@ from ringward.model.tuples import EntityRef, SubjectRef
 from ringward.telemetry.export_queue import ExportQueue, ExportQueueSettings
 
 RULES = (DecisionRule("t1", "ping", 0.0), DecisionRule("", "audit", 1.0))
+
+SHOP = Caller("shop", roles=ALL_ROLES)
 
 
 class Call:
@@ -29,7 +32,7 @@ class Call:
 
     def header(self, name: str) -> str | None:
         trace = f"00-{'a' * 32}-{'b' * 16}-01"
-        return {"user-agent": "me", "x-request-id": "r1", "traceparent": trace, "authorization": "Bearer k"}.get(name)
+        return {"user-agent": "me", "x-request-id": "r1", "traceparent": trace}.get(name)
 
 
 def asked(permission: str, tenant: str = "t1") -> CheckRequest:
@@ -46,7 +49,7 @@ def recorder_of(settings: DecisionLogSettings, taken: list[str], chance: float =
 
     queue = ExportQueue("decisions", "here", take, ExportQueueSettings(most_waiting=settings.queue_size))
     encoder = DecisionEncoder("n", 1)
-    return DecisionRecorder(settings, encoder, queue, names_callers=True, chance=lambda: chance), queue
+    return DecisionRecorder(settings, encoder, queue, chance=lambda: chance), queue
 
 
 Queue = ExportQueue[str]
@@ -69,17 +72,19 @@ async def test_shares_and_rules_decide_what_is_recorded(
     recorder, queue = recorder_of(DecisionLogSettings(sample_allowed=0.4, rules=RULES), [])
     await recorder.record("Check", asked(permission, tenant), answered(verdict), perf_counter())
     assert queue.counts.waiting == is_recorded
-    recorder.record_cached(asked(permission, tenant), answered(verdict), Call(), perf_counter())
+    recorder.record_cached(
+        asked(permission, tenant), answered(verdict), call=Call(), caller=SHOP, began_s=perf_counter()
+    )
     assert queue.counts.waiting == 2 * is_recorded
 
 
 async def test_a_record_tells_who_asked() -> None:
     taken: list[str] = []
     recorder, queue = recorder_of(DecisionLogSettings(), taken)
-    recorder.record_cached(asked("view"), answered(Verdict.DENIED), Call(), perf_counter())
+    recorder.record_cached(asked("view"), answered(Verdict.DENIED), call=Call(), caller=SHOP, began_s=perf_counter())
     await send(queue)
     found = as_decision(taken[0])
-    assert (found.caller.address, found.caller.agent, len(found.caller.key_id)) == ("127.0.0.1:1", "me", 8)
+    assert (found.caller.address, found.caller.agent, found.caller.key_id) == ("127.0.0.1:1", "me", "shop")
     assert (found.request_id, found.trace_id, found.cached) == ("r1", "a" * 32, True)
 
 
@@ -87,12 +92,19 @@ async def test_a_full_queue_loses_records_unless_checks_are_to_wait() -> None:
     taken: list[str] = []
     recorder, queue = recorder_of(DecisionLogSettings(queue_size=2), taken)
     for _ in range(3):
-        assert recorder.record_cached(asked("view"), answered(Verdict.DENIED), Call(), perf_counter())
+        assert recorder.record_cached(
+            asked("view"), answered(Verdict.DENIED), call=Call(), caller=SHOP, began_s=perf_counter()
+        )
     assert (queue.counts.waiting, queue.counts.lost) == (2, 1)
 
     recorder, queue = recorder_of(DecisionLogSettings(queue_size=2, when_full=WhenFull.WAIT), taken)
     for is_taken in (True, True, False):
-        assert recorder.record_cached(asked("view"), answered(Verdict.DENIED), Call(), perf_counter()) is is_taken
+        assert (
+            recorder.record_cached(
+                asked("view"), answered(Verdict.DENIED), call=Call(), caller=SHOP, began_s=perf_counter()
+            )
+            is is_taken
+        )
     late = [
         asyncio.create_task(recorder.record("Check", asked("view"), answered(Verdict.DENIED), perf_counter()))
         for _ in range(5)

@@ -9,7 +9,6 @@ import pytest
 
 from ringward.cluster.invoker.results import CheckResults
 from ringward.engine.check.reads import Tally
-from ringward.insight.decision_log.callers import key_id_of
 from ringward.insight.decision_log.records import DecisionEncoder, context_text
 from ringward.insight.decision_log.search import LineFilter, as_decision
 from ringward.model.attributes import Attribute
@@ -117,11 +116,3 @@ def test_a_search_is_not_misled_by_what_the_context_holds() -> None:
     assert LineFilter(DecisionQuery("t1", since=now - hour, until=now + hour))(line)
     assert not LineFilter(DecisionQuery("t1", since=now + hour))(line)
     assert not LineFilter(DecisionQuery("t1", until=now - hour))(line)
-
-
-def test_a_preshared_key_has_a_name_that_does_not_tell_it() -> None:
-    name = key_id_of("Bearer my-secret-key")
-    assert name == key_id_of("bearer my-secret-key") != key_id_of("Bearer another")
-    assert len(name) == 8
-    assert "secret" not in name
-    assert (key_id_of(None), key_id_of("Basic x")) == ("", "")

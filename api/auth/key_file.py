@@ -1,0 +1,169 @@
+"""Reads and edits the file of named keys.
+
+    - name: billing
+      sha256: 9f86d081…     # or `key:` with the key itself
+      roles: [check]
+      tenants: [acme]
+
+Entries may share a name, so that an old and a new key are both valid during a rotation. Edits change only the lines of
+their entries, and keep comments.
+"""
+
+from __future__ import annotations
+
+import json
+import os
+import re
+from collections.abc import Collection, Mapping, Sequence
+from dataclasses import dataclass, field
+from pathlib import Path
+
+from ringward.api.auth.authenticator import digest_of
+from ringward.model.caller import Role, tenant_pattern
+from ringward.model.errors import InvalidRequest, Misconfigured
+from ringward.model.suggestions import suggestion
+from ringward.text.encoding import decode_text
+from ringward.text.field_reader import Field, FieldReader
+from ringward.text.located_yaml import YamlList, YamlMap, YamlScalar, read_yaml
+
+NO_KEYS = "[]\n"
+
+_MAX_BYTES = 32 * 2**20  # some 200 000 keys
+_MIN_KEY_LENGTH = 16
+_FIELDS = ("name", "sha256", "key", "roles", "tenants")
+_NAME = re.compile(r"\w[\w.@:/-]{0,99}", re.ASCII)
+_DIGEST = re.compile(r"[0-9a-fA-F]{64}")
+_EMPTY_LIST = re.compile(r"^\[ *\] *\r?(\n|\Z)", re.MULTILINE)
+
+
+@dataclass(frozen=True, slots=True)
+class NamedKey:
+    """One entry. digest: SHA-256 of the key. tenants: ids and prefixes. line: where the entry begins."""
+
+    name: str
+    digest: bytes = field(repr=False)
+    roles: tuple[Role, ...]
+    tenants: tuple[str, ...]
+    line: int = field(default=0, compare=False)
+
+
+def read_key_file(path: Path) -> bytes:
+    """The content of the file. Raises Misconfigured, naming it."""
+    try:
+        with path.open("rb") as file:
+            content = file.read(_MAX_BYTES + 1)
+    except OSError as error:
+        raise Misconfigured(f"cannot read the key file {path}: {os.strerror(error.errno or 0).lower()}") from error
+    if len(content) > _MAX_BYTES:
+        raise Misconfigured(f"the key file {path} is larger than {_MAX_BYTES // 2**20} MiB")
+    return content
+
+
+def parse_keys(content: bytes, *, name: str) -> Sequence[NamedKey]:
+    """The entries in order. Raises Misconfigured with the line of each problem; it never quotes a key.
+
+    An empty file is an error, since a file that is being rewritten is empty for a moment.
+    """
+    try:
+        root = read_yaml(decode_text(content), name=name)
+    except ValueError as error:
+        raise Misconfigured(f"{name}: {error}") from error
+    except InvalidRequest as error:
+        raise Misconfigured(str(error)) from error
+    if not isinstance(root, YamlList):
+        raise Misconfigured(f"{name}: expected a list of keys, each with name, sha256, roles and tenants; [] for none")
+    reader = FieldReader(name)
+    keys: dict[bytes, NamedKey] = {}
+    for entry in reader.items(Field("", root)):
+        key = _read_entry(reader, entry)
+        if key is not None and (first := keys.setdefault(key.digest, key)) is not key:
+            reader.complain(entry, f"the same key as {first.name!r} in line {first.line}")
+    if reader.problems:
+        raise Misconfigured("\n".join(reader.problems))
+    return tuple(keys.values())
+
+
+def key_name(text: str) -> str:
+    """Return a valid name. Raises InvalidRequest for any other."""
+    if not _NAME.fullmatch(text):
+        raise InvalidRequest(f"expected a name of up to 100 letters, digits and _.@:/-, got {text[:200]!r}")
+    return text
+
+
+def entry_text(key: NamedKey) -> str:
+    """The lines of an entry."""
+    return (
+        f"- name: {json.dumps(key.name)}\n  sha256: {key.digest.hex()}\n"
+        f"  roles: [{', '.join(key.roles)}]\n  tenants: {json.dumps(key.tenants)}\n"
+    )
+
+
+def edited(content: bytes, *, name: str, add: Sequence[NamedKey] = (), remove: Collection[NamedKey] = ()) -> bytes:
+    """The content with entries added at its end and others removed. Raises Misconfigured."""
+    keys = parse_keys(content, name=name)
+    lines = decode_text(content).split("\n")
+    ends = [*(key.line for key in keys[1:]), len(lines) + 1]
+    dropped = {number for key, end in zip(keys, ends, strict=False) if key in remove for number in range(key.line, end)}
+    kept = (line for number, line in enumerate(lines, 1) if number not in dropped or line.startswith("#"))
+    text = _EMPTY_LIST.sub("", "\n".join(kept))
+    wanted = (*(key for key in keys if key not in remove), *add)
+    text += "\n" if text and not text.endswith("\n") else ""
+    text += "".join(map(entry_text, add)) if wanted else NO_KEYS
+    try:
+        if parse_keys(text.encode(), name=name) == wanted:
+            return text.encode()
+    except Misconfigured:
+        pass
+    raise Misconfigured(f"{name}: cannot edit this layout; begin each entry with '- name:' at the start of a line")
+
+
+def _read_entry(reader: FieldReader, entry: Field) -> NamedKey | None:
+    if not isinstance(entry.node, YamlMap):
+        reader.complain(entry, "expected name, sha256, roles and tenants")  # without the value, which may be a key
+        return None
+    fields = reader.entries(entry)
+    for unknown in fields.keys() - _FIELDS:  # ignoring one, such as an expiry, could grant more than was meant
+        reader.complain(fields[unknown], f"unknown field{suggestion(unknown, _FIELDS)}")
+    name = reader.required(entry, fields.get("name"), "name", key_name)
+    digest = _read_digest(reader, entry, fields)
+    roles = [reader.parsed(item, _role) for item in _list(reader, entry, fields, "roles")]
+    tenants = [reader.parsed(item, tenant_pattern) for item in _list(reader, entry, fields, "tenants")]
+    if name is None or digest is None:
+        return None
+    return NamedKey(name, digest, tuple(filter(None, roles)), tuple(filter(None, tenants)), entry.node.line)
+
+
+def _read_digest(reader: FieldReader, entry: Field, fields: Mapping[str, Field]) -> bytes | None:
+    given = [name for name in ("sha256", "key") if name in fields]
+    if len(given) != 1:
+        reader.complain(entry, "expected either sha256 or key")
+        return None
+    value = fields[given[0]]
+    text = value.node.text if isinstance(value.node, YamlScalar) else ""
+    if given == ["sha256"]:
+        if _DIGEST.fullmatch(text):
+            return bytes.fromhex(text)
+        reader.complain(value, "expected 64 hexadecimal digits")
+    elif len(text) >= _MIN_KEY_LENGTH and text == text.strip():
+        return digest_of(text)
+    else:
+        reader.complain(value, f"expected at least {_MIN_KEY_LENGTH} characters, without blanks around them")
+    return None
+
+
+def _list(reader: FieldReader, entry: Field, fields: Mapping[str, Field], name: str) -> list[Field]:
+    """The items of a required list; a single value stands for a list of one."""
+    given = fields.get(name)
+    if given is not None and isinstance(given.node, YamlScalar):
+        return [given]
+    items = reader.items(given)
+    if not items:
+        reader.complain(entry, f"{name} is missing or empty" + ('; ["*"] means all' if name == "tenants" else ""))
+    return items
+
+
+def _role(text: str) -> Role:
+    try:
+        return Role(text.lower().replace("_", "-").replace(" ", "-"))
+    except ValueError:
+        raise InvalidRequest(f"expected one of {', '.join(Role)}, got {text[:100]!r}") from None

@@ -1,0 +1,149 @@
+"""Authenticates callers by keys: the preshared keys of the configuration, and the named keys of a file."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import AsyncIterator, Sequence
+from contextlib import asynccontextmanager
+from functools import partial
+from hashlib import pbkdf2_hmac
+
+import structlog
+
+from ringward.api.auth.authenticator import Authenticator, NoAuthentication, bearer_token, digest_of
+from ringward.api.auth.key_file import NamedKey, parse_keys, read_key_file
+from ringward.api.settings import AuthSettings, InsightSettings, KeyFileSettings, OidcSettings
+from ringward.model.caller import ALL_ROLES, UNSCOPED_ROLES, Caller, TenantScope, granted_roles
+from ringward.model.errors import ErrorCode, Misconfigured, Unauthenticated
+
+log = structlog.get_logger(__name__)
+
+_NAME_ROUNDS = 10_000  # 5 ms, once for each key, so that a short key can't be guessed from its name
+_NAME_DIGITS = 8
+
+
+class Keys:
+    """An ``Authenticator`` that looks up the SHA-256 digest of a token.
+
+    The time of a lookup depends on the digest alone, which tells nothing about a key, and not on the number of keys.
+
+    preshared: keys with every role but insight. insight: keys with every role. tokens: authenticates what is no key.
+    Raises Misconfigured for an empty key, for no keys at all, and for a file that can't be used.
+    """
+
+    def __init__(
+        self,
+        preshared: Sequence[str] = (),
+        *,
+        insight: Sequence[str] = (),
+        file: KeyFileSettings | None = None,
+        tokens: Authenticator | None = None,
+    ) -> None:
+        if not all(key.strip() for key in (*preshared, *insight)) or not (preshared or insight or file):
+            raise Misconfigured("preshared authentication needs at least one key, and none may be empty")
+        self._unnamed = {
+            digest_of(key): Caller(partial(name_of_key, key), roles=roles)
+            for keys, roles in ((preshared, UNSCOPED_ROLES), (insight, ALL_ROLES))
+            for key in keys
+        }
+        self._callers = self._unnamed
+        self._named: dict[NamedKey, Caller] = {}
+        self._tokens = tokens
+        self._file = file
+        self._content = b""
+        self._problem = ""
+        if file is not None:
+            self._content = read_key_file(file.path)
+            self._replace_named(self._parse(file, self._content))
+
+    def __repr__(self) -> str:
+        return f"<Keys {len(self._callers)} {self._tokens or 'only'}>"
+
+    def known(self, authorization: str | None) -> Caller | None:
+        """See ``Authenticator``."""
+        try:
+            caller = self._callers.get(digest_of(bearer_token(authorization)))
+        except Unauthenticated:
+            return None
+        return self._tokens.known(authorization) if caller is None and self._tokens else caller
+
+    async def authenticate(self, authorization: str | None) -> Caller:
+        """See ``Authenticator``. Without ``tokens``, the code of a refusal is INVALID_KEY."""
+        caller = self._callers.get(digest_of(bearer_token(authorization)))
+        if caller is not None:
+            return caller
+        if self._tokens is None:
+            raise Unauthenticated("the bearer token is none of the node's keys", ErrorCode.INVALID_KEY)
+        return await self._tokens.authenticate(authorization)
+
+    async def keep_current(self) -> None:
+        """See ``Authenticator``."""
+        async with asyncio.TaskGroup() as group:
+            if self._tokens is not None:
+                group.create_task(self._tokens.keep_current())
+            while self._file is not None:
+                await asyncio.sleep(self._file.check_interval_s)
+                await self._reload(self._file)
+
+    async def _reload(self, file: KeyFileSettings) -> None:
+        """Use the file's keys if they have changed. If it is invalid, keep the present ones and log why, once."""
+        try:
+            content = await asyncio.to_thread(read_key_file, file.path)
+            if content != self._content:
+                self._content = content
+                self._replace_named(await asyncio.to_thread(self._parse, file, content))
+                self._problem = ""
+                log.info("the key file was reloaded", file=str(file.path), keys=len(self._named))
+        except Misconfigured as error:
+            if self._problem != str(error):
+                self._problem = str(error)
+                log.error("the key file cannot be used; the previous keys stay valid", error=str(error))  # noqa: TRY400
+
+    def _parse(self, file: KeyFileSettings, content: bytes) -> Sequence[NamedKey]:
+        keys = parse_keys(content, name=str(file.path))
+        reserved = {digest_of(file.cluster_key), *self._unnamed}
+        for key in keys:
+            if key.digest in reserved:
+                raise Misconfigured(
+                    f"{file.path}:{key.line}: the key {key.name!r} is also in distributed.cluster_key,"
+                    " authn.preshared.keys or insight.keys, where it has no limits; give it a value of its own"
+                )
+        return keys
+
+    def _replace_named(self, keys: Sequence[NamedKey]) -> None:
+        """An unchanged key keeps its ``Caller``, and so its open streams."""
+        previous = self._named
+        self._named = {key: previous.pop(key, None) or _caller_of(key) for key in keys}
+        self._callers = self._unnamed | {key.digest: caller for key, caller in self._named.items()}
+        for caller in previous.values():
+            caller.is_revoked = True
+
+
+def name_of_key(key: str) -> str:
+    """A stable name for a key that has none; it does not reveal the key."""
+    return pbkdf2_hmac("sha256", key.encode("utf-8", "surrogatepass"), b"ringward", _NAME_ROUNDS).hex()[:_NAME_DIGITS]
+
+
+@asynccontextmanager
+async def opened_authenticator(
+    settings: AuthSettings | None, insight: InsightSettings | None = None
+) -> AsyncIterator[Authenticator]:
+    """The authenticator of a node; the caller runs its ``keep_current``. Without settings the node is open.
+
+    Raises Misconfigured or Unavailable, with the reason, if no caller could ever be authenticated.
+    """
+    insight = insight or InsightSettings()
+    if settings is None:
+        yield NoAuthentication()
+    elif isinstance(settings, OidcSettings):
+        from ringward.api.auth.oidc import opened_tokens  # noqa: PLC0415 - importing it takes a fifth of a start
+
+        async with opened_tokens(settings, insight_scope=insight.scope) as tokens:
+            has_keys = insight.keys or settings.key_file
+            yield Keys(insight=insight.keys, file=settings.key_file, tokens=tokens) if has_keys else tokens
+    else:
+        yield Keys(settings.keys, insight=insight.keys, file=settings.key_file)
+
+
+def _caller_of(key: NamedKey) -> Caller:
+    return Caller(key.name, roles=granted_roles(key.roles), tenants=TenantScope(key.tenants))

@@ -1,0 +1,97 @@
+"""The table of what each RPC and HTTP route requires of its caller. Anything that it does not list is denied."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from typing import NamedTuple
+
+from ringward.model.caller import Caller, Role
+from ringward.model.errors import PermissionDenied
+
+
+class Requirement(NamedTuple):
+    """role: None if any authenticated caller may call. is_public: not even a token is needed.
+
+    tenant_field: the field of the request that names its tenant; empty if there is none.
+    """
+
+    role: Role | None
+    tenant_field: str = "tenant_id"
+    is_public: bool = False
+
+
+_CHECK = Requirement(Role.CHECK)
+_READ = Requirement(Role.READ)
+_WRITE_DATA = Requirement(Role.WRITE_DATA)
+_WRITE_SCHEMA = Requirement(Role.WRITE_SCHEMA)
+_INSIGHT = Requirement(Role.INSIGHT)
+_LIST_TENANTS = Requirement(Role.READ, "")  # the handlers list only the caller's tenants
+_AUTHENTICATED = Requirement(None, "")
+_PUBLIC = Requirement(None, "", is_public=True)
+
+REQUIREMENTS: Mapping[str, Requirement] = {
+    "/base.v1.Permission/Check": _CHECK,
+    "/base.v1.Permission/BulkCheck": _CHECK,
+    "/base.v1.Permission/SubjectPermission": _CHECK,
+    "/base.v1.Permission/LookupEntity": _CHECK,
+    "/base.v1.Permission/LookupEntityStream": _CHECK,
+    "/base.v1.Permission/LookupSubject": _CHECK,
+    "/base.v1.Permission/Expand": _READ,  # returns stored relationships and attribute values
+    "/base.v1.Watch/Watch": _READ,
+    "/base.v1.Schema/Read": _READ,
+    "/base.v1.Schema/List": _READ,
+    "/base.v1.Schema/Write": _WRITE_SCHEMA,
+    "/base.v1.Schema/PartialWrite": _WRITE_SCHEMA,
+    "/base.v1.Data/ReadRelationships": _READ,
+    "/base.v1.Data/ReadAttributes": _READ,
+    "/base.v1.Data/Write": _WRITE_DATA,
+    "/base.v1.Data/WriteRelationships": _WRITE_DATA,
+    "/base.v1.Data/Delete": _WRITE_DATA,
+    "/base.v1.Data/DeleteRelationships": _WRITE_DATA,
+    "/base.v1.Data/RunBundle": _WRITE_DATA,
+    "/base.v1.Bundle/Read": _READ,
+    "/base.v1.Bundle/Write": _WRITE_SCHEMA,
+    "/base.v1.Bundle/Delete": _WRITE_SCHEMA,
+    "/base.v1.Tenancy/List": _LIST_TENANTS,
+    "/base.v1.Tenancy/Create": Requirement(Role.ADMIN, "id"),
+    "/base.v1.Tenancy/Delete": Requirement(Role.ADMIN, "id"),
+    "/ringward.v1.Bundles/List": _READ,
+    "/ringward.v1.Backup/ListTenants": _LIST_TENANTS,
+    "/ringward.v1.Backup/ReadTenant": _READ,
+    "/ringward.v1.Backup/ListSchemas": _READ,
+    "/ringward.v1.Backup/WriteSchemas": _WRITE_SCHEMA,
+    "/ringward.v1.Backup/WriteTenant": Requirement(Role.ADMIN),
+    "/ringward.v1.Insight/Explain": _INSIGHT,
+    "/ringward.v1.Insight/Decisions": _INSIGHT,
+    "/ringward.v1.Insight/Replay": _INSIGHT,
+    "/grpc.reflection.v1.ServerReflection/ServerReflectionInfo": _AUTHENTICATED,
+    "/grpc.reflection.v1alpha.ServerReflection/ServerReflectionInfo": _AUTHENTICATED,
+    "/grpc.health.v1.Health/Check": _PUBLIC,
+    "/grpc.health.v1.Health/Watch": _PUBLIC,
+    "/livez": _PUBLIC,
+    "/readyz": _PUBLIC,
+    "/healthz": _PUBLIC,
+    "/": _PUBLIC,
+    "/docs": _PUBLIC,
+    "/openapi.json": _PUBLIC,
+}
+"""By the full name of an RPC, which also covers its REST route, or by the path of any other HTTP route."""
+
+
+def authorize(caller: Caller, rpc: str) -> None:
+    """Raise PermissionDenied, naming the missing role, unless the caller may call an RPC in some tenant."""
+    requirement = REQUIREMENTS.get(rpc)
+    if requirement is None:
+        raise PermissionDenied(f"{rpc} is not assigned to any role")
+    if requirement.role is not None:
+        caller.require_role(requirement.role, rpc)
+
+
+def is_public(name: str) -> bool:
+    """True if an RPC or a route may be served without authentication."""
+    return name in REQUIREMENTS and REQUIREMENTS[name].is_public
+
+
+def tenant_field_of(rpc: str) -> str:
+    """See ``Requirement``."""
+    return REQUIREMENTS[rpc].tenant_field if rpc in REQUIREMENTS else ""

@@ -1,0 +1,130 @@
+"""The authenticated caller of an RPC: its name, its roles, and the tenants it may use."""
+
+from __future__ import annotations
+
+import re
+from bisect import bisect_left
+from collections.abc import Callable, Iterable
+from contextvars import ContextVar
+from enum import StrEnum
+
+from ringward.model.errors import ErrorCode, InvalidRequest, PermissionDenied, Unauthenticated
+
+_TENANT_PATTERN = re.compile(r"[a-zA-Z0-9_\-@.:+]{1,128}\*?|\*", re.ASCII)
+
+
+class Role(StrEnum):
+    """A group of RPCs that a caller may be allowed to use; ``api/auth/roles.py`` assigns them."""
+
+    CHECK = "check"
+    READ = "read"
+    WRITE_DATA = "write-data"
+    WRITE_SCHEMA = "write-schema"
+    INSIGHT = "insight"
+    ADMIN = "admin"
+
+
+ALL_ROLES = frozenset(Role)
+
+UNSCOPED_ROLES = ALL_ROLES - {Role.INSIGHT}
+"""The roles of preshared keys, and of tokens whose roles are not configured."""
+
+
+def granted_roles(named: Iterable[Role]) -> frozenset[Role]:
+    """The roles of a caller who was given these: admin includes all others."""
+    roles = frozenset(named)
+    return ALL_ROLES if Role.ADMIN in roles else roles
+
+
+def is_tenant_pattern(text: str) -> bool:
+    """True for a tenant id, for a prefix followed by ``*``, and for ``*`` alone."""
+    return _TENANT_PATTERN.fullmatch(text) is not None
+
+
+def tenant_pattern(text: str) -> str:
+    """Return the text if ``is_tenant_pattern``, else raise InvalidRequest."""
+    if not is_tenant_pattern(text):
+        raise InvalidRequest(f"expected a tenant id, a prefix such as 'acme-*', or '*', got {text[:200]!r}")
+    return text
+
+
+class TenantScope:
+    """A set of tenants, given as ids and as prefixes that end in ``*``."""
+
+    __slots__ = ("_ids", "_prefixes", "_starts", "is_all")
+
+    def __init__(self, patterns: Iterable[str]) -> None:
+        given = set(patterns)
+        self._ids = frozenset(pattern for pattern in given if not pattern.endswith("*"))
+        self._prefixes = tuple(pattern[:-1] for pattern in given if pattern.endswith("*"))
+        self._starts = sorted((*self._ids, *self._prefixes))
+        self.is_all = "*" in given
+
+    def __contains__(self, tenant: str) -> bool:
+        return tenant in self._ids or tenant.startswith(self._prefixes)
+
+    def first_from(self, tenant: str) -> str | None:
+        """The least id of the set that is not less than this one; None if there is none."""
+        if tenant in self:
+            return tenant
+        position = bisect_left(self._starts, tenant)
+        return self._starts[position] if position < len(self._starts) else None
+
+
+ALL_TENANTS = TenantScope(["*"])
+
+
+class Caller:
+    """Who makes a call. name: shown in the decision log and the history; never a secret, and empty on an open node.
+
+    is_revoked: set when the key is removed or its rights change, which ends its open streams.
+    """
+
+    __slots__ = ("_name", "is_revoked", "roles", "tenants")
+
+    def __init__(
+        self, name: str | Callable[[], str], *, roles: frozenset[Role], tenants: TenantScope = ALL_TENANTS
+    ) -> None:
+        self._name = name
+        self.roles = roles
+        self.tenants = tenants
+        self.is_revoked = False
+
+    def __repr__(self) -> str:
+        return f"<Caller {self.name!r} {','.join(sorted(self.roles))}>"
+
+    @property
+    def name(self) -> str:
+        """The name; one that was given as a function is computed on first use."""
+        if not isinstance(self._name, str):
+            self._name = self._name()
+        return self._name
+
+    def require_role(self, role: Role, action: str) -> None:
+        """Raise PermissionDenied, naming the role, unless the caller has it. action: what needs the role."""
+        if role not in self.roles:
+            held = ", ".join(each for each in Role if each in self.roles) or "none"
+            hint = "; insight.keys, insight.scope and authn.keys_file grant it" if role is Role.INSIGHT else ""
+            raise PermissionDenied(f"{action} needs the role '{role}', and the caller {self.name!r} has {held}{hint}")
+
+    def require_tenant(self, tenant: str) -> None:
+        """Raise PermissionDenied, naming the tenant, unless the caller may use it."""
+        if not (self.tenants.is_all or tenant in self.tenants):
+            raise PermissionDenied(f"the caller {self.name!r} has no role in the tenant {tenant!r}")
+
+    def require_valid(self) -> None:
+        """Raise Unauthenticated (INVALID_KEY) if the key was revoked after the call began."""
+        if self.is_revoked:
+            raise Unauthenticated(f"the key {self.name!r} was revoked or changed", ErrorCode.INVALID_KEY)
+
+
+ANONYMOUS = Caller("", roles=ALL_ROLES)
+"""Every caller of a node without authentication, and calls made inside the process."""
+
+_caller: ContextVar[Caller] = ContextVar("caller", default=ANONYMOUS)
+
+current_caller: Callable[[], Caller] = _caller.get
+"""The caller of the call that is being served."""
+
+set_caller = _caller.set
+"""Set the caller for the rest of this context, which must belong to one call."""

@@ -1,0 +1,167 @@
+"""The file of named keys: reading it, reloading it, and the commands that edit it."""
+
+from __future__ import annotations
+
+import asyncio
+import codecs
+import random
+from hashlib import sha256
+
+import pytest
+from click.testing import CliRunner
+from structlog.testing import capture_logs
+
+from ringward.api.auth.key_file import parse_keys
+from ringward.api.auth.keys import Keys
+from ringward.api.settings import KeyFileSettings
+from ringward.cli.main import main
+from ringward.config.loading import load_configuration
+from ringward.model.caller import ALL_ROLES, Role
+from ringward.model.errors import Misconfigured
+from tests.support.eventually import wait_until
+
+SECRET = "a-secret-of-enough-length"
+DIGEST = sha256(SECRET.encode()).hexdigest()
+FILE = f"# ours\n- name: shop\n  sha256: {DIGEST}\n  roles: [check, write-data]\n  tenants: [acme, 'eu-*', 007]\n"
+
+
+@pytest.fixture
+def path(tmp_path):
+    return tmp_path / "keys.yaml"
+
+
+def caller(path, key):
+    return Keys(file=KeyFileSettings(path)).known(f"Bearer {key}")
+
+
+def run(path, *arguments):
+    return CliRunner().invoke(main, ["key", *arguments, "--file", str(path)])
+
+
+@pytest.mark.parametrize(
+    "content",
+    [
+        FILE.encode(),
+        codecs.BOM_UTF8 + FILE.replace("\n", "\r\n").encode(),
+        FILE.replace(DIGEST, DIGEST.upper()).replace("write-data", "Write Data").encode("utf-16"),
+        FILE.replace(f"sha256: {DIGEST}", f"key: {SECRET}").encode(),
+    ],
+)
+def test_a_key_has_its_name_roles_and_tenants(path, content):
+    path.write_bytes(content)
+    found = caller(path, SECRET)
+    assert (found.name, found.roles) == ("shop", {Role.CHECK, Role.WRITE_DATA})
+    assert [each for each in ("acme", "acme2", "eu-", "eu-1", "eu", "007", "7", "*") if each in found.tenants] == [
+        "acme",
+        "eu-",
+        "eu-1",
+        "007",
+    ]
+    assert caller(path, DIGEST) is None
+
+
+@pytest.mark.parametrize(
+    ("text", "message"),
+    [
+        ("", "expected a list of keys"),
+        (f"- {SECRET}", "keys.yaml:1: .*expected name, sha256"),
+        (FILE.replace("check", "chek"), "keys.yaml:4: .*got 'chek'"),
+        (FILE.replace("tenants", "tenant"), "unknown field.*tenants"),
+        (FILE + "  expires: 2030-01-01\n", "keys.yaml:6: .*unknown field"),
+        (FILE.replace("[acme, 'eu-*', 007]", "[]"), "tenants is missing or empty"),
+        (FILE.replace("eu-*", "*-eu"), r"got '\*-eu'"),
+        (FILE.replace(DIGEST, SECRET), "64 hexadecimal digits"),
+        (FILE.replace(f"sha256: {DIGEST}", "key: short"), "at least 16 characters"),
+        (FILE + FILE.replace("shop", "other"), "the same key as 'shop' in line 2"),
+    ],
+)
+def test_an_invalid_file_is_refused_without_quoting_a_key(text, message):
+    with pytest.raises(Misconfigured, match=message) as refused:
+        parse_keys(text.encode(), name="keys.yaml")
+    assert SECRET not in str(refused.value)
+
+
+def test_damaged_files_are_read_or_refused():
+    chance, refused = random.Random(1), 0
+    for _ in range(300):
+        content = bytearray(FILE.encode())
+        for _ in range(3):
+            content[chance.randrange(len(content))] = chance.choice(b"\0\n :-[]{}*&!#'\"\xff0a")
+        try:
+            parse_keys(bytes(content), name="keys.yaml")
+        except Misconfigured:
+            refused += 1
+    assert refused > 200
+
+
+@pytest.mark.parametrize("where", ["cluster", "preshared", "insight"])
+def test_a_named_key_is_never_the_cluster_key_or_an_unlimited_one(path, where):
+    path.write_text(FILE)
+    preshared, insight, cluster = ([SECRET] if where == each else [] for each in ("preshared", "insight", "cluster"))
+    with pytest.raises(Misconfigured, match="'shop' is also in"):
+        Keys(preshared, insight=insight, file=KeyFileSettings(path, "".join(cluster)))
+
+
+def test_a_cluster_with_named_keys_alone_needs_a_cluster_key(path):
+    def problems(**more):
+        given = {"authn.enabled": "true", "authn.method": "preshared", "authn.keys_file": str(path)}
+        given |= {"distributed.enabled": "true", "distributed.address": "static://localhost:5000"}
+        given |= {"database.uri": "postgres://localhost/db", **more}
+        flags = {key: [value] for key, value in given.items()}
+        return load_configuration(flags=flags, file=None, environment={}).problems
+
+    assert [each.split(":")[0] for each in problems()] == ["distributed.cluster_key"]
+    assert problems(**{"distributed.cluster_key": "only-for-the-nodes"}) == ()
+
+
+async def test_an_invalid_edit_keeps_the_previous_keys_until_it_is_fixed(path):
+    path.write_text(FILE)
+    keys = Keys(file=KeyFileSettings(path, check_interval_s=0.001))
+    with capture_logs() as logs:
+        following = asyncio.create_task(keys.keep_current())
+        path.write_text(FILE.replace("check", "chek"))
+        await wait_until(lambda: any("chek" in each.get("error", "") for each in logs))
+        assert keys.known(f"Bearer {SECRET}").name == "shop"
+        path.write_text("[]")
+        await wait_until(lambda: keys.known(f"Bearer {SECRET}") is None)
+        following.cancel()
+        await asyncio.wait([following])
+
+
+def test_commands_create_rotate_and_revoke_keys(path):
+    first = run(path, "create", "ops", "--role", "admin", "--tenant", "*").stdout.strip()
+    assert first not in path.read_text()
+    assert path.stat().st_mode & 0o777 == 0o600
+    second = run(path, "rotate", "ops").stdout.strip()
+    assert [caller(path, key).roles for key in (first, second)] == [ALL_ROLES, ALL_ROLES]
+    assert run(path, "list").stdout.count("ops") == 2
+    assert run(path, "revoke", "ops", "--old").exit_code == 0
+    assert (caller(path, first), caller(path, second).name) == (None, "ops")
+    assert run(path, "revoke", "ops").exit_code == 0
+    assert caller(path, second) is None
+    third = run(path, "create", "null", "--role", "check", "--tenant", "no").stdout.strip()
+    assert "no" in caller(path, third).tenants
+
+
+def test_commands_keep_comments_and_other_entries(path):
+    path.write_text(FILE)
+    assert run(path, "create", "ops", "--role", "read", "--tenant", "acme").exit_code == 0
+    assert run(path, "revoke", "ops").exit_code == 0
+    assert path.read_text().strip() == FILE.strip()
+
+
+@pytest.mark.parametrize(
+    ("text", "arguments", "message"),
+    [
+        (FILE, ["create", "shop", "--role", "check", "--tenant", "a"], "already has a key 'shop'"),
+        (FILE, ["create", "a b", "--role", "check", "--tenant", "a"], "got 'a b'"),
+        (FILE, ["create", "new", "--role", "check", "--tenant", "a,b"], "got 'a,b'"),
+        (FILE, ["revoke", "shopp"], "has no key 'shopp'"),
+        (f"[{{name: a, sha256: {DIGEST}, roles: check, tenants: t}}]", ["rotate", "a"], "cannot edit this layout"),
+    ],
+)
+def test_a_failed_command_changes_nothing(path, text, arguments, message):
+    path.write_text(text)
+    result = run(path, *arguments)
+    assert (result.exit_code, result.stdout, path.read_text()) == (1, "", text)
+    assert message in result.stderr
