@@ -1,7 +1,7 @@
 """Turns the settings of an exporter into an address, a protocol and headers, and checks them before a node starts.
 
 What is understood is OTLP, over HTTP or gRPC, and for traces Zipkin's JSON. Jaeger and SigNoz take OTLP.
-Source: OpenTelemetry protocol exporter, "Configuration options"; reference wire-api §13.
+Source: OpenTelemetry protocol exporter, "Configuration options".
 """
 
 from __future__ import annotations
