@@ -8,9 +8,9 @@ from typing import Protocol
 from grpc import StatusCode
 
 from ringward.api.observation import CallHead, EdgeTransport, Ended
-from ringward.api.rpc.pages import PageOf
 from ringward.model.check import CheckRequest
 from ringward.model.current_call import CurrentCall, current_call
+from ringward.model.lookup import PageOf
 from ringward.telemetry.sampling import Sampled, Sampling
 from ringward.telemetry.spans import Span, error_text, set_span
 

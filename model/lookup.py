@@ -4,9 +4,12 @@ from __future__ import annotations
 
 from collections.abc import Mapping, Set
 from dataclasses import dataclass, field
+from typing import Generic, NamedTuple, TypeVar
 
 from ringward.model.check import NO_CONTEXT, Context
 from ringward.model.tuples import EntityRef, SubjectRef
+
+T = TypeVar("T")
 
 
 @dataclass(frozen=True, slots=True)
@@ -46,3 +49,10 @@ class SubjectsRequest:
     snap_token: str = ""
     schema_version: str = ""
     context: Context = NO_CONTEXT
+
+
+class PageOf(NamedTuple, Generic[T]):
+    """A request for one page of a lookup, and the number of items asked for."""
+
+    of: T
+    size: int

@@ -11,13 +11,12 @@ from collections.abc import Awaitable, Callable, Mapping, Sequence
 from contextlib import AbstractAsyncContextManager
 from dataclasses import dataclass
 from enum import Enum
-from typing import TYPE_CHECKING, Protocol
+from typing import TYPE_CHECKING, Any, Protocol
 
 from grpc import StatusCode
 
 if TYPE_CHECKING:
     from ringward import _native as native
-    from ringward.transport.native import NativeTransport
 
 Metadata = Sequence[tuple[str, str]]
 
@@ -158,14 +157,14 @@ class Method:
 
     max_message_bytes: the largest message it takes, if that is less than the listener's bound.
 
-    batched: makes the handler that the native transport calls in place of ``handle``.
+    batched: given the ``NativeTransport``, makes the handler that it calls in place of ``handle``.
     """
 
     name: str
     handle: Handle
     kind: MethodKind = MethodKind.UNARY
     max_message_bytes: int | None = None
-    batched: Callable[[NativeTransport], BatchHandler] | None = None
+    batched: Callable[[Any], BatchHandler] | None = None
 
 
 class Listener(Protocol):

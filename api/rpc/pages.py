@@ -12,7 +12,7 @@ from __future__ import annotations
 import asyncio
 from collections.abc import AsyncGenerator, Awaitable, Callable, Sequence
 from contextlib import aclosing
-from typing import Generic, NamedTuple, Protocol, TypeVar
+from typing import NamedTuple, Protocol, TypeVar
 
 from ringward.cluster.invoker.invoker import Lookup
 from ringward.model.caller import current_caller
@@ -24,13 +24,6 @@ _DEFAULT_ITEMS = 50
 _ITEMS_PER_TURN = 500  # a few milliseconds
 T = TypeVar("T")
 M = TypeVar("M")
-
-
-class PageOf(NamedTuple, Generic[T]):
-    """A request for one page of a lookup, and the number of items asked for."""
-
-    of: T
-    size: int
 
 
 def page_request(asked: int, token: str) -> PageRequest:

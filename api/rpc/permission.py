@@ -19,7 +19,7 @@ from ringward.api.convert import (
     expansion_to_proto,
     subject_from_proto,
 )
-from ringward.api.rpc.pages import MOST_ITEMS, IdPage, PageOf, cursor_of, page_of, tokens_of
+from ringward.api.rpc.pages import MOST_ITEMS, IdPage, cursor_of, page_of, tokens_of
 from ringward.api.services import answered_again, parsed_off_loop, takes
 from ringward.cluster.invoker.invoker import Invoker, Lookup
 from ringward.cluster.invoker.results import CheckResults
@@ -27,7 +27,7 @@ from ringward.model.check import CheckRequest, PermissionsRequest, Question
 from ringward.model.current_call import set_wants_reasons
 from ringward.model.errors import AuthzError
 from ringward.model.expand import ExpandRequest
-from ringward.model.lookup import EntitiesRequest, SubjectsRequest
+from ringward.model.lookup import EntitiesRequest, PageOf, SubjectsRequest
 from ringward.proto.base.v1.service_pb2 import (
     PermissionBulkCheckRequest,
     PermissionCheckRequest,
