@@ -8,6 +8,7 @@
   error, nothing of it becomes visible.
 - The snapshot returned by a write includes that write. Reads at equal snapshots return equal results, however much is
   written in between, until the snapshot falls behind the horizon and is rejected.
+- Every change is recorded in the tenant's history under its ``author``, in the same transaction.
 """
 
 from __future__ import annotations
@@ -20,6 +21,7 @@ from typing import NamedTuple, Protocol
 
 from ringward.model.attributes import Attribute, EntityAttribute
 from ringward.model.errors import Conflict, ErrorCode, NotFound, SnapshotExpired
+from ringward.model.history import UNKNOWN_AUTHOR, Author, HistoryEntry, HistoryFilter
 from ringward.model.snapshot import Snapshot
 from ringward.model.tuples import RelationTuple
 from ringward.storage.reads import AttributeFilter, Page, PageRequest, SnapshotReader, TupleFilter
@@ -58,14 +60,26 @@ class DataWriter(Protocol):
     """Changes tuples and attributes. A write without changes is a transaction too and returns a new snapshot."""
 
     async def write(
-        self, tenant: str, changesets: Sequence[Changeset], *, schema: RequiredSchema | None = None
+        self,
+        tenant: str,
+        changesets: Sequence[Changeset],
+        *,
+        schema: RequiredSchema | None = None,
+        author: Author = UNKNOWN_AUTHOR,
     ) -> Snapshot:
         """Apply the changesets in order, in one transaction; return the snapshot that includes it.
 
         schema: verified inside the transaction. If it is not met, raises NotFound (SCHEMA_NOT_FOUND).
         """
 
-    async def delete(self, tenant: str, tuples: TupleFilter | None, attributes: AttributeFilter | None) -> Snapshot:
+    async def delete(
+        self,
+        tenant: str,
+        tuples: TupleFilter | None,
+        attributes: AttributeFilter | None,
+        *,
+        author: Author = UNKNOWN_AUTHOR,
+    ) -> Snapshot:
         """Delete everything that matches, in one transaction.
 
         An empty filter deletes all tuples or attributes, None deletes none.
@@ -195,13 +209,17 @@ class SchemaRecord:
 class SchemaStore(Protocol):
     """Stores schema versions. A version never changes."""
 
-    async def write_schema(self, tenant: str, text: str, *, replacing: str | None = None) -> str:
+    async def write_schema(
+        self, tenant: str, text: str, *, replacing: str | None = None, author: Author = UNKNOWN_AUTHOR
+    ) -> str:
         """Store a new version, which becomes the latest; return its id.
 
         Raises Conflict if ``replacing`` is given and is not the latest version.
         """
 
-    async def restore_schemas(self, tenant: str, records: Sequence[SchemaRecord]) -> None:
+    async def restore_schemas(
+        self, tenant: str, records: Sequence[SchemaRecord], *, author: Author = UNKNOWN_AUTHOR
+    ) -> None:
         """Append the versions that the tenant lacks, in order and in one transaction. Times are whole seconds.
 
         Raises Conflict (UNIQUE_CONSTRAINT) if an id exists with another text.
@@ -226,10 +244,10 @@ class Tenant:
 class TenantStore(Protocol):
     """Stores the list of registered tenants. Unregistered tenants work as well."""
 
-    async def create_tenant(self, tenant_id: str, name: str) -> Tenant:
+    async def create_tenant(self, tenant_id: str, name: str, *, author: Author = UNKNOWN_AUTHOR) -> Tenant:
         """Register a tenant. Raises Conflict (UNIQUE_CONSTRAINT) if the id is taken."""
 
-    async def restore_tenant(self, tenant: Tenant) -> None:
+    async def restore_tenant(self, tenant: Tenant, *, author: Author = UNKNOWN_AUTHOR) -> None:
         """Register a tenant with its time, or replace the name and time of a registered one."""
 
     async def read_tenant(self, tenant_id: str) -> Tenant | None:
@@ -241,7 +259,7 @@ class TenantStore(Protocol):
         Nodes write data only under a schema, so this includes every tenant with data.
         """
 
-    async def delete_tenant(self, tenant_id: str) -> None:
+    async def delete_tenant(self, tenant_id: str, *, author: Author = UNKNOWN_AUTHOR) -> None:
         """Delete a tenant and all its data. Raises NotFound (NOT_FOUND) if it is not registered."""
 
     async def list_tenants(self, page: PageRequest) -> Page[Tenant]:
@@ -270,7 +288,7 @@ class Bundle:
 class BundleStore(Protocol):
     """Stores bundles by name."""
 
-    async def write_bundles(self, tenant: str, bundles: Sequence[Bundle]) -> None:
+    async def write_bundles(self, tenant: str, bundles: Sequence[Bundle], *, author: Author = UNKNOWN_AUTHOR) -> None:
         """Store the bundles in one transaction, replacing those of the same name."""
 
     async def read_bundle(self, tenant: str, name: str) -> Bundle | None:
@@ -279,8 +297,27 @@ class BundleStore(Protocol):
     async def list_bundles(self, tenant: str, page: PageRequest) -> Page[Bundle]:
         """Return bundles in order of name. Raises InvalidRequest (INVALID_CONTINUOUS_TOKEN) for a malformed token."""
 
-    async def delete_bundle(self, tenant: str, name: str) -> bool:
+    async def delete_bundle(self, tenant: str, name: str, *, author: Author = UNKNOWN_AUTHOR) -> bool:
         """Delete the bundle; return False if there is none of that name."""
+
+
+# --- the history ---
+
+
+class HistoryStore(Protocol):
+    """Keeps an entry for each item that a transaction changed. Garbage collection does not remove entries.
+
+    Deleting a tenant removes its entries, except those of the kind TENANT.
+    """
+
+    async def read_history(self, tenant: str, where: HistoryFilter, page: PageRequest) -> Page[HistoryEntry]:
+        """Return entries, newest first. The work for a page is limited, so any page may be short or empty.
+
+        Raises InvalidRequest (INVALID_CONTINUOUS_TOKEN) for a malformed token.
+        """
+
+    async def remove_history(self, retention_s: float) -> int:
+        """Remove the entries of all tenants that are older than so many seconds; return how many there were."""
 
 
 # --- the store as a whole ---
@@ -304,6 +341,7 @@ class Storage(
     SchemaStore,
     TenantStore,
     BundleStore,
+    HistoryStore,
     Protocol,
 ):
     """An open store."""

@@ -14,6 +14,7 @@ from operator import itemgetter
 import asyncpg
 
 from ringward.model.errors import Conflict, ErrorCode, NotFound
+from ringward.model.history import Author
 from ringward.storage.base import Bundle, SchemaRecord, Tenant
 from ringward.storage.encoding import decode_bundle, encode_bundle
 from ringward.storage.postgres.locks import locks_on_schemas, locks_on_tenant
@@ -43,7 +44,9 @@ WHERE tenant = $1 AND sequence < $2 ORDER BY sequence DESC LIMIT $3
 """
 
 
-async def insert_schema(writer: PostgresWriter, tenant: str, record: SchemaRecord, *, replacing: str | None) -> None:
+async def insert_schema(
+    writer: PostgresWriter, tenant: str, record: SchemaRecord, *, replacing: str | None, author: Author
+) -> None:
     """Store a version, which becomes the latest. Raises Conflict if ``replacing`` is given and is not the latest."""
 
     async def work(connection: asyncpg.Connection) -> None:
@@ -52,10 +55,12 @@ async def insert_schema(writer: PostgresWriter, tenant: str, record: SchemaRecor
             raise Conflict(f"schema version {replacing!r} is not the latest any more, {latest!r} is")
         await connection.execute(_INSERT_SCHEMA_NOW, tenant, record.version, record.text, record.created_at)
 
-    await writer.run(work, locks_on_schemas(tenant))
+    await writer.run(work, locks_on_schemas(tenant), author=author)
 
 
-async def append_schemas(writer: PostgresWriter, tenant: str, records: Sequence[SchemaRecord]) -> None:
+async def append_schemas(
+    writer: PostgresWriter, tenant: str, records: Sequence[SchemaRecord], *, author: Author
+) -> None:
     """Store the versions that the tenant lacks. Raises Conflict (UNIQUE_CONSTRAINT) if an id has another text."""
 
     async def work(connection: asyncpg.Connection) -> None:
@@ -65,7 +70,7 @@ async def append_schemas(writer: PostgresWriter, tenant: str, records: Sequence[
             else:
                 await connection.execute(_INSERT_SCHEMA, tenant, record.version, record.text, record.created_at)
 
-    await writer.run(work, locks_on_schemas(tenant))
+    await writer.run(work, locks_on_schemas(tenant), author=author)
 
 
 async def schema_of(pool: Pool, tenant: str, version: str) -> SchemaRecord | None:
@@ -113,7 +118,7 @@ ORDER BY id LIMIT $2
 _TENANT_TABLES = ("tuples", "attributes", "schemas", "bundles")
 
 
-async def insert_tenant(writer: PostgresWriter, tenant_id: str, name: str) -> Tenant:
+async def insert_tenant(writer: PostgresWriter, tenant_id: str, name: str, *, author: Author) -> Tenant:
     """Register a tenant. Raises Conflict (UNIQUE_CONSTRAINT) if the id is taken."""
 
     async def work(connection: asyncpg.Connection) -> Tenant:
@@ -122,16 +127,16 @@ async def insert_tenant(writer: PostgresWriter, tenant_id: str, name: str) -> Te
             raise Conflict(f"tenant {tenant_id!r} exists already", ErrorCode.UNIQUE_CONSTRAINT)
         return Tenant(*row)
 
-    return await writer.run(work)
+    return await writer.run(work, author=author)
 
 
-async def upsert_tenant(writer: PostgresWriter, tenant: Tenant) -> None:
+async def upsert_tenant(writer: PostgresWriter, tenant: Tenant, *, author: Author) -> None:
     """Register a tenant, or replace its name and time."""
 
     async def work(connection: asyncpg.Connection) -> None:
         await connection.execute(_UPSERT_TENANT, tenant.id, tenant.name, tenant.created_at)
 
-    await writer.run(work)
+    await writer.run(work, author=author)
 
 
 async def find_tenant(pool: Pool, tenant_id: str) -> Tenant | None:
@@ -146,7 +151,7 @@ async def tenant_ids_page(pool: Pool, page: PageRequest) -> Page[str]:
     return page_of(rows, page.size, make=itemgetter("id"), start=itemgetter("id"))
 
 
-async def remove_tenant(writer: PostgresWriter, tenant_id: str) -> None:
+async def remove_tenant(writer: PostgresWriter, tenant_id: str, *, author: Author) -> None:
     """Remove a tenant with all its rows, history included, in a transaction that moves the head.
 
     Raises NotFound (NOT_FOUND) if it is not registered.
@@ -159,7 +164,7 @@ async def remove_tenant(writer: PostgresWriter, tenant_id: str) -> None:
             await connection.execute(f"DELETE FROM ringward.{table} WHERE tenant = $1", tenant_id)  # noqa: S608 - names are constants
         await connection.execute("INSERT INTO ringward.deletions_of_tenants (tenant) VALUES ($1)", tenant_id)
 
-    await writer.commit(tenant_id, locks_on_tenant(tenant_id), work)
+    await writer.commit(tenant_id, locks_on_tenant(tenant_id), work, author=author)
 
 
 async def tenants_page(pool: Pool, page: PageRequest) -> Page[Tenant]:
@@ -186,23 +191,23 @@ _DELETE_BUNDLE = "DELETE FROM ringward.bundles WHERE tenant = $1 AND name = $2 R
 _BUNDLE = "SELECT payload FROM ringward.bundles WHERE tenant = $1 AND name = $2"
 
 
-async def upsert_bundles(writer: PostgresWriter, tenant: str, bundles: Sequence[Bundle]) -> None:
+async def upsert_bundles(writer: PostgresWriter, tenant: str, bundles: Sequence[Bundle], *, author: Author) -> None:
     """Store bundles, replacing those of the same name. The last of several with one name counts."""
     texts = {bundle.name: encode_bundle(bundle) for bundle in bundles}
 
     async def work(connection: asyncpg.Connection) -> None:
         await connection.execute(_UPSERT_BUNDLES, tenant, list(texts), list(texts.values()))
 
-    await writer.run(work)
+    await writer.run(work, author=author)
 
 
-async def remove_bundle(writer: PostgresWriter, tenant: str, name: str) -> bool:
+async def remove_bundle(writer: PostgresWriter, tenant: str, name: str, *, author: Author) -> bool:
     """Remove a bundle; return whether there was one."""
 
     async def work(connection: asyncpg.Connection) -> bool:
         return await connection.fetchval(_DELETE_BUNDLE, tenant, name) is not None
 
-    return await writer.run(work)
+    return await writer.run(work, author=author)
 
 
 async def bundle_of(pool: Pool, tenant: str, name: str) -> Bundle | None:

@@ -4,15 +4,16 @@ All steps of one call run in one transaction, which holds an advisory lock from 
 start at once, one migrates, and the others wait and find it done. A step that fails leaves everything as it was before
 the first one. And behind pgbouncer in transaction mode the lock stays with the connection that does the work.
 
-Alembic stores the current version; ``ringward.migrations`` also stores when each step was applied.
+Alembic stores the current version; ``ringward.migrations`` also stores when each step was applied. Between
+calls, Alembic's version leaves out the newest steps if earlier releases can run on them (``COMPATIBLE_STEPS``).
 """
 
 from __future__ import annotations
 
 import asyncio
 import uuid
-from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
-from contextlib import asynccontextmanager
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterator, Sequence
+from contextlib import asynccontextmanager, contextmanager
 from datetime import datetime
 from pathlib import Path
 from typing import Any, NamedTuple
@@ -146,7 +147,8 @@ class Migrations:
         if goal <= before:
             return ()
         _ensure_ledger(connection)
-        command.upgrade(self._config(connection), readiness.revision_of(goal))
+        with _exact_version(connection, before, goal):
+            command.upgrade(self._config(connection), readiness.revision_of(goal))
         return [step for step in self._steps(connection) if before < step.number <= goal]
 
     def _downgrade(self, connection: Connection, target: int) -> Sequence[MigrationStep]:
@@ -164,7 +166,8 @@ class Migrations:
     def _downgrade_to(self, connection: Connection, before: int, goal: int) -> Sequence[MigrationStep]:
         removed = [step for step in reversed(self._steps(connection)) if goal < step.number <= before]
         if removed:
-            command.downgrade(self._config(connection), readiness.revision_of(goal) if goal else "base")
+            with _exact_version(connection, before, goal):
+                command.downgrade(self._config(connection), readiness.revision_of(goal) if goal else "base")
         return removed
 
     def _steps(self, connection: Connection) -> Sequence[MigrationStep]:
@@ -180,7 +183,7 @@ class Migrations:
         current = int(context.get_current_revision() or 0)
         if current and current not in self._files:
             raise StorageFailed(NEWER_TABLES.format(found=current, known=max(self._files)))
-        return current
+        return current and readiness.newest_step(current, connection.execute(text(readiness.APPLIED_STEPS)))
 
     def _ensure_known(self, number: int) -> None:
         if number not in self._files:
@@ -192,6 +195,18 @@ class Migrations:
         config.set_main_option("version_locations", _escaped(self._folder))
         config.set_main_option("path_separator", "newline")
         return config
+
+
+@contextmanager
+def _exact_version(connection: Connection, before: int, after: int) -> Iterator[None]:
+    """Show Alembic the newest applied step while it runs; then store the newest step that a node has to know."""
+    update = text("UPDATE ringward.alembic_version SET version_num = :version")
+    if before in readiness.COMPATIBLE_STEPS:
+        connection.execute(update, {"version": readiness.revision_of(before)})
+    yield
+    while after in readiness.COMPATIBLE_STEPS:
+        after -= 1
+        connection.execute(update, {"version": readiness.revision_of(after)})
 
 
 def _ensure_ledger(connection: Connection) -> None:
@@ -210,6 +225,7 @@ def _note(*, ctx: MigrationContext, step: MigrationInfo, **_: Any) -> None:
     """Alembic's callback: a step was applied or taken back."""
     statement = (
         "INSERT INTO ringward.migrations (number) VALUES (:number)"
+        " ON CONFLICT (number) DO UPDATE SET applied_at = excluded.applied_at"
         if step.is_upgrade
         else "DELETE FROM ringward.migrations WHERE number = :number"
     )

@@ -6,8 +6,9 @@ Checked are the version of the server, the version of the tables, and the server
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Awaitable, Callable, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
 from pathlib import Path
+from typing import Any
 from urllib.parse import parse_qsl
 
 import asyncpg
@@ -22,6 +23,15 @@ Fetch = Callable[[str], Awaitable[Sequence[Record]]]
 """Runs one statement and gives its rows; raises our errors."""
 
 OLDEST_SERVER = 13
+
+COMPATIBLE_STEPS = frozenset({4})
+"""The migrations that earlier releases can run on without knowing them.
+
+A node refuses to start if it does not know Alembic's version. So that version stays at the step before these, and only
+``ringward.migrations`` lists them. Old nodes can then restart during an upgrade, and a rollback needs no migration.
+"""
+
+APPLIED_STEPS = "SELECT number, applied_at FROM ringward.migrations"
 
 NEWER_TABLES = (
     "the database is at migration {found}, and this version of ringward knows none beyond {known}; run the version that"
@@ -80,7 +90,21 @@ async def _tables(fetch: Fetch) -> int:
     """Return the number of the newest migration applied, 0 for none."""
     ((found,),) = await fetch("SELECT to_regclass('ringward.alembic_version') IS NOT NULL")
     versions = await fetch("SELECT version_num FROM ringward.alembic_version") if found else ()
-    return int(versions[0][0]) if versions else 0
+    return newest_step(int(versions[0][0]), await fetch(APPLIED_STEPS)) if versions else 0
+
+
+def newest_step(required: int, applied: Iterable[Sequence[Any]]) -> int:
+    """Return the newest applied step, given Alembic's version and the rows of ``APPLIED_STEPS``.
+
+    A compatible step does not count if it is older than the step before it: an earlier release has redone that one.
+    """
+    times = {row[0]: row[1] for row in applied}
+    newest = required
+    while (
+        newest + 1 in COMPATIBLE_STEPS and {newest, newest + 1} <= times.keys() and times[newest] <= times[newest + 1]
+    ):
+        newest += 1
+    return newest
 
 
 async def _ensure_tables(fetch: Fetch) -> None:

@@ -14,6 +14,7 @@ from typing import Any, Self
 from ringward.model.attributes import Attribute
 from ringward.model.current_call import is_writer_lost
 from ringward.model.errors import ErrorCode, StorageFailed, Unavailable
+from ringward.model.history import UNKNOWN_AUTHOR, Author, HistoryEntry, HistoryFilter
 from ringward.model.snapshot import Snapshot
 from ringward.model.tuples import EntityRef, RelationTuple
 from ringward.model.xid import XidSequence, time_of_xid
@@ -29,6 +30,7 @@ from ringward.storage.base import (
     Tenant,
 )
 from ringward.storage.encoding import attribute_of
+from ringward.storage.history import read_history
 from ringward.storage.postgres import catalog, pages
 from ringward.storage.postgres.collection import Collector
 from ringward.storage.postgres.commit_notifier import PostgresCommitNotifier
@@ -36,6 +38,7 @@ from ringward.storage.postgres.decisions import PostgresDecisions
 from ringward.storage.postgres.entities import PostgresEntityReader
 from ringward.storage.postgres.feed import PostgresChangeReader
 from ringward.storage.postgres.heads import HeadReader
+from ringward.storage.postgres.history import PostgresHistoryTable
 from ringward.storage.postgres.lists import PostgresListReader
 from ringward.storage.postgres.pools import PoolCounts, Pools
 from ringward.storage.postgres.readiness import ensure_counter, ensure_ready, open_connection
@@ -103,6 +106,7 @@ class PostgresStorage:
         self._lists = PostgresListReader(self._reads)
         self._row_versions = PostgresVersionReader(pools.writer, self._reads, self._heads)
         self._times = PostgresTimeReader(pools.writer, self._reads)
+        self._history = PostgresHistoryTable(pools.writer)
         self._versions = XidSequence(clock, origin=os.urandom(5), first_counter=int.from_bytes(os.urandom(3), "big"))
 
     @classmethod
@@ -177,14 +181,26 @@ class PostgresStorage:
     # --- changes ---
 
     async def write(
-        self, tenant: str, changesets: Sequence[Changeset], *, schema: RequiredSchema | None = None
+        self,
+        tenant: str,
+        changesets: Sequence[Changeset],
+        *,
+        schema: RequiredSchema | None = None,
+        author: Author = UNKNOWN_AUTHOR,
     ) -> Snapshot:
         """See DataWriter. Raises InvalidRequest (VALIDATION) for names that cannot be stored."""
-        return await self._writer.write(tenant, changesets, schema=schema)
+        return await self._writer.write(tenant, changesets, schema=schema, author=author)
 
-    async def delete(self, tenant: str, tuples: TupleFilter | None, attributes: AttributeFilter | None) -> Snapshot:
+    async def delete(
+        self,
+        tenant: str,
+        tuples: TupleFilter | None,
+        attributes: AttributeFilter | None,
+        *,
+        author: Author = UNKNOWN_AUTHOR,
+    ) -> Snapshot:
         """See DataWriter."""
-        return await self._writer.delete(tenant, tuples, attributes)
+        return await self._writer.delete(tenant, tuples, attributes, author=author)
 
     # --- the change feed ---
 
@@ -218,18 +234,22 @@ class PostgresStorage:
 
     # --- schemas, read from the writer: a replica may not have one that was acknowledged ---
 
-    async def write_schema(self, tenant: str, text: str, *, replacing: str | None = None) -> str:
+    async def write_schema(
+        self, tenant: str, text: str, *, replacing: str | None = None, author: Author = UNKNOWN_AUTHOR
+    ) -> str:
         """See SchemaStore."""
         await self._heads.ensure_usable()
         version = self._versions.next()
         record = SchemaRecord(version, text, time_of_xid(version))
-        await catalog.insert_schema(self._writer, tenant, record, replacing=replacing)
+        await catalog.insert_schema(self._writer, tenant, record, replacing=replacing, author=author)
         return version
 
-    async def restore_schemas(self, tenant: str, records: Sequence[SchemaRecord]) -> None:
+    async def restore_schemas(
+        self, tenant: str, records: Sequence[SchemaRecord], *, author: Author = UNKNOWN_AUTHOR
+    ) -> None:
         """See SchemaStore."""
         await self._heads.ensure_usable()
-        await catalog.append_schemas(self._writer, tenant, records)
+        await catalog.append_schemas(self._writer, tenant, records, author=author)
 
     async def read_schema(self, tenant: str, version: str) -> SchemaRecord | None:
         """See SchemaStore. While the writer is lost the replica is read, which may lack the newest versions."""
@@ -246,15 +266,15 @@ class PostgresStorage:
 
     # --- tenants ---
 
-    async def create_tenant(self, tenant_id: str, name: str) -> Tenant:
+    async def create_tenant(self, tenant_id: str, name: str, *, author: Author = UNKNOWN_AUTHOR) -> Tenant:
         """See TenantStore."""
         await self._heads.ensure_usable()
-        return await catalog.insert_tenant(self._writer, tenant_id, name)
+        return await catalog.insert_tenant(self._writer, tenant_id, name, author=author)
 
-    async def restore_tenant(self, tenant: Tenant) -> None:
+    async def restore_tenant(self, tenant: Tenant, *, author: Author = UNKNOWN_AUTHOR) -> None:
         """See TenantStore."""
         await self._heads.ensure_usable()
-        await catalog.upsert_tenant(self._writer, tenant)
+        await catalog.upsert_tenant(self._writer, tenant, author=author)
 
     async def read_tenant(self, tenant_id: str) -> Tenant | None:
         """See TenantStore."""
@@ -264,13 +284,13 @@ class PostgresStorage:
         """See TenantStore."""
         return await catalog.tenant_ids_page(self._pools.writer, page)
 
-    async def delete_tenant(self, tenant_id: str) -> None:
+    async def delete_tenant(self, tenant_id: str, *, author: Author = UNKNOWN_AUTHOR) -> None:
         """See TenantStore. It is a commit: the head moves, since what snapshots of the tenant show has changed.
 
         For the feed the tenant begins anew with it: what came before is refused.
         """
         await self._heads.ensure_usable()
-        await catalog.remove_tenant(self._writer, tenant_id)
+        await catalog.remove_tenant(self._writer, tenant_id, author=author)
 
     async def list_tenants(self, page: PageRequest) -> Page[Tenant]:
         """See TenantStore."""
@@ -278,10 +298,10 @@ class PostgresStorage:
 
     # --- bundles ---
 
-    async def write_bundles(self, tenant: str, bundles_: Sequence[Bundle]) -> None:
+    async def write_bundles(self, tenant: str, bundles_: Sequence[Bundle], *, author: Author = UNKNOWN_AUTHOR) -> None:
         """See BundleStore."""
         await self._heads.ensure_usable()
-        await catalog.upsert_bundles(self._writer, tenant, bundles_)
+        await catalog.upsert_bundles(self._writer, tenant, bundles_, author=author)
 
     async def read_bundle(self, tenant: str, name: str) -> Bundle | None:
         """See BundleStore."""
@@ -291,10 +311,20 @@ class PostgresStorage:
         """See BundleStore."""
         return await catalog.bundles_page(self._pools.writer, tenant, page)
 
-    async def delete_bundle(self, tenant: str, name: str) -> bool:
+    async def delete_bundle(self, tenant: str, name: str, *, author: Author = UNKNOWN_AUTHOR) -> bool:
         """See BundleStore."""
         await self._heads.ensure_usable()
-        return await catalog.remove_bundle(self._writer, tenant, name)
+        return await catalog.remove_bundle(self._writer, tenant, name, author=author)
+
+    # --- the history ---
+
+    async def read_history(self, tenant: str, where: HistoryFilter, page: PageRequest) -> Page[HistoryEntry]:
+        """See HistoryStore."""
+        return await read_history(self._history, tenant, where, page)
+
+    async def remove_history(self, retention_s: float) -> int:
+        """See HistoryStore."""
+        return await self._history.remove(retention_s)
 
     # --- the store as a whole ---
 

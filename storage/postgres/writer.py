@@ -2,10 +2,11 @@
 
 Most writes take three round trips:
 
-1. BEGIN, the time limits and the locks (``locks.py``).
+1. BEGIN, the time limits, the author for the history, and the locks (``locks.py``).
 2. The preconditions, the transaction's row and the first change (``transaction_record.py``). This needs a snapshot
    taken after the locks. Each further statement of ``changes.py`` adds a round trip.
-3. COMMIT. It is sent only once the transaction's id is known here, so that a lost answer can be resolved.
+3. COMMIT. It is sent only once the transaction's id is known here, so that a lost answer can be resolved. A deferred
+   trigger first copies the changes to the history.
 
 An attempt ends in one of these ways:
 
@@ -31,6 +32,7 @@ from typing import TypeVar
 import asyncpg
 
 from ringward.model.errors import AuthzError, ErrorCode, LimitExceeded, OutcomeUnknown, StorageFailed, Unavailable
+from ringward.model.history import UNKNOWN_AUTHOR, Author
 from ringward.model.snapshot import Snapshot
 from ringward.storage.base import Changeset, RequiredSchema
 from ringward.storage.changes import ensure_no_nul
@@ -43,6 +45,7 @@ from ringward.storage.postgres.changes import (
 )
 from ringward.storage.postgres.connection import CONNECTION_LOST, PooledConnection, outcome_unknown
 from ringward.storage.postgres.errors import LOST_CONNECTION
+from ringward.storage.postgres.history import author_statement
 from ringward.storage.postgres.locks import NO_LOCKS, Locks, lock_statement, locks_on_keys, locks_on_tenant
 from ringward.storage.postgres.pools import Pool
 from ringward.storage.postgres.settings import PostgresSettings
@@ -100,24 +103,40 @@ class PostgresWriter:
         self._chance = chance
 
     async def write(
-        self, tenant: str, changesets: Sequence[Changeset], *, schema: RequiredSchema | None = None
+        self,
+        tenant: str,
+        changesets: Sequence[Changeset],
+        *,
+        schema: RequiredSchema | None = None,
+        author: Author = UNKNOWN_AUTHOR,
     ) -> Snapshot:
         """See DataWriter. Raises as ``commit``, and InvalidRequest (VALIDATION) for names that cannot be stored."""
         ensure_no_nul(changesets)
         return await self._commit_recorded(
             locks_on_keys(tenant, changesets),
             lambda connection: _apply(connection, tenant, changes=changeset_statements(changesets), schema=schema),
-            setup=planner_settings(changesets),
+            setup=author_statement(author) + planner_settings(changesets),
         )
 
-    async def delete(self, tenant: str, tuples: TupleFilter | None, attributes: AttributeFilter | None) -> Snapshot:
+    async def delete(
+        self,
+        tenant: str,
+        tuples: TupleFilter | None,
+        attributes: AttributeFilter | None,
+        *,
+        author: Author = UNKNOWN_AUTHOR,
+    ) -> Snapshot:
         """See DataWriter. Raises as ``commit``."""
         changes = [expiry_statement(where) for where in (tuples, attributes) if where is not None]
         return await self._commit_recorded(
-            locks_on_tenant(tenant), lambda connection: _apply(connection, tenant, changes=iter(changes), schema=None)
+            locks_on_tenant(tenant),
+            lambda connection: _apply(connection, tenant, changes=iter(changes), schema=None),
+            setup=author_statement(author),
         )
 
-    async def commit(self, tenant: str, locks: Locks, work: Work[object]) -> Snapshot:
+    async def commit(
+        self, tenant: str, locks: Locks, work: Work[object], *, author: Author = UNKNOWN_AUTHOR
+    ) -> Snapshot:
         """Run ``work`` in a recorded transaction, which moves the head; return the snapshot that sees it.
 
         Raises what ``Pool.transaction`` and the work raise, LimitExceeded if too many are waiting, and Unavailable
@@ -129,15 +148,15 @@ class PostgresWriter:
             await work(connection)
             return record
 
-        return await self._commit_recorded(locks, record_and_work)
+        return await self._commit_recorded(locks, record_and_work, setup=author_statement(author))
 
-    async def run(self, work: Work[T], locks: Locks = NO_LOCKS) -> T:
+    async def run(self, work: Work[T], locks: Locks = NO_LOCKS, *, author: Author = UNKNOWN_AUTHOR) -> T:
         """Run ``work`` in a transaction, and return its result once it is durable; for data outside snapshots.
 
         It leaves no record to find out by, so the outcome is unknown whenever the connection is lost during the commit.
         Raises as ``commit``.
         """
-        return await self._with_retries(lambda: self._attempt(locks, work))
+        return await self._with_retries(lambda: self._attempt(locks, work, setup=author_statement(author)))
 
     async def ensure_disk(self) -> None:
         """Raise StorageFailed if a transaction met a full disk and there still is no room. Raises as ``run``, too.
@@ -148,11 +167,11 @@ class PostgresWriter:
             await self.run(_try_disk)
             self._has_met_full_disk = False
 
-    async def _attempt(self, locks: Locks, work: Work[T]) -> T:
-        async with self._transaction(locks) as connection:
+    async def _attempt(self, locks: Locks, work: Work[T], *, setup: str) -> T:
+        async with self._transaction(locks, setup) as connection:
             return await work(connection)
 
-    async def _commit_recorded(self, locks: Locks, work: Work[TransactionRecord], *, setup: str = "") -> Snapshot:
+    async def _commit_recorded(self, locks: Locks, work: Work[TransactionRecord], *, setup: str) -> Snapshot:
         record = await self._with_retries(lambda: self._attempt_recorded(locks, work, setup=setup))
         self._announce(record.tenant)
         return record.snapshot

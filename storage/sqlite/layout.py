@@ -13,8 +13,11 @@ reads of relations never need the table itself (a sixth less time than with a co
 from __future__ import annotations
 
 import sqlite3
+from collections.abc import Iterator, Mapping
 
 from ringward.model.errors import ErrorCode, StorageFailed
+from ringward.model.history import ItemKind
+from ringward.storage.tables import TUPLES
 
 LIVE = 2**63 - 1
 """The ``expired`` number of a row nobody has expired; also above every row id."""
@@ -109,6 +112,69 @@ _LATER_ADDITIONS = (
 )
 """What files made by an earlier version lack; they get it when they are opened."""
 
+# The history has the columns of the PostgreSQL store, with times in microseconds. Its triggers are part of the file, so
+# they also record the changes of an earlier release, which names no author. The id is a column of each index, since
+# SQLite does not search by the implicit row id in a comparison of rows.
+_HISTORY = (
+    """CREATE TABLE IF NOT EXISTS history (
+        id INTEGER NOT NULL, changed_at INTEGER NOT NULL, kind INTEGER NOT NULL, is_deletion INTEGER NOT NULL,
+        tenant TEXT NOT NULL,
+        entity_type TEXT NOT NULL DEFAULT '', entity_id TEXT NOT NULL DEFAULT '', relation TEXT NOT NULL DEFAULT '',
+        subject_type TEXT NOT NULL DEFAULT '', subject_id TEXT NOT NULL DEFAULT '',
+        subject_relation TEXT NOT NULL DEFAULT '', value_kind INTEGER, value TEXT,
+        caller TEXT NOT NULL, request_id TEXT NOT NULL, reason TEXT NOT NULL
+    )""",
+    "CREATE INDEX IF NOT EXISTS history_by_time ON history (tenant, changed_at, id)",
+    "CREATE INDEX IF NOT EXISTS history_by_entity ON history (tenant, entity_type, entity_id, changed_at, id)",
+    "CREATE INDEX IF NOT EXISTS history_by_subject ON history (tenant, subject_type, subject_id, changed_at, id)",
+    # has a row only within a transaction
+    "CREATE TABLE IF NOT EXISTS author (changed_at INTEGER, caller TEXT, request_id TEXT, reason TEXT)",
+)
+_NOW = "CAST((julianday('now') - 2440587.5) * 86400e6 AS INTEGER)"
+_COMMIT_TIME = "(SELECT created_at_us FROM commits ORDER BY number DESC LIMIT 1)"
+_TUPLE = {column: column for column in ("tenant", *TUPLES.columns)}
+_ATTRIBUTE = {
+    **{column: column for column in ("tenant", "entity_type", "entity_id", "value")},
+    "relation": "name",
+    "value_kind": "kind",
+}
+
+
+def _record(kind: ItemKind, row: str, columns: Mapping[str, str], *, is_deletion: bool = False) -> str:
+    """Return the statement that records a trigger's ``new`` or ``old`` row. columns: the row's, by the history's."""
+    time = _COMMIT_TIME if kind <= ItemKind.ATTRIBUTE else f"coalesce(changed_at, {_NOW})"
+    return f"""
+    INSERT INTO history (id, changed_at, kind, is_deletion, caller, request_id, reason, {", ".join(columns)})
+    SELECT coalesce((SELECT max(rowid) FROM history), 0) + 1, {time}, {kind:d}, {is_deletion:d}, coalesce(caller, ''),
+        coalesce(request_id, ''), coalesce(reason, ''), {", ".join(f"{row}.{column}" for column in columns.values())}
+    FROM (SELECT 1) LEFT JOIN author;"""  # noqa: S608 - names are constants
+
+
+def _history_triggers() -> Iterator[tuple[str, str, str]]:
+    """Yield the name, the event and the statements of each trigger."""
+    for table, kind, columns in (
+        ("tuples", ItemKind.RELATIONSHIP, _TUPLE),
+        ("attributes", ItemKind.ATTRIBUTE, _ATTRIBUTE),
+    ):
+        yield f"{table}_written", f"INSERT ON {table}", _record(kind, "new", columns)
+        yield f"{table}_deleted", f"UPDATE OF expired ON {table}", _record(kind, "old", columns, is_deletion=True)
+        same = " AND ".join(f"{ours} = old.{theirs}" for ours, theirs in columns.items())
+        yield (  # a row that one commit writes and deletes has changed nothing
+            f"{table}_forgotten",
+            f"DELETE ON {table} WHEN old.id >> 24 = (SELECT max(number) FROM commits)",  # noqa: S608 - a constant
+            f"""DELETE FROM history WHERE rowid = (SELECT rowid FROM history INDEXED BY history_by_entity
+            WHERE {same} AND kind = {kind:d} AND changed_at = {_COMMIT_TIME} ORDER BY id DESC LIMIT 1);""",  # noqa: S608
+        )
+    bundle = {"tenant": "tenant", "relation": "name"}
+    yield "schema_written", "INSERT ON schemas", _record(ItemKind.SCHEMA, "new", {**bundle, "relation": "version"})
+    yield "bundle_written", "INSERT ON bundles", _record(ItemKind.BUNDLE, "new", bundle)
+    yield "bundle_replaced", "UPDATE ON bundles", _record(ItemKind.BUNDLE, "new", bundle)
+    yield "bundle_deleted", "DELETE ON bundles", _record(ItemKind.BUNDLE, "old", bundle, is_deletion=True)
+    yield "tenant_written", "INSERT ON tenants", _record(ItemKind.TENANT, "new", {"tenant": "id"})
+    erase = f"DELETE FROM history WHERE tenant = new.tenant AND kind <> {ItemKind.TENANT:d};"  # noqa: S608 - a number
+    deletion = _record(ItemKind.TENANT, "new", {"tenant": "tenant"}, is_deletion=True)
+    yield "tenant_deleted", "INSERT ON deletions_of_tenants", erase + deletion
+
 
 def ensure_layout(connection: sqlite3.Connection, *, place: str, now_us: int) -> None:
     """Create the tables in an empty database, all or none of them; accept an existing database of ours.
@@ -120,8 +186,10 @@ def ensure_layout(connection: sqlite3.Connection, *, place: str, now_us: int) ->
         if _is_empty(connection):
             _create(connection, now_us)
         _verify(connection, place)
-        for statement in _LATER_ADDITIONS:
+        for statement in (*_LATER_ADDITIONS, *_HISTORY):
             connection.execute(statement)
+        for name, event, statements in _history_triggers():
+            connection.execute(f"CREATE TRIGGER IF NOT EXISTS {name} AFTER {event} BEGIN {statements} END")
         connection.execute("COMMIT")
     except BaseException:
         connection.execute("ROLLBACK")

@@ -9,9 +9,10 @@ from datetime import datetime
 from functools import partial
 from pathlib import Path
 from sqlite3 import Connection
-from typing import Any, Self
+from typing import Any, Self, TypeVar
 
 from ringward.model.attributes import Attribute
+from ringward.model.history import UNKNOWN_AUTHOR, Author, HistoryEntry, HistoryFilter
 from ringward.model.snapshot import Snapshot
 from ringward.model.tuples import EntityRef, RelationTuple
 from ringward.model.xid import XidSequence, time_of_xid
@@ -27,11 +28,13 @@ from ringward.storage.base import (
     Tenant,
 )
 from ringward.storage.encoding import attribute_of
+from ringward.storage.history import read_history
 from ringward.storage.reads import AttributeFilter, EntityRead, Facts, IdRange, Listing, Page, PageRequest, TupleFilter
 from ringward.storage.sqlite import catalog, changes, pages
 from ringward.storage.sqlite.connection import FileOwnership, SqliteConnections, open_file, open_memory
 from ringward.storage.sqlite.entities import SqliteEntityReader
 from ringward.storage.sqlite.feed import SqliteChangeReader, SqliteCommitNotifier
+from ringward.storage.sqlite.history import SqliteHistoryTable, as_author
 from ringward.storage.sqlite.lists import SqliteListReader
 from ringward.storage.sqlite.reader import Reader
 from ringward.storage.sqlite.settings import SqliteSettings
@@ -40,6 +43,8 @@ from ringward.storage.sqlite.versions import SqliteVersionReader
 from ringward.storage.sqlite.writer import SqliteWriter
 from ringward.storage.tables import ATTRIBUTES, TUPLES, restriction_of
 from ringward.storage.versions import StoreHead, StoreUpdate, Versions
+
+T = TypeVar("T")
 
 _MOST_VERSIONS_KEPT = 10_000  # one for each tenant
 
@@ -80,6 +85,7 @@ class SqliteStorage:
             most_waiting=settings.most_waiting_writes,
             ensure_in_place=ownership.ensure_in_place if ownership is not None else lambda: None,
         )
+        self._history = SqliteHistoryTable(self._reader, self._writer)
         self._versions = XidSequence(clock, origin=os.urandom(5), first_counter=int.from_bytes(os.urandom(3), "big"))
 
     @classmethod
@@ -173,7 +179,12 @@ class SqliteStorage:
     # --- changes ---
 
     async def write(
-        self, tenant: str, changesets: Sequence[Changeset], *, schema: RequiredSchema | None = None
+        self,
+        tenant: str,
+        changesets: Sequence[Changeset],
+        *,
+        schema: RequiredSchema | None = None,
+        author: Author = UNKNOWN_AUTHOR,
     ) -> Snapshot:
         """See DataWriter. Raises InvalidRequest (VALIDATION) for names that cannot be stored."""
         changes.ensure_storable(changesets)
@@ -183,9 +194,16 @@ class SqliteStorage:
                 catalog.ensure_schema(connection, tenant, schema)
             changes.apply_changesets(connection, tenant=tenant, number=number, changesets=changesets)
 
-        return await self._commit(tenant, work)
+        return await self._commit(tenant, work, author)
 
-    async def delete(self, tenant: str, tuples: TupleFilter | None, attributes: AttributeFilter | None) -> Snapshot:
+    async def delete(
+        self,
+        tenant: str,
+        tuples: TupleFilter | None,
+        attributes: AttributeFilter | None,
+        *,
+        author: Author = UNKNOWN_AUTHOR,
+    ) -> Snapshot:
         """See DataWriter."""
         matching = [
             (table, restriction_of(where))
@@ -197,7 +215,7 @@ class SqliteStorage:
             for table, restriction in matching:
                 changes.expire_matching(connection, tenant=tenant, number=number, table=table, restriction=restriction)
 
-        return await self._commit(tenant, work)
+        return await self._commit(tenant, work, author)
 
     # --- the change feed ---
 
@@ -233,20 +251,24 @@ class SqliteStorage:
 
     # --- schemas ---
 
-    async def write_schema(self, tenant: str, text: str, *, replacing: str | None = None) -> str:
+    async def write_schema(
+        self, tenant: str, text: str, *, replacing: str | None = None, author: Author = UNKNOWN_AUTHOR
+    ) -> str:
         """See SchemaStore."""
         version = self._versions.next()
         second = time_of_xid(version)
         fraction_us = _microseconds(self._clock()) - _microseconds(second.timestamp())
         record = SchemaRecord(version, text, second.replace(microsecond=min(max(fraction_us, 0), 999_999)))
         insert = partial(catalog.insert_schema, tenant=tenant, record=record, replacing=replacing)
-        await self._writer.run(insert, publish=self._timeline.publish_schema)
+        await self._writer.run(self._by(author, insert), publish=self._timeline.publish_schema)
         return version
 
-    async def restore_schemas(self, tenant: str, records: Sequence[SchemaRecord]) -> None:
+    async def restore_schemas(
+        self, tenant: str, records: Sequence[SchemaRecord], *, author: Author = UNKNOWN_AUTHOR
+    ) -> None:
         """See SchemaStore."""
         append = partial(catalog.append_schemas, tenant=tenant, records=records)
-        await self._writer.run(append, publish=self._timeline.publish_schema)
+        await self._writer.run(self._by(author, append), publish=self._timeline.publish_schema)
 
     async def read_schema(self, tenant: str, version: str) -> SchemaRecord | None:
         """See SchemaStore."""
@@ -258,15 +280,14 @@ class SqliteStorage:
 
     # --- tenants ---
 
-    async def create_tenant(self, tenant_id: str, name: str) -> Tenant:
+    async def create_tenant(self, tenant_id: str, name: str, *, author: Author = UNKNOWN_AUTHOR) -> Tenant:
         """See TenantStore."""
-        return await self._writer.run(
-            partial(catalog.insert_tenant, tenant_id=tenant_id, name=name, now_us=_microseconds(self._clock()))
-        )
+        insert = partial(catalog.insert_tenant, tenant_id=tenant_id, name=name, now_us=_microseconds(self._clock()))
+        return await self._writer.run(self._by(author, insert))
 
-    async def restore_tenant(self, tenant: Tenant) -> None:
+    async def restore_tenant(self, tenant: Tenant, *, author: Author = UNKNOWN_AUTHOR) -> None:
         """See TenantStore."""
-        await self._writer.run(partial(catalog.upsert_tenant, tenant=tenant))
+        await self._writer.run(self._by(author, partial(catalog.upsert_tenant, tenant=tenant)))
 
     async def read_tenant(self, tenant_id: str) -> Tenant | None:
         """See TenantStore."""
@@ -276,7 +297,7 @@ class SqliteStorage:
         """See TenantStore."""
         return await catalog.tenant_ids_page(self._reader, page)
 
-    async def delete_tenant(self, tenant_id: str) -> None:
+    async def delete_tenant(self, tenant_id: str, *, author: Author = UNKNOWN_AUTHOR) -> None:
         """See TenantStore. It is a commit: the head moves, since what snapshots of the tenant show has changed.
 
         For the feed the tenant begins anew with it: what came before is refused.
@@ -286,7 +307,7 @@ class SqliteStorage:
             self._timeline.announce_deletion(number)
             catalog.remove_tenant(connection, tenant_id, number=number)
 
-        await self._commit(tenant_id, work)
+        await self._commit(tenant_id, work, author)
 
     async def list_tenants(self, page: PageRequest) -> Page[Tenant]:
         """See TenantStore."""
@@ -294,9 +315,9 @@ class SqliteStorage:
 
     # --- bundles ---
 
-    async def write_bundles(self, tenant: str, bundles_: Sequence[Bundle]) -> None:
+    async def write_bundles(self, tenant: str, bundles_: Sequence[Bundle], *, author: Author = UNKNOWN_AUTHOR) -> None:
         """See BundleStore."""
-        await self._writer.run(partial(catalog.upsert_bundles, tenant=tenant, bundles=bundles_))
+        await self._writer.run(self._by(author, partial(catalog.upsert_bundles, tenant=tenant, bundles=bundles_)))
 
     async def read_bundle(self, tenant: str, name: str) -> Bundle | None:
         """See BundleStore."""
@@ -306,9 +327,19 @@ class SqliteStorage:
         """See BundleStore."""
         return await catalog.bundles_page(self._reader, tenant, page)
 
-    async def delete_bundle(self, tenant: str, name: str) -> bool:
+    async def delete_bundle(self, tenant: str, name: str, *, author: Author = UNKNOWN_AUTHOR) -> bool:
         """See BundleStore."""
-        return await self._writer.run(partial(catalog.remove_bundle, tenant=tenant, name=name))
+        return await self._writer.run(self._by(author, partial(catalog.remove_bundle, tenant=tenant, name=name)))
+
+    # --- the history ---
+
+    async def read_history(self, tenant: str, where: HistoryFilter, page: PageRequest) -> Page[HistoryEntry]:
+        """See HistoryStore."""
+        return await read_history(self._history, tenant, where, page)
+
+    async def remove_history(self, retention_s: float) -> int:
+        """See HistoryStore."""
+        return await self._history.remove(_microseconds(self._clock() - retention_s))
 
     # --- the store as a whole ---
 
@@ -360,7 +391,11 @@ class SqliteStorage:
             version = self._latest_versions[tenant] = catalog.latest_version(self._reader, tenant)
         return version
 
-    async def _commit(self, tenant: str, work: Callable[[Connection, int], object]) -> Snapshot:
+    def _by(self, author: Author, work: Callable[[Connection], T]) -> Callable[[Connection], T]:
+        """Return the work with its changes recorded under an author, at the time when it runs."""
+        return lambda connection: as_author(connection, author, _microseconds(self._clock()), work)
+
+    async def _commit(self, tenant: str, work: Callable[[Connection, int], object], author: Author) -> Snapshot:
         def numbered(connection: Connection) -> int:
             number = self._timeline.head + 1  # only this thread moves the head
             changes.record_commit(connection, number=number, tenant=tenant, now_us=_microseconds(self._clock()))
@@ -371,7 +406,7 @@ class SqliteStorage:
             self._timeline.publish_head(number)
             self._notifier.announce(tenant)
 
-        return Snapshot.at_commit(await self._writer.run(numbered, publish=publish))
+        return Snapshot.at_commit(await self._writer.run(self._by(author, numbered), publish=publish))
 
     async def _remove_expired(self, horizon: int) -> changes.Removed:
         return await self._writer.run(

@@ -1,0 +1,105 @@
+"""The history of a tenant: what was changed, when, by whom and why."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+from datetime import datetime
+from enum import IntEnum
+from typing import NamedTuple
+from urllib.parse import quote, unquote_to_bytes
+
+from ringward.model.attributes import Attribute
+from ringward.model.errors import ErrorCode, InvalidRequest
+from ringward.model.tuples import RelationTuple
+
+CHANGE_REASON = "ringward-change-reason"
+"""The header and gRPC metadata with the reason for a change: UTF-8, percent-encoded where it is not ASCII."""
+
+MAX_REASON_BYTES = 1000  # three times as many when encoded; gRPC allows 8 KiB of metadata
+
+
+class Author(NamedTuple):
+    """Who made a change, in which request, and why. Each part is empty if it is unknown. None contains NUL."""
+
+    caller: str = ""
+    request_id: str = ""
+    reason: str = ""
+
+
+UNKNOWN_AUTHOR = Author()
+
+
+class ItemKind(IntEnum):
+    """What a change applies to. The numbers are stored."""
+
+    RELATIONSHIP = 1
+    ATTRIBUTE = 2
+    SCHEMA = 3
+    BUNDLE = 4
+    TENANT = 5
+
+
+class HistoryEntry(NamedTuple):
+    """One item that was written or deleted. A replaced attribute value is a deletion and a write.
+
+    id: unique within the tenant. item: the relationship, the attribute, the schema version, the name of the bundle or
+    the id of the tenant.
+    """
+
+    id: str
+    time: datetime
+    kind: ItemKind
+    is_deletion: bool
+    item: RelationTuple | Attribute | str
+    author: Author
+
+
+@dataclass(frozen=True, slots=True)
+class HistoryFilter:
+    """Selects the entries that match every field that is set. Both times are inclusive.
+
+    relation: also matches the name of an attribute. is_deletion: None selects both writes and deletions.
+    """
+
+    entity_type: str = ""
+    entity_id: str = ""
+    relation: str = ""
+    subject_type: str = ""
+    subject_id: str = ""
+    subject_relation: str = ""
+    involving: tuple[str, str] | None = None
+    """The type and id of the entity or of the subject."""
+    caller: str = ""
+    request_id: str = ""
+    kinds: frozenset[ItemKind] = frozenset()
+    is_deletion: bool | None = None
+    since: datetime | None = None
+    until: datetime | None = None
+
+
+def encode_reason(reason: str) -> str:
+    """Return the value of the header for a reason. Raises as ``decode_reason``."""
+    header = quote(reason.strip(), safe=" !\"#$&'()*+,/:;<=>?@[\\]^`{|}", errors="surrogateescape")
+    decode_reason(header)
+    return header
+
+
+def decode_reason(header: str) -> str:
+    """Return the reason in a header whose bytes were read as Latin-1, so that unencoded UTF-8 works over HTTP too.
+
+    Raises InvalidRequest (VALIDATION) for a reason that is too long, is not UTF-8 or contains NUL.
+    """
+    try:
+        encoded = unquote_to_bytes(header.strip().encode("latin-1"))
+        reason = encoded.decode()
+    except UnicodeError as error:
+        raise _invalid(header, "is not percent-encoded UTF-8; write a percent sign as %25") from error
+    if len(encoded) > MAX_REASON_BYTES:
+        raise _invalid(reason, f"has {len(encoded)} bytes; at most {MAX_REASON_BYTES} are accepted")
+    if "\0" in reason:
+        raise _invalid(reason, "contains a NUL character")
+    return reason
+
+
+def _invalid(reason: str, problem: str) -> InvalidRequest:
+    return InvalidRequest(f"the change reason {reason[:60]!r} {problem}", ErrorCode.VALIDATION)

@@ -1,0 +1,210 @@
+"""Reads pages of the history table, which has the same columns and indexes in both stores.
+
+Triggers of the database fill the table (docs/adr/0019). Its three indexes, by tenant, by entity and by subject, each
+end with the time and the id, so a page is one backward scan from the position in its token. Conditions that the index
+does not cover are tested in windows of a limited number of rows. A page ends after some windows, even if it is empty.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from dataclasses import replace
+from datetime import UTC, datetime, timedelta
+from typing import Any, NamedTuple, Protocol
+
+from ringward.model.attributes import Attribute
+from ringward.model.history import Author, HistoryEntry, HistoryFilter, ItemKind
+from ringward.model.tuples import RelationTuple
+from ringward.storage.encoding import decode_value
+from ringward.storage.reads import Page, PageRequest
+from ringward.storage.tables import TUPLES
+from ringward.storage.tokens import bad_token, lower_bound_of, token_of
+
+ROWS_PER_REMOVAL = 1000
+
+_MAX_SCANNED_ROWS = 100_000  # for one page and index
+_EPOCH = datetime(1970, 1, 1, tzinfo=UTC)
+_MAX_TIME_US = 250_000_000_000_000_000  # in the year 9892
+_MAX_ID = 2**63 - 1
+_COLUMNS = (
+    f"changed_at, id, kind, is_deletion, caller, request_id, reason, value_kind, value, {', '.join(TUPLES.columns)}"
+)
+_DATA_KINDS = frozenset({ItemKind.RELATIONSHIP, ItemKind.ATTRIBUTE})
+
+
+class HistoryTable(Protocol):
+    """Runs statements on the history table of one store.
+
+    window_rows: how many rows one statement may scan. max_rows: how many it may return.
+    """
+
+    window_rows: int
+    max_rows: int
+
+    def source(self, index: str) -> str:
+        """Return the SQL that follows FROM, for a scan of an index."""
+
+    async def fetch(self, statement: str, arguments: Sequence[object]) -> Sequence[Sequence[Any]]:
+        """Return the rows of a statement with the parameters ``$1``, ``$2`` …; times are datetimes both ways.
+
+        The first column of every statement is a time.
+        """
+
+
+class _Position(NamedTuple):
+    """The place of a row in every index."""
+
+    time: datetime
+    id: int
+
+    def __str__(self) -> str:
+        return f"{microseconds_of(self.time)}-{self.id}"
+
+
+class _Found(NamedTuple):
+    """Rows, newest first. rest: where the scan would continue, inclusive; None at its end."""
+
+    rows: Sequence[Sequence[Any]]
+    rest: _Position | None
+
+
+async def read_history(table: HistoryTable, tenant: str, where: HistoryFilter, page: PageRequest) -> Page[HistoryEntry]:
+    """See HistoryStore."""
+    start = _Position(_bounded(where.until or datetime.max.replace(tzinfo=UTC)), _MAX_ID)
+    if page.token:
+        start = min(start, _position_in(page.token))
+    scans = [await _Scan(table, tenant, part).run(start, page.size + 1) for part in _parts_of(where)]
+    rest = max((scan.rest for scan in scans if scan.rest), default=None)
+    rows = {_Position(*row[:2]): row for scan in scans for row in scan.rows}
+    positions = sorted((position for position in rows if rest is None or position > rest), reverse=True)
+    if len(positions) > page.size:
+        rest = positions[page.size]
+    entries = [_entry_of(tenant, rows[position]) for position in positions[: page.size]]
+    return Page(entries, token_of(str(rest)) if rest else "")
+
+
+def microseconds_of(time: datetime) -> int:
+    """Return a time as microseconds since 1970."""
+    return (time - _EPOCH) // timedelta(microseconds=1)
+
+
+def time_of(microseconds: int) -> datetime:
+    """Return the time for microseconds since 1970."""
+    return _EPOCH + timedelta(microseconds=microseconds)
+
+
+def _parts_of(where: HistoryFilter) -> Sequence[HistoryFilter]:
+    """Return filters without ``involving`` that together select the same."""
+    if where.involving is None:
+        return [where]
+    type_, id_ = where.involving
+    parts = []
+    if where.entity_type in ("", type_) and where.entity_id in ("", id_):
+        parts.append(replace(where, involving=None, entity_type=type_, entity_id=id_))
+    if where.subject_type in ("", type_) and where.subject_id in ("", id_):
+        parts.append(replace(where, involving=None, subject_type=type_, subject_id=id_))
+    return parts
+
+
+class _Scan:
+    """Scans one index backwards for the rows that match a filter."""
+
+    def __init__(self, table: HistoryTable, tenant: str, where: HistoryFilter) -> None:
+        self._table = table
+        self._end = _Position(_bounded(where.since or _EPOCH), 0)
+        wanted = {name: value for name in (*TUPLES.columns, "caller", "request_id") if (value := getattr(where, name))}
+        if where.kinds and not where.kinds & _DATA_KINDS:
+            wanted = {"entity_type": "", "entity_id": "", **wanted}  # only data has an entity
+        index, key = _index_for(wanted)
+        self._source = table.source(index)
+        self._key = {"tenant": tenant, **{column: wanted.pop(column) for column in key}}
+        self._others = wanted
+        self._tests = [f"kind IN ({', '.join(f'{kind:d}' for kind in sorted(where.kinds))})"] if where.kinds else []
+        if where.relation:
+            self._tests.append(f"kind <= {ItemKind.ATTRIBUTE:d}")  # the column also holds versions and bundle names
+        if where.is_deletion is not None:
+            self._tests.append("is_deletion" if where.is_deletion else "NOT is_deletion")
+
+    async def run(self, start: _Position, limit: int) -> _Found:
+        """Return up to ``limit`` rows from a position on."""
+        rows: list[Sequence[Any]] = []
+        if any("\0" in value for value in (*self._key.values(), *self._others.values())):
+            return _Found(rows, None)  # no stored text has NUL
+        for _ in range(max(1, _MAX_SCANNED_ROWS // self._table.window_rows)):
+            end = await self._window_end(start)
+            while True:
+                wanted = min(limit - len(rows), self._table.max_rows)
+                part = await self._matches(start, end or self._end, wanted)
+                rows += part
+                if len(part) < wanted:
+                    break
+                start = _Position(part[-1][0], part[-1][1] - 1)
+                if len(rows) == limit:
+                    return _Found(rows, start)
+            if end is None:
+                return _Found(rows, None)
+            start = _Position(end.time, end.id - 1)
+        return _Found(rows, start)
+
+    async def _window_end(self, start: _Position) -> _Position | None:
+        """Return the last position of the window that begins at one; None if it reaches the end of the scan."""
+        if not self._others and not self._tests:
+            return None  # every row matches
+        statement = self._select("changed_at, id", self._key, ())
+        rows = await self._table.fetch(
+            f"{statement} LIMIT 1 OFFSET {self._table.window_rows - 1:d}", (*start, *self._end, *self._key.values())
+        )
+        return _Position(*rows[0]) if rows else None
+
+    async def _matches(self, start: _Position, end: _Position, limit: int) -> Sequence[Sequence[Any]]:
+        equal = {**self._key, **self._others}
+        statement = f"{self._select(_COLUMNS, equal, self._tests)} LIMIT ${5 + len(equal)}"
+        return await self._table.fetch(statement, (*start, *end, *equal.values(), limit))
+
+    def _select(self, columns: str, equal: Mapping[str, str], tests: Sequence[str]) -> str:
+        conditions = " AND ".join([*(f"{column} = ${number}" for number, column in enumerate(equal, 5)), *tests])
+        return (
+            f"SELECT {columns} FROM {self._source}"  # noqa: S608 - names are constants
+            f" WHERE (changed_at, id) <= ($1, $2) AND (changed_at, id) >= ($3, $4) AND {conditions}"
+            " ORDER BY changed_at DESC, id DESC"
+        )
+
+
+def _index_for(wanted: Mapping[str, str]) -> tuple[str, Sequence[str]]:
+    """Return an index, and its columns between the tenant and the time."""
+    for side in ("entity", "subject"):
+        key = (f"{side}_type", f"{side}_id")
+        if all(column in wanted for column in key):
+            return f"history_by_{side}", key
+    return "history_by_time", ()
+
+
+def _bounded(time: datetime) -> datetime:
+    return time_of(min(max(microseconds_of(time), 0), _MAX_TIME_US))
+
+
+def _position_in(token: str) -> _Position:
+    numbers = lower_bound_of(token).split("-")
+    if len(numbers) != 2 or not all(text.isascii() and text.isdecimal() and len(text) <= 19 for text in numbers):
+        raise bad_token(token)
+    time_us, id_ = map(int, numbers)
+    if time_us > _MAX_TIME_US or id_ > _MAX_ID:
+        raise bad_token(token)
+    return _Position(time_of(time_us), id_)
+
+
+def _entry_of(tenant: str, row: Sequence[Any]) -> HistoryEntry:
+    time, id_, number, is_deletion, caller, request_id, reason, value_kind, value, *key = row
+    kind = ItemKind(number)
+    item: RelationTuple | Attribute | str
+    match kind:
+        case ItemKind.RELATIONSHIP:
+            item = RelationTuple(*key)
+        case ItemKind.ATTRIBUTE:
+            item = Attribute(key[0], key[1], key[2], decode_value(value_kind, value))
+        case ItemKind.SCHEMA | ItemKind.BUNDLE:
+            item = key[2]
+        case ItemKind.TENANT:
+            item = tenant
+    author = Author(caller, request_id, reason)
+    return HistoryEntry(str(_Position(time, id_)), time, kind, bool(is_deletion), item, author)

@@ -1,0 +1,171 @@
+"""The history: every change is recorded with its author, and can be listed, filtered and removed."""
+
+from __future__ import annotations
+
+import asyncio
+from datetime import UTC, datetime
+
+import pytest
+
+from ringward.model.errors import Conflict, InvalidRequest, NotFound
+from ringward.model.history import Author, HistoryFilter, ItemKind
+from ringward.storage import history
+from ringward.storage.base import Bundle, Changeset, RequiredSchema, SchemaRecord, Tenant
+from ringward.storage.postgres.history import PostgresHistoryTable
+from ringward.storage.reads import PageRequest, TupleFilter
+from ringward.storage.sqlite.history import SqliteHistoryTable
+from ringward.storage.tokens import token_of
+from tests.conformance.examples import attributes, tuples
+
+ANN = Author("ann", "request-1", 'Büro\'s "移転"; \\ 🙂\n$1 100%')
+BEN = Author("ben", "request-2")
+LONG_AGO = datetime(2020, 1, 1, tzinfo=UTC)
+
+
+async def entries(store, tenant="t", size=100, **where):
+    found, token = [], ""
+    while True:
+        page = await store.read_history(tenant, HistoryFilter(**where), PageRequest(size, token))
+        assert len(page.items) <= size
+        found += page.items
+        if not (token := page.next_token):
+            return found
+
+
+async def changes(store, tenant="t", size=100, **where):
+    return [f"{'-' if one.is_deletion else '+'}{one.item}" for one in await entries(store, tenant, size, **where)]
+
+
+async def test_every_kind_of_change_is_recorded_with_its_author_and_time(store):
+    (row,), (public,) = tuples("doc:1#viewer@team:a#member"), attributes("doc:1$public|boolean:true")
+    began = datetime.now(UTC)
+    await store.create_tenant("t", "name", author=ANN)
+    await store.restore_tenant(Tenant("t", "other", LONG_AGO), author=BEN)
+    await store.restore_schemas("t", [SchemaRecord("v0", "text", LONG_AGO)], author=ANN)
+    version = await store.write_schema("t", "text", author=BEN)
+    await store.write_bundles("t", [Bundle("b", (), ())], author=ANN)
+    await store.write_bundles("t", [Bundle("b", ("x",), ())], author=BEN)
+    await store.delete_bundle("t", "b", author=ANN)
+    await store.write("t", [Changeset([row], [public])], author=BEN)
+    await store.delete("t", TupleFilter(), None, author=ANN)
+    await store.write("t", [Changeset(attributes_deleted=[public.key])])
+    found = (await entries(store))[::-1]
+    assert [one[2:] for one in found] == [
+        (ItemKind.TENANT, False, "t", ANN),
+        (ItemKind.TENANT, False, "t", BEN),
+        (ItemKind.SCHEMA, False, "v0", ANN),
+        (ItemKind.SCHEMA, False, version, BEN),
+        (ItemKind.BUNDLE, False, "b", ANN),
+        (ItemKind.BUNDLE, False, "b", BEN),
+        (ItemKind.BUNDLE, True, "b", ANN),
+        (ItemKind.RELATIONSHIP, False, row, BEN),
+        (ItemKind.ATTRIBUTE, False, public, BEN),
+        (ItemKind.RELATIONSHIP, True, row, ANN),
+        (ItemKind.ATTRIBUTE, True, public, Author()),
+    ]
+    assert all(began <= one.time <= datetime.now(UTC) for one in found)
+    assert len({one.id for one in found}) == len(found)
+    assert await entries(store, "other") == []
+
+
+async def test_only_what_changed_is_recorded(store):
+    kept, passing = tuples("doc:1#viewer@user:1"), tuples("doc:1#viewer@user:2")
+    first, second, third = attributes(*(f"doc:1$n|integer:{number}" for number in (1, 2, 3)))
+    await store.write("t", [Changeset(kept, [first])])
+    await store.write("t", [Changeset([*kept, *passing], [second], passing), Changeset((), [third], passing)])
+    await store.create_tenant("t", "name")
+    with pytest.raises(NotFound):
+        await store.write("t", [Changeset(passing)], schema=RequiredSchema("missing"), author=ANN)
+    with pytest.raises(Conflict):
+        await store.restore_schemas("t", [SchemaRecord("v", text, LONG_AGO) for text in "ab"], author=ANN)
+    assert not await store.delete_bundle("t", "missing")
+    await store.write("t", [Changeset(tuples_deleted=kept), Changeset(kept)])
+    assert await changes(store) == [
+        f"+{kept[0]}",
+        f"-{kept[0]}",
+        "+t",
+        f"+{third}",
+        f"-{first}",
+        f"+{first}",
+        f"+{kept[0]}",
+    ]
+    assert await changes(store, caller="ann") == []
+
+
+async def test_concurrent_writes_keep_their_authors(store):
+    rows = tuples(*(f"doc:1#viewer@user:{number}" for number in range(30)))
+    await asyncio.gather(*(store.write("t", [Changeset([row])], author=Author(row.subject_id)) for row in rows))
+    assert {one.item: one.author.caller for one in await entries(store)} == {row: row.subject_id for row in rows}
+
+
+@pytest.mark.parametrize(("size", "window"), [(100, 1000), (1, 1000), (2, 1), (100, 2)])
+async def test_filters_select_the_same_whatever_the_pages_and_scan_limits(store, monkeypatch, size, window):
+    monkeypatch.setattr(history, "_MAX_SCANNED_ROWS", 2 * window)
+    for table in (PostgresHistoryTable, SqliteHistoryTable):
+        monkeypatch.setattr(table, "window_rows", window)
+        monkeypatch.setattr(table, "max_rows", window)
+    a, b, c, d = rows = tuples(
+        "doc:1#viewer@user:1", "doc:2#owner@team:x#member", "team:x#member@user:1", "team:x#member@team:x#admin"
+    )
+    (value,) = attributes("doc:1$owner|string:x")
+    await store.write("t", [Changeset(rows, [value])], author=ANN)
+    await store.write_bundles("t", [Bundle("owner", (), ())], author=ANN)
+    await store.write("t", [Changeset(tuples_deleted=[a])], author=BEN)
+    everything = [f"-{a}", "+owner", f"+{value}", f"+{d}", f"+{c}", f"+{b}", f"+{a}"]
+    middle = (await entries(store))[1].time
+    for where, places in [
+        ({}, range(7)),
+        ({"entity_type": "doc", "entity_id": "1"}, [0, 2, 6]),
+        ({"entity_type": "team"}, [3, 4]),
+        ({"subject_type": "user", "subject_id": "1"}, [0, 4, 6]),
+        ({"subject_type": "team", "subject_id": "x", "subject_relation": "member"}, [5]),
+        ({"involving": ("team", "x")}, [3, 4, 5]),
+        ({"involving": ("team", "x"), "entity_type": "doc"}, [5]),
+        ({"involving": ("team", "x"), "caller": "ann"}, [3, 4, 5]),
+        ({"relation": "owner"}, [2, 5]),
+        ({"caller": "ben"}, [0]),
+        ({"request_id": "request-1", "entity_type": "doc", "entity_id": "1"}, [2, 6]),
+        ({"kinds": frozenset({ItemKind.BUNDLE, ItemKind.SCHEMA})}, [1]),
+        ({"kinds": frozenset({ItemKind.BUNDLE, ItemKind.ATTRIBUTE})}, [1, 2]),
+        ({"is_deletion": True}, [0]),
+        ({"since": middle}, [0, 1]),
+        ({"until": middle, "is_deletion": False}, range(1, 7)),
+        ({"since": datetime.min.replace(tzinfo=UTC), "until": datetime.max.replace(tzinfo=UTC)}, range(7)),
+        ({"caller": "a\0"}, []),
+    ]:
+        assert await changes(store, size=size, **where) == [everything[place] for place in places], where
+
+
+@pytest.mark.parametrize(
+    "token", ["?", token_of("1"), token_of("1-x"), token_of(f"{10**18}-1"), token_of(f"1-{2**63}")]
+)
+async def test_a_malformed_token_is_refused(store, token):
+    with pytest.raises(InvalidRequest, match="malformed continuous token"):
+        await store.read_history("t", HistoryFilter(), PageRequest(1, token))
+
+
+async def test_history_outlives_garbage_collection_until_its_retention_ends(store):
+    rows = tuples(*(f"doc:{number}#viewer@user:1" for number in range(600)))
+    await store.write("t", [Changeset(rows)])
+    await store.delete("t", TupleFilter(), None)
+    await store.write("u", [Changeset(rows[:1])])
+    assert (await store.collect_garbage(0)).tuples_removed == 600
+    assert await store.remove_history(3600) == 0
+    assert (len(await entries(store)), len(await entries(store, "u"))) == (1200, 1)
+    assert await store.remove_history(0) == 1201
+    assert await entries(store) == await entries(store, "u") == []
+
+
+async def test_a_deleted_tenant_leaves_only_the_record_of_its_life(store):
+    await store.create_tenant("t", "name", author=ANN)
+    await store.write_schema("t", "text")
+    await store.write_bundles("t", [Bundle("b", (), ())])
+    for tenant in "tu":
+        await store.write(tenant, [Changeset(tuples("doc:1#viewer@user:1"), attributes("doc:1$n|integer:1"))])
+    await store.delete_tenant("t", author=BEN)
+    await store.collect_garbage(0)
+    assert [(one.is_deletion, one.author) for one in await entries(store)] == [(True, BEN), (False, ANN)]
+    await store.create_tenant("t", "again")
+    await store.write("t", [Changeset(tuples("doc:2#viewer@user:1"))])
+    assert await changes(store) == ["+doc:2#viewer@user:1", "+t", "-t", "+t"]
+    assert len(await entries(store, "u")) == 2
