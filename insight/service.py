@@ -1,4 +1,4 @@
-"""Handles the Insight service: explains checks, searches the decision log, and answers recorded checks again."""
+"""Handles the Insight service: explains checks, searches the decision log and the history, and replays checks."""
 
 from __future__ import annotations
 
@@ -31,6 +31,7 @@ from ringward.insight.explain.explanation import (
     Step,
 )
 from ringward.insight.explain.text import effect_lines, text_of
+from ringward.insight.history import author_to_proto, entry_to_proto, history_page
 from ringward.insight.replay.replayer import MaskedContextNeeded, RecordedCheck, ReplayedCheck, Replayer
 from ringward.model.check import Question, Verdict
 from ringward.model.context_mask import EVERYTHING
@@ -38,6 +39,7 @@ from ringward.model.errors import AuthzError, InvalidRequest
 from ringward.model.tuples import EntityRef, RelationTuple, SubjectRef
 from ringward.proto.base.v1 import base_pb2
 from ringward.proto.ringward.v1 import insight_pb2 as pb
+from ringward.storage.base import HistoryStore
 
 _USUAL_DEPTH = 100  # of a recorded check that does not tell how deep it was allowed to go
 
@@ -89,15 +91,21 @@ def _recorded(decision: pb.Decision) -> RecordedCheck | InvalidRequest:
 
 
 class InsightService:
-    """Answers through the explainer, the decision log and the replayer."""
+    """Answers through the explainer, the decision log, the replayer and the store's history."""
 
     def __init__(
-        self, invoker: Invoker, explainer: Explainer, replayer: Replayer, decision_streams: DecisionStreams
+        self,
+        invoker: Invoker,
+        explainer: Explainer,
+        replayer: Replayer,
+        decision_streams: DecisionStreams,
+        history: HistoryStore,
     ) -> None:
         self._invoker = invoker
         self._explainer = explainer
         self._replayer = replayer
         self._decision_streams = decision_streams
+        self._history = history
 
     @takes(_explain_request)
     @answered_again
@@ -108,6 +116,10 @@ class InsightService:
     def decisions(self, request: pb.DecisionsRequest) -> Responses:
         """See ``DecisionStreams.answers``."""
         return self._decision_streams.answers(request)
+
+    async def history(self, request: pb.HistoryRequest) -> pb.HistoryResponse:
+        """See ``history_page``."""
+        return await history_page(self._history, request)
 
     @takes(_replay_request)
     @answered_again
@@ -156,6 +168,7 @@ def _explanation_to_proto(explanation: Explanation) -> pb.ExplainResponse:
             check_count=cost.check_count,
         ),
         text=text_of(explanation),
+        revoked=map(entry_to_proto, explanation.revoked),
     )
 
 
@@ -169,6 +182,8 @@ def _evidence_to_proto(evidence: Iterable[Evidence]) -> list[pb.Evidence]:
             message.attribute.CopyFrom(attribute_to_proto(one.fact))
         if one.since is not None:
             message.since.CopyFrom(time_to_proto(one.since))
+        if one.author is not None:
+            message.author.CopyFrom(author_to_proto(one.author))
         found.append(message)
     return found
 

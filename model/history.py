@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from contextlib import suppress
 from dataclasses import dataclass
 from datetime import datetime
 from enum import IntEnum
@@ -85,12 +86,14 @@ def encode_reason(reason: str) -> str:
 
 
 def decode_reason(header: str) -> str:
-    """Return the reason in a header whose bytes were read as Latin-1, so that unencoded UTF-8 works over HTTP too.
+    """Return the reason in a header. It may also be UTF-8 or Latin-1 that is not percent-encoded.
 
     Raises InvalidRequest (VALIDATION) for a reason that is too long, is not UTF-8 or contains NUL.
     """
+    with suppress(UnicodeError):
+        header = header.encode("latin-1").decode()  # HTTP headers are read as Latin-1
     try:
-        encoded = unquote_to_bytes(header.strip().encode("latin-1"))
+        encoded = unquote_to_bytes(header.strip())
         reason = encoded.decode()
     except UnicodeError as error:
         raise _invalid(header, "is not percent-encoded UTF-8; write a percent sign as %25") from error

@@ -1,4 +1,4 @@
-"""Collects garbage from the store at regular intervals."""
+"""Collects garbage from the store, and removes old history, at regular intervals."""
 
 from __future__ import annotations
 
@@ -17,6 +17,8 @@ from ringward.node.settings import GarbageCollection
 from ringward.storage.base import Storage
 
 log = structlog.get_logger(__name__)
+
+_HISTORY_INTERVAL_S = 600.0
 
 
 @dataclass(slots=True)
@@ -64,3 +66,16 @@ async def _collect_forever(storage: Storage, settings: GarbageCollection, counts
             counts.succeeded_at_s = time.time()
             log.info("garbage collected", tuples=report.tuples_removed, attributes=report.attributes_removed)
         counts.taken_s += time.monotonic() - began_s
+
+
+async def remove_old_history(storage: Storage, retention_s: float) -> None:
+    """Remove history that is older than the retention, until cancelled. A pass that fails is logged and retried."""
+    while True:
+        await asyncio.sleep(min(max(retention_s, 1.0), _HISTORY_INTERVAL_S))
+        try:
+            removed = await storage.remove_history(retention_s)
+        except AuthzError as error:
+            log.warning("removing old history failed", error=str(error))
+        else:
+            if removed:
+                log.info("old history removed", entries=removed)

@@ -23,6 +23,7 @@ from ringward.storage.tokens import bad_token, lower_bound_of, token_of
 ROWS_PER_REMOVAL = 1000
 
 _MAX_SCANNED_ROWS = 100_000  # for one page and index
+_SCANNED_ROWS_PER_ENTRY = 400  # so that a small page costs little
 _EPOCH = datetime(1970, 1, 1, tzinfo=UTC)
 _MAX_TIME_US = 250_000_000_000_000_000  # in the year 9892
 _MAX_ID = 2**63 - 1
@@ -130,7 +131,7 @@ class _Scan:
         rows: list[Sequence[Any]] = []
         if any("\0" in value for value in (*self._key.values(), *self._others.values())):
             return _Found(rows, None)  # no stored text has NUL
-        for _ in range(max(1, _MAX_SCANNED_ROWS // self._table.window_rows)):
+        for _ in range(max(1, min(limit * _SCANNED_ROWS_PER_ENTRY, _MAX_SCANNED_ROWS) // self._table.window_rows)):
             end = await self._window_end(start)
             while True:
                 wanted = min(limit - len(rows), self._table.max_rows)

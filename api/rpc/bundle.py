@@ -6,6 +6,7 @@ from collections.abc import Iterable
 
 from ringward.api.bundle_changes import check_bundle, clipped
 from ringward.api.convert import bundle_from_proto, bundle_to_proto
+from ringward.api.rpc.author import current_author
 from ringward.api.rpc.pages import messages_of, page_request
 from ringward.model.errors import ErrorCode, InvalidRequest, NotFound
 from ringward.proto.base.v1 import service_pb2 as pb
@@ -30,7 +31,7 @@ class BundleService:
         names = [bundle.name for bundle in bundles]
         _ensure_distinct(names)
         if bundles:
-            await self._bundles.write_bundles(request.tenant_id, bundles)
+            await self._bundles.write_bundles(request.tenant_id, bundles, author=current_author())
         return pb.BundleWriteResponse(names=names)
 
     async def read(self, request: pb.BundleReadRequest) -> pb.BundleReadResponse:
@@ -40,7 +41,7 @@ class BundleService:
 
     async def delete(self, request: pb.BundleDeleteRequest) -> pb.BundleDeleteResponse:
         """Remove a bundle. Raises NotFound (BUNDLE_NOT_FOUND) if there is none of that name."""
-        if not await self._bundles.delete_bundle(request.tenant_id, request.name):
+        if not await self._bundles.delete_bundle(request.tenant_id, request.name, author=current_author()):
             raise _unknown(request.name)
         return pb.BundleDeleteResponse(name=request.name)
 

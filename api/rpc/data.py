@@ -16,6 +16,7 @@ from ringward.api.convert import (
     tuple_from_proto,
     tuple_to_proto,
 )
+from ringward.api.rpc.author import current_author
 from ringward.api.rpc.bundle import find_bundle
 from ringward.api.rpc.pages import messages_of, page_request
 from ringward.api.services import answered_again
@@ -169,7 +170,7 @@ class DataService:
 
     async def _commit(self, tenant: str, changesets: Sequence[Changeset], schema: RequiredSchema | None) -> str:
         async with self._invoker.writing(tenant):
-            snapshot = await self._storage.write(tenant, changesets, schema=schema)
+            snapshot = await self._storage.write(tenant, changesets, schema=schema, author=current_author())
         return self._token_of(snapshot)
 
     def _token_of(self, snapshot: Snapshot) -> str:
@@ -185,7 +186,10 @@ class DataService:
             raise InvalidRequest("a delete needs a filter that restricts something", ErrorCode.VALIDATION)
         async with self._invoker.writing(tenant):
             snapshot = await self._storage.delete(
-                tenant, None if tuples.is_empty else tuples, None if attributes.is_empty else attributes
+                tenant,
+                None if tuples.is_empty else tuples,
+                None if attributes.is_empty else attributes,
+                author=current_author(),
             )
         return self._token_of(snapshot)
 

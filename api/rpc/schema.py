@@ -7,6 +7,7 @@ from collections.abc import Mapping
 from datetime import datetime
 
 from ringward.api.convert_schema import schema_to_proto
+from ringward.api.rpc.author import current_author
 from ringward.api.rpc.pages import page_request
 from ringward.cluster.invoker.invoker import Invoker
 from ringward.cluster.invoker.snapshot_resolver import latest_version
@@ -28,7 +29,7 @@ class SchemaService:
         """Store a schema as the new latest version. Raises InvalidSchema at the first fault."""
         text = (await asyncio.to_thread(compile_schema, request.schema)).text
         async with self._invoker.writing(request.tenant_id):
-            version = await self._storage.write_schema(request.tenant_id, text)
+            version = await self._storage.write_schema(request.tenant_id, text, author=current_author())
         return pb.SchemaWriteResponse(schema_version=version)
 
     async def partial_write(self, request: pb.SchemaPartialWriteRequest) -> pb.SchemaPartialWriteResponse:
@@ -48,7 +49,9 @@ class SchemaService:
             text = await asyncio.to_thread(_merged, plan.schema.text, partials)
             try:
                 async with self._invoker.writing(tenant):
-                    version = await self._storage.write_schema(tenant, text, replacing=None if base else latest)
+                    version = await self._storage.write_schema(
+                        tenant, text, replacing=None if base else latest, author=current_author()
+                    )
             except Conflict:
                 continue
             return pb.SchemaPartialWriteResponse(schema_version=version)

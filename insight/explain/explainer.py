@@ -1,4 +1,4 @@
-"""Explains checks: resolves the moment and the schema version that are asked for, and tells since when facts hold."""
+"""Explains checks: resolves the moment and the schema version, and adds when and by whom facts were changed."""
 
 from __future__ import annotations
 
@@ -9,18 +9,23 @@ from typing import NamedTuple, Protocol
 
 from ringward.cluster.invoker.invoker import Invoker
 from ringward.engine.plan import Plan
+from ringward.insight.explain.evaluation import Evaluation
 from ringward.insight.explain.explain import explain
 from ringward.insight.explain.explanation import Evidence, ExplainRequest, Explanation, Fact, Step
+from ringward.insight.explain.provenance import entry_of_write, revocations_of
+from ringward.model.check import Verdict
 from ringward.model.errors import ErrorCode, InvalidRequest, NotFound
+from ringward.model.history import HistoryEntry
 from ringward.model.snapshot import Snapshot, encode_snap_token
 from ringward.schema.admission import admit_tuple
-from ringward.storage.base import StoredSince, TimeReader
+from ringward.storage.base import HistoryStore, TimeReader
 from ringward.storage.reads import EntityRead, SnapshotReader, Wanted
 
 _CLOCK_SKEW = timedelta(seconds=5)  # by which the clock of a caller may be ahead
+_MAX_AUTHORS = 100  # of one explanation; each is a search of the history
 
 
-class Store(SnapshotReader, TimeReader, Protocol):
+class Store(SnapshotReader, TimeReader, HistoryStore, Protocol):
     """What explanations read."""
 
     @property
@@ -59,11 +64,12 @@ class Explainer:
         moment = await self._moment_of(request)
         await self._ensure_stored(request, moment)
         explanation = await explain(self._store, moment.plan, moment.snapshot, request)
-        times = await self._times_of(request.check.tenant, moment.snapshot, explanation)
+        dated = await self._dated_facts(request.check.tenant, moment.snapshot, explanation)
         return replace(
             explanation,
-            witness=_dated(explanation.witness, times),
-            tree=_dated_step(explanation.tree, times),
+            witness=_dated(explanation.witness, dated),
+            tree=_dated_step(explanation.tree, dated),
+            revoked=await self._revocations(request, moment, explanation),
             schema_version=moment.schema_version,
             latest_schema_version=moment.latest_version,
             snap_token=encode_snap_token(moment.snapshot, self._store.mark),
@@ -111,12 +117,29 @@ class Explainer:
                 raise InvalidRequest(f"cannot leave out {row}: {error}") from error
             raise InvalidRequest(f"cannot leave out {row}: it is not stored at the explained moment; check its ids")
 
-    async def _times_of(
-        self, tenant: str, snapshot: Snapshot, explanation: Explanation
-    ) -> Mapping[Fact, StoredSince | None]:
-        stored = [one.fact for one in _evidence_in(explanation) if not one.is_contextual]
-        facts = list(dict.fromkeys(stored))
-        return dict(zip(facts, await self._store.stored_since(tenant, snapshot, facts), strict=True)) if facts else {}
+    async def _dated_facts(self, tenant: str, snapshot: Snapshot, explanation: Explanation) -> Mapping[Fact, Evidence]:
+        """Return the stored facts of an explanation with their times and authors, as far as these are known."""
+        facts = list(dict.fromkeys(one.fact for one in _evidence_in(explanation) if not one.is_contextual))
+        times = await self._store.stored_since(tenant, snapshot, facts) if facts else ()
+        dated: dict[Fact, Evidence] = {}
+        for fact, since in zip(facts, times, strict=True):
+            if since is None:
+                continue
+            if len(dated) < _MAX_AUTHORS and (entry := await entry_of_write(self._store, tenant, fact, since)):
+                dated[fact] = Evidence(fact, since=entry.time, author=entry.author)
+            else:
+                dated[fact] = Evidence(fact, since=since.time, since_at_latest=since.is_at_latest)
+        return dated
+
+    async def _revocations(
+        self, request: ExplainRequest, moment: _Moment, explanation: Explanation
+    ) -> Sequence[HistoryEntry]:
+        if explanation.verdict is Verdict.ALLOWED or request.question.permission in moment.plan.schema.rules:
+            return ()
+        evaluation = Evaluation(self._store, moment.plan, moment.snapshot, request.check, request.without)
+        is_past = request.at is not None or bool(request.check.snap_token)  # the node's clock is not the database's
+        until = moment.time if is_past else None
+        return await revocations_of(self._store, evaluation, request, explanation, until=until)
 
 
 def _evidence_in(explanation: Explanation) -> Iterator[Evidence]:
@@ -125,12 +148,9 @@ def _evidence_in(explanation: Explanation) -> Iterator[Evidence]:
         yield from step.evidence
 
 
-def _dated(evidence: Sequence[Evidence], times: Mapping[Fact, StoredSince | None]) -> Sequence[Evidence]:
-    found = ((one, None if one.is_contextual else times[one.fact]) for one in evidence)
-    return [
-        one._replace(since=since.time, since_at_latest=since.is_at_latest) if since else one for one, since in found
-    ]
+def _dated(evidence: Sequence[Evidence], dated: Mapping[Fact, Evidence]) -> Sequence[Evidence]:
+    return [one if one.is_contextual else dated.get(one.fact, one) for one in evidence]
 
 
-def _dated_step(step: Step, times: Mapping[Fact, StoredSince | None]) -> Step:
-    return replace(step, evidence=_dated(step.evidence, times), steps=[_dated_step(one, times) for one in step.steps])
+def _dated_step(step: Step, dated: Mapping[Fact, Evidence]) -> Step:
+    return replace(step, evidence=_dated(step.evidence, dated), steps=[_dated_step(one, dated) for one in step.steps])

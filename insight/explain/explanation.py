@@ -10,6 +10,7 @@ from typing import NamedTuple
 
 from ringward.model.attributes import Attribute
 from ringward.model.check import CheckRequest, Question, Verdict
+from ringward.model.history import Author, HistoryEntry
 from ringward.model.tuples import EntityRef, RelationTuple, SubjectRef
 
 Fact = RelationTuple | Attribute
@@ -87,13 +88,14 @@ class Proposal:
 class Evidence(NamedTuple):
     """A fact that counted. is_contextual: the request brought it. since: when it was stored, if that is known.
 
-    since_at_latest: True if it may have been stored earlier than ``since``.
+    since_at_latest: True if it may have been stored earlier than ``since``. author: who wrote it, if the history tells.
     """
 
     fact: Fact
     is_contextual: bool = False
     since: datetime | None = None
     since_at_latest: bool = False
+    author: Author | None = None
 
 
 @dataclass(frozen=True, slots=True)
@@ -143,6 +145,7 @@ class Explanation:
     sentence: the reason in one sentence. witness: the facts that decided; for ALLOWED they alone allow it. proposals:
     each would turn DENIED into ALLOWED, the least privilege first. obstacle: what is needed instead, if there are none
     or only broad ones. tree: what was looked at. latest_schema_version: set if a past moment selected an older one.
+    revoked: deletions of relationships that together would allow a denied check.
     """
 
     question: Question
@@ -157,3 +160,4 @@ class Explanation:
     snap_token: str = ""
     at: datetime | None = None
     cost: ExplanationCost = ExplanationCost()
+    revoked: Sequence[HistoryEntry] = ()

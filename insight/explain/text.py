@@ -10,6 +10,7 @@ from typing import NamedTuple
 from ringward.insight.explain.explanation import Effect, Evidence, Explanation, FactChange, Proposal, Step
 from ringward.model.attributes import Attribute
 from ringward.model.check import Verdict
+from ringward.model.history import UNKNOWN_AUTHOR, Author
 from ringward.model.tuples import EntityRef, SubjectRef
 
 _WIDEST_COLUMN = 60
@@ -34,6 +35,9 @@ def text_of(explanation: Explanation) -> str:
         rows = [_Row(f"  {_mark(tree)} {tree.name}", *_evidence(tree.evidence[:1], at))]
     rows += chain.from_iterable(_rows(tree, "  ", at))
     lines = [f"{explanation.verdict.name}  {explanation.sentence}", *_aligned(rows)]
+    for number, entry in enumerate(explanation.revoked):
+        label = "     and" if number else " Revoked"
+        lines.append(f"{label}: {entry.item} on {_minute(entry.time)} UTC{_by(entry.author)}")
     if explanation.obstacle:
         lines.append(f"To allow: {explanation.obstacle}")
     for number, proposal in enumerate(explanation.proposals):
@@ -125,9 +129,15 @@ def _evidence(evidence: Sequence[Evidence], at: datetime | None) -> tuple[str, s
         if one.since is not None:
             is_recent = at is not None and at - one.since < _RECENT
             since = f"{_minute(one.since)} UTC" if is_recent else _day(one.since)
-            return str(one.fact), f"since {'before ' if one.since_at_latest else ''}{since}"
+            return str(one.fact), f"since {'before ' if one.since_at_latest else ''}{since}{_by(one.author)}"
         return str(one.fact), ""
     return "", ""
+
+
+def _by(author: Author | None) -> str:
+    """Return `` by CALLER: REASON``, without the parts that are unknown."""
+    caller, _, reason = author or UNKNOWN_AUTHOR
+    return (caller and f" by {caller}") + (reason and f": {reason}")
 
 
 def _day(moment: datetime) -> str:

@@ -137,6 +137,7 @@ EXAMPLES: Mapping[str, Any] = {
         ],
         "explain": True,
     },
+    "ringward.v1.Insight.History": {"entity": "document:plan", "page_size": 50},
     "base.v1.Watch.Watch": {},
     "base.v1.Bundle.Write": {
         "bundles": [

@@ -17,9 +17,33 @@ class Paths(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
     PATHS_UNSPECIFIED: _ClassVar[Paths]
     PATHS_SHORTEST: _ClassVar[Paths]
     PATHS_ALL: _ClassVar[Paths]
+
+class HistoryKind(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
+    __slots__ = ()
+    HISTORY_KIND_UNSPECIFIED: _ClassVar[HistoryKind]
+    HISTORY_KIND_RELATIONSHIP: _ClassVar[HistoryKind]
+    HISTORY_KIND_ATTRIBUTE: _ClassVar[HistoryKind]
+    HISTORY_KIND_SCHEMA: _ClassVar[HistoryKind]
+    HISTORY_KIND_BUNDLE: _ClassVar[HistoryKind]
+    HISTORY_KIND_TENANT: _ClassVar[HistoryKind]
+
+class HistoryOperation(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
+    __slots__ = ()
+    HISTORY_OPERATION_UNSPECIFIED: _ClassVar[HistoryOperation]
+    HISTORY_OPERATION_WRITE: _ClassVar[HistoryOperation]
+    HISTORY_OPERATION_DELETE: _ClassVar[HistoryOperation]
 PATHS_UNSPECIFIED: Paths
 PATHS_SHORTEST: Paths
 PATHS_ALL: Paths
+HISTORY_KIND_UNSPECIFIED: HistoryKind
+HISTORY_KIND_RELATIONSHIP: HistoryKind
+HISTORY_KIND_ATTRIBUTE: HistoryKind
+HISTORY_KIND_SCHEMA: HistoryKind
+HISTORY_KIND_BUNDLE: HistoryKind
+HISTORY_KIND_TENANT: HistoryKind
+HISTORY_OPERATION_UNSPECIFIED: HistoryOperation
+HISTORY_OPERATION_WRITE: HistoryOperation
+HISTORY_OPERATION_DELETE: HistoryOperation
 
 class ExplainRequest(_message.Message):
     __slots__ = ("tenant_id", "metadata", "entity", "permission", "subject", "context", "arguments", "paths", "at", "without")
@@ -46,7 +70,7 @@ class ExplainRequest(_message.Message):
     def __init__(self, tenant_id: _Optional[str] = ..., metadata: _Optional[_Union[_service_pb2.PermissionCheckRequestMetadata, _Mapping[str, object]]] = ..., entity: _Optional[_Union[_base_pb2.Entity, _Mapping[str, object]]] = ..., permission: _Optional[str] = ..., subject: _Optional[_Union[_base_pb2.Subject, _Mapping[str, object]]] = ..., context: _Optional[_Union[_base_pb2.Context, _Mapping[str, object]]] = ..., arguments: _Optional[_Iterable[_Union[_base_pb2.Argument, _Mapping[str, object]]]] = ..., paths: _Optional[_Union[Paths, str]] = ..., at: _Optional[_Union[datetime.datetime, _timestamp_pb2.Timestamp, _Mapping[str, object]]] = ..., without: _Optional[_Iterable[_Union[_base_pb2.Tuple, _Mapping[str, object]]]] = ...) -> None: ...
 
 class ExplainResponse(_message.Message):
-    __slots__ = ("can", "sentence", "evidence", "changes", "obstacle", "tree", "schema_version", "snap_token", "at", "cost", "text", "latest_schema_version")
+    __slots__ = ("can", "sentence", "evidence", "changes", "obstacle", "tree", "schema_version", "snap_token", "at", "cost", "text", "latest_schema_version", "revoked")
     CAN_FIELD_NUMBER: _ClassVar[int]
     SENTENCE_FIELD_NUMBER: _ClassVar[int]
     EVIDENCE_FIELD_NUMBER: _ClassVar[int]
@@ -59,6 +83,7 @@ class ExplainResponse(_message.Message):
     COST_FIELD_NUMBER: _ClassVar[int]
     TEXT_FIELD_NUMBER: _ClassVar[int]
     LATEST_SCHEMA_VERSION_FIELD_NUMBER: _ClassVar[int]
+    REVOKED_FIELD_NUMBER: _ClassVar[int]
     can: _base_pb2.CheckResult
     sentence: str
     evidence: _containers.RepeatedCompositeFieldContainer[Evidence]
@@ -71,21 +96,24 @@ class ExplainResponse(_message.Message):
     cost: Cost
     text: str
     latest_schema_version: str
-    def __init__(self, can: _Optional[_Union[_base_pb2.CheckResult, str]] = ..., sentence: _Optional[str] = ..., evidence: _Optional[_Iterable[_Union[Evidence, _Mapping[str, object]]]] = ..., changes: _Optional[_Iterable[_Union[ChangeSet, _Mapping[str, object]]]] = ..., obstacle: _Optional[str] = ..., tree: _Optional[_Union[Step, _Mapping[str, object]]] = ..., schema_version: _Optional[str] = ..., snap_token: _Optional[str] = ..., at: _Optional[_Union[datetime.datetime, _timestamp_pb2.Timestamp, _Mapping[str, object]]] = ..., cost: _Optional[_Union[Cost, _Mapping[str, object]]] = ..., text: _Optional[str] = ..., latest_schema_version: _Optional[str] = ...) -> None: ...
+    revoked: _containers.RepeatedCompositeFieldContainer[HistoryEntry]
+    def __init__(self, can: _Optional[_Union[_base_pb2.CheckResult, str]] = ..., sentence: _Optional[str] = ..., evidence: _Optional[_Iterable[_Union[Evidence, _Mapping[str, object]]]] = ..., changes: _Optional[_Iterable[_Union[ChangeSet, _Mapping[str, object]]]] = ..., obstacle: _Optional[str] = ..., tree: _Optional[_Union[Step, _Mapping[str, object]]] = ..., schema_version: _Optional[str] = ..., snap_token: _Optional[str] = ..., at: _Optional[_Union[datetime.datetime, _timestamp_pb2.Timestamp, _Mapping[str, object]]] = ..., cost: _Optional[_Union[Cost, _Mapping[str, object]]] = ..., text: _Optional[str] = ..., latest_schema_version: _Optional[str] = ..., revoked: _Optional[_Iterable[_Union[HistoryEntry, _Mapping[str, object]]]] = ...) -> None: ...
 
 class Evidence(_message.Message):
-    __slots__ = ("tuple", "attribute", "contextual", "since", "since_or_earlier")
+    __slots__ = ("tuple", "attribute", "contextual", "since", "since_or_earlier", "author")
     TUPLE_FIELD_NUMBER: _ClassVar[int]
     ATTRIBUTE_FIELD_NUMBER: _ClassVar[int]
     CONTEXTUAL_FIELD_NUMBER: _ClassVar[int]
     SINCE_FIELD_NUMBER: _ClassVar[int]
     SINCE_OR_EARLIER_FIELD_NUMBER: _ClassVar[int]
+    AUTHOR_FIELD_NUMBER: _ClassVar[int]
     tuple: _base_pb2.Tuple
     attribute: _base_pb2.Attribute
     contextual: bool
     since: _timestamp_pb2.Timestamp
     since_or_earlier: bool
-    def __init__(self, tuple: _Optional[_Union[_base_pb2.Tuple, _Mapping[str, object]]] = ..., attribute: _Optional[_Union[_base_pb2.Attribute, _Mapping[str, object]]] = ..., contextual: _Optional[bool] = ..., since: _Optional[_Union[datetime.datetime, _timestamp_pb2.Timestamp, _Mapping[str, object]]] = ..., since_or_earlier: _Optional[bool] = ...) -> None: ...
+    author: Author
+    def __init__(self, tuple: _Optional[_Union[_base_pb2.Tuple, _Mapping[str, object]]] = ..., attribute: _Optional[_Union[_base_pb2.Attribute, _Mapping[str, object]]] = ..., contextual: _Optional[bool] = ..., since: _Optional[_Union[datetime.datetime, _timestamp_pb2.Timestamp, _Mapping[str, object]]] = ..., since_or_earlier: _Optional[bool] = ..., author: _Optional[_Union[Author, _Mapping[str, object]]] = ...) -> None: ...
 
 class ChangeSet(_message.Message):
     __slots__ = ("changes", "effects", "effects_complete", "broad", "summary")
@@ -298,3 +326,71 @@ class Caller(_message.Message):
     address: str
     agent: str
     def __init__(self, key_id: _Optional[str] = ..., address: _Optional[str] = ..., agent: _Optional[str] = ...) -> None: ...
+
+class HistoryRequest(_message.Message):
+    __slots__ = ("tenant_id", "entity", "subject", "involving", "relation", "caller", "request_id", "kinds", "operation", "since", "until", "page_size", "continuous_token")
+    TENANT_ID_FIELD_NUMBER: _ClassVar[int]
+    ENTITY_FIELD_NUMBER: _ClassVar[int]
+    SUBJECT_FIELD_NUMBER: _ClassVar[int]
+    INVOLVING_FIELD_NUMBER: _ClassVar[int]
+    RELATION_FIELD_NUMBER: _ClassVar[int]
+    CALLER_FIELD_NUMBER: _ClassVar[int]
+    REQUEST_ID_FIELD_NUMBER: _ClassVar[int]
+    KINDS_FIELD_NUMBER: _ClassVar[int]
+    OPERATION_FIELD_NUMBER: _ClassVar[int]
+    SINCE_FIELD_NUMBER: _ClassVar[int]
+    UNTIL_FIELD_NUMBER: _ClassVar[int]
+    PAGE_SIZE_FIELD_NUMBER: _ClassVar[int]
+    CONTINUOUS_TOKEN_FIELD_NUMBER: _ClassVar[int]
+    tenant_id: str
+    entity: str
+    subject: str
+    involving: str
+    relation: str
+    caller: str
+    request_id: str
+    kinds: _containers.RepeatedScalarFieldContainer[HistoryKind]
+    operation: HistoryOperation
+    since: _timestamp_pb2.Timestamp
+    until: _timestamp_pb2.Timestamp
+    page_size: int
+    continuous_token: str
+    def __init__(self, tenant_id: _Optional[str] = ..., entity: _Optional[str] = ..., subject: _Optional[str] = ..., involving: _Optional[str] = ..., relation: _Optional[str] = ..., caller: _Optional[str] = ..., request_id: _Optional[str] = ..., kinds: _Optional[_Iterable[_Union[HistoryKind, str]]] = ..., operation: _Optional[_Union[HistoryOperation, str]] = ..., since: _Optional[_Union[datetime.datetime, _timestamp_pb2.Timestamp, _Mapping[str, object]]] = ..., until: _Optional[_Union[datetime.datetime, _timestamp_pb2.Timestamp, _Mapping[str, object]]] = ..., page_size: _Optional[int] = ..., continuous_token: _Optional[str] = ...) -> None: ...
+
+class HistoryResponse(_message.Message):
+    __slots__ = ("entries", "continuous_token")
+    ENTRIES_FIELD_NUMBER: _ClassVar[int]
+    CONTINUOUS_TOKEN_FIELD_NUMBER: _ClassVar[int]
+    entries: _containers.RepeatedCompositeFieldContainer[HistoryEntry]
+    continuous_token: str
+    def __init__(self, entries: _Optional[_Iterable[_Union[HistoryEntry, _Mapping[str, object]]]] = ..., continuous_token: _Optional[str] = ...) -> None: ...
+
+class HistoryEntry(_message.Message):
+    __slots__ = ("id", "time", "kind", "operation", "item", "tuple", "attribute", "author")
+    ID_FIELD_NUMBER: _ClassVar[int]
+    TIME_FIELD_NUMBER: _ClassVar[int]
+    KIND_FIELD_NUMBER: _ClassVar[int]
+    OPERATION_FIELD_NUMBER: _ClassVar[int]
+    ITEM_FIELD_NUMBER: _ClassVar[int]
+    TUPLE_FIELD_NUMBER: _ClassVar[int]
+    ATTRIBUTE_FIELD_NUMBER: _ClassVar[int]
+    AUTHOR_FIELD_NUMBER: _ClassVar[int]
+    id: str
+    time: _timestamp_pb2.Timestamp
+    kind: HistoryKind
+    operation: HistoryOperation
+    item: str
+    tuple: _base_pb2.Tuple
+    attribute: _base_pb2.Attribute
+    author: Author
+    def __init__(self, id: _Optional[str] = ..., time: _Optional[_Union[datetime.datetime, _timestamp_pb2.Timestamp, _Mapping[str, object]]] = ..., kind: _Optional[_Union[HistoryKind, str]] = ..., operation: _Optional[_Union[HistoryOperation, str]] = ..., item: _Optional[str] = ..., tuple: _Optional[_Union[_base_pb2.Tuple, _Mapping[str, object]]] = ..., attribute: _Optional[_Union[_base_pb2.Attribute, _Mapping[str, object]]] = ..., author: _Optional[_Union[Author, _Mapping[str, object]]] = ...) -> None: ...
+
+class Author(_message.Message):
+    __slots__ = ("caller", "request_id", "reason")
+    CALLER_FIELD_NUMBER: _ClassVar[int]
+    REQUEST_ID_FIELD_NUMBER: _ClassVar[int]
+    REASON_FIELD_NUMBER: _ClassVar[int]
+    caller: str
+    request_id: str
+    reason: str
+    def __init__(self, caller: _Optional[str] = ..., request_id: _Optional[str] = ..., reason: _Optional[str] = ...) -> None: ...

@@ -1,0 +1,121 @@
+"""``ringward history``: lists who changed what in a tenant, when, and why."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+from datetime import datetime
+from itertools import islice
+from typing import Any
+
+import click
+
+from ringward.api.rest.json_form import to_object
+from ringward.cli.client.connection import ClientCommand
+from ringward.cli.client.decisions import TIME
+from ringward.cli.client.output import output_option, print_each
+from ringward.cli.terminal import say_line
+from ringward.client.connection import NodeClient
+from ringward.client.data_text import DataPattern
+from ringward.client.pages import PAGE_SIZE, pages
+from ringward.model.errors import InvalidRequest
+from ringward.model.history import ItemKind
+from ringward.proto.ringward.v1 import insight_pb2 as pb
+
+_DEFAULT_LIMIT = 50
+_KINDS = {kind.name.lower(): f"HISTORY_KIND_{kind.name}" for kind in ItemKind}
+_PREFIXES = {pb.HISTORY_KIND_SCHEMA: "schema ", pb.HISTORY_KIND_BUNDLE: "bundle ", pb.HISTORY_KIND_TENANT: "tenant "}
+
+_EPILOG = """\b
+Examples:
+  ringward history                                the newest changes of the tenant
+  ringward history document:plan                  changes of its relationships and attributes
+  ringward history user:ann --deleted --since 24h what Ann lost in the last day
+  ringward history document:plan#viewer@user:ann  one relationship
+  ringward history --kind schema --kind bundle"""
+
+
+@click.command(cls=ClientCommand, epilog=_EPILOG, short_help="List who changed what, when and why.")
+@click.argument("pattern", default="", metavar="[TYPE:ID|PATTERN]")
+@click.option("--entity", default="", metavar="TYPE[:ID]", help="Only changes of this entity.")
+@click.option("--subject", default="", metavar="TYPE[:ID][#RELATION]", help="Only relationships with this subject.")
+@click.option("--relation", default="", metavar="NAME", help="Only this relation or attribute.")
+@click.option("--caller", default="", metavar="NAME", help="Only changes by this key or token subject.")
+@click.option("--request-id", default="", metavar="ID", help="Only changes by the call with this x-request-id.")
+@click.option("--kind", "kinds", multiple=True, type=click.Choice([*_KINDS]), help="May be repeated.")
+@click.option("--written", "operation", flag_value="WRITE", help="Only writes, such as grants.")
+@click.option("--deleted", "operation", flag_value="DELETE", help="Only deletions, such as revocations.")
+@click.option("--since", type=TIME, metavar="TIME|DURATION", help="Changes from then on.")
+@click.option("--until", type=TIME, metavar="TIME|DURATION", help="Changes up to then.")
+@click.option(
+    "--limit",
+    type=click.IntRange(0, 2**32 - 1),
+    metavar="N",
+    help=f"The newest N; 0 for all. Default: {_DEFAULT_LIMIT}, or all with --since.",
+)
+@output_option
+def history(node: NodeClient, limit: int | None, output: str, **given: Any) -> None:
+    """Print what was written (+) and deleted (-), newest first, with the time, the caller and the reason.
+
+    TYPE:ID selects changes in which it is the entity or the subject. For PATTERN see `ringward data read --help`.
+    """
+    if limit is None:
+        limit = 0 if given["since"] else _DEFAULT_LIMIT
+    request = _request(**given)
+    request.tenant_id, request.page_size = node.tenant, min(limit + 1, PAGE_SIZE) if limit else PAGE_SIZE
+    entries = _entries(node, request)
+    count = print_each(islice(entries, limit or None), text=_line_of, value=to_object, output=output)
+    if not count and output == "text":
+        say_line(f"no matching changes in the history of tenant {node.tenant!r}", style="dim", is_error=True)
+    elif next(entries, None):
+        say_line("there are older changes; --limit 0 prints all", style="dim", is_error=True)
+
+
+def _request(
+    *,
+    pattern: str,
+    kinds: Sequence[str],
+    operation: str | None,
+    since: datetime | None,
+    until: datetime | None,
+    **fields: Any,
+) -> pb.HistoryRequest:
+    for name, value in _fields_of(pattern).items():
+        if value and fields.get(name):
+            raise click.UsageError(f"{pattern!r} already names the {name}; leave out --{name}")
+        fields[name] = value or fields.get(name, "")
+    request = pb.HistoryRequest(
+        kinds=[_KINDS[kind] for kind in kinds], operation=f"HISTORY_OPERATION_{operation or 'UNSPECIFIED'}", **fields
+    )
+    if since:
+        request.since.FromDatetime(since)
+    if until:
+        request.until.FromDatetime(until)
+    return request
+
+
+def _fields_of(text: str) -> dict[str, str]:
+    """Return the fields of the request that a pattern sets."""
+    try:
+        pattern = DataPattern.parse(text) if text else DataPattern()
+    except InvalidRequest as error:
+        raise click.UsageError(str(error)) from error
+    entity = ":".join(filter(None, (pattern.entity_type, pattern.entity_id)))
+    subject = ":".join(filter(None, (pattern.subject_type, pattern.subject_id)))
+    relation = pattern.relation or pattern.attribute
+    if pattern.entity_id and not relation and not subject:
+        return {"involving": entity}
+    return {"entity": entity, "relation": relation, "subject": f"{subject}#{pattern.subject_relation}".rstrip("#")}
+
+
+def _entries(node: NodeClient, request: pb.HistoryRequest) -> Iterator[pb.HistoryEntry]:
+    for page in pages(node, "/ringward.v1.Insight/History", request, pb.HistoryResponse):
+        yield from page.entries
+
+
+def _line_of(entry: pb.HistoryEntry) -> str:
+    time = entry.time.ToDatetime().isoformat(timespec="seconds")
+    sign = "-" if entry.operation == pb.HISTORY_OPERATION_DELETE else "+"
+    line = (
+        f"{time}Z  {sign} {_PREFIXES.get(entry.kind, '')}{entry.item}  by {entry.author.caller or 'an unknown caller'}"
+    )
+    return f"{line}: {entry.author.reason}" if entry.author.reason else line
