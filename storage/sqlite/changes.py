@@ -21,13 +21,15 @@ from ringward.storage.sqlite.pages import condition_of, parameters_of
 from ringward.storage.sqlite.reader import Timeline
 from ringward.storage.tables import Restriction, Table
 
+# OR FAIL: any error undoes the whole transaction. Otherwise SQLite journals each statement that fires a trigger.
 _WRITE_TUPLE = """
-INSERT INTO tuples (entity_type, entity_id, relation, subject_type, subject_id, subject_relation, tenant, id)
+INSERT OR FAIL INTO tuples (entity_type, entity_id, relation, subject_type, subject_id, subject_relation, tenant, id)
 VALUES (?1, ?2, ?3, ?4, ?5, ?6, ?7, ?8)
 ON CONFLICT (tenant, entity_type, entity_id, relation, subject_relation, subject_type, subject_id, expired) DO NOTHING
 """
 _WRITE_ATTRIBUTE = """
-INSERT INTO attributes (entity_type, entity_id, name, tenant, id, kind, value) VALUES (?1, ?2, ?3, ?4, ?5, ?6, ?7)
+INSERT OR FAIL INTO attributes (entity_type, entity_id, name, tenant, id, kind, value)
+VALUES (?1, ?2, ?3, ?4, ?5, ?6, ?7)
 """
 _LIVE_TUPLE = f"""
 WHERE entity_type = ?1 AND entity_id = ?2 AND relation = ?3 AND subject_type = ?4 AND subject_id = ?5
@@ -37,9 +39,9 @@ _LIVE_ATTRIBUTE = f"WHERE entity_type = ?1 AND entity_id = ?2 AND name = ?3 AND 
 
 # No snapshot sees a row that one commit writes and deletes, so it is removed; others are kept for old snapshots.
 _FORGET_TUPLE = f"DELETE FROM tuples {_LIVE_TUPLE} AND {CREATED} = ?8"  # noqa: S608 - names are constants
-_EXPIRE_TUPLE = f"UPDATE tuples SET expired = ?8 {_LIVE_TUPLE}"  # noqa: S608 - names are constants
+_EXPIRE_TUPLE = f"UPDATE OR FAIL tuples SET expired = ?8 {_LIVE_TUPLE}"  # noqa: S608 - names are constants
 _FORGET_ATTRIBUTE = f"DELETE FROM attributes {_LIVE_ATTRIBUTE} AND {CREATED} = ?5"  # noqa: S608 - names are constants
-_EXPIRE_ATTRIBUTE = f"UPDATE attributes SET expired = ?5 {_LIVE_ATTRIBUTE}"  # noqa: S608 - names are constants
+_EXPIRE_ATTRIBUTE = f"UPDATE OR FAIL attributes SET expired = ?5 {_LIVE_ATTRIBUTE}"  # noqa: S608 - names are constants
 
 
 def ensure_storable(changesets: Sequence[Changeset]) -> None:

@@ -16,7 +16,7 @@ import sqlite3
 from collections.abc import Iterator, Mapping
 
 from ringward.model.errors import ErrorCode, StorageFailed
-from ringward.model.history import ItemKind
+from ringward.model.history import Author, ItemKind
 from ringward.storage.tables import TUPLES
 
 LIVE = 2**63 - 1
@@ -113,8 +113,8 @@ _LATER_ADDITIONS = (
 """What files made by an earlier version lack; they get it when they are opened."""
 
 # The history has the columns of the PostgreSQL store, with times in microseconds. Its triggers are part of the file, so
-# they also record the changes of an earlier release, which names no author. The id is a column of each index, since
-# SQLite does not search by the implicit row id in a comparison of rows.
+# they also record the changes of an earlier release, which names no author. The id is a column apart from the
+# row id, by which SQLite does not search in a comparison of rows.
 _HISTORY = (
     """CREATE TABLE IF NOT EXISTS history (
         id INTEGER NOT NULL, changed_at INTEGER NOT NULL, kind INTEGER NOT NULL, is_deletion INTEGER NOT NULL,
@@ -142,12 +142,12 @@ _ATTRIBUTE = {
 
 def _record(kind: ItemKind, row: str, columns: Mapping[str, str], *, is_deletion: bool = False) -> str:
     """Return the statement that records a trigger's ``new`` or ``old`` row. columns: the row's, by the history's."""
-    time = _COMMIT_TIME if kind <= ItemKind.ATTRIBUTE else f"coalesce(changed_at, {_NOW})"
+    time = _COMMIT_TIME if kind <= ItemKind.ATTRIBUTE else f"coalesce((SELECT changed_at FROM author), {_NOW})"
+    author = ", ".join(f"coalesce((SELECT {column} FROM author), '')" for column in Author._fields)  # noqa: S608
     return f"""
     INSERT INTO history (id, changed_at, kind, is_deletion, caller, request_id, reason, {", ".join(columns)})
-    SELECT coalesce((SELECT max(rowid) FROM history), 0) + 1, {time}, {kind:d}, {is_deletion:d}, coalesce(caller, ''),
-        coalesce(request_id, ''), coalesce(reason, ''), {", ".join(f"{row}.{column}" for column in columns.values())}
-    FROM (SELECT 1) LEFT JOIN author;"""  # noqa: S608 - names are constants
+    VALUES (coalesce((SELECT max(rowid) FROM history), 0) + 1, {time}, {kind:d}, {is_deletion:d}, {author},
+        {", ".join(f"{row}.{column}" for column in columns.values())});"""  # noqa: S608 - names are constants
 
 
 def _history_triggers() -> Iterator[tuple[str, str, str]]:

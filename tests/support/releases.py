@@ -8,6 +8,7 @@ from pathlib import Path
 
 import pytest
 
+FIRST_RELEASE = "dc732357adea41f74fb35a8c72b4f61631b03962"
 PREVIOUS_RELEASE = "920f6341d13e778da374cb5522840f4fe60001e4"
 
 _ROOT = Path(__file__).parents[2]
@@ -24,6 +25,8 @@ def program_of(commit: str, folder: Path) -> str:
     assert archive.returncode == 0, f"cannot read {commit}; try git fetch --unshallow: {archive.stderr.decode()}"
     folder.mkdir()
     subprocess.run(["tar", "-xf", "-"], cwd=folder, input=archive.stdout, check=True)
+    if not (folder / "src").exists():  # the first release has its packages at the top
+        return f"import sys; sys.path.insert(0, {str(folder)!r}); from cli.main import main; main()"
     path = str(folder / "src")
     return (
         f"import sys; sys.path.insert(0, {path!r}); import ringward; assert ringward.__file__.startswith({path!r});"

@@ -1,0 +1,102 @@
+"""The history on PostgreSQL: the work of its trigger and its queries, rights, and its migration."""
+
+from __future__ import annotations
+
+from contextlib import asynccontextmanager
+from functools import partial
+
+import asyncpg
+import pytest
+
+from ringward.model.history import Author, HistoryFilter, ItemKind
+from ringward.storage.base import Changeset
+from ringward.storage.history import read_history
+from ringward.storage.postgres.history import PostgresHistoryTable
+from ringward.storage.postgres.migrating import Migrations
+from ringward.storage.postgres.readiness import open_connection
+from ringward.storage.postgres.settings import PostgresSettings
+from ringward.storage.postgres.store import PostgresStorage
+from ringward.storage.reads import PageRequest
+from tests.conformance.examples import tuples
+from tests.conformance.test_history import changes
+
+WRITE = """
+INSERT INTO ringward.transactions (tenant) VALUES ('t');
+INSERT INTO ringward.tuples (tenant, entity_type, entity_id, relation, subject_type, subject_id, subject_relation)
+SELECT 't', 'doc', n::text, 'viewer', 'user', n::text, '' FROM generate_series({}, {}) AS n;
+SET CONSTRAINTS ALL IMMEDIATE
+"""
+BLOCKS = """
+SELECT sum(pg_stat_get_xact_blocks_fetched(oid) + pg_stat_get_xact_tuples_returned(oid)) FROM pg_class
+WHERE relnamespace = 'ringward'::regnamespace
+"""
+
+
+@pytest.fixture
+async def connection(database):
+    opened = await asyncpg.connect(database)
+    yield opened
+    await opened.close()
+
+
+@asynccontextmanager
+async def little_work(connection):
+    async with connection.transaction():
+        before = await connection.fetchval(BLOCKS)
+        yield
+        assert 0 < await connection.fetchval(BLOCKS) - before < 150
+
+
+@pytest.mark.parametrize("analysed", ["never", "empty", "full"])
+async def test_a_write_and_a_page_cost_the_same_in_a_large_tenant(connection, analysed):
+    table = PostgresHistoryTable(connection)
+    filters = [
+        HistoryFilter(),
+        HistoryFilter(involving=("doc", "7")),
+        HistoryFilter(subject_type="user", subject_id="7", caller="ann"),
+        HistoryFilter(kinds=frozenset({ItemKind.SCHEMA})),
+    ]
+    if analysed == "empty":
+        await connection.execute("VACUUM ANALYZE")
+    for number in range(1, 8):  # plans are made and cached while the tables are small
+        await connection.execute(WRITE.format(number, number))
+        for where in filters:
+            await read_history(table, "t", where, PageRequest(5, ""))
+    await connection.execute(WRITE.format(8, 3000))
+    if analysed == "full":
+        await connection.execute("ANALYZE")
+        await connection.execute(WRITE.format(-1, -1))
+    async with little_work(connection):
+        await connection.execute(WRITE.format(0, 0))
+    for where in filters:
+        async with little_work(connection):
+            await read_history(table, "t", where, PageRequest(5, ""))
+
+
+async def test_a_role_from_before_the_migration_needs_no_new_grant(database, connection):
+    migrations = Migrations(partial(open_connection, PostgresSettings(database)))
+    role = f"app_{database.rpartition('/')[2]}"
+    await migrations.down(3)
+    await connection.execute(
+        f"CREATE ROLE {role} LOGIN; GRANT USAGE ON SCHEMA ringward TO {role};"
+        f" GRANT SELECT, INSERT, UPDATE, DELETE ON ALL TABLES IN SCHEMA ringward TO {role}"
+    )
+    await migrations.up()
+    store = await PostgresStorage.open(PostgresSettings(database.replace("//postgres@", f"//{role}@")))
+    await store.write("t", [Changeset(tuples("doc:1#viewer@user:1"))], author=Author("ann"))
+    assert await changes(store, caller="ann") == ["+doc:1#viewer@user:1"]
+    assert await store.remove_history(0) == 1
+    await store.close()
+
+
+async def test_the_step_is_redone_after_an_earlier_release_redid_the_one_before(database, connection, store):
+    await store.write("t", [Changeset(tuples("doc:1#viewer@user:1"))])
+    await connection.execute(
+        "DROP TRIGGER history ON ringward.transactions;"
+        " UPDATE ringward.migrations SET applied_at = clock_timestamp() WHERE number = 3"
+    )
+    migrations = Migrations(partial(open_connection, PostgresSettings(database)))
+    assert 4 in [step.number for step in await migrations.up()]
+    assert not await migrations.up()
+    await store.write("t", [Changeset(tuples("doc:2#viewer@user:1"))])
+    assert await changes(store) == ["+doc:2#viewer@user:1", "+doc:1#viewer@user:1"]

@@ -1,0 +1,113 @@
+"""Databases written by the released programs open whole, and those programs keep working on them afterwards."""
+
+from __future__ import annotations
+
+from contextlib import asynccontextmanager
+from functools import partial
+
+import grpc
+import pytest
+
+from ringward.model.history import UNKNOWN_AUTHOR, Author
+from ringward.model.snapshot import decode_snap_token
+from ringward.proto.base.v1 import base_pb2 as base
+from ringward.proto.base.v1 import service_pb2 as pb
+from ringward.storage.base import Changeset
+from ringward.storage.postgres.migrating import Migrations
+from ringward.storage.postgres.readiness import open_connection
+from ringward.storage.postgres.settings import PostgresSettings
+from ringward.storage.postgres.store import PostgresStorage
+from ringward.storage.sqlite import SqliteStorage
+from tests.cli.program import read_until, started
+from tests.conformance.examples import attributes_at, head_of, tuples, tuples_at
+from tests.conformance.test_history import changes, entries
+from tests.support.client import Client
+from tests.support.releases import FIRST_RELEASE, PREVIOUS_RELEASE, program_of
+
+SCHEMA = "entity user {} entity doc { relation viewer @user  attribute public boolean }"
+OLD, NEW, LATE = (f"doc:{name}#viewer@user:ann" for name in ("old", "new", "late"))
+PUBLIC = "doc:old$public|boolean:true"
+ANN = Author("ann", "request", "reason")
+
+
+@pytest.fixture(scope="module", params=[FIRST_RELEASE, PREVIOUS_RELEASE], ids=lambda commit: commit[:7])
+def release(request, tmp_path_factory):
+    return program_of(request.param, tmp_path_factory.mktemp("release") / "code")
+
+
+@asynccontextmanager
+async def old_node(release, home, engine, uri):
+    options = ("--grpc-port=0", "--http-enabled=false", "--server-host=127.0.0.1", "--log-level=error")
+    database = (f"--database-engine={engine}", f"--database-uri={uri}")
+    with started("serve", *options, *database, home=home, code=release) as process:
+        async with grpc.aio.insecure_channel(read_until(process, "gRPC").split()[1]) as channel:
+            yield Client(channel)
+
+
+async def fill(old):
+    await old.write_schema(SCHEMA)
+    await old.call("Bundle.Write", pb.BundleWriteRequest(tenant_id="t1", bundles=[base.DataBundle(name="kept")]))
+    return await old.write(OLD, attributes=[PUBLIC])
+
+
+async def verify_and_write(store, token):
+    snapshot = decode_snap_token(token)
+    assert (await tuples_at(store, snapshot), await attributes_at(store, snapshot)) == ([OLD], [PUBLIC])
+    assert await store.read_bundle("t1", "kept")
+    assert (await store.head("t1")).schema_version
+    assert await changes(store, "t1") == []
+    await store.write("t1", [Changeset(tuples(NEW))], author=ANN)
+    await store.create_tenant("gone", "name")
+    await store.write("gone", [Changeset(tuples(NEW))], author=ANN)
+
+
+async def change_everything(old):
+    assert await old.can(NEW)
+    await old.write(LATE)
+    gone = base.TupleFilter(entity=base.EntityFilter(type="doc", ids=["old"]))
+    await old.call("Data.DeleteRelationships", pb.RelationshipDeleteRequest(tenant_id="t1", filter=gone))
+    await old.call("Bundle.Delete", pb.BundleDeleteRequest(tenant_id="t1", name="kept"))
+    await old.call("Tenancy.Delete", pb.TenantDeleteRequest(id="gone"))
+    return await old.write_schema(SCHEMA)
+
+
+async def verify_history(store, version):
+    assert await tuples_at(store, await head_of(store)) == sorted([NEW, LATE])
+    assert await changes(store, "t1") == [f"+{version}", "-kept", f"-{OLD}", f"+{LATE}", f"+{NEW}"]
+    assert [entry.author for entry in await entries(store, "t1")] == [*[UNKNOWN_AUTHOR] * 4, ANN]
+    assert await changes(store, "gone") == ["-gone", "+gone"]
+
+
+async def test_a_sqlite_file_is_upgraded_and_can_be_rolled_back(release, tmp_path):
+    path = tmp_path / "store.db"
+    async with old_node(release, tmp_path, "sqlite", path) as old:
+        token = await fill(old)
+    store = await SqliteStorage.open(path)
+    await verify_and_write(store, token)
+    await store.close()
+    async with old_node(release, tmp_path, "sqlite", path) as old:
+        version = await change_everything(old)
+    store = await SqliteStorage.open(path)
+    await verify_history(store, version)
+    await store.close()
+
+
+async def test_postgres_is_upgraded_under_a_running_node(release, tmp_path, databases):
+    name = databases.new()
+    databases.server.execute("DROP SCHEMA ringward CASCADE", name)
+    settings = PostgresSettings(databases.server.uri(name))
+    migrations = Migrations(partial(open_connection, settings))
+    async with old_node(release, tmp_path, "postgres", settings.writer_uri) as old:
+        token = await fill(old)
+        applied = await migrations.up()
+        store = await PostgresStorage.open(settings)
+        await verify_and_write(store, token)
+        await verify_history(store, await change_everything(old))
+        await store.close()
+    if [step.number for step in applied] == [4]:  # the previous release also starts again, as in a rollback
+        async with old_node(release, tmp_path, "postgres", settings.writer_uri) as old:
+            await old.write(OLD)
+            assert not await migrations.up()
+            await migrations.down(3)
+            await old.write("doc:other#viewer@user:ann")
+    databases.remove(name)
