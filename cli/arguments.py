@@ -1,14 +1,16 @@
-"""Defines the types of command-line arguments: documents, and the text forms of data."""
+"""Defines the types of command-line arguments: documents, times, and the text forms of data."""
 
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Iterator
+from datetime import UTC, datetime, timedelta
 from typing import TYPE_CHECKING, Any, TypeVar
 
 import click
 
 from ringward.model.errors import InvalidRequest
 from ringward.text.documents import STANDARD_INPUT, read_document
+from ringward.text.value_forms import parse_duration
 
 DOCUMENT_PATH = click.Path(allow_dash=True, readable=False)
 """The type of arguments for ``read_document``: shells complete file names for it."""
@@ -52,3 +54,19 @@ def texts_to(parse: Callable[[str], _T], texts: Iterable[str]) -> Iterator[_T]:
                 yield parse(line)
         except InvalidRequest as error:
             raise click.UsageError(str(error)) from error
+
+
+def _time(text: str) -> datetime:
+    """A time, or a duration before now. Raises InvalidRequest."""
+    try:
+        if text[:1].isdigit() and text[-1].isalpha() and "-" not in text:
+            return datetime.now(UTC) - timedelta(seconds=parse_duration(text))
+        return datetime.fromisoformat(text).astimezone(UTC)
+    except (ValueError, OverflowError) as error:
+        raise InvalidRequest(
+            f"expected a time such as 2026-12-01T09:00Z, or 1h for an hour ago, got {text!r}"
+        ) from error
+
+
+TIME = TextForm(_time, "time")
+"""The type of arguments that are a time, or a duration before now."""

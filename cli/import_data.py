@@ -58,7 +58,9 @@ Examples:
 Run again after a break, it goes on where it was. Exit code: 0 all is imported, 1 rows were rejected, 2 it failed."""
 
 
-@click.command("import", cls=ClientCommand, epilog=_EPILOG, short_help="Import relationships and attributes.")
+@click.command(
+    "import", cls=ClientCommand, epilog=_EPILOG, writes=True, short_help="Import relationships and attributes."
+)
 @click.argument("place", type=DOCUMENT_PATH, metavar="FILE|postgres://…")
 @click.option("--row", multiple=True, metavar="TEMPLATE", help="What a row means. May be given often.")
 @click.option("--columns", default="", metavar="NAMES", help="The columns, if the file has no header: a,b,c.")

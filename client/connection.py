@@ -13,6 +13,8 @@ from google.rpc.error_details_pb2 import ErrorInfo
 from google.rpc.status_pb2 import Status
 from grpc_health.v1 import health_pb2
 
+from ringward.model.history import CHANGE_REASON, encode_reason
+
 DEFAULT_ADDRESS = "localhost:3478"
 DEFAULT_TENANT = "t1"
 
@@ -41,7 +43,7 @@ class NodeAccess:
 
     is_encrypted: use TLS, with the authorities of this system if ``ca`` is None. certificate, key: what to show to a
     node that asks for it. All three are in PEM form. server_name: whom the node's certificate is made out to, if not to
-    the host. timeout_s: for each call that is no stream.
+    the host. timeout_s: for each call that is no stream. reason: recorded in the history with every change.
     """
 
     address: str = DEFAULT_ADDRESS
@@ -53,6 +55,7 @@ class NodeAccess:
     key: bytes | None = None
     server_name: str = ""
     timeout_s: float = 30.0
+    reason: str = ""
 
 
 class NodeClient:
@@ -64,7 +67,11 @@ class NodeClient:
         self.address = access.address
         self._channel = channel
         self._timeout_s = access.timeout_s
-        self._metadata = (("authorization", f"Bearer {access.token}"),) if access.token else ()
+        headers = {
+            "authorization": access.token and f"Bearer {access.token}",
+            CHANGE_REASON: encode_reason(access.reason),
+        }
+        self._metadata = tuple((name, value) for name, value in headers.items() if value)
 
     def acting_for(self, token: str, tenant: str) -> NodeClient:
         """A client over the same connection that shows another token, and is about another tenant."""

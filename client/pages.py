@@ -12,7 +12,7 @@ from ringward.client.connection import CallFailed, NodeClient
 from ringward.client.data_text import DataPattern, Stored
 from ringward.proto.base.v1 import base_pb2
 from ringward.proto.base.v1 import service_pb2 as pb
-from ringward.proto.ringward.v1 import backup_pb2
+from ringward.proto.ringward.v1 import backup_pb2, insight_pb2
 from ringward.proto.ringward.v1.bundles_pb2 import BundleListRequest, BundleListResponse
 
 PAGE_SIZE = 1000
@@ -22,6 +22,7 @@ PagedRequest = (
     | backup_pb2.BackupListTenantsRequest
     | backup_pb2.BackupListSchemasRequest
     | BundleListRequest
+    | insight_pb2.HistoryRequest
     | pb.SchemaListRequest
     | pb.RelationshipReadRequest
     | pb.AttributeReadRequest
@@ -35,6 +36,7 @@ _Page = TypeVar(
     backup_pb2.BackupListTenantsResponse,
     backup_pb2.BackupListSchemasResponse,
     BundleListResponse,
+    insight_pb2.HistoryResponse,
     pb.SchemaListResponse,
     pb.RelationshipReadResponse,
     pb.AttributeReadResponse,

@@ -13,6 +13,8 @@ from click.core import ParameterSource
 from ringward.cli.client.contexts import load_contexts
 from ringward.cli.terminal import give_up, print_library_logs
 from ringward.client.connection import DEFAULT_ADDRESS, DEFAULT_TENANT, CallFailed, NodeAccess, NodeClient, connected
+from ringward.model.errors import InvalidRequest
+from ringward.model.history import encode_reason
 from ringward.text.value_forms import parse_duration
 
 FAILED = 2
@@ -25,18 +27,21 @@ _FILE = click.Path(path_type=Path, dir_okay=False)
 class ClientCommand(click.Command):
     """A command with the options for a connection. Its callback gets ``node``, a NodeClient, in their place.
 
-    takes_tenant: False for a command that is about no single tenant. If a call fails, the command ends with a line on
-    the error stream and the exit code FAILED.
+    takes_tenant: False for a command that is about no single tenant. writes: True for one that takes --reason. If a
+    call fails, the command ends with a line on the error stream and the exit code FAILED.
     """
 
-    def __init__(self, *args: Any, takes_tenant: bool = True, **kwargs: Any) -> None:
+    def __init__(self, *args: Any, takes_tenant: bool = True, writes: bool = False, **kwargs: Any) -> None:
         super().__init__(*args, **kwargs)
+        if writes:
+            explanation = "Why this is changed; recorded in the history."
+            self.params.append(click.Option(["--reason"], default="", callback=_read_reason, help=explanation))
         self.params += [option for option in _options() if takes_tenant or option.name != "tenant"]
 
     def invoke(self, ctx: click.Context) -> Any:
         """Run the command, connected."""
         print_library_logs()
-        given = {name: ctx.params.pop(name) for name in _OPTION_NAMES if name in ctx.params}
+        given = {name: ctx.params.pop(name) for name in (*_OPTION_NAMES, "reason") if name in ctx.params}
         try:
             with connected(_access_of(given)) as node:
                 ctx.params["node"] = node
@@ -46,7 +51,7 @@ class ClientCommand(click.Command):
 
 
 @contextmanager
-def connected_to(name: str) -> Iterator[NodeClient]:
+def connected_to(name: str, *, reason: str = "") -> Iterator[NodeClient]:
     """A client of a second node while the context lasts. name: of a saved connection, or ``HOST:PORT``.
 
     What the command says of its own node, such as a token, does not count for this one.
@@ -57,7 +62,7 @@ def connected_to(name: str) -> Iterator[NodeClient]:
         option.envvar = None
     words = ["--context" if is_saved else "--address", name]
     given = click.Command(name, params=options).make_context(name, words).params
-    with connected(_access_of(given)) as node:
+    with connected(_access_of({**given, "reason": reason})) as node:
         yield node
 
 
@@ -75,6 +80,14 @@ def read_duration(_context: click.Context, _option: click.Parameter, text: str) 
         return parse_duration(text)
     except ValueError as error:
         raise click.BadParameter(f"{error}, got {text!r}") from error
+
+
+def _read_reason(_context: click.Context, _option: click.Parameter, text: str) -> str:
+    try:
+        encode_reason(text)
+    except InvalidRequest as error:
+        raise click.BadParameter(str(error)) from error
+    return text
 
 
 def _use_context(context: click.Context, _option: click.Parameter, name: str) -> str:
@@ -141,4 +154,5 @@ def _access_of(given: dict[str, Any]) -> NodeAccess:
         key=given["tls_key"],
         server_name=given["tls_name"],
         timeout_s=given["timeout"],
+        reason=given.get("reason", ""),
     )

@@ -50,7 +50,7 @@ def data() -> None:
     """Write, read, delete and watch relationships and attributes of a tenant."""
 
 
-@data.command(cls=ClientCommand, short_help="Write relationships and attributes.")
+@data.command(cls=ClientCommand, writes=True, short_help="Write relationships and attributes.")
 @click.argument("texts", nargs=-1, required=True, metavar="TEXT...")
 @output_option
 def write(node: NodeClient, texts: Sequence[str], output: str) -> None:
@@ -79,7 +79,7 @@ def read(node: NodeClient, patterns: Sequence[DataPattern], snap_token: str, out
     _print_stored(chain.from_iterable(found), output)
 
 
-@data.command(cls=ClientCommand, short_help="Delete relationships and attributes.")
+@data.command(cls=ClientCommand, writes=True, short_help="Delete relationships and attributes.")
 @click.argument("patterns", nargs=-1, required=True, type=_PATTERN, metavar="PATTERN...")
 @click.option("--dry-run", is_flag=True, help="Delete nothing; print what would be deleted.")
 @click.option("--yes", is_flag=True, help="Do not ask; nothing is asked either where no terminal answers.")
@@ -108,7 +108,7 @@ def delete(node: NodeClient, patterns: Sequence[DataPattern], dry_run: bool, yes
     print_one({"snap_token": token}, f"deleted, snap token {token}", output)
 
 
-@data.command(cls=ClientCommand, short_help="Print changes as they are committed.")
+@data.command(cls=ClientCommand, writes=True, short_help="Print changes as they are committed.")
 @click.option("--since", "snap_token", default="", metavar="TOKEN", help="Begin behind this state; else now.")
 @click.option("--to", "other", metavar="NODE", help="HOST:PORT or saved connection that gets the same changes.")
 @output_option
@@ -127,6 +127,8 @@ def watch(node: NodeClient, snap_token: str, other: str | None, output: str) -> 
             output="text" if output == "text" else "jsonl",
         )
 
+    if node.access.reason and not other:
+        raise click.UsageError("--reason is for the changes that --to makes")
     if other:
         _copy(node, other, snap_token=snap_token, show=show)
         return
@@ -155,7 +157,7 @@ def _require_no_userset(node: NodeClient, pattern: DataPattern) -> None:
 def _copy(node: NodeClient, other: str, *, snap_token: str, show: Callable[[base_pb2.DataChanges], None]) -> None:
     """Copy each transaction to the other node, then show it. At the end, print from where to go on."""
     signal.signal(signal.SIGTERM, signal.default_int_handler)
-    with connected_to(other) as target:
+    with connected_to(other, reason=node.access.reason) as target:
         target.tenant = node.tenant
         copier = ChangeCopier(node, target)
         snap_token = snap_token or current_snap_token(node)

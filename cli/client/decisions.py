@@ -11,7 +11,7 @@ from typing import Any
 import click
 from google.protobuf import json_format
 
-from ringward.cli.arguments import TextForm
+from ringward.cli.arguments import TIME
 from ringward.cli.client.command import FAILED, ClientCommand
 from ringward.cli.client.explain import say_explanation
 from ringward.cli.client.output import output_option, print_each, print_one
@@ -22,7 +22,6 @@ from ringward.model.errors import InvalidRequest
 from ringward.model.tuples import EntityRef, SubjectRef
 from ringward.proto.base.v1 import base_pb2, service_pb2
 from ringward.proto.ringward.v1 import insight_pb2 as pb
-from ringward.text.value_forms import parse_duration
 
 _USUAL_LIMIT = 20
 _RECONNECT_S = 1.0
@@ -42,22 +41,10 @@ Examples:
 The node needs `decisions.enabled`. A log in a file has what this one node was asked."""
 
 
-def _time(text: str) -> datetime:
-    """A time, or a duration before now. Raises InvalidRequest."""
-    try:
-        if text[:1].isdigit() and text[-1].isalpha() and "-" not in text:
-            return datetime.now(UTC) - timedelta(seconds=parse_duration(text))
-        return datetime.fromisoformat(text).astimezone(UTC)
-    except (ValueError, OverflowError) as error:
-        raise InvalidRequest(
-            f"expected a time such as 2026-12-01T09:00Z, or 1h for an hour ago, got {text!r}"
-        ) from error
-
-
 @click.command(cls=ClientCommand, epilog=_EPILOG, short_help="Search the log of answered checks.")
 @click.argument("words", nargs=-1, metavar="[show ID]")
-@click.option("--since", type=TextForm(_time, "time"), metavar="TIME|DURATION", help="Records from then on.")
-@click.option("--until", type=TextForm(_time, "time"), metavar="TIME|DURATION", help="Records up to then.")
+@click.option("--since", type=TIME, metavar="TIME|DURATION", help="Records from then on.")
+@click.option("--until", type=TIME, metavar="TIME|DURATION", help="Records up to then.")
 @click.option("--allowed", "wanted", flag_value="allowed", help="Allowed checks alone.")
 @click.option("--denied", "wanted", flag_value="denied", help="Denied checks alone.")
 @click.option("--failed", "wanted", flag_value="failed", help="Checks alone that could not be decided.")

@@ -10,8 +10,8 @@ from typing import Any
 import click
 
 from ringward.api.rest.json_form import to_object
-from ringward.cli.client.connection import ClientCommand
-from ringward.cli.client.decisions import TIME
+from ringward.cli.arguments import TIME
+from ringward.cli.client.command import ClientCommand
 from ringward.cli.client.output import output_option, print_each
 from ringward.cli.terminal import say_line
 from ringward.client.connection import NodeClient
@@ -29,7 +29,7 @@ _EPILOG = """\b
 Examples:
   ringward history                                the newest changes of the tenant
   ringward history document:plan                  changes of its relationships and attributes
-  ringward history user:ann --deleted --since 24h what Ann lost in the last day
+  ringward history user:ann --deleted --since 1h  what Ann lost in the last hour
   ringward history document:plan#viewer@user:ann  one relationship
   ringward history --kind schema --kind bundle"""
 

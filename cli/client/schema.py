@@ -39,7 +39,7 @@ def schema() -> None:
     """Write, read, list and compare versions of a tenant's schema."""
 
 
-@schema.command(cls=ClientCommand, short_help="Store a schema as the new latest version.")
+@schema.command(cls=ClientCommand, writes=True, short_help="Store a schema as the new latest version.")
 @click.argument("source", type=DOCUMENT_PATH, metavar="FILE|URL")
 @click.option("--dry-run", is_flag=True, help="Store nothing; print what `schema diff` prints.")
 @output_option

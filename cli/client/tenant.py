@@ -27,7 +27,7 @@ def tenant() -> None:
     """Create, delete and list tenants."""
 
 
-@tenant.command(cls=ClientCommand, takes_tenant=False, short_help="Create a tenant.")
+@tenant.command(cls=ClientCommand, takes_tenant=False, writes=True, short_help="Create a tenant.")
 @click.argument("tenant_id", metavar="ID")
 @click.option("--name", default="", help="A name for people; else the id.")
 @output_option
@@ -38,7 +38,7 @@ def create(node: NodeClient, tenant_id: str, name: str, output: str) -> None:
     print_one(to_object(created), f"created {created.id}", output)
 
 
-@tenant.command(cls=ClientCommand, takes_tenant=False, short_help="Delete a tenant with all its data.")
+@tenant.command(cls=ClientCommand, takes_tenant=False, writes=True, short_help="Delete a tenant with all its data.")
 @click.argument("tenant_id", metavar="ID")
 @click.option("--yes", is_flag=True, help="Do not ask; nothing is asked either where no terminal answers.")
 @output_option

@@ -142,7 +142,7 @@ _ATTRIBUTE = {
 
 def _record(kind: ItemKind, row: str, columns: Mapping[str, str], *, is_deletion: bool = False) -> str:
     """Return the statement that records a trigger's ``new`` or ``old`` row. columns: the row's, by the history's."""
-    time = _COMMIT_TIME if kind <= ItemKind.ATTRIBUTE else f"coalesce((SELECT changed_at FROM author), {_NOW})"
+    time = _COMMIT_TIME if kind <= ItemKind.ATTRIBUTE else f"coalesce((SELECT changed_at FROM author), {_NOW})"  # noqa: S608
     author = ", ".join(f"coalesce((SELECT {column} FROM author), '')" for column in Author._fields)  # noqa: S608
     return f"""
     INSERT INTO history (id, changed_at, kind, is_deletion, caller, request_id, reason, {", ".join(columns)})

@@ -11,6 +11,7 @@ import pytest
 from ringward.model.history import Author, HistoryFilter, ItemKind
 from ringward.storage.base import Changeset
 from ringward.storage.history import read_history
+from ringward.storage.postgres.connection import SESSION_SETTINGS
 from ringward.storage.postgres.history import PostgresHistoryTable
 from ringward.storage.postgres.migrating import Migrations
 from ringward.storage.postgres.readiness import open_connection
@@ -34,7 +35,7 @@ WHERE relnamespace = 'ringward'::regnamespace
 
 @pytest.fixture
 async def connection(database):
-    opened = await asyncpg.connect(database)
+    opened = await asyncpg.connect(database, server_settings=SESSION_SETTINGS)
     yield opened
     await opened.close()
 
@@ -68,6 +69,8 @@ async def test_a_write_and_a_page_cost_the_same_in_a_large_tenant(connection, an
         await connection.execute(WRITE.format(-1, -1))
     async with little_work(connection):
         await connection.execute(WRITE.format(0, 0))
+    if analysed == "empty":
+        await connection.execute("ANALYZE")  # reads may be slow until autovacuum does this; an import may not
     for where in filters:
         async with little_work(connection):
             await read_history(table, "t", where, PageRequest(5, ""))
