@@ -72,7 +72,7 @@ async def change_everything(old):
 
 
 async def verify_history(store, version):
-    assert await tuples_at(store, await head_of(store)) == sorted([NEW, LATE])
+    assert await tuples_at(store, await head_of(store)) == [NEW, LATE]
     assert await changes(store, "t1") == [f"+{version}", "-kept", f"-{OLD}", f"+{LATE}", f"+{NEW}"]
     assert [entry.author for entry in await entries(store, "t1")] == [*[UNKNOWN_AUTHOR] * 4, ANN]
     assert await changes(store, "gone") == ["-gone", "+gone"]
