@@ -51,7 +51,7 @@ def _filter_of(request: pb.HistoryRequest) -> HistoryFilter:
     involving = _type_and_id("involving", request.involving) if request.involving else None
     if involving and not involving[1]:
         raise InvalidRequest(f"involving: expected TYPE:ID, got {request.involving!r}", ErrorCode.VALIDATION)
-    if unknown := [kind for kind in request.kinds if kind not in set(ItemKind)]:
+    if unknown := [kind for kind in request.kinds if kind not in set(map(int, ItemKind))]:
         raise InvalidRequest(f"kinds: {unknown[0]} is not a kind of item", ErrorCode.VALIDATION)
     return HistoryFilter(
         entity_type=entity_type,

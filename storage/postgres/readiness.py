@@ -90,7 +90,7 @@ async def _tables(fetch: Fetch) -> int:
     """Return the number of the newest migration applied, 0 for none."""
     ((found,),) = await fetch("SELECT to_regclass('ringward.alembic_version') IS NOT NULL")
     versions = await fetch("SELECT version_num FROM ringward.alembic_version") if found else ()
-    return newest_step(int(versions[0][0]), await fetch(APPLIED_STEPS)) if versions else 0
+    return newest_step(int(versions[0][0]), map(tuple, await fetch(APPLIED_STEPS))) if versions else 0
 
 
 def newest_step(required: int, applied: Iterable[Sequence[Any]]) -> int:

@@ -3,11 +3,13 @@
 from __future__ import annotations
 
 import asyncio
+import json
+from contextlib import closing
 from dataclasses import replace
 from datetime import UTC, datetime
+from http.client import HTTPConnection
 
 import grpc
-import httpx
 import pytest
 
 from ringward.api.settings import InsightSettings, PresharedSettings, RestSettings
@@ -111,26 +113,27 @@ async def test_every_write_records_its_caller_request_and_reason(channel):
     assert refused.value.code() is grpc.StatusCode.PERMISSION_DENIED
 
 
+async def post(node, path, body, reason=""):
+    def send():
+        with closing(HTTPConnection(node.rest_url.removeprefix("http://"), timeout=60)) as connection:
+            headers = {"authorization": "Bearer auditor", CHANGE_REASON: reason}
+            connection.request("POST", f"/v1/tenants/t1/{path}", json.dumps(body), headers)
+            response = connection.getresponse()
+            return response.status, json.load(response)
+
+    return await asyncio.to_thread(send)
+
+
 async def test_rest_takes_a_reason_encoded_or_not_and_refuses_a_bad_one(node):
-    async with httpx.AsyncClient(
-        base_url=node.rest_url, headers={"authorization": "Bearer auditor"}, trust_env=False
-    ) as http:
-        for header, status in [
-            (encode_reason(REASON), 200),
-            (REASON.encode(), 200),
-            ("%ff", 400),
-            ("%00", 400),
-            ("x" * 1001, 400),
-        ]:
-            response = await http.post(
-                "/v1/tenants/t1/schemas/write", json={"schema": SCHEMA}, headers={CHANGE_REASON: header}
-            )
-            assert response.status_code == status, header
-        page = (await http.post("/v1/tenants/t1/history", json={"kinds": ["HISTORY_KIND_SCHEMA"]})).json()
-        assert [entry["author"]["reason"] for entry in page["entries"]] == [REASON, REASON]
-        assert all(entry["author"]["request_id"] for entry in page["entries"])
-        for bad in ({"involving": "user"}, {"kinds": [0]}, {"entity": "doc:1#owner"}, {"continuous_token": "?"}):
-            assert (await http.post("/v1/tenants/t1/history", json=bad)).status_code == 400, bad
+    accepted, refused = [encode_reason(REASON), REASON.encode(), "Büro".encode("latin-1")], ["%ff", "%00", "x" * 1001]
+    for header in accepted + refused:
+        status, _ = await post(node, "schemas/write", {"schema": SCHEMA}, header)
+        assert status == (200 if header in accepted else 400), header
+    _, page = await post(node, "history", {"kinds": ["HISTORY_KIND_SCHEMA"]})
+    assert [entry["author"]["reason"] for entry in page["entries"]] == ["Büro", REASON, REASON]
+    assert all(entry["author"]["request_id"] for entry in page["entries"])
+    for bad in ({"involving": "user"}, {"kinds": [0]}, {"entity": "doc:1#owner"}, {"continuous_token": "?"}):
+        assert (await post(node, "history", bad))[0] == 400, bad
 
 
 async def test_explain_names_who_granted_and_who_revoked(channel):
