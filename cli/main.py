@@ -40,6 +40,7 @@ _COMMANDS = {  # where each is, in the order in which help lists them
     "compare": "ringward.cli.compare:compare_node",
     "shadow": "ringward.cli.shadow:shadow",
     "decisions": "ringward.cli.client.decisions:decisions",
+    "history": "ringward.cli.client.history:history",
     "tenant": "ringward.cli.client.tenant:tenant",
     "key": "ringward.cli.keys:key",
     "context": "ringward.cli.client.contexts:context",

@@ -274,6 +274,7 @@ def _database_settings(configuration: Configuration) -> DatabaseSettings:
         max_data_per_write=configuration.integer("database.max_data_per_write"),
         watch_buffer_size=configuration.integer("database.watch_buffer_size"),
         garbage_collection=_garbage_collection(configuration),
+        history_retention_s=configuration.seconds("database.history.retention"),
         auto_migrate=configuration.is_on("database.auto_migrate"),
     )
     if engine is DatabaseEngine.POSTGRES:

@@ -510,6 +510,12 @@ SETTINGS: tuple[Setting, ...] = (
         ValueKind.DURATION,
         "0s",
     ),
+    Setting(
+        "database.history.retention",
+        "How long the history of changes is kept; 0 keeps it forever.",
+        ValueKind.DURATION,
+        "8760h0m0s",
+    ),
     # distributed
     Setting("distributed.enabled", "Run as a member of a cluster.", ValueKind.SWITCH, "false"),
     Setting(

@@ -37,7 +37,7 @@ from ringward.node.check_stack import CheckStack
 from ringward.node.cluster import Cluster, cluster_of
 from ringward.node.decision_log import NO_DECISION_LOG, DecisionLog, opened_decision_log
 from ringward.node.exporting import ExportQueues, logs_sent, opened_tracer
-from ringward.node.housekeeping import CollectionCounts, garbage_collected
+from ringward.node.housekeeping import CollectionCounts, garbage_collected, remove_old_history
 from ringward.node.metrics.parts import MeasuredParts
 from ringward.node.operating import measurements_of, measuring, operations_served, profiles_served
 from ringward.node.settings import NodeSettings
@@ -133,6 +133,8 @@ async def open_node(settings: NodeSettings, log_tap: LogTap | None = None) -> As
         beside = [answering.heads.watch_writer, answering.indexes.run, *(some.follow_files for some in tls.values())]
         if cluster_limit is not None:
             beside.append(cluster_limit.keep_filled)
+        if retention_s := settings.database.history_retention_s:
+            beside.append(partial(remove_old_history, storage, retention_s))
         collections = CollectionCounts()
         parts = MeasuredParts(
             storage, answering, admission, tails, collections, health, host, tls, cluster, export_queues
@@ -258,6 +260,7 @@ def _services(
                 Explainer(storage, invoker),
                 Replayer(invoker, mark=storage.mark),
                 decisions.streams,
+                storage,
             ),
         }
     )

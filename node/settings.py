@@ -61,6 +61,7 @@ class DatabaseSettings:
     max_data_per_write: tuples and attributes together in one write call. watch_buffer_size: how many of the most
     recent commits are kept in memory for each tenant that is watched; who is further behind reads the store.
     is_default_path: nobody chose the path, so an existing file is closed to other users of the machine, too.
+    history_retention_s: how long entries of the history are kept; 0 keeps them forever.
     """
 
     engine: DatabaseEngine = DatabaseEngine.MEMORY
@@ -72,6 +73,7 @@ class DatabaseSettings:
     watch_buffer_size: int = 100
     garbage_collection: GarbageCollection | None = None
     is_default_path: bool = False
+    history_retention_s: float = 365 * 24 * 3600.0
 
 
 @dataclass(frozen=True, slots=True)

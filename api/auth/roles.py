@@ -64,6 +64,7 @@ REQUIREMENTS: Mapping[str, Requirement] = {
     "/ringward.v1.Insight/Explain": _INSIGHT,
     "/ringward.v1.Insight/Decisions": _INSIGHT,
     "/ringward.v1.Insight/Replay": _INSIGHT,
+    "/ringward.v1.Insight/History": _INSIGHT,
     "/grpc.reflection.v1.ServerReflection/ServerReflectionInfo": _AUTHENTICATED,
     "/grpc.reflection.v1alpha.ServerReflection/ServerReflectionInfo": _AUTHENTICATED,
     "/grpc.health.v1.Health/Check": _PUBLIC,

@@ -8,6 +8,7 @@ from datetime import datetime
 from google.protobuf.timestamp_pb2 import Timestamp
 
 from ringward.api.convert import time_from_proto, time_to_proto
+from ringward.api.rpc.author import current_author
 from ringward.api.rpc.pages import page_request, permitted_tenants
 from ringward.api.rpc.tenancy import tenant_to_proto
 from ringward.cluster.invoker.invoker import Invoker
@@ -46,7 +47,9 @@ class BackupService:
 
     async def write_tenant(self, request: pb.BackupWriteTenantRequest) -> pb.BackupWriteTenantResponse:
         """Register a tenant, or replace its name and time."""
-        await self._storage.restore_tenant(Tenant(request.tenant_id, request.name, _creation_time(request.created_at)))
+        await self._storage.restore_tenant(
+            Tenant(request.tenant_id, request.name, _creation_time(request.created_at)), author=current_author()
+        )
         return pb.BackupWriteTenantResponse()
 
     async def list_schemas(self, request: pb.BackupListSchemasRequest) -> pb.BackupListSchemasResponse:
@@ -70,7 +73,7 @@ class BackupService:
         for text in dict.fromkeys(record.text for record in records):
             await asyncio.to_thread(compile_schema, text)
         async with self._invoker.writing(request.tenant_id):
-            await self._storage.restore_schemas(request.tenant_id, records)
+            await self._storage.restore_schemas(request.tenant_id, records, author=current_author())
         return pb.BackupWriteSchemasResponse()
 
 

@@ -5,6 +5,7 @@ from __future__ import annotations
 import re
 
 from ringward.api.convert import time_to_proto
+from ringward.api.rpc.author import current_author
 from ringward.api.rpc.pages import page_request, permitted_tenants
 from ringward.cluster.invoker.invoker import Invoker
 from ringward.model.errors import ErrorCode, InvalidRequest
@@ -29,14 +30,14 @@ class TenancyService:
                 f"tenant id {request.id!r} would be refused by all other calls; use letters, digits and _-@.:+",
                 ErrorCode.VALIDATION,
             )
-        tenant = await self._tenants.create_tenant(request.id, request.name)
+        tenant = await self._tenants.create_tenant(request.id, request.name, author=current_author())
         return pb.TenantCreateResponse(tenant=tenant_to_proto(tenant))
 
     async def delete(self, request: pb.TenantDeleteRequest) -> pb.TenantDeleteResponse:
         """Remove a tenant and everything stored under it. Raises NotFound if it is not registered."""
         try:
             async with self._invoker.writing(request.id):
-                await self._tenants.delete_tenant(request.id)
+                await self._tenants.delete_tenant(request.id, author=current_author())
         finally:  # the outcome may be unknown
             self._invoker.forget(request.id)
         return pb.TenantDeleteResponse(tenant_id=request.id)
