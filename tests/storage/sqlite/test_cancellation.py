@@ -11,6 +11,7 @@ from typing import Any
 
 import pytest
 
+from ringward.model.history import Author
 from ringward.model.snapshot import Snapshot
 from ringward.model.tuples import RelationTuple
 from ringward.storage.base import Changeset
@@ -53,7 +54,7 @@ async def test_a_write_cancelled_after_it_began_happens_whole_and_is_published(s
         may_end.wait(10)
         connection.execute("INSERT INTO bundles VALUES ('t1', 'late', '{}')")
 
-    writing = asyncio.create_task(store._commit("t1", work))
+    writing = asyncio.create_task(store._commit("t1", work, Author()))
     assert await asyncio.to_thread(begun.wait, 10)
     writing.cancel()
     await asyncio.wait([writing])
