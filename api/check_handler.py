@@ -14,6 +14,7 @@ from ringward.api.convert import RESULTS
 from ringward.api.headers import note_reason
 from ringward.api.observation import CallHead
 from ringward.cluster.invoker.results import CheckResults
+from ringward.model.caller import Caller
 from ringward.model.check import CheckRequest, Verdict
 from ringward.model.current_call import set_wants_reasons
 from ringward.model.errors import AuthzError
@@ -53,7 +54,9 @@ class CheckRecorder(Protocol):
     def try_record(self, method: str, request: CheckRequest, results: CheckResults, began_s: float) -> bool:
         """Record without waiting; False, and nothing is recorded, if it might have to wait."""
 
-    def record_cached(self, request: CheckRequest, results: CheckResults, call: CallHead, began_s: float) -> bool:
+    def record_cached(
+        self, request: CheckRequest, results: CheckResults, *, call: CallHead, caller: Caller, began_s: float
+    ) -> bool:
         """Like ``try_record``, for a Check whose response is sent again."""
 
 
