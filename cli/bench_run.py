@@ -16,6 +16,7 @@ from rich.progress import BarColumn, MofNCompleteColumn, Progress, TextColumn, T
 
 from ringward.bench.cache_memory import MEASURE, bytes_per_answer
 from ringward.bench.figures import FIGURES, medians_of
+from ringward.bench.key_cost import KEY_COST, scoped_key_cost_us
 from ringward.bench.options import BenchOptions
 from ringward.bench.processes import machine, machine_state
 from ringward.bench.results import BenchRun
@@ -124,8 +125,9 @@ def _measure(
         nonlocal is_stopped
         try:
             async with broken_off_by(stop):
-                if is_check:  # one of the targets is for the memory of the cache
+                if is_check:  # two targets are measured in this process
                     results.measures[f"ringward: {MEASURE}"] = await bytes_per_answer()
+                    results.measures[f"ringward: {KEY_COST}"] = scoped_key_cost_us()
                 await Runner(options, results, problems, ProgressBar(progress), Path(folder)).run(workloads, systems)
         except ToldToStop:
             is_stopped = True

@@ -25,7 +25,8 @@ _NAME_DIGITS = 8
 class Keys:
     """An ``Authenticator`` that looks up the SHA-256 digest of a token.
 
-    The time of a lookup depends on the digest alone, which tells nothing about a key, and not on the number of keys.
+    Valid headers are cached, which saves the digest. Neither lookup leaks a key by its timing: a dict compares texts
+    only if their hashes are equal, and Python seeds these at random.
 
     preshared: keys with every role but insight. insight: keys with every role. tokens: authenticates what is no key.
     Raises Misconfigured for an empty key, for no keys at all, and for a file that can't be used.
@@ -47,6 +48,7 @@ class Keys:
             for key in keys
         }
         self._callers = self._unnamed
+        self._by_header: dict[str | None, Caller] = {}
         self._named: dict[NamedKey, Caller] = {}
         self._tokens = tokens
         self._file = file
@@ -61,11 +63,16 @@ class Keys:
 
     def known(self, authorization: str | None) -> Caller | None:
         """See ``Authenticator``."""
+        if caller := self._by_header.get(authorization):
+            return caller
         try:
-            caller = self._callers.get(digest_of(bearer_token(authorization)))
+            token = bearer_token(authorization)
         except Unauthenticated:
             return None
-        return self._tokens.known(authorization) if caller is None and self._tokens else caller
+        if caller := self._callers.get(digest_of(token)):
+            self._by_header[f"Bearer {token}"] = caller
+            return caller
+        return self._tokens.known(authorization) if self._tokens else None
 
     async def authenticate(self, authorization: str | None) -> Caller:
         """See ``Authenticator``. Without ``tokens``, the code of a refusal is INVALID_KEY."""
@@ -115,6 +122,7 @@ class Keys:
         previous = self._named
         self._named = {key: previous.pop(key, None) or _caller_of(key) for key in keys}
         self._callers = self._unnamed | {key.digest: caller for key, caller in self._named.items()}
+        self._by_header = {}
         for caller in previous.values():
             caller.is_revoked = True
 

@@ -1,0 +1,64 @@
+"""Measures what a scoped key adds to a check: ``python -m ringward.bench.key_cost``.
+
+It runs the admission steps of a check (identify the caller, check its role and its tenant) on a node with many named
+keys and on an open one, alternately, and takes the difference of their least CPU times.
+"""
+
+from __future__ import annotations
+
+import tempfile
+import time
+from pathlib import Path
+
+from ringward.api.admission import AdmissionControl
+from ringward.api.auth.authenticator import digest_of
+from ringward.api.auth.key_file import NamedKey, entry_text
+from ringward.api.auth.keys import Keys
+from ringward.api.settings import KeyFileSettings, LimitSettings
+from ringward.model.caller import Role
+
+KEY_COST = "CPU of a scoped key for each check, µs"
+"""Its name in results and targets."""
+
+_CHECK = "/base.v1.Permission/Check"
+_KEYS = 1_000
+_ROUNDS = 20
+_CALLS = 2_000
+
+
+class _Call:
+    def __init__(self, key: str) -> None:
+        self._headers = {"authorization": f"Bearer {key}"}
+
+    def header(self, name: str) -> str | None:
+        return self._headers.get(name)
+
+
+def scoped_key_cost_us() -> float:
+    """The CPU time that a scoped key adds to one check."""
+    secrets = {f"tenant-{number}": f"rw_{number:043}" for number in range(_KEYS)}
+    entries = (NamedKey(tenant, digest_of(key), (Role.CHECK,), (tenant,)) for tenant, key in secrets.items())
+    with tempfile.TemporaryDirectory() as folder:
+        path = Path(folder, "keys.yaml")
+        path.write_text("".join(map(entry_text, entries)), encoding="utf-8")
+        keys = Keys(file=KeyFileSettings(path))
+    limits = LimitSettings(calls_per_s=0)
+    calls = [(tenant, _Call(key)) for tenant, key in secrets.items()] * (_CALLS // _KEYS)
+    scoped, unscoped = AdmissionControl(keys, limits), AdmissionControl(None, limits)
+    rounds = [(_admit_us(scoped, calls), _admit_us(unscoped, calls)) for _ in range(_ROUNDS)]
+    return min(first for first, _ in rounds) - min(second for _, second in rounds)
+
+
+def _admit_us(admission: AdmissionControl, calls: list[tuple[str, _Call]]) -> float:
+    began_s = time.thread_time()
+    for tenant, call in calls:
+        caller = admission.known_caller(call)
+        assert caller is not None
+        admission.admit(_CHECK, caller)
+        caller.require_tenant(tenant)
+        admission.calls.give_back()
+    return (time.thread_time() - began_s) / len(calls) * 1e6
+
+
+if __name__ == "__main__":
+    print(f"{KEY_COST}: {scoped_key_cost_us():.2f}")
