@@ -30,7 +30,7 @@ $(TOOLS): requirements-dev.txt
 	@$(PYTHON) -c 'import sys; sys.exit(sys.version_info < (3, 11))' 2>/dev/null \
 		|| { echo "Python 3.11 or newer is needed, and $(PYTHON) is not. Try: make setup PYTHON=python3.12" >&2; exit 1; }
 	@test -x $(BIN)/python || $(PYTHON) -m venv .venv
-	@awk '/^[a-z]/ { wanted = /^(semantic-version|setuptools|setuptools-rust|uv)==/ } wanted' $< >$@
+	@awk '/^[a-z]/ { wanted = /^(packaging|semantic-version|setuptools|setuptools-rust|uv)==/ } wanted' $< >$@
 	@$(BIN)/python -m pip install --quiet --disable-pip-version-check --no-deps --require-hashes -r $@
 
 # What running needs, installed in seconds; the native transport takes a minute to build and comes with setup.

@@ -130,6 +130,7 @@ async def test_without_migration_a_node_serves_from_nothing_but_tables_that_fit(
             await client.write_schema(SCHEMA)
 
 
+@pytest.mark.extended  # many starts; tests/integration/postgres/test_replaced.py repairs beside a running node
 async def test_a_database_restored_from_a_dump_is_served_from_once_it_is_repaired(
     server: PostgresServer, uri: str, tmp_path: Path
 ) -> None:

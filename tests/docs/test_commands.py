@@ -15,7 +15,12 @@ PAGES = [*sorted(DOCS.glob("tutorial*.md")), *sorted(DOCS.glob("guides/*.md")), 
 
 
 @pytest.mark.parametrize(
-    "page", [page for page in PAGES if "```" in page.read_text("utf-8")], ids=lambda page: page.stem
+    "page",
+    [
+        pytest.param(page, id=page.stem, marks=[pytest.mark.extended] if page.parent.name == "guides" else [])
+        for page in PAGES
+        if "```" in page.read_text("utf-8")
+    ],
 )
 def test_commands_do_what_the_page_says(page: Path, tmp_path: Path, request: pytest.FixtureRequest) -> None:
     steps = steps_of(page.read_text("utf-8"))

@@ -189,6 +189,7 @@ async def test_whoever_sends_byte_by_byte_is_answered_and_costs_nothing_meanwhil
         assert [(await wire.answer(1)).code for wire in slow] == [0] * len(slow)
 
 
+@pytest.mark.extended  # sends over a gigabyte
 async def test_requests_that_never_end_are_bounded_in_all(victim: Victim) -> None:
     before_mb = victim.memory_mb
     for _ in range(3):  # what is freed once may be kept for the next time, and more of it each time
