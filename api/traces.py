@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from functools import partial
-from typing import Protocol
+from typing import TYPE_CHECKING, Protocol
 
 from grpc import StatusCode
 
@@ -11,8 +11,11 @@ from ringward.api.observation import CallHead, EdgeTransport, Ended
 from ringward.model.check import CheckRequest
 from ringward.model.current_call import CurrentCall, current_call
 from ringward.model.lookup import PageOf
-from ringward.telemetry.sampling import Sampled, Sampling
+from ringward.telemetry.sampling import Sampled
 from ringward.telemetry.spans import Span, error_text, set_span
+
+if TYPE_CHECKING:
+    from ringward.telemetry.tracing import Sampling
 
 OUR_FAULT = frozenset({"UNKNOWN", "DEADLINE_EXCEEDED", "UNIMPLEMENTED", "INTERNAL", "UNAVAILABLE", "DATA_LOSS"})
 """Statuses by which a span counts as failed; others are the client's. Source: OpenTelemetry conventions for gRPC."""

@@ -14,7 +14,7 @@ import click
 from ringward.cli.client.command import ClientCommand
 from ringward.cli.terminal import give_up
 from ringward.client.connection import NodeClient
-from ringward.model.extras import install_command
+from ringward.version import install_command
 
 _EPILOG = """\b
 Examples:

@@ -46,6 +46,7 @@ from ringward.node.settings import (
     NodeSettings,
 )
 from ringward.storage.postgres.settings import PostgresSettings
+from ringward.telemetry.otel_variables import otel_settings
 from ringward.telemetry.sampling import Sampler
 from ringward.telemetry.settings import LogSettings, MeterSettings, TelemetrySettings, TraceSettings
 from ringward.text.value_forms import usable_memory_bytes
@@ -150,6 +151,7 @@ def load_configuration(
     for setting in SETTINGS:
         values[setting.key], origins[setting.key] = _resolve(setting, readings, problems)
     _apply_address_options(values, origins, problems)
+    warnings += _apply_otel_variables(values, origins, environment)
     if values["database.engine"] == "sqlite" and not values["database.uri"]:
         values["database.uri"] = str(_default_database(environment))
     places = {key: origin.place for key, origin in origins.items() if origin.source is not ValueSource.DEFAULT}
@@ -232,6 +234,21 @@ def _resolve(
             problems.append(_describe(setting, given, error))
             break
     return setting.default_value, Origin(ValueSource.DEFAULT)
+
+
+def _apply_otel_variables(
+    values: dict[str, Value], origins: dict[str, Origin], environment: Mapping[str, str]
+) -> list[str]:
+    """Take settings that no source gives from the ``OTEL_*`` variables. Returns warnings."""
+
+    def given(key: str) -> str | None:
+        return None if origins[key].source is ValueSource.DEFAULT else str(values[key]).lower()
+
+    found, warnings = otel_settings(environment, given)
+    by_key = {setting.key: setting for setting in SETTINGS}
+    for key, text, variable in found:
+        values[key], origins[key] = by_key[key].parse(text), Origin(ValueSource.ENVIRONMENT, variable)
+    return warnings
 
 
 def _apply_address_options(values: dict[str, Value], origins: dict[str, Origin], problems: list[str]) -> None:

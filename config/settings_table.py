@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from ringward.config.setting import Secrecy, Setting, ValueKind
 
-_ALL_EXPORTERS = "otlp, otlp-http, otlp-grpc or gcp"
+_OTLP_EXPORTERS = "otlp, otlp-http or otlp-grpc"
 
 SETTINGS: tuple[Setting, ...] = (
     Setting("account_id", "Name of your account; accepted for compatibility, without effect.", has_effect=False),
@@ -152,7 +152,7 @@ SETTINGS: tuple[Setting, ...] = (
         choices=("", "text", "json"),
     ),
     Setting("logger.enabled", "Also send logs to a collector.", ValueKind.SWITCH, "false"),
-    Setting("logger.exporter", f"How logs are sent: {_ALL_EXPORTERS}.", default="otlp"),
+    Setting("logger.exporter", f"How logs are sent: {_OTLP_EXPORTERS}.", default="otlp"),
     Setting("logger.endpoint", "Address of the log collector."),
     Setting("logger.insecure", "Send logs unencrypted.", ValueKind.SWITCH, "false"),
     Setting("logger.urlpath", "Path at the log collector.", env="LOG_URL_PATH"),
@@ -269,7 +269,7 @@ SETTINGS: tuple[Setting, ...] = (
     ),
     # tracer
     Setting("tracer.enabled", "Send traces of requests to a collector.", ValueKind.SWITCH, "false"),
-    Setting("tracer.exporter", f"How traces are sent: zipkin, jaeger, signoz, {_ALL_EXPORTERS}."),
+    Setting("tracer.exporter", f"How traces are sent: zipkin, jaeger, signoz, gcp, {_OTLP_EXPORTERS}."),
     Setting("tracer.endpoint", "Address of the trace collector."),
     Setting("tracer.insecure", "Send traces unencrypted.", ValueKind.SWITCH, "false"),
     Setting("tracer.urlpath", "Path at the trace collector.", env="TRACER_URL_PATH"),
@@ -290,7 +290,7 @@ SETTINGS: tuple[Setting, ...] = (
     ),
     # meter
     Setting("meter.enabled", "Send metrics to a collector.", ValueKind.SWITCH, "false"),
-    Setting("meter.exporter", f"How metrics are sent: {_ALL_EXPORTERS}.", default="otlp"),
+    Setting("meter.exporter", f"How metrics are sent: {_OTLP_EXPORTERS}.", default="otlp"),
     Setting("meter.endpoint", "Address of the metrics collector."),
     Setting("meter.insecure", "Send metrics unencrypted.", ValueKind.SWITCH, "false"),
     Setting("meter.urlpath", "Path at the metrics collector.", env="METER_URL_PATH"),

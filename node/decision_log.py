@@ -18,11 +18,11 @@ from ringward.cluster.task_group import kept_running
 from ringward.insight.decision_log.group_commit import GroupCommit
 from ringward.insight.decision_log.streams import DecisionStreams
 from ringward.node.cluster import address_of
-from ringward.node.exporting import ExportQueues, export_running, resource_of
+from ringward.node.exporting import ExportQueues, export_running
 from ringward.node.settings import NodeSettings
 from ringward.storage.base import Storage
-from ringward.telemetry.destinations import Signal
 from ringward.telemetry.export_queue import ExportQueue, ExportQueueSettings, RejectedItems
+from ringward.telemetry.settings import LogSettings
 
 if TYPE_CHECKING:
     from ringward.insight.decision_log.recorder import DecisionRecorder
@@ -137,19 +137,13 @@ def _table_of(storage: Storage, decisions: DecisionLogSettings) -> DecisionTable
 @asynccontextmanager
 async def _collector(settings: NodeSettings, decisions: DecisionLogSettings) -> AsyncIterator[tuple[str, _Send]]:
     """A collector that takes OTLP: its address, and what sends batches there."""
-    from ringward.telemetry.otlp_logs import otlp_logs
-    from ringward.telemetry.otlp_sending import Sender, post_to
+    from ringward.telemetry.pipelines import decision_sender
 
     assert decisions.destination, "the configuration was checked"
-    release = settings.telemetry.release
     service_name = settings.telemetry.logs.service_name if settings.telemetry.logs else "ringward"
-    as_body = otlp_logs(resource_of(service_name, release), release)
-
-    def encode(batch: Sequence[str]) -> bytes:
-        return as_body([_event_of(record) for record in batch])
-
-    async with post_to(Signal.LOGS, decisions.destination) as post:
-        yield decisions.destination.address, Sender(Signal.LOGS, post, encode)
+    logs = LogSettings(decisions.destination, service_name)
+    async with decision_sender(logs, settings.telemetry.release, _event_of) as send:
+        yield decisions.destination.address, send
 
 
 def _event_of(record: str) -> Mapping[str, object]:

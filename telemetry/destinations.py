@@ -13,6 +13,8 @@ from enum import Enum
 from importlib.util import find_spec
 from urllib.parse import SplitResult, urlsplit
 
+from ringward.version import install_command
+
 
 class Signal(Enum):
     """What is sent; the text is what OTLP's paths call it."""
@@ -87,8 +89,8 @@ class Destination:
         return cls(wire, address, is_encrypted, headers, project, credentials_file)
 
 
-_EXPORTERS = ("otlp", "otlp-http", "otlp-grpc", "gcp")
-_OF_TRACES = ("zipkin", "jaeger", "signoz")
+_EXPORTERS = ("otlp", "otlp-http", "otlp-grpc")
+_OF_TRACES = ("zipkin", "jaeger", "signoz", "gcp")
 _PROTOCOLS = {"http": Wire.OTLP_HTTP, "grpc": Wire.OTLP_GRPC}
 _PATHS = {Wire.OTLP_HTTP: "v1/{signal}", Wire.ZIPKIN: "api/v2/spans", Wire.GOOGLE: "v1/{signal}"}
 _GOOGLE_ENDPOINT = "https://telemetry.googleapis.com"
@@ -98,11 +100,11 @@ _HEADER_NAME = re.compile(r"[!#$%&'*+.^_`|~0-9A-Za-z-]+")  # RFC 9110 §5.1
 
 def _wire_of(signal: Signal, given: ExporterValues) -> Wire:
     exporter, protocol = given.exporter.lower() or "otlp", given.protocol.lower()
+    if exporter == "gcp":
+        return _google_wire(signal)
     known = (*_EXPORTERS, *_OF_TRACES) if signal is Signal.TRACES else _EXPORTERS
     if exporter not in known:
         raise BadValue("exporter", f"expected one of {', '.join(known)}, got {given.exporter!r}")
-    if exporter == "gcp":
-        return _google_wire(signal)
     if protocol not in _PROTOCOLS:
         raise BadValue("protocol", f"expected http or grpc, got {given.protocol!r}")
     fixed = {"zipkin": Wire.ZIPKIN, "otlp-http": Wire.OTLP_HTTP, "otlp-grpc": Wire.OTLP_GRPC}
@@ -117,7 +119,7 @@ def _google_wire(signal: Signal) -> Wire:
             " and send to it by otlp",
         )
     if find_spec("google.auth") is None:
-        raise BadValue("exporter", "gcp needs Google's libraries; install them by pip install 'ringward[gcp]'")
+        raise BadValue("exporter", f"gcp needs Google's libraries; install them with {install_command('gcp')}")
     return Wire.GOOGLE
 
 

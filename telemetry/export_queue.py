@@ -1,4 +1,6 @@
-"""A bounded queue of telemetry, and the task that sends it to a collector in batches. Nothing else waits for either.
+"""Queues the records of the decision log, and sends them to its sink in batches.
+
+Unlike with OpenTelemetry's batch processors, a producer can wait for room, and a batch can be retried without limit.
 
     put ─▸ waiting ── enough of it, or a while ──▸ a batch ── taken ──▸ sent
                 │                                   │  ▴

@@ -6,17 +6,14 @@ Source: MIGRATION.md of GoogleCloudPlatform/opentelemetry-operations-python.
 
 from __future__ import annotations
 
-import asyncio
-from collections.abc import Mapping
-
 import google.auth
+import requests
 from google.auth.credentials import Credentials
 from google.auth.exceptions import GoogleAuthError
 from google.auth.transport.requests import Request
 
 from ringward.model.errors import Misconfigured
 from ringward.telemetry.destinations import Destination
-from ringward.telemetry.export_queue import NotTaken
 
 _SCOPES = ("https://www.googleapis.com/auth/cloud-platform",)
 
@@ -49,11 +46,10 @@ class GoogleCredentials:
             )
         return cls(found, project, destination.address)
 
-    async def headers(self) -> Mapping[str, str]:
-        """The headers that authorize a request. Gets a new token when the last one expires. Raises NotTaken."""
-        headers: dict[str, str] = {}
+    def __call__(self, request: requests.PreparedRequest) -> requests.PreparedRequest:
+        """Sign a request, with a new token if the last one has expired. Blocks. Raises ConnectionError."""
         try:
-            await asyncio.to_thread(self._credentials.before_request, self._request, "POST", self._url, headers)
+            self._credentials.before_request(self._request, "POST", self._url, request.headers)
         except GoogleAuthError as error:
-            raise NotTaken(f"no token for Google Cloud: {error}", may_come_again=True) from error
-        return headers
+            raise requests.ConnectionError(f"no token for Google Cloud: {error}") from error
+        return request

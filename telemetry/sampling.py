@@ -1,12 +1,11 @@
-"""Decides which calls are traced, from the ``traceparent`` header and a random number.
+"""Defines the sampler setting and parses ``traceparent``, without loading OpenTelemetry's SDK.
 
-Source: W3C Trace Context §3.2 (traceparent); OpenTelemetry, Tracing SDK, "Built-in samplers".
+Source: W3C Trace Context §3.2.
 """
 
 from __future__ import annotations
 
 import re
-from collections.abc import Callable
 from enum import Enum
 from typing import NamedTuple
 
@@ -49,32 +48,4 @@ class Sampled(NamedTuple):
     parent: TraceParent | None
 
 
-class Sampling:
-    """Makes the decision for each call.
-
-    ratio: the share of calls without a caller's decision that are traced, 0 to 1. draw: returns random numbers in
-    [0, 1).
-    """
-
-    __slots__ = ("_draw", "_follows_parent", "_ratio")
-
-    def __init__(self, sampler: Sampler, ratio: float, draw: Callable[[], float]) -> None:
-        self._follows_parent = sampler is Sampler.PARENT
-        self._ratio = {Sampler.ALWAYS: 1.0, Sampler.NEVER: 0.0}.get(sampler, ratio)
-        self._draw = draw
-
-    def __repr__(self) -> str:
-        return f"<Sampling ratio={self._ratio:g} follows_parent={self._follows_parent}>"
-
-    def decide(self, traceparent: str | None) -> Sampled | None:
-        """The decision for a call with this header; None if it is not traced."""
-        if traceparent is None or (parent := TraceParent.parse(traceparent)) is None:
-            return _NEW_TRACE if self._draw() < self._ratio else None
-        if self._follows_parent:
-            return Sampled(parent) if parent.is_sampled else None
-        return Sampled(parent) if parent.trace_id & _LOW_64 < self._ratio * 2**64 else None
-
-
 _TRACEPARENT = re.compile(r"([0-9a-f]{2})-([0-9a-f]{32})-([0-9a-f]{16})-([0-9a-f]{2})(-.*)?")
-_LOW_64 = 2**64 - 1
-_NEW_TRACE = Sampled(None)

@@ -1,47 +1,66 @@
-"""Records spans, and passes each to an exporter as the ``ReadableSpan`` of OpenTelemetry's SDK when it ends.
-
-Only nodes that trace load this module, and the SDK with it. The SDK's own recorder takes three times as long, for
-processors, links, events and locks that are not used here (docs/adr/0013-telemetry.md).
-"""
+"""Samples calls and records their spans with OpenTelemetry's SDK. Only nodes that send telemetry load this module."""
 
 from __future__ import annotations
 
+import random
 from collections.abc import Callable, Mapping
-from time import time_ns
-from typing import NamedTuple
+from dataclasses import dataclass
+from typing import Any
 
+from opentelemetry import trace
+from opentelemetry.context import Context
 from opentelemetry.sdk.resources import Resource
-from opentelemetry.sdk.trace import ReadableSpan
-from opentelemetry.sdk.trace.id_generator import RandomIdGenerator
-from opentelemetry.sdk.util.instrumentation import InstrumentationScope
-from opentelemetry.trace import SpanContext, Status, StatusCode, TraceFlags, TraceState
-from opentelemetry.trace import SpanKind as SdkKind
+from opentelemetry.sdk.trace import ReadableSpan, SpanProcessor, TracerProvider
+from opentelemetry.sdk.trace.sampling import ALWAYS_OFF, ALWAYS_ON, Decision, ParentBased, TraceIdRatioBased
 
-from ringward.telemetry.sampling import Sampled, Sampling, TraceParent
+from ringward.telemetry.sampling import Sampled, Sampler, TraceParent
 from ringward.telemetry.spans import Span, SpanAttribute, SpanKind
 
 MOST_SPANS = 500
 """The most spans of one trace in this process; further ones are dropped."""
 
-_KINDS = {
-    SpanKind.INTERNAL: SdkKind.INTERNAL,
-    SpanKind.SERVER: SdkKind.SERVER,
-    SpanKind.CLIENT: SdkKind.CLIENT,
-}
+_KINDS = {kind: trace.SpanKind[kind.name] for kind in SpanKind}
 _MOST_CHARACTERS = 1_000  # of an attribute or an error's description
-_SAMPLED = TraceFlags(TraceFlags.SAMPLED)
-_NO_STATE = TraceState()
-_NO_ERROR = Status(StatusCode.UNSET)
+_NO_PARENT = Context()
+
+
+class Sampling:
+    """Asks the SDK's sampler before a span exists, so that calls that are not traced can be answered in batches.
+
+    ratio: the share of calls without a caller's decision that are traced, 0 to 1. draw: returns random numbers in
+    [0, 1), which stand in for the id of a new trace.
+    """
+
+    def __init__(self, sampler: Sampler, ratio: float, draw: Callable[[], float] = random.random) -> None:
+        self._sampler = {
+            Sampler.PARENT: ParentBased(TraceIdRatioBased(ratio)),
+            Sampler.RATIO: TraceIdRatioBased(ratio),
+            Sampler.ALWAYS: ALWAYS_ON,
+            Sampler.NEVER: ALWAYS_OFF,
+        }[sampler]
+        self._draw = draw
+
+    def __repr__(self) -> str:
+        return f"<Sampling {self._sampler.get_description()}>"
+
+    def decide(self, traceparent: str | None) -> Sampled | None:
+        """The decision for a call with this header; None if it is not traced."""
+        parent = TraceParent.parse(traceparent) if traceparent else None
+        trace_id = parent.trace_id if parent else int(self._draw() * 2**64)
+        result = self._sampler.should_sample(_context_of(parent), trace_id, "")
+        return Sampled(parent) if result.decision is Decision.RECORD_AND_SAMPLE else None
 
 
 class Tracer:
     """Starts traces. resource: the attributes of this process. export: called with each span that has ended."""
 
     def __init__(
-        self, sampling: Sampling, resource: Mapping[str, str], version: str, export: Callable[[ReadableSpan], None]
+        self, sampling: Sampling, resource: Mapping[str, Any], version: str, export: Callable[[ReadableSpan], None]
     ) -> None:
-        scope = InstrumentationScope("ringward", version)
-        self._process = _Process(Resource(dict(resource)), scope, RandomIdGenerator(), export)
+        provider = TracerProvider(ALWAYS_ON, Resource(resource), shutdown_on_exit=False)  # ``sampling`` has decided
+        provider._disabled = False  # noqa: SLF001 - tracer.enabled wins over OTEL_SDK_DISABLED
+        provider.add_span_processor(_OnEnd(export))
+        self._tracer = provider.get_tracer("ringward", version)
         self.sampling = sampling
 
     def __repr__(self) -> str:
@@ -49,12 +68,7 @@ class Tracer:
 
     def begin(self, name: str, sampled: Sampled, *, tracestate: str = "") -> Span:
         """Start the first span of a trace in this process."""
-        if sampled.parent is None:
-            trace = _Trace(self._process, self._process.ids.generate_trace_id(), _NO_STATE)
-            return _RecordedSpan(trace, name, SpanKind.SERVER, None)
-        state = TraceState.from_header([tracestate]) if tracestate else _NO_STATE
-        remote = SpanContext(sampled.parent.trace_id, sampled.parent.span_id, True, _SAMPLED, state)
-        return _RecordedSpan(_Trace(self._process, remote.trace_id, state), name, SpanKind.SERVER, remote)
+        return _RecordedSpan(_Trace(self._tracer), name, SpanKind.SERVER, _context_of(sampled.parent, tracestate))
 
     def resume(self, name: str, traceparent: str, *, tracestate: str = "") -> Span | None:
         """Start the first span here of a trace that a peer records; None if its ``traceparent`` is invalid."""
@@ -62,55 +76,51 @@ class Tracer:
         return None if parent is None else self.begin(name, Sampled(parent), tracestate=tracestate)
 
 
-class _Process(NamedTuple):
-    """What all spans of this process share."""
+def _context_of(parent: TraceParent | None, tracestate: str = "") -> Context:
+    if parent is None:
+        return _NO_PARENT
+    state = trace.TraceState.from_header([tracestate]) if tracestate else trace.DEFAULT_TRACE_STATE
+    remote = trace.SpanContext(parent.trace_id, parent.span_id, True, trace.TraceFlags(parent.is_sampled), state)
+    return trace.set_span_in_context(trace.NonRecordingSpan(remote), _NO_PARENT)
 
-    resource: Resource
-    scope: InstrumentationScope
-    ids: RandomIdGenerator
-    export: Callable[[ReadableSpan], None]
+
+class _OnEnd(SpanProcessor):
+    def __init__(self, export: Callable[[ReadableSpan], None]) -> None:
+        self._export = export
+
+    def on_end(self, span: ReadableSpan) -> None:
+        self._export(span)
 
 
+@dataclass(slots=True)
 class _Trace:
     """What the spans of one trace in this process share. room: how many more spans may be recorded."""
 
-    __slots__ = ("_state", "_trace_id", "process", "room")
-
-    def __init__(self, process: _Process, trace_id: int, state: TraceState) -> None:
-        self.process = process
-        self.room = MOST_SPANS
-        self._trace_id = trace_id
-        self._state = state
-
-    def next_context(self) -> SpanContext:
-        return SpanContext(self._trace_id, self.process.ids.generate_span_id(), False, _SAMPLED, self._state)
+    tracer: trace.Tracer
+    room: int = MOST_SPANS
 
 
 class _RecordedSpan:
-    """Fulfils ``Span``."""
+    """Fulfils ``Span`` with a span of the SDK, which gets its attributes all at once: each call takes a lock."""
 
-    __slots__ = ("_attributes", "_context", "_kind", "_name", "_parent", "_start_ns", "_status", "_trace")
+    __slots__ = ("_attributes", "_error", "_span", "_trace")
 
-    def __init__(self, trace: _Trace, name: str, kind: SpanKind, parent: SpanContext | None) -> None:
-        self._trace = trace
-        self._name = name
-        self._kind = kind
-        self._parent = parent
-        self._context = trace.next_context()
+    def __init__(self, shared: _Trace, name: str, kind: SpanKind, parent: Context) -> None:
+        self._trace = shared
+        self._span = shared.tracer.start_span(name, parent, _KINDS[kind])
         self._attributes: dict[str, SpanAttribute] = {}
-        self._status = _NO_ERROR
-        self._start_ns = time_ns()
+        self._error: str | None = None
 
     def __repr__(self) -> str:
         return f"<span {self.traceparent}>"
 
     @property
     def trace_id(self) -> str:
-        return format(self._context.trace_id, "032x")
+        return trace.format_trace_id(self._span.get_span_context().trace_id)
 
     @property
     def span_id(self) -> str:
-        return format(self._context.span_id, "016x")
+        return trace.format_span_id(self._span.get_span_context().span_id)
 
     @property
     def traceparent(self) -> str:
@@ -118,38 +128,28 @@ class _RecordedSpan:
 
     @property
     def tracestate(self) -> str:
-        return self._context.trace_state.to_header()
+        return self._span.get_span_context().trace_state.to_header()
 
     def set_attribute(self, name: str, value: SpanAttribute) -> None:
         self._attributes[name] = value[:_MOST_CHARACTERS] if isinstance(value, str) else value
 
     def set_error(self, description: str) -> None:
-        if self._status is _NO_ERROR:
-            self._status = Status(StatusCode.ERROR, description[:_MOST_CHARACTERS])
+        if self._error is None:
+            self._error = description[:_MOST_CHARACTERS]
 
     def child(self, name: str, kind: SpanKind) -> Span:
         self._trace.room -= 1
         if self._trace.room <= 0:
             self.set_attribute("ringward.spans_left_out", True)
             return _DroppedSpan(self)
-        return _RecordedSpan(self._trace, name, kind, self._context)
+        return _RecordedSpan(self._trace, name, kind, trace.set_span_in_context(self._span, _NO_PARENT))
 
     def end(self) -> None:
-        process = self._trace.process
-        process.export(
-            ReadableSpan(
-                self._name,
-                self._context,
-                self._parent,
-                process.resource,
-                self._attributes,
-                kind=_KINDS[self._kind],
-                status=self._status,
-                start_time=self._start_ns,
-                end_time=time_ns(),
-                instrumentation_scope=process.scope,
-            )
-        )
+        if self._attributes:
+            self._span.set_attributes(self._attributes)
+        if self._error is not None:
+            self._span.set_status(trace.StatusCode.ERROR, self._error)
+        self._span.end()
 
 
 class _DroppedSpan:

@@ -13,7 +13,7 @@ from pathlib import Path
 from ringward.bench.options import BenchOptions
 from ringward.bench.systems.ringward import RingwardSystem
 from ringward.bench.systems.system import BenchSystem
-from ringward.model.extras import install_command
+from ringward.version import install_command
 
 RINGWARD = ("ringward", "ringward-postgres", "ringward-postgres-away", "ringward-cluster", "ringward-cluster-away")
 PEERS = ("permify", "spicedb", "openfga")

@@ -11,8 +11,8 @@ from ringward.api.auth.keys import Keys
 from ringward.api.headers import MAX_STALENESS
 from ringward.api.settings import LimitSettings
 from ringward.api.traces import CallTraces
-from ringward.telemetry.sampling import Sampler, Sampling
-from ringward.telemetry.tracing import Tracer
+from ringward.telemetry.sampling import Sampler
+from ringward.telemetry.tracing import Sampling, Tracer
 from tests.api.fake_pipeline import (
     DEADLINE,
     EXHAUSTED,

@@ -15,6 +15,7 @@ from ringward.bench.figures import row_text
 from ringward.bench.latency import encode_latencies, percentiles_ms
 from ringward.bench.results import BenchRun, ProcessUse, ResultRow, Sample, from_json, to_json
 from ringward.cli.main import main
+from ringward.version import install_command
 from tests.cli.program import RINGWARD, ROOT, finished, read_until, started
 
 PATIENCE_S = 120
@@ -215,5 +216,4 @@ def test_where_the_extra_is_not_installed_that_is_said(tmp_path: Path) -> None:
     with started("bench", home=tmp_path, code=code) as process:
         _, errors = process.communicate(timeout=PATIENCE_S)
     assert process.returncode == 1
-    assert errors.startswith("error: benchmarks need hdrh.histogram, which is not installed: ")
-    assert errors.endswith(f" -m pip install -e '{Path(__file__).resolve().parents[2]}[bench]'\n")
+    assert errors == f"error: benchmarks need hdrh.histogram, which is not installed: {install_command('bench')}\n"

@@ -68,7 +68,7 @@ def test_metrics_and_logs_have_ways_of_their_own() -> None:
 PROBLEMS: list[tuple[dict[str, Any], str]] = [
     ({}, "endpoint: must be given"),
     ({"endpoint": "ftp://c"}, "endpoint: expected host:port, or a URL of http or https, got 'ftp://c'"),
-    ({"exporter": "smoke"}, "exporter: expected one of otlp, otlp-http, otlp-grpc, gcp"),
+    ({"exporter": "smoke"}, "exporter: expected one of otlp, otlp-http, otlp-grpc"),
     ({"protocol": "udp"}, "protocol: expected http or grpc, got 'udp'"),
     ({"headers": ["hush"]}, "headers: expected name:value each"),
     ({"endpoint": "https://c", "insecure": "true"}, "insecure: must be false"),

@@ -315,6 +315,13 @@ async def test_events_of_the_log_are_sent_from_the_first_to_the_last(
 # --- faults ---
 
 
+@pytest.fixture
+def _short_retries(monkeypatch: pytest.MonkeyPatch) -> None:
+    """An exporter retries until its timeout, and only then is a batch lost."""
+    monkeypatch.setenv("OTEL_EXPORTER_OTLP_TIMEOUT", "0.7")
+    monkeypatch.setenv("OTEL_BSP_SCHEDULE_DELAY", "50")
+
+
 async def ensure_answers(client: Client, seconds: float) -> None:
     until_s = time.monotonic() + seconds
     while time.monotonic() < until_s:
@@ -337,6 +344,7 @@ def everything(settings: NodeSettings, collector: Collector, protocol: str) -> N
 
 @both_wires
 @pytest.mark.parametrize("manner", [None, Manner.SILENT, Manner.REFUSING, Manner.BUSY, Manner.GARBAGE])
+@pytest.mark.usefixtures("_short_retries")
 async def test_nobody_waits_for_a_collector_that_fails(
     settings: NodeSettings, collector: Collector, protocol: str, manner: Manner | None
 ) -> None:
@@ -347,16 +355,21 @@ async def test_nobody_waits_for_a_collector_that_fails(
         collector.manner = manner
     with capture_logs() as lines:
         async with filled(told) as (_, client):
-            await ensure_answers(client, 2.5)
+            await ensure_answers(client, 0.3)
+
+            async def has_warned() -> bool:
+                return any(line["event"] == "telemetry cannot be sent" and line["signal"] == "traces" for line in lines)
+
+            await eventually(has_warned)
             stopped_at_s = time.monotonic()
         assert time.monotonic() - stopped_at_s < STOPS_WITHIN_S
     warned = [line["signal"] for line in lines if line["event"] == "telemetry cannot be sent"]
     assert len(warned) == len(set(warned)), "one warning for each signal, whatever it is sent"
-    assert manner is Manner.SILENT or "traces" in warned
     assert not [line for line in lines if line["log_level"] == "error"]
 
 
 @both_wires
+@pytest.mark.usefixtures("_short_retries")
 async def test_a_collector_that_comes_back_is_told_again(
     settings: NodeSettings, collector: Collector, protocol: str
 ) -> None:
@@ -373,10 +386,14 @@ async def test_a_collector_that_comes_back_is_told_again(
             await ensure_answers(client, 0.1)
             await eventually(said("telemetry cannot be sent"))
             await collector.start()
-            await eventually(said("telemetry is sent again"), patience_s=30)
+
+            async def is_sent_again() -> bool:
+                return await client.can(QUESTION) and await said("telemetry is sent again")()
+
+            await eventually(is_sent_again, patience_s=30)
             await ensure_answers(client, 0.1)
     assert checks(collector)
-    assert [line["event"] for line in lines if "telemetry" in line["event"]] == [
+    assert [line["event"] for line in lines if "telemetry" in line["event"]][:2] == [
         "telemetry cannot be sent",
         "telemetry is sent again",
     ]

@@ -140,7 +140,7 @@ def test_google_cloud_gets_traces_alone() -> None:
 
 def test_without_googles_libraries_the_extra_is_named(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(destinations, "find_spec", lambda _: None)
-    with pytest.raises(BadValue, match=r"pip install 'ringward\[gcp\]'"):
+    with pytest.raises(BadValue, match=r"-m pip install .*'[./].*\[gcp\]'"):
         destination(exporter="gcp")
 
 

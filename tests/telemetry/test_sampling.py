@@ -8,7 +8,8 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from ringward.telemetry.sampling import Sampled, Sampler, Sampling, TraceParent
+from ringward.telemetry.sampling import Sampled, Sampler, TraceParent
+from ringward.telemetry.tracing import Sampling
 
 TRACE, SPAN = "4bf92f3577b34da6a3ce929d0e0e4736", "00f067aa0ba902b7"
 SAMPLED, UNSAMPLED = f"00-{TRACE}-{SPAN}-01", f"00-{TRACE}-{SPAN}-00"

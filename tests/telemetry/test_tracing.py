@@ -10,7 +10,7 @@ from opentelemetry.trace import SpanKind as SdkKind
 from opentelemetry.trace import StatusCode
 
 from ringward.model.errors import NotFound
-from ringward.telemetry.sampling import Sampled, Sampler, Sampling, TraceParent
+from ringward.telemetry.sampling import Sampled, Sampler, TraceParent
 from ringward.telemetry.spans import (
     Span,
     SpanKind,
@@ -20,7 +20,7 @@ from ringward.telemetry.spans import (
     set_span,
     use_span,
 )
-from ringward.telemetry.tracing import MOST_SPANS, Tracer
+from ringward.telemetry.tracing import MOST_SPANS, Sampling, Tracer
 
 PARENT = TraceParent(0xABC, 0xDEF, is_sampled=True)
 
@@ -155,9 +155,10 @@ def test_attributes_are_cut_to_a_length(tracer: Tracer, ended: list[ReadableSpan
     assert ended[0].status.description == "y" * 1_000
 
 
-def test_the_environment_changes_nothing(monkeypatch: pytest.MonkeyPatch, ended: list[ReadableSpan]) -> None:
+def test_arguments_win_over_the_environment(monkeypatch: pytest.MonkeyPatch, ended: list[ReadableSpan]) -> None:
     monkeypatch.setenv("OTEL_RESOURCE_ATTRIBUTES", "service.name=other")
     monkeypatch.setenv("OTEL_TRACES_SAMPLER", "always_off")
+    monkeypatch.setenv("OTEL_SDK_DISABLED", "true")
     made = Tracer(Sampling(Sampler.ALWAYS, 1.0, lambda: 0.0), {"service.name": "tests"}, "1", ended.append)
     made.begin("call", Sampled(None)).end()
     assert dict(ended[0].resource.attributes) == {"service.name": "tests"}

@@ -38,9 +38,9 @@ from ringward.model.errors import (
     SnapshotExpired,
     Unavailable,
 )
-from ringward.telemetry.sampling import Sampled, Sampler, Sampling, TraceParent
+from ringward.telemetry.sampling import Sampled, Sampler, TraceParent
 from ringward.telemetry.spans import Span, use_span
-from ringward.telemetry.tracing import Tracer
+from ringward.telemetry.tracing import Sampling, Tracer
 from tests.cluster.peers.proxy import Proxy
 from tests.cluster.peers.two_nodes import (
     KEY,

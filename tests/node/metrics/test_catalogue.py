@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import re
+import socket
 from collections.abc import AsyncIterator
 from contextlib import ExitStack, asynccontextmanager
 from dataclasses import replace
@@ -81,7 +82,9 @@ async def two_with_everything(database: str, folder: Path, stack: ExitStack) -> 
     ca.cert_pem.write_to_path(str(files.client_ca))
     ports = free_ports(2)
     engine = "static://" + ",".join(f"127.0.0.1:{port}" for port in ports)
-    nowhere = ExporterValues("otlp", "127.0.0.1:1", True, "", (), "http")
+    refusing = stack.enter_context(socket.socket())  # bound and not listening: a collector that is down
+    refusing.bind(("127.0.0.1", 0))
+    nowhere = ExporterValues("otlp", f"127.0.0.1:{refusing.getsockname()[1]}", True, "", (), "http")
     settings = NodeSettings(
         host="127.0.0.1",
         grpc_port=0,

@@ -9,14 +9,16 @@ from typing import Any
 
 import pytest
 import structlog
-from opentelemetry.proto.collector.logs.v1.logs_service_pb2 import ExportLogsServiceRequest
+from opentelemetry.exporter.otlp.proto.common._log_encoder import encode_logs
 from opentelemetry.proto.logs.v1.logs_pb2 import LogRecord
+from opentelemetry.sdk._logs import ReadableLogRecord
+from opentelemetry.sdk.resources import Resource
 
+from ringward.telemetry.log_records import log_record
 from ringward.telemetry.logs import LogLevel, LogTap, configure_logs
-from ringward.telemetry.otlp_logs import otlp_logs
-from ringward.telemetry.sampling import Sampled, Sampler, Sampling
+from ringward.telemetry.sampling import Sampled, Sampler
 from ringward.telemetry.spans import use_span
-from ringward.telemetry.tracing import Tracer
+from ringward.telemetry.tracing import Sampling, Tracer
 from tests.support.collector import values_of
 
 
@@ -42,8 +44,7 @@ def logged(*, as_json: bool) -> list[Any]:
 
 
 def record_of(event: Any) -> LogRecord:
-    body = otlp_logs({"service.name": "tests"}, "1.2")([event])
-    (told,) = ExportLogsServiceRequest.FromString(body).resource_logs
+    (told,) = encode_logs([ReadableLogRecord(log_record(event), Resource({"service.name": "tests"}))]).resource_logs
     assert values_of(told.resource.attributes) == {"service.name": "tests"}
     return told.scope_logs[0].log_records[0]
 
@@ -63,7 +64,7 @@ def test_an_event_is_a_record(as_json: bool) -> None:
 
 def test_secrets_are_masked_as_on_the_stream(events: list[Any]) -> None:
     structlog.get_logger().info("called", authorization="Bearer hush", keys=["hush"])
-    assert b"hush" not in otlp_logs({}, "")(events)
+    assert b"hush" not in record_of(events[0]).SerializeToString()
 
 
 def test_an_exception_brings_its_traceback_whole(events: list[Any]) -> None:

@@ -7,11 +7,12 @@ from typing import Any
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st
-from opentelemetry.proto.collector.metrics.v1.metrics_service_pb2 import ExportMetricsServiceRequest
+from opentelemetry.exporter.otlp.proto.common.metrics_encoder import encode_metrics
 from opentelemetry.proto.metrics.v1.metrics_pb2 import AggregationTemporality, Metric
+from opentelemetry.sdk.resources import Resource
 from prometheus_client import CollectorRegistry, Counter, Gauge, Histogram, Info, Summary
 
-from ringward.telemetry.otlp_metrics import otlp_metrics
+from ringward.telemetry.metric_points import metrics_data
 from tests.support.collector import values_of
 
 SINCE_NS, NOW_NS = 1_000, 9_000
@@ -23,10 +24,9 @@ def registry() -> CollectorRegistry:
 
 
 def sent(registry: CollectorRegistry) -> dict[str, Metric]:
-    body = otlp_metrics(
-        registry.collect(), resource={"service.name": "tests"}, version="1.2", since_ns=SINCE_NS, now_ns=NOW_NS
-    )
-    (told,) = ExportMetricsServiceRequest.FromString(body).resource_metrics
+    resource = Resource({"service.name": "tests"})
+    data = metrics_data(registry.collect(), resource=resource, version="1.2", since_ns=SINCE_NS, now_ns=NOW_NS)
+    (told,) = encode_metrics(data).resource_metrics
     assert values_of(told.resource.attributes) == {"service.name": "tests"}
     (scope,) = told.scope_metrics
     assert (scope.scope.name, scope.scope.version) == ("ringward", "1.2")

@@ -1,0 +1,180 @@
+"""Runs the pipelines that send traces, metrics, logs and decisions, built from OpenTelemetry's SDK.
+
+Exports run in daemon threads, so a collector delays neither calls nor, beyond ``_FLUSH_S``, the end of the process.
+"""
+# ruff: noqa: PLC0415 - a node loads only what its signals need
+
+from __future__ import annotations
+
+import asyncio
+import os
+import socket
+import time
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Mapping, Sequence
+from contextlib import asynccontextmanager, closing, suppress
+from functools import partial
+from typing import TYPE_CHECKING, Any, TypeVar
+
+import structlog
+from opentelemetry.sdk._logs import LogRecordLimits, ReadableLogRecord, ReadWriteLogRecord
+from opentelemetry.sdk._logs.export import BatchLogRecordProcessor
+from opentelemetry.sdk.resources import OTELResourceDetector, Resource
+from opentelemetry.sdk.trace import ReadableSpan
+from opentelemetry.sdk.trace.export import BatchSpanProcessor
+from opentelemetry.sdk.util.instrumentation import InstrumentationScope
+
+from ringward.model.errors import Misconfigured
+from ringward.telemetry.counted_exporter import CountedExporter
+from ringward.telemetry.destinations import Signal, Wire
+from ringward.telemetry.export_queue import RejectedItems
+from ringward.telemetry.exporters import Exporter, in_daemon_thread
+from ringward.telemetry.log_records import log_record
+from ringward.telemetry.logs import LogTap
+from ringward.telemetry.settings import LogSettings, MeterSettings, TraceSettings
+from ringward.telemetry.tracing import Sampling, Tracer
+
+if TYPE_CHECKING:
+    from prometheus_client.core import Metric
+
+log = structlog.get_logger(__name__)
+
+T = TypeVar("T")
+
+_QUEUE_SIZE = 4_096
+_BATCH_SIZE = 512
+_DELAY_MS = 1_000
+_FLUSH_S = 1.0
+_DECISION_TIMEOUT_S = 9.0  # less than the decision log's queue waits for a batch
+
+
+@asynccontextmanager
+async def trace_pipeline(settings: TraceSettings, release: str) -> AsyncIterator[tuple[Tracer, CountedExporter]]:
+    """A tracer whose spans are sent while the context lasts. Raises Misconfigured."""
+    resource, auth = resource_of(settings.service_name, release), None
+    if settings.destination.wire is Wire.GOOGLE:
+        from ringward.telemetry.google_cloud import GoogleCredentials
+
+        auth = await asyncio.to_thread(GoogleCredentials.load, settings.destination)
+        resource = resource.merge(Resource({"gcp.project_id": auth.project}))
+    bounds = _batch_bounds("OTEL_BSP")
+    counted: Any = CountedExporter(Exporter(Signal.TRACES, settings.destination, auth=auth), bounds["max_queue_size"])
+    processor = BatchSpanProcessor(counted, **bounds)
+
+    def export(span: ReadableSpan) -> None:
+        if counted.admit():
+            processor.on_end(span)
+
+    async with _flushed_at_exit(counted, partial(in_daemon_thread, processor.shutdown)):
+        yield Tracer(Sampling(settings.sampler, settings.sample_ratio), resource.attributes, release, export), counted
+
+
+@asynccontextmanager
+async def log_pipeline(settings: LogSettings, release: str, tap: LogTap) -> AsyncIterator[CountedExporter]:
+    """Send the events of the tap while the context lasts. Raises Misconfigured."""
+    resource, scope = resource_of(settings.service_name, release), InstrumentationScope("ringward", release)
+    bounds, limits = _batch_bounds("OTEL_BLRP"), LogRecordLimits()
+    counted: Any = CountedExporter(Exporter(Signal.LOGS, settings.destination), bounds["max_queue_size"])
+    processor = BatchLogRecordProcessor(counted, **bounds)
+
+    def export(event: Mapping[str, object]) -> None:
+        record = ReadWriteLogRecord(log_record(event), resource, scope, limits)
+        if counted.admit():
+            processor.on_emit(record)
+
+    async with _flushed_at_exit(counted, partial(in_daemon_thread, processor.shutdown)):
+        tap.flow_into(export)
+        try:
+            yield counted
+        finally:
+            tap.dry_up()
+
+
+@asynccontextmanager
+async def metric_pipeline(
+    settings: MeterSettings, release: str, collect: Callable[[], Iterable[Metric]]
+) -> AsyncIterator[CountedExporter]:
+    """Send the metrics at each interval and at the end of the context. Raises Misconfigured.
+
+    The SDK's periodic reader is not used: it reads only its own instruments, and from another thread.
+    """
+    from ringward.telemetry.metric_points import metrics_data
+
+    resource = resource_of(settings.service_name, release)
+    read = partial(metrics_data, resource=resource, version=release, since_ns=time.time_ns())
+    counted = CountedExporter(Exporter(Signal.METRICS, settings.destination), capacity=1)
+    is_stopping = asyncio.Event()
+
+    async def send_periodically() -> None:
+        is_last = False
+        while not is_last:
+            with suppress(TimeoutError):
+                await asyncio.wait_for(is_stopping.wait(), settings.interval_s)
+            is_last = is_stopping.is_set()
+            try:
+                data = read(collect(), now_ns=time.time_ns())
+                if counted.admit():
+                    await in_daemon_thread(partial(counted.export, data))
+            except Exception as error:  # one failure must not end the later exports
+                log.exception("metrics could not be exported", exc_info=error)
+
+    async def flush() -> None:
+        is_stopping.set()
+        await sending  # cancelled with this call
+
+    sending = asyncio.create_task(send_periodically())
+    async with _flushed_at_exit(counted, flush):
+        yield counted
+
+
+@asynccontextmanager
+async def decision_sender(
+    settings: LogSettings, release: str, event_of: Callable[[T], Mapping[str, object]]
+) -> AsyncIterator[Callable[[Sequence[T]], Awaitable[RejectedItems | None]]]:
+    """A function that sends a batch as log records, once, and raises NotTaken if that fails.
+
+    The decision log queues and retries by its own rules, and ``OTEL_*`` limits do not cut its records.
+    """
+    resource, scope = resource_of(settings.service_name, release), InstrumentationScope("ringward", release)
+    with closing(Exporter(Signal.LOGS, settings.destination, retries=False, timeout_s=_DECISION_TIMEOUT_S)) as exporter:
+
+        def send(batch: Sequence[T]) -> RejectedItems | None:
+            return exporter.send([ReadableLogRecord(log_record(event_of(item)), resource, scope) for item in batch])
+
+        yield lambda batch: in_daemon_thread(partial(send, batch))
+
+
+def resource_of(service_name: str, release: str) -> Resource:
+    """The attributes of this process, with those of ``OTEL_RESOURCE_ATTRIBUTES``."""
+    host = socket.gethostname()
+    defaults = {"service.version": release, "service.instance.id": f"{host}:{os.getpid()}", "host.name": host}
+    return Resource.create({**defaults, **OTELResourceDetector().detect().attributes, "service.name": service_name})
+
+
+def _batch_bounds(prefix: str) -> dict[str, Any]:
+    """The arguments of a batch processor. They are read here since admission needs the size of the queue."""
+
+    def number(name: str, default: int) -> int:
+        text = os.environ.get(f"{prefix}_{name}", "").strip() or str(default)
+        if not (text.isdecimal() and int(text) > 0):
+            raise Misconfigured(f"{prefix}_{name}: expected a positive whole number, got {text!r}")
+        return int(text)
+
+    queue_size = number("MAX_QUEUE_SIZE", _QUEUE_SIZE)
+    return {
+        "max_queue_size": queue_size,
+        "max_export_batch_size": min(number("MAX_EXPORT_BATCH_SIZE", _BATCH_SIZE), queue_size),
+        "schedule_delay_millis": number("SCHEDULE_DELAY", _DELAY_MS),
+    }
+
+
+@asynccontextmanager
+async def _flushed_at_exit(counted: CountedExporter, flush: Callable[[], Awaitable[object]]) -> AsyncIterator[None]:
+    try:
+        yield
+    finally:
+        try:
+            with suppress(TimeoutError):
+                async with asyncio.timeout(_FLUSH_S):
+                    await flush()
+        finally:
+            counted.shutdown()
