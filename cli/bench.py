@@ -21,7 +21,7 @@ Examples:
   ringward bench                                          all workloads, in about 40 minutes
   ringward bench --list                                   show workloads and systems
   ringward bench -w cached -w 'nesting depth=*' --runs 5
-  ringward bench --openfga ~/go/bin/openfga --check       with OpenFGA, and compare with bench/targets.toml
+  ringward bench --openfga ~/go/bin/openfga --check       with OpenFGA, and compare with the built-in targets
   ringward bench -s ringward-postgres-away -w sessions --baseline ../before/.venv/bin/ringward
   ringward bench -s ringward-postgres -w '* schema=*'     all request shapes, on three schemas
   ringward bench compare before/ after/
@@ -134,7 +134,7 @@ def bench() -> None:
     "--targets",
     type=click.Path(dir_okay=False, path_type=Path),
     metavar="FILE",
-    help="Targets to use instead of bench/targets.toml.",
+    help="Targets to use instead of the built-in ones.",
 )
 @click.option("--check", is_flag=True, help="Fail if a target is missed or not measured.")
 @click.option("--list", "is_list", is_flag=True, help="Show what would be measured, and exit.")

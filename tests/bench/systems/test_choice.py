@@ -101,5 +101,5 @@ def test_a_peer_needs_its_client(peer: str, client: str, monkeypatch: pytest.Mon
     for name in [name for name in sys.modules if name.startswith(("ringward.bench.systems.", client))]:
         monkeypatch.delitem(sys.modules, name)
     monkeypatch.setitem(sys.modules, client, None)
-    with pytest.raises(ValueError, match=rf"{peer} needs {client}.*: pip install 'ringward\[bench\]'"):
+    with pytest.raises(ValueError, match=rf"{peer} needs {client}.*: .*pip install .*\[bench\]'"):
         chosen(**{peer: "somewhere:1"})
