@@ -18,7 +18,7 @@ from ringward.transport.calls import Client, Listener, Method, Transport
 
 log = structlog.get_logger(__name__)
 
-_HOW = "run make setup with a Rust toolchain at hand (https://rustup.rs)"
+_HOW = "install Rust 1.85 or newer (https://rustup.rs), then install Ringward again"
 
 
 def chosen(transport: GrpcTransport) -> GrpcTransport:

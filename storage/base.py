@@ -194,7 +194,7 @@ def _text_of(time: datetime) -> str:
 
 @dataclass(frozen=True, slots=True)
 class SchemaRecord:
-    """A stored schema version: its text, and an id that sorts by time. Source: reference wire-api §10."""
+    """A stored schema version: its text, and an id that sorts by time."""
 
     version: str
     text: str
@@ -278,7 +278,7 @@ class BundleOperation:
 
 @dataclass(frozen=True, slots=True)
 class Bundle:
-    """A named set of templated changes. Source: reference semantics §11."""
+    """A named set of templated changes."""
 
     name: str
     arguments: Sequence[str]

@@ -84,5 +84,5 @@ def _merged(text: str, partials: Mapping[str, Partial]) -> str:
 
 
 def _time_text(moment: datetime) -> str:
-    """The contract's form of a version's time. Source: reference wire-api §10."""
+    """The contract's form of a version's time."""
     return moment.strftime("%Y-%m-%d %H:%M:%S +0000 UTC")
