@@ -15,6 +15,7 @@ import asyncpg
 import structlog
 from asyncpg import Record
 
+from ringward.model.backoff import Backoff
 from ringward.model.errors import AuthzError, ErrorCode, Misconfigured, StorageFailed, Unavailable
 from ringward.storage.postgres.errors import DRIVER_ERRORS, cause_of, translated
 from ringward.storage.postgres.settings import PostgresSettings, place_of
@@ -138,8 +139,7 @@ def revision_of(number: int) -> str:
 
 log = structlog.get_logger(__name__)
 
-_FIRST_PAUSE_S = 0.1
-_LONGEST_PAUSE_S = 5.0
+_BACKOFF = Backoff(0.1, 5.0)
 
 
 async def open_connection(settings: PostgresSettings) -> asyncpg.Connection:
@@ -199,7 +199,7 @@ async def wait_for_server(
 
     Tries again after pauses that double. Raises as ``open_connection``; Unavailable only after ``patience_s``.
     """
-    waited_s, pause_s = 0.0, _FIRST_PAUSE_S
+    waited_s, retries = 0.0, 0
     while True:
         try:
             connection = await open_connection(settings)
@@ -207,9 +207,10 @@ async def wait_for_server(
             if waited_s >= patience_s:
                 raise
             log.warning("waiting for the database", reason=str(error), waited_s=round(waited_s, 1))
+            pause_s = _BACKOFF.pause_s(retries)
             await pause(pause_s)
             waited_s += pause_s
-            pause_s = min(2 * pause_s, _LONGEST_PAUSE_S)
+            retries += 1
         else:
             await connection.close()
             return

@@ -31,6 +31,7 @@ from typing import TypeVar
 
 import asyncpg
 
+from ringward.model.backoff import Backoff
 from ringward.model.errors import AuthzError, ErrorCode, LimitExceeded, OutcomeUnknown, StorageFailed, Unavailable
 from ringward.model.history import UNKNOWN_AUTHOR, Author
 from ringward.model.snapshot import Snapshot
@@ -62,8 +63,7 @@ _IS_IN_PROGRESS = "SELECT CASE WHEN $1 < pg_current_xact_id() THEN pg_xact_statu
 _FIND_RECORD = "SELECT id FROM ringward.transactions WHERE tenant = $1 AND id = $2 AND created_at = $3 FOR KEY SHARE"
 _IS_COLLECTED = "SELECT $1 < pg_snapshot_xmax(snapshot) FROM ringward.horizon"
 _CONFLICTS = (asyncpg.TransactionRollbackError, asyncpg.UniqueViolationError)  # the former include deadlocks
-_FIRST_PAUSE_S = 0.02
-_MOST_DOUBLINGS = 5
+_BACKOFF = Backoff(0.02, 0.64, jitter=(0.5, 1.5))
 # Allocates new pages and frees them, so it fails if the disk is full.
 _TRY_DISK = """
 SAVEPOINT trial;
@@ -234,8 +234,7 @@ class PostgresWriter:
 
     async def _back_off(self, attempts: int) -> None:
         """Wait: longer after each attempt, and for a random time, so that two writers do not meet again."""
-        pause_s = _FIRST_PAUSE_S * 2 ** min(attempts, _MOST_DOUBLINGS)
-        await self._pause(pause_s * (0.5 + self._chance()))
+        await self._pause(_BACKOFF.pause_s(attempts, self._chance))
 
     @asynccontextmanager
     async def _transaction(self, locks: Locks, setup: str = "") -> AsyncIterator[PooledConnection]:
