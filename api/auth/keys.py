@@ -120,7 +120,7 @@ class Keys:
     def _replace_named(self, keys: Sequence[NamedKey]) -> None:
         """An unchanged key keeps its ``Caller``, and so its open streams."""
         previous = self._named
-        self._named = {key: previous.pop(key, None) or _caller_of(key) for key in keys}
+        self._named = {key: previous.pop(key) if key in previous else _caller_of(key) for key in keys}
         self._callers = self._unnamed | {key.digest: caller for key, caller in self._named.items()}
         self._by_header = {}
         for caller in previous.values():
