@@ -14,21 +14,16 @@ from ringward.cli.show_ast import show_ast
 
 SCHEMA = """
 entity user {}
-entity team {
-  relation lead @user
-  relation member @user @team#lead
+entity clinic { relation nurse @user }
+entity chart {
+  relation patient @user
+  relation clinic @clinic
+  attribute released boolean
+  attribute age integer
+  permission open = (patient or clinic.nurse) and released
+  action share = patient not minor(age)
 }
-entity file {
-  relation owner @user
-  relation team @team
-  attribute listed boolean
-  attribute size integer
-  permission read = (owner or team.member) and listed
-  action purge = owner not small(size)
-}
-rule small(size integer) {
-  size < 10
-}
+rule minor(age integer) { age < 18 }
 """
 
 
@@ -44,29 +39,29 @@ def leaf(relation: str) -> dict[str, Any]:
     return {"leaf": {"computedUserSet": {"relation": relation}}}
 
 
-def test_the_sample_of_the_reference_compiles_to_what_the_reference_says(tmp_path: Path) -> None:
+def test_a_schema_is_printed_as_its_definition(tmp_path: Path) -> None:
     schema = json.loads(ast_of(tmp_path, SCHEMA))
-    file = schema["entityDefinitions"]["file"]
+    chart = schema["entityDefinitions"]["chart"]
 
-    assert schema["references"]["small"] == "REFERENCE_RULE"
-    assert file["name"] == "file"
-    assert file["relations"]["owner"] == {"name": "owner", "relationReferences": [{"type": "user"}]}
-    arrow = {"tupleToUserSet": {"tupleSet": {"relation": "team"}, "computed": {"relation": "member"}}}
-    assert file["permissions"]["read"]["child"] == {
+    assert schema["references"]["minor"] == "REFERENCE_RULE"
+    assert chart["name"] == "chart"
+    assert chart["relations"]["patient"] == {"name": "patient", "relationReferences": [{"type": "user"}]}
+    arrow = {"tupleToUserSet": {"tupleSet": {"relation": "clinic"}, "computed": {"relation": "nurse"}}}
+    assert chart["permissions"]["open"]["child"] == {
         "rewrite": {
             "rewriteOperation": "OPERATION_INTERSECTION",
             "children": [
-                {"rewrite": {"rewriteOperation": "OPERATION_UNION", "children": [leaf("owner"), {"leaf": arrow}]}},
-                {"leaf": {"computedAttribute": {"name": "listed"}}},
+                {"rewrite": {"rewriteOperation": "OPERATION_UNION", "children": [leaf("patient"), {"leaf": arrow}]}},
+                {"leaf": {"computedAttribute": {"name": "released"}}},
             ],
         }
     }
-    assert file["permissions"]["purge"]["child"]["rewrite"]["rewriteOperation"] == "OPERATION_EXCLUSION"
-    call = file["permissions"]["purge"]["child"]["rewrite"]["children"][1]["leaf"]["call"]
-    assert call == {"ruleName": "small", "arguments": [{"computedAttribute": {"name": "size"}}]}
-    assert file["attributes"]["size"] == {"name": "size", "type": "ATTRIBUTE_TYPE_INTEGER"}
-    assert file["references"]["read"] == "REFERENCE_PERMISSION"
-    assert schema["ruleDefinitions"]["small"]["arguments"] == {"size": "ATTRIBUTE_TYPE_INTEGER"}
+    assert chart["permissions"]["share"]["child"]["rewrite"]["rewriteOperation"] == "OPERATION_EXCLUSION"
+    call = chart["permissions"]["share"]["child"]["rewrite"]["children"][1]["leaf"]["call"]
+    assert call == {"ruleName": "minor", "arguments": [{"computedAttribute": {"name": "age"}}]}
+    assert chart["attributes"]["age"] == {"name": "age", "type": "ATTRIBUTE_TYPE_INTEGER"}
+    assert chart["references"]["open"] == "REFERENCE_PERMISSION"
+    assert schema["ruleDefinitions"]["minor"]["arguments"] == {"age": "ATTRIBUTE_TYPE_INTEGER"}
 
 
 def test_a_validation_file_is_read_for_its_schema(tmp_path: Path) -> None:
