@@ -2,11 +2,10 @@
 
 from __future__ import annotations
 
-import hashlib
-import os
 import shutil
 import subprocess
 from collections.abc import Mapping, Sequence
+from copy import deepcopy
 from dataclasses import dataclass
 from functools import cache
 from pathlib import Path
@@ -31,35 +30,22 @@ def values_file(name: str) -> Path:
     return CHART / "values" / f"{name}.yaml"
 
 
-def program(name: str) -> Path:
-    """``helm``, or ``manifests``; fails saying how it is had."""
-    sources = ROOT / "tests" / "servers" / "helm"
-    digest = hashlib.sha256()
-    for source in (sources / "go.mod", *sorted((sources / "manifests").glob("*.go"))):
-        digest.update(source.read_bytes())
-    cache_home = Path(os.environ.get("XDG_CACHE_HOME") or Path.home() / ".cache")
-    built = cache_home / "ringward" / f"helm-{digest.hexdigest()[:12]}" / name
-    assert built.exists(), f"{name} is not here: make test builds it, given Go"
-    return built
+@cache
+def tools() -> Path:
+    """The folder with Helm and Kubernetes, which are installed first if they are missing."""
+    done = subprocess.run([ROOT / ".ci" / "install-kubernetes"], capture_output=True, text=True, check=False)
+    assert done.returncode == 0, done.stderr
+    return Path(done.stdout.strip())
 
 
 def helm(*arguments: str | Path) -> str:
     """What Helm prints. Raises Refused with what it complains of."""
     done = subprocess.run(
-        [program("helm"), *arguments], capture_output=True, text=True, timeout=60, check=False, cwd=ROOT
+        [tools() / "bin" / "helm", *arguments], capture_output=True, text=True, timeout=60, check=False, cwd=ROOT
     )
     if done.returncode:
         raise Refused(done.stderr)
     return done.stdout
-
-
-def complaints(manifests: str) -> list[str]:
-    """What the API server, the operators' types and the Pod Security Standard say against manifests."""
-    done = subprocess.run(
-        [program("manifests")], input=manifests, capture_output=True, text=True, timeout=60, check=False
-    )
-    assert done.returncode in (0, 1), done.stderr
-    return done.stdout.splitlines()
 
 
 @dataclass(frozen=True)
@@ -89,9 +75,15 @@ class Rendered:
         return container(self.pod, "ringward")
 
     @property
+    def files(self) -> dict[str, str]:
+        """The data of the nodes' ConfigMap."""
+        (found,) = [it["data"] for it in self.all("ConfigMap") if "config.yaml" in it["data"]]
+        return dict(found)
+
+    @property
     def config(self) -> Object:
         """What stands in the nodes' configuration file."""
-        return dict(yaml.safe_load(self.one("ConfigMap", RELEASE)["data"]["config.yaml"]))
+        return dict(yaml.safe_load(self.files["config.yaml"]))
 
     def kinds_and_names(self) -> set[tuple[str, str]]:
         return {(it["kind"], it["metadata"]["name"]) for it in self.objects}
@@ -110,7 +102,7 @@ def environment(of: Object) -> dict[str, Object]:
 
 def rendered(*files: str, chart: Path = CHART, **values: Any) -> Rendered:
     """The chart with files of values and single ones; in the names of those ``__`` stands for a dot."""
-    return _rendered(files, chart, yaml.safe_dump(_nested(values)))
+    return _rendered(files, chart, yaml.safe_dump(nested(values)))
 
 
 @cache
@@ -119,7 +111,7 @@ def _rendered(files: Sequence[str], chart: Path, values: str) -> Rendered:
     for file in files:
         arguments += ["--values", values_file(file)]
     done = subprocess.run(
-        [program("helm"), *arguments, "--values", "-"],
+        [tools() / "bin" / "helm", *arguments, "--values", "-"],
         input=values,
         capture_output=True,
         text=True,
@@ -131,14 +123,15 @@ def _rendered(files: Sequence[str], chart: Path, values: str) -> Rendered:
     return Rendered(done.stdout, tuple(it for it in yaml.safe_load_all(done.stdout) if it))
 
 
-def _nested(values: Mapping[str, Any]) -> Object:
+def nested(values: Mapping[str, Any]) -> Object:
+    """Values as Helm takes them, from names in which ``__`` stands for a dot."""
     root: Object = {}
     for name, value in values.items():
         *above, last = name.split("__")
         section = root
         for step in above:
             section = section.setdefault(step, {})
-        section[last] = value
+        section[last] = deepcopy(value)
     return root
 
 
@@ -146,3 +139,10 @@ def copied(chart: Path, target: Path) -> Path:
     """A copy of a chart that a test may change."""
     shutil.copytree(chart, target)
     return target
+
+
+def application_chart(folder: Path) -> Path:
+    """The chart of an application that has ours as a subchart, assembled in a folder."""
+    chart = copied(Path(__file__).parent / "application", folder / "application")
+    copied(CHART, chart / "charts" / "ringward")
+    return chart

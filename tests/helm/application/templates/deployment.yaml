@@ -22,6 +22,7 @@ spec:
       containers:
         - name: application
           image: example/application:1
+          ports: [{name: http, containerPort: 8080}, {name: grpc, containerPort: 8081}]
           env:
             - {name: AUTHORIZATION, value: "localhost:3478"}
           securityContext:

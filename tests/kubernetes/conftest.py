@@ -1,0 +1,27 @@
+"""One cluster for all tests of this package, and a release for each."""
+
+from __future__ import annotations
+
+import itertools
+from collections.abc import Iterator
+
+import pytest
+
+from tests.kubernetes.cluster import Cluster, running_cluster
+from tests.kubernetes.release import Release
+
+_NUMBERS = itertools.count()
+
+
+@pytest.fixture(scope="session")
+def cluster() -> Iterator[Cluster]:
+    with running_cluster() as running:
+        yield running
+
+
+@pytest.fixture
+def release(cluster: Cluster) -> Iterator[Release]:
+    made = Release(cluster, f"test{next(_NUMBERS)}")
+    yield made
+    print(made.describe())  # pytest shows it if the test has failed
+    made.remove()

@@ -1,0 +1,107 @@
+"""The other ways to install the chart, on a real control plane."""
+
+from __future__ import annotations
+
+from pathlib import Path
+
+import trustme
+import yaml
+
+from tests.helm.chart import application_chart, values_file
+from tests.kubernetes.cluster import MARKS, until
+from tests.kubernetes.load import Load
+from tests.kubernetes.release import Release
+
+pytestmark = MARKS
+
+ONE_POD = {"database__uriSecret__name": "ringward", "replicas": 1, "shutdown__drainSeconds": 3, "size": "small"}
+MIGRATIONS = "app.kubernetes.io/component=migration"
+
+
+def test_one_node_keeps_its_data_on_a_volume(release: Release) -> None:
+    volume = {"capacity": {"storage": "8Gi"}, "accessModes": ["ReadWriteOnce"], "hostPath": {"path": "/unused"}}
+    release.cluster.apply({"apiVersion": "v1", "kind": "PersistentVolume", "metadata": {"name": "one"}, "spec": volume})
+    notes = release.deploy("--values", values_file("one-node"), "--wait", shutdown__drainSeconds=3)
+    assert "names no registry" in notes
+    assert release.passes_helm_test()
+    load = Load(release)
+    load.write_data()
+    release.deploy("--values", values_file("one-node"), "--wait", shutdown__drainSeconds=3, log__level="warn")
+    release.wait_for_pods(1)
+    assert (load.allows(1, "u1"), load.allows(1, "u2")) == (True, False)
+
+
+def test_a_failed_migration_is_retried(release: Release) -> None:
+    def jobs() -> list[str]:
+        return [job["metadata"]["name"] for job in release.get("jobs")]
+
+    values = ONE_POD | {"migrations": {"by": "job", "uriSecret": {"name": "ringward", "key": "owner-uri"}}}
+    values["migrations__timeoutSeconds"] = 15
+    release.cluster.postgres.execute("CREATE ROLE migrator LOGIN")
+    release.connect_as("postgres", owner="migrator")
+    release.deploy(**values)
+    (first,) = jobs()
+    release.deploy(**values)
+    assert jobs() != [first]  # an upgrade tries again at once, even if nothing has changed
+
+    until(lambda: release.get("jobs")[0]["status"].get("failed"), "an attempt has run out of time")
+    assert not release.ready_pods()
+    release.cluster.postgres.execute(f"GRANT CREATE ON DATABASE {release.namespace} TO migrator")
+    ended = until(lambda: release.get("jobs")[0]["status"].get("conditions"), "the Job has ended")
+    assert ended[-1]["type"] in ("Complete", "SuccessCriteriaMet")
+    release.wait_for_pods(1)
+
+
+def test_the_database_is_verified_against_the_given_ca(release: Release) -> None:
+    values = ONE_POD | {"migrations__by": "job", "database__caSecret__name": "database-ca"}
+    release.put_secret("database-ca", {"ca.crt": trustme.CA().cert_pem.bytes().decode()})
+    release.deploy(**values)
+    (job,) = until(lambda: release.pods(MIGRATIONS), "the migration has started")
+    assert "certificate" in until(lambda: release.output(job, "migrate.log"), "it has tried to connect")
+    assert not release.ready_pods()
+
+    ca = {"ca.crt": release.cluster.ca.cert_pem.bytes().decode()}
+    release.cluster.apply(
+        {"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": "ca"}, "data": ca}, namespace=release.namespace
+    )
+    release.deploy("--wait", **ONE_POD, migrations__by="job", database__caConfigMap__name="ca")
+    Load(release).write_data()
+
+
+def test_extra_volumes_reach_the_node_and_the_migrations(release: Release) -> None:
+    postgres = release.cluster.postgres
+    release.put_secret("files", {"root.crt": release.cluster.ca.cert_pem.bytes().decode()})
+    release.deploy(
+        "--wait",
+        replicas=1,
+        shutdown__drainSeconds=3,
+        migrations__by="job",
+        database__uri=f"{postgres.uri(release.namespace)}?sslmode=verify-full&sslrootcert=/files/root.crt",
+        extraVolumes=[{"name": "files", "secret": {"secretName": "files"}}],
+        extraVolumeMounts=[{"name": "files", "mountPath": "/files", "readOnly": True}],
+    )
+    Load(release).write_data()
+
+
+def test_serf_agents_find_each_other_and_leave_when_their_pod_stops(release: Release) -> None:
+    release.put_secret("gossip", {"keyring.json": '["cg8StVXbQJ0gPvMd9o7yrg=="]'})
+    membership = {"engine": "serf", "serf": {"keyringSecret": {"name": "gossip"}}}
+    release.deploy("--wait", **ONE_POD | {"replicas": 2}, cluster__membership=membership)
+    staying, leaving = release.wait_for_pods(2)
+    name = leaving["metadata"]["name"]
+    until(lambda: f"EventMemberJoin: {name}" in release.output(staying, "serf.log"), "the agents have met")
+    release.kubectl("delete", "pod", name)
+    assert (release.output(leaving, "ringward.exit"), release.output(leaving, "serf.exit")) == ("0", "0")
+    until(lambda: f"EventMemberLeave: {name}" in release.output(staying, "serf.log"), "the agent has left")
+
+
+def test_a_node_runs_beside_an_application(release: Release, tmp_path: Path) -> None:
+    values = yaml.safe_load(values_file("sidecar").read_text())
+    values["database"]["uriSecret"]["name"] = values["cluster"]["keySecret"]["name"] = "ringward"
+    release.deploy("--wait", chart=application_chart(tmp_path), ringward=values | {"shutdown": {"drainSeconds": 3}})
+    load = Load(release, selector="app=ringward")
+    load.write_data()
+    assert (load.allows(1, "u1"), load.allows(1, "u2")) == (True, False)
+    (pod,) = release.pods("app=ringward")
+    ports = [port["name"] for it in (*pod["spec"]["initContainers"], *pod["spec"]["containers"]) for port in it["ports"]]
+    assert len(set(ports)) == len(ports)

@@ -1,0 +1,135 @@
+"""values/three-az.yaml on a real control plane: behind a gateway, and while a zone is lost."""
+
+from __future__ import annotations
+
+import asyncio
+from collections import Counter
+
+import grpc
+import pytest
+import yaml
+
+from ringward.proto.base.v1 import base_pb2 as base
+from tests.helm.chart import CHART, values_file
+from tests.kubernetes.cluster import MARKS, until
+from tests.kubernetes.load import CallFailed, Load, post, question
+from tests.kubernetes.release import KEY, Release
+from tests.support.client import Client, check_request
+
+pytestmark = MARKS
+
+THREE_ZONES = ("--values", values_file("three-az"))
+QUICK = {"shutdown__drainSeconds": 3, "size": "small"}
+
+TRAEFIK = """
+{apiVersion: v1, kind: Namespace, metadata: {name: gateways}}
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: ClusterRoleBinding
+metadata: {name: traefik}
+roleRef: {apiGroup: rbac.authorization.k8s.io, kind: ClusterRole, name: cluster-admin}
+subjects: [{kind: ServiceAccount, name: traefik, namespace: gateways}]
+---
+{apiVersion: v1, kind: ServiceAccount, metadata: {name: traefik, namespace: gateways}}
+---
+apiVersion: gateway.networking.k8s.io/v1
+kind: GatewayClass
+metadata: {name: traefik}
+spec: {controllerName: traefik.io/gateway-controller}
+---
+apiVersion: gateway.networking.k8s.io/v1
+kind: Gateway
+metadata: {name: public, namespace: gateways}
+spec:
+  gatewayClassName: traefik
+  listeners: [{name: web, port: 8000, protocol: HTTP, allowedRoutes: {namespaces: {from: All}}}]
+---
+apiVersion: v1
+kind: Pod
+metadata: {name: traefik, namespace: gateways}
+spec:
+  serviceAccountName: traefik
+  nodeName: a1
+  containers:
+    - name: traefik
+      image: traefik:3
+      args:
+        - --entrypoints.web.address=:8000
+        - --providers.kubernetesgateway
+        - --global.checknewversion=false
+        - --log.level=WARN
+      readinessProbe: {tcpSocket: {port: 8000}}
+"""
+
+
+@pytest.fixture
+def gateway(release: Release) -> str:
+    """The address of Traefik, which serves the Gateway that values/three-az.yaml names."""
+    cluster = release.cluster
+    cluster.kubectl("apply", "--filename", "-", stdin=TRAEFIK)
+    cluster.kubectl("wait", "--namespace=gateways", "--for=condition=Ready", "pod/traefik", "--timeout=300s")
+    return f"{cluster.api.call('GET', '/api/v1/namespaces/gateways/pods/traefik')['status']['podIP']}:8000"
+
+
+def test_three_zones_serve_through_a_gateway_and_survive_the_loss_of_one(release: Release, gateway: str) -> None:
+    postgres = release.cluster.postgres
+    postgres.execute((CHART / "README.md").read_text().partition("```sql\n")[2].partition("```")[0], release.namespace)
+    release.connect_as("ringward_app", owner="ringward_owner")
+    release.deploy(*THREE_ZONES, **QUICK)
+    release.issue_certificates()
+    pods = release.wait_for_pods(6)
+    assert zones_of(pods) == {"a": 2, "b": 2, "c": 2}
+    assert all(f"is in zone {pod['spec']['nodeName'][0]}" in release.output(pod, "zone.log") for pod in pods)
+    assert release.passes_helm_test()
+    load = Load(release, is_encrypted=True)
+    load.write_data()
+    assert_both_protocols_pass(gateway)
+
+    lost = tuple(f"{pod['status']['podIP']}:" for pod in pods if pod["spec"]["nodeName"].startswith("c"))
+    with load.running(), release.cluster.zone_cut_off("c"):
+        until(lambda: release.cluster.tainted_machines() == {"c1", "c2"}, "Kubernetes has noticed")
+        release.kubectl("scale", "deployment/ringward", "--replicas=7")  # as the autoscaler does
+        until(lambda: len(release.pods()) >= 7, "a pod is added")
+        until(lambda: all(pod["status"].get("conditions") for pod in release.pods()), "the scheduler has decided")
+        assert all("nodeName" in pod["spec"] for pod in release.pods())
+        release.deploy(*THREE_ZONES, "--wait", **QUICK, log__level="warn")
+        assert sorted(zones_of(release.wait_for_pods(7)).items()) in ([("a", 3), ("b", 4)], [("a", 4), ("b", 3)])
+        assert_both_protocols_pass(gateway)
+    assert load.wrong == []
+    assert [failure for failure in load.failed if not failure.startswith(lost)] == []
+
+
+def test_a_gateway_reaches_nodes_without_tls(release: Release, gateway: str) -> None:
+    routes = yaml.safe_load(values_file("three-az").read_text())["gateway"]
+    release.deploy("--values", values_file("one-node"), "--wait", database__engine="memory", gateway=routes, **QUICK)
+    Load(release).write_data()
+    assert_both_protocols_pass(gateway)
+    assert len(release.get("grpcroutes")) == 1
+
+
+def assert_both_protocols_pass(gateway: str) -> None:
+    failures: list[Exception] = []
+
+    def passes() -> bool:
+        try:
+            rest = [post(gateway, "permissions/check", question(1, user), host="ringward.example.com") for user in ("u1", "u2")]
+            assert [answer["can"] for answer in rest] == ["CHECK_RESULT_ALLOWED", "CHECK_RESULT_DENIED"]
+            assert asyncio.run(check_by_grpc(gateway)) == base.CHECK_RESULT_ALLOWED
+        except (CallFailed, grpc.RpcError) as failure:  # Traefik takes a moment to learn of routes and pods
+            failures.append(failure)
+            assert len(failures) < 120, failure
+            return False
+        return True
+
+    until(passes, "the gateway passes calls on")
+
+
+async def check_by_grpc(gateway: str) -> int:
+    options = [("grpc.default_authority", "ringward-grpc.example.com"), ("grpc.enable_http_proxy", 0)]
+    async with grpc.aio.insecure_channel(gateway, options) as channel:
+        client = Client(channel, authorization=f"Bearer {KEY}")
+        return int((await client.call("Permission.Check", check_request("document:1#view@user:u1"))).can)
+
+
+def zones_of(pods: list[dict]) -> Counter[str]:
+    return Counter(pod["spec"]["nodeName"][0] for pod in pods)

@@ -1,0 +1,106 @@
+"""Upgrades, failed upgrades and rollbacks on a real control plane."""
+
+from __future__ import annotations
+
+import pytest
+
+from tests.helm.chart import CHART
+from tests.kubernetes.cluster import MARKS, until
+from tests.kubernetes.load import Load
+from tests.kubernetes.release import Release
+
+pytestmark = MARKS
+
+SMALL = {
+    "cluster__keySecret__name": "ringward",
+    "database__uriSecret__name": "ringward",
+    "replicas": 2,
+    "shutdown__drainSeconds": 6,
+    "size": "small",
+}
+BROKEN = {"config": {"database": {"connect_timeout": "soon"}}}
+"""The chart accepts this, and a node does not start with it."""
+
+UNSCHEDULED = {"database__uriSecret__name": "ringward", "nodeSelector": {"no": "machine"}}
+"""For tests that only count pods."""
+
+
+def test_upgrade_from_the_first_release_and_rollback_fail_no_call(release: Release) -> None:
+    release.deploy("--wait", chart=release.cluster.first_chart, image__tag="first", **SMALL)
+    load = Load(release)
+    load.write_data()
+    with load.running():
+        release.deploy("--wait", **SMALL)
+        assert "ringward:first" not in {pod["spec"]["containers"][0]["image"] for pod in release.wait_for_pods(2)}
+        load.wait_for_answers()
+        release.roll_back(1, "--wait")
+        assert {pod["spec"]["containers"][0]["image"] for pod in release.wait_for_pods(2)} == {"ringward:first"}
+    assert (load.wrong, load.failed) == ([], [])
+
+
+@pytest.mark.parametrize("start", ["first chart", "this chart"])
+def test_failed_upgrades_leave_the_old_revision_able_to_start_pods(release: Release, start: str) -> None:
+    values = SMALL | {"replicas": 1, "shutdown__drainSeconds": 3}
+    release.deploy("--wait", chart=release.cluster.first_chart if start == "first chart" else CHART, **values)
+    (old,) = release.wait_for_pods(1)
+    for level in ("warn", "error"):
+        assert release.try_deploy("--wait", "--timeout=2s", **values, **BROKEN, log__level=level).returncode == 1
+
+    release.kubectl("delete", "pod", old["metadata"]["name"], "--wait=false")
+    revision = f"pod-template-hash={old['metadata']['labels']['pod-template-hash']}"
+    (new,) = until(lambda: release.pods(revision), "the pod is replaced")
+    until(lambda: release.ready_pods(revision) or "soon" in release.output(new, "ringward.log"), "it has started")
+    assert release.ready_pods(revision)
+
+    release.roll_back(1, "--wait")
+    until(lambda: len(release.get("pods")) == 1, "the failed pods are gone")
+    release.deploy("--wait", **values)
+    until(lambda: len(release.get("pods")) == 1, "replaced pods are gone")
+    release.deploy(**values)
+    assert len([it for it in release.get("configmaps") if "config.yaml" in it["data"]]) == 1
+
+
+@pytest.mark.parametrize("server_side", ["true", "false"], ids=["as Helm 4", "as Helm 3"])
+def test_autoscaling_never_resets_the_number_of_pods(release: Release, server_side: str) -> None:
+    def deploy(**values: object) -> None:
+        release.deploy(f"--server-side={server_side}", **UNSCHEDULED, **values)
+
+    deploy(replicas=6)
+    until(lambda: len(release.pods()) == 6, "there are six pods")
+    deploy(autoscaling__enabled=True)
+    assert replicas(release) == 6
+    deploy(autoscaling__enabled=True)
+    assert replicas(release) == 6
+    release.kubectl("scale", "deployment/ringward", "--replicas=8")  # as the autoscaler does
+    deploy(autoscaling__enabled=True)
+    assert replicas(release) == 8
+    release.kubectl("scale", "deployment/ringward", "--replicas=7")
+    deploy(autoscaling__enabled=True)
+    assert replicas(release) == 7
+    release.roll_back(4)
+    assert replicas(release) in (7, 8)
+    assert [it for it in _scalings(release) if int(it.split()[-1]) < 6] == []
+
+
+def test_an_autoscaled_release_starts_with_its_minimum(release: Release) -> None:
+    release.deploy(**UNSCHEDULED, autoscaling={"enabled": True, "minReplicas": 4})
+    assert "from 0 to 4" in until(lambda: _scalings(release), "the Deployment has scaled")[0]
+
+
+def test_an_autoscaled_release_of_the_first_chart_keeps_its_pods(release: Release) -> None:
+    values = UNSCHEDULED | {"autoscaling__enabled": True}
+    release.deploy("--server-side=false", chart=release.cluster.first_chart, **values)
+    until(lambda: replicas(release) == 3, "the autoscaler has acted")
+    release.kubectl("scale", "deployment/ringward", "--replicas=5")
+    release.deploy(**values)
+    assert replicas(release) == 5
+    release.roll_back(1)
+    assert replicas(release) == 5
+
+
+def replicas(release: Release) -> int:
+    return int(release.get("deployments")[0]["spec"]["replicas"])
+
+
+def _scalings(release: Release) -> list[str]:
+    return [event["message"] for event in release.get("events") if event["reason"] == "ScalingReplicaSet"]
