@@ -117,7 +117,7 @@ def assert_both_protocols_pass(gateway: str) -> None:
             assert asyncio.run(check_by_grpc(gateway)) == base.CHECK_RESULT_ALLOWED
         except (CallFailed, grpc.RpcError) as failure:  # Traefik takes a moment to learn of routes and pods
             failures.append(failure)
-            assert len(failures) < 120, failure
+            assert len(failures) < 40, failure
             return False
         return True
 
