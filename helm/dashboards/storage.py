@@ -260,7 +260,7 @@ _DATABASE = PanelRow(
         Panel(
             "Connections in use",
             "Well below the limit.",
-            "At the limit: requests wait; raise database.max_open_connections, if the database has them to give.",
+            "At the limit: requests wait; raise database.max_connections, if the database has them to give.",
             (
                 Query(
                     'sum by (instance, pool) (ringward_pool_connections{<nodes>, state="used"})',

@@ -5,7 +5,8 @@
 fullnameOverride: ""
 
 image:
-  # Repository of the image, with its registry.
+  # Repository of the image, with its registry. A published chart names the image published with it; the chart in the
+  # source tree names a local build ([install](#install)).
   repository: ringward
   # Tag of the image; empty means the chart's appVersion.
   tag: ""
@@ -45,7 +46,8 @@ spread:
   # Whether zones must have equal numbers of nodes. ScheduleAnyway prefers it; DoNotSchedule leaves pods pending where it
   # isn't possible.
   zones: ScheduleAnyway
-  # Smallest number of zones to spread over, with DoNotSchedule; 0 means the zones that have machines.
+  # Number of zones that should have machines, with DoNotSchedule. Pods are still scheduled while one of them is lost;
+  # with fewer zones than that, each takes one pod. 0 accepts any number.
   minZones: 0
   # Whether nodes may share a machine: preferred (only if there is no other), required (never) or ignored.
   hosts: preferred
@@ -122,6 +124,18 @@ database:
     name: ""
     # Key in the Secret.
     key: password
+  # Secret with the CA that signed the servers' certificates. Turns on sslmode=verify-full, unless a URI sets another mode.
+  caSecret:
+    # Name of the Secret; empty means none.
+    name: ""
+    # Key in the Secret.
+    key: ca.crt
+  # The same from a ConfigMap.
+  caConfigMap:
+    # Name of the ConfigMap; empty means none.
+    name: ""
+    # Key in the ConfigMap.
+    key: ca.crt
   # Server for writes, if reads go to another one.
   writer:
     # URI, as above.
@@ -164,7 +178,7 @@ migrations:
     name: ""
     # Key in the Secret.
     key: uri
-  # Time limit of the job, and how long nodes wait for it.
+  # Time limit of one attempt to migrate. The job then tries again, and nodes keep waiting.
   timeoutSeconds: 600
 
 authn:
@@ -248,6 +262,13 @@ service:
   type: ClusterIP
   # Annotations, for example for a cloud's load balancer.
   annotations: {}
+  # Which controller provides the load balancer; empty means the cluster's default.
+  loadBalancerClass: ""
+  # Address ranges (CIDR) that may connect to the load balancer; empty means all.
+  loadBalancerSourceRanges: []
+  # Cluster or Local; empty means Cluster. With Local, a machine passes outside traffic only to its own pods
+  # ([why](#losing-a-zone)).
+  externalTrafficPolicy: ""
   # PreferClose keeps connections within a zone that has nodes; empty spreads them over all nodes.
   trafficDistribution: ""
   # Also create NAME-clients, a headless service for gRPC clients that balance calls themselves
@@ -280,8 +301,21 @@ gateway:
   parentRefs: []
   # Host names of REST; empty means no HTTPRoute.
   httpHostnames: []
-  # Host names of gRPC, different from those of REST; empty means no GRPCRoute.
+  # Host names of gRPC, different from those of REST; empty means no route for gRPC.
   grpcHostnames: []
+  # Kind of the route for gRPC: GRPCRoute or HTTPRoute. Empty means HTTPRoute with `tls.public`, else GRPCRoute
+  # ([why](#gateway)).
+  grpcRouteKind: ""
+  # How the gateway verifies the nodes, with `tls.public`. By default it trusts the ca.crt in the Secret of `tls.public`.
+  backendTLS:
+    # Create a BackendTLSPolicy. Turn it off if you provide your own.
+    enabled: true
+    # Name that the nodes' certificate must have; empty means NAME.NAMESPACE.svc.
+    hostname: ""
+    # ConfigMap with the CA as ca.crt, for gateways that take no Secret.
+    caConfigMap: ""
+    # Trust the public CAs instead.
+    systemCAs: false
 
 networkPolicy:
   # Restrict who may connect: only nodes to the peer port, only monitoring to the operations port.
@@ -357,6 +391,10 @@ sidecar:
   # Create only what nodes beside applications share; a template provides the container ([how](#sidecar)).
   enabled: false
 
+# More volumes for the pods of nodes and migrations (Volume each).
+extraVolumes: []
+# Their mounts in the containers that run Ringward (VolumeMount each).
+extraVolumeMounts: []
 # Labels of the pods.
 podLabels: {}
 # Annotations of the pods.

@@ -5,8 +5,6 @@ from __future__ import annotations
 import re
 from pathlib import Path
 
-import yaml
-
 from tests.helm.chart import Object, Rendered, environment
 
 FIELDS = {
@@ -49,18 +47,6 @@ def arguments_of(container: Object, files: Path) -> list[str]:
 
 def written(release: Rendered, folder: Path) -> Path:
     """The folder with the files of the nodes' ConfigMap in it, the zone as if it had been looked up."""
-    for name, text in release.one("ConfigMap", "ringward")["data"].items():
+    for name, text in release.files.items():
         (folder / name).write_text(text.replace("ZONE_OF_THE_MACHINE", "eu-1a"), encoding="utf-8")
     return folder
-
-
-def changed(file: Path, **values: object) -> None:
-    """Change keys of a configuration file that a test cannot have as they are, such as paths of certificates."""
-    config = yaml.safe_load(file.read_text(encoding="utf-8"))
-    for name, value in values.items():
-        *above, last = name.split("__")
-        section = config
-        for step in above:
-            section = section[step]
-        section[last] = value
-    file.write_text(yaml.safe_dump(config), encoding="utf-8")

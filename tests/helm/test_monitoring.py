@@ -5,9 +5,12 @@ from __future__ import annotations
 import json
 from pathlib import Path
 
+import pytest
 import yaml
 
 from tests.helm.chart import CHART, copied, rendered
+
+pytestmark = pytest.mark.extended
 
 RULES = """
 groups:

@@ -6,7 +6,9 @@ from typing import Any
 
 import pytest
 
-from tests.helm.chart import Rendered, rendered
+from tests.helm.chart import CHART, Rendered, helm, rendered, values_file
+
+pytestmark = pytest.mark.extended
 
 PUBLIC, PEERS, OPERATIONS = {3478, 3476}, {5000}, {9464}
 
@@ -82,18 +84,6 @@ def test_balancers_are_told_what_is_spoken(is_encrypted: bool, grpc: str, http: 
     assert [(port["name"], port["appProtocol"]) for port in ports] == [("grpc", grpc), ("http", http)]
 
 
-def test_a_gateway_gets_a_route_for_each_protocol() -> None:
-    release = rendered("three-az")
-    for kind, host, port in (
-        ("GRPCRoute", "ringward-grpc.example.com", 3478),
-        ("HTTPRoute", "ringward.example.com", 3476),
-    ):
-        spec = release.one(kind)["spec"]
-        assert spec["hostnames"] == [host]
-        assert spec["rules"] == [{"backendRefs": [{"name": "ringward", "port": port}]}]
-        assert spec["parentRefs"] == [{"name": "public", "namespace": "gateways"}]
-
-
 def test_an_ingress_is_made_for_each_host_with_its_own_annotations() -> None:
     release = rendered(
         "aurora", ingress={"grpc": {"host": "g.example", "annotations": {"a": "GRPC"}, "tlsSecret": "t"}}
@@ -114,3 +104,17 @@ def test_other_ports_are_the_same_everywhere() -> None:
         assert f":{old}" not in release.text
     assert release.config["server"]["grpc"]["port"] == 13478
     assert release.config["distributed"]["port"] == 15000
+
+
+def test_a_gateway_may_take_the_ca_from_a_config_map_or_have_a_policy_of_its_own() -> None:
+    release = rendered("three-az", gateway__backendTLS={"caConfigMap": "ca", "hostname": "nodes.example"})
+    assert release.one("BackendTLSPolicy")["spec"]["validation"] == {
+        "hostname": "nodes.example",
+        "caCertificateRefs": [{"group": "", "kind": "ConfigMap", "name": "ca"}],
+    }
+    assert rendered("three-az", gateway__backendTLS__enabled=False).all("BackendTLSPolicy") == []
+
+
+def test_a_cluster_with_an_older_gateway_api_gets_no_policy() -> None:
+    old = ("--api-versions", "gateway.networking.k8s.io/v1/HTTPRoute")
+    assert "kind: BackendTLSPolicy" not in helm("template", CHART, "--values", values_file("three-az"), *old)

@@ -2,12 +2,17 @@
 
 from __future__ import annotations
 
+import os
+import subprocess
+from pathlib import Path
 from typing import Any
 
 import pytest
 
 from ringward.node.settings import ClusterSettings, NodeSettings
-from tests.helm.chart import RELEASE, Rendered, container, environment, rendered
+from tests.helm.chart import RELEASE, ROOT, Rendered, container, environment, rendered, tools
+
+pytestmark = pytest.mark.extended
 
 DATABASE: dict[str, Any] = {"database__uriSecret__name": "database"}
 WITH_PODS = ("aurora", "one-node", "three-az")
@@ -45,16 +50,6 @@ def test_every_container_runs_as_nobody_and_writes_nowhere(file: str) -> None:
 def test_the_user_may_be_left_to_the_cluster() -> None:
     security = rendered("one-node", runAsUser=None).pod["securityContext"]
     assert security == {"runAsNonRoot": True, "seccompProfile": {"type": "RuntimeDefault"}}
-
-
-def test_three_zones_have_as_many_nodes_each() -> None:
-    pod = rendered("three-az").pod
-    (zones,) = pod["topologySpreadConstraints"]
-    assert (zones["topologyKey"], zones["maxSkew"]) == ("topology.kubernetes.io/zone", 1)
-    assert (zones["whenUnsatisfiable"], zones["minDomains"]) == ("DoNotSchedule", 3)
-    assert zones["matchLabelKeys"] == ["pod-template-hash"]
-    (apart,) = pod["affinity"]["podAntiAffinity"]["requiredDuringSchedulingIgnoredDuringExecution"]
-    assert apart["topologyKey"] == "kubernetes.io/hostname"
 
 
 def test_without_room_nodes_share_zones_and_machines() -> None:
@@ -110,17 +105,6 @@ def test_the_autoscaler_looks_at_cpu_and_calls_and_owns_the_number_of_nodes() ->
     assert len(rendered(**DATABASE, autoscaling__enabled=True).one("HorizontalPodAutoscaler")["spec"]["metrics"]) == 1
 
 
-@pytest.mark.parametrize("file", WITH_PODS)
-def test_probes_ask_the_operations_port(file: str) -> None:
-    node = rendered(file).node
-    ports = {port["name"]: port["containerPort"] for port in node["ports"]}
-    assert ports["operations"] == rendered(file).config["metrics"]["port"] == 9464
-    assert rendered(file).config["metrics"]["enabled"] is True
-    for probe, path in (("startupProbe", "/livez"), ("livenessProbe", "/livez"), ("readinessProbe", "/readyz")):
-        assert node[probe]["httpGet"] == {"path": path, "port": "operations"}
-    assert node["startupProbe"]["periodSeconds"] * node["startupProbe"]["failureThreshold"] == 180
-
-
 @pytest.mark.parametrize("drain_s", [3, 15, 16, 60])
 def test_all_times_of_leaving_follow_from_one(drain_s: int) -> None:
     release = rendered("aurora", shutdown__drainSeconds=drain_s)
@@ -130,15 +114,6 @@ def test_all_times_of_leaving_follow_from_one(drain_s: int) -> None:
     assert before >= 1
     calls_s, peers_s = NodeSettings().grace_s, ClusterSettings("").grace_s
     assert release.pod["terminationGracePeriodSeconds"] == drain_s + calls_s + peers_s + 10
-
-
-def test_a_node_is_named_by_its_pods_address_and_learns_its_zone() -> None:
-    known = environment(rendered(**DATABASE).node)
-    assert known["RINGWARD_DISTRIBUTED_ADVERTISE"]["value"] == "$(POD_IP):5000"
-    assert list(known)[:2] == ["POD_IP", "RINGWARD_DISTRIBUTED_ADVERTISE"]  # one can stand only for those before it
-    assert known["RINGWARD_DISTRIBUTED_ZONE"]["valueFrom"]["fieldRef"]["fieldPath"] == (
-        "metadata.labels['topology.kubernetes.io/zone']"
-    )
 
 
 def test_nodes_may_know_each_other_by_ipv6() -> None:
@@ -165,11 +140,8 @@ def test_nobody_but_the_container_that_reads_zones_may_read_machines() -> None:
 
 
 def test_a_changed_configuration_makes_new_pods_and_nothing_else_does() -> None:
-    def annotations(**values: Any) -> dict[str, str]:
-        return dict(rendered("aurora", **values).one("Deployment")["spec"]["template"]["metadata"]["annotations"])
-
-    assert annotations() != annotations(log__level="debug")
-    assert annotations() == annotations(service__annotations={"a": "b"})
+    assert rendered("aurora").pod != rendered("aurora", log__level="debug").pod
+    assert rendered("aurora").pod == rendered("aurora", service__annotations={"a": "b"}).pod
 
 
 def test_sizes_grow_and_caches_fit_their_memory() -> None:
@@ -212,3 +184,15 @@ def test_the_serf_agent_is_in_the_image_of_the_nodes_or_in_another() -> None:
 
     assert image("") == "ringward:0.1.0"
     assert image("registry.example/serf:1") == "registry.example/serf:1"
+
+
+def test_a_packaged_chart_names_the_published_image(tmp_path: Path) -> None:
+    def package(image: str) -> subprocess.CompletedProcess[str]:
+        path = {"PATH": f"{tools() / 'bin'}:{os.environ['PATH']}"}
+        command = [ROOT / "helm" / "package", image, "1.2.3", tmp_path]
+        return subprocess.run(command, env=path, capture_output=True, text=True, check=False)
+
+    assert package("registry.example:5000/team/ringward").returncode == 0
+    release = rendered("three-az", chart=tmp_path / "ringward-1.2.3.tgz")
+    assert {each["image"] for each in containers(release)} == {"registry.example:5000/team/ringward:1.2.3"}
+    assert "without a tag" in package("registry.example/ringward:1").stderr

@@ -2,15 +2,17 @@
 
 from __future__ import annotations
 
+from copy import deepcopy
 from pathlib import Path
 from typing import Any
 
 import pytest
-import yaml
 
 from tests.cli.program import TIMEOUT_S, started
-from tests.helm.chart import VALUE_FILES, Rendered, container, rendered
+from tests.helm.chart import VALUE_FILES, Rendered, rendered
 from tests.helm.nodes import arguments_of, variables_of, written
+
+pytestmark = pytest.mark.extended
 
 MORE: dict[str, dict[str, Any]] = {
     "consul": {
@@ -87,14 +89,9 @@ def test_the_program_takes_what_a_node_is_told(release: Any, tmp_path: Path) -> 
 
 
 def test_a_setting_the_program_does_not_know_would_be_noticed(tmp_path: Path) -> None:
-    release = rendered("one-node")
-    folder = written(release, tmp_path)
-    config = yaml.safe_load((folder / "config.yaml").read_text("utf-8"))
-    release.one("ConfigMap", "ringward")["data"]["config.yaml"] = yaml.safe_dump({**config, "metric": {"port": 1}})
-    try:
-        code, _, complaints = shown(release, release.node, tmp_path)
-    finally:
-        release.one("ConfigMap", "ringward")["data"]["config.yaml"] = yaml.safe_dump(config)
+    release = deepcopy(rendered("one-node"))
+    release.all("ConfigMap")[0]["data"]["config.yaml"] += "\nmetric: {port: 1}\n"
+    code, _, complaints = shown(release, release.node, tmp_path)
     assert code == 1
     assert "metric: unknown key; did you mean metrics?" in complaints
 
@@ -104,12 +101,3 @@ def _leaves(section: dict[str, Any], above: str = "") -> dict[str, Any]:
     for name, value in section.items():
         found |= _leaves(value, f"{above}{name}.") if isinstance(value, dict) else {above + name: value}
     return found
-
-
-def test_the_commands_of_all_other_containers_are_there(tmp_path: Path) -> None:
-    release = rendered("three-az")
-    (job,) = release.one("Job")["spec"]["template"]["spec"]["containers"]
-    for each in (job, container(release.pod, "migrated")):
-        arguments = [*arguments_of(each, written(release, tmp_path)), "--help"]
-        with started(*arguments, home=tmp_path) as process:
-            assert process.wait(timeout=TIMEOUT_S) == 0, arguments

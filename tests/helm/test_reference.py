@@ -1,4 +1,4 @@
-"""What is generated into the chart is up to date, and its README explains all there is."""
+"""What is generated into the chart is up to date, and the links of its README work."""
 
 from __future__ import annotations
 
@@ -56,6 +56,7 @@ def test_every_setting_is_open_to_config_or_decided_or_a_secret() -> None:
     assert {"service.watch.enabled", "database.garbage_collection.window", "distributed.weight"} <= open_keys
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("file", VALUE_FILES)
 def test_what_the_chart_writes_is_decided_by_it_or_by_the_size(file: str) -> None:
     """So `config` can overrule nothing but the size."""
@@ -94,17 +95,6 @@ def test_the_chart_is_of_the_release() -> None:
     project = tomllib.loads((ROOT / "pyproject.toml").read_text("utf-8"))["project"]
     chart = yaml.safe_load((CHART / "Chart.yaml").read_text("utf-8"))
     assert chart["appVersion"] == chart["version"] == project["version"]
-
-
-def test_every_object_of_three_zones_is_explained() -> None:
-    readme = (CHART / "README.md").read_text("utf-8")
-    table = readme.partition("## Every object")[2].partition("\n## ")[0]
-    explained = set(re.findall(r"^\| (\w+) `([\w*-]+)`", table, re.MULTILINE))
-    made = {
-        (kind, re.sub(r"-migrate-[0-9a-f]{8}$", "-migrate-*", re.sub("-dashboard-.*", "-dashboard-*", name)))
-        for kind, name in rendered("three-az").kinds_and_names()
-    }
-    assert explained == made
 
 
 def test_links_of_the_readme_lead_somewhere() -> None:

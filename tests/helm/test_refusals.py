@@ -8,6 +8,8 @@ import pytest
 
 from tests.helm.chart import Refused, rendered
 
+pytestmark = pytest.mark.extended
+
 DATABASE: dict[str, Any] = {"database__uriSecret__name": "database"}
 SQLITE: dict[str, Any] = {"database__engine": "sqlite", "cluster__enabled": False, "replicas": 1}
 
@@ -88,6 +90,10 @@ def test_a_value_that_cannot_be_is_told_with_its_place(values: dict[str, Any], s
             {**DATABASE, "gateway": {"parentRefs": [{"name": "g"}], "grpcHostnames": ["a"], "httpHostnames": ["a"]}},
             "gateway: a is named for REST and for gRPC",
         ),
+        ({**DATABASE, "gateway__backendTLS": {"caConfigMap": "a", "systemCAs": True}}, "caConfigMap or systemCAs"),
+        ({**DATABASE, "database__caSecret__name": "a", "database__caConfigMap__name": "a"}, "caSecret or caConfigMap"),
+        ({**DATABASE, "service__loadBalancerSourceRanges": ["10.0.0.0/8"]}, "need the type LoadBalancer"),
+        ({**DATABASE, "service__externalTrafficPolicy": "Local"}, "service.externalTrafficPolicy: needs the type"),
         ({**DATABASE, "gateway__grpcHostnames": ["a"]}, "gateway.parentRefs: must be given"),
         ({**DATABASE, "externalSecrets__secrets": {"s": {"k": {"key": "x"}}}}, "externalSecrets.store.name: must be"),
         ({**DATABASE, "sidecar__enabled": True, "zone__from": "node"}, "zone.from: a sidecar reads no machine's label"),

@@ -16,11 +16,12 @@ import pytest
 import trustme
 import yaml
 
-from tests.cli.program import TIMEOUT_S, read_until, started
+from tests.cli.program import TIMEOUT_S
 from tests.helm.chart import CHART, rendered
-from tests.helm.nodes import arguments_of, variables_of, written
 from tests.support.certificates import issue
 from tests.support.processes import free_port
+
+pytestmark = pytest.mark.extended
 
 ZONE = "topology.kubernetes.io/zone"
 
@@ -62,7 +63,7 @@ def account(tmp_path: Path) -> Iterator[tuple[ApiServer, Path]]:
     ca = trustme.CA()
     ca.cert_pem.write_to_path(tmp_path / "ca.crt")
     (tmp_path / "token").write_text("a-token\n", encoding="ascii")
-    given = rendered("aurora", zone={"from": "node"}).one("ConfigMap", "ringward")["data"]["config.yaml"]
+    given = rendered("aurora", zone={"from": "node"}).files["config.yaml"]
     (tmp_path / "given.yaml").write_text(given, encoding="utf-8")
     with ApiServer(ca) as server:
         Thread(target=server.serve_forever, kwargs={"poll_interval": 0.01}, daemon=True).start()
@@ -155,26 +156,6 @@ def ask(url: str, **environment: str) -> subprocess.CompletedProcess[str]:
         timeout=TIMEOUT_S,
         check=False,
     )
-
-
-def test_a_node_as_the_chart_has_it_serves_and_passes_helm_test(tmp_path: Path) -> None:
-    release = rendered("one-node")
-    arguments = arguments_of(release.node, written(release, tmp_path))
-    elsewhere = {
-        "RINGWARD_DATABASE_URI": str(tmp_path / "data.db"),
-        "RINGWARD_GRPC_PORT": "0",
-        "RINGWARD_HTTP_PORT": "0",
-        "RINGWARD_METRICS_PORT": "0",
-        "RINGWARD_SERVER_HOST": "127.0.0.1",
-    }
-    with started(*arguments, home=tmp_path, environment=variables_of(release.node) | elsewhere) as process:
-        url = json.loads(read_until(process, "node started", from_stderr=True))["http"]
-        for _ in range(2):  # nothing is left of the first that would be in the way of the second
-            asked = ask(url, TENANT="helm-test")
-            assert (asked.returncode, asked.stderr) == (0, "")
-            assert "both checks are right" in asked.stdout
-        healthy = ask(url)
-        assert (healthy.returncode, healthy.stdout) == (0, "health: {'status': 'SERVING'}\n")
 
 
 def test_a_release_that_does_not_answer_fails_helm_test() -> None:

@@ -6,6 +6,8 @@ import pytest
 
 from tests.helm.chart import VALUE_FILES, environment, rendered
 
+pytestmark = pytest.mark.extended
+
 EVERY_SECRET = {
     "RINGWARD_AUTHN_PRESHARED_KEYS": ("preshared", "keys"),
     "RINGWARD_DATABASE_READER_URI": ("database", "reader-uri"),

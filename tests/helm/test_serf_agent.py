@@ -9,10 +9,15 @@ from collections.abc import Iterator, Sequence
 from contextlib import ExitStack, contextmanager
 from pathlib import Path
 
+import pytest
+
 from tests.helm.chart import Object, container, rendered
+from tests.helm.nodes import written
 from tests.support.eventually import eventually
 from tests.support.processes import free_port
 from tests.support.serf import serf_program
+
+pytestmark = pytest.mark.extended
 
 KEY = "cg8StVXbQJ0gPvMd9o7yrg=="  # 16 bytes, of no use
 
@@ -23,9 +28,9 @@ class Agent:
     def __init__(self, name: str, keyring: Path) -> None:
         self.name, self.gossip, self._rpc, self._keyring = name, free_port(), free_port(), keyring
         engine = {"engine": "serf", "serf": {"keyringSecret": {"name": "gossip"}}}
-        self._container: Object = container(
-            rendered("aurora", cluster__membership=engine, ports__gossip=self.gossip).pod, "serf"
-        )
+        release = rendered("aurora", cluster__membership=engine, ports__gossip=self.gossip)
+        written(release, keyring.parent)
+        self._container: Object = container(release.pod, "serf")
 
     @property
     def command(self) -> list[str]:
@@ -51,6 +56,7 @@ class Agent:
             .replace("127.0.0.1:7373", f"127.0.0.1:{self._rpc}")
             .replace(f"ringward-peers.authz.svc:{self.gossip}", f"127.0.0.1:{finds.gossip}")
             .replace("/keyring/keyring.json", str(self._keyring))
+            .replace("/etc/ringward", str(self._keyring.parent))
             for word in words
         ]
 

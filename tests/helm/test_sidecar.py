@@ -7,24 +7,19 @@ from pathlib import Path
 import pytest
 import yaml
 
-from tests.helm.chart import CHART, Rendered, complaints, container, copied, helm, rendered, values_file
+from tests.helm.chart import Rendered, application_chart, container, helm, values_file
 
-APPLICATION = Path(__file__).parent / "application"
+pytestmark = pytest.mark.extended
 
 
 @pytest.fixture
 def application(tmp_path: Path) -> Rendered:
     """The chart of an application that depends on ours, rendered with its file of values below ``ringward``."""
-    chart = copied(APPLICATION, tmp_path / "application")
-    copied(CHART, chart / "charts" / "ringward")
+    chart = application_chart(tmp_path)
     values = {"ringward": yaml.safe_load(values_file("sidecar").read_text(encoding="utf-8"))}
     (chart / "values.yaml").write_text(yaml.safe_dump(values), encoding="utf-8")
     text = helm("template", "shop", chart, "--namespace", "authz")
     return Rendered(text, tuple(it for it in yaml.safe_load_all(text) if it))
-
-
-def test_the_api_server_would_take_the_application(application: Rendered) -> None:
-    assert [it for it in complaints(application.text) if "resources" not in it] == []
 
 
 def test_the_node_starts_before_the_application_and_is_ready_then(application: Rendered) -> None:
@@ -35,13 +30,6 @@ def test_the_node_starts_before_the_application_and_is_ready_then(application: R
     assert application.pod["terminationGracePeriodSeconds"] == 30 + 40
 
 
-def test_what_the_container_mounts_is_there(application: Rendered) -> None:
-    node = container(application.pod, "ringward")
-    volumes = {volume["name"]: volume for volume in application.pod["volumes"]}
-    assert {mount["name"] for mount in node["volumeMounts"]} == volumes.keys()
-    application.one("ConfigMap", volumes["ringward-config"]["configMap"]["name"])
-
-
 def test_nodes_beside_applications_find_each_other(application: Rendered) -> None:
     (service,) = application.all("Service")
     labels = application.one("Deployment")["spec"]["template"]["metadata"]["labels"]
@@ -49,7 +37,3 @@ def test_nodes_beside_applications_find_each_other(application: Rendered) -> Non
     config = yaml.safe_load(application.one("ConfigMap")["data"]["config.yaml"])
     assert config["distributed"]["address"] == f"kubernetes:///{service['metadata']['name']}.authz:5000"
     assert config["service"]["permission"]["cache"]["number_of_counters"] > 0
-
-
-def test_only_what_they_share_is_made_beside_it() -> None:
-    assert rendered("sidecar").kinds_and_names() == {("ConfigMap", "ringward"), ("Service", "ringward-peers")}

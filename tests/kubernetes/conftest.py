@@ -23,5 +23,5 @@ def cluster() -> Iterator[Cluster]:
 def release(cluster: Cluster) -> Iterator[Release]:
     made = Release(cluster, f"test{next(_NUMBERS)}")
     yield made
-    print(made.describe())  # pytest shows it if the test has failed
+    print(made.describe())  # noqa: T201 - pytest shows it if the test has failed
     made.remove()

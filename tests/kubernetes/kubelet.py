@@ -80,7 +80,7 @@ class _PodWorker:
         self._path = f"/api/v1/namespaces/{self._namespace}/pods/{self._name}"
         self._folder = kubelet.folder / "pods" / self._namespace / f"{self._name}.{pod['metadata']['uid'][:8]}"
         self._sandbox = Sandbox(pod, self._folder, address=address, host=kubelet.api.address)
-        self._deadline = time.monotonic() + self._spec.get("activeDeadlineSeconds", float("inf"))
+        self._started_at = time.monotonic()
         self._running: dict[str, tuple[Object, Container]] = {}
         self._restarts: Counter[str] = Counter()
         self._probed_at: dict[tuple[str, str], float] = {}
@@ -96,7 +96,6 @@ class _PodWorker:
             phase = "Succeeded"
         self._stop()
         self._sandbox.close()
-        self._deadline = float("inf")
         with suppress(_Deleted):
             while True:
                 self._report(phase)
@@ -182,10 +181,11 @@ class _PodWorker:
                 time.sleep(_TICK_S)
             self._sandbox.connect(is_connected=True)
             self._reported = None  # the control plane has marked the pod as not ready
-        metadata = self._kubelet.pods.get((self._namespace, self._name), {}).get("metadata", {})
-        if metadata.get("uid") != self._pod["metadata"]["uid"] or "deletionTimestamp" in metadata:
+        pod = self._kubelet.pods.get((self._namespace, self._name))
+        if not pod or pod["metadata"]["uid"] != self._pod["metadata"]["uid"] or "deletionTimestamp" in pod["metadata"]:
             raise _Deleted
-        if time.monotonic() > self._deadline:
+        limit_s = pod["spec"].get("activeDeadlineSeconds", float("inf"))
+        if self._running and time.monotonic() > self._started_at + limit_s:
             raise _Failed
 
     def _report(self, phase: str, *, is_ready: bool = False) -> None:
@@ -196,7 +196,12 @@ class _PodWorker:
         status = {"phase": phase, "podIP": self._sandbox.address, "conditions": conditions}
         for field, kind in (("initContainerStatuses", "initContainers"), ("containerStatuses", "containers")):
             status[field] = [
-                {"name": it["name"], "image": it["image"], "ready": is_ready, "restartCount": self._restarts[it["name"]]}
+                {
+                    "name": it["name"],
+                    "image": it["image"],
+                    "ready": is_ready,
+                    "restartCount": self._restarts[it["name"]],
+                }
                 for it in self._spec.get(kind, ())
             ]
         with suppress(OSError):
@@ -293,7 +298,9 @@ class _PodWorker:
                 files = {key: base64.b64decode(text) for key, text in data.items()}
             case {"serviceAccountToken": {"path": file}}:
                 path = f"/api/v1/namespaces/{self._namespace}/serviceaccounts/{self._spec['serviceAccountName']}/token"
-                self._token = self._token or self._kubelet.api.call("POST", path, {"spec": {}})["status"]["token"].encode()
+                self._token = (
+                    self._token or self._kubelet.api.call("POST", path, {"spec": {}})["status"]["token"].encode()
+                )
                 return {file: self._token}
             case {"downwardAPI": {"items": [{"path": file, "fieldRef": {"fieldPath": "metadata.namespace"}}]}}:
                 return {file: self._namespace.encode()}

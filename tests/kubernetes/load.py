@@ -129,4 +129,8 @@ class Load:
 
 def _tuple(words: str) -> Object:
     kind, name, relation, subject_kind, subject = words.split()
-    return {"entity": {"type": kind, "id": name}, "relation": relation, "subject": {"type": subject_kind, "id": subject}}
+    return {
+        "entity": {"type": kind, "id": name},
+        "relation": relation,
+        "subject": {"type": subject_kind, "id": subject},
+    }

@@ -72,6 +72,10 @@ class Release:
     def get(self, kind: str) -> list[Object]:
         return list(json.loads(self.kubectl("get", kind, "--output=json"))["items"])
 
+    def events(self, selector: str) -> list[str]:
+        path = f"/api/v1/namespaces/{self.namespace}/events?fieldSelector={selector}"
+        return [event["message"] for event in self.cluster.api.call("GET", path)["items"]]
+
     def pods(self, selector: str = NODES) -> list[Object]:
         """The pods that are not being deleted."""
         pods = self.cluster.api.call("GET", f"/api/v1/namespaces/{self.namespace}/pods?labelSelector={selector}")
@@ -97,7 +101,7 @@ class Release:
 
     def describe(self) -> str:
         """Pods, warnings and the end of each log, for the report of a failed test."""
-        parts = [self.kubectl("get", "pods,jobs", "--output=wide"), self.kubectl("events", "--types=Warning")]
+        parts = [self.kubectl("get", "pods,jobs", "--output=wide"), *self.events("type=Warning")]
         for log in sorted((self.cluster.folder / "pods" / self.namespace).glob("*/*.log")):
             parts += [f"--- {log.parent.name} {log.name}", *log.read_text().splitlines()[-8:]]
         return "\n".join(parts)
@@ -105,4 +109,6 @@ class Release:
     def remove(self) -> None:
         """Delete the namespace, and wait until no pod runs."""
         self.kubectl("delete", "namespace", self.namespace, "--wait=false")
-        until(lambda: not self.cluster.api.call("GET", f"/api/v1/namespaces/{self.namespace}/pods")["items"], "pods end")
+        until(
+            lambda: not self.cluster.api.call("GET", f"/api/v1/namespaces/{self.namespace}/pods")["items"], "pods end"
+        )

@@ -36,15 +36,18 @@ def test_a_failed_migration_is_retried(release: Release) -> None:
         return [job["metadata"]["name"] for job in release.get("jobs")]
 
     values = ONE_POD | {"migrations": {"by": "job", "uriSecret": {"name": "ringward", "key": "owner-uri"}}}
-    values["migrations__timeoutSeconds"] = 15
     release.cluster.postgres.execute("CREATE ROLE migrator LOGIN")
     release.connect_as("postgres", owner="migrator")
     release.deploy(**values)
     (first,) = jobs()
     release.deploy(**values)
-    assert jobs() != [first]  # an upgrade tries again at once, even if nothing has changed
+    (second,) = jobs()
+    assert second != first  # an upgrade tries again at once, even if nothing has changed
 
-    until(lambda: release.get("jobs")[0]["status"].get("failed"), "an attempt has run out of time")
+    (pod,) = until(lambda: release.pods(f"job-name={second}"), "the Job has a pod")
+    until(lambda: "must own" in release.output(pod, "migrate.log"), "the migration has failed")
+    release.kubectl("patch", "pod", pod["metadata"]["name"], "--patch", '{"spec": {"activeDeadlineSeconds": 1}}')
+    until(lambda: release.get("jobs")[0]["status"].get("failed"), "the attempt has run out of time")
     assert not release.ready_pods()
     release.cluster.postgres.execute(f"GRANT CREATE ON DATABASE {release.namespace} TO migrator")
     ended = until(lambda: release.get("jobs")[0]["status"].get("conditions"), "the Job has ended")
@@ -68,15 +71,20 @@ def test_the_database_is_verified_against_the_given_ca(release: Release) -> None
     Load(release).write_data()
 
 
-def test_extra_volumes_reach_the_node_and_the_migrations(release: Release) -> None:
+def test_extra_volumes_and_a_password_reach_the_node_and_the_migrations(release: Release) -> None:
     postgres = release.cluster.postgres
-    release.put_secret("files", {"root.crt": release.cluster.ca.cert_pem.bytes().decode()})
+    rules = postgres.folder / "data" / "pg_hba.conf"
+    rules.write_text(f"host all guarded all scram-sha-256\n{rules.read_text()}")
+    postgres.execute("CREATE ROLE guarded LOGIN SUPERUSER PASSWORD 'a password'; SELECT pg_reload_conf()")
+    uri = f"postgres://guarded@{postgres.host}:{postgres.port}/{release.namespace}"
+    release.put_secret("files", {"root.crt": release.cluster.ca.cert_pem.bytes().decode(), "password": "a password"})
     release.deploy(
         "--wait",
         replicas=1,
         shutdown__drainSeconds=3,
         migrations__by="job",
-        database__uri=f"{postgres.uri(release.namespace)}?sslmode=verify-full&sslrootcert=/files/root.crt",
+        database__uri=f"{uri}?sslmode=verify-full&sslrootcert=/files/root.crt",
+        database__passwordSecret__name="files",
         extraVolumes=[{"name": "files", "secret": {"secretName": "files"}}],
         extraVolumeMounts=[{"name": "files", "mountPath": "/files", "readOnly": True}],
     )
@@ -103,5 +111,7 @@ def test_a_node_runs_beside_an_application(release: Release, tmp_path: Path) -> 
     load.write_data()
     assert (load.allows(1, "u1"), load.allows(1, "u2")) == (True, False)
     (pod,) = release.pods("app=ringward")
-    ports = [port["name"] for it in (*pod["spec"]["initContainers"], *pod["spec"]["containers"]) for port in it["ports"]]
+    ports = [
+        port["name"] for it in (*pod["spec"]["initContainers"], *pod["spec"]["containers"]) for port in it["ports"]
+    ]
     assert len(set(ports)) == len(ports)

@@ -112,12 +112,16 @@ def assert_both_protocols_pass(gateway: str) -> None:
 
     def passes() -> bool:
         try:
-            rest = [post(gateway, "permissions/check", question(1, user), host="ringward.example.com") for user in ("u1", "u2")]
+            rest = [
+                post(gateway, "permissions/check", question(1, user), host="ringward.example.com")
+                for user in ("u1", "u2")
+            ]
             assert [answer["can"] for answer in rest] == ["CHECK_RESULT_ALLOWED", "CHECK_RESULT_DENIED"]
             assert asyncio.run(check_by_grpc(gateway)) == base.CHECK_RESULT_ALLOWED
         except (CallFailed, grpc.RpcError) as failure:  # Traefik takes a moment to learn of routes and pods
             failures.append(failure)
-            assert len(failures) < 40, failure
+            if len(failures) == 120:
+                raise
             return False
         return True
 

@@ -99,8 +99,12 @@ def test_an_autoscaled_release_of_the_first_chart_keeps_its_pods(release: Releas
 
 
 def replicas(release: Release) -> int:
-    return int(release.get("deployments")[0]["spec"]["replicas"])
+    return int(
+        release.cluster.api.call("GET", f"/apis/apps/v1/namespaces/{release.namespace}/deployments/ringward")["spec"][
+            "replicas"
+        ]
+    )
 
 
 def _scalings(release: Release) -> list[str]:
-    return [event["message"] for event in release.get("events") if event["reason"] == "ScalingReplicaSet"]
+    return release.events("reason=ScalingReplicaSet")

@@ -10,6 +10,9 @@
   volumeMounts:
     - {name: ringward-config, mountPath: /etc/ringward, readOnly: true}
     - {name: ringward-tmp, mountPath: /tmp}
+    {{- with include "ringward.database-mounts" . }}
+    {{- . | trim | nindent 4 }}
+    {{- end }}
 {{ end -}}
 {{- if eq .Values.zone.from "node" -}}
 - name: zone
@@ -75,6 +78,7 @@ nobody but itself in DNS: so the probe joins again and again, which brings toget
   restartPolicy: Always
   command: [serf, agent]
   args:
+    - -config-file=/etc/ringward/serf.json # to leave on SIGTERM, for which there is no flag
     - -node=$(POD_NAME)
     - -bind={{ include "ringward.pod-address" . }}:{{ .Values.ports.gossip }}
     - -rpc-addr=127.0.0.1:7373
@@ -103,8 +107,9 @@ nobody but itself in DNS: so the probe joins again and again, which brings toget
     failureThreshold: 240
   resources: {{- $serf.resources | toYaml | nindent 4 }}
   securityContext: {{- include "ringward.container-security" . | nindent 4 }}
-  {{- if $serf.keyringSecret.name }}
   volumeMounts:
+    - {name: ringward-config, mountPath: /etc/ringward, readOnly: true}
+    {{- if $serf.keyringSecret.name }}
     - {name: keyring, mountPath: /keyring, readOnly: true}
-  {{- end }}
+    {{- end }}
 {{ end }}

@@ -103,6 +103,20 @@
 {{- if and (or .Values.gateway.httpHostnames .Values.gateway.grpcHostnames) (not .Values.gateway.parentRefs) -}}
   {{- $problems = append $problems "gateway.parentRefs: must be given, since there are hostnames" -}}
 {{- end -}}
+{{- if and .Values.gateway.backendTLS.systemCAs .Values.gateway.backendTLS.caConfigMap -}}
+  {{- $problems = append $problems "gateway.backendTLS: give caConfigMap or systemCAs, not both" -}}
+{{- end -}}
+{{- if and $database.caSecret.name $database.caConfigMap.name -}}
+  {{- $problems = append $problems "database: give caSecret or caConfigMap, not both" -}}
+{{- end -}}
+{{- with .Values.service -}}
+  {{- if and (or .loadBalancerClass .loadBalancerSourceRanges) (ne .type "LoadBalancer") -}}
+    {{- $problems = append $problems (printf "service: loadBalancerClass and loadBalancerSourceRanges need the type LoadBalancer, and it is %s" .type) -}}
+  {{- end -}}
+  {{- if and .externalTrafficPolicy (eq .type "ClusterIP") -}}
+    {{- $problems = append $problems "service.externalTrafficPolicy: needs the type LoadBalancer or NodePort, and it is ClusterIP" -}}
+  {{- end -}}
+{{- end -}}
 {{- if and .Values.externalSecrets.secrets (not .Values.externalSecrets.store.name) -}}
   {{- $problems = append $problems "externalSecrets.store.name: must be given, since there are secrets to fetch" -}}
 {{- end -}}

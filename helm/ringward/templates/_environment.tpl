@@ -42,6 +42,14 @@
 {{- include "ringward.secret" (list "RINGWARD_DATABASE_READER_URI" .reader.uriSecret) -}}
 {{- include "ringward.secret" (list "PGPASSWORD" .passwordSecret) -}}
 {{- end -}}
+{{- include "ringward.database-ca-environment" . -}}
+{{- end }}
+
+{{- define "ringward.database-ca-environment" -}}
+{{- if or .Values.database.caSecret.name .Values.database.caConfigMap.name -}}
+- {name: PGSSLMODE, value: verify-full}
+- {name: PGSSLROOTCERT, value: /tls/database/ca.crt}
+{{ end -}}
 {{- end }}
 
 {{/* A variable from a Secret, if one is named. Given: its name, and {name, key}. */}}

@@ -38,6 +38,11 @@ app.kubernetes.io/component: node
 {{- end }}
 {{- end }}
 
+{{/* Named after its content: each revision keeps its own configuration, and a change makes new pods. */}}
+{{- define "ringward.config-name" -}}
+{{ include "ringward.name" . }}-config-{{ include "ringward.files" . | sha256sum | trunc 10 }}
+{{- end }}
+
 {{- define "ringward.peers-name" -}}
 {{ include "ringward.name" . }}-peers
 {{- end }}

@@ -1,5 +1,7 @@
 {{/* The container of a node: in the pods of the Deployment, and beside an application. */}}
 {{- define "ringward.container" -}}
+{{- /* Port names are shared by a pod's containers, and an application is likely to use http and grpc. */ -}}
+{{- $prefix := .Values.sidecar.enabled | ternary "rw-" "" -}}
 name: ringward
 image: {{ include "ringward.image" . }}
 imagePullPolicy: {{ .Values.image.pullPolicy }}
@@ -8,23 +10,23 @@ args: [serve, --config, /etc/ringward/config.yaml]
 env: {{- . | trim | nindent 2 }}
 {{- end }}
 ports:
-  - {name: grpc, containerPort: {{ .Values.ports.grpc }}}
-  - {name: http, containerPort: {{ .Values.ports.http }}}
+  - {name: {{ $prefix }}grpc, containerPort: {{ .Values.ports.grpc }}}
+  - {name: {{ $prefix }}http, containerPort: {{ .Values.ports.http }}}
   {{- if .Values.cluster.enabled }}
-  - {name: peers, containerPort: {{ .Values.ports.peers }}}
+  - {name: {{ $prefix }}peers, containerPort: {{ .Values.ports.peers }}}
   {{- end }}
-  - {name: operations, containerPort: {{ .Values.ports.operations }}}
+  - {name: {{ $prefix }}operations, containerPort: {{ .Values.ports.operations }}}
 startupProbe:
-  httpGet: {path: /livez, port: operations}
+  httpGet: {path: /livez, port: {{ $prefix }}operations}
   periodSeconds: 2
   failureThreshold: {{ div (add .Values.startup.seconds 1) 2 }}
 livenessProbe:
-  httpGet: {path: /livez, port: operations}
+  httpGet: {path: /livez, port: {{ $prefix }}operations}
   periodSeconds: 10
   timeoutSeconds: 5
   failureThreshold: 6
 readinessProbe:
-  httpGet: {path: /readyz, port: operations}
+  httpGet: {path: /readyz, port: {{ $prefix }}operations}
   periodSeconds: 2
   timeoutSeconds: 2
   failureThreshold: 2
@@ -45,14 +47,43 @@ volumeMounts:
   {{- if and .Values.cluster.enabled .Values.tls.peers.enabled }}
   - {name: ringward-peers-tls, mountPath: /tls/peers, readOnly: true}
   {{- end }}
+  {{- with include "ringward.database-mounts" . }}
+  {{- . | trim | nindent 2 }}
+  {{- end }}
+{{- end }}
+
+{{/* Mounts of every container that connects to the database, and their volumes. */}}
+{{- define "ringward.database-mounts" -}}
+{{- if or .Values.database.caSecret.name .Values.database.caConfigMap.name }}
+- {name: ringward-database-ca, mountPath: /tls/database, readOnly: true}
+{{- end }}
+{{- with .Values.extraVolumeMounts }}
+{{ toYaml . }}
+{{- end }}
+{{- end }}
+
+{{- define "ringward.database-volumes" -}}
+- name: ringward-config
+  configMap: {name: {{ include "ringward.config-name" . }}}
+- name: ringward-tmp
+  emptyDir: {sizeLimit: 64Mi}
+{{- with .Values.database }}
+{{- if .caSecret.name }}
+- name: ringward-database-ca
+  secret: {secretName: {{ .caSecret.name | quote }}, items: [{key: {{ .caSecret.key | quote }}, path: ca.crt}]}
+{{- else if .caConfigMap.name }}
+- name: ringward-database-ca
+  configMap: {name: {{ .caConfigMap.name | quote }}, items: [{key: {{ .caConfigMap.key | quote }}, path: ca.crt}]}
+{{- end }}
+{{- end }}
+{{- with .Values.extraVolumes }}
+{{ toYaml . }}
+{{- end }}
 {{- end }}
 
 {{/* Volumes the container mounts, wherever it is. */}}
 {{- define "ringward.volumes" -}}
-- name: ringward-config
-  configMap: {name: {{ include "ringward.name" . }}}
-- name: ringward-tmp
-  emptyDir: {sizeLimit: 64Mi}
+{{ include "ringward.database-volumes" . }}
 {{- if .Values.tls.public.enabled }}
 - name: ringward-public-tls
   secret: {secretName: {{ include "ringward.public-tls-secret" . }}, defaultMode: 0440}

@@ -8,7 +8,7 @@ topologySpreadConstraints:
     maxSkew: 1
     whenUnsatisfiable: {{ .Values.spread.zones }}
     {{- with .Values.spread.minZones }}
-    minDomains: {{ . }}
+    minDomains: {{ sub . 1 | max 1 }} # a lost zone does not count, and with fewer than these each takes one pod only
     {{- end }}
     nodeTaintsPolicy: Honor
     labelSelector:

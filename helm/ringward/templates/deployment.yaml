@@ -6,9 +6,14 @@ kind: Deployment
 metadata:
   name: {{ include "ringward.name" . }}
   {{- include "ringward.namespaced" . | nindent 2 }}
+  {{- $replicas := include "ringward.replicas" . }}
+  {{- if $replicas }}
+  annotations:
+    ringward/sets-replicas: "true"
+  {{- end }}
 spec:
-  {{- if not .Values.autoscaling.enabled }}
-  replicas: {{ .Values.replicas }}
+  {{- with $replicas }}
+  replicas: {{ . }}
   {{- end }}
   revisionHistoryLimit: 5
   strategy:
@@ -28,7 +33,6 @@ spec:
         {{- toYaml . | nindent 8 }}
         {{- end }}
       annotations:
-        checksum/config: {{ include "ringward.config" . | sha256sum }}
         kubectl.kubernetes.io/default-container: ringward
         {{- with .Values.podAnnotations }}
         {{- toYaml . | nindent 8 }}

@@ -1,28 +1,27 @@
 {{- if eq .Values.migrations.by "job" }}
 {{- $spec := include "ringward.migration" . }}
-{{- /* No hook: see README.md. A Job cannot be changed, so each has the name of what it does. */}}
+{{- /* Not a hook: see README.md. A Job cannot be changed or run again, so each revision and each spec has its own. */}}
 apiVersion: batch/v1
 kind: Job
 metadata:
-  name: {{ include "ringward.name" . }}-migrate-{{ $spec | sha256sum | trunc 8 }}
+  name: {{ include "ringward.name" . }}-migrate-{{ printf "%d %s" .Release.Revision $spec | sha256sum | trunc 8 }}
   {{- include "ringward.namespaced" . | nindent 2 }}
 spec:
   {{- $spec | nindent 2 }}
 {{- end }}
 
 {{- define "ringward.migration" -}}
-backoffLimit: 6
-activeDeadlineSeconds: {{ .Values.migrations.timeoutSeconds }}
+{{- /* Nodes wait for it for ever, so it must outlast an outage of the database. The time limit is that of one pod. */ -}}
+backoffLimit: 1000
 template:
   metadata:
     labels:
       {{- include "ringward.release-labels" . | nindent 6 }}
       app.kubernetes.io/component: migration
-    annotations:
-      checksum/config: {{ include "ringward.database-config" . | sha256sum }}
   spec:
     {{- include "ringward.pod-basics" . | nindent 4 }}
-    restartPolicy: Never
+    restartPolicy: OnFailure
+    activeDeadlineSeconds: {{ .Values.migrations.timeoutSeconds }}
     containers:
       - name: migrate
         image: {{ include "ringward.image" . }}
@@ -31,6 +30,9 @@ template:
         env:
           {{- if .Values.migrations.uriSecret.name }}
           {{- include "ringward.secret" (list "RINGWARD_DATABASE_URI" .Values.migrations.uriSecret) | trim | nindent 10 }}
+          {{- with include "ringward.database-ca-environment" . }}
+          {{- . | trim | nindent 10 }}
+          {{- end }}
           {{- else }}
           {{- include "ringward.database-environment" . | trim | nindent 10 }}
           {{- end }}
@@ -38,9 +40,8 @@ template:
         volumeMounts:
           - {name: ringward-config, mountPath: /etc/ringward, readOnly: true}
           - {name: ringward-tmp, mountPath: /tmp}
-    volumes:
-      - name: ringward-config
-        configMap: {name: {{ include "ringward.name" . }}}
-      - name: ringward-tmp
-        emptyDir: {sizeLimit: 64Mi}
+          {{- with include "ringward.database-mounts" . }}
+          {{- . | trim | nindent 10 }}
+          {{- end }}
+    volumes: {{- include "ringward.database-volumes" . | nindent 6 }}
 {{- end }}

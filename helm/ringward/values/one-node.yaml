@@ -1,5 +1,4 @@
 # One node with its data on a volume: to try it out, and where a minute without answers now and then is fine.
-#   helm install ringward helm/ringward -f helm/ringward/values/one-node.yaml
 replicas: 1
 size: small
 cluster: {enabled: false}

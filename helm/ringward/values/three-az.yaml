@@ -1,6 +1,6 @@
 # Three availability zones, two nodes in each at least, closed and watched: what production looks like. Beside the names
 # of your own that stand here it takes PostgreSQL with failover, cert-manager, the External Secrets Operator, the
-# Prometheus Operator with an adapter for custom metrics, Grafana with its sidecar, and a Gateway.
+# Prometheus Operator with an adapter for custom metrics, Grafana with its sidecar, and a Gateway (API 1.4).
 replicas: 6
 size: medium
 
@@ -13,7 +13,12 @@ autoscaling:
 spread:
   zones: DoNotSchedule
   minZones: 3
-  hosts: required
+  hosts: preferred # with required, two zones need a machine for each pod while the third is lost
+
+# Replace the pods of a lost machine after 30 s; the default is 300 s.
+tolerations:
+  - {key: node.kubernetes.io/unreachable, operator: Exists, effect: NoExecute, tolerationSeconds: 30}
+  - {key: node.kubernetes.io/not-ready, operator: Exists, effect: NoExecute, tolerationSeconds: 30}
 
 zone: {from: node} # from Kubernetes 1.35 on leave this out: pods carry the label, and nobody reads machines
 

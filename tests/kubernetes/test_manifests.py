@@ -1,0 +1,98 @@
+"""The API server accepts what the chart renders: strictly, by the operators' schemas and the restricted standard."""
+
+from __future__ import annotations
+
+import subprocess
+from typing import Any
+
+import pytest
+
+from tests.helm.chart import NAMESPACE, VALUE_FILES, rendered
+from tests.kubernetes.cluster import MARKS, Cluster
+from tests.kubernetes.release import RESTRICTED
+
+pytestmark = MARKS
+
+BALANCER = {
+    "externalTrafficPolicy": "Local",
+    "loadBalancerClass": "example.com/balancer",
+    "loadBalancerSourceRanges": ["10.0.0.0/8"],
+}
+EVERYTHING: dict[str, Any] = {
+    "autoscaling__callsInProgress": 50,
+    "autoscaling__enabled": True,
+    "cluster__membership": {"engine": "serf", "serf": {"image": "serf:0.10", "keyringSecret": {"name": "gossip"}}},
+    "database": {"writer": {"uri": "postgres://app@w/db"}, "reader": {"uri": "postgres://app@r/db"}},
+    "database__passwordSecret__name": "password",
+    "database__caSecret__name": "ca",
+    "extraVolumeMounts": [{"name": "more", "mountPath": "/more"}],
+    "extraVolumes": [{"name": "more", "emptyDir": {}}],
+    "gateway": {"parentRefs": [{"name": "g"}], "grpcHostnames": ["g.example.com"], "grpcRouteKind": "GRPCRoute"},
+    "gateway__backendTLS__systemCAs": True,
+    "image__digest": "sha256:" + "0" * 64,
+    "image__pullSecrets": [{"name": "pull"}],
+    "ingress": {
+        "className": "nginx",
+        "grpc": {"host": "g.example.com", "annotations": {"a.example/b": "GRPC"}, "tlsSecret": "g"},
+        "http": {"host": "h.example.com"},
+    },
+    "migrations__by": "job",
+    "networkPolicy__clients": [{"podSelector": {}}],
+    "networkPolicy__egress": {"restricted": True, "rules": [{"to": [{"ipBlock": {"cidr": "10.0.0.0/8"}}]}]},
+    "networkPolicy__peers": [{"namespaceSelector": {"matchLabels": {"kubernetes.io/metadata.name": "consul"}}}],
+    "nodeSelector": {"disk": "fast"},
+    "podAnnotations": {"a/b": "c"},
+    "podLabels": {"team": "authz"},
+    "priorityClassName": "high",
+    "rateLimit__redisSecret__name": "redis",
+    "secretEnv": {"RINGWARD_TRACER_HEADERS": {"name": "collector", "key": "headers"}},
+    "service": {"type": "LoadBalancer", "annotations": {"x/y": "z"}, "trafficDistribution": "PreferClose", **BALANCER},
+    "spread": {"zones": "DoNotSchedule", "minZones": 2, "hosts": "required"},
+    "tls__public": {"enabled": True, "secretName": "given", "clientCertificates": True},
+    "tolerations": [{"key": "dedicated", "operator": "Exists"}],
+    "zone__from": "node",
+}
+"""Values that between them reach into every template."""
+
+
+@pytest.fixture(scope="module", autouse=True)
+def _prerequisites(cluster: Cluster) -> None:
+    cluster.apply(
+        {"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": NAMESPACE, "labels": RESTRICTED}},
+        {"apiVersion": "v1", "kind": "ServiceAccount", "metadata": {"name": "ringward"}},
+        {"apiVersion": "scheduling.k8s.io/v1", "kind": "PriorityClass", "metadata": {"name": "high"}, "value": 1},
+        namespace=NAMESPACE,
+    )
+
+
+def submit(cluster: Cluster, manifests: str) -> subprocess.CompletedProcess[str]:
+    flags = ("--server-side", "--dry-run=server", "--validate=strict", "--warnings-as-errors", "--output=json")
+    return cluster.run("kubectl", "apply", *flags, "--filename", "-", stdin=manifests)
+
+
+@pytest.mark.parametrize("file", VALUE_FILES)
+def test_each_file_of_values_is_accepted(cluster: Cluster, file: str) -> None:
+    done = submit(cluster, rendered(file).text)
+    assert (done.returncode, done.stderr) == (0, "")
+
+
+def test_all_values_together_are_accepted(cluster: Cluster) -> None:
+    release = rendered(**EVERYTHING)
+    done = submit(cluster, release.text)
+    assert (done.returncode, done.stderr) == (0, "")
+    assert {"BackendTLSPolicy", "GRPCRoute", "Ingress", "Job"} <= {kind for kind, _ in release.kinds_and_names()}
+    assert BALANCER.items() <= release.one("Service", "ringward")["spec"].items()
+
+
+@pytest.mark.parametrize(
+    ("right", "wrong", "complaint"),
+    [
+        ("readOnlyRootFilesystem", "readOnlyRoot", "readOnlyRoot"),
+        ("drop: [ALL]", "drop: [NET_RAW]", "unrestricted capabilities"),
+        ("rotationPolicy: Always", "rotationPolicy: Daily", "Unsupported value"),
+    ],
+)
+def test_a_mistake_would_be_refused(cluster: Cluster, right: str, wrong: str, complaint: str) -> None:
+    done = submit(cluster, rendered("three-az").text.replace(right, wrong))
+    assert done.returncode == 1
+    assert complaint in done.stderr
