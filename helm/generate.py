@@ -47,7 +47,10 @@ def sizes_table(template: str) -> str:
     body = re.search(r'define "ringward\.sizes" -}}\n(.*?){{- end }}', template, re.DOTALL)
     if body is None:
         raise ValueError("the template has no sizes")
-    rows = ["| size | CPU | memory | cached answers | in | connections per database server |", "|--|--|--|--|--|--|"]
+    rows = [
+        "| size | CPU | memory | cached answers | their share of the memory | connections per database server |",
+        "|--|--|--|--|--|--|",
+    ]
     for name, size in yaml.safe_load(body[1]).items():
         asked, cache = size["resources"]["requests"], size["cache"]
         cells = (asked["cpu"], asked["memory"], cache["number_of_counters"], cache["max_cost"], size["connections"])

@@ -18,6 +18,7 @@ Schema = dict[str, Any]
 
 DECIDED = (
     "authn.enabled",
+    "authn.keys_file",
     "authn.method",
     "authn.oidc.audience",
     "authn.oidc.client_ids",

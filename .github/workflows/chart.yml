@@ -20,6 +20,7 @@ jobs:
       - uses: actions/setup-go@v6
         with: {go-version: stable, cache: false}
       - run: make setup
+      - run: PATH="$PATH:$CONDA/bin" .ci/install-kubernetes
       - run: .ci/install-servers postgresql serf iproute2 tini
       - run: .venv/bin/python -m pytest tests/helm tests/kubernetes
   publish:

@@ -190,6 +190,12 @@ authn:
     name: ""
     # Key in the Secret.
     key: keys
+  # Secret with the file of named keys that `ringward key` writes, for either method. Changes need no restart.
+  keysSecret:
+    # Name of the Secret; empty means none.
+    name: ""
+    # Key in the Secret.
+    key: keys.yaml
   oidc:
     # URL of the issuer.
     issuer: ""
@@ -239,7 +245,7 @@ tls:
 externalSecrets:
   # Name and kind (SecretStore or ClusterSecretStore) of the store.
   store: {name: "", kind: SecretStore}
-  # How often they are fetched again. Nodes read secrets only when they start.
+  # How often they are fetched again. Nodes read most secrets only when they start ([secrets](#secrets)).
   refreshInterval: 1h
   # For each Secret and each key in it, where the value is stored:
   # `ringward-database: {uri: {key: prod/ringward, property: uri}}`.
@@ -409,5 +415,6 @@ priorityClassName: ""
 runAsUser: 10001
 
 test:
-  # Tenant that `helm test` creates, writes to and deletes; empty only asks for health.
+  # Tenant that `helm test` creates, writes to and deletes; empty only asks for health, as it does with oidc or
+  # with named keys alone.
   tenant: helm-test

@@ -144,28 +144,19 @@ def test_a_changed_configuration_makes_new_pods_and_nothing_else_does() -> None:
     assert rendered("aurora").pod == rendered("aurora", service__annotations={"a": "b"}).pod
 
 
-def test_sizes_grow_and_caches_fit_their_memory() -> None:
-    memory = {"Mi": 2**20, "MiB": 2**20, "Gi": 2**30}
+def test_the_cache_is_a_share_of_the_memory_limit_if_there_is_one() -> None:
+    def cache(**resources: Any) -> str:
+        return str(rendered(**DATABASE, resources=resources).config["service"]["permission"]["cache"]["max_cost"])
 
-    def in_bytes(text: str) -> int:
-        digits = text.rstrip("GMiB")
-        return int(digits) * memory[text.removeprefix(digits)]
-
-    before = 0
-    for size in ("small", "medium", "large"):
-        release = rendered(**DATABASE, size=size)
-        limit = in_bytes(release.node["resources"]["limits"]["memory"])
-        cache = in_bytes(release.config["service"]["permission"]["cache"]["max_cost"])
-        assert cache < (limit - 120 * 2**20) / 1.5, size
-        assert limit > before
-        before = limit
+    assert cache() == cache(limits={"memory": "2Gi"}) == "25%"
+    assert cache(requests={"cpu": 4}) == "256MiB"
 
 
 def test_config_wins_over_the_size() -> None:
     release = rendered(**DATABASE, config={"database": {"max_connections": 7}, "service": {"watch": {"enabled": True}}})
     assert release.config["database"]["max_connections"] == 7
     assert release.config["service"]["watch"] == {"enabled": True}
-    assert release.config["service"]["permission"]["cache"]["max_cost"] == "256MiB"
+    assert release.config["service"]["permission"]["cache"]["max_cost"] == "25%"
     assert rendered(**DATABASE, resources={"requests": {"cpu": 4}}).node["resources"] == {"requests": {"cpu": 4}}
 
 

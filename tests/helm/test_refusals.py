@@ -76,6 +76,8 @@ def test_a_value_that_cannot_be_is_told_with_its_place(values: dict[str, Any], s
         ),
         ({**DATABASE, "cluster__membership__address": "dns:///x:5000"}, "whose address the chart makes"),
         ({**DATABASE, "authn__method": "preshared"}, "authn.presharedSecret.name: must be given"),
+        ({**DATABASE, "authn__keysSecret__name": "k"}, "authn.keysSecret: needs authn.method preshared"),
+        ({**DATABASE, "authn__method": "preshared", "authn__keysSecret__name": "k"}, "a named key never opens"),
         ({**DATABASE, "authn__method": "oidc"}, "authn.oidc: issuer and audience must be given"),
         (
             {**DATABASE, "authn": {"method": "oidc", "oidc": {"issuer": "https://i", "audience": "a"}}},

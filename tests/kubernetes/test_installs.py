@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import hashlib
 from pathlib import Path
 
 import trustme
@@ -9,7 +10,7 @@ import yaml
 
 from tests.helm.chart import application_chart, values_file
 from tests.kubernetes.cluster import MARKS, until
-from tests.kubernetes.load import Load
+from tests.kubernetes.load import SCHEMA, CallFailed, Load, post
 from tests.kubernetes.release import Release
 
 pytestmark = MARKS
@@ -115,3 +116,30 @@ def test_a_node_runs_beside_an_application(release: Release, tmp_path: Path) -> 
         port["name"] for it in (*pod["spec"]["initContainers"], *pod["spec"]["containers"]) for port in it["ports"]
     ]
     assert len(set(ports)) == len(ports)
+
+
+def test_named_keys_rotate_without_a_restart(release: Release) -> None:
+    def store(key: str) -> None:
+        entry = {"name": "deploy", "sha256": hashlib.sha256(key.encode()).hexdigest(), "roles": ["admin"]}
+        release.put_secret("named", {"keys.yaml": yaml.safe_dump([entry | {"tenants": ["*"]}])})
+
+    def accepts(key: str) -> bool:
+        try:
+            post(f"{pod['status']['podIP']}:3476", "schemas/write", {"schema": SCHEMA}, authorization=f"Bearer {key}")
+        except CallFailed as failure:
+            if ": 401 " not in str(failure):
+                raise
+            return False
+        return True
+
+    old, new = "the-old-key-of-the-deployment", "the-new-key-of-the-deployment"
+    store(old)
+    authn = {"method": "preshared", "keysSecret": {"name": "named"}}
+    release.deploy("--wait", **ONE_POD, authn=authn, cluster__keySecret__name="ringward")
+    (pod,) = release.wait_for_pods(1)
+    assert (accepts(old), accepts(new)) == (True, False)
+    store(new)
+    until(lambda: accepts(new), "the node has read the new key")
+    assert not accepts(old)
+    assert release.output(pod, "ringward.log").count("node started") == 1
+    assert release.passes_helm_test()

@@ -37,6 +37,9 @@ logger:
 authn:
   enabled: true
   method: {{ .Values.authn.method }}
+  {{- if .Values.authn.keysSecret.name }}
+  keys_file: /keys/keys.yaml
+  {{- end }}
   {{- if eq .Values.authn.method "oidc" }}
   oidc:
     issuer: {{ .Values.authn.oidc.issuer | quote }}

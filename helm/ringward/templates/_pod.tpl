@@ -41,6 +41,9 @@ volumeMounts:
   {{- if eq .Values.database.engine "sqlite" }}
   - {name: data, mountPath: /data}
   {{- end }}
+  {{- if .Values.authn.keysSecret.name }}
+  - {name: ringward-keys, mountPath: /keys, readOnly: true} {{- /* a folder: Kubernetes does not update a subPath */}}
+  {{- end }}
   {{- if .Values.tls.public.enabled }}
   - {name: ringward-public-tls, mountPath: /tls/public, readOnly: true}
   {{- end }}
@@ -84,6 +87,12 @@ volumeMounts:
 {{/* Volumes the container mounts, wherever it is. */}}
 {{- define "ringward.volumes" -}}
 {{ include "ringward.database-volumes" . }}
+{{- with .Values.authn.keysSecret }}
+{{- if .name }}
+- name: ringward-keys
+  secret: {secretName: {{ .name | quote }}, items: [{key: {{ .key | quote }}, path: keys.yaml}]}
+{{- end }}
+{{- end }}
 {{- if .Values.tls.public.enabled }}
 - name: ringward-public-tls
   secret: {secretName: {{ include "ringward.public-tls-secret" . }}, defaultMode: 0440}

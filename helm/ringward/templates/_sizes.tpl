@@ -1,25 +1,33 @@
-{{/* What a size sets. Memory is requested in full; caches take less than half of it. */}}
+{{/* What a size sets. Memory is requested in full. The cache is a share of the limit, so that it follows `resources`;
+without a limit that would be a share of the machine, so it is then fixed. */}}
 {{- define "ringward.sizes" -}}
 small:
   resources:
     requests: {cpu: 250m, memory: 256Mi}
     limits: {memory: 256Mi}
-  cache: {max_cost: 32MiB, number_of_counters: 25000}
+  cache: {max_cost: 12%, number_of_counters: 25000}
+  cacheWithoutLimit: 32MiB
   connections: 10
 medium:
   resources:
     requests: {cpu: "1", memory: 1Gi}
     limits: {memory: 1Gi}
-  cache: {max_cost: 256MiB, number_of_counters: 200000}
+  cache: {max_cost: 25%, number_of_counters: 200000}
+  cacheWithoutLimit: 256MiB
   connections: 20
 large:
   resources:
     requests: {cpu: "2", memory: 4Gi}
     limits: {memory: 4Gi}
-  cache: {max_cost: 1536MiB, number_of_counters: 1200000}
+  cache: {max_cost: 37%, number_of_counters: 1200000}
+  cacheWithoutLimit: 1536MiB
   connections: 40
 {{- end }}
 
 {{- define "ringward.size" -}}
-{{ index (include "ringward.sizes" . | fromYaml) .Values.size | toYaml }}
+{{- $size := index (include "ringward.sizes" . | fromYaml) .Values.size -}}
+{{- if and .Values.resources (not (dig "limits" "memory" "" .Values.resources)) -}}
+{{- $_ := set $size.cache "max_cost" $size.cacheWithoutLimit -}}
+{{- end -}}
+{{ toYaml $size }}
 {{- end }}
