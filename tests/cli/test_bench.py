@@ -45,6 +45,7 @@ def left_over(mark: str) -> Sequence[str]:
     return found
 
 
+@pytest.mark.extended  # a whole benchmark run
 def test_a_run_to_its_end_measures_a_real_node_and_leaves_a_report_and_nothing_else(tmp_path: Path) -> None:
     place = tmp_path / "place"
     place.mkdir()
@@ -83,6 +84,7 @@ def test_a_run_to_its_end_measures_a_real_node_and_leaves_a_report_and_nothing_e
     assert left_over(str(place)) == []
 
 
+@pytest.mark.extended  # a whole benchmark run
 def test_an_interrupt_ends_all_that_was_started_and_what_was_measured_is_written(tmp_path: Path) -> None:
     place = tmp_path / "place"
     place.mkdir()
@@ -116,6 +118,7 @@ def test_an_interrupt_before_anything_was_measured_leaves_an_older_report_alone(
     assert left_over(str(tmp_path)) == []
 
 
+@pytest.mark.extended  # a whole benchmark run
 def test_a_check_tells_what_was_missed_and_fails(tmp_path: Path) -> None:
     targets = tmp_path / "targets.toml"
     targets.write_text(
@@ -165,7 +168,7 @@ def test_run_may_be_named_and_need_not_be() -> None:
         (("--system=oracle",), "there is no system 'oracle'"),
         (("--system=openfga",), "openfga is measured if its program or its address is given"),
         (("--targets=/nowhere",), "/nowhere"),
-        (("--openfga=/no/such/program",), "error: /no/such/program"),
+        pytest.param(("--openfga=/no/such/program",), "error: /no/such/program", marks=pytest.mark.extended),  # a run
     ],
 )
 def test_what_cannot_be_done_is_said_in_a_line(arguments: tuple[str, ...], complaint: str, tmp_path: Path) -> None:

@@ -163,11 +163,9 @@ class Histories(RuleBasedStateMachine):
 
 
 @pytest.mark.parametrize("kind", KINDS)
-def test_any_history_reads_as_a_simple_model_reads(
-    kind: str, factories: Factories, pytestconfig: pytest.Config
-) -> None:
+def test_any_history_reads_as_a_simple_model_reads(kind: str, factories: Factories) -> None:
     machine = type("HistoriesOfKind", (Histories,), {"kind": kind, "factories": factories})
     limits = settings(
         max_examples=40, stateful_step_count=25, deadline=None, suppress_health_check=[HealthCheck.too_slow]
     )
-    run_state_machine_as_test(machine, settings=scaled(limits, pytestconfig))
+    run_state_machine_as_test(machine, settings=scaled(limits))

@@ -30,6 +30,12 @@ _SETTINGS = "_hypothesis_internal_use_settings"  # profiles do not override @set
 _LEFT_OUT = pytest.StashKey[int]()
 
 _unmarked: list[pytest.Item] = []  # the running test, if it is not extended
+_quick: list[bool] = []
+
+
+def is_quick() -> bool:
+    """Whether this run has ``--quick``."""
+    return any(_quick)
 
 
 def require_marker(what: str) -> None:
@@ -42,27 +48,31 @@ def pytest_addoption(parser: pytest.Parser) -> None:
     parser.addoption("--quick", action="store_true", help="leave out extended tests; run fewer examples of properties")
 
 
+def pytest_configure(config: pytest.Config) -> None:
+    _quick[:] = [config.getoption("quick")]
+
+
 @pytest.hookimpl(trylast=True)  # after -k and -m, so that only tests that were asked for count as left out
 def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]) -> None:
-    if not config.getoption("quick"):
+    if not is_quick():
         return
     left_out = [item for item in items if _is_extended(item)]
     items[:] = [item for item in items if not _is_extended(item)]
     config.hook.pytest_deselected(items=left_out)
     config.stash[_LEFT_OUT] = getattr(config, "workeroutput", {})["left_out"] = len(left_out)
     for holder, name in {place for item in items if (place := _place_of_settings(item))}:
-        setattr(holder, name, scaled(getattr(holder, name), config))
+        setattr(holder, name, scaled(getattr(holder, name)))
 
 
-def scaled(full: settings, config: pytest.Config) -> settings:
+def scaled(full: settings) -> settings:
     """The settings of a property for this run. Only tests that call ``run_state_machine_as_test`` need to ask."""
-    return settings(full, max_examples=_share(full.max_examples, config))
+    return settings(full, max_examples=_share(full.max_examples))
 
 
 @pytest.fixture(scope="session")
-def rounds(pytestconfig: pytest.Config) -> Callable[[int], range]:
+def rounds() -> Callable[[int], range]:
     """``range`` for a test that repeats its steps to provoke a race: a quick run has fewer of them."""
-    return lambda full: range(_share(full, pytestconfig))
+    return lambda full: range(_share(full))
 
 
 @pytest.hookimpl(optionalhook=True)
@@ -109,8 +119,8 @@ def _guarded_programs(tmp_path_factory: pytest.TempPathFactory) -> Iterator[None
         yield
 
 
-def _share(full: int, config: pytest.Config) -> int:
-    return min(full, max(_MIN_EXAMPLES, round(full * _SHARE_OF_EXAMPLES))) if config.getoption("quick") else full
+def _share(full: int) -> int:
+    return min(full, max(_MIN_EXAMPLES, round(full * _SHARE_OF_EXAMPLES))) if is_quick() else full
 
 
 def _is_extended(item: pytest.Item) -> bool:

@@ -1,7 +1,7 @@
 """Whatever the document allows, and what it does not, is answered as the document says.
 
 Requests are made up by schemathesis, a fixed number for each operation, some that keep the rules and some that break
-them, and beside them the boundary values of every field. The node has the schema and the data of the examples.
+them. The node has the schema and the data of the examples.
 """
 
 from __future__ import annotations
@@ -29,19 +29,15 @@ from ringward.node.node import open_node
 from ringward.node.settings import NodeSettings
 from ringward.proto.openapi.examples import EXAMPLES
 from tests.api.rest.serving import TIMEOUT_S
+from tests.support.extended import is_quick
 
 EXAMPLES_EACH = 20
 CHECKS = (not_a_server_error, status_code_conformance, content_type_conformance, response_schema_conformance)
 
-
-def operations(*phases: str) -> Any:
-    """The operations that end by themselves, with requests made up in these phases of schemathesis."""
-    document = schemathesis.openapi.from_path(_DOCUMENT)
-    document.config.phases.update(phases=list(phases))
-    document.config.phases.coverage.unexpected_methods = set()  # 501, as the contract has it
-    return document.exclude(operation_id=["watch", "insightDecisions"])
-
-
+document = schemathesis.openapi.from_path(_DOCUMENT)
+document.config.phases.coverage.unexpected_methods = set()  # 501, as the contract has it
+document.config.phases.coverage.enabled = not is_quick()  # boundary values: slow to find, and found during collection
+answering = document.exclude(operation_id=["watch", "insightDecisions"])  # may go on until the client leaves
 bounded = settings(max_examples=EXAMPLES_EACH, deadline=None, suppress_health_check=list(HealthCheck), database=None)
 
 
@@ -88,26 +84,9 @@ def session(url: str) -> Iterator[requests.Session]:
         yield session
 
 
-@operations("fuzzing").parametrize()
+@answering.parametrize()
 @bounded
 def test_whatever_is_sent_is_answered_as_described(case: Any, url: str, session: requests.Session) -> None:
-    check_answer(case, url, session)
-
-
-@pytest.fixture
-def boundaries() -> Any:
-    """The operations with their boundary values; as a fixture, since finding those would slow down collection."""
-    return operations("examples", "coverage")
-
-
-@pytest.mark.extended  # thousands of requests
-@schemathesis.pytest.from_fixture("boundaries").parametrize()
-@bounded
-def test_boundary_values_are_answered_as_described(case: Any, url: str, session: requests.Session) -> None:
-    check_answer(case, url, session)
-
-
-def check_answer(case: Any, url: str, session: requests.Session) -> None:
     is_stream = case.operation.definition.raw["operationId"] == "permissionLookupEntityStream"
     checks = CHECKS[:3] if is_stream else CHECKS  # lines of JSON, which are not one JSON
     response = case.call_and_validate(base_url=url, session=session, checks=checks, timeout=TIMEOUT_S)

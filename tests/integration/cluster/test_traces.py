@@ -43,7 +43,7 @@ async def collector() -> AsyncIterator[Collector]:
         yield running
 
 
-@pytest.fixture(params=["native", "grpcio"])
+@pytest.fixture(params=["native", pytest.param("grpcio", marks=pytest.mark.extended)])
 def traced_fleet(
     request: pytest.FixtureRequest, database_uri: str, tmp_path: Path, collector: Collector
 ) -> Iterator[Fleet]:

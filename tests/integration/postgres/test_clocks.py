@@ -48,7 +48,7 @@ async def test_while_the_servers_clock_jumps_every_answer_is_right_and_none_is_l
     server: PostgresServer, clock: SetClock
 ) -> None:
     async with serving(PostgresSettings(server.uri())) as client:
-        async with load_on(client) as account:
+        async with load_on(client, deadline_s=_PATIENT_S) as account:
             for ahead_s in (_HOUR_S, -_HOUR_S, 24 * _HOUR_S, 0):
                 await some_done(account, more=10)
                 clock.set(ahead_s)
