@@ -13,6 +13,9 @@ The source is made of descriptors alone; nothing of a request enters it.
 
 Only the kinds of rule that the contract uses are understood. Any other is refused while compiling, since a rule that
 is skipped in silence is a hole. The options are those of protoc-gen-validate.
+
+Ids of entities and subjects are stricter than their pattern, which cannot portably say which characters beyond ASCII
+are refused. They are tested by ``model.identifiers``.
 """
 
 from __future__ import annotations
@@ -28,6 +31,7 @@ from google.protobuf.descriptor import Descriptor, FieldDescriptor, OneofDescrip
 from google.protobuf.message import Message
 
 from ringward.model.errors import InvalidRequest
+from ringward.model.identifiers import has_id_characters, id_fault
 from ringward.proto.validate import validate_pb2
 from ringward.proto.validate.validate_pb2 import FieldRules, Int32Rules, RepeatedRules, StringRules, UInt32Rules
 
@@ -39,6 +43,7 @@ _Validator: TypeAlias = Callable[[Message], str | None]
 """Returns None for a valid message, else the first failure in the words clients read."""
 
 _CAUSED_BY = ": embedded message failed validation | caused by: "
+_ID_FIELDS = frozenset({"base.v1.Entity.id", "base.v1.Subject.id"})
 _RULES = cast("_ExtensionFieldDescriptor[FieldOptions, FieldRules]", validate_pb2.rules)
 _REQUIRED = cast("_ExtensionFieldDescriptor[OneofOptions, bool]", validate_pb2.required)
 
@@ -77,7 +82,7 @@ def _validator_of(request: Descriptor) -> _Validator:
     """Compile a request type. All its parts are compiled along, so an unknown rule shows at once."""
     parts = [part for part in _parts(request) if part is request or any(map(_states_rules, _parts(part)))]
     functions = {part: f"validate_{number}" for number, part in enumerate(parts)}
-    namespace: dict[str, object] = {}
+    namespace: dict[str, object] = {"has_id_characters": has_id_characters, "id_fault": id_fault}
     for part, function in functions.items():
         source = "\n    ".join([f"def {function}(message):", *_message_lines(part, functions, namespace)])
         exec(compile(source, f"<validator of {part.full_name}>", "exec"), namespace)  # noqa: S102 - from descriptors
@@ -116,6 +121,8 @@ def _message_lines(
         if violations := list(_violations(field, rules, namespace)):
             yield f"value = {_access(field)}"
             yield from (f"if {condition}: {_fail(field, text)}" for condition, text in violations)
+        if field.full_name in _ID_FIELDS:
+            yield f"if not has_id_characters(value): {_fail(field, 'value ')} + id_fault(value)"
         yield from _part_lines(field, rules, functions)
     for oneof in message.oneofs:
         if oneof.GetOptions().Extensions[_REQUIRED]:
@@ -141,7 +148,7 @@ def _violations(field: FieldDescriptor, rules: FieldRules, namespace: dict[str, 
     """Yield each way in which a field can be invalid: a condition on ``value``, and the text of the failure."""
     match rules.WhichOneof("type"):
         case "string":
-            yield from _string_violations(rules.string, namespace)
+            yield from _string_violations(rules.string, namespace, is_id=field.full_name in _ID_FIELDS)
         case "int32":
             yield _minimum_violation(rules.int32)
         case "uint32":
@@ -153,12 +160,12 @@ def _violations(field: FieldDescriptor, rules: FieldRules, namespace: dict[str, 
             yield _count_violation(rules.repeated)
 
 
-def _string_violations(rules: StringRules, namespace: dict[str, object]) -> Iterator[tuple[str, str]]:
+def _string_violations(rules: StringRules, namespace: dict[str, object], *, is_id: bool) -> Iterator[tuple[str, str]]:
     if rules.HasField("max_bytes"):
         limit = rules.max_bytes
         too_long = f"len(value) > {limit // 4} and len(value.encode()) > {limit}"  # a character has up to four bytes
         yield too_long, f"value length must be at most {limit} bytes"
-    if rules.pattern:
+    if rules.pattern and not is_id:
         search = f"search_{len(namespace)}"
         namespace[search] = _re2(rules.pattern).search
         mismatch = f"value and not {search}(value)" if rules.ignore_empty else f"not {search}(value)"

@@ -32,5 +32,8 @@ def one_line(text: str) -> str:
 
 
 def as_text_cell(text: str) -> str:
-    """The text for a cell of a CSV file, with an apostrophe if a spreadsheet would compute it."""
-    return f"'{text}" if text.startswith(_FORMULA) else text
+    """The text for a cell of a CSV file, with an apostrophe if a spreadsheet would compute it.
+
+    A text that already looks so gets another apostrophe, so that removing one always restores the text.
+    """
+    return f"'{text}" if text.lstrip("'").startswith(_FORMULA) else text

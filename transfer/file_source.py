@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import math
 import re
+import unicodedata
 from collections.abc import Iterator, Mapping, Sequence
 
 from ringward.client.data_text import Stored
@@ -17,6 +18,7 @@ from ringward.transfer.source import Rejected, Row, Source
 _SUSPECT_ID = re.compile(
     r"(?P<wildcard>\*)|(?P<shortened>\d([.,]\d+)?[eE]\+\d+)|(?P<point>-?\d+[.,]0+)"
     r"|(?P<missing>NaN|nan|NULL|null|None|N/A|NA|undefined)"
+    r"|(?P<quoted>'.*'|'\d+)|(?P<misread>.*(?:[\xc2\xc3][\xa1-\xbf]|\xe2\u20ac).*)|(?P<unicode>.*[^\x00-\x7f].*)"
 ).fullmatch
 _REJECTIONS = {
     "wildcard": "is for everybody, but Ringward has no wildcards",
@@ -25,6 +27,9 @@ _REJECTIONS = {
 _WARNINGS = {
     "point": "whole numbers seem to have got a decimal point; 7.0 and 7 are different ids",
     "missing": "an id looks like a missing value, and is taken literally",
+    "quoted": "an id seems to be quoted with apostrophes, which are stored as part of it",
+    "misread": "an id looks like UTF-8 that was read in another encoding, and is taken literally",
+    "unicode": "an id is not in Unicode's composed form (NFC); it differs from the composed id that looks the same",
 }
 
 
@@ -87,7 +92,7 @@ class FileSource(FileReader):
 
     def _check_id(self, text: str, line: int | str) -> Rejected | None:
         kind = found.lastgroup if self._checks_ids and (found := _SUSPECT_ID(text)) else None
-        if kind is None:
+        if kind is None or (kind == "unicode" and unicodedata.is_normalized("NFC", text)):
             return None
         if self._is_native:
             if kind == "wildcard":

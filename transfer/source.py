@@ -2,20 +2,15 @@
 
 from __future__ import annotations
 
-import re
 from collections.abc import Iterator, Sequence
 from typing import NamedTuple, Protocol
 
-from ringward.api.convert import attribute_to_proto
-from ringward.api.validation import check_fields
 from ringward.client.data_text import Stored
 from ringward.model.errors import AuthzError
+from ringward.model.identifiers import id_fault, name_fault
 from ringward.model.tuples import RelationTuple
 from ringward.schema.admission import admit_attribute, admit_tuple
 from ringward.schema.compiled import CompiledSchema
-
-_NAME = re.compile(r"[a-zA-Z_]{1,64}")
-_ID = re.compile(r"[a-zA-Z0-9_\-@.:+/|=,]{1,1024}|\*")
 
 _MOST_SHAPES = 10_000  # of relationships whose outcome is kept; a schema admits fewer
 
@@ -73,12 +68,13 @@ class RowRules:
             return self._fault_of_relationship(item)
         if isinstance(item, Rejected):
             return item.reason
+        if fault := name_fault(item.entity_type) or id_fault(item.entity_id):
+            return fault
         try:
-            check_fields(attribute_to_proto(item))
             if self._schema:
                 admit_attribute(self._schema, item)
         except AuthzError as error:
-            return _fault_of_id(item.entity_id) if ".Id: value" in str(error) else str(error)
+            return str(error)
         return ""
 
     def _fault_of_relationship(self, item: RelationTuple) -> str:
@@ -91,16 +87,16 @@ class RowRules:
                 self._by_shape[shape] = fault
         if fault:
             return fault
-        if not (_ID.fullmatch(entity_id) and _ID.fullmatch(subject_id)):
-            return _fault_of_id(subject_id if _ID.fullmatch(entity_id) else entity_id)
+        if fault := id_fault(entity_id) or id_fault(subject_id):
+            return fault
         if subject_id == entity_id and subject_type == entity_type and subject_relation == relation:
             return f"entity and subject are the same: {item}"
         return ""
 
     def _fault_of_shape(self, item: RelationTuple) -> str:
         for name in (item.entity_type, item.relation, item.subject_type, item.subject_relation or "_"):
-            if not _NAME.fullmatch(name):
-                return f"names of types and relations have letters and _ only, 64 at most, got {name!r}"
+            if fault := name_fault(name):
+                return fault
         if self._schema is None:
             return ""
         try:
@@ -108,11 +104,3 @@ class RowRules:
         except AuthzError as error:
             return str(error)
         return ""
-
-
-def _fault_of_id(text: str) -> str:
-    if not text:
-        return "an id is empty"
-    if len(text) > 1024:
-        return "an id has more than 1024 characters"
-    return f"an id has only letters, digits and _ - @ . : + / | = , or is a single *, got {text!r}"

@@ -231,4 +231,4 @@ def _unescaped(cells: list[str], *, is_escaped: bool) -> list[str]:
     cells = ["" if cell == _NULL else cell for cell in cells]
     if is_escaped:
         cells = [_ESCAPE.sub(lambda found: _ESCAPED.get(found[1], found[1]), cell) for cell in cells]
-    return [cell[1:] if cell[:1] == "'" and cell[1:2] in ("=", "+", "-", "@") else cell for cell in cells]
+    return [cell[1:] if cell[:1] == "'" and cell.lstrip("'")[:1] in ("=", "+", "-", "@") else cell for cell in cells]

@@ -6,15 +6,11 @@ import re
 from collections.abc import Callable, Mapping
 from typing import TypeVar
 
-from google.protobuf.message import Message
-
-from ringward.api.convert import attribute_to_proto, tuple_to_proto
-from ringward.api.validation import check_fields
 from ringward.model.attributes import Attribute
 from ringward.model.check import NO_CONTEXT, Context
 from ringward.model.errors import InvalidRequest
+from ringward.model.identifiers import id_fault, name_fault
 from ringward.model.tuples import EntityRef, RelationTuple, SubjectRef
-from ringward.proto.base.v1 import base_pb2
 from ringward.text.documents import SourceDocument, UnusableFile, is_web_address, read_beside, read_document
 from ringward.text.field_reader import Field, FieldReader
 from ringward.text.located_yaml import Plain, YamlMap, YamlNode, plain, read_yaml
@@ -36,9 +32,6 @@ _SECTIONS = ("tenant_id", "schema", "relationships", "attributes", "scenarios") 
 
 _KEY = re.compile(rf"^(?:{'|'.join(_SECTIONS)})[ \t]*:", re.MULTILINE)  # of a validation file; no schema has one
 _DEFINITION = re.compile(r"^[ \t]*(?:entity|rule)[ \t]+\w+[ \t]*[({]", re.MULTILINE)
-
-_ID_RULE = "an id has only letters, digits and _ - @ . : + / | = , or is a single *, and has 1024 characters at most"
-_NAME_RULE = "the name of a type or relation has only letters and _, and 64 characters at most"
 
 T = TypeVar("T")
 D = TypeVar("D", RelationTuple, Attribute)
@@ -212,32 +205,30 @@ def _lines(assertions: Field | None) -> Lines:
 
 def _parse_relationship(text: str) -> RelationTuple:
     relationship = RelationTuple.parse(text)
-    _check_names_and_ids(text, tuple_to_proto(relationship))
+    _check_identifiers(text, relationship.entity, relationship.relation)
+    _check_identifiers(text, relationship.subject, relationship.subject_relation)
     return relationship
 
 
 def _parse_attribute(text: str) -> Attribute:
     attribute = Attribute.parse(text)
-    _check_names_and_ids(text, attribute_to_proto(attribute))
+    _check_identifiers(text, EntityRef(attribute.entity_type, attribute.entity_id))
     return attribute
 
 
 def _parse_entity(text: str) -> EntityRef:
     entity = EntityRef.parse(text)
-    _check_names_and_ids(text, base_pb2.Entity(type=entity.type, id=entity.id))
+    _check_identifiers(text, entity)
     return entity
 
 
 def _parse_subject(text: str) -> SubjectRef:
     subject = SubjectRef.parse(text)
-    _check_names_and_ids(text, base_pb2.Subject(type=subject.type, id=subject.id, relation=subject.relation))
+    _check_identifiers(text, subject, subject.relation)
     return subject
 
 
-def _check_names_and_ids(text: str, message: Message) -> None:
-    """Raise InvalidRequest, quoting the text, if a server would refuse the message for a name or an id in it."""
-    try:
-        check_fields(message)
-    except InvalidRequest as error:
-        rule = _ID_RULE if ".Id: value" in str(error) else _NAME_RULE
-        raise InvalidRequest(f"{rule}, got {text!r}") from error
+def _check_identifiers(text: str, owner: EntityRef | SubjectRef, relation: str = "") -> None:
+    """Raise InvalidRequest, quoting the text, if a node would refuse a name or the id in it."""
+    if fault := name_fault(owner.type) or id_fault(owner.id) or (relation and name_fault(relation)):
+        raise InvalidRequest(f"{fault}; got {text!r}")

@@ -47,7 +47,7 @@ _REFUSALS: Mapping[int, _Refusal] = {
         "BadRequest",
         "The request is wrong, whatever is stored: its fields, a schema text, a token, a rule.",
         3,
-        'invalid PermissionCheckRequest.Permission: value does not match regex pattern "^[a-zA-Z_]{1,64}$"',
+        'invalid PermissionCheckRequest.Permission: value does not match regex pattern "^[a-zA-Z_][a-zA-Z0-9_]{0,63}$"',
     ),
     401: _Refusal(
         "Unauthenticated",

@@ -53,8 +53,12 @@ Rows whose transaction is no longer listed were collected, so they lie behind th
 
 async def ensure_ready(fetch: Fetch) -> None:
     """Raise StorageFailed, saying what to do, for a database that would give wrong answers or none."""
-    ((server,),) = await fetch("SELECT current_setting('server_version_num')")
+    ((server, encoding),) = await fetch(
+        "SELECT current_setting('server_version_num'), current_setting('server_encoding')"
+    )
     ensure_server_supported(int(server))
+    if encoding not in ("UTF8", "SQL_ASCII"):  # both keep the bytes of UTF-8, and so their order
+        log.warning("ids beyond ASCII need a database with the encoding UTF8", encoding=encoding)
     await _ensure_tables(fetch)
     await _ensure_counter(fetch)
 

@@ -72,7 +72,7 @@ def test_no_value_alters_what_an_attribute_template_fixes(id_: str, value: str) 
     assert changes.attributes_deleted == (attribute.key,)
 
 
-@pytest.mark.parametrize("value", ["ann#member", "ann#...", "ann#", "", "a b", "b$c", "<a>", "ü"])
+@pytest.mark.parametrize("value", ["ann#member", "ann#...", "ann#", "", "a b", "b$c", "<a>", "a\u200b"])
 @pytest.mark.parametrize("list_name", ["relationships_write", "relationships_delete"])
 def test_a_value_that_is_no_id_is_refused_quoting_it(value: str, list_name: str) -> None:
     bundle = _bundle(BundleOperation(**{list_name: ("doc:1#viewer@user:{{.uid}}",)}))

@@ -19,16 +19,15 @@ from ringward.model.errors import InvalidRequest
 from ringward.proto.base.v1 import base_pb2, service_pb2
 from ringward.proto.validate import validate_pb2
 
-NAME_PATTERN = '"^[a-zA-Z_]{1,64}$"'
+NAME_PATTERN = '"^[a-zA-Z_][a-zA-Z0-9_]{0,63}$"'
 ID_PATTERN = r'"^([a-zA-Z0-9_\\-@\\.:+]{1,128}|\\*)$"'  # of tenants; backslashes doubled, as on the wire
-OBJECT_ID_PATTERN = r'"^([a-zA-Z0-9_\\-@\\.:+/|=,]+|\\*)$"'
 
 NAME_CHARACTERS = string.ascii_letters + "_"
 ID_CHARACTERS = string.ascii_letters + string.digits + "_-@.:+"
 
-names = st.text(NAME_CHARACTERS, min_size=1, max_size=64)
+names = st.builds(str.__add__, st.sampled_from(NAME_CHARACTERS), st.text(NAME_CHARACTERS + string.digits, max_size=63))
 ids = st.text(ID_CHARACTERS, min_size=1, max_size=128) | st.just("*")
-object_ids = st.text(ID_CHARACTERS + "/|=,", min_size=1, max_size=200) | st.just("*")
+object_ids = st.text(ID_CHARACTERS + "/|=,'{}~%é中😀", min_size=1, max_size=200) | st.just("*")
 
 
 def check_request(**changes: Any) -> service_pb2.PermissionCheckRequest:
@@ -105,7 +104,7 @@ def test_a_broken_rule_has_no_code_of_the_contract() -> None:
 
 def test_a_name_out_of_its_pattern() -> None:
     wanted = f"invalid PermissionCheckRequest.Permission: value does not match regex pattern {NAME_PATTERN}"
-    assert failure_of(check_request(permission="view2")) == wanted
+    assert failure_of(check_request(permission="2view")) == wanted
 
 
 def test_an_id_out_of_its_pattern_shows_the_pattern_with_doubled_backslashes() -> None:
@@ -139,7 +138,7 @@ def test_a_fault_two_levels_down_in_a_list() -> None:
         "invalid PermissionCheckRequest.Context: embedded message failed validation | caused by: "
         "invalid Context.Tuples[1]: embedded message failed validation | caused by: "
         "invalid Tuple.Subject: embedded message failed validation | caused by: "
-        f"invalid Subject.Id: value does not match regex pattern {OBJECT_ID_PATTERN}"
+        "invalid Subject.Id: value '' is empty, which an id cannot be"
     )
 
 
@@ -269,15 +268,16 @@ RIGHT: dict[str, object] = {
 }
 NO_NAME = f"value does not match regex pattern {NAME_PATTERN}"
 NO_ID = f"value does not match regex pattern {ID_PATTERN}"
-NO_OBJECT_ID = f"value does not match regex pattern {OBJECT_ID_PATTERN}"
 WRONG: dict[str, list[tuple[object, str]]] = {
-    "NAME": [("", NO_NAME), ("a1", NO_NAME), ("a" * 65, "value length must be at most 64 bytes")],
-    "NAME?": [("a1", NO_NAME), ("a" * 65, "value length must be at most 64 bytes")],
+    "NAME": [("", NO_NAME), ("1a", NO_NAME), ("a" * 65, "value length must be at most 64 bytes")],
+    "NAME?": [("1a", NO_NAME), ("a" * 65, "value length must be at most 64 bytes")],
     "ID": [("", NO_ID), ("a b", NO_ID), ("a" * 129, "value length must be at most 128 bytes")],
     "OBJECT ID": [
-        ("", NO_OBJECT_ID),
-        ("a b", NO_OBJECT_ID),
-        ("a#b", NO_OBJECT_ID),
+        ("", "value '' is empty, which an id cannot be"),
+        ("a b", "value 'a b' has U+0020 SPACE, which an id cannot have"),
+        ("a#b", "value 'a#b' has U+0023 NUMBER SIGN, which an id cannot have"),
+        ("a\u202eb", r"value 'a\u202eb' has U+202E RIGHT-TO-LEFT OVERRIDE, which an id cannot have"),
+        ("é" * 513, "value length must be at most 1024 bytes"),
         ("a" * 1025, "value length must be at most 1024 bytes"),
     ],
     "≥3": [(0, "value must be greater than or equal to 3"), (2, "value must be greater than or equal to 3")],

@@ -21,13 +21,14 @@ FILES: dict[str, FileDescriptor] = {
     "errors": errors_pb2.DESCRIPTOR,
     "service": service_pb2.DESCRIPTOR,
 }
-NAME = r'string { pattern: "^[a-zA-Z_]{1,64}$" max_bytes: 64 }'
+NAME = r'string { pattern: "^[a-zA-Z_][a-zA-Z0-9_]{0,63}$" max_bytes: 64 }'  # this and the next: wider than Permify's
+OBJECT_ID = r"""string { pattern: "^(([a-zA-Z0-9_\\-@\\.:+/|=,'{}~%]|[^\\x00-\\x7f])+|\\*)$" max_bytes: 1024 }"""
 RULES = {  # the words of the contract's tables, as options
     "": "",
     "NAME": NAME,
     "NAME?": NAME.replace("max_bytes: 64", "max_bytes: 64 ignore_empty: true"),
     "ID": r'string { pattern: "^([a-zA-Z0-9_\\-@\\.:+]{1,128}|\\*)$" max_bytes: 128 }',
-    "OBJECT ID": r'string { pattern: "^([a-zA-Z0-9_\\-@\\.:+/|=,]+|\\*)$" max_bytes: 1024 }',  # wider than Permify's
+    "OBJECT ID": OBJECT_ID,
     "required": "message { required: true }",
     "≥3": "int32 { gte: 3 }",
     "0 or ≥1 (no upper bound)": "uint32 { gte: 1 ignore_empty: true }",

@@ -69,7 +69,7 @@ def test_every_reference_leads_somewhere_and_no_schema_is_there_for_nothing() ->
 def test_the_rules_of_the_contract_stand_in_the_schemas() -> None:
     check = SCHEMAS["PermissionCheckRequest"]
     assert check["required"] == ["metadata", "entity", "permission", "subject"]
-    assert check["properties"]["permission"]["pattern"] == "^[a-zA-Z_]{1,64}$"
+    assert check["properties"]["permission"]["pattern"] == "^[a-zA-Z_][a-zA-Z0-9_]{0,63}$"
     assert check["properties"]["permission"]["maxLength"] == 64
     assert SCHEMAS["PermissionCheckRequestMetadata"]["properties"]["depth"]["minimum"] == 3
     items = SCHEMAS["PermissionBulkCheckRequest"]["properties"]["items"]

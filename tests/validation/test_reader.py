@@ -155,16 +155,19 @@ def test_a_text_with_a_name_or_an_id_that_no_server_takes_is_quoted_with_its_lin
         f"""{SCHEMA}relationships:
   - doc:1#owner@user:2
   - doc:a b#owner@user:2
-  - doc2:1#owner@user:2
-scenarios: [{{checks: [{{entity: doc:ä, subject: user:1#a-b, assertions: {{view: true}}}}]}}]
+  - 2doc:1#owner@user:2
+scenarios: [{{checks: [{{entity: doc:a*, subject: user:1#a-b, assertions: {{view: true}}}}]}}]
 """
     )
-    assert [(problem.partition(" has only ")[0], problem.rpartition(", got ")[2]) for problem in problems] == [
-        ("f.yaml:5: relationships[1]: an id", "'doc:a b#owner@user:2'"),
-        ("f.yaml:6: relationships[2]: the name of a type or relation", "'doc2:1#owner@user:2'"),
-        ("f.yaml:7: scenarios[0].checks[0].entity: an id", "'doc:ä'"),
-        ("f.yaml:7: scenarios[0].checks[0].subject: the name of a type or relation", "'user:1#a-b'"),
+    expected = [
+        ("f.yaml:5: relationships[1]: 'a b' has U+0020 SPACE", "'doc:a b#owner@user:2'"),
+        ("f.yaml:6: relationships[2]: '2doc' is not a name", "'2doc:1#owner@user:2'"),
+        ("f.yaml:7: scenarios[0].checks[0].entity: 'a*' has U+002A", "'doc:a*'"),
+        ("f.yaml:7: scenarios[0].checks[0].subject: 'a-b' is not a name", "'user:1#a-b'"),
     ]
+    for problem, (start, end) in zip(problems, expected, strict=True):
+        assert problem.startswith(start)
+        assert problem.endswith(f"; got {end}")
 
 
 def test_a_long_value_is_quoted_in_part() -> None:

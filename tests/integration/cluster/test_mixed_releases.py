@@ -5,9 +5,11 @@ from __future__ import annotations
 from collections.abc import AsyncIterator
 from pathlib import Path
 
+import grpc
 import pytest
 import pytest_asyncio
 
+from ringward.proto.base.v1 import service_pb2 as pb
 from tests.integration.cluster.fleet import ClusterNode, Fleet, fleet_of
 from tests.integration.cluster.load import SCHEMA, client_of, load_on
 from tests.integration.cluster.test_faults import addresses
@@ -58,6 +60,23 @@ async def test_schema_changes_tokens_and_contexts_cross_releases(mixed: Fleet) -
     for name in "ao":
         (peer,) = (await mixed[name].report()).peers
         assert peer.answered > 10 * (1 + peer.failed)
+
+
+async def test_old_nodes_evaluate_wider_ids_but_refuse_them_in_requests(mixed: Fleet) -> None:
+    users = [f"user:josé'{{{number}}}" for number in range(60)]
+    async with client_of(mixed["a"].client_address) as new, client_of(mixed["o"].client_address) as old:
+        await new.write_schema(SCHEMA + PAGES % "viewer not editor")
+        await new.write(*(f"page:é#viewer@{user}" for user in users), *(f"page:é#editor@{user}" for user in users[30:]))
+        assert [user for user in users if await new.can(f"page:é#view@{user}")] == users[:30]
+        with pytest.raises(grpc.aio.AioRpcError) as caught:
+            await old.can(f"page:1#view@{users[0]}")
+        assert caught.value.code() is grpc.StatusCode.INVALID_ARGUMENT
+        read = await old.call(
+            "Data.ReadRelationships", pb.RelationshipReadRequest(tenant_id="t1", metadata={}, filter={})
+        )
+        assert read.tuples[0].entity.id == "é"
+    (peer,) = (await mixed["a"].report()).peers
+    assert peer.answered > peer.failed
 
 
 @pytest.mark.extended  # starts both releases several times
