@@ -59,10 +59,11 @@ def _entity(entity: EntityDefinition) -> pb.EntityDefinition:
             name: pb.RelationDefinition(
                 name=name,
                 relation_references=[
-                    pb.RelationReference(type=type_, relation=relation) for type_, relation in targets
+                    pb.RelationReference(type=type_, relation=relation)
+                    for type_, relation in entity.targets_with_wildcards(name)
                 ],
             )
-            for name, targets in entity.relations.items()
+            for name in entity.relations
         },
         permissions={name: _permission(name, rewrite) for name, rewrite in entity.permissions.items()},
         attributes={

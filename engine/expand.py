@@ -23,7 +23,6 @@ from ringward.schema.compiled import (
     ComputedUserset,
     EntityDefinition,
     Operator,
-    RelationTarget,
     Rewrite,
     RuleCall,
     SetOperation,
@@ -127,8 +126,8 @@ class _Expander:
 
     def _subjects(self, place: Place, facts: Facts) -> Sequence[SubjectRef]:
         """Stored subjects that the schema still admits, then contextual ones."""
-        targets = self._schema.entities[place[0]].relations[place[2]]
-        stored = [s for s in facts.subjects.get(place[2], ()) if RelationTarget(s.type, s.relation) in targets]
+        definition = self._schema.entities[place[0]]
+        stored = [subject for subject in facts.subjects.get(place[2], ()) if definition.admits(place[2], subject)]
         return tuple(dict.fromkeys((*stored, *self._overlay.subjects.get(EntityRelation(*place), ()))))
 
     def _value(self, entity: EntityRef, name: str, facts: Facts) -> AttributeValue:

@@ -14,7 +14,7 @@ from ringward.model.attributes import AttributeKind, AttributeValue, EntityAttri
 from ringward.model.check import NO_CONTEXT, Context
 from ringward.model.errors import AuthzError, InvalidRequest, LimitExceeded
 from ringward.model.tuples import EntityRef, EntityRelation, RelationTuple, SubjectRef
-from ringward.schema.compiled import CompiledSchema, RelationTarget
+from ringward.schema.compiled import CompiledSchema
 from ringward.schema.rules import Rule
 from ringward.storage.reads import Facts
 
@@ -144,8 +144,7 @@ def _by_entity_relation(tuples: Sequence[RelationTuple]) -> dict[EntityRelation,
 
 def _fits(schema: CompiledSchema, row: RelationTuple) -> bool:
     entity = schema.entities.get(row.entity_type)
-    targets = entity.relations.get(row.relation, ()) if entity else ()
-    return RelationTarget(row.subject_type, row.subject_relation) in targets
+    return entity is not None and entity.admits(row.relation, row.subject)
 
 
 NO_OVERLAY = Overlay(NO_CONTEXT, CompiledSchema(entities={}, rules={}, reach={}, text=""))

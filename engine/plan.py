@@ -58,7 +58,7 @@ class Plan:
                 *chain.from_iterable(entity.relations.values()),
                 *(RelationTarget(entity.name, name) for name in (*entity.relations, *entity.permissions)),
             )
-        )
+        ).union(map(RelationTarget, schema.wildcard_types))
 
     def __repr__(self) -> str:
         return f"<Plan of {len(self.schema.entities)} entity types for {len(self._members)} types of subject>"

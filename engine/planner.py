@@ -25,6 +25,8 @@ from ringward.engine.rewrites import (
     RelationPlan,
     RuleLeaf,
 )
+from ringward.engine.wildcards import wildcards_in, with_wildcards
+from ringward.model.tuples import WILDCARD, SubjectRef
 from ringward.schema.compiled import (
     Arrow,
     CompiledSchema,
@@ -55,12 +57,13 @@ def plan_members(
 def joined_wanted(plans: Iterable[MemberPlan]) -> Wanted:
     """What several members of an entity want together."""
     parts = list({id(plan.wanted): plan.wanted for plan in plans}.values())
-    return Wanted(
+    wanted = Wanted(
         memberships=_sorted(part.memberships for part in parts),
         usersets=_sorted(part.usersets for part in parts),
         subjects=_sorted(part.subjects for part in parts),
         attributes=_sorted(part.attributes for part in parts),
     )
+    return with_wildcards(wanted, _sorted(map(wildcards_in, parts)))
 
 
 def _sorted(names: Iterable[tuple[str, ...]]) -> tuple[str, ...]:
@@ -99,6 +102,9 @@ class _Planner:
         wanted = Wanted(
             memberships=(name,) if self._target in targets else (), usersets=(name,) if has_usersets else ()
         )
+        wildcard = SubjectRef(self._target.type, WILDCARD, self._target.relation)
+        if entity.is_wildcard(name, wildcard):
+            return RelationPlan(targets, with_wildcards(wanted, (name,)), frozenset((name,)), wildcard)
         return RelationPlan(targets, wanted, frozenset((name,)))
 
     def _gate(self, entity: EntityDefinition, rewrite: Rewrite) -> GatePlan:
@@ -215,11 +221,13 @@ def _wanted(leaves: Iterable[Leaf]) -> Wanted:
     usersets: set[str] = set()
     subjects: set[str] = set()
     attributes: set[str] = set()
+    wildcards: set[str] = set()
     for leaf in leaves:
         match leaf:
             case RelationLeaf():
                 memberships.update(leaf.wanted.memberships)
                 usersets.update(leaf.wanted.usersets)
+                wildcards.update(wildcards_in(leaf.wanted))
             case ArrowLeaf():
                 subjects.add(leaf.relation)
             case AttributeLeaf():
@@ -228,4 +236,5 @@ def _wanted(leaves: Iterable[Leaf]) -> Wanted:
                 attributes.update(leaf.arguments)
             case PermissionLeaf():
                 pass
-    return Wanted(*(tuple(sorted(names)) for names in (memberships, usersets, subjects, attributes)))
+    wanted = Wanted(*(tuple(sorted(names)) for names in (memberships, usersets, subjects, attributes)))
+    return with_wildcards(wanted, tuple(sorted(wildcards)))

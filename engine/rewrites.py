@@ -10,6 +10,7 @@ from __future__ import annotations
 from dataclasses import dataclass
 
 from ringward.engine.decisions import ALLOWED, Outcome
+from ringward.model.tuples import SubjectRef
 from ringward.schema.compiled import RelationTarget
 from ringward.schema.rules import Rule
 from ringward.storage.reads import Wanted
@@ -88,11 +89,15 @@ NEVER = GatePlan(ALLOWED, (), ())
 
 @dataclass(frozen=True, slots=True)
 class RelationPlan:
-    """How to check a relation. Stored tuples count if they point at one of the targets. Else as PermissionPlan."""
+    """How to check a relation. Stored tuples count if they point at one of the targets. Else as PermissionPlan.
+
+    wildcard: ``type:*``, if the relation declares it for the type of the subject.
+    """
 
     targets: frozenset[RelationTarget]
     wanted: Wanted
     covers: frozenset[str]
+    wildcard: SubjectRef | None = None
     decisive: Outcome = ALLOWED
 
 

@@ -13,7 +13,7 @@ from dataclasses import dataclass, field
 from typing import NamedTuple
 
 from ringward.engine.decisions import ALLOWED
-from ringward.engine.records import slot_of
+from ringward.engine.records import EntityKey, slot_of
 from ringward.engine.rewrites import (
     ArrowLeaf,
     GatePlan,
@@ -33,16 +33,18 @@ _MAX_INLINED = 32  # members in one union after which permissions are not inline
 class Union:
     """A member of an entity type, or an operand of an intersection in it.
 
-    direct: slots that may hold the subject. hops: slots that lead to other entities, each with the union to evaluate
-    there and the levels of depth that this takes. conditions: all other operands. contains_subject: includes the
-    member that a userset subject names, so the subject's own entity allows it. levels: of depth within the entity.
-    members: how many are inlined. needs_any: it denies a record that has none of these keys; None if it may not.
+    direct: slots that may hold the subject. wildcards: slots that may hold the wildcard of its type, each with the key
+    of that. hops: slots that lead to other entities, each with the union to evaluate there and the levels of depth that
+    this takes. conditions: all other operands. contains_subject: includes the member that a userset subject names, so
+    the subject's own entity allows it. levels: of depth within the entity. members: how many are inlined. needs_any: it
+    denies a record that has none of these keys; None if it may not.
     """
 
     entity_type: str
     name: str
     plan: MemberPlan
     direct: list[str] = field(default_factory=list)
+    wildcards: dict[str, EntityKey] = field(default_factory=dict)
     hops: list[tuple[str, Union, int]] = field(default_factory=list)
     conditions: list[Condition] = field(default_factory=list)
     contains_subject: bool = False
@@ -94,7 +96,8 @@ class _Compiler:
             union.conditions.sort(key=lambda condition: not isinstance(condition, str))  # attributes cost least
             attributes = [condition for condition in union.conditions if isinstance(condition, str)]
             if not union.contains_subject and len(attributes) == len(union.conditions):
-                union.needs_any = frozenset((*union.direct, *attributes, *(hop[0] for hop in union.hops)))
+                hops = (hop[0] for hop in union.hops)
+                union.needs_any = frozenset((*union.direct, *union.wildcards, *attributes, *hops))
         return self._unions
 
     def _fill(self, union: Union, first: _Operand) -> None:
@@ -136,6 +139,8 @@ class _Compiler:
             return None
         if self._target in plan.targets:
             union.direct.append(slot_of(name, *self._target))
+        if plan.wildcard:
+            union.wildcards[slot_of(name, *self._target)] = str(plan.wildcard)
         for target in sorted(plan.targets):
             self._add_hop(union, slot_of(name, *target), target, level + 1)
         return None

@@ -15,6 +15,9 @@ from ringward.model.errors import ErrorCode, InvalidRequest
 
 ELLIPSIS_RELATION = "..."
 
+WILDCARD = "*"
+"""The id that stands for every subject of a type, in a relation that declares ``@type:*``. Elsewhere a plain id."""
+
 _SEPARATORS = frozenset(":#@")
 
 

@@ -52,11 +52,18 @@ Expression = Path | RuleCallNode | Binary
 
 @dataclass(frozen=True, slots=True)
 class TargetNode:
-    """``@type`` or ``@type#relation``."""
+    """``@type``, ``@type#relation``, or the wildcard ``@type:*``."""
 
     type: Name
     relation: Name | None
     span: TextSpan = field(compare=False)
+    is_wildcard: bool = False
+
+    def __str__(self) -> str:
+        """The text form."""
+        if self.relation:
+            return f"@{self.type.text}#{self.relation.text}"
+        return f"@{self.type.text}:*" if self.is_wildcard else f"@{self.type.text}"
 
 
 @dataclass(frozen=True, slots=True)

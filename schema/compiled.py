@@ -3,12 +3,13 @@
 from __future__ import annotations
 
 from collections.abc import Iterator, Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from enum import Enum
 from typing import NamedTuple
 
 from ringward.model.attributes import AttributeKind
 from ringward.model.errors import ErrorCode, NotFound
+from ringward.model.tuples import WILDCARD, SubjectRef
 from ringward.schema.rules import Rule
 
 
@@ -113,12 +114,30 @@ class RelationTarget(NamedTuple):
 
 @dataclass(frozen=True, slots=True)
 class EntityDefinition:
-    """One entity type; each map is in order of declaration. The three maps share no name."""
+    """One entity type; each map is in order of declaration. Relations, attributes and permissions share no name.
+
+    relations: the targets without the wildcards. wildcards: the types declared as ``@type:*``, for relations with any.
+    """
 
     name: str
     relations: Mapping[str, tuple[RelationTarget, ...]]
     attributes: Mapping[str, AttributeKind]
     permissions: Mapping[str, Rewrite]
+    wildcards: Mapping[str, tuple[str, ...]] = field(default_factory=dict)
+
+    def admits(self, relation: str, subject: SubjectRef) -> bool:
+        """True if a relation has a target that fits the subject."""
+        targets = self.relations.get(relation, ())
+        return (subject.type, subject.relation) in targets or self.is_wildcard(relation, subject)
+
+    def is_wildcard(self, relation: str, subject: SubjectRef) -> bool:
+        """True if the subject stands for all subjects of its type in a relation."""
+        return subject.id == WILDCARD and not subject.relation and subject.type in self.wildcards.get(relation, ())
+
+    def targets_with_wildcards(self, relation: str) -> tuple[RelationTarget, ...]:
+        """All targets of a relation, for display and for the wire: a wildcard has the type ``type:*``."""
+        wildcards = (RelationTarget(f"{kind}:{WILDCARD}") for kind in self.wildcards.get(relation, ()))
+        return (*self.relations[relation], *wildcards)
 
     def has_member(self, name: str) -> bool:
         """True if there is a relation, permission or attribute of that name."""
@@ -140,13 +159,14 @@ class CompiledSchema:
     """A whole schema version.
 
     reach: for each relation and permission of each entity type. text: the canonical form, which compiles to an equal
-    schema.
+    schema. wildcard_types: the types that any relation declares as ``@type:*``.
     """
 
     entities: Mapping[str, EntityDefinition]
     rules: Mapping[str, Rule]
     reach: Mapping[tuple[str, str], Reach]
     text: str
+    wildcard_types: frozenset[str] = frozenset()
 
     def definition(self, entity_type: str) -> EntityDefinition:
         """The definition of a type. Raises NotFound if there is none."""

@@ -52,26 +52,31 @@ def compile_tree(schema: SchemaNode) -> CompiledSchema:
             entities[node.name.text] = _entity(node, Resolver(node.name.text, names, reach))
         else:
             rules[node.name.text] = _rule(node, schema.source)
-    return CompiledSchema(entities, rules, schema_reach(entities), print_schema(schema))
+    wildcard_types = frozenset(kind for one in entities.values() for kinds in one.wildcards.values() for kind in kinds)
+    return CompiledSchema(entities, rules, schema_reach(entities), print_schema(schema), wildcard_types)
 
 
 def _entity(node: EntityNode, resolver: Resolver) -> EntityDefinition:
     relations: dict[str, tuple[RelationTarget, ...]] = {}
     attributes: dict[str, AttributeKind] = {}
     permissions: dict[str, Rewrite] = {}
+    wildcards: dict[str, tuple[str, ...]] = {}
     for member in node.members:
         match member:
             case RelationNode(name):
                 relations[name.text] = _targets(member)
+                if kinds := tuple(target.type.text for target in member.targets if target.is_wildcard):
+                    wildcards[name.text] = kinds
             case AttributeNode(name, kind):
                 attributes[name.text] = declared_kind(kind, resolver.names.source)
             case PermissionNode(name, expression):
                 permissions[name.text] = resolver.rewrite(expression)
-    return EntityDefinition(node.name.text, relations, attributes, permissions)
+    return EntityDefinition(node.name.text, relations, attributes, permissions, wildcards)
 
 
 def _targets(node: RelationNode) -> tuple[RelationTarget, ...]:
-    return tuple(RelationTarget(t.type.text, t.relation.text if t.relation else "") for t in node.targets)
+    named = (target for target in node.targets if not target.is_wildcard)
+    return tuple(RelationTarget(t.type.text, t.relation.text if t.relation else "") for t in named)
 
 
 def _rule(node: RuleNode, source: SchemaText) -> Rule:

@@ -8,7 +8,16 @@ from types import MappingProxyType
 
 from ringward.model.attributes import AttributeKind
 from ringward.model.errors import ErrorCode, InvalidRequest
-from ringward.schema.ast import AttributeNode, Member, Name, RelationNode, RuleNode, SchemaNode, TargetNode
+from ringward.schema.ast import (
+    AttributeNode,
+    Member,
+    Name,
+    PermissionNode,
+    RelationNode,
+    RuleNode,
+    SchemaNode,
+    TargetNode,
+)
 from ringward.schema.source import SchemaText, did_you_mean
 
 
@@ -76,13 +85,13 @@ def _check_target(target: TargetNode, names: Names) -> None:
     if target.relation is None:
         return
     member = names.member(target.type.text, target.relation.text)
-    if isinstance(member, RelationNode):
+    if isinstance(member, RelationNode | PermissionNode):
         return
     if member is not None:
-        hint = f"{target.relation.text!r} is no relation; a userset target names a relation"
+        hint = f"{target.relation.text!r} is an attribute; a userset target names a relation or permission"
     else:
         members = names.members[target.type.text].values()
-        hint = did_you_mean(target.relation.text, [m.name.text for m in members if isinstance(m, RelationNode)])
+        hint = did_you_mean(target.relation.text, [m.name.text for m in members if not isinstance(m, AttributeNode)])
     raise _dangling(target.relation, names, hint)
 
 

@@ -140,6 +140,8 @@ class _TreeBuilder(Transformer[Token, object]):
     def target(self, children: list[Token]) -> TargetNode:
         sign, kind, *relation = children
         span = TextSpan(_span(sign).start, _span(children[-1]).end)
+        if children[-1].type == "TIMES":
+            return TargetNode(_name(kind), None, span, is_wildcard=True)
         return TargetNode(_name(kind), _name(relation[0]) if relation else None, span)
 
     def attribute(self, children: tuple[_Head, Name]) -> AttributeNode:

@@ -42,8 +42,7 @@ def print_member(node: Member) -> str:
     """One member on one line, without indentation or line end."""
     match node:
         case RelationNode(name, targets):
-            printed = (f"@{t.type.text}#{t.relation.text}" if t.relation else f"@{t.type.text}" for t in targets)
-            return f"relation {name.text} {' '.join(printed)}"
+            return f"relation {name.text} {' '.join(map(str, targets))}"
         case AttributeNode(name, kind):
             return f"attribute {name.text} {kind.text}"
         case _:

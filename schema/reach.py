@@ -41,8 +41,11 @@ class _Sources(NamedTuple):
 def relation_reach(
     relations: Mapping[_Member, Sequence[RelationTarget]],
 ) -> Mapping[_Member, frozenset[RelationTarget]]:
-    """The subjects each relation can hold, directly or through the usersets among its targets."""
-    return _closure({member: _of_relation(member, targets) for member, targets in relations.items()})
+    """The subjects each relation can hold, directly or through the usersets of relations among its targets."""
+    sources = {member: _of_relation(member, targets) for member, targets in relations.items()}
+    return _closure(
+        {member: _Sources(own, [one for one in others if one in sources]) for member, (own, others) in sources.items()}
+    )
 
 
 def schema_reach(entities: Mapping[str, EntityDefinition]) -> Mapping[tuple[str, str], Reach]:
@@ -50,7 +53,8 @@ def schema_reach(entities: Mapping[str, EntityDefinition]) -> Mapping[tuple[str,
     sources: dict[_Member, _Sources] = {}
     for entity in entities.values():
         for name, targets in entity.relations.items():
-            sources[entity.name, name] = _of_relation((entity.name, name), targets)
+            wildcards = map(RelationTarget, entity.wildcards.get(name, ()))
+            sources[entity.name, name] = _of_relation((entity.name, name), (*targets, *wildcards))
         for name, rewrite in entity.permissions.items():
             sources[entity.name, name] = _of_permission((entity.name, name), rewrite, entities)
     closure = _closure(sources)

@@ -77,6 +77,9 @@ class Resolver:
         if not isinstance(node, RelationNode):
             hint = f"{relation.text!r} is no relation; a path begins with one" if node else ""
             raise self._undefined(relation, hint or self._no_member(self.entity, relation))
+        if wildcard := next((target for target in node.targets if target.is_wildcard), None):
+            hint = f"{relation.text!r} takes {wildcard}, and a path cannot lead to every entity of a type"
+            raise self._fault(relation, "not supported relation walk", ErrorCode.NOT_SUPPORTED_RELATION_WALK, hint)
         lacking = [target.type.text for target in node.targets if not self._is_asked(target.type.text, name.text)]
         if lacking and not self._is_asked_beyond(relation, name):
             raise self._undefined(name, self._no_member(lacking[0], name))

@@ -13,7 +13,7 @@ from ringward.schema.tokens import KEYWORDS
 _TOP_LEVEL = ("ENTITY", "RULE")
 _MEMBERS = ("RELATION", "PERMISSION", "ATTRIBUTE")
 _OPERATORS = ("AND", "OR", "NOT")
-_MESSAGE_ORDER = (*_TOP_LEVEL, *_MEMBERS, "IDENT", "SIGN", "LP", "ASSIGN", "LCB", "COMMA", "RP", "RSB", "RCB")
+_MESSAGE_ORDER = (*_TOP_LEVEL, *_MEMBERS, "IDENT", "SIGN", "LP", "ASSIGN", "LCB", "COMMA", "RP", "RSB", "RCB", "TIMES")
 _SPELLING = {
     "IDENT": "a name",
     "SIGN": "'@'",
@@ -24,14 +24,16 @@ _SPELLING = {
     "RSB": "']'",
     "ASSIGN": "'='",
     "COMMA": "','",
+    "TIMES": "'*'",
     "EOF": "the end of the text",
     "NEWLINE": "a line break",
     "PERMISSION": "'permission'",
 }
 _LIKELY_SLIPS = {
-    "ILLEGAL": "this character has no meaning here; names are made of letters A to Z and underscores",
-    "INTEGER": "names are made of letters and underscores, without digits",
-    "DOUBLE": "names are made of letters and underscores, without digits",
+    "ILLEGAL": "this character has no meaning here; names are made of letters A to Z, digits and underscores",
+    "INTEGER": "a name begins with a letter or an underscore",
+    "DOUBLE": "a name begins with a letter or an underscore",
+    "TIMES": "a wildcard follows a type, as in @user:*",
     "STRING": "strings may stand only inside rule bodies",
     "NEWLINE": "a line may be broken only once, directly after '=', '(', 'and', 'or' or 'not'",
 }

@@ -49,7 +49,7 @@ _SIGNS = {
     ",": "_COMMA",
     ".": "_DOT",
     "#": "_HASH",
-    ":": "COLON",
+    ":": "_COLON",
     "+": "PLUS",
     "-": "MINUS",
     "*": "TIMES",
@@ -66,7 +66,7 @@ _SIGNS = {
 
 _TOKEN = re.compile(
     r"""(?P<blank> [ \t]+ | //[^\n]* | /\*.*?(?:\*/|\Z) )
-      | (?P<word>  [A-Za-z_]+ )
+      | (?P<word>  [A-Za-z_][A-Za-z0-9_]* )
       | (?P<DOUBLE> [0-9]+\.[0-9]* )
       | (?P<INTEGER> [0-9]+ )
       | (?P<STRING> "[^"\\]*(?:\\.[^"\\]*)*"? )

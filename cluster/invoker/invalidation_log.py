@@ -13,6 +13,7 @@ from collections.abc import Iterable
 
 from ringward.engine.decisions import ANY_ENTITY
 from ringward.engine.records import EntityKey
+from ringward.model.tuples import WILDCARD
 from ringward.storage.versions import Versions
 
 MAX_KEYS = 100_000
@@ -22,7 +23,7 @@ MAX_ROWS_PER_STEP = 1_000
 """A step with more rows invalidates everything, since recording it would block the event loop."""
 
 _MAX_SHARES = 1_000  # so that each log remembers some writes, however many tenants there are
-_ALL_CHECKS = ""  # the aspect of usersets and attributes
+_ALL_CHECKS = ""  # the aspect of usersets, wildcards and attributes
 
 _Key = EntityKey | tuple[EntityKey, str]
 """An entity, alone or with an aspect."""
@@ -46,7 +47,8 @@ class InvalidationLog:
             self._forget()
             return
         for row in changes.tuples:
-            self._record(f"{row[0]}:{row[1]}", (_ALL_CHECKS,) if row[5] else (row[2], f"{row[3]}:{row[4]}"))
+            is_set = row[5] or row[4] == WILDCARD
+            self._record(f"{row[0]}:{row[1]}", (_ALL_CHECKS,) if is_set else (row[2], f"{row[3]}:{row[4]}"))
         for attribute in changes.attributes:
             self._record(f"{attribute[0]}:{attribute[1]}", (_ALL_CHECKS,))
         while len(self._changes) > MAX_KEYS // min(logs, _MAX_SHARES):

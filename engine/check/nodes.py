@@ -18,6 +18,7 @@ from ringward.engine.rewrites import (
     AttributePlan,
     GatePlan,
     Leaf,
+    MemberPlan,
     NodePlan,
     PermissionLeaf,
     PermissionPlan,
@@ -43,6 +44,7 @@ class WalkState(Protocol):
     overlay: Overlay
     is_exhaustive: bool
     is_plain: bool
+    members: Mapping[tuple[str, str], MemberPlan]
     count: int
 
     @property
@@ -106,7 +108,7 @@ class PermissionSubCheck(SubCheck):
 
 
 class RelationSubCheck(SubCheck):
-    """A relation: whether it holds the subject, directly or in a userset."""
+    """A relation: whether it holds the subject, directly, by a wildcard or in a userset."""
 
     __slots__ = ()
 
@@ -114,8 +116,10 @@ class RelationSubCheck(SubCheck):
         """Look for the subject among the tuples, then check the usersets."""
         plan = self.plan
         assert isinstance(plan, RelationPlan)
-        subjects = self.subjects_of(self.name, facts.usersets.get(self.name, ()), plan.targets)
-        if self.name in facts.memberships or self.walk.subject in subjects:
+        stored = facts.usersets.get(self.name, ())
+        subjects = self.subjects_of(self.name, stored, plan.targets)
+        has_wildcard = plan.wildcard is not None and (plan.wildcard in stored or plan.wildcard in subjects)
+        if self.name in facts.memberships or has_wildcard or self.walk.subject in subjects:
             self.settle(ALLOWED, self)
         else:
             _add_sub_checks(self, self.walk, [subject for subject in subjects if subject.relation])

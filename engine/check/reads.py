@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable, Sequence
+from collections.abc import Sequence
 from dataclasses import dataclass
 from typing import Protocol
 
@@ -10,6 +10,7 @@ from ringward.engine.overlay import Overlay
 from ringward.engine.plan import Plan
 from ringward.engine.records import Record, record_from_facts
 from ringward.engine.rewrites import NodePlan, RuleLeaf
+from ringward.engine.wildcards import Read, wildcard_reader
 from ringward.model.snapshot import Snapshot
 from ringward.model.tuples import SubjectRef
 from ringward.schema.compiled import RelationTarget
@@ -17,9 +18,6 @@ from ringward.storage.reads import EntityRead, Facts
 
 Member = tuple[str, str, str]
 """Entity type, entity id, and the name of a relation, permission, attribute or rule call."""
-
-Read = Callable[[Sequence[EntityRead]], Awaitable[Sequence[Facts]]]
-"""``GraphReader.read`` for one tenant at one snapshot."""
 
 NO_FACTS = Facts(frozenset(), {}, {}, {})
 
@@ -87,7 +85,7 @@ class FactBatcher:
         self.plan = plan
         self.overlay = overlay
         self.tally = tally
-        self._read = read
+        self._read = wildcard_reader(read, plan.schema)
         self._known: dict[tuple[SubjectRef, str, str], KnownFacts] = {}
         self._pending: dict[tuple[KnownFacts, str], EntityRead] = {}
 

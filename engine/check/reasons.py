@@ -124,6 +124,9 @@ class _Facts:
         subject = node.walk.subject
         if name in self._facts.memberships or subject in self._ends(name, {}):
             return [str(RelationTuple(node.entity_type, node.entity_id, name, *subject))], []
+        plan = node.walk.members[node.entity_type, name]
+        if isinstance(plan, RelationPlan) and plan.wildcard and plan.wildcard in self._ends(name, self._facts.usersets):
+            return [str(RelationTuple(node.entity_type, node.entity_id, name, *plan.wildcard))], []
         if name != node.name and (found := self._deciders.get((node.entity_type, node.entity_id, name))):
             return ([], [found]) if found.outcome == ALLOWED else None
         return self._through(name, [(end, end.relation) for end in self._ends(name, self._facts.usersets)])

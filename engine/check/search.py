@@ -105,6 +105,10 @@ class UnionSearch:
             for slot in union.direct:
                 if slot in record and subject in record[slot]:
                     return self._allow((union, subject, level, slot, step), facts_before, len(facts))
+            if union.wildcards:
+                for slot, wildcard in union.wildcards.items():
+                    if slot in record and wildcard in record[slot]:
+                        return self._allow((union, wildcard, level, slot, step), facts_before, len(facts))
             if union.contains_subject and entity == subject:
                 return self._allow(step, facts_before, len(facts))
             for slot, following, levels in union.hops:

@@ -17,7 +17,7 @@ from ringward.engine.lookup.reverse_expand import (
 )
 from ringward.engine.overlay import Overlay
 from ringward.model.errors import AuthzError
-from ringward.model.tuples import EntityRef, SubjectRef
+from ringward.model.tuples import WILDCARD, EntityRef, SubjectRef
 from ringward.schema.compiled import CompiledSchema, RuleCall
 from ringward.storage.reads import EntitiesHolding, KnownEntities, Listing, WithAttribute
 
@@ -92,7 +92,9 @@ class CandidateSources:
         )
 
     def _subjects_of(self, edge: TupleEdge, intermediate: Mapping[Member, KnownIds]) -> KnownIds:
-        return KnownIds(sure={self._subject.id}) if edge.source is None else intermediate[edge.source]
+        if edge.source is not None:
+            return intermediate[edge.source]
+        return KnownIds(sure={WILDCARD if edge.is_wildcard else self._subject.id})
 
     def _listings(self, edge: TupleEdge, ids: Set[str]) -> Sequence[Listing]:
         if not edge.is_stored or not ids:

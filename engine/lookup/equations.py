@@ -11,7 +11,7 @@ from collections.abc import Iterable, Mapping, Sequence, Set
 from dataclasses import dataclass, field
 from typing import NamedTuple
 
-from ringward.engine.check.reads import KnownFacts, Read
+from ringward.engine.check.reads import KnownFacts
 from ringward.engine.decisions import ALLOWED
 from ringward.engine.overlay import Overlay
 from ringward.engine.plan import Plan
@@ -28,6 +28,7 @@ from ringward.engine.rewrites import (
     RelationPlan,
     RuleLeaf,
 )
+from ringward.engine.wildcards import Read, wildcard_reader
 from ringward.model.attributes import EntityAttribute
 from ringward.model.errors import AuthzError, LimitExceeded
 from ringward.model.tuples import EntityRef, EntityRelation, SubjectRef
@@ -37,8 +38,10 @@ from ringward.storage.reads import EntityRead, Facts
 MOST_PLACES = 250_000
 """Places of one request, at about a kilobyte each; beyond that it fails."""
 
+STRANGER = ""
+"""The id of a subject that no tuple names."""
+
 _PLACES_PER_READ = 200
-_NO_SUBJECT = SubjectRef("", "")
 
 Place = tuple[str, str, str]
 """Entity type, entity id, and the name of a member or of a part of one."""
@@ -134,10 +137,14 @@ Equation = DirectSubjects | CombinedSets | SetReference | Extent
 
 @dataclass(slots=True)
 class Equations:
-    """The equations by place, that of the permission first, and the relations whose subjects are the unknowns."""
+    """The equations by place, that of the permission first, and the relations whose subjects are the unknowns.
+
+    has_exclusion: some equation has an excluded operand.
+    """
 
     by_place: dict[Place, Equation] = field(default_factory=dict)
     direct: list[DirectSubjects] = field(default_factory=list)
+    has_exclusion: bool = False
 
 
 async def equations_for(read: Read, plan: Plan, target: RelationTarget, overlay: Overlay, place: Place) -> Equations:
@@ -152,7 +159,8 @@ async def equations_for(read: Read, plan: Plan, target: RelationTarget, overlay:
 
 class _Builder:
     def __init__(self, read: Read, plan: Plan, target: RelationTarget, overlay: Overlay) -> None:
-        self._read = read
+        self._read = wildcard_reader(read, plan.schema)
+        self._stranger = SubjectRef(target.type, STRANGER)
         self._target = target
         self._overlay = overlay
         self._members: Mapping[tuple[str, str], MemberPlan] = plan.members_for(target, fits_schema=overlay.fits_schema)
@@ -181,7 +189,7 @@ class _Builder:
             known = self._known.setdefault(EntityRef(kind, entity_id), KnownFacts())
             if name not in known.covered:
                 known.cover(plan.covers)
-                reads.append(EntityRead(kind, entity_id, _NO_SUBJECT, plan.wanted))
+                reads.append(EntityRead(kind, entity_id, self._stranger, plan.wanted))
                 readers.append(known)
         if reads:
             for known, facts in zip(readers, await self._read(reads), strict=True):
@@ -205,6 +213,8 @@ class _Builder:
 
     def _relation(self, relation: EntityRelation, plan: RelationPlan, facts: Facts) -> Equation:
         given = self._overlay.subjects.get(relation, ())
+        if plan.wildcard and plan.wildcard in (*given, *facts.usersets.get(relation.relation, ())):
+            return ALL
         stored = [found for found in facts.usersets.get(relation.relation, ()) if (found[0], found[2]) in plan.targets]
         usersets = dict.fromkeys(found for found in (*given, *stored) if found.relation)
         direct = DirectSubjects(
@@ -219,6 +229,7 @@ class _Builder:
         return CombinedSets(is_union=True, operands=tuple(operands))
 
     def _gate(self, place: Place, gate: GatePlan, facts: Facts) -> Equation:
+        self.equations.has_exclusion |= bool(gate.excluded)
         return CombinedSets(
             is_union=gate.decisive == ALLOWED,
             operands=tuple(self._operand(place, operand, facts) for operand in gate.operands),

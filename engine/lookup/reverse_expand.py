@@ -39,7 +39,8 @@ class TupleEdge(NamedTuple):
     """Tuples that lead from subjects of one type and relation to the entities whose relation holds them.
 
     source: the member whose set the subjects are; None for the subject of the lookup. is_stored: False if the schema
-    admits no such tuple, so that only the context can have some.
+    admits no such tuple, so that only the context can have some. is_wildcard: the tuples hold the wildcard in place of
+    the subject of the lookup.
     """
 
     entity_type: str
@@ -47,6 +48,7 @@ class TupleEdge(NamedTuple):
     subject: RelationTarget
     source: Member | None
     is_stored: bool
+    is_wildcard: bool = False
 
 
 @dataclass(frozen=True, slots=True, eq=False)
@@ -302,6 +304,8 @@ class _Reversal:
                 edges.append(TupleEdge(kind, name, target, None, is_stored))
             if target.relation and target in self._members:
                 edges.append(self._edge(kind, name, target, source=target, is_stored=is_stored))
+        if not self._target.relation and self._target.type in self._schema.entities[kind].wildcards.get(name, ()):
+            edges.append(TupleEdge(kind, name, self._target, None, is_stored=True, is_wildcard=True))
         return ThroughTuples(tuple(edges))
 
     def _tuple_to_userset(self, kind: str, relation: str, name: str) -> Expression:

@@ -13,14 +13,14 @@ from typing import NamedTuple
 
 from ringward.engine.check.check import check
 from ringward.engine.decisions import CheckMemory
-from ringward.engine.lookup.equations import DirectSubjects, Equations, Extent, Place, equations_for
+from ringward.engine.lookup.equations import STRANGER, DirectSubjects, Equations, Extent, Place, equations_for
 from ringward.engine.lookup.solver import Solver
 from ringward.engine.overlay import overlay_of
 from ringward.engine.plan import Plan
 from ringward.model.check import CheckRequest, Question, Verdict
 from ringward.model.lookup import SubjectsRequest
 from ringward.model.snapshot import Snapshot
-from ringward.model.tuples import SubjectRef
+from ringward.model.tuples import WILDCARD, SubjectRef
 from ringward.schema.compiled import RelationTarget
 from ringward.storage.reads import GraphReader, IdRange, KnownSubjects, Listing, SubjectsHeld
 
@@ -40,26 +40,43 @@ async def lookup_subjects(
 ) -> AsyncGenerator[str]:
     """Ids in byte order, without repetition, each exactly if a check of it allows; about: how many are awaited.
 
-    Where every subject is allowed, the list has those that occur in tuples at the snapshot or in the context. A subject
-    whose check fails ends the list with that error in its place, and errors that end a whole check are raised as in
-    ``engine/check/check.py``; so a list that ends without error is complete. Raises NotFound for an unknown type or
-    member, LimitExceeded for too many equations.
+    Where subjects that no tuple names are allowed, the list has those that occur in tuples at the snapshot or in the
+    context. If the schema declares a wildcard for the type, ``*`` is listed exactly if every subject is allowed.
+
+    A subject whose check fails ends the list with that error in its place, and errors that end a whole check are raised
+    as in ``engine/check/check.py``; so a list that ends without error is complete. Raises NotFound for an unknown type
+    or member, LimitExceeded for too many equations.
     """
-    if not plan.schema.definition(request.entity.type).has_member(request.permission):
-        raise plan.schema.unknown_member(request.entity.type, request.permission)
-    read = partial(reader.read, request.tenant, snapshot)
-    target = RelationTarget(request.subject_type, request.subject_relation)
-    overlay = overlay_of(request.context, plan.schema)
-    equations = await equations_for(read, plan, target, overlay, _place(request))
-    lookup = _Lookup(reader, plan, snapshot, request, equations, memory)
-    through: str | None = request.beyond
-    while through is not None:
-        window = await lookup.window(through, min(max(about, _LEAST_WINDOW), _MOST_WINDOW))
-        extent = window.extent
-        for found in window.candidates:
-            if extent.certain.has(found) or (extent.possible.has(found) and await lookup.is_allowed(found)):
-                yield found
-        through = window.through
+    lookup = await _Lookup.of(reader, plan, snapshot, request, memory)
+    async for found in lookup.allowed(request.beyond, about):
+        yield found
+
+
+class SubjectList(NamedTuple):
+    """The subjects with the ids, or with ``is_everyone`` all subjects of the type except these."""
+
+    is_everyone: bool
+    ids: AsyncGenerator[str]
+
+
+async def lookup_subject_list(
+    reader: GraphReader,
+    plan: Plan,
+    snapshot: Snapshot,
+    request: SubjectsRequest,
+    *,
+    about: int,
+    memory: CheckMemory | None = None,
+) -> SubjectList:
+    """Exactly the allowed subjects, whether tuples name them or not. Order and errors are as in ``lookup_subjects``.
+
+    The ids never have ``*`` if the schema declares a wildcard for the type. Also raises the error of a check that fails
+    for subjects that no tuple names.
+    """
+    lookup = await _Lookup.of(reader, plan, snapshot, request, memory)
+    if await lookup.allows_strangers():
+        return SubjectList(is_everyone=True, ids=lookup.denied(request.beyond, about))
+    return SubjectList(is_everyone=False, ids=lookup.allowed(request.beyond, about))
 
 
 class _Window(NamedTuple):
@@ -87,10 +104,65 @@ class _Lookup:
         self._direct = equations.direct
         self._solver = Solver(equations)
         self._memory = memory
+        self._has_exclusion = equations.has_exclusion
+        self._has_wildcard = not request.subject_relation and request.subject_type in plan.schema.wildcard_types
 
-    async def window(self, beyond: str, about: int) -> _Window:
-        """The subjects of the next window."""
+    @classmethod
+    async def of(
+        cls, reader: GraphReader, plan: Plan, snapshot: Snapshot, request: SubjectsRequest, memory: CheckMemory | None
+    ) -> _Lookup:
+        """A lookup whose equations are built."""
+        if not plan.schema.definition(request.entity.type).has_member(request.permission):
+            raise plan.schema.unknown_member(request.entity.type, request.permission)
+        read = partial(reader.read, request.tenant, snapshot)
+        target = RelationTarget(request.subject_type, request.subject_relation)
+        overlay = overlay_of(request.context, plan.schema)
+        equations = await equations_for(read, plan, target, overlay, _place(request))
+        return cls(reader, plan, snapshot, request, equations, memory)
+
+    async def allowed(self, beyond: str, about: int) -> AsyncGenerator[str]:
+        """The known subjects that are allowed, and the wildcard if all subjects are."""
+        through: str | None = beyond
+        while through is not None:
+            candidates, extent, through = await self._window(through, about, lists_denied=False)
+            for found in candidates:
+                if found == WILDCARD and self._has_wildcard:
+                    if await self._allows_all():
+                        yield found
+                elif extent.certain.has(found) or (extent.possible.has(found) and await self._is_allowed(found)):
+                    yield found
+
+    async def denied(self, beyond: str, about: int) -> AsyncGenerator[str]:
+        """The subjects that are denied although strangers are allowed."""
+        through = beyond if self._has_exclusion else None  # without exclusions, a tuple can only add to an answer
+        while through is not None:
+            candidates, extent, through = await self._window(through, about, lists_denied=True)
+            for found in candidates:
+                if extent.certain.has(found) or (found == WILDCARD and self._has_wildcard):
+                    continue
+                if not extent.possible.has(found) or not await self._is_allowed(found):
+                    yield found
+
+    async def allows_strangers(self) -> bool:
+        """The verdict for subjects that no tuple names; raises the error of their check if it fails."""
+        extent = await self._solver.at(_place(self._request), dict.fromkeys(self._direct, frozenset()))
+        return extent.certain.has(STRANGER) or (extent.possible.has(STRANGER) and await self._is_allowed(STRANGER))
+
+    async def _allows_all(self) -> bool:
+        """True if no subject is denied. One whose check fails counts as denied; the list fails where it stands."""
+        if not await self.allows_strangers():
+            return False
+        through = "" if self._has_exclusion else None
+        while through is not None:
+            candidates, extent, through = await self._window(through, _MOST_WINDOW, lists_denied=True)
+            if not all(extent.certain.has(found) or found == WILDCARD for found in candidates):
+                return False
+        return True
+
+    async def _window(self, beyond: str, about: int, *, lists_denied: bool) -> _Window:
+        """The next subjects that may be allowed; with ``lists_denied``, those that may differ from strangers."""
         request = self._request
+        about = min(max(about, _LEAST_WINDOW), _MOST_WINDOW)
         stored = [direct for direct in self._direct if direct.is_stored]
         target = (request.subject_type, request.subject_relation)
         ranges = await self._list_ids([SubjectsHeld(*direct.relation, *target) for direct in stored], beyond, about)
@@ -100,15 +172,18 @@ class _Lookup:
             holding[direct] |= frozenset(part.ids)
         extent = await self._solver.at(_place(request), holding)
         candidates = set(extent.possible.ids)
-        if extent.possible.is_complement:
+        if lists_denied:
+            candidates |= extent.certain.ids
+        elif extent.possible.is_complement:
             (known,) = await self._list_ids([KnownSubjects(*target)], beyond, about)
             ends += [] if known.through is None else [known.through]
             candidates.update(known.ids, *holding.values(), self._named_by_context())
+            candidates.update([WILDCARD] if self._has_wildcard else [])
         through = min(ends, default=None)
         within = (found for found in candidates if beyond < found and (through is None or found <= through))
         return _Window(sorted(within), extent, through)
 
-    async def is_allowed(self, subject_id: str) -> bool:
+    async def _is_allowed(self, subject_id: str) -> bool:
         """The verdict of a check of one subject; raises the error of a check that fails."""
         request = self._request
         subject = SubjectRef(request.subject_type, subject_id, request.subject_relation)

@@ -15,6 +15,7 @@ from ringward.engine.decisions import ALLOWED, DENIED, Outcome
 from ringward.engine.overlay import Overlay, overlay_of
 from ringward.engine.plan import Plan
 from ringward.engine.rewrites import RuleLeaf
+from ringward.engine.wildcards import wildcard_reader
 from ringward.insight.explain.explanation import Fact, FactChange
 from ringward.model.attributes import Attribute, EntityAttribute
 from ringward.model.check import CheckAnswer, CheckRequest, Context, Question
@@ -101,7 +102,8 @@ class Evaluation:
 
     async def _read(self, reads: Sequence[tuple[EntityRef, Wanted]]) -> Sequence[Facts]:
         wanted = [EntityRead(*entity, self.subject, wanted) for entity, wanted in reads]
-        return await self._reader.read(self.request.tenant, self._snapshot, wanted)
+        read = partial(self._reader.read, self.request.tenant, self._snapshot)
+        return await wildcard_reader(read, self.plan.schema)(wanted)
 
     def changed(self, changes: Collection[FactChange]) -> Evaluation:
         """The same question as if the stored data had been changed."""

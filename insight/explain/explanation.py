@@ -11,7 +11,7 @@ from typing import NamedTuple
 from ringward.model.attributes import Attribute
 from ringward.model.check import CheckRequest, Question, Verdict
 from ringward.model.history import Author, HistoryEntry
-from ringward.model.tuples import EntityRef, RelationTuple, SubjectRef
+from ringward.model.tuples import WILDCARD, EntityRef, RelationTuple, SubjectRef
 
 Fact = RelationTuple | Attribute
 
@@ -54,8 +54,8 @@ class FactChange(NamedTuple):
         return f"{'add' if self.adds else 'remove'} {self.fact}"
 
     def names(self, subject: SubjectRef) -> bool:
-        """True if the fact is a relationship of exactly this subject."""
-        return isinstance(self.fact, RelationTuple) and self.fact.subject == subject
+        """True if the fact is a relationship of exactly this subject, and cannot be a wildcard."""
+        return isinstance(self.fact, RelationTuple) and self.fact.subject == subject and subject.id != WILDCARD
 
 
 class Effect(NamedTuple):

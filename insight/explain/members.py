@@ -1,7 +1,8 @@
 """Reads relations, permissions and attributes around a question, as formulas over stored facts and other members.
 
 A formula has the shape of the schema's rewrite, with what is stored put in: a relation of an entity is a union of the
-tuple that names the subject and of the usersets it holds, an arrow a union over the entities it leads to.
+tuples that name the subject or its wildcard and of the usersets it holds, an arrow a union over the entities it leads
+to.
 """
 
 from __future__ import annotations
@@ -15,7 +16,7 @@ from ringward.insight.explain.evaluation import Evaluation
 from ringward.insight.explain.explanation import Fact
 from ringward.model.attributes import Attribute, AttributeKind, AttributeValue, EntityAttribute
 from ringward.model.errors import AuthzError
-from ringward.model.tuples import EntityRef, EntityRelation, RelationTuple, SubjectRef
+from ringward.model.tuples import WILDCARD, EntityRef, EntityRelation, RelationTuple, SubjectRef
 from ringward.schema.compiled import (
     Arrow,
     ComputedAttribute,
@@ -246,18 +247,25 @@ class Members:
     def _relation(self, entity: EntityRef, name: str, definition: EntityDefinition, facts: Facts) -> Formula:
         subject = self.evaluation.subject
         contextual = self.evaluation.overlay.subjects.get(EntityRelation(*entity, name), ())
-        direct = StoredFact(
-            RelationTuple(*entity, name, *subject),
-            holds=subject in contextual or name in facts.memberships,
-            is_contextual=subject in contextual,
-            can_be_added=RelationTarget(subject.type, subject.relation) in definition.relations[name],
-        )
+        wildcard = subject._replace(id=WILDCARD)
+        held = [subject] if subject in contextual or name in facts.memberships else []
+        if definition.is_wildcard(name, wildcard) and wildcard in (*contextual, *facts.usersets.get(name, ())):
+            held.append(wildcard)
+        direct = [  # a wildcard that is not stored is left out, so that no proposal makes an entity public
+            StoredFact(
+                RelationTuple(*entity, name, *one),
+                holds=one in held,
+                is_contextual=one in contextual,
+                can_be_added=definition.admits(name, one),
+            )
+            for one in dict.fromkeys((subject, *held))
+        ]
         usersets = [
             MemberOf((EntityRef(one.type, one.id), one.relation), link)
             for one, link in self._subjects(entity, name, definition, facts.usersets)
             if one.relation and one != subject
         ]
-        return AnyOf((direct, *usersets))
+        return AnyOf((*direct, *usersets))
 
     def _subjects(
         self,

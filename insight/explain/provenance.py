@@ -12,7 +12,7 @@ from ringward.insight.explain.evaluation import Evaluation
 from ringward.insight.explain.explanation import ExplainRequest, Explanation, Fact, FactChange
 from ringward.model.errors import InvalidRequest, LimitExceeded, NotFound
 from ringward.model.history import HistoryEntry, HistoryFilter, ItemKind
-from ringward.model.tuples import RelationTuple
+from ringward.model.tuples import WILDCARD, RelationTuple
 from ringward.schema.admission import admit_tuple
 from ringward.storage.base import HistoryStore, StoredSince
 from ringward.storage.reads import PageRequest
@@ -50,7 +50,8 @@ async def revocations_of(
     deleted = await _recent_deletions(store, request.check.tenant, denial, until)
     rows = [row for row in deleted if row not in request.without and _is_admitted(evaluation, row)]
     subject = request.question.subject
-    rows.sort(key=lambda row: row.subject != subject and row.subject_type == subject.type)  # those of others last
+    own = (subject, subject._replace(id=WILDCARD))
+    rows.sort(key=lambda row: row.subject not in own and row.subject_type == subject.type)  # those of others last
     del rows[_MAX_CANDIDATES:]
     for row in rows:
         if await _allows(evaluation, denial, [row]):

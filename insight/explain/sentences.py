@@ -177,6 +177,8 @@ class Sentences:
         match formula:
             case StoredFact(Attribute() as attribute):
                 return [f"{attribute.name} is set for {_marked(EntityRef(*attribute.key[:2]))}"]
+            case StoredFact(RelationTuple() as row) if self._is_wildcard(row):
+                return [f"every {row.subject_type} is {_role(row.relation)} {_marked(row.entity)}"]
             case StoredFact(fact):
                 return [f"{self._subject} is {_role(fact[2])} {_marked(EntityRef(*fact[:2]))}"]
             case RuleResult(call, entity):
@@ -211,6 +213,9 @@ class Sentences:
 
     def _is_about_subject(self, clause: str) -> bool:
         return clause.startswith(f"{self._subject} is ")
+
+    def _is_wildcard(self, row: RelationTuple) -> bool:
+        return self._members.evaluation.plan.schema.entities[row.entity_type].is_wildcard(row.relation, row.subject)
 
     def _is_relation(self, place: Place) -> bool:
         definition = self._members.evaluation.plan.schema.entities.get(place[0].type)

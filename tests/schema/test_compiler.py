@@ -78,7 +78,7 @@ CHECKS = [
     ("6 type", "entity e {\n relation x @f\n}", 2, 14, "relation reference not found in entity references", 2010),
     ("6 rule", "entity e { relation x @r }\nrule r() { true }", 1, 24, "relation reference not found in entity references", 2010),
     ("6 relation", "entity e { relation x @e#y }", 1, 26, "relation reference not found in entity references", 2010),
-    ("6 permission", "entity e { relation x @e#p permission p = x }", 1, 26, "relation reference not found in entity references", 2010),
+    ("6 attribute", "entity e { relation x @e#p attribute p boolean }", 1, 26, "relation reference not found in entity references", 2010),
     ("7 attribute", "entity e { attribute n int }", 1, 24, "invalid argument", 2025),
     ("7 case", "entity e { attribute n Integer }", 1, 24, "invalid argument", 2025),
     ("7 parameter", "entity e {}\nrule r(n float) { true }", 2, 10, "invalid argument", 2025),

@@ -122,7 +122,7 @@ def test_the_form_is_accepted(text: str) -> None:
         ("entity e { permission p a }", 1, 25, "expected next token to be ASSIGN, got IDENT instead"),
         ("entity e { relation }", 1, 21, "expected next token to be IDENT, got RCB instead"),
         ("entity e { attribute n integer[ }", 1, 33, "expected next token to be RSB, got RCB instead"),
-        ("entity user1 {}", 1, 12, "expected next token to be LCB, got INTEGER instead"),
+        ("entity 1user {}", 1, 8, "expected next token to be IDENT, got INTEGER instead"),
         ("entity usér {}", 1, 10, "expected next token to be LCB, got ILLEGAL instead"),
         ("entity and {}", 1, 8, "expected next token to be IDENT, got AND instead"),
         ("entity e {} $", 1, 13, "expected token to be ENTITY, RULE, got ILLEGAL instead"),
@@ -150,7 +150,7 @@ def test_the_first_fault_of_syntax_is_placed_and_named(text: str, line: int, col
         ("entity x { aktion a = x }", "did you mean 'action'?"),
         ("entity x { permission p = not a }", "'not' stands between two operands: 'a not b' is a without b"),
         ("entity x { permission in = a }", "'in' is a keyword and cannot be a name"),
-        ("entity user1 {}", "names are made of letters and underscores, without digits"),
+        ("entity 1user {}", "a name begins with a letter or an underscore"),
         ("entity x { permission p = (a", "expected here: ')'"),
     ],
 )

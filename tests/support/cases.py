@@ -21,6 +21,7 @@ RELATIONS = ("owner", "member", "parent")
 PERMISSIONS = ("view", "edit", "admin")
 TYPES = ("group", "doc")
 IDS = ("a", "b")
+SUBJECT_IDS = (*IDS, *IDS, "*")
 
 RULES = """
 rule high(level integer) {
@@ -57,14 +58,13 @@ class Case:
 
 Targets = Mapping[tuple[str, str], tuple[RelationTarget, ...]]
 
-_user_targets = st.lists(
-    st.sampled_from(
-        [RelationTarget("user"), *(RelationTarget(kind, name) for kind in TYPES for name in RELATIONS[:2])]
-    ),
-    min_size=1,
-    max_size=3,
-    unique=True,
-).map(lambda targets: targets if RelationTarget("user") in targets else [RelationTarget("user"), *targets])
+_USER, _EVERY_USER, _EVERY_DOC = RelationTarget("user"), RelationTarget("user:*"), RelationTarget("doc:*")
+_USERSETS = [RelationTarget(kind, name) for kind in TYPES for name in (*RELATIONS[:2], "view")]
+_user_targets = st.builds(
+    list.__add__,
+    st.sampled_from([[_USER], [_USER], [_USER, _EVERY_USER], [_EVERY_USER], [_USER, _EVERY_DOC]]),
+    st.lists(st.sampled_from(_USERSETS), max_size=3, unique=True),
+)
 _parent_targets = st.lists(
     st.sampled_from([*(RelationTarget(kind) for kind in TYPES), RelationTarget("group", "member")]),
     min_size=1,
@@ -119,7 +119,7 @@ def schemas(draw: st.DrawFn) -> tuple[str, Targets]:
 
 @st.composite
 def cases(draw: st.DrawFn) -> Case:
-    """A schema, data that fits it, context that may not, and five questions."""
+    """A schema, data that fits it but for some subjects beside a wildcard, context that may not, and five questions."""
     schema, targets = draw(schemas())
     return Case(
         schema=schema,
@@ -138,8 +138,10 @@ def _target_text(target: RelationTarget) -> str:
 def _stored_tuples(draw: st.DrawFn, targets: Targets) -> RelationTuple:
     kind, relation = draw(st.sampled_from(sorted(targets)))
     target = draw(st.sampled_from(targets[kind, relation]))
-    entity_id, subject_id = draw(st.sampled_from(IDS)), draw(st.sampled_from(IDS))
-    return RelationTuple(kind, entity_id, relation, target.type, subject_id, target.relation)
+    subject_type, _, wildcard = target.type.partition(":")
+    ids = ("*", "*", "*", "a") if wildcard else SUBJECT_IDS if target == _USER else IDS
+    entity_id, subject_id = draw(st.sampled_from(IDS)), draw(st.sampled_from(ids))
+    return RelationTuple(kind, entity_id, relation, subject_type, subject_id, target.relation)
 
 
 @cache
@@ -162,7 +164,7 @@ def _contexts() -> st.SearchStrategy[Context]:
         st.sampled_from(["user", *TYPES, "ghost"]),
         st.sampled_from(IDS),
         st.sampled_from(["", "", "member", "view", "nothing"]),
-    )
+    ) | st.builds(SubjectRef, st.just("user"), st.sampled_from(["*", "*", "a"]))
     tuples = st.builds(
         lambda kind, entity_id, name, subject: RelationTuple(kind, entity_id, name, *subject),
         st.sampled_from(TYPES),
@@ -184,7 +186,7 @@ _A_WORD = AttributeValue(AttributeKind.STRING, "yes")
 def _questions() -> st.SearchStrategy[Question]:
     entities = st.builds(EntityRef, st.sampled_from(TYPES), st.sampled_from(IDS))
     names = st.sampled_from([*PERMISSIONS, *PERMISSIONS, *RELATIONS, "flag"])
-    users = st.builds(SubjectRef, st.just("user"), st.sampled_from(IDS))
+    users = st.builds(SubjectRef, st.just("user"), st.sampled_from(SUBJECT_IDS))
     relations = st.sampled_from(["", "member", "view"])
     usersets = st.builds(SubjectRef, st.sampled_from(TYPES), st.sampled_from(IDS), relations)
     return st.builds(Question, entities, names, st.one_of(users, users, usersets))

@@ -102,16 +102,24 @@ class NaiveEvaluator:
         subjects = list(self._subjects(place))
         if subject in subjects:
             return ALLOWED
+        if not subject.relation and subject.type in self._wildcards(place) and (subject.type, "*", "") in subjects:
+            return ALLOWED
         usersets = [found for found in subjects if found.relation]
         return max((self._member(userset, subject, path) for userset in usersets), default=DENIED)
 
     def _subjects(self, place: Place) -> Iterator[SubjectRef]:
         entity_type, _, relation = place
         targets = self.schema.entities[entity_type].relations.get(relation, ())
+        wildcards = [SubjectRef(kind, "*") for kind in self._wildcards(place)]
         for row in self.tuples:
-            if row.entity_relation == place and RelationTarget(row.subject_type, row.subject_relation) in targets:
+            is_admitted = RelationTarget(row.subject_type, row.subject_relation) in targets or row.subject in wildcards
+            if row.entity_relation == place and is_admitted:
                 yield row.subject
         yield from (row.subject for row in self.context.tuples if row.entity_relation == place)
+
+    def _wildcards(self, place: Place) -> tuple[str, ...]:
+        """The types that a relation declares as ``@type:*``."""
+        return self.schema.entities[place[0]].wildcards.get(place[2], ())
 
     def _attribute(self, place: Place) -> Outcome:
         value = self._contextual(place) or self._stored(place)

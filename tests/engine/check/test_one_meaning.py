@@ -25,8 +25,8 @@ SCHEMA = """
 entity user {}
 entity f {
   relation up @f
-  relation a @user @f#a @f#b
-  relation b @user @f#a
+  relation a @user @f#a @f#b @f#p
+  relation b @user @user:* @f#a @f#q
   attribute n integer
   permission p = %s
   permission q = %s
@@ -36,6 +36,7 @@ rule failing(n integer) { 1 / n > 0 }
 """
 LEAVES = ("a", "b", "a", "b", "p", "q", "s", "up.p", "up.q", "up.s", "up.a", "up.b", "failing(n)")
 ROWS = ("up@f:{}", "up@f:{}", "up@f:{}", "a@f:{}#a", "a@f:{}#b", "b@f:{}#a", "a@user:u", "b@user:u")
+ROWS += ("a@f:{}#p", "b@f:{}#q", "a@user:*", "b@user:*")
 SUBJECTS = ("user:u", "user:u", "user:u", "f:1#a", "f:1#p")
 
 

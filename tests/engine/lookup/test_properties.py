@@ -12,10 +12,10 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from ringward.engine.decisions import ALLOWED, FAILED
+from ringward.engine.decisions import ALLOWED, DENIED, FAILED
 from ringward.engine.lookup import entities
 from ringward.engine.lookup.entities import lookup_entities
-from ringward.engine.lookup.subjects import lookup_subjects
+from ringward.engine.lookup.subjects import lookup_subject_list, lookup_subjects
 from ringward.engine.plan import Plan
 from ringward.model.check import Question
 from ringward.model.errors import AuthzError
@@ -30,6 +30,7 @@ from tests.support.naive import NaiveEvaluator
 
 DEEP = 10_000
 FAILURE = "failed"
+STRANGER = "stranger"
 MEMBERS = st.sampled_from([*PERMISSIONS, *RELATIONS, "flag"])
 ROOMY, NARROW = 1_000_000, 1
 
@@ -126,6 +127,29 @@ def test_looking_up_subjects_is_checking_every_subject(
                 assert set(found) <= set(_subjects_one_by_one(case, entity, name, sort, set(IDS))) | {FAILURE}
 
 
+@settings(max_examples=250, deadline=None)
+@given(case=cases(), name=MEMBERS, sort=SORTS, longest_stretch=st.sampled_from([ROOMY, NARROW]))
+def test_a_subject_list_tells_the_verdict_of_every_subject(runner, case, name, sort, longest_stretch):
+    reader, plan = MemoryReader(case.tuples, case.attributes), Plan(_compiled(case.schema))
+    reader.longest_stretch = longest_stretch
+
+    async def listed(entity):
+        request = SubjectsRequest("t1", entity, name, *sort, context=case.context)
+        found = await lookup_subject_list(reader, plan, Snapshot.at_commit(1), request, about=1000)
+        return found.is_everyone, await _until_failure(found.ids)
+
+    for entity in (EntityRef(kind, entity_id) for kind in TYPES for entity_id in IDS):
+        outcomes = _outcomes(case, entity, name, sort, {*IDS, STRANGER, *([] if _has_wildcard(case, sort) else "*")})
+        stranger = outcomes[STRANGER]
+        if stranger == FAILED:
+            with pytest.raises(AuthzError):
+                runner.run(listed(entity))
+            continue
+        others = [FAILURE if found == FAILED else one for one, found in sorted(outcomes.items()) if found != stranger]
+        expected = others[: others.index(FAILURE) + 1] if FAILURE in others else others
+        assert runner.run(listed(entity)) == (stranger == ALLOWED, expected)
+
+
 async def _subjects(
     case: Case, entity: EntityRef, name: str, sort: tuple[str, str], longest_stretch: int, *, beyond: str = ""
 ) -> list[str]:
@@ -139,15 +163,28 @@ async def _subjects(
 def _subjects_one_by_one(
     case: Case, entity: EntityRef, name: str, sort: tuple[str, str], subjects: set[str]
 ) -> list[str]:
-    naive = NaiveEvaluator(_compiled(case.schema), case.tuples, case.attributes, case.context)
+    outcomes = _outcomes(case, entity, name, sort, {*subjects, STRANGER})
+    stranger = outcomes.pop(STRANGER)
+    if _has_wildcard(case, sort):
+        outcomes.pop("*", None)
+        has_exceptions = stranger == ALLOWED and set(outcomes.values()) - {ALLOWED}
+        outcomes["*"] = DENIED if has_exceptions else stranger
     found: list[str] = []
-    for subject in sorted(subjects):
-        outcome = naive.outcome(Question(entity, name, SubjectRef(sort[0], subject, sort[1])))
+    for subject, outcome in sorted(outcomes.items()):
         if outcome == FAILED:
             return [*found, FAILURE]
         if outcome == ALLOWED:
             found.append(subject)
     return found
+
+
+def _outcomes(case, entity, name, sort, subjects):
+    naive = NaiveEvaluator(_compiled(case.schema), case.tuples, case.attributes, case.context)
+    return {one: naive.outcome(Question(entity, name, SubjectRef(sort[0], one, sort[1]))) for one in subjects}
+
+
+def _has_wildcard(case, sort):
+    return not sort[1] and f"@{sort[0]}:*" in case.schema
 
 
 def _known_subjects(case: Case, sort: tuple[str, str]) -> set[str]:
