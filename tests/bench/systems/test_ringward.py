@@ -70,6 +70,7 @@ async def test_ringward_answers_checks_lookups_and_writes(
     assert not any(map(is_running, servers))
 
 
+@pytest.mark.extended  # starts several nodes for the benchmark
 async def test_nodes_count_checks_and_reads(tmp_path: Path, start_postgres: StartPostgres) -> None:
     async with CLUSTER.start(tmp_path, start_postgres) as running:
         endpoint = await running.load(SmallDataset())
@@ -81,6 +82,7 @@ async def test_nodes_count_checks_and_reads(tmp_path: Path, start_postgres: Star
         assert counted.rounds >= 1
 
 
+@pytest.mark.extended  # starts several nodes for the benchmark
 async def test_another_build_can_be_measured_and_the_database_can_be_away(
     tmp_path: Path, start_postgres: StartPostgres
 ) -> None:
@@ -120,6 +122,7 @@ async def test_options_reach_the_node(tmp_path: Path) -> None:
             pytest.fail("it does not serve")
 
 
+@pytest.mark.extended  # starts several nodes for the benchmark
 async def test_all_systems_give_the_same_answers_to_the_samples_of_all_workloads(
     tmp_path: Path, start_postgres: StartPostgres
 ) -> None:
