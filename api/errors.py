@@ -21,6 +21,7 @@ from ringward.model.errors import (
     AuthzError,
     Conflict,
     DeadlineExceeded,
+    FailedPrecondition,
     InvalidRequest,
     InvalidSchema,
     LimitExceeded,
@@ -58,6 +59,7 @@ STATUSES: dict[type[AuthzError], EdgeStatus] = {
     PermissionDenied: EdgeStatus(StatusCode.PERMISSION_DENIED, 403),
     NotFound: NOT_FOUND,
     Conflict: INVALID,
+    FailedPrecondition: EdgeStatus(StatusCode.FAILED_PRECONDITION, 409),  # 412 is for conditions in HTTP headers
     LimitExceeded: EdgeStatus(StatusCode.RESOURCE_EXHAUSTED, 429),
     DeadlineExceeded: EdgeStatus(StatusCode.DEADLINE_EXCEEDED, 504),
     # As for a deadline that ends while a write commits: clients know that it may have been applied, and do not repeat

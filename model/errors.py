@@ -9,6 +9,7 @@
     ├── Unauthenticated       the caller must show who it is
     ├── NotFound              what the request names does not exist
     ├── Conflict              what the request creates exists already
+    ├── FailedPrecondition    the data is not as the request requires: the caller must read it again
     ├── LimitExceeded         the caller must send less, or later
     ├── DeadlineExceeded      the caller's time ran out
     ├── OutcomeUnknown        the caller must look whether its write was applied before it writes again
@@ -147,6 +148,10 @@ class NotFound(AuthzError):
 
 class Conflict(AuthzError):
     """What the request wants to create exists already."""
+
+
+class FailedPrecondition(AuthzError):
+    """A precondition of an atomic change does not hold. Nothing was written."""
 
 
 class LimitExceeded(AuthzError):

@@ -245,11 +245,13 @@ def _services(
     tails: Tails[WatchResponse],
     decisions: DecisionLog = NO_DECISION_LOG,
 ) -> Services:
+    data = DataService(storage, invoker, settings.database.max_data_per_write)
     return Services.of(
         {
             "Permission": PermissionService(invoker, decisions.recorder),
             "Schema": SchemaService(storage, invoker),
-            "Data": DataService(storage, invoker, settings.database.max_data_per_write),
+            "Data": data,
+            "Changes": data,
             "Bundle": BundleService(storage),
             "Bundles": BundleListService(storage),
             "Backup": BackupService(storage, invoker),

@@ -14,7 +14,7 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from datetime import UTC, datetime
 from enum import Enum
 from typing import NamedTuple, Protocol
@@ -24,7 +24,8 @@ from ringward.model.errors import Conflict, ErrorCode, NotFound, SnapshotExpired
 from ringward.model.history import UNKNOWN_AUTHOR, Author, HistoryEntry, HistoryFilter
 from ringward.model.snapshot import Snapshot
 from ringward.model.tuples import RelationTuple
-from ringward.storage.reads import AttributeFilter, Page, PageRequest, SnapshotReader, TupleFilter
+from ringward.storage.atomic import Precondition
+from ringward.storage.reads import AttributeFilter, DataFilter, Page, PageRequest, SnapshotReader, TupleFilter
 from ringward.storage.versions import VersionReader
 
 # --- writes ---
@@ -42,6 +43,18 @@ class Changeset:
     attributes_written: Sequence[Attribute] = ()
     tuples_deleted: Sequence[RelationTuple] = ()
     attributes_deleted: Sequence[EntityAttribute] = ()
+
+
+@dataclass(frozen=True, slots=True)
+class AtomicChange:
+    """Preconditions on the state before the change, then deletes by filter, then writes.
+
+    A tuple that matches a delete and is also written stays as it is: the feed and the history show no change of it.
+    """
+
+    preconditions: Sequence[Precondition] = ()
+    deletes: Sequence[DataFilter] = ()
+    writes: Changeset = field(default_factory=Changeset)
 
 
 class RequiredSchema(NamedTuple):
@@ -83,6 +96,19 @@ class DataWriter(Protocol):
         """Delete everything that matches, in one transaction.
 
         An empty filter deletes all tuples or attributes, None deletes none.
+        """
+
+    async def apply(
+        self,
+        tenant: str,
+        change: AtomicChange,
+        *,
+        schema: RequiredSchema | None = None,
+        author: Author = UNKNOWN_AUTHOR,
+    ) -> Snapshot:
+        """Apply a change in one transaction. No other write of the tenant comes between its preconditions and its end.
+
+        Raises FailedPrecondition for the first precondition that does not hold, and as ``write``.
         """
 
 

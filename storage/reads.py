@@ -150,6 +150,10 @@ class AttributeFilter:
         return self == AttributeFilter()
 
 
+DataFilter = TupleFilter | AttributeFilter | RelationTuple
+"""Selects tuples or attributes. A tuple selects only itself: its empty subject relation matches no userset."""
+
+
 @dataclass(frozen=True, slots=True)
 class PageRequest:
     """A request for up to ``size`` (≥ 1) items, starting at ``token``; an empty token starts at the beginning."""

@@ -5,7 +5,8 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from typing import NamedTuple
 
-from ringward.storage.reads import AttributeFilter, TupleFilter
+from ringward.model.tuples import RelationTuple
+from ringward.storage.reads import AttributeFilter, DataFilter, TupleFilter
 
 Restriction = Mapping[str, Sequence[str]]
 """Columns and the values allowed in each; none of the lists is empty."""
@@ -54,8 +55,15 @@ ATTRIBUTES = Table(
 )
 
 
-def restriction_of(where: TupleFilter | AttributeFilter) -> Restriction:
+def table_of(where: DataFilter) -> Table:
+    """Return the table whose rows a filter selects."""
+    return ATTRIBUTES if isinstance(where, AttributeFilter) else TUPLES
+
+
+def restriction_of(where: DataFilter) -> Restriction:
     """Return what a filter allows in each column that it restricts."""
+    if isinstance(where, RelationTuple):
+        return {column: (value,) for column, value in zip(TUPLES.columns, where, strict=True)}
     if isinstance(where, TupleFilter):
         parts = {
             "entity_type": _any_or(where.entity_type),

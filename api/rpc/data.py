@@ -1,12 +1,13 @@
-"""Handles the Data service: writes, reads and deletes tuples and attributes."""
+"""Handles the Data and Changes services: writes, reads and deletes tuples and attributes."""
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Awaitable, Callable, Iterable, Sequence
 from contextlib import suppress
 
 from cachetools import FIFOCache
 
+from ringward.api.atomic_change import admit_filter, filter_from_proto, precondition_from_proto, size_of
 from ringward.api.bundle_changes import changes_of, count_changes
 from ringward.api.convert import (
     attribute_filter_from_proto,
@@ -42,9 +43,10 @@ from ringward.proto.base.v1.service_pb2 import (
     RelationshipWriteRequest,
     RelationshipWriteResponse,
 )
+from ringward.proto.ringward.v1.changes_pb2 import ApplyRequest, ApplyResponse
 from ringward.schema.admission import admit_attribute, admit_tuple
 from ringward.schema.compiled import CompiledSchema
-from ringward.storage.base import Changeset, RequiredSchema, Storage
+from ringward.storage.base import AtomicChange, Changeset, RequiredSchema, Storage
 from ringward.storage.reads import AttributeFilter, TupleFilter
 
 _MAX_REMEMBERED_VERSIONS = 10_000  # one for each tenant, about 300 bytes
@@ -122,16 +124,48 @@ class DataService:
         bundle = await find_bundle(self._storage, tenant, request.name)
         self._bound(count_changes(bundle))
         changesets = changes_of(bundle, request.arguments)
+
+        async def commit(schema: CompiledSchema, required: RequiredSchema) -> str:
+            return await self._commit(tenant, _admitted(schema, changesets), required)
+
         if any(changes.tuples_written or changes.attributes_written for changes in changesets):
-            return BundleRunResponse(snap_token=await self._admit_and_commit(tenant, "", lambda: changesets))
+            return BundleRunResponse(snap_token=await self._under_schema(tenant, "", commit))
         return BundleRunResponse(snap_token=await self._commit(tenant, changesets, None))
+
+    async def apply(self, request: ApplyRequest) -> ApplyResponse:
+        """Test preconditions, delete by filter and write, in one transaction.
+
+        Raises FailedPrecondition, as ``filter_from_proto`` and ``admit_filter`` for a filter, and otherwise as
+        ``write``. Filters count against max_data_per_write, too.
+        """
+        tenant = request.tenant_id
+        change = AtomicChange(
+            preconditions=[precondition_from_proto(message) for message in request.preconditions],
+            deletes=[filter_from_proto(message) for message in request.deletes],
+            writes=self._changeset((write.tuple for write in request.relationships), request.attributes),
+        )
+        filters = [*(precondition.where for precondition in change.preconditions), *change.deletes]
+        written = len(change.writes.tuples_written) + len(change.writes.attributes_written)
+        self._bound(written + sum(map(size_of, filters)), "tuples, attributes and ids of filters")
+
+        async def commit(schema: CompiledSchema, required: RequiredSchema) -> str:
+            for where in filters:
+                admit_filter(schema, where)
+            _admitted(schema, [change.writes])
+            async with self._invoker.writing(tenant):
+                snapshot = await self._storage.apply(tenant, change, schema=required, author=current_author())
+            return self._token_of(snapshot)
+
+        return ApplyResponse(snap_token=await self._under_schema(tenant, request.schema_version, commit))
 
     async def _write(
         self, tenant: str, version: str, tuple_messages: Iterable[pb.Tuple], attribute_messages: Iterable[pb.Attribute]
     ) -> str:
-        return await self._admit_and_commit(
-            tenant, version, lambda: [self._changeset(tuple_messages, attribute_messages)]
-        )
+        def commit(schema: CompiledSchema, required: RequiredSchema) -> Awaitable[str]:
+            changes = self._changeset(tuple_messages, attribute_messages)  # a missing schema is reported before this
+            return self._commit(tenant, _admitted(schema, [changes]), required)
+
+        return await self._under_schema(tenant, version, commit)
 
     def _changeset(self, tuple_messages: Iterable[pb.Tuple], attribute_messages: Iterable[pb.Attribute]) -> Changeset:
         tuples = tuple(dict.fromkeys(tuple_from_proto(row) for row in tuple_messages))
@@ -143,24 +177,24 @@ class DataService:
         self._bound(len(tuples) + len(attributes))
         return Changeset(tuples, attributes)
 
-    async def _admit_and_commit(self, tenant: str, version: str, changes: Callable[[], Sequence[Changeset]]) -> str:
-        """Write changes that a schema version admits, by default the latest; return the snap token.
+    async def _under_schema(
+        self, tenant: str, version: str, commit: Callable[[CompiledSchema, RequiredSchema], Awaitable[str]]
+    ) -> str:
+        """Call ``commit`` to admit and write changes under a schema version, by default the latest; return its result.
 
         The first attempt reads no head: it assumes that the schema is unchanged, and the transaction verifies that. A
-        rejection may come from an outdated schema, so only that of the second attempt counts. ``changes`` is called
-        after the schema is found, since a missing schema is reported before invalid data.
+        rejection may come from an outdated schema, so only that of the second attempt counts.
         """
         if assumed := version or self._latest_versions.get(tenant):
             with suppress(InvalidRequest, NotFound):  # after these nothing is written
                 plan = await self._invoker.plan(tenant, assumed)
-                required = RequiredSchema(assumed, must_be_latest=not version)
-                return await self._commit(tenant, _admitted(plan.schema, changes()), required)
+                return await commit(plan.schema, RequiredSchema(assumed, must_be_latest=not version))
         if version:
             plan = await self._invoker.plan_for_write(tenant, version)
         else:  # the latest after the call arrived; the write need not yield to one that comes still later
             version = await self._read_latest_version(tenant)
             plan = await self._invoker.plan(tenant, version)
-        return await self._commit(tenant, _admitted(plan.schema, changes()), RequiredSchema(version))
+        return await commit(plan.schema, RequiredSchema(version))
 
     async def _read_latest_version(self, tenant: str) -> str:
         head = await self._storage.head(tenant)
@@ -176,9 +210,9 @@ class DataService:
     def _token_of(self, snapshot: Snapshot) -> str:
         return encode_snap_token(snapshot, self._storage.mark)
 
-    def _bound(self, items: int) -> None:
+    def _bound(self, items: int, kinds: str = "tuples and attributes") -> None:
         if items > self._max_data_per_write:
-            message = f"{items} tuples and attributes in one write; at most {self._max_data_per_write} are accepted"
+            message = f"{items} {kinds} in one write; at most {self._max_data_per_write} are accepted"
             raise InvalidRequest(message, ErrorCode.MAX_DATA_PER_WRITE_EXCEEDED)
 
     async def _delete(self, tenant: str, tuples: TupleFilter, attributes: AttributeFilter) -> str:

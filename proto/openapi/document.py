@@ -67,6 +67,12 @@ _REFUSALS: Mapping[int, _Refusal] = {
         5,
         "ERROR_CODE_SCHEMA_NOT_FOUND",
     ),
+    409: _Refusal(
+        "FailedPrecondition",
+        "A precondition does not hold. Nothing was written.",
+        9,
+        "precondition failed: document:plan#folder@folder:plans must exist",
+    ),
     429: _Refusal("TooMuch", "Too large, or too many requests at once.", 8, "the body is larger than 4194304 bytes"),
     500: _Refusal("Failed", "Something is broken at the node; its log says what.", 13, "internal error"),
     501: _Refusal("NotServed", "It is switched off on this node.", 12, "watching is switched off on this server"),
@@ -198,6 +204,8 @@ def _refusals(rpc: MethodDescriptor) -> dict[str, Schema]:
     left_out = set()
     if rpc.containing_service.name != "Insight":
         left_out.add(403)
+    if rpc.containing_service.name != "Changes":
+        left_out.add(409)
     if rpc.name not in _SWITCHED_OFF:
         left_out.add(501)
     return {

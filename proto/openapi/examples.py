@@ -116,6 +116,11 @@ EXAMPLES: Mapping[str, Any] = {
         "page_size": 50,
     },
     "base.v1.Permission.SubjectPermission": {"metadata": _WALK, "entity": _PLAN, "subject": _ANA},
+    "ringward.v1.Changes.Apply": {
+        "preconditions": [{"must_exist": {"tuple": _tuple("document:plan#folder@folder:plans")}}],
+        "deletes": [{"tuple_filter": {"entity": {"type": "document", "ids": ["plan"]}, "relation": "owner"}}],
+        "relationships": [{"tuple": _tuple("document:plan#owner@user:max")}],
+    },
     "ringward.v1.Bundles.List": {"page_size": 50},
     "ringward.v1.Insight.Explain": {
         "metadata": _WALK,

@@ -17,8 +17,8 @@ from ringward.storage.base import Changeset
 from ringward.storage.changes import last_values
 from ringward.storage.encoding import encode_value
 from ringward.storage.postgres.snapshots import LIVE
-from ringward.storage.reads import AttributeFilter, TupleFilter
-from ringward.storage.tables import restriction_of
+from ringward.storage.reads import DataFilter
+from ringward.storage.tables import TUPLES, restriction_of, table_of
 
 T = TypeVar("T")
 
@@ -80,6 +80,8 @@ _FORGET_ATTRIBUTES = _FORGET.format(table="attributes", live=_LIVE_ATTRIBUTES)
 _EXPIRE_ATTRIBUTES = _EXPIRE.format(table="attributes", live=_LIVE_ATTRIBUTES)
 
 _USE_INDEXES = "SET LOCAL enable_seqscan = off; SET LOCAL jit = off;"  # a disabled scan's cost would trigger the JIT
+PLAN_FOR_FILTERS = f"{_USE_INDEXES} SET LOCAL plan_cache_mode = force_custom_plan;"
+"""SQL to run before statements with filters. A plan cached while the table was small might scan the whole tenant."""
 
 _ROWS_PER_STATEMENT = 1000  # what the event loop encodes in about a millisecond
 
@@ -123,16 +125,35 @@ def changeset_statements(changesets: Sequence[Changeset]) -> Iterator[ChangeStat
             yield from builder.delete_attributes(changes.attributes_deleted)
 
 
-def expiry_statement(where: TupleFilter | AttributeFilter) -> ChangeStatement:
-    """Return the statement that deletes what matches a filter, in a transaction that has created no rows."""
-    table = "tuples" if isinstance(where, TupleFilter) else "attributes"
+def expiry_statement(where: DataFilter, kept: Sequence[RelationTuple] = ()) -> ChangeStatement:
+    """Return the statement that deletes what matches a filter except ``kept``, before the transaction creates rows."""
+    condition, arguments = _matching(where)
+    if kept:
+        lists = ", ".join(f"${len(arguments) + 2 + place}::text[]" for place in range(len(TUPLES.columns)))
+        condition += f" AND ({', '.join(TUPLES.columns)}) NOT IN (SELECT * FROM unnest({lists}))"  # noqa: S608 - constants
+        arguments += zip(*kept, strict=True)
+    return ChangeStatement(
+        f"UPDATE ringward.{table_of(where).name} SET expired = pg_current_xact_id()"  # noqa: S608 - names are constants
+        f" WHERE {condition} AND {{guard}}",
+        arguments,
+    )
+
+
+async def has_match(connection: asyncpg.Connection, tenant: str, where: DataFilter) -> bool:
+    """Return whether a live row matches a filter."""
+    condition, arguments = _matching(where)
+    statement = f"SELECT EXISTS (SELECT FROM ringward.{table_of(where).name} WHERE {condition})"  # noqa: S608 - constants
+    return bool(await connection.fetchval(statement, tenant, *arguments))
+
+
+def _matching(where: DataFilter) -> tuple[str, list[Sequence[str]]]:
+    """Return the condition for live rows of the tenant ``$1`` that match a filter, and its arguments from ``$2``."""
     restriction = restriction_of(where)
     condition = "".join(
         f" AND {column} = ANY (${number}::text[])" for number, column in enumerate(restriction, start=2)
     )
-    return ChangeStatement(
-        f"UPDATE ringward.{table} SET expired = pg_current_xact_id()"  # noqa: S608 - names are constants
-        f" WHERE tenant = $1 AND expired = '{LIVE}'{condition} AND {{guard}}",
+    return (
+        f"tenant = $1 AND expired = '{LIVE}'{condition}",
         [[value for value in values if "\0" not in value] for values in restriction.values()],  # no stored name has NUL
     )
 

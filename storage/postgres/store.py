@@ -19,6 +19,7 @@ from ringward.model.snapshot import Snapshot
 from ringward.model.tuples import EntityRef, RelationTuple
 from ringward.model.xid import XidSequence, time_of_xid
 from ringward.storage.base import (
+    AtomicChange,
     Bundle,
     Changeset,
     CollectionReport,
@@ -201,6 +202,17 @@ class PostgresStorage:
     ) -> Snapshot:
         """See DataWriter."""
         return await self._writer.delete(tenant, tuples, attributes, author=author)
+
+    async def apply(
+        self,
+        tenant: str,
+        change: AtomicChange,
+        *,
+        schema: RequiredSchema | None = None,
+        author: Author = UNKNOWN_AUTHOR,
+    ) -> Snapshot:
+        """See DataWriter. Raises as ``write``."""
+        return await self._writer.apply(tenant, change, schema=schema, author=author)
 
     # --- the change feed ---
 

@@ -26,7 +26,7 @@ import asyncio
 import random
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterator, Sequence
 from contextlib import asynccontextmanager, suppress
-from itertools import count
+from itertools import chain, count
 from typing import TypeVar
 
 import asyncpg
@@ -35,13 +35,16 @@ from ringward.model.backoff import Backoff
 from ringward.model.errors import AuthzError, ErrorCode, LimitExceeded, OutcomeUnknown, StorageFailed, Unavailable
 from ringward.model.history import UNKNOWN_AUTHOR, Author
 from ringward.model.snapshot import Snapshot
-from ringward.storage.base import Changeset, RequiredSchema
+from ringward.storage.atomic import deletions_of
+from ringward.storage.base import AtomicChange, Changeset, RequiredSchema
 from ringward.storage.changes import ensure_no_nul
 from ringward.storage.postgres.changes import (
+    PLAN_FOR_FILTERS,
     ChangeStatement,
     changeset_statements,
     execute_changes,
     expiry_statement,
+    has_match,
     planner_settings,
 )
 from ringward.storage.postgres.connection import CONNECTION_LOST, PooledConnection, outcome_unknown
@@ -133,6 +136,34 @@ class PostgresWriter:
             lambda connection: _apply(connection, tenant, changes=iter(changes), schema=None),
             setup=author_statement(author),
         )
+
+    async def apply(
+        self,
+        tenant: str,
+        change: AtomicChange,
+        *,
+        schema: RequiredSchema | None = None,
+        author: Author = UNKNOWN_AUTHOR,
+    ) -> Snapshot:
+        """See DataWriter. Raises as ``write``.
+
+        A filter may match rows that do not exist yet, so the whole tenant is locked. Every other writer holds that
+        lock too, at least shared. Preconditions are tested before the transaction gets its id: a failure uses none.
+        """
+        if not (change.preconditions or change.deletes):
+            return await self.write(tenant, [change.writes], schema=schema, author=author)
+        ensure_no_nul([change.writes])
+
+        async def work(connection: asyncpg.Connection) -> TransactionRecord:
+            for precondition in change.preconditions:
+                precondition.ensure(exists=await has_match(connection, tenant, precondition.where))
+            deletions = deletions_of(change.deletes, change.writes.tuples_written)
+            expiries = (expiry_statement(where, kept) for where, kept in deletions)
+            changes = chain(expiries, changeset_statements([change.writes]))
+            return await _apply(connection, tenant, changes=changes, schema=schema)
+
+        setup = author_statement(author) + PLAN_FOR_FILTERS
+        return await self._commit_recorded(locks_on_tenant(tenant), work, setup=setup)
 
     async def commit(
         self, tenant: str, locks: Locks, work: Work[object], *, author: Author = UNKNOWN_AUTHOR

@@ -5,6 +5,7 @@ Runs on the writer thread.
 
 from __future__ import annotations
 
+import json
 import sqlite3
 from collections.abc import Iterable, Sequence
 from itertools import count
@@ -13,13 +14,15 @@ from typing import NamedTuple
 from ringward.model.attributes import Attribute, EntityAttribute
 from ringward.model.errors import ErrorCode, LimitExceeded
 from ringward.model.tuples import RelationTuple
-from ringward.storage.base import Changeset
+from ringward.storage.atomic import Deletion, deletions_of
+from ringward.storage.base import AtomicChange, Changeset
 from ringward.storage.changes import ensure_no_nul, last_values
 from ringward.storage.encoding import encode_value
+from ringward.storage.reads import DataFilter
 from ringward.storage.sqlite.layout import CREATED, LIVE, ROWS_PER_COMMIT
 from ringward.storage.sqlite.pages import condition_of, parameters_of
 from ringward.storage.sqlite.reader import Timeline
-from ringward.storage.tables import Restriction, Table
+from ringward.storage.tables import restriction_of, table_of
 
 # OR FAIL: any error undoes the whole transaction. Otherwise SQLite journals each statement that fires a trigger.
 _WRITE_TUPLE = """
@@ -36,6 +39,7 @@ WHERE entity_type = ?1 AND entity_id = ?2 AND relation = ?3 AND subject_type = ?
   AND subject_relation = ?6 AND tenant = ?7 AND expired = {LIVE}
 """
 _LIVE_ATTRIBUTE = f"WHERE entity_type = ?1 AND entity_id = ?2 AND name = ?3 AND tenant = ?4 AND expired = {LIVE}"
+_FIND_TUPLE = f"SELECT id FROM tuples {_LIVE_TUPLE}"  # noqa: S608 - names are constants
 
 # No snapshot sees a row that one commit writes and deletes, so it is removed; others are kept for old snapshots.
 _FORGET_TUPLE = f"DELETE FROM tuples {_LIVE_TUPLE} AND {CREATED} = ?8"  # noqa: S608 - names are constants
@@ -67,17 +71,37 @@ def apply_changesets(
         commit.delete_attributes(changes.attributes_deleted)
 
 
-def expire_matching(
-    connection: sqlite3.Connection, *, tenant: str, number: int, table: Table, restriction: Restriction
-) -> None:
-    """Delete the rows that match a restriction, as commit ``number``, which must not have written anything before."""
+def apply_change(connection: sqlite3.Connection, *, tenant: str, number: int, change: AtomicChange) -> None:
+    """Apply an atomic change as commit ``number``, which has written nothing yet. Raises FailedPrecondition."""
+    for precondition in change.preconditions:
+        precondition.ensure(exists=_has_match(connection, tenant, precondition.where))
+    for deletion in deletions_of(change.deletes, change.writes.tuples_written):
+        _expire_matching(connection, tenant=tenant, number=number, deletion=deletion)
+    apply_changesets(connection, tenant=tenant, number=number, changesets=[change.writes])
+
+
+def _has_match(connection: sqlite3.Connection, tenant: str, where: DataFilter) -> bool:
+    source, condition, parameters = _matching(tenant, where)
+    statement = f"SELECT 1 FROM {source} WHERE {condition} LIMIT 1"  # noqa: S608 - names are constants
+    return bool(connection.execute(statement, parameters).fetchall())
+
+
+def _expire_matching(connection: sqlite3.Connection, *, tenant: str, number: int, deletion: Deletion) -> None:
+    source, condition, parameters = _matching(tenant, deletion.where)
+    if kept := [row_id for row in deletion.kept for (row_id,) in connection.execute(_FIND_TUPLE, (*row, tenant))]:
+        condition += " AND id NOT IN (SELECT value FROM json_each(?))"
+        parameters.append(json.dumps(kept))
+    statement = f"UPDATE {source} SET expired = ? WHERE {condition}"  # noqa: S608 - names are constants
+    connection.execute(statement, (number, *parameters))
+
+
+def _matching(tenant: str, where: DataFilter) -> tuple[str, str, list[str]]:
+    """Return the table with its index, the condition and the parameters for the live rows that match a filter."""
+    table, restriction = table_of(where), restriction_of(where)
     indexes = table.indexes_for(restriction)
     index = indexes[0].name if indexes else f"{table.name}_by_tenant"
-    connection.execute(
-        f"UPDATE {table.name} INDEXED BY {index} SET expired = ?"  # noqa: S608 - names are constants
-        f" WHERE tenant = ?{condition_of(restriction)} AND expired = {LIVE}",
-        (number, tenant, *parameters_of(restriction)),
-    )
+    condition = f"tenant = ?{condition_of(restriction)} AND expired = {LIVE}"
+    return f"{table.name} INDEXED BY {index}", condition, [tenant, *parameters_of(restriction)]
 
 
 class _Commit:

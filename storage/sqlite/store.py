@@ -17,6 +17,7 @@ from ringward.model.snapshot import Snapshot
 from ringward.model.tuples import EntityRef, RelationTuple
 from ringward.model.xid import XidSequence, time_of_xid
 from ringward.storage.base import (
+    AtomicChange,
     Bundle,
     Changeset,
     CollectionReport,
@@ -205,15 +206,24 @@ class SqliteStorage:
         author: Author = UNKNOWN_AUTHOR,
     ) -> Snapshot:
         """See DataWriter."""
-        matching = [
-            (table, restriction_of(where))
-            for table, where in ((TUPLES, tuples), (ATTRIBUTES, attributes))
-            if where is not None
-        ]
+        change = AtomicChange(deletes=[where for where in (tuples, attributes) if where is not None])
+        return await self.apply(tenant, change, author=author)
+
+    async def apply(
+        self,
+        tenant: str,
+        change: AtomicChange,
+        *,
+        schema: RequiredSchema | None = None,
+        author: Author = UNKNOWN_AUTHOR,
+    ) -> Snapshot:
+        """See DataWriter. Raises as ``write``."""
+        changes.ensure_storable([change.writes])
 
         def work(connection: Connection, number: int) -> None:
-            for table, restriction in matching:
-                changes.expire_matching(connection, tenant=tenant, number=number, table=table, restriction=restriction)
+            if schema is not None:
+                catalog.ensure_schema(connection, tenant, schema)
+            changes.apply_change(connection, tenant=tenant, number=number, change=change)
 
         return await self._commit(tenant, work, author)
 

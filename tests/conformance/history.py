@@ -7,8 +7,9 @@ from dataclasses import dataclass, field
 from ringward.model.attributes import Attribute, AttributeValue, EntityAttribute
 from ringward.model.snapshot import Snapshot
 from ringward.model.tuples import EntityRelation, RelationTuple, SubjectRef
-from ringward.storage.base import Change, ChangeKind, Changeset
-from ringward.storage.reads import AttributeFilter, EntityRead, Facts, TupleFilter
+from ringward.storage.atomic import Precondition
+from ringward.storage.base import AtomicChange, Change, ChangeKind, Changeset
+from ringward.storage.reads import AttributeFilter, DataFilter, EntityRead, Facts, TupleFilter
 
 
 @dataclass(slots=True)
@@ -51,6 +52,24 @@ class State:
             del self.tuples[item]
         for attribute in self.matching_attributes(attributes) if attributes is not None else ():
             del self.attributes[attribute.key]
+
+    def failed_precondition(self, change: AtomicChange) -> Precondition | None:
+        return next((one for one in change.preconditions if bool(self.matching(one.where)) != one.must_exist), None)
+
+    def apply_atomic(self, change: AtomicChange) -> None:
+        """Apply a change whose preconditions hold. A tuple that is written again keeps its place in the order."""
+        for where in change.deletes:
+            for item in self.matching(where):
+                if isinstance(item, Attribute):
+                    del self.attributes[item.key]
+                elif item not in change.writes.tuples_written:
+                    del self.tuples[item]
+        self.apply(change.writes)
+
+    def matching(self, where: DataFilter) -> list[RelationTuple] | list[Attribute]:
+        if isinstance(where, RelationTuple):
+            return [where] if where in self.tuples else []
+        return self.matching_tuples(where) if isinstance(where, TupleFilter) else self.matching_attributes(where)
 
     def facts(self, read: EntityRead) -> Facts:
         def subjects_of(relation: str) -> list[SubjectRef]:

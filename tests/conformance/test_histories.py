@@ -3,8 +3,10 @@
 from __future__ import annotations
 
 import asyncio
+import re
 from collections.abc import Coroutine
 from contextlib import ExitStack, suppress
+from dataclasses import replace
 from typing import Any, TypeVar
 
 import pytest
@@ -19,15 +21,17 @@ from hypothesis.stateful import (
     run_state_machine_as_test,
 )
 
-from ringward.model.errors import SnapshotExpired
+from ringward.model.errors import FailedPrecondition, SnapshotExpired
 from ringward.model.snapshot import Snapshot
-from ringward.storage.base import Changeset, Storage
+from ringward.storage.atomic import Precondition
+from ringward.storage.base import AtomicChange, Changeset, Storage
 from ringward.storage.reads import AttributeFilter, EntityRead, PageRequest, TupleFilter
 from tests.conformance.examples import (
     ALL,
     attribute_filters,
     changesets,
     reads,
+    relation_tuples,
     tenants,
     tuple_filters,
 )
@@ -78,6 +82,23 @@ class Histories(RuleBasedStateMachine):
     def delete(self, tenant: str, where: TupleFilter | None, named: AttributeFilter | None) -> None:
         self.history.now(tenant).delete(where, named)
         self.changed(self.run(self.store.delete(tenant, where, named)))
+
+    @rule(data=st.data(), tenant=tenants, writes=changesets)
+    def apply(self, data: st.DataObject, tenant: str, writes: Changeset) -> None:
+        state = self.history.now(tenant)
+        known = st.sampled_from([*state.tuples]) if state.tuples else relation_tuples
+        filters = tuple_filters | attribute_filters | known
+        change = AtomicChange(
+            data.draw(st.lists(st.builds(Precondition, filters, st.booleans()), max_size=2)),
+            data.draw(st.lists(filters, max_size=3)),
+            replace(writes, tuples_written=[*writes.tuples_written, *data.draw(st.lists(known, max_size=3))]),
+        )
+        if failed := state.failed_precondition(change):
+            with pytest.raises(FailedPrecondition, match=re.escape(str(failed))):
+                self.run(self.store.apply(tenant, change))
+            return
+        state.apply_atomic(change)
+        self.changed(self.run(self.store.apply(tenant, change)))
 
     @rule(tenant=tenants)
     def recreate_tenant(self, tenant: str) -> None:

@@ -48,7 +48,7 @@ def test_every_operation_and_every_type_is_explained() -> None:
 
 def test_every_request_has_an_example() -> None:
     with_body = [operation for operation in OPERATIONS if "requestBody" in operation]
-    assert len(with_body) == 34
+    assert len(with_body) == 35
     assert [
         op["operationId"] for op in with_body if "example" not in op["requestBody"]["content"]["application/json"]
     ] == []
@@ -111,7 +111,8 @@ def test_every_operation_says_how_it_may_fail(operation: dict[str, Any]) -> None
         can_be_off = {"501"} if operation["operationId"] in {"watch", "insightDecisions"} else set()
         needs_right = {"403"} if operation["tags"] == ["Insight"] else set()
         usual = {"200", "400", "401", "404", "429", "500", "503", "504"}
-        assert set(operation["responses"]) == usual | can_be_off | needs_right
+        has_preconditions = {"409"} if operation["operationId"] == "changesApply" else set()
+        assert set(operation["responses"]) == usual | can_be_off | needs_right | has_preconditions
 
 
 def test_what_nodes_ask_each_other_is_not_in_it() -> None:
