@@ -192,7 +192,8 @@ class _PodWorker:
         state = phase, is_ready, self._restarts.total()
         if state == self._reported:
             return
-        conditions = [{"type": "Ready", "status": str(is_ready), "lastTransitionTime": _now()}]
+        holds = {"Initialized": phase != "Pending", "Ready": is_ready}
+        conditions = [{"type": name, "status": str(it), "lastTransitionTime": _now()} for name, it in holds.items()]
         status = {"phase": phase, "podIP": self._sandbox.address, "conditions": conditions}
         for field, kind in (("initContainerStatuses", "initContainers"), ("containerStatuses", "containers")):
             status[field] = [

@@ -59,14 +59,13 @@ EVERYTHING: dict[str, Any] = {
 def _prerequisites(cluster: Cluster) -> None:
     cluster.apply(
         {"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": NAMESPACE, "labels": RESTRICTED}},
-        {"apiVersion": "v1", "kind": "ServiceAccount", "metadata": {"name": "ringward"}},
         {"apiVersion": "scheduling.k8s.io/v1", "kind": "PriorityClass", "metadata": {"name": "high"}, "value": 1},
-        namespace=NAMESPACE,
     )
+    cluster.kubectl("create", "serviceaccount", "ringward", "--namespace", NAMESPACE)  # a dry run does not create it
 
 
 def submit(cluster: Cluster, manifests: str) -> subprocess.CompletedProcess[str]:
-    flags = ("--server-side", "--dry-run=server", "--validate=strict", "--warnings-as-errors", "--output=json")
+    flags = ("--server-side", "--dry-run=server", "--validate=strict", "--warnings-as-errors")
     return cluster.run("kubectl", "apply", *flags, "--filename", "-", stdin=manifests)
 
 

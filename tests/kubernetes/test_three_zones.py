@@ -11,6 +11,7 @@ import yaml
 
 from ringward.proto.base.v1 import base_pb2 as base
 from tests.helm.chart import CHART, values_file
+from tests.kubernetes.api import Object
 from tests.kubernetes.cluster import MARKS, until
 from tests.kubernetes.load import CallFailed, Load, post, question
 from tests.kubernetes.release import KEY, Release
@@ -89,9 +90,7 @@ def test_three_zones_serve_through_a_gateway_and_survive_the_loss_of_one(release
     with load.running(), release.cluster.zone_cut_off("c"):
         until(lambda: release.cluster.tainted_machines() == {"c1", "c2"}, "Kubernetes has noticed")
         release.kubectl("scale", "deployment/ringward", "--replicas=7")  # as the autoscaler does
-        until(lambda: len(release.pods()) >= 7, "a pod is added")
-        until(lambda: all(pod["status"].get("conditions") for pod in release.pods()), "the scheduler has decided")
-        assert all("nodeName" in pod["spec"] for pod in release.pods())
+        until(lambda: sum("nodeName" in pod["spec"] for pod in release.pods()) >= 7, "a seventh pod is scheduled")
         release.deploy(*THREE_ZONES, "--wait", **QUICK, log__level="warn")
         assert sorted(zones_of(release.wait_for_pods(7)).items()) in ([("a", 3), ("b", 4)], [("a", 4), ("b", 3)])
         assert_both_protocols_pass(gateway)
@@ -135,5 +134,5 @@ async def check_by_grpc(gateway: str) -> int:
         return int((await client.call("Permission.Check", check_request("document:1#view@user:u1"))).can)
 
 
-def zones_of(pods: list[dict]) -> Counter[str]:
+def zones_of(pods: list[Object]) -> Counter[str]:
     return Counter(pod["spec"]["nodeName"][0] for pod in pods)
