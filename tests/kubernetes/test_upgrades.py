@@ -98,6 +98,15 @@ def test_an_autoscaled_release_of_the_first_chart_keeps_its_pods(release: Releas
     assert replicas(release) == 5
 
 
+def test_an_upgrade_may_reuse_the_values_of_the_first_chart(release: Release) -> None:
+    first = release.cluster.first_chart
+    release.deploy("--values", first / "values" / "three-az.yaml", chart=first, nodeSelector={"no": "machine"})
+    release.deploy("--reuse-values")
+    assert len(release.get("backendtlspolicies")) == 1
+    (spread,) = release.get("deployments")[0]["spec"]["template"]["spec"]["topologySpreadConstraints"]
+    assert spread["minDomains"] == 2
+
+
 def replicas(release: Release) -> int:
     return int(
         release.cluster.api.call("GET", f"/apis/apps/v1/namespaces/{release.namespace}/deployments/ringward")["spec"][

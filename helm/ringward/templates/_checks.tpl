@@ -66,13 +66,13 @@
   {{- $problems = append $problems (printf "cluster.membership.address: is given, but the engine is %s, whose address the chart makes" $membership.engine) -}}
 {{- end -}}
 {{- if and (eq .Values.authn.method "preshared") (not .Values.authn.presharedSecret.name) -}}
-  {{- if not .Values.authn.keysSecret.name -}}
+  {{- if not (.Values.authn.keysSecret).name -}}
     {{- $problems = append $problems "authn.presharedSecret.name: must be given (or authn.keysSecret.name), since authn.method is preshared" -}}
   {{- else if and .Values.cluster.enabled (not .Values.cluster.keySecret.name) (not .Values.tls.peers.enabled) -}}
     {{- $problems = append $problems "cluster.keySecret.name: must be given, or tls.peers.enabled be true, since a named key never opens the peer port" -}}
   {{- end -}}
 {{- end -}}
-{{- if and .Values.authn.keysSecret.name (eq .Values.authn.method "none") -}}
+{{- if and (.Values.authn.keysSecret).name (eq .Values.authn.method "none") -}}
   {{- $problems = append $problems "authn.keysSecret: needs authn.method preshared or oidc; with none, no key is asked for" -}}
 {{- end -}}
 {{- if eq .Values.authn.method "oidc" -}}
@@ -110,10 +110,10 @@
 {{- if and (or .Values.gateway.httpHostnames .Values.gateway.grpcHostnames) (not .Values.gateway.parentRefs) -}}
   {{- $problems = append $problems "gateway.parentRefs: must be given, since there are hostnames" -}}
 {{- end -}}
-{{- if and .Values.gateway.backendTLS.systemCAs .Values.gateway.backendTLS.caConfigMap -}}
+{{- if and (.Values.gateway.backendTLS).systemCAs (.Values.gateway.backendTLS).caConfigMap -}}
   {{- $problems = append $problems "gateway.backendTLS: give caConfigMap or systemCAs, not both" -}}
 {{- end -}}
-{{- if and $database.caSecret.name $database.caConfigMap.name -}}
+{{- if and ($database.caSecret).name ($database.caConfigMap).name -}}
   {{- $problems = append $problems "database: give caSecret or caConfigMap, not both" -}}
 {{- end -}}
 {{- with .Values.service -}}

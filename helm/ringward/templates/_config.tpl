@@ -37,7 +37,7 @@ logger:
 authn:
   enabled: true
   method: {{ .Values.authn.method }}
-  {{- if .Values.authn.keysSecret.name }}
+  {{- if (.Values.authn.keysSecret).name }}
   keys_file: /keys/keys.yaml
   {{- end }}
   {{- if eq .Values.authn.method "oidc" }}

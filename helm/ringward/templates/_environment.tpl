@@ -46,7 +46,7 @@
 {{- end }}
 
 {{- define "ringward.database-ca-environment" -}}
-{{- if or .Values.database.caSecret.name .Values.database.caConfigMap.name -}}
+{{- if or (.Values.database.caSecret).name (.Values.database.caConfigMap).name -}}
 - {name: PGSSLMODE, value: verify-full}
 - {name: PGSSLROOTCERT, value: /tls/database/ca.crt}
 {{ end -}}

@@ -1,3 +1,5 @@
+{{/* Values newer than the first release are read as `(.section).name`: helm upgrade --reuse-values leaves them out. */}}
+
 {{/* What things are called. */}}
 
 {{- define "ringward.name" -}}

@@ -41,7 +41,7 @@ volumeMounts:
   {{- if eq .Values.database.engine "sqlite" }}
   - {name: data, mountPath: /data}
   {{- end }}
-  {{- if .Values.authn.keysSecret.name }}
+  {{- if (.Values.authn.keysSecret).name }}
   - {name: ringward-keys, mountPath: /keys, readOnly: true} {{- /* a folder: Kubernetes does not update a subPath */}}
   {{- end }}
   {{- if .Values.tls.public.enabled }}
@@ -57,7 +57,7 @@ volumeMounts:
 
 {{/* Mounts of every container that connects to the database, and their volumes. */}}
 {{- define "ringward.database-mounts" -}}
-{{- if or .Values.database.caSecret.name .Values.database.caConfigMap.name }}
+{{- if or (.Values.database.caSecret).name (.Values.database.caConfigMap).name }}
 - {name: ringward-database-ca, mountPath: /tls/database, readOnly: true}
 {{- end }}
 {{- with .Values.extraVolumeMounts }}
@@ -71,12 +71,12 @@ volumeMounts:
 - name: ringward-tmp
   emptyDir: {sizeLimit: 64Mi}
 {{- with .Values.database }}
-{{- if .caSecret.name }}
+{{- if (.caSecret).name }}
 - name: ringward-database-ca
-  secret: {secretName: {{ .caSecret.name | quote }}, items: [{key: {{ .caSecret.key | quote }}, path: ca.crt}]}
-{{- else if .caConfigMap.name }}
+  secret: {secretName: {{ (.caSecret).name | quote }}, items: [{key: {{ .caSecret.key | default "ca.crt" | quote }}, path: ca.crt}]}
+{{- else if (.caConfigMap).name }}
 - name: ringward-database-ca
-  configMap: {name: {{ .caConfigMap.name | quote }}, items: [{key: {{ .caConfigMap.key | quote }}, path: ca.crt}]}
+  configMap: {name: {{ (.caConfigMap).name | quote }}, items: [{key: {{ .caConfigMap.key | default "ca.crt" | quote }}, path: ca.crt}]}
 {{- end }}
 {{- end }}
 {{- with .Values.extraVolumes }}
@@ -90,7 +90,7 @@ volumeMounts:
 {{- with .Values.authn.keysSecret }}
 {{- if .name }}
 - name: ringward-keys
-  secret: {secretName: {{ .name | quote }}, items: [{key: {{ .key | quote }}, path: keys.yaml}]}
+  secret: {secretName: {{ .name | quote }}, items: [{key: {{ .key | default "keys.yaml" | quote }}, path: keys.yaml}]}
 {{- end }}
 {{- end }}
 {{- if .Values.tls.public.enabled }}

@@ -30,12 +30,12 @@ spec:
   targetRefs:
     - {group: "", kind: Service, name: {{ $name }}}
   validation:
-    hostname: {{ $gateway.backendTLS.hostname | default (printf "%s.%s.svc" $name .Release.Namespace) | quote }}
-    {{- if $gateway.backendTLS.systemCAs }}
+    hostname: {{ ($gateway.backendTLS).hostname | default (printf "%s.%s.svc" $name .Release.Namespace) | quote }}
+    {{- if ($gateway.backendTLS).systemCAs }}
     wellKnownCACertificates: System
-    {{- else if $gateway.backendTLS.caConfigMap }}
+    {{- else if ($gateway.backendTLS).caConfigMap }}
     caCertificateRefs:
-      - {group: "", kind: ConfigMap, name: {{ $gateway.backendTLS.caConfigMap | quote }}}
+      - {group: "", kind: ConfigMap, name: {{ ($gateway.backendTLS).caConfigMap | quote }}}
     {{- else }}
     caCertificateRefs:
       - {group: "", kind: Secret, name: {{ include "ringward.public-tls-secret" . }}}
@@ -46,7 +46,7 @@ spec:
 {{- /* "rendered", "unsupported" where the cluster's Gateway API is older than 1.4, or empty where none is needed. */}}
 {{- define "ringward.backend-tls" -}}
 {{- $apis := .Capabilities.APIVersions -}}
-{{- if and .Values.tls.public.enabled .Values.gateway.backendTLS.enabled (or .Values.gateway.httpHostnames .Values.gateway.grpcHostnames) -}}
+{{- if and .Values.tls.public.enabled (dig "backendTLS" "enabled" true .Values.gateway) (or .Values.gateway.httpHostnames .Values.gateway.grpcHostnames) -}}
 {{- $isOld := and ($apis.Has "gateway.networking.k8s.io/v1/HTTPRoute") (not ($apis.Has "gateway.networking.k8s.io/v1/BackendTLSPolicy")) -}}
 {{- $isOld | ternary "unsupported" "rendered" -}}
 {{- end -}}
