@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 from collections import Counter
-from collections.abc import AsyncIterator, Sequence
+from collections.abc import AsyncIterator, Iterator, Sequence
 
 import click
 from rich.progress import track
@@ -16,10 +16,11 @@ from ringward.node.node import open_services
 from ringward.node.settings import NodeSettings
 from ringward.schema.admission import admit_attribute, admit_tuple
 from ringward.schema.compiler import compile_schema
+from ringward.schema.warnings import is_undeclared_wildcard, plain_id_warning, schema_warnings
 from ringward.text.documents import UnusableFile, read_document
 from ringward.text.escapes import one_line
 from ringward.validation.clients import InProcessClient, ServiceClient
-from ringward.validation.file import ValidationFile
+from ringward.validation.file import EveryoneExcept, ValidationFile
 from ringward.validation.reader import read_validation_file
 from ringward.validation.runner import Answer, Assertion, AssertionResult, Result, assertions_of, load, settle
 
@@ -56,6 +57,8 @@ async def outcomes_of(file: ValidationFile, *, is_reported: bool = True) -> list
     for warning in file.warnings:
         warn(str(warning))
     admit_data(file)
+    for warning in _traps_in(file):
+        warn(warning)
     async with open_services(NodeSettings()) as services:
         server = InProcessClient(services)
         await load(server, file)
@@ -141,6 +144,15 @@ def admit_data(file: ValidationFile) -> None:
         raise UnusableFile(*problems)
 
 
+def _traps_in(file: ValidationFile) -> Iterator[str]:
+    schema = compile_schema(file.schema)
+    yield from schema_warnings(schema)
+    contextual = (row for scenario in file.scenarios for case in scenario.cases for row in case.context.tuples)
+    for row in dict.fromkeys((*file.relationships, *contextual)):
+        if is_undeclared_wildcard(schema, row):
+            yield f"{file.places[row]}: {plain_id_warning(row)}" if row in file.places else plain_id_warning(row)
+
+
 def _print_scenario(name: str) -> None:
     """The heading of a scenario."""
     say()
@@ -196,4 +208,6 @@ def _difference(outcome: AssertionResult) -> list[str]:
 def _print(answer: Answer) -> str:
     if isinstance(answer, bool):
         return "allowed" if answer else "denied"
+    if isinstance(answer, EveryoneExcept):
+        return f"everyone except {_print(answer.ids)}" if answer.ids else "everyone"
     return f"[{', '.join(sorted(answer))}]"

@@ -14,6 +14,7 @@ from ringward.proto.base.v1 import base_pb2
 from ringward.proto.base.v1 import service_pb2 as pb
 from ringward.proto.ringward.v1 import backup_pb2, insight_pb2
 from ringward.proto.ringward.v1.bundles_pb2 import BundleListRequest, BundleListResponse
+from ringward.proto.ringward.v1.lookup_pb2 import LookupSubjectsResponse
 
 PAGE_SIZE = 1000
 
@@ -42,6 +43,7 @@ _Page = TypeVar(
     pb.AttributeReadResponse,
     pb.PermissionLookupEntityResponse,
     pb.PermissionLookupSubjectResponse,
+    LookupSubjectsResponse,
 )
 
 

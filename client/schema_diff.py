@@ -8,9 +8,10 @@ from dataclasses import dataclass
 from ringward.client.connection import NodeClient
 from ringward.client.data_text import DataPattern, Stored
 from ringward.client.pages import read_data
-from ringward.client.schema_text import SchemaPart, parts_of
+from ringward.client.schema_text import SchemaPart, declares_wildcard, parts_of
 from ringward.model.tuples import RelationTuple
 from ringward.proto.base.v1 import base_pb2 as pb
+from ringward.schema.warnings import looks_like_wildcard
 
 MOST_COUNTED = 10_000
 """How many stored items of one kind are counted."""
@@ -65,19 +66,27 @@ def _in_any_order(part: SchemaPart) -> str:
 
 
 def orphans_of(node: NodeClient, before: pb.SchemaDefinition, after: pb.SchemaDefinition) -> Iterator[Orphans]:
-    """Stored data that the first version admits and the second does not."""
+    """Stored data that the first version admits and the second does not, and wildcards that become plain ids."""
     for what, lost in _lost(before, after):
         found: list[Stored] = []
         count = 0
         for item in read_data(node, lost):
             if isinstance(item, RelationTuple) and lost.subject_type and item.subject_relation != lost.subject_relation:
                 continue  # a filter without a relation finds usersets, too
+            if lost.subject_type and not lost.subject_id and _is_wildcard_in(item, before, after):
+                continue  # the loss of a wildcard is counted by itself
             count += 1
             found = found or [item]
             if count == MOST_COUNTED:
                 break
         if found:
             yield Orphans(what, count, str(found[0]))
+
+
+def _is_wildcard_in(item: Stored, *schemas: pb.SchemaDefinition) -> bool:
+    if not (isinstance(item, RelationTuple) and looks_like_wildcard(item)):
+        return False
+    return any(declares_wildcard(schema, item) for schema in schemas)
 
 
 def _lost(before: pb.SchemaDefinition, after: pb.SchemaDefinition) -> Iterator[tuple[str, DataPattern]]:
@@ -91,9 +100,8 @@ def _lost(before: pb.SchemaDefinition, after: pb.SchemaDefinition) -> Iterator[t
             targets = {(target.type, target.relation) for target in kept.relations[name].relation_references}
             for target in relation.relation_references:
                 if (target.type, target.relation) not in targets:
-                    pattern = DataPattern(
-                        type_, relation=name, subject_type=target.type, subject_relation=target.relation
-                    )
+                    kind, _, wildcard = target.type.partition(":")
+                    pattern = DataPattern(type_, "", name, kind, wildcard, target.relation)
                     yield f"relationships {pattern}", pattern
         for name, attribute in sorted(entity.attributes.items()):
             if name not in kept.attributes or kept.attributes[name].type != attribute.type:

@@ -7,6 +7,7 @@ from typing import NamedTuple
 
 from ringward.client.cel_text import NotPrintable, print_cel
 from ringward.model.attributes import AttributeKind
+from ringward.model.tuples import WILDCARD, RelationTuple
 from ringward.proto.base.v1 import base_pb2 as pb
 
 _OPERATORS = {
@@ -70,8 +71,16 @@ def print_definition(schema: pb.SchemaDefinition) -> str:
 
 
 def print_target(target: pb.RelationReference) -> str:
-    """What a relation points at, ``@user`` or ``@group#member``."""
+    """What a relation points at, ``@user``, ``@user:*`` or ``@group#member``."""
     return f"@{target.type}#{target.relation}" if target.relation else f"@{target.type}"
+
+
+def declares_wildcard(schema: pb.SchemaDefinition, row: RelationTuple) -> bool:
+    """True if the relation of a tuple has the wildcard of its subject's type among its targets."""
+    entity = schema.entity_definitions.get(row.entity_type)
+    relation = entity.relations.get(row.relation) if entity else None
+    targets = relation.relation_references if relation else ()
+    return any(target.type == f"{row.subject_type}:{WILDCARD}" for target in targets)
 
 
 def _entity(name: str, members: list[SchemaPart]) -> str:

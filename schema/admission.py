@@ -29,8 +29,8 @@ def admit_tuple(schema: CompiledSchema, relation_tuple: RelationTuple) -> None:
         message = f"{definition.name!r} has no relation {relation!r}"
         raise _unknown(message, _why_no_relation(definition, relation), ErrorCode.RELATION_DEFINITION_NOT_FOUND)
     subject = RelationTarget(relation_tuple.subject_type, relation_tuple.subject_relation)
-    if subject not in targets:
-        taken = ", ".join(map(_spelt, targets))
+    if subject not in targets and not definition.is_wildcard(relation, relation_tuple.subject):
+        taken = ", ".join(map(_spelt, definition.targets_with_wildcards(relation)))
         message = f"relation {definition.name}#{relation} takes {taken}, not {_spelt(subject)}"
         raise NotFound(message, ErrorCode.SUBJECT_TYPE_NOT_FOUND)
 

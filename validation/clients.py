@@ -10,11 +10,12 @@ from google.protobuf.message import Message
 
 from ringward.api.services import Services
 from ringward.model.errors import AuthzError, InvalidRequest, Unavailable
-from ringward.proto.base.v1 import service_pb2
+from ringward.proto.served import SERVICE_FILES
 
 CHECK = "/base.v1.Permission/Check"
 LOOKUP_ENTITY = "/base.v1.Permission/LookupEntity"
 LOOKUP_SUBJECT = "/base.v1.Permission/LookupSubject"
+LOOKUP_SUBJECTS = "/ringward.v1.Lookup/Subjects"
 WRITE_SCHEMA = "/base.v1.Schema/Write"
 WRITE_DATA = "/base.v1.Data/Write"
 
@@ -67,7 +68,8 @@ class GrpcClient:
 
 def _response_type(method: str) -> type[Message]:
     _, service, name = method.split("/")
-    descriptor = service_pb2.DESCRIPTOR.services_by_name[service.rpartition(".")[2]].methods_by_name[name]
+    services = {found.full_name: found for file in SERVICE_FILES for found in file.services_by_name.values()}
+    descriptor = services[service].methods_by_name[name]
     return message_factory.GetMessageClass(descriptor.output_type)
 
 

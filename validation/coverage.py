@@ -75,7 +75,7 @@ class Coverage:
 def coverage_of(schema: CompiledSchema, file: ValidationFile) -> Coverage:
     """What a file covers of the schema it holds. A file without scenarios counts as one that asserts nothing."""
     exercised = _Exercised(
-        relationships=frozenset(_relationships(file)),
+        relationships=frozenset(_relationships(file, schema)),
         attributes=frozenset(_attributes(file)),
         assertions=[(scenario.name, frozenset(_assertions(scenario))) for scenario in file.scenarios]
         or [(NO_SCENARIO, frozenset())],
@@ -94,8 +94,8 @@ class _Exercised(NamedTuple):
 def _entity_coverage(entity: EntityDefinition, exercised: _Exercised) -> EntityCoverage:
     relationships = [
         _relationship(entity.name, relation, target)
-        for relation, targets in entity.relations.items()
-        for target in dict.fromkeys(targets)
+        for relation in entity.relations
+        for target in dict.fromkeys(entity.targets_with_wildcards(relation))
     ]
     permissions = [_member(entity.name, permission) for permission in entity.permissions]
     return EntityCoverage(
@@ -112,9 +112,11 @@ def _share(names: Sequence[str], exercised: Collection[str]) -> Share:
     return Share(tuple(names), tuple(name for name in names if name not in exercised))
 
 
-def _relationships(file: ValidationFile) -> Iterator[str]:
+def _relationships(file: ValidationFile, schema: CompiledSchema) -> Iterator[str]:
     for item in chain(file.relationships, *(case.context.tuples for case in _cases(file))):
-        yield _relationship(item.entity_type, item.relation, RelationTarget(item.subject_type, item.subject_relation))
+        entity = schema.entities.get(item.entity_type)
+        kind = str(item.subject) if entity and entity.is_wildcard(item.relation, item.subject) else item.subject_type
+        yield _relationship(item.entity_type, item.relation, RelationTarget(kind, item.subject_relation))
 
 
 def _attributes(file: ValidationFile) -> Iterator[str]:

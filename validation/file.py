@@ -4,7 +4,7 @@ schema, relationships[], attributes[], scenarios[]
   scenarios: name, description, checks[], entity_filters[], subject_filters[]
     checks: entity, subject, assertions{permission: bool}
     entity_filters: entity_type, subject, assertions{permission: [ids]}
-    subject_filters: entity, subject_reference, assertions{permission: [ids]}
+    subject_filters: entity, subject_reference, assertions{permission: [ids] or {everyone_except: [ids]}}
     all of them also: depth, context{tuples[], attributes[], data{}}
 """
 
@@ -68,12 +68,19 @@ class EntityFilterCase:
 
 
 @dataclass(frozen=True, slots=True)
+class EveryoneExcept:
+    """All subjects of a kind, stored or not, but those with these ids."""
+
+    ids: frozenset[str]
+
+
+@dataclass(frozen=True, slots=True)
 class SubjectFilterCase:
     """Which subjects of a kind may do this to the entity? Expected ids by permission."""
 
     entity: EntityRef
     subject_reference: SubjectReference
-    assertions: Mapping[str, frozenset[str]]
+    assertions: Mapping[str, frozenset[str] | EveryoneExcept]
     depth: int
     context: Context
     lines: Lines = field(default_factory=dict, compare=False)

@@ -18,6 +18,7 @@ from ringward.validation.file import (
     Case,
     CheckCase,
     EntityFilterCase,
+    EveryoneExcept,
     Lines,
     Scenario,
     SubjectFilterCase,
@@ -161,7 +162,7 @@ class _ValidationFileReader:
         reference = self._fields.required(
             field, sections.get("subject_reference"), "subject_reference", SubjectReference.parse
         )
-        assertions = self._assertions(field, sections.get("assertions"), self._ids)
+        assertions = self._assertions(field, sections.get("assertions"), self._subjects)
         depth, context = self._depth(sections.get("depth")), self._context(sections.get("context"))
         lines = _lines(sections.get("assertions"))
         return SubjectFilterCase(entity, reference, assertions, depth, context, lines) if entity and reference else None
@@ -175,6 +176,15 @@ class _ValidationFileReader:
 
     def _ids(self, field: Field) -> frozenset[str]:
         return frozenset(self._fields.text(item) for item in self._fields.items(field))
+
+    def _subjects(self, field: Field) -> frozenset[str] | EveryoneExcept | None:
+        if not isinstance(field.node, YamlMap):
+            return self._ids(field)
+        entries = self._fields.entries(field)
+        if entries.keys() != {"everyone_except"}:
+            self._fields.complain(field, f"expected a list or the one key everyone_except, got the keys {[*entries]}")
+            return None
+        return EveryoneExcept(self._ids(entries["everyone_except"]))
 
     def _depth(self, field: Field | None) -> int:
         depth = self._fields.integer(field) if field is not None else 0

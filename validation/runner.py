@@ -15,11 +15,27 @@ from ringward.model.check import NO_CONTEXT, Context
 from ringward.model.errors import AuthzError
 from ringward.model.tuples import EntityRef, SubjectRef
 from ringward.proto.base.v1 import base_pb2, service_pb2
-from ringward.validation.clients import CHECK, LOOKUP_ENTITY, LOOKUP_SUBJECT, WRITE_DATA, WRITE_SCHEMA, ServiceClient
-from ringward.validation.file import Case, CheckCase, EntityFilterCase, SubjectFilterCase, ValidationFile
+from ringward.proto.ringward.v1.lookup_pb2 import LookupSubjectsResponse
+from ringward.validation.clients import (
+    CHECK,
+    LOOKUP_ENTITY,
+    LOOKUP_SUBJECT,
+    LOOKUP_SUBJECTS,
+    WRITE_DATA,
+    WRITE_SCHEMA,
+    ServiceClient,
+)
+from ringward.validation.file import (
+    Case,
+    CheckCase,
+    EntityFilterCase,
+    EveryoneExcept,
+    SubjectFilterCase,
+    ValidationFile,
+)
 
 Ids = frozenset[str]
-Answer = bool | Ids
+Answer = bool | Ids | EveryoneExcept
 
 
 class Result(Enum):
@@ -118,7 +134,8 @@ async def _ask(server: ServiceClient, assertion: Assertion) -> Answer:
         case EntityFilterCase() as case:
             return await _all_ids(server, LOOKUP_ENTITY, partial(entity_filter_request, case, permission))
         case SubjectFilterCase() as case:
-            return await _all_ids(server, LOOKUP_SUBJECT, partial(subject_filter_request, case, permission))
+            method = LOOKUP_SUBJECTS if isinstance(assertion.expected, EveryoneExcept) else LOOKUP_SUBJECT
+            return await _all_ids(server, method, partial(subject_filter_request, case, permission))
         case unreachable:
             assert_never(unreachable)
 
@@ -129,7 +146,7 @@ def _is_allowed(response: Message) -> bool:
     return response.can == base_pb2.CHECK_RESULT_ALLOWED
 
 
-async def _all_ids(server: ServiceClient, method: str, page_request: Callable[[str], Message]) -> Ids:
+async def _all_ids(server: ServiceClient, method: str, page_request: Callable[[str], Message]) -> Ids | EveryoneExcept:
     """The ids of all pages; page_request makes the request that continues at a token, empty for the first page."""
     ids: set[str] = set()
     token = ""
@@ -139,10 +156,13 @@ async def _all_ids(server: ServiceClient, method: str, page_request: Callable[[s
             ids.update(page.entity_ids)
         elif isinstance(page, service_pb2.PermissionLookupSubjectResponse):
             ids.update(page.subject_ids)
+        elif isinstance(page, LookupSubjectsResponse):
+            ids.update(page.excluded_ids if page.everyone else page.subject_ids)
         else:
             raise TypeError(f"{method} was answered with {type(page).__name__}")
         if not page.continuous_token:
-            return frozenset(ids)
+            is_everyone = isinstance(page, LookupSubjectsResponse) and page.everyone
+            return EveryoneExcept(frozenset(ids)) if is_everyone else frozenset(ids)
         token = page.continuous_token
 
 

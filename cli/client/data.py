@@ -17,10 +17,11 @@ from ringward.api.rest.json_form import to_object
 from ringward.cli.arguments import TextForm, texts_to
 from ringward.cli.client.command import FAILED, ClientCommand, connected_to
 from ringward.cli.client.output import output_option, print_each, print_one
-from ringward.cli.terminal import confirm, give_up, say_line
+from ringward.cli.terminal import confirm, give_up, say_line, warn
 from ringward.client.connection import CallFailed, NodeClient
 from ringward.client.data_text import DataPattern, Stored, parse_stored
 from ringward.client.pages import current_snap_token, read_data
+from ringward.client.warnings import written_warnings
 from ringward.model.tuples import RelationTuple
 from ringward.proto.base.v1 import base_pb2
 from ringward.proto.base.v1 import service_pb2 as pb
@@ -62,6 +63,8 @@ def write(node: NodeClient, texts: Sequence[str], output: str) -> None:
     stored = list(texts_to(parse_stored, texts))
     request = write_request(node.tenant, stored)
     token = node.call("/base.v1.Data/Write", request, pb.DataWriteResponse).snap_token
+    for warning in written_warnings(node, stored):
+        warn(warning)
     print_one({"snap_token": token}, f"written: {len(stored)}, snap token {token}", output)
 
 

@@ -10,6 +10,7 @@ from itertools import chain, islice
 from typing import Any, TypeVar
 
 import click
+import grpc
 
 from ringward.api.convert import context_to_proto
 from ringward.cli.arguments import TextForm, texts_to
@@ -21,9 +22,10 @@ from ringward.client.pages import pages
 from ringward.model.attributes import Attribute
 from ringward.model.check import NO_CONTEXT, Context
 from ringward.model.errors import InvalidRequest
-from ringward.model.tuples import EntityRef, RelationTuple, SubjectRef
+from ringward.model.tuples import WILDCARD, EntityRef, RelationTuple, SubjectRef
 from ringward.proto.base.v1 import base_pb2
 from ringward.proto.base.v1 import service_pb2 as pb
+from ringward.proto.ringward.v1.lookup_pb2 import LookupSubjectsResponse
 
 DENIED = 1
 
@@ -126,6 +128,8 @@ def lookup(node: NodeClient, texts: Sequence[str], output: str, **given: Any) ->
 
     QUESTION is ENTITY#PERMISSION@SUBJECT with an id left out, or the same as words: SUBJECT PERMISSION TYPE, TYPE
     PERMISSION ENTITY, or SUBJECT ENTITY.
+
+    If the schema has a wildcard and all but some subjects are allowed, the list is `user:*`, then `except user:ID`.
     """
     try:
         found = _found(_Asker.of(node, given), texts)
@@ -176,7 +180,7 @@ class _Asker:
             yield from (f"{asked.entity_type}:{entity_id}" for entity_id in page.entity_ids)
 
     def subjects(self, asked: DataPattern) -> Iterator[str]:
-        """The subjects that have the permission on the entity."""
+        """The subjects that have the permission on the entity; or a wildcard, followed by its exceptions."""
         reference = base_pb2.RelationReference(type=asked.subject_type, relation=asked.subject_relation)
         request = pb.PermissionLookupSubjectRequest(
             tenant_id=self.node.tenant,
@@ -187,8 +191,19 @@ class _Asker:
             context=self.context,
         )
         userset = f"#{asked.subject_relation}" if asked.subject_relation else ""
-        for page in pages(self.node, "/base.v1.Permission/LookupSubject", request, pb.PermissionLookupSubjectResponse):
-            yield from (f"{asked.subject_type}:{subject_id}{userset}" for subject_id in page.subject_ids)
+        exact = pages(self.node, "/ringward.v1.Lookup/Subjects", request, LookupSubjectsResponse)
+        first = _first_page(exact)
+        if first is None or (first.everyone and not first.has_wildcard):  # without wildcards, known subjects are listed
+            known = pages(self.node, "/base.v1.Permission/LookupSubject", request, pb.PermissionLookupSubjectResponse)
+            yield from (f"{asked.subject_type}:{one}{userset}" for page in known for one in page.subject_ids)
+            return
+        rest = chain((first,), exact)
+        if not first.everyone:
+            yield from (f"{asked.subject_type}:{one}{userset}" for page in rest for one in page.subject_ids)
+            return
+        excluded = [one for page in rest for one in page.excluded_ids]  # a failure must not leave the wildcard alone
+        yield f"{asked.subject_type}:{WILDCARD}"
+        yield from (f"except {asked.subject_type}:{one}" for one in excluded)
 
     def permissions(self, entity: EntityRef, subject: SubjectRef) -> Iterator[str]:
         """The permissions that the subject has on the entity."""
@@ -202,6 +217,16 @@ class _Asker:
         method = "/base.v1.Permission/SubjectPermission"
         results = self.node.call(method, request, pb.PermissionSubjectPermissionResponse).results
         yield from sorted(name for name, result in results.items() if result == base_pb2.CHECK_RESULT_ALLOWED)
+
+
+def _first_page(found: Iterator[LookupSubjectsResponse]) -> LookupSubjectsResponse | None:
+    """None if the server lacks the call, or if a rule fails, which may concern unknown subjects only."""
+    try:
+        return next(found)
+    except CallFailed as error:
+        if error.code not in {grpc.StatusCode.UNIMPLEMENTED, grpc.StatusCode.INVALID_ARGUMENT}:
+            raise
+        return None
 
 
 def _found(asker: _Asker, texts: Sequence[str]) -> Iterable[str]:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
+from itertools import chain
 
 import click
 
@@ -11,15 +12,17 @@ from ringward.api.rest.json_form import to_object
 from ringward.cli.arguments import DOCUMENT_PATH
 from ringward.cli.client.command import FAILED, ClientCommand
 from ringward.cli.client.output import output_option, print_each, print_one
-from ringward.cli.terminal import give_up, say
+from ringward.cli.terminal import give_up, say, warn
 from ringward.client.connection import NodeClient
 from ringward.client.pages import pages, read_schema, read_version
 from ringward.client.schema_diff import Orphans, SchemaChange, changes_between, orphans_of
 from ringward.client.schema_text import print_definition
+from ringward.client.warnings import stored_warnings
 from ringward.model.errors import InvalidSchema, LimitExceeded
 from ringward.proto.base.v1 import base_pb2
 from ringward.proto.base.v1 import service_pb2 as pb
 from ringward.schema.compiler import compile_schema
+from ringward.schema.warnings import schema_warnings
 from ringward.text.documents import UnusableFile, read_document
 from ringward.validation.reader import schema_of
 
@@ -49,6 +52,7 @@ def write(node: NodeClient, source: str, dry_run: bool, output: str) -> None:
     `-` is standard input. Stored data that the new version does not admit stays where it is, and counts for nothing.
     """
     text = schema_text_in(source)
+    _print_warnings(node, text)
     if dry_run:
         _compare(node, read_schema(node), definition_in(source, text), output)
         return
@@ -96,7 +100,18 @@ def diff(node: NodeClient, source: str, version: str, output: str) -> None:
 
     Exit code: 0 all stored data fits, 1 some would be orphaned, 2 the schema is not valid or the node does not answer.
     """
-    _compare(node, read_schema(node, version), definition_in(source, schema_text_in(source)), output)
+    text = schema_text_in(source)
+    _print_warnings(node, text)
+    _compare(node, read_schema(node, version), definition_in(source, text), output)
+
+
+def _print_warnings(node: NodeClient, text: str) -> None:
+    try:
+        compiled = compile_schema(text)
+    except (InvalidSchema, LimitExceeded):
+        return  # the command reports it
+    for warning in chain(schema_warnings(compiled), stored_warnings(node, compiled)):
+        warn(warning)
 
 
 def _compare(

@@ -53,9 +53,13 @@ async def lookup_subjects(
 
 
 class SubjectList(NamedTuple):
-    """The subjects with the ids, or with ``is_everyone`` all subjects of the type except these."""
+    """The subjects with the ids, or with ``is_everyone`` all subjects of the type except these.
+
+    has_wildcard: the schema declares a wildcard for the type.
+    """
 
     is_everyone: bool
+    has_wildcard: bool
     ids: AsyncGenerator[str]
 
 
@@ -74,9 +78,9 @@ async def lookup_subject_list(
     for subjects that no tuple names.
     """
     lookup = await _Lookup.of(reader, plan, snapshot, request, memory)
-    if await lookup.allows_strangers():
-        return SubjectList(is_everyone=True, ids=lookup.denied(request.beyond, about))
-    return SubjectList(is_everyone=False, ids=lookup.allowed(request.beyond, about))
+    is_everyone = await lookup.allows_strangers()
+    listed = lookup.denied if is_everyone else lookup.allowed
+    return SubjectList(is_everyone, lookup.has_wildcard, listed(request.beyond, about))
 
 
 class _Window(NamedTuple):
@@ -105,7 +109,7 @@ class _Lookup:
         self._solver = Solver(equations)
         self._memory = memory
         self._has_exclusion = equations.has_exclusion
-        self._has_wildcard = not request.subject_relation and request.subject_type in plan.schema.wildcard_types
+        self.has_wildcard = not request.subject_relation and request.subject_type in plan.schema.wildcard_types
 
     @classmethod
     async def of(
@@ -126,7 +130,7 @@ class _Lookup:
         while through is not None:
             candidates, extent, through = await self._window(through, about, lists_denied=False)
             for found in candidates:
-                if found == WILDCARD and self._has_wildcard:
+                if found == WILDCARD and self.has_wildcard:
                     if await self._allows_all():
                         yield found
                 elif extent.certain.has(found) or (extent.possible.has(found) and await self._is_allowed(found)):
@@ -138,7 +142,7 @@ class _Lookup:
         while through is not None:
             candidates, extent, through = await self._window(through, about, lists_denied=True)
             for found in candidates:
-                if extent.certain.has(found) or (found == WILDCARD and self._has_wildcard):
+                if extent.certain.has(found) or (found == WILDCARD and self.has_wildcard):
                     continue
                 if not extent.possible.has(found) or not await self._is_allowed(found):
                     yield found
@@ -178,7 +182,7 @@ class _Lookup:
             (known,) = await self._list_ids([KnownSubjects(*target)], beyond, about)
             ends += [] if known.through is None else [known.through]
             candidates.update(known.ids, *holding.values(), self._named_by_context())
-            candidates.update([WILDCARD] if self._has_wildcard else [])
+            candidates.update([WILDCARD] if self.has_wildcard else [])
         through = min(ends, default=None)
         within = (found for found in candidates if beyond < found and (through is None or found <= through))
         return _Window(sorted(within), extent, through)

@@ -429,14 +429,14 @@ async def _ids(lookup) -> list[str]:
 
 @lru_cache(maxsize=4)
 def _fitting(schema: str) -> list[Item]:
-    """All tuples the schema lets be stored, over two ids of each type."""
+    """All tuples the schema lets be stored, over two ids of each type and ``*``."""
     return [
-        RelationTuple(kind, entity_id, relation, target.type, subject_id, target.relation)
+        RelationTuple(kind, entity_id, relation, target.type.removesuffix(":*"), subject_id, target.relation)
         for kind, entity in _compiled(schema).entities.items()
-        for relation, targets in entity.relations.items()
-        for target in sorted(targets)
+        for relation in entity.relations
+        for target in sorted(entity.targets_with_wildcards(relation))
         for entity_id in IDS
-        for subject_id in IDS
+        for subject_id in (("*",) if target.type.endswith(":*") else IDS)
     ]
 
 

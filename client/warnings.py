@@ -1,0 +1,60 @@
+"""Warns about tuples with the subject ``type:*``, as far as the caller may read the schema and the data."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator
+from contextlib import contextmanager, suppress
+from itertools import islice
+
+import grpc
+
+from ringward.client.connection import CallFailed, NodeClient
+from ringward.client.data_text import DataPattern, Stored
+from ringward.client.pages import PAGE_SIZE, read_data, read_schema
+from ringward.client.schema_text import declares_wildcard
+from ringward.model.tuples import WILDCARD, RelationTuple
+from ringward.schema.compiled import CompiledSchema
+from ringward.schema.warnings import is_undeclared_wildcard, looks_like_wildcard, plain_id_warning
+
+
+def written_warnings(node: NodeClient, items: Iterable[Stored]) -> Iterator[str]:
+    """A warning for each relation in which the items have a ``*`` that the latest schema takes as a plain id."""
+    if rows := _one_per_relation(items):
+        with suppress(CallFailed):  # the items are written already
+            schema = read_schema(node)
+            yield from (plain_id_warning(row) for row in rows if not declares_wildcard(schema, row))
+
+
+def stored_warnings(node: NodeClient, schema: CompiledSchema) -> Iterator[str]:
+    """A warning for each relation with a stored ``*`` that a new schema takes as a plain id, or newly as a wildcard."""
+    targets = (one for entity in schema.entities.values() for targets in entity.relations.values() for one in targets)
+    kinds = {target.type for target in targets if not target.relation} | schema.wildcard_types
+    with _as_far_as_permitted():
+        found = (read_data(node, DataPattern(subject_type=kind, subject_id=WILDCARD)) for kind in sorted(kinds))
+        rows = _one_per_relation(row for stored in found for row in islice(stored, 10 * PAGE_SIZE))
+        if not rows:
+            return
+        before = read_schema(node)
+        for row in rows:
+            entity = schema.entities.get(row.entity_type)
+            if entity is None or not entity.admits(row.relation, row.subject):
+                continue
+            if is_undeclared_wildcard(schema, row):
+                yield plain_id_warning(row)
+            elif not declares_wildcard(before, row):
+                yield f"stored relationships such as {row} stand for every {row.subject_type} under this schema"
+
+
+def _one_per_relation(items: Iterable[Stored]) -> list[RelationTuple]:
+    rows = (item for item in items if isinstance(item, RelationTuple) and looks_like_wildcard(item))
+    return list({(row.entity_type, row.relation, row.subject_type): row for row in rows}.values())
+
+
+@contextmanager
+def _as_far_as_permitted() -> Iterator[None]:
+    """End the block at a refused read: a caller that may only write must not fail for a warning."""
+    try:
+        yield
+    except CallFailed as error:
+        if error.code is grpc.StatusCode.UNAVAILABLE:
+            raise

@@ -1,0 +1,112 @@
+"""Finds parts of schemas and data that are valid, but rarely mean what their author intended."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Set
+
+from ringward.model.tuples import WILDCARD, RelationTuple
+from ringward.schema.compiled import (
+    Arrow,
+    CompiledSchema,
+    ComputedUserset,
+    EntityDefinition,
+    Operator,
+    Rewrite,
+    RewriteLeaf,
+    SetOperation,
+    leaves_of,
+)
+from ringward.schema.components import components
+
+
+def schema_warnings(schema: CompiledSchema) -> Iterator[str]:
+    """A warning for each path such as ``viewer.is_admin`` that tests a viewer's attribute and then allows anybody.
+
+    The same path to a container, ``folder.is_public``, is intended. So only types that are used as subjects count.
+    """
+    open_members = {kind: _open_permissions(schema.entities[kind]) for kind in _subject_types(schema)}
+    for entity in schema.entities.values():
+        for name, rewrite in entity.permissions.items():
+            for arrow in dict.fromkeys(leaf for leaf in _granting_leaves(rewrite) if isinstance(leaf, Arrow)):
+                ends = dict.fromkeys(target.type for target in entity.relations[arrow.relation])
+                for kind in (end for end in ends if arrow.name in open_members.get(end, ())):
+                    yield (
+                        f"{entity.name}#{name}: {arrow.relation}.{arrow.name} allows any subject, strangers too, once "
+                        f"{arrow.name} holds for one {arrow.relation}, since {kind}#{arrow.name} does not depend on "
+                        f"who asks. Give {kind} a relation `self` to itself, and write `self and (…)` in {arrow.name}"
+                    )
+
+
+def plain_id_warning(row: RelationTuple) -> str:
+    """The warning for a tuple that ``looks_like_wildcard`` in a relation that declares none."""
+    kind = row.subject_type
+    return (
+        f"{row} names one {kind} with the id {WILDCARD}, not every {kind}; "
+        f"for that, add @{kind}:{WILDCARD} to the relation {row.entity_type}#{row.relation}"
+    )
+
+
+def looks_like_wildcard(row: RelationTuple) -> bool:
+    """True if the subject is ``type:*``."""
+    return row.subject_id == WILDCARD and not row.subject_relation
+
+
+def is_undeclared_wildcard(schema: CompiledSchema, row: RelationTuple) -> bool:
+    """True if the subject is ``type:*``, and the schema takes that as a plain id."""
+    entity = schema.entities.get(row.entity_type)
+    if entity is None or row.relation not in entity.relations:
+        return False
+    return looks_like_wildcard(row) and not entity.is_wildcard(row.relation, row.subject)
+
+
+def _subject_types(schema: CompiledSchema) -> Set[str]:
+    """``user``, and the types in relations that are checked directly; if there are none, those without relations."""
+    checked: set[tuple[str, str]] = set()
+    for entity in schema.entities.values():
+        leaves = (leaf for rewrite in entity.permissions.values() for leaf in leaves_of(rewrite))
+        checked.update((entity.name, leaf.name) for leaf in leaves if isinstance(leaf, ComputedUserset))
+        checked.update(target for targets in entity.relations.values() for target in targets if target.relation)
+    targets = (target for kind, name in checked for target in schema.entities[kind].relations.get(name, ()))
+    found = {target.type for target in targets if not target.relation} | schema.wildcard_types
+    found |= {"user"} & schema.entities.keys()
+    return found or {name for name, entity in schema.entities.items() if not entity.relations}
+
+
+def _open_permissions(entity: EntityDefinition) -> Set[str]:
+    """The permissions that attributes and rules can allow without any relationship."""
+    permissions = entity.permissions
+    used = {
+        name: [one.name for one in leaves_of(rewrite) if isinstance(one, ComputedUserset) and one.name in permissions]
+        for name, rewrite in permissions.items()
+    }
+    found: set[str] = set()
+    for component in components(used):
+        found.update(name for name in component if _is_open(permissions[name], found))
+    return found
+
+
+def _is_open(rewrite: Rewrite, open_permissions: Set[str]) -> bool:
+    match rewrite:
+        case SetOperation(Operator.EXCLUSION, operands):
+            return _is_open(operands[0], open_permissions)
+        case SetOperation(operator, operands):
+            found = [_is_open(operand, open_permissions) for operand in operands]
+            return any(found) if operator is Operator.UNION else all(found)
+        case ComputedUserset(name):
+            return name in open_permissions
+        case _:
+            return not isinstance(rewrite, Arrow)
+
+
+def _granting_leaves(rewrite: Rewrite) -> Iterator[RewriteLeaf]:
+    """The leaves that allow by themselves, unless the subject is excluded."""
+    match rewrite:
+        case SetOperation(Operator.UNION, operands):
+            for operand in operands:
+                yield from _granting_leaves(operand)
+        case SetOperation(Operator.EXCLUSION, operands):
+            yield from _granting_leaves(operands[0])
+        case SetOperation():
+            pass
+        case _:
+            yield rewrite
