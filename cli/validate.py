@@ -20,7 +20,7 @@ from ringward.schema.warnings import is_undeclared_wildcard, plain_id_warning, s
 from ringward.text.documents import UnusableFile, read_document
 from ringward.text.escapes import one_line
 from ringward.validation.clients import InProcessClient, ServiceClient
-from ringward.validation.file import EveryoneExcept, ValidationFile
+from ringward.validation.file import ChangeResult, EveryoneExcept, ValidationFile
 from ringward.validation.reader import read_validation_file
 from ringward.validation.runner import Answer, Assertion, AssertionResult, Result, assertions_of, load, settle
 
@@ -198,7 +198,7 @@ def _difference(outcome: AssertionResult) -> list[str]:
     expected, actual = outcome.assertion.expected, outcome.actual
     if actual is None:
         return [f"expected: {_print(expected)}", f"error:    {outcome.error}"]
-    lines = [f"expected: {_print(expected)}", f"actual:   {_print(actual)}"]
+    lines = [f"expected: {_print(expected)}", f"actual:   {outcome.error or _print(actual)}"]
     if isinstance(expected, frozenset) and isinstance(actual, frozenset):
         lines += [f"missing:  {_print(expected - actual)}"] if expected - actual else []
         lines += [f"too many: {_print(actual - expected)}"] if actual - expected else []
@@ -206,6 +206,8 @@ def _difference(outcome: AssertionResult) -> list[str]:
 
 
 def _print(answer: Answer) -> str:
+    if isinstance(answer, ChangeResult):
+        return answer.value
     if isinstance(answer, bool):
         return "allowed" if answer else "denied"
     if isinstance(answer, EveryoneExcept):

@@ -15,8 +15,18 @@ from dataclasses import dataclass
 from itertools import chain
 from typing import NamedTuple, assert_never
 
+from ringward.model.attributes import Attribute
+from ringward.model.tuples import RelationTuple
 from ringward.schema.compiled import CompiledSchema, EntityDefinition, RelationTarget
-from ringward.validation.file import Case, CheckCase, EntityFilterCase, Scenario, SubjectFilterCase, ValidationFile
+from ringward.validation.file import (
+    Case,
+    ChangeResult,
+    CheckCase,
+    EntityFilterCase,
+    Scenario,
+    SubjectFilterCase,
+    ValidationFile,
+)
 
 NO_SCENARIO = "no scenario"
 
@@ -113,15 +123,24 @@ def _share(names: Sequence[str], exercised: Collection[str]) -> Share:
 
 
 def _relationships(file: ValidationFile, schema: CompiledSchema) -> Iterator[str]:
-    for item in chain(file.relationships, *(case.context.tuples for case in _cases(file))):
+    written = (item for item in _written(file) if isinstance(item, RelationTuple))
+    for item in chain(file.relationships, written, *(case.context.tuples for case in _cases(file))):
         entity = schema.entities.get(item.entity_type)
         kind = str(item.subject) if entity and entity.is_wildcard(item.relation, item.subject) else item.subject_type
         yield _relationship(item.entity_type, item.relation, RelationTarget(kind, item.subject_relation))
 
 
 def _attributes(file: ValidationFile) -> Iterator[str]:
-    for item in chain(file.attributes, *(case.context.attributes for case in _cases(file))):
+    written = (item for item in _written(file) if isinstance(item, Attribute))
+    for item in chain(file.attributes, written, *(case.context.attributes for case in _cases(file))):
         yield _member(item.entity_type, item.name)
+
+
+def _written(file: ValidationFile) -> Iterator[RelationTuple | Attribute]:
+    for scenario in file.scenarios:
+        for case in scenario.changes:
+            if case.expected is ChangeResult.APPLIED:
+                yield from case.change.write
 
 
 def _assertions(scenario: Scenario) -> Iterator[str]:

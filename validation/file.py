@@ -1,19 +1,22 @@
 """The validation file: a schema, data written under it, and scenarios that say who may do what.
 
 schema, relationships[], attributes[], scenarios[]
-  scenarios: name, description, checks[], entity_filters[], subject_filters[]
+  scenarios: name, description, changes[], checks[], entity_filters[], subject_filters[]
+    changes: require[], forbid[], delete[], write[], expect
     checks: entity, subject, assertions{permission: bool}
     entity_filters: entity_type, subject, assertions{permission: [ids]}
     subject_filters: entity, subject_reference, assertions{permission: [ids] or {everyone_except: [ids]}}
-    all of them also: depth, context{tuples[], attributes[], data{}}
+    checks and filters also: depth, context{tuples[], attributes[], data{}}
 """
 
 from __future__ import annotations
 
 from collections.abc import Mapping
 from dataclasses import dataclass, field
+from enum import StrEnum
 from typing import NamedTuple, Self
 
+from ringward.api.change_request import PatternChange
 from ringward.model.attributes import Attribute
 from ringward.model.check import Context
 from ringward.model.errors import InvalidRequest
@@ -89,13 +92,30 @@ class SubjectFilterCase:
 Case = CheckCase | EntityFilterCase | SubjectFilterCase
 
 
+class ChangeResult(StrEnum):
+    """Whether an atomic change was applied, or one of its preconditions failed."""
+
+    APPLIED = "applied"
+    PRECONDITION_FAILED = "precondition_failed"
+
+
+@dataclass(frozen=True, slots=True)
+class ChangeCase:
+    """An atomic change and its expected result."""
+
+    change: PatternChange
+    expected: ChangeResult
+    line: int = field(default=0, compare=False)
+
+
 @dataclass(frozen=True, slots=True)
 class Scenario:
-    """Cases told as one story, in the order of the file."""
+    """Cases in the order of the file. Its changes are applied before them, and no other scenario sees those."""
 
     name: str
     description: str
     cases: tuple[Case, ...]
+    changes: tuple[ChangeCase, ...] = ()
 
 
 @dataclass(frozen=True, slots=True)

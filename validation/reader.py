@@ -6,6 +6,8 @@ import re
 from collections.abc import Callable, Mapping
 from typing import TypeVar
 
+from ringward.api.change_request import PatternChange
+from ringward.client.data_text import DataPattern, Stored, parse_stored
 from ringward.model.attributes import Attribute
 from ringward.model.check import NO_CONTEXT, Context
 from ringward.model.errors import InvalidRequest
@@ -16,6 +18,8 @@ from ringward.text.field_reader import Field, FieldReader
 from ringward.text.located_yaml import Plain, YamlMap, YamlNode, plain, read_yaml
 from ringward.validation.file import (
     Case,
+    ChangeCase,
+    ChangeResult,
     CheckCase,
     EntityFilterCase,
     EveryoneExcept,
@@ -128,10 +132,26 @@ class _ValidationFileReader:
             "entity_filters": self._entity_filter,
             "subject_filters": self._subject_filter,
         }
-        sections = self._fields.section(field, ("name", "description", *kinds))
+        sections = self._fields.section(field, ("name", "description", "changes", *kinds))
+        changes = tuple(self._change(item) for item in self._fields.items(sections.get("changes")))
         cases = [read(item) for kind, read in kinds.items() for item in self._fields.items(sections.get(kind))]
         name, description = (self._optional_text(sections.get(key)) for key in ("name", "description"))
-        return Scenario(name or field.path, description, tuple(case for case in cases if case is not None))
+        return Scenario(name or field.path, description, tuple(case for case in cases if case is not None), changes)
+
+    def _change(self, field: Field) -> ChangeCase:
+        sections = self._fields.section(field, ("require", "forbid", "delete", "write", "expect"))
+
+        def listed(key: str, parse: Callable[[str], T]) -> list[T]:
+            values = (self._fields.parsed(item, parse) for item in self._fields.items(sections.get(key)))
+            return [value for value in values if value is not None]
+
+        problems = len(self._fields.problems)
+        require, forbid, delete = (listed(key, DataPattern.parse) for key in ("require", "forbid", "delete"))
+        change = PatternChange(require, forbid, delete, listed("write", _parse_stored))
+        if change.is_empty and len(self._fields.problems) == problems:
+            self._fields.complain(field, "a change needs require, forbid, delete or write")
+        expected = self._fields.parsed(sections["expect"], _parse_change_result) if "expect" in sections else None
+        return ChangeCase(change, expected or ChangeResult.APPLIED, field.node.line)
 
     def _optional_text(self, field: Field | None) -> str:
         return self._fields.text(field) if field is not None else ""
@@ -224,6 +244,17 @@ def _parse_attribute(text: str) -> Attribute:
     attribute = Attribute.parse(text)
     _check_identifiers(text, EntityRef(attribute.entity_type, attribute.entity_id))
     return attribute
+
+
+def _parse_stored(text: str) -> Stored:
+    return _parse_attribute(text) if isinstance(parse_stored(text), Attribute) else _parse_relationship(text)
+
+
+def _parse_change_result(text: str) -> ChangeResult:
+    try:
+        return ChangeResult(text)
+    except ValueError as error:
+        raise InvalidRequest(f"expected {' or '.join(ChangeResult)}, got {text!r}") from error
 
 
 def _parse_entity(text: str) -> EntityRef:

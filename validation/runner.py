@@ -6,13 +6,15 @@ from collections.abc import Callable, Iterator
 from dataclasses import dataclass
 from enum import Enum
 from functools import partial
+from itertools import starmap
 from typing import assert_never
 
 from google.protobuf.message import Message
 
+from ringward.api.change_request import APPLY, apply_request
 from ringward.api.convert import attribute_to_proto, context_to_proto, tuple_to_proto
 from ringward.model.check import NO_CONTEXT, Context
-from ringward.model.errors import AuthzError
+from ringward.model.errors import AuthzError, FailedPrecondition
 from ringward.model.tuples import EntityRef, SubjectRef
 from ringward.proto.base.v1 import base_pb2, service_pb2
 from ringward.proto.ringward.v1.lookup_pb2 import LookupSubjectsResponse
@@ -27,15 +29,20 @@ from ringward.validation.clients import (
 )
 from ringward.validation.file import (
     Case,
+    ChangeCase,
+    ChangeResult,
     CheckCase,
     EntityFilterCase,
     EveryoneExcept,
+    Scenario,
     SubjectFilterCase,
     ValidationFile,
 )
 
 Ids = frozenset[str]
-Answer = bool | Ids | EveryoneExcept
+Answer = bool | Ids | EveryoneExcept | ChangeResult
+
+TENANT = "t1"
 
 
 class Result(Enum):
@@ -49,17 +56,20 @@ class Result(Enum):
 
 @dataclass(frozen=True, slots=True)
 class Assertion:
-    """One expected answer: a verdict for checks, ids for filters."""
+    """One expected answer: a verdict for checks, ids for filters, a result for changes (which have no permission)."""
 
     scenario: str
-    case: Case
+    case: Case | ChangeCase
     permission: str
     expected: Answer
+    tenant: str = TENANT
 
     @property
     def kind(self) -> str:
         """The key of the case's list in the file."""
         match self.case:
+            case ChangeCase():
+                return "changes"
             case CheckCase():
                 return "checks"
             case EntityFilterCase():
@@ -72,12 +82,14 @@ class Assertion:
     @property
     def line(self) -> int:
         """Where in the file it stands."""
-        return self.case.lines[self.permission]
+        return self.case.line if isinstance(self.case, ChangeCase) else self.case.lines[self.permission]
 
     @property
     def title(self) -> str:
         """``subject permission entity``, with a type in the place of what is looked for."""
         match self.case:
+            case ChangeCase(change=change):
+                return str(change)
             case CheckCase(entity=entity, subject=subject):
                 return f"{subject} {self.permission} {entity}"
             case EntityFilterCase(entity_type=entity_type, subject=subject):
@@ -90,7 +102,7 @@ class Assertion:
 
 @dataclass(frozen=True, slots=True)
 class AssertionResult:
-    """What became of an assertion. actual: None unless answered; error: why it was not."""
+    """What became of an assertion. actual: None unless answered; error: why not, or which precondition failed."""
 
     assertion: Assertion
     result: Result
@@ -99,26 +111,35 @@ class AssertionResult:
 
 
 def assertions_of(file: ValidationFile) -> list[Assertion]:
-    """All assertions in the order of the file."""
-    return [
-        Assertion(scenario.name, case, permission, expected)
-        for scenario in file.scenarios
-        for case in scenario.cases
-        for permission, expected in case.assertions.items()
-    ]
+    """All assertions, scenario by scenario with its changes first. They must be settled in this order."""
+    assertions = []
+    for number, scenario in enumerate(file.scenarios):
+        name, tenant = scenario.name, _tenant_of(number, scenario)
+        assertions += [Assertion(name, change, "", change.expected, tenant) for change in scenario.changes]
+        assertions += [
+            Assertion(name, case, permission, expected, tenant)
+            for case in scenario.cases
+            for permission, expected in case.assertions.items()
+        ]
+    return assertions
 
 
 async def load(server: ServiceClient, file: ValidationFile) -> None:
     """Write the schema, then the data. Raises AuthzError where the server refuses, InvalidSchema for the schema."""
-    await server.answer(WRITE_SCHEMA, schema_request(file))
-    for request in data_requests(file):
-        await server.answer(WRITE_DATA, request)
+    for tenant in dict.fromkeys([TENANT, *starmap(_tenant_of, enumerate(file.scenarios))]):
+        client = _TenantClient(server, tenant)
+        await client.answer(WRITE_SCHEMA, schema_request(file))
+        for request in data_requests(file):
+            await client.answer(WRITE_DATA, request)
 
 
 async def settle(server: ServiceClient, assertion: Assertion) -> AssertionResult:
     """Put one assertion to the server; what the server cannot answer is an outcome too, never an error."""
     try:
-        actual = await _ask(server, assertion)
+        actual = await _ask(_TenantClient(server, assertion.tenant), assertion)
+    except FailedPrecondition as error:
+        result = Result.PASSED if assertion.expected is ChangeResult.PRECONDITION_FAILED else Result.FAILED
+        return AssertionResult(assertion, result, ChangeResult.PRECONDITION_FAILED, str(error))
     except NotImplementedError:
         return AssertionResult(assertion, Result.NOT_CHECKED, error="this server does not have the call yet")
     except AuthzError as error:
@@ -126,9 +147,29 @@ async def settle(server: ServiceClient, assertion: Assertion) -> AssertionResult
     return AssertionResult(assertion, Result.PASSED if actual == assertion.expected else Result.FAILED, actual)
 
 
+def _tenant_of(number: int, scenario: Scenario) -> str:
+    """A scenario that changes data gets a copy of the file's data, in a tenant of its own."""
+    return f"scenario-{number}" if scenario.changes else TENANT
+
+
+@dataclass(frozen=True, slots=True)
+class _TenantClient:
+    """Sends each request to one tenant."""
+
+    server: ServiceClient
+    tenant: str
+
+    async def answer(self, method: str, request: Message) -> Message:
+        request.MergeFrom(type(request)(tenant_id=self.tenant))
+        return await self.server.answer(method, request)
+
+
 async def _ask(server: ServiceClient, assertion: Assertion) -> Answer:
     permission = assertion.permission
     match assertion.case:
+        case ChangeCase(change=change):
+            await server.answer(APPLY, apply_request(TENANT, change))
+            return ChangeResult.APPLIED
         case CheckCase() as case:
             return _is_allowed(await server.answer(CHECK, check_request(case, permission)))
         case EntityFilterCase() as case:
@@ -166,7 +207,6 @@ async def _all_ids(server: ServiceClient, method: str, page_request: Callable[[s
         token = page.continuous_token
 
 
-TENANT = "t1"
 _MOST_PER_WRITE = 1000
 
 

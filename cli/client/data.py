@@ -15,6 +15,7 @@ import grpc
 from ringward.api.convert import attribute_to_proto, tuple_to_proto
 from ringward.api.rest.json_form import to_object
 from ringward.cli.arguments import TextForm, texts_to
+from ringward.cli.client.apply import apply
 from ringward.cli.client.command import FAILED, ClientCommand, connected_to
 from ringward.cli.client.output import output_option, print_each, print_one
 from ringward.cli.terminal import confirm, give_up, say_line, warn
@@ -34,6 +35,7 @@ Examples:
   ringward data read document:plan                everything about an entity
   ringward data read document#owner@user:ann      what somebody owns
   ringward data delete document:plan#owner@user:ann
+  ringward data apply --delete document:plan#owner --write document:plan#owner@user:bob
   ringward data watch
 
 For files of any size: ringward import."""
@@ -49,6 +51,9 @@ _SIGNS = {base_pb2.DataChange.OPERATION_CREATE: "+", base_pb2.DataChange.OPERATI
 @click.group(epilog=_EPILOG, short_help="Write, read, delete and watch relationships and attributes.")
 def data() -> None:
     """Write, read, delete and watch relationships and attributes of a tenant."""
+
+
+data.add_command(apply)
 
 
 @data.command(cls=ClientCommand, writes=True, short_help="Write relationships and attributes.")

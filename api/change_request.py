@@ -1,0 +1,64 @@
+"""Builds the request of Changes.Apply from patterns and items, as commands and validation files give them."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from dataclasses import dataclass
+
+from ringward.api.convert import attribute_to_proto, tuple_to_proto
+from ringward.client.data_text import DataPattern, Stored
+from ringward.model.attributes import Attribute
+from ringward.model.tuples import RelationTuple
+from ringward.proto.ringward.v1 import changes_pb2 as pb
+
+APPLY = "/ringward.v1.Changes/Apply"
+
+
+@dataclass(frozen=True, slots=True)
+class PatternChange:
+    """An atomic change: patterns that must match, must not match, and are deleted, and the items to write.
+
+    An entity alone stands for its relationships and attributes, but in ``require`` only for its relationships.
+    """
+
+    require: Sequence[DataPattern] = ()
+    forbid: Sequence[DataPattern] = ()
+    delete: Sequence[DataPattern] = ()
+    write: Sequence[Stored] = ()
+
+    @property
+    def is_empty(self) -> bool:
+        """True if it neither tests nor changes anything."""
+        return not (self.require or self.forbid or self.delete or self.write)
+
+    def __str__(self) -> str:
+        """One line, such as ``delete doc:1#parent; write doc:1#parent@folder:a``."""
+        parts = {"require": self.require, "forbid": self.forbid, "delete": self.delete, "write": self.write}
+        return "; ".join(f"{verb} {', '.join(map(str, items))}" for verb, items in parts.items() if items)
+
+
+def apply_request(tenant: str, change: PatternChange) -> pb.ApplyRequest:
+    """Return the request for a change. Raises InvalidRequest for a pattern that is a malformed relationship."""
+    required = [pb.Precondition(must_exist=_filters(pattern)[0]) for pattern in change.require]
+    forbidden = [pb.Precondition(must_not_exist=where) for pattern in change.forbid for where in _filters(pattern)]
+    return pb.ApplyRequest(
+        tenant_id=tenant,
+        preconditions=required + forbidden,
+        deletes=[where for pattern in change.delete for where in _filters(pattern)],
+        relationships=[
+            pb.RelationshipWrite(tuple=tuple_to_proto(item)) for item in change.write if isinstance(item, RelationTuple)
+        ],
+        attributes=[attribute_to_proto(item) for item in change.write if isinstance(item, Attribute)],
+    )
+
+
+def _filters(pattern: DataPattern) -> list[pb.DataFilter]:
+    """Return the filters of a pattern, that for relationships first. A whole relationship selects only itself."""
+    if pattern.is_relationship:
+        return [pb.DataFilter(tuple=tuple_to_proto(RelationTuple.parse(str(pattern))))]
+    filters = []
+    if (tuples := pattern.tuple_filter) is not None:
+        filters.append(pb.DataFilter(tuple_filter=tuples))
+    if (attributes := pattern.attribute_filter) is not None:
+        filters.append(pb.DataFilter(attribute_filter=attributes))
+    return filters

@@ -1,0 +1,62 @@
+"""``ringward data apply``: tests preconditions, deletes and writes in one transaction."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+
+import click
+import grpc
+
+from ringward.api.change_request import APPLY, PatternChange, apply_request
+from ringward.cli.arguments import TextForm, texts_to
+from ringward.cli.client.command import ClientCommand
+from ringward.cli.client.output import output_option, print_one
+from ringward.cli.terminal import give_up
+from ringward.client.connection import CallFailed, NodeClient
+from ringward.client.data_text import DataPattern, parse_stored
+from ringward.model.errors import InvalidRequest
+from ringward.proto.ringward.v1.changes_pb2 import ApplyResponse
+
+_EPILOG = """\b
+Example, which moves a document unless somebody else has moved it:
+  ringward data apply --require document:plan#folder@folder:drafts \\
+    --delete document:plan#folder --write document:plan#folder@folder:final
+
+Exit code: 0 applied, 1 a precondition failed and nothing was written, 2 any other error."""
+
+_PATTERN = TextForm(DataPattern.parse, "pattern")
+_PRECONDITION_FAILED = 1
+
+
+@click.command(cls=ClientCommand, writes=True, epilog=_EPILOG, short_help="Test, delete and write in one transaction.")
+@click.option("--require", multiple=True, type=_PATTERN, help="Something must match this before the change.")
+@click.option("--forbid", multiple=True, type=_PATTERN, help="Nothing may match this before the change.")
+@click.option("--delete", multiple=True, type=_PATTERN, help="Delete what matches this.")
+@click.option("--write", multiple=True, metavar="TEXT", help="Write this item; `-` reads one from each line of input.")
+@output_option
+def apply(
+    node: NodeClient,
+    *,
+    require: Sequence[DataPattern],
+    forbid: Sequence[DataPattern],
+    delete: Sequence[DataPattern],
+    write: Sequence[str],
+    output: str,
+) -> None:
+    """Test preconditions, then delete, then write, in one transaction. Each of the four options may be repeated.
+
+    No check sees the state between, and a relationship that is deleted and written again stays as it is. A PATTERN
+    (see `ringward data read --help`) must have the id of an entity or of a subject.
+    """
+    change = PatternChange(require, forbid, delete, list(texts_to(parse_stored, write)))
+    if change.is_empty:
+        raise click.UsageError("nothing to apply; give --require, --forbid, --delete or --write")
+    try:
+        token = node.call(APPLY, apply_request(node.tenant, change), ApplyResponse).snap_token
+    except InvalidRequest as error:
+        raise click.UsageError(str(error)) from error
+    except CallFailed as error:
+        if error.code is not grpc.StatusCode.FAILED_PRECONDITION:
+            raise
+        give_up(str(error), code=_PRECONDITION_FAILED)
+    print_one({"snap_token": token}, f"applied, snap token {token}", output)
