@@ -149,7 +149,7 @@ async def test_plans_made_for_small_tables_read_few_rows_of_grown_ones(
         async with asyncio.timeout(30):
             while (read := await connection.fetchval(rows_read, table)) is None:  # noqa: ASYNC110 - statistics lag
                 await asyncio.sleep(0.02)
-        assert read < 100
+        assert read < 100 + 310  # the history copies each changed row once
 
 
 async def test_a_key_may_be_deleted_twice_in_one_changeset(connection: asyncpg.Connection) -> None:
