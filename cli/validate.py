@@ -19,6 +19,7 @@ from ringward.schema.compiler import compile_schema
 from ringward.schema.warnings import is_undeclared_wildcard, plain_id_warning, schema_warnings
 from ringward.text.documents import UnusableFile, read_document
 from ringward.text.escapes import one_line
+from ringward.transfer.store_validation import read_store
 from ringward.validation.clients import InProcessClient, ServiceClient
 from ringward.validation.file import ChangeResult, EveryoneExcept, ValidationFile
 from ringward.validation.reader import read_validation_file
@@ -43,7 +44,7 @@ def validate(files: tuple[str, ...]) -> None:
 
     A FILE holds a schema, some relationships and attributes, and scenarios that say who may do what (YAML). It is
     loaded into a private node in memory, and every assertion is checked. Nothing outside this command is touched.
-    As a FILE, `-` is standard input.
+    As a FILE, `-` is standard input. A store file of SpiceDB or OpenFGA is translated, and its own assertions are run.
     """
     code = max(_validate_one(source, is_one_of_many=len(files) > 1) for source in files)
     raise click.exceptions.Exit(code)
@@ -89,7 +90,8 @@ def _validate_one(source: str, *, is_one_of_many: bool) -> int:
         say()
         say_line(source, style="bold underline")
     try:
-        outcomes = asyncio.run(outcomes_of(read_validation_file(read_document(source))))
+        document = read_document(source)
+        outcomes = asyncio.run(outcomes_of(read_store(document) or read_validation_file(document)))
     except AuthzError as error:
         print_problems(source, error)
         return UNUSABLE

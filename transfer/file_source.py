@@ -1,17 +1,17 @@
-"""Applies the checks that rows of every file format get: wildcards, damaged ids, and OpenFGA's relation names."""
+"""Applies the checks that rows of every file format get: wildcards, damaged ids, and names of other systems."""
 
 from __future__ import annotations
 
 import math
 import re
 import unicodedata
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterator, Sequence
 
 from ringward.client.data_text import Stored
-from ringward.model.attributes import Attribute
+from ringward.model.errors import InvalidRequest
 from ringward.model.tuples import RelationTuple
 from ringward.schema.compiled import CompiledSchema
-from ringward.transfer.foreign.openfga import direct_relations
+from ringward.transfer.foreign.names import RowNames
 from ringward.transfer.reading import FileReader, ReadContext
 from ringward.transfer.source import Rejected, Row, Source
 
@@ -21,7 +21,7 @@ _SUSPECT_ID = re.compile(
     r"|(?P<quoted>'.*'|'\d+)|(?P<misread>.*(?:[\xc2\xc3][\xa1-\xbf]|\xe2\u20ac).*)|(?P<unicode>.*[^\x00-\x7f].*)"
 ).fullmatch
 _REJECTIONS = {
-    "wildcard": "is for everybody, but Ringward has no wildcards",
+    "wildcard": "is a wildcard only as a subject whose relation declares it, as in @user:*",
     "shortened": "is a number that a spreadsheet has shortened",
 }
 _WARNINGS = {
@@ -43,11 +43,15 @@ class FileSource(FileReader):
         self._is_native = is_native
         self._has_schema = False
         self._checks_ids = not context.options.literal_ids
-        self._direct: Mapping[tuple[str, str], str] = {}
+        self._renamed = context.renamed
+        self._schema: CompiledSchema | None = None
+        self._names: RowNames | None = None
 
     def use_schema(self, schema: CompiledSchema | None) -> None:
         """Set the schema that the rows are written under."""
-        self._direct = direct_relations(schema) if schema and not self._is_native else {}
+        self._schema = schema
+        if schema and not self._is_native:
+            self._names = RowNames(schema, self._renamed if self._has_schema else None, self.warnings.add)
 
     def schemas(self) -> Sequence[str]:
         """As Source says."""
@@ -64,31 +68,37 @@ class FileSource(FileReader):
         row = None
         for row in self._reader.rows(after):
             self.columns = self._reader.columns
-            for item in row.items:
-                if self._direct or type(item) is not RelationTuple or _SUSPECT_ID(item[1]) or _SUSPECT_ID(item[4]):
-                    items = [self._checked(each, row.line or row.position) for each in row.items]
-                    yield Row(row.position, items, row.cells, row.line)
-                    break
-            else:
-                yield row
+            yield self.checked(row)
         if row is None and not after:
             content = "has only a schema" if self._has_schema else "is empty"
             self.warnings.add(f"{self.files[0].place} {content}: no relationships or attributes were found")
 
+    def checked(self, row: Row) -> Row:
+        """Return a row with the schema's names, and with its suspect items rejected or warned about."""
+        items = [self._checked(item, row.line or row.position) for item in row.items]
+        return row if items == row.items else Row(row.position, items, row.cells, row.line)
+
     def _checked(self, item: Stored | Rejected, line: int | str) -> Stored | Rejected:
+        if isinstance(item, RelationTuple):
+            return self._checked_relationship(item, line)
         if isinstance(item, Rejected):
             return item
-        if isinstance(item, Attribute):
-            value = item.value.value
-            if any(map(_is_nan, value)) if isinstance(value, tuple) else _is_nan(value):
-                self.warnings.add("a value is NaN, which often stands for a missing value", line, str(item))
+        value = item.value.value
+        if any(map(_is_nan, value)) if isinstance(value, tuple) else _is_nan(value):
+            self.warnings.add("a value is NaN, which often stands for a missing value", line, str(item))
+        return self._check_id(item.entity_id, line) or item
+
+    def _checked_relationship(self, item: RelationTuple, line: int | str) -> RelationTuple | Rejected:
+        try:
+            item = self._names.relationship(item) if self._names else item
+        except InvalidRequest as error:
+            return Rejected(str(error))
+        if not (_SUSPECT_ID(item.entity_id) or _SUSPECT_ID(item.subject_id)):
+            return item
+        entity = self._schema.entities.get(item.entity_type) if self._schema else None
+        if entity and entity.is_wildcard(item.relation, item.subject):
             return self._check_id(item.entity_id, line) or item
-        if rejected := self._check_id(item.entity_id, line) or self._check_id(item.subject_id, line):
-            return rejected
-        if direct := self._direct.get((item.entity_type, item.relation)):
-            self.warnings.add(f"{item.entity_type}#{item.relation} is a permission; its tuples are stored as {direct}")
-            return item._replace(relation=direct)
-        return item
+        return self._check_id(item.entity_id, line) or self._check_id(item.subject_id, line) or item
 
     def _check_id(self, text: str, line: int | str) -> Rejected | None:
         kind = found.lastgroup if self._checks_ids and (found := _SUSPECT_ID(text)) else None
@@ -96,7 +106,7 @@ class FileSource(FileReader):
             return None
         if self._is_native:
             if kind == "wildcard":
-                self.warnings.add("* is stored as a plain id: Ringward has no wildcards", line)
+                self.warnings.add("* is stored as a plain id: its relation declares no wildcard", line)
         elif kind in _REJECTIONS:
             return Rejected(f"{text} {_REJECTIONS[kind]}; --literal-ids stores it as a plain id")
         else:

@@ -10,7 +10,7 @@ from pathlib import Path
 
 from ringward.client.data_text import Stored
 from ringward.text.documents import SourceDocument, UnusableFile
-from ringward.text.located_yaml import YamlMap, YamlScalar
+from ringward.text.located_yaml import YamlMap, YamlNode, YamlScalar
 from ringward.text.text_file import NO_TEXT, TextFile, is_text
 from ringward.transfer.columns import KindOf
 from ringward.transfer.file_source import FileSource
@@ -37,6 +37,11 @@ def open_source(place: str | TextFile, options: ReadOptions, kind_of: KindOf, *,
     return FileSource(reader, context, is_native=isinstance(reader, ScenarioFile))
 
 
+def open_store(document: SourceDocument, root: YamlNode, context: ReadContext, *, encoding: str = "") -> Source | None:
+    """Return a store file of SpiceDB or OpenFGA as a Source of unchecked rows; None if it may be a validation file."""
+    return store_file_of(document, root, context, open_file=partial(_open_reader, context=context, encoding=encoding))
+
+
 def _open_reader(place: str | TextFile, *, context: ReadContext, encoding: str) -> Source:
     file = TextFile(place, encoding) if isinstance(place, str) else place
     head = file.head()
@@ -56,8 +61,7 @@ def _open_reader(place: str | TextFile, *, context: ReadContext, encoding: str) 
     key = _SCHEMA_KEYS.get(suffix)  # a schema alone is read as a store that names it
     name = Path(file.place).name
     root = YamlMap({key: YamlScalar(name, name, 1)}, {key: 1}, 1) if key else parse_yaml(document)
-    open_file = partial(_open_reader, context=context, encoding=encoding)
-    return store_file_of(document, root, context, open_file=open_file) or ScenarioFile(document, context)
+    return open_store(document, root, context, encoding=encoding) or ScenarioFile(document, context)
 
 
 class ScenarioFile(FileReader):

@@ -49,12 +49,16 @@ class InputWarnings:
 
 @dataclass(frozen=True, slots=True)
 class ReadContext:
-    """The state of reading one input. files: the input and the data files that it refers to, as they are opened."""
+    """The state of reading one input. files: the input and the data files that it refers to, as they are opened.
+
+    renamed: the names that the translation of the input's schema has changed.
+    """
 
     options: ReadOptions
     kind_of: KindOf
     warnings: InputWarnings = field(default_factory=InputWarnings)
     files: list[TextFile] = field(default_factory=list)
+    renamed: dict[str, str] = field(default_factory=dict)
 
 
 class FileReader:

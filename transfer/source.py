@@ -8,7 +8,7 @@ from typing import NamedTuple, Protocol
 from ringward.client.data_text import Stored
 from ringward.model.errors import AuthzError
 from ringward.model.identifiers import id_fault, name_fault
-from ringward.model.tuples import RelationTuple
+from ringward.model.tuples import WILDCARD, RelationTuple
 from ringward.schema.admission import admit_attribute, admit_tuple
 from ringward.schema.compiled import CompiledSchema
 
@@ -55,12 +55,13 @@ class Source(Protocol):
 class RowRules:
     """Tells why a relationship or attribute cannot be stored: names, ids, and the schema if there is one.
 
-    Whether the schema admits a relationship depends on names alone, so the outcome is kept for each set of names.
+    Whether the schema admits a relationship depends only on its names and on whether its subject is ``*``, so the
+    outcome is cached for each such shape.
     """
 
     def __init__(self, schema: CompiledSchema | None) -> None:
         self._schema = schema
-        self._by_shape: dict[tuple[str, str, str, str], str] = {}
+        self._by_shape: dict[tuple[str, str, str, str, bool], str] = {}
 
     def fault_of(self, item: Stored | Rejected) -> str:
         """Why it cannot be stored; empty if it can."""
@@ -79,7 +80,7 @@ class RowRules:
 
     def _fault_of_relationship(self, item: RelationTuple) -> str:
         entity_type, entity_id, relation, subject_type, subject_id, subject_relation = item
-        shape = (entity_type, relation, subject_type, subject_relation)
+        shape = (entity_type, relation, subject_type, subject_relation, subject_id == WILDCARD)
         fault = self._by_shape.get(shape)
         if fault is None:
             fault = self._fault_of_shape(item)
@@ -100,7 +101,12 @@ class RowRules:
         if self._schema is None:
             return ""
         try:
-            admit_tuple(self._schema, item._replace(entity_id="a", subject_id="b"))
+            admit_tuple(self._schema, shape_of(item))
         except AuthzError as error:
             return str(error)
         return ""
+
+
+def shape_of(item: RelationTuple) -> RelationTuple:
+    """Return a relationship that stands for all that differ from this one only in ids other than a wildcard."""
+    return item._replace(entity_id="a", subject_id=WILDCARD if item.subject_id == WILDCARD else "b")

@@ -85,7 +85,7 @@ def test_files_import_without_warnings(tenant: Run, words: list[str], expected: 
 @pytest.mark.parametrize(
     ("name", "reason", "expected"),
     [
-        ("wildcard.csv", "no wildcards", [ANN]),
+        ("wildcard.csv", "is a wildcard only", [ANN]),
         ("expired.csv", "has a time limit", []),
         ("caveat.jsonl", "has a condition", []),
         ("extra-cell.csv", "more cells than columns", []),
@@ -233,17 +233,9 @@ def test_stores_answer_as_their_source(empty: Run, name: str, allowed: str, deni
     empty("check", denied, code=1)
 
 
-@pytest.mark.parametrize(
-    ("name", "problem"),
-    [
-        ("wildcard", ":7: user:*: there are no wildcards"),
-        ("computed-userset", ":11: doc#viewer takes team#member, which is computed"),
-        ("hyphen", ":5: 'cost-centre': names have letters and _ only"),
-        ("arrow-over-two-types", ":6: doc#edit follows holder to lead, which user lacks"),
-    ],
-)
-def test_unsupported_stores_are_refused(empty: Run, name: str, problem: str) -> None:
-    assert problem in empty("import", f"stores/{name}.yaml", code=2).stderr
+def test_a_store_with_conditions_is_refused_whole(empty: Run) -> None:
+    store = file(Path("stores/wildcard.yaml").read_text().replace("user:*]", "user with on_duty]"), "store.yaml")
+    assert ":7: user with on_duty: conditions" in empty("import", store, code=2).stderr
     assert "has no schema" in empty("import", "plain.csv", code=2).stderr
 
 

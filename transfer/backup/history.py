@@ -18,12 +18,12 @@ from ringward.client.cel_text import NotPrintable
 from ringward.client.data_text import Stored
 from ringward.client.schema_text import print_definition
 from ringward.model.errors import AuthzError
-from ringward.model.tuples import RelationTuple
+from ringward.model.tuples import WILDCARD, RelationTuple
 from ringward.schema.admission import admit_attribute, admit_tuple
 from ringward.schema.compiled import CompiledSchema
 from ringward.schema.compiler import compile_schema
 from ringward.storage.base import SchemaRecord
-from ringward.transfer.source import Rejected, RowRules
+from ringward.transfer.source import Rejected, RowRules, shape_of
 
 _MAX_SHAPES = 10_000
 
@@ -59,9 +59,10 @@ class HistoryRules(RowRules):
         return self._admission(item)[0]
 
     def _admission(self, item: Stored) -> tuple[str, str]:
-        """The version and the fault, of which one is empty. They depend on names and kinds only."""
+        """The version and the fault, of which one is empty. They depend only on names, kinds and wildcards."""
         if isinstance(item, RelationTuple):
-            shape: tuple[object, ...] = (item.entity_type, item.relation, item.subject_type, item.subject_relation)
+            names = (item.entity_type, item.relation, item.subject_type, item.subject_relation)
+            shape: tuple[object, ...] = (*names, item.subject_id == WILDCARD)
         else:
             shape = (item.entity_type, item.name, item.value.kind)
         found = self._admissions.get(shape)
@@ -76,7 +77,7 @@ class HistoryRules(RowRules):
         for record in reversed(self._versions):
             try:
                 if isinstance(item, RelationTuple):
-                    admit_tuple(_compile(record.text), item._replace(entity_id="a", subject_id="b"))
+                    admit_tuple(_compile(record.text), shape_of(item))
                 else:
                     admit_attribute(_compile(record.text), item)
             except AuthzError as error:

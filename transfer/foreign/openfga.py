@@ -9,59 +9,41 @@ in the translated schema alone, also for tuples that are imported later.
 from __future__ import annotations
 
 import re
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Sequence
 
-from ringward.schema.compiled import Arrow, CompiledSchema, ComputedUserset, leaves_of
 from ringward.text.documents import SourceDocument, UnusableFile
-from ringward.transfer.foreign.translation import Expression, Operation, Tokens, Translation, take_target
+from ringward.transfer.foreign.names import local_name, longest_direct_name
+from ringward.transfer.foreign.translation import (
+    NO_CONDITIONS,
+    Expression,
+    Operation,
+    Tokens,
+    Translated,
+    Translation,
+    take_target,
+)
 
 _COMMENT = re.compile(r"(^|\s)#[^\n]*")
 _WORD = r"[\w/.\-]+"
 
 
-def translate_openfga(text: str, place: str, first_line: int = 1) -> str:
-    """Return the model in our language. Raises UnusableFile with all that has no counterpart, each with its line."""
+def translate_openfga(text: str, place: str, first_line: int = 1) -> Translated:
+    """Return the model in our language. Raises UnusableFile for what is not supported, with each line."""
     return translate_modules([SourceDocument(place, text)], place, first_line)
 
 
-def translate_modules(modules: Sequence[SourceDocument], place: str, first_line: int = 1) -> str:
+def translate_modules(modules: Sequence[SourceDocument], place: str, first_line: int = 1) -> Translated:
     """As ``translate_openfga``, for a model in several files."""
     schema = Translation(place)
     texts = [_COMMENT.sub(r"\1", module.text) for module in modules]
-    taken = {word for text in texts for word in re.findall(_WORD, text) if "_direct" in word}
+    taken = {local_name(word) for text in texts for word in re.findall(_WORD, text) if "direct" in word}
     for module, text in zip(modules, texts, strict=True):
         if text.lstrip().startswith("{"):
             raise UnusableFile(f"{module.place}: the model is JSON; convert it with `fga model transform`")
         schema.place = module.place
         _module(Tokens(text, module.place, first_line, word=_WORD), schema, taken)
     schema.place = place
-    return schema.text()
-
-
-def direct_relations(schema: CompiledSchema) -> Mapping[tuple[str, str], str]:
-    """Return the relation that stores the tuples of a permission, by type and permission.
-
-    A relation qualifies only if nothing but that permission uses it, so a tuple never grants more than it names.
-    """
-    shared: set[tuple[str, str]] = set()
-    found = {}
-    for type_, entity in schema.entities.items():
-        shared.update(target for targets in entity.relations.values() for target in targets)
-        for name, rewrite in entity.permissions.items():
-            direct = _longest_direct_name(name, entity.relations)
-            for leaf in leaves_of(rewrite):
-                if isinstance(leaf, Arrow):
-                    shared.add((type_, leaf.relation))
-                    shared.update((target.type, leaf.name) for target in entity.relations[leaf.relation])
-                elif leaf == ComputedUserset(direct):
-                    found[type_, name] = direct
-                elif isinstance(leaf, ComputedUserset):
-                    shared.add((type_, leaf.name))
-    return {key: direct for key, direct in found.items() if (key[0], direct) not in shared}
-
-
-def _longest_direct_name(name: str, names: Iterable[str]) -> str:
-    return max((each for each in names if each.rstrip("_") == f"{name}_direct"), default="")
+    return schema.finish()
 
 
 def _module(tokens: Tokens, schema: Translation, taken: set[str]) -> None:
@@ -71,12 +53,12 @@ def _module(tokens: Tokens, schema: Translation, taken: set[str]) -> None:
     while tokens.next:
         line, keyword = tokens.line, tokens.take("type", "extend", "condition")
         if keyword == "condition":
-            schema.complain(line, f"condition {tokens.take()}: relationships have no conditions here")
+            schema.complain(line, f"condition {tokens.take()}: {NO_CONDITIONS}")
             tokens.skip_braces()
             continue
         if keyword == "extend":
             tokens.take("type")
-        type_ = tokens.take()
+        type_ = schema.take_type(tokens)
         schema.begin_type(type_, line, is_extension=keyword == "extend")
         tokens.skip("relations")
         while tokens.skip("define"):
@@ -84,10 +66,10 @@ def _module(tokens: Tokens, schema: Translation, taken: set[str]) -> None:
 
 
 def _define(tokens: Tokens, schema: Translation, type_: str, taken: set[str]) -> None:
-    line, name = tokens.line, tokens.take()
+    line, name = tokens.line, schema.take_member(tokens)
     schema.begin_member(type_, name, line)
     tokens.take(":")
-    longest = _longest_direct_name(name, taken)
+    longest = longest_direct_name(name, taken)
     direct = f"{longest}_" if longest else f"{name}_direct"
     targets: list[str] = []
     expression = _expression(tokens, schema, direct, targets)
@@ -96,6 +78,7 @@ def _define(tokens: Tokens, schema: Translation, type_: str, taken: set[str]) ->
         return
     schema.permissions[type_][name] = expression
     if targets:
+        schema.begin_member(type_, direct, line)
         schema.relations[type_][direct] = targets
 
 
@@ -122,5 +105,5 @@ def _operand(tokens: Tokens, schema: Translation, direct: str, targets: list[str
             take_target(tokens, schema, targets)
             if tokens.take(",", "]") == "]":
                 return direct
-    name = tokens.take()
-    return f"{tokens.take()}.{name}" if tokens.skip("from") else name
+    name = schema.take_member(tokens)
+    return f"{schema.take_member(tokens)}.{name}" if tokens.skip("from") else name

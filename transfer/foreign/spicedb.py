@@ -1,6 +1,6 @@
 """Translates SpiceDB's schemas, and reads the YAML of ``zed import`` and ``zed backup``.
 
-Source: authzed.com/docs, "Schema Language"; unions bind more tightly than intersections and exclusions there.
+In that language, unions bind more tightly than intersections and exclusions.
 """
 
 from __future__ import annotations
@@ -9,15 +9,24 @@ import re
 
 from ringward.client.data_text import Stored, parse_stored
 from ringward.model.errors import InvalidRequest
-from ringward.transfer.foreign.translation import Expression, Operation, Tokens, Translation, take_target
+from ringward.transfer.foreign.translation import (
+    NO_CONDITIONS,
+    Expression,
+    Operation,
+    Tokens,
+    Translated,
+    Translation,
+    leaves,
+    take_target,
+)
 from ringward.transfer.source import Rejected
 
 _LIMITED = re.compile(r"^[^$\[]*\[(.*)\]$", re.DOTALL)
 _LOOSE = {"&": "and", "-": "not"}
 
 
-def translate_spicedb(text: str, place: str, first_line: int = 1) -> str:
-    """The schema in our language. Raises UnusableFile with all that has no counterpart, each with its line."""
+def translate_spicedb(text: str, place: str, first_line: int = 1) -> Translated:
+    """Return the schema in our language. Raises UnusableFile for what is not supported, with each line."""
     tokens = Tokens(text, place, first_line)
     schema = Translation(place)
     while tokens.next:
@@ -26,14 +35,14 @@ def translate_spicedb(text: str, place: str, first_line: int = 1) -> str:
             case "definition":
                 _definition(tokens, schema)
             case "caveat":
-                schema.complain(line, f"caveat {tokens.take()}: relationships have no conditions here")
+                schema.complain(line, f"caveat {tokens.take()}: {NO_CONDITIONS}")
                 tokens.skip_braces()
             case "use":
                 tokens.take()
             case word:
-                schema.complain(line, f"{word} {tokens.take()}: a schema is one text here")
-                return schema.text()
-    return schema.text()
+                schema.complain(line, f"{word} {tokens.take()}: compile the schema into one file first")
+                return schema.finish()
+    return schema.finish()
 
 
 def read_spicedb_relationship(text: str) -> Stored | Rejected:
@@ -47,12 +56,12 @@ def read_spicedb_relationship(text: str) -> Stored | Rejected:
 
 
 def _definition(tokens: Tokens, schema: Translation) -> None:
-    name, line = tokens.take(), tokens.line
+    line, name = tokens.line, schema.take_type(tokens)
     schema.begin_type(name, line)
     tokens.take("{")
     while not tokens.skip("}"):
         line = tokens.line
-        kind, member = tokens.take("relation", "permission"), tokens.take()
+        kind, member = tokens.take("relation", "permission"), schema.take_member(tokens)
         schema.begin_member(name, member, line)
         if kind == "relation":
             tokens.take(":")
@@ -61,6 +70,8 @@ def _definition(tokens: Tokens, schema: Translation) -> None:
             tokens.take("=")
             schema.permissions[name][member] = _expression(tokens, schema)
         tokens.skip(";")
+    if any("nil" in leaves(each) for each in schema.permissions[name].values()):
+        schema.add_empty(name, "nil")
 
 
 def _targets(tokens: Tokens, schema: Translation) -> list[str]:
@@ -72,7 +83,7 @@ def _targets(tokens: Tokens, schema: Translation) -> list[str]:
 
 
 def _expression(tokens: Tokens, schema: Translation) -> Expression:
-    """Intersections and exclusions of unions; both mixed have an order that nobody should have to know."""
+    """Parse intersections or exclusions of unions. Mixing the two needs parentheses."""
     line = tokens.line
     found = _union(tokens, schema)
     signs = set()
@@ -98,15 +109,13 @@ def _operand(tokens: Tokens, schema: Translation) -> Expression:
         inner = _expression(tokens, schema)
         tokens.take(")")
         return inner
-    name = tokens.take()
-    if name == "nil":
-        schema.complain(line, "nil: there is no permission that nobody has here")
+    name = schema.take_member(tokens)
     if tokens.skip("->"):
-        return f"{name}.{tokens.take()}"
+        return f"{name}.{schema.take_member(tokens)}"
     if tokens.skip("."):
         if tokens.take("any", "all") == "all":
-            schema.complain(line, f"{name}.all(…): an arrow asks for any here")
+            schema.complain(line, f"{name}.all(…): not supported; an arrow holds if any entity allows")
         tokens.take("(")
-        name = f"{name}.{tokens.take()}"
+        name = f"{name}.{schema.take_member(tokens)}"
         tokens.take(")")
     return name

@@ -5,13 +5,22 @@ from __future__ import annotations
 import json
 import re
 from collections.abc import Callable, Iterator, Mapping, Sequence
+from pathlib import Path
 
 from ringward.model.errors import InvalidRequest
-from ringward.text.documents import SourceDocument, UnusableFile, place_beside, read_beside
+from ringward.text.documents import (
+    SourceDocument,
+    UnusableFile,
+    is_web_address,
+    place_beside,
+    read_beside,
+    read_document,
+)
 from ringward.text.field_reader import Field, FieldReader
 from ringward.text.located_yaml import YamlList, YamlMap, YamlNode, YamlScalar, read_yaml
 from ringward.transfer.foreign.openfga import translate_modules, translate_openfga
 from ringward.transfer.foreign.spicedb import read_spicedb_relationship, translate_spicedb
+from ringward.transfer.foreign.translation import Translated
 from ringward.transfer.json_file import JsonMapper
 from ringward.transfer.reading import FileReader, ReadContext, with_unique_positions
 from ringward.transfer.source import Row, Source
@@ -46,22 +55,29 @@ class _StoreFile(FileReader):
             if file:
                 self._context.warnings.add(f"{file_key} is not read, because the file has a {key} of its own")
             return SourceDocument(self._document.place, text), node.line + ("\n" in text)
-        return (read_beside(self._document, _text(self._document, file, file_key)), 1) if file else None
+        return (_read_schema_file(self._document, _text(self._document, file, file_key)), 1) if file else None
+
+    def _reported(self, schema: Translated) -> Sequence[str]:
+        """Return the text of a translated schema, and record the names that have changed."""
+        self._context.renamed.update(schema.renamed)
+        if changes := ", ".join(f"{name} is {local}" for name, local in schema.renamed.items()):
+            self._context.warnings.add(f"applications must use these new names: {changes}")
+        return [schema.text]
 
 
 class SpiceDbFile(_StoreFile):
     """A file as of ``zed import``, or one with data and no schema, as a Source."""
 
     def schemas(self) -> Sequence[str]:
-        """Return the translated schema. Raises UnusableFile for what has no counterpart."""
+        """Return the translated schema. Raises UnusableFile for what is not supported."""
         found = self._schema("schema", "schemaFile")
         if found is None:
             return []
         document, line = found
         if re.search(r"^schema:", document.text, re.MULTILINE):  # schemaFile may name another YAML file
             node = _required(document, "schema")
-            return [translate_spicedb(_text(document, node, "schema"), document.place, node.line + 1)]
-        return [translate_spicedb(document.text, document.place, line)]
+            return self._reported(translate_spicedb(_text(document, node, "schema"), document.place, node.line + 1))
+        return self._reported(translate_spicedb(document.text, document.place, line))
 
     def rows(self, after: int) -> Iterator[Row]:
         """As Source says."""
@@ -91,15 +107,15 @@ class OpenFgaFile(_StoreFile):
         self._tuple_files = {name: open_file(place_beside(document, name)) for name in dict.fromkeys(names)}
 
     def schemas(self) -> Sequence[str]:
-        """Return the translated model. Raises UnusableFile for what has no counterpart."""
+        """Return the translated model. Raises UnusableFile for what is not supported."""
         found = self._schema("model", "model_file")
         if found is None:
             return []
         document, line = found
         if not document.place.endswith(".mod"):
-            return [translate_openfga(document.text, document.place, line)]
+            return self._reported(translate_openfga(document.text, document.place, line))
         names = [_text(document, node, "contents") for node in _items(_required(document, "contents"))]
-        return [translate_modules([read_beside(document, name) for name in names], document.place)]
+        return self._reported(translate_modules([read_beside(document, name) for name in names], document.place))
 
     def rows(self, after: int) -> Iterator[Row]:
         """As Source says."""
@@ -147,6 +163,16 @@ def parse_yaml(document: SourceDocument) -> YamlNode:
         return read_yaml(document.text, name=document.place)
     except InvalidRequest as error:
         raise UnusableFile(str(error)) from error
+
+
+def _read_schema_file(document: SourceDocument, relative: str) -> SourceDocument:
+    """As ``read_beside``, but ``..`` may lead to a file below the working folder, which a plain path can name too."""
+    if ".." in Path(relative).parts and not is_web_address(document.place):
+        path, folder = (Path(document.place).parent / relative).resolve(), Path.cwd().resolve()
+        if not path.is_relative_to(folder):
+            raise UnusableFile(f"{document.place}: {relative!r} is outside the working folder; run from one above it")
+        return read_document(str(path))
+    return read_beside(document, relative)
 
 
 def _required(document: SourceDocument, key: str) -> YamlNode:

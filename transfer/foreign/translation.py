@@ -7,10 +7,11 @@ from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import NamedTuple
 
-from ringward.schema.tokens import KEYWORDS
+from ringward.model.identifiers import name_fault
 from ringward.text.documents import UnusableFile
+from ringward.transfer.foreign.names import local_name
 
-_NAME = re.compile(r"[a-zA-Z_]{1,64}")
+NO_CONDITIONS = "conditions on relationships are not supported"
 
 
 class Operation(NamedTuple):
@@ -24,15 +25,40 @@ Expression = str | Operation
 """A member, an arrow such as ``parent.view``, or an operation."""
 
 
+class Translated(NamedTuple):
+    """A schema in our language. renamed: the new name for each name that had to change."""
+
+    text: str
+    renamed: Mapping[str, str]
+
+
 @dataclass(slots=True)
 class Translation:
-    """The types of a schema with their relations and permissions, by name. problems: what has no counterpart here."""
+    """The types of a schema with their relations and permissions, by name. problems: what is not supported."""
 
     place: str
     relations: dict[str, dict[str, list[str]]] = field(default_factory=dict)
     permissions: dict[str, dict[str, Expression]] = field(default_factory=dict)
     problems: list[str] = field(default_factory=list)
     _defined_at: dict[tuple[str, str], str] = field(default_factory=dict)
+    _originals: dict[tuple[str, str], str] = field(default_factory=dict)
+
+    def take_type(self, tokens: Tokens) -> str:
+        """Take the name of a type, and return it as it is spelt here."""
+        return self._take_name(tokens, "type")
+
+    def take_member(self, tokens: Tokens) -> str:
+        """Take the name of a relation or permission, and return it as it is spelt here."""
+        return self._take_name(tokens, "member")
+
+    def _take_name(self, tokens: Tokens, kind: str) -> str:
+        """Members of different types collide too, because an arrow can lead to both."""
+        line, name = tokens.line, tokens.take()
+        local = local_name(name)
+        other = self._originals.setdefault((kind, local), name)
+        if other != name:
+            self.complain(line, f"{name!r} and {other!r} would both be named {local!r}; rename one, in tuples too")
+        return local
 
     def begin_type(self, name: str, line: int, *, is_extension: bool = False) -> None:
         """Add a type. An extension adds members to a type that is defined before or after it."""
@@ -43,55 +69,52 @@ class Translation:
 
     def begin_member(self, type_: str, name: str, line: int) -> None:
         """Record where a name is defined, and report it if it is invalid or taken."""
-        if not _NAME.fullmatch(name):
-            self.complain(line, f"{name!r}: names have letters and _ only here, 64 at most; rename it, in tuples too")
-        elif name in KEYWORDS:
-            self.complain(line, f"{name!r} is a keyword here; rename it, in tuples too")
+        if fault := name_fault(name):
+            self.complain(line, f"{fault}; rename it, in tuples too")
         if (type_, name) in self._defined_at:
             self.complain(line, f"{name!r} is already defined at {self._defined_at[type_, name]}")
         self._defined_at[type_, name] = f"{self.place}:{line}"
 
     def complain(self, line: int, problem: str) -> None:
-        """Note what cannot be translated."""
+        """Record what cannot be translated."""
         self.problems.append(f"{self.place}:{line}: {problem}")
 
-    def text(self) -> str:
-        """The schema in our language. Raises UnusableFile if anything has no counterpart: a schema that leaves it out
-        would allow or deny something else.
-        """
+    def add_empty(self, type_: str, name: str) -> None:
+        """Give a type a permission that never holds, unless it has a member of that name."""
+        if name not in self.relations[type_]:
+            self.permissions[type_].setdefault(name, name)  # a cycle contributes nothing
+
+    def finish(self) -> Translated:
+        """Return the schema. Raises UnusableFile if anything is not supported: leaving it out would change answers."""
         for type_ in self.relations:
             if ("", type_) not in self._defined_at:
                 self.problems.append(f"{self.place}: type {type_!r} is extended, but no module defines it")
-            for name, problem in self._unsupported(type_):
-                where = self._defined_at.get((type_, name), self.place)
-                self.problems.append(f"{where}: {type_}#{name} {problem}")
         if self.problems:
             advice = "write a schema of your own with `ringward schema write`, then import with --schema keep"
-            raise UnusableFile(*self.problems, f"the schema has no counterpart for this; {advice}")
-        return "\n".join(_entity(name, self.relations[name], self.permissions[name]) for name in self.relations)
+            raise UnusableFile(*self.problems, f"the schema cannot be translated; {advice}")
+        for type_ in self.relations:
+            self._complete_arrows(type_)
+        text = "\n".join(_entity(name, self.relations[name], self.permissions[name]) for name in self.relations)
+        return Translated(text, {name: local for (_, local), name in self._originals.items() if name != local})
 
-    def _unsupported(self, type_: str) -> Iterator[tuple[str, str]]:
-        """Yield the members of a type that need a feature which Ringward lacks, each with an explanation."""
-        for name, targets in self.relations[type_].items():
-            for target in targets:
-                owner, _, member = target.partition("#")
-                if member in self.permissions.get(owner, {}):
-                    yield name, f"takes {target}, which is computed: a userset must name a stored relation here"
-        for name, expression in self.permissions[type_].items():
-            for relation, member in _arrows(expression):
-                owners = [each for each in self.relations[type_].get(relation, ()) if "#" not in each]
-                if lacking := ", ".join(each for each in owners if (each, member) not in self._defined_at):
-                    rule = "every type of an arrow's relation must have the name here; use one relation for each type"
-                    yield name, f"follows {relation} to {member}, which {lacking} lacks: {rule}"
+    def _complete_arrows(self, type_: str) -> None:
+        """Add an arrow's name to the types that lack it: other systems skip those, and our compiler refuses them."""
+        for leaf in [leaf for expression in self.permissions[type_].values() for leaf in leaves(expression)]:
+            relation, dot, name = leaf.partition(".")
+            owners = [target.partition("#")[0] for target in self.relations[type_].get(relation, ()) if dot]
+            if any((owner, name) in self._defined_at for owner in owners):  # otherwise the compiler reports the name
+                for owner in owners:
+                    if owner in self.relations:
+                        self.add_empty(owner, name)
 
 
-def _arrows(expression: Expression) -> Iterator[tuple[str, str]]:
-    if not isinstance(expression, str):
+def leaves(expression: Expression) -> Iterator[str]:
+    """Yield the members and arrows of an expression."""
+    if isinstance(expression, str):
+        yield expression
+    else:
         for operand in expression.operands:
-            yield from _arrows(operand)
-    elif "." in expression:
-        relation, _, member = expression.partition(".")
-        yield relation, member
+            yield from leaves(operand)
 
 
 def _entity(name: str, relations: Mapping[str, Sequence[str]], permissions: Mapping[str, Expression]) -> str:
@@ -146,20 +169,20 @@ class Tokens:
         while self.take() != "{":
             pass
         depth = 1
-        while depth:
+        while depth and self.next:  # a string in between may hide a brace
             depth += {"{": 1, "}": -1}.get(self.take(), 0)
 
 
 def take_target(tokens: Tokens, schema: Translation, targets: list[str]) -> None:
-    """Take a type of subjects that a relation holds, such as ``group#member``, and add it to the targets."""
-    line, target = tokens.line, tokens.take()
+    """Take a target of a relation, such as ``group#member`` or ``user:*``, and add it to the targets."""
+    line, target = tokens.line, schema.take_type(tokens)
     if tokens.skip(":"):
-        tokens.take("*")
-        schema.complain(line, f"{target}:*: there are no wildcards here; a boolean attribute can say the same")
+        target += f":{tokens.take('*')}"
     elif tokens.skip("#"):
-        target += f"#{tokens.take()}"
+        target += f"#{schema.take_member(tokens)}"
     if tokens.skip("with"):
-        schema.complain(line, f"{target} with {tokens.take()}: relationships have no conditions here")
+        sign = "$" if tokens.skip("$") else ""
+        schema.complain(line, f"{target} with {sign}{tokens.take()}: {NO_CONDITIONS}")
         while tokens.skip("and"):
             tokens.take()
     if target not in targets:

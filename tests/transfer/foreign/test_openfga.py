@@ -4,7 +4,8 @@ import pytest
 
 from ringward.schema.compiler import compile_schema
 from ringward.text.documents import UnusableFile
-from ringward.transfer.foreign.openfga import direct_relations, translate_openfga
+from ringward.transfer.foreign.names import direct_relations
+from ringward.transfer.foreign.openfga import translate_openfga
 
 MODEL = """
 model
@@ -32,7 +33,7 @@ type document
 
 
 def test_a_model_means_the_same_here_and_checks_keep_their_names() -> None:
-    model = translate_openfga(MODEL, "store.yaml")
+    model = translate_openfga(MODEL, "store.yaml").text
     assert "relation viewer_direct @user\n" in model
     assert "permission viewer = viewer_direct or editor or parent.viewer\n" in model
     assert "permission can_view = viewer not blocked\n" in model
@@ -40,7 +41,7 @@ def test_a_model_means_the_same_here_and_checks_keep_their_names() -> None:
 
 
 def test_tuples_go_to_the_relations_that_store_them() -> None:
-    schema = compile_schema(translate_openfga(MODEL, "store.yaml"))
+    schema = compile_schema(translate_openfga(MODEL, "store.yaml").text)
     assert direct_relations(schema) == {("document", "viewer"): "viewer_direct"}
 
 
@@ -56,15 +57,15 @@ def test_tuples_do_not_go_to_a_relation_that_grants_more(use: str) -> None:
 @pytest.mark.parametrize(
     ("define", "problem"),
     [
-        ("define a: [user:*]", "no wildcards"),
-        ("define action: [user]", "'action' is a keyword"),
+        ("define a-b: [user]\n define a.b: [user]", "'a.b' and 'a-b' would both be named 'a_b'"),
+        ("define a-b: [user]\ntype other\n relations\n define a_b: [user]", "would both be named"),
+        ("define é: [user]", "'é' is not a name"),
+        (f"define b: [user]\n define {'a' * 60}: [user] or b", "_direct' is not a name"),
         ("define a: [user]\n define a: [document]", "already defined at store.yaml:6"),
         ("extend type folder", "no module defines it"),
-        ("define a: [user with x]", "no conditions"),
-        (
-            "define a: [user] or b\n    define b: [user]\n    define c: [document#a]",
-            "takes document#a, which is computed",
-        ),
+        ("define a: [user with x]", "conditions on relationships are not supported"),
+        ("define a: [user with $inline]", "user with $inline: conditions"),
+        ('define a: [user]\ncondition c(u: string) { u == "https://a" }', "condition c: conditions"),
         ("define a: [user", "expected ',' or ']', got the end"),
     ],
 )

@@ -37,7 +37,7 @@ def permissions(schema: str) -> list[str]:
 
 
 def test_a_schema_means_the_same_here() -> None:
-    translated = translate_spicedb(SCHEMA, "a.yaml")
+    translated = translate_spicedb(SCHEMA, "a.yaml").text
     assert permissions(translated)[1:] == [
         "permission edit = writer",
         "permission view = (reader or edit or parent.view) not banned",
@@ -50,13 +50,10 @@ def test_a_schema_means_the_same_here() -> None:
 @pytest.mark.parametrize(
     ("member", "problem"),
     [
-        ("relation r: user:*", "no wildcards"),
-        ("relation r: user with at_night", "no conditions"),
-        ("relation r2: user", "letters and _ only"),
-        ("permission p = nil", "nil"),
+        ("relation r: user with at_night", "conditions on relationships are not supported"),
+        ("relation r: acme/team | acme_team", "would both be named 'acme_team'"),
         ("relation r: user permission p = r & r - r", "put one of them in parentheses"),
-        ("relation r: document permission p = r.all(p)", "asks for any"),
-        ("permission c = a relation a: user relation r: document#c", "takes document#c, which is computed"),
+        ("relation r: document permission p = r.all(p)", "not supported"),
         ("relation r user", "expected ':', got 'user'"),
     ],
 )

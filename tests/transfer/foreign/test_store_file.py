@@ -53,10 +53,10 @@ def test_schema_and_relationships_are_read_together(tmp_path: Path, content: str
 
 
 def test_what_has_no_counterpart_is_found_at_its_line(tmp_path: Path) -> None:
-    with pytest.raises(UnusableFile, match=r"store.yaml:4: user:\*: there are no wildcards"):
-        opened(tmp_path, SPICEDB.replace("reader: user", "reader: user:*")).schemas()
-    with pytest.raises(UnusableFile, match=r"store.yaml:8: user:\*: there are no wildcards"):
-        opened(tmp_path, OPENFGA.replace("[user]", "[user:*]")).schemas()
+    with pytest.raises(UnusableFile, match=r"store.yaml:4: user with x: conditions"):
+        opened(tmp_path, SPICEDB.replace("reader: user", "reader: user with x")).schemas()
+    with pytest.raises(UnusableFile, match=r"store.yaml:8: user with x: conditions"):
+        opened(tmp_path, OPENFGA.replace("[user]", "[user with x]")).schemas()
 
 
 def test_a_file_of_tuples_alone_is_read(tmp_path: Path) -> None:

@@ -1,0 +1,185 @@
+"""Reads the assertions of SpiceDB's and OpenFGA's store files as scenarios of a validation file.
+
+A list of subjects that has a wildcard becomes checks: the wildcard and the listed subjects are allowed, and the
+excepted ones denied. Both systems may leave out of such a list the subjects that the wildcard covers.
+
+Usersets in SpiceDB's lists become checks too: it lists those that tuples name, and a lookup here also implied ones.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from itertools import product
+
+from ringward.model.check import NO_CONTEXT, Context
+from ringward.model.errors import InvalidRequest
+from ringward.model.tuples import WILDCARD, EntityRef, RelationTuple, SubjectRef
+from ringward.text.field_reader import Field, FieldReader
+from ringward.text.located_yaml import YamlMap
+from ringward.transfer.foreign.names import RowNames
+from ringward.validation.file import Case, CheckCase, EntityFilterCase, Scenario, SubjectFilterCase, SubjectReference
+from ringward.validation.reader import DEFAULT_DEPTH
+
+_TUPLE_KEYS = ("tuples", "tuple_file", "tuple_files")
+_EXPECTED_SUBJECT = re.compile(
+    r"\[(?P<subject>[^\s\[\]]+)(?:\s*-\s*\{(?P<excepted>[^{}]*)\})?\](?:\s+is\s.*)?", re.DOTALL
+)
+
+
+class _Assertions:
+    """Builds cases with mapped names. What is invalid goes to the problems of ``fields``."""
+
+    def __init__(self, fields: FieldReader, names: RowNames) -> None:
+        self._fields = fields
+        self._names = names
+        self._context = NO_CONTEXT
+
+    def _entity(self, text: str) -> EntityRef:
+        entity = EntityRef.parse(text)
+        return EntityRef(self._names.type(entity.type), entity.id)
+
+    def _subject(self, text: str) -> SubjectRef:
+        subject = SubjectRef.parse(text)
+        type_ = self._names.type(subject.type)
+        return SubjectRef(type_, subject.id, self._names.member(type_, subject.relation))
+
+    def _check(self, entity: EntityRef, name: str, subject: SubjectRef, *, is_allowed: bool, line: int) -> CheckCase:
+        name = self._names.member(entity.type, name)
+        return CheckCase(entity, subject, {name: is_allowed}, DEFAULT_DEPTH, self._context, {name: line})
+
+    def _subject_list(
+        self, entity: EntityRef, name: str, kind: SubjectReference, expected: Mapping[SubjectRef, bool], *, line: int
+    ) -> Iterator[Case]:
+        """Yield the cases for the subjects of one kind. expected: True for listed subjects, False for exceptions."""
+        of_kind = {each: is_allowed for each, is_allowed in expected.items() if (each.type, each.relation) == kind}
+        if any(each.id == WILDCARD for each in of_kind):
+            for subject, is_allowed in of_kind.items():
+                yield self._check(entity, name, subject, is_allowed=is_allowed, line=line)
+            return
+        name = self._names.member(entity.type, name)
+        ids = frozenset(each.id for each, is_allowed in of_kind.items() if is_allowed)
+        yield SubjectFilterCase(entity, kind, {name: ids}, DEFAULT_DEPTH, self._context, {name: line})
+
+
+class SpiceDbAssertions(_Assertions):
+    """Reads ``assertions``, and from ``validation`` the subjects but not the paths that lead to them."""
+
+    def scenarios(self, sections: Mapping[str, Field], *, subject_types: Sequence[str]) -> list[Scenario]:
+        """Return the scenarios of a file. subject_types: those for which an empty list is implied."""
+        found = []
+        if "assertions" in sections:
+            found.append(Scenario("assertions", "", tuple(self._checks(sections["assertions"]))))
+        if "validation" in sections:
+            found.append(Scenario("validation", "", tuple(self._lists(sections["validation"], subject_types))))
+        return found
+
+    def _checks(self, field: Field) -> Iterator[Case]:
+        for key, listed in self._fields.section(field, ("assertTrue", "assertFalse", "assertCaveated")).items():
+            for item in self._fields.items(listed):
+                if key == "assertCaveated":
+                    self._fields.complain(item, "caveats are not supported")
+                elif question := self._fields.parsed(item, self._question):
+                    yield self._check(*question, is_allowed=key == "assertTrue", line=item.node.line)
+
+    def _question(self, text: str) -> tuple[EntityRef, str, SubjectRef]:
+        row = RelationTuple.parse(text.partition(" with ")[0])  # only caveats read what follows
+        return self._entity(str(row.entity)), row.relation, self._subject(str(row.subject))
+
+    def _lists(self, field: Field, subject_types: Sequence[str]) -> Iterator[Case]:
+        for key, listed in self._fields.entries(field).items():
+            owner, _, name = key.partition("#")
+            if not (name and ":" in owner.strip(":")):
+                self._fields.complain(listed, f"expected type:id#permission, got {key!r}")
+                continue
+            expected: dict[SubjectRef, bool] = {}
+            for item in self._fields.items(listed):
+                expected |= self._fields.parsed(item, self._expected) or {}
+            entity, line = self._entity(owner), listed.node.line
+            for userset in (each for each in expected if each.relation):
+                yield self._check(entity, name, userset, is_allowed=expected[userset], line=line)
+            kinds = [SubjectReference(each.type) for each in expected if not each.relation]
+            for kind in dict.fromkeys([*kinds, *map(SubjectReference, subject_types)]):
+                yield from self._subject_list(entity, name, kind, expected, line=line)
+
+    def _expected(self, text: str) -> dict[SubjectRef, bool]:
+        found = _EXPECTED_SUBJECT.fullmatch(text.strip())
+        if found is None:
+            raise InvalidRequest(f"expected [type:id] is <type:id#relation>, got {text!r}")
+        excepted = found["excepted"].split(",") if found["excepted"] else ()
+        return {self._subject(found["subject"]): True} | dict.fromkeys(map(self._subject, excepted), False)
+
+
+class OpenFgaAssertions(_Assertions):
+    """Reads ``tests``. The tuples of a test become the context of its cases."""
+
+    def scenarios(self, tests: Field | None, *, tuples_of: Callable[[YamlMap], Context]) -> list[Scenario]:
+        """Return a scenario for each test. tuples_of: reads a map that has only the keys for tuples."""
+        kinds = {"check": self._checks, "list_objects": self._object_lists, "list_users": self._user_lists}
+        found = []
+        for test in self._fields.items(tests):
+            sections = self._fields.section(test, ("name", "description", *_TUPLE_KEYS, *kinds))
+            own = {key: sections[key].node for key in _TUPLE_KEYS if key in sections}
+            lines = {key: node.line for key, node in own.items()}
+            self._context = tuples_of(YamlMap(own, lines, test.node.line)) if own else NO_CONTEXT
+            items = [(read, item) for key, read in kinds.items() for item in self._fields.items(sections.get(key))]
+            name = self._fields.text(sections["name"]) if "name" in sections else test.path
+            found.append(Scenario(name, "", tuple(case for read, item in items for case in read(item))))
+        return found
+
+    def _checks(self, field: Field) -> Iterator[Case]:
+        sections = self._fields.section(field, ("user", "users", "object", "objects", "context", "assertions"))
+        subjects = [self._fields.parsed(each, self._subject) for each in self._one_or_many(field, sections, "user")]
+        entities = [self._fields.parsed(each, self._entity) for each in self._one_or_many(field, sections, "object")]
+        for name, entry in self._assertions(field, sections).items():
+            is_allowed = bool(self._fields.truth(entry))
+            for subject, entity in product(filter(None, subjects), filter(None, entities)):
+                yield self._check(entity, name, subject, is_allowed=is_allowed, line=entry.node.line)
+
+    def _object_lists(self, field: Field) -> Iterator[Case]:
+        sections = self._fields.section(field, ("user", "type", "context", "assertions"))
+        subject = self._fields.required(field, sections.get("user"), "user", self._subject)
+        type_ = self._fields.required(field, sections.get("type"), "type", self._names.type)
+        if not (subject and type_):
+            return
+        for given, entry in self._assertions(field, sections).items():
+            listed = [self._fields.parsed(item, self._entity) for item in self._fields.items(entry)]
+            ids = frozenset(each.id if each.type == type_ else str(each) for each in listed if each)
+            name = self._names.member(type_, given)
+            yield EntityFilterCase(type_, subject, {name: ids}, DEFAULT_DEPTH, self._context, {name: entry.node.line})
+
+    def _user_lists(self, field: Field) -> Iterator[Case]:
+        sections = self._fields.section(field, ("object", "user_filter", "context", "assertions"))
+        entity = self._fields.required(field, sections.get("object"), "object", self._entity)
+        kinds = [self._kind(item) for item in self._fields.items(sections.get("user_filter"))]
+        if not kinds:
+            self._fields.complain(field, "user_filter is missing")
+        for name, entry in self._assertions(field, sections).items():
+            expected = {}
+            for key, listed in self._fields.section(entry, ("users", "excluded_users")).items():
+                for item in self._fields.items(listed):
+                    if subject := self._fields.parsed(item, self._subject):
+                        expected[subject] = key == "users"
+                        if (subject.type, subject.relation) not in kinds:
+                            self._fields.complain(item, f"{subject} does not match the user_filter")
+            if entity:
+                for kind in kinds:
+                    yield from self._subject_list(entity, name, kind, expected, line=entry.node.line)
+
+    def _kind(self, field: Field) -> SubjectReference:
+        sections = self._fields.section(field, ("type", "relation"))
+        type_ = self._fields.required(field, sections.get("type"), "type", self._names.type) or ""
+        relation = self._fields.text(sections["relation"]) if "relation" in sections else ""
+        return SubjectReference(type_, self._names.member(type_, relation))
+
+    def _one_or_many(self, field: Field, sections: Mapping[str, Field], key: str) -> list[Field]:
+        found = ([sections[key]] if key in sections else []) + self._fields.items(sections.get(f"{key}s"))
+        if not found:
+            self._fields.complain(field, f"{key} is missing")
+        return found
+
+    def _assertions(self, field: Field, sections: Mapping[str, Field]) -> Mapping[str, Field]:
+        entries = self._fields.entries(sections["assertions"]) if "assertions" in sections else {}
+        if not entries:
+            self._fields.complain(field, "assertions are missing, so nothing would be checked")
+        return entries

@@ -1,0 +1,109 @@
+"""Maps the names of other systems to names that are valid here, in schemas and in rows.
+
+The mapping of a name depends on that name alone, so rows that are imported later find their relations too.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Callable, Iterable, Mapping
+
+from ringward.model.errors import InvalidRequest
+from ringward.model.tuples import RelationTuple
+from ringward.schema.compiled import Arrow, CompiledSchema, ComputedUserset, leaves_of
+from ringward.schema.tokens import KEYWORDS
+
+_Shape = tuple[str, str, str, str]
+_MAX_SHAPES = 10_000  # sets of names whose mapping is cached; a schema admits fewer
+
+
+def local_name(name: str) -> str:
+    """Return the name here: ``acme/cost-centre`` is ``acme_cost_centre``, ``2fa`` is ``_2fa``, ``rule`` is ``rule_``.
+
+    The result is invalid if the name is too long or has other characters.
+    """
+    local = re.sub(r"[-./]", "_", name)
+    if local in KEYWORDS:
+        return f"{local}_"
+    return f"_{local}" if local[:1].isdigit() else local
+
+
+class RowNames:
+    """Maps the names in rows to those of a schema, and reports each change to ``warn``.
+
+    renamed: what the translation of the file's own schema has changed. Without it, a name is changed if the schema has
+    its ``local_name``.
+    """
+
+    def __init__(self, schema: CompiledSchema, renamed: Mapping[str, str] | None, warn: Callable[[str], None]) -> None:
+        self._schema = schema
+        self._renamed = renamed
+        self._warn = warn
+        self._direct = direct_relations(schema)
+        self._spellings: dict[tuple[str, str], str] = {}
+        self._shapes: dict[_Shape, _Shape] = {}
+
+    def type(self, name: str) -> str:
+        """Return the name of a type. Raises InvalidRequest if another name was mapped to the same."""
+        return self._mapped("", name, self._schema.entities.__contains__)
+
+    def member(self, type_: str, name: str) -> str:
+        """Return the name of a relation or permission of a mapped type. Raises as ``type``."""
+        entity = self._schema.entities.get(type_)
+        return self._mapped(type_, name, entity.has_member) if entity else name
+
+    def relationship(self, row: RelationTuple) -> RelationTuple:
+        """Return the row as it is stored; the same object if nothing changes. Raises as ``type``."""
+        given = (row[0], row[2], row[3], row[5])
+        shape = self._shapes.get(given) or self._shape(*given)
+        return row if shape == given else RelationTuple(shape[0], row[1], shape[1], shape[2], row[4], shape[3])
+
+    def _shape(self, entity_type: str, relation: str, subject_type: str, userset: str) -> _Shape:
+        type_, subject = self.type(entity_type), self.type(subject_type)
+        name = self.member(type_, relation)
+        if direct := self._direct.get((type_, name)):
+            self._warn(f"{type_}#{name} is a permission; its tuples are stored as {direct}")
+        shape = (type_, direct or name, subject, self.member(subject, userset))
+        if len(self._shapes) < _MAX_SHAPES:
+            self._shapes[entity_type, relation, subject_type, userset] = shape
+        return shape
+
+    def _mapped(self, scope: str, name: str, is_defined: Callable[[str], bool]) -> str:
+        if self._renamed is not None:
+            return self._renamed.get(name, name)
+        local = local_name(name)
+        if not is_defined(local):
+            return name
+        first = self._spellings.setdefault((scope, local), name)
+        if first != name:
+            raise InvalidRequest(f"{name!r} and {first!r} would both be stored as {local!r}; use one spelling")
+        if local != name:
+            self._warn(f"{name!r} is not a valid name here, and is stored as {local!r}")
+        return local
+
+
+def direct_relations(schema: CompiledSchema) -> Mapping[tuple[str, str], str]:
+    """Return the relation that stores the tuples of a permission, by type and permission.
+
+    A relation qualifies only if nothing but that permission uses it, so a tuple never grants more than it names.
+    """
+    shared: set[tuple[str, str]] = set()
+    found = {}
+    for type_, entity in schema.entities.items():
+        shared.update(target for targets in entity.relations.values() for target in targets)
+        for name, rewrite in entity.permissions.items():
+            direct = longest_direct_name(name, entity.relations)
+            for leaf in leaves_of(rewrite):
+                if isinstance(leaf, Arrow):
+                    shared.add((type_, leaf.relation))
+                    shared.update((target.type, leaf.name) for target in entity.relations[leaf.relation])
+                elif leaf == ComputedUserset(direct):
+                    found[type_, name] = direct
+                elif isinstance(leaf, ComputedUserset):
+                    shared.add((type_, leaf.name))
+    return {key: direct for key, direct in found.items() if (key[0], direct) not in shared}
+
+
+def longest_direct_name(name: str, names: Iterable[str]) -> str:
+    """Return the longest of the names that is ``NAME_direct`` with any underscores after it; empty if none is."""
+    return max((each for each in names if each.rstrip("_") == f"{name}_direct"), default="")

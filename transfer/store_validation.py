@@ -1,0 +1,93 @@
+"""Reads a store file of SpiceDB or OpenFGA as a validation file: what an import would write, and its assertions."""
+
+from __future__ import annotations
+
+import re
+from dataclasses import replace
+
+from ringward.client.data_text import Stored
+from ringward.model.attributes import Attribute
+from ringward.model.check import Context
+from ringward.model.tuples import RelationTuple
+from ringward.schema.compiler import compile_schema
+from ringward.text.documents import SourceDocument, UnusableFile
+from ringward.text.field_reader import Field, FieldReader
+from ringward.text.located_yaml import YamlMap
+from ringward.transfer.file_source import FileSource
+from ringward.transfer.foreign.assertions import OpenFgaAssertions, SpiceDbAssertions
+from ringward.transfer.foreign.names import RowNames
+from ringward.transfer.foreign.store_file import parse_yaml
+from ringward.transfer.opening import open_store
+from ringward.transfer.reading import ReadContext, ReadOptions
+from ringward.transfer.source import Rejected, RowRules, Source
+from ringward.validation.file import ValidationFile
+
+_STORE = re.compile(r"^(?:model|model_file|schemaFile)[ \t]*:|^[ \t]+definition[ \t]+[\w/]+[ \t]*\{", re.MULTILINE)
+_NATIVE = re.compile(r"^scenarios[ \t]*:", re.MULTILINE)
+
+
+def read_store(document: SourceDocument) -> ValidationFile | None:
+    """Return the translated store; None if the document is no store file.
+
+    Raises UnusableFile for all that an import would refuse or reject, and InvalidSchema.
+    """
+    if not _STORE.search(document.text) or _NATIVE.search(document.text):
+        return None
+    root = parse_yaml(document)
+    context = ReadContext(ReadOptions(), lambda *_: None)
+    store = open_store(document, root, context)
+    return _StoreReader(document, store, context).read(Field("", root)) if store else None
+
+
+class _StoreReader:
+    def __init__(self, document: SourceDocument, store: Source, context: ReadContext) -> None:
+        self._document = document
+        self._store = store
+        self._context = context
+        self._fields = FieldReader(document.place)
+        self._source = FileSource(store, context)
+        schemas = self._source.schemas()
+        if not schemas:
+            raise UnusableFile(f"{document.place}: the schema is missing")
+        self._text = schemas[-1]
+        self._schema = compile_schema(self._text)
+        self._source.use_schema(self._schema)
+
+    def read(self, root: Field) -> ValidationFile:
+        places = self._items(self._store)
+        relationships = tuple(item for item in places if isinstance(item, RelationTuple))
+        names = RowNames(self._schema, self._context.renamed, self._context.warnings.add)
+        sections = self._fields.entries(root)
+        subject_types = sorted({row.subject_type for row in relationships if not row.subject_relation})
+        scenarios = [
+            *SpiceDbAssertions(self._fields, names).scenarios(sections, subject_types=subject_types),
+            *OpenFgaAssertions(self._fields, names).scenarios(sections.get("tests"), tuples_of=self._test_context),
+        ]
+        if self._fields.problems:
+            raise UnusableFile(*self._fields.problems)
+        return ValidationFile(
+            schema=self._text,
+            relationships=relationships,
+            attributes=tuple(item for item in places if isinstance(item, Attribute)),
+            scenarios=tuple(scenarios),
+            places=places,
+            warnings=(*self._context.warnings, *self._fields.warnings),
+        )
+
+    def _test_context(self, keys: YamlMap) -> Context:
+        store = open_store(self._document, keys, replace(self._context, files=[]))  # tests may share a tuple file
+        items = self._items(store) if store else {}
+        return Context(tuples=tuple(item for item in items if isinstance(item, RelationTuple)))
+
+    def _items(self, store: Source) -> dict[Stored, str]:
+        """Return the valid items of a store, each with its place. The others become problems."""
+        rules = RowRules(self._schema)
+        places: dict[Stored, str] = {}
+        for row in map(self._source.checked, store.rows(0)):
+            place = f"{self._document.place}:{row.line or row.position}"
+            for item in row.items:
+                if fault := rules.fault_of(item):
+                    self._fields.problems.append(f"{place}: {fault}")
+                elif not isinstance(item, Rejected):
+                    places.setdefault(item, place)
+        return places
