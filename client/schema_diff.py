@@ -11,7 +11,6 @@ from ringward.client.pages import read_data
 from ringward.client.schema_text import SchemaPart, declares_wildcard, parts_of
 from ringward.model.tuples import RelationTuple
 from ringward.proto.base.v1 import base_pb2 as pb
-from ringward.schema.warnings import looks_like_wildcard
 
 MOST_COUNTED = 10_000
 """How many stored items of one kind are counted."""
@@ -84,7 +83,7 @@ def orphans_of(node: NodeClient, before: pb.SchemaDefinition, after: pb.SchemaDe
 
 
 def _is_wildcard_in(item: Stored, *schemas: pb.SchemaDefinition) -> bool:
-    if not (isinstance(item, RelationTuple) and looks_like_wildcard(item)):
+    if not (isinstance(item, RelationTuple) and item.looks_like_wildcard):
         return False
     return any(declares_wildcard(schema, item) for schema in schemas)
 

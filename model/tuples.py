@@ -113,6 +113,11 @@ class RelationTuple(NamedTuple):
         return SubjectRef(self.subject_type, self.subject_id, self.subject_relation)
 
     @property
+    def looks_like_wildcard(self) -> bool:
+        """True if the subject is ``type:*``; the schema decides whether that is a wildcard."""
+        return self.subject_id == WILDCARD and not self.subject_relation
+
+    @property
     def entity_relation(self) -> EntityRelation:
         """The left side as a whole."""
         return EntityRelation(self.entity_type, self.entity_id, self.relation)

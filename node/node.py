@@ -20,7 +20,7 @@ from ringward.api.rest.host import RestHost
 from ringward.api.rpc.backup import BackupService
 from ringward.api.rpc.bundle import BundleListService, BundleService
 from ringward.api.rpc.data import DataService
-from ringward.api.rpc.permission import PermissionService
+from ringward.api.rpc.permission import LookupService, PermissionService
 from ringward.api.rpc.schema import SchemaService
 from ringward.api.rpc.tenancy import TenancyService
 from ringward.api.rpc.watch import WatchService, response_of
@@ -249,6 +249,7 @@ def _services(
     return Services.of(
         {
             "Permission": PermissionService(invoker, decisions.recorder),
+            "Lookup": LookupService(invoker),
             "Schema": SchemaService(storage, invoker),
             "Data": data,
             "Changes": data,

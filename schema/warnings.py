@@ -46,17 +46,12 @@ def plain_id_warning(row: RelationTuple) -> str:
     )
 
 
-def looks_like_wildcard(row: RelationTuple) -> bool:
-    """True if the subject is ``type:*``."""
-    return row.subject_id == WILDCARD and not row.subject_relation
-
-
 def is_undeclared_wildcard(schema: CompiledSchema, row: RelationTuple) -> bool:
     """True if the subject is ``type:*``, and the schema takes that as a plain id."""
     entity = schema.entities.get(row.entity_type)
     if entity is None or row.relation not in entity.relations:
         return False
-    return looks_like_wildcard(row) and not entity.is_wildcard(row.relation, row.subject)
+    return row.looks_like_wildcard and not entity.is_wildcard(row.relation, row.subject)
 
 
 def _subject_types(schema: CompiledSchema) -> Set[str]:

@@ -182,6 +182,7 @@ class _ValidationFileReader:
         reference = self._fields.required(
             field, sections.get("subject_reference"), "subject_reference", SubjectReference.parse
         )
+        assertions: Mapping[str, frozenset[str] | EveryoneExcept]
         assertions = self._assertions(field, sections.get("assertions"), self._subjects)
         depth, context = self._depth(sections.get("depth")), self._context(sections.get("context"))
         lines = _lines(sections.get("assertions"))

@@ -1,4 +1,4 @@
-"""Handles the Permission service: checks, expansions and lookups."""
+"""Handles the Permission and Lookup services: checks, expansions and lookups."""
 
 from __future__ import annotations
 
@@ -41,6 +41,7 @@ from ringward.proto.base.v1.service_pb2 import (
     PermissionSubjectPermissionRequest,
     PermissionSubjectPermissionResponse,
 )
+from ringward.proto.ringward.v1.lookup_pb2 import LookupSubjectsResponse
 
 if TYPE_CHECKING:
     from ringward.proto.ringward.v1.insight_pb2 import ExplainRequest
@@ -220,6 +221,32 @@ class PermissionService:
 
         async def page_at(wanted: R) -> IdPage:
             return await page_of(await lookup(wanted, about=size + 1), size)
+
+        return await self._invoker.at_least_as_new(request.of, page_at)
+
+
+class LookupService:
+    """Answers the lookups that have exceptions."""
+
+    def __init__(self, invoker: Invoker) -> None:
+        self._invoker = invoker
+
+    @takes(_subjects_request)
+    @answered_again
+    async def subjects(self, request: PageOf[SubjectsRequest]) -> LookupSubjectsResponse:
+        """A page of the subjects who may act on the entity, or of those who may not if all others may."""
+        size = min(request.size, MOST_ITEMS)
+
+        async def page_at(wanted: SubjectsRequest) -> LookupSubjectsResponse:
+            found, lookup = await self._invoker.subject_list(wanted, about=size + 1)
+            page = await page_of(lookup, size)
+            return LookupSubjectsResponse(
+                everyone=found.is_everyone,
+                subject_ids=() if found.is_everyone else page.ids,
+                excluded_ids=page.ids if found.is_everyone else (),
+                continuous_token=page.next_token,
+                has_wildcard=found.has_wildcard,
+            )
 
         return await self._invoker.at_least_as_new(request.of, page_at)
 

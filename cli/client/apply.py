@@ -11,7 +11,8 @@ from ringward.api.change_request import APPLY, PatternChange, apply_request
 from ringward.cli.arguments import TextForm, texts_to
 from ringward.cli.client.command import ClientCommand
 from ringward.cli.client.output import output_option, print_one
-from ringward.cli.terminal import give_up
+from ringward.cli.client.warnings import written_warnings
+from ringward.cli.terminal import give_up, warn
 from ringward.client.connection import CallFailed, NodeClient
 from ringward.client.data_text import DataPattern, parse_stored
 from ringward.model.errors import InvalidRequest
@@ -48,7 +49,8 @@ def apply(
     No check sees the state between, and a relationship that is deleted and written again stays as it is. A PATTERN
     (see `ringward data read --help`) must have the id of an entity or of a subject.
     """
-    change = PatternChange(require, forbid, delete, list(texts_to(parse_stored, write)))
+    written = list(texts_to(parse_stored, write))
+    change = PatternChange(require, forbid, delete, written)
     if change.is_empty:
         raise click.UsageError("nothing to apply; give --require, --forbid, --delete or --write")
     try:
@@ -59,4 +61,6 @@ def apply(
         if error.code is not grpc.StatusCode.FAILED_PRECONDITION:
             raise
         give_up(str(error), code=_PRECONDITION_FAILED)
+    for warning in written_warnings(node, written):
+        warn(warning)
     print_one({"snap_token": token}, f"applied, snap token {token}", output)

@@ -18,11 +18,11 @@ from ringward.cli.arguments import TextForm, texts_to
 from ringward.cli.client.apply import apply
 from ringward.cli.client.command import FAILED, ClientCommand, connected_to
 from ringward.cli.client.output import output_option, print_each, print_one
+from ringward.cli.client.warnings import written_warnings
 from ringward.cli.terminal import confirm, give_up, say_line, warn
 from ringward.client.connection import CallFailed, NodeClient
 from ringward.client.data_text import DataPattern, Stored, parse_stored
 from ringward.client.pages import current_snap_token, read_data
-from ringward.client.warnings import written_warnings
 from ringward.model.tuples import RelationTuple
 from ringward.proto.base.v1 import base_pb2
 from ringward.proto.base.v1 import service_pb2 as pb

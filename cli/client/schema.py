@@ -12,12 +12,12 @@ from ringward.api.rest.json_form import to_object
 from ringward.cli.arguments import DOCUMENT_PATH
 from ringward.cli.client.command import FAILED, ClientCommand
 from ringward.cli.client.output import output_option, print_each, print_one
+from ringward.cli.client.warnings import stored_warnings
 from ringward.cli.terminal import give_up, say, warn
 from ringward.client.connection import NodeClient
 from ringward.client.pages import pages, read_schema, read_version
 from ringward.client.schema_diff import Orphans, SchemaChange, changes_between, orphans_of
 from ringward.client.schema_text import print_definition
-from ringward.client.warnings import stored_warnings
 from ringward.model.errors import InvalidSchema, LimitExceeded
 from ringward.proto.base.v1 import base_pb2
 from ringward.proto.base.v1 import service_pb2 as pb

@@ -21,7 +21,7 @@ from ringward.cluster.invoker.snapshot_resolver import Location, ResolvedRequest
 from ringward.cluster.invoker.stages import EvaluatingChecker, RequestMemory
 from ringward.engine.expand import expand
 from ringward.engine.lookup.entities import lookup_entities
-from ringward.engine.lookup.subjects import lookup_subjects
+from ringward.engine.lookup.subjects import SubjectList, lookup_subject_list, lookup_subjects
 from ringward.engine.plan import Plan
 from ringward.model.check import CheckRequest, PermissionsRequest, Question
 from ringward.model.current_call import (
@@ -213,6 +213,13 @@ class Invoker:
         memory = self.memory(resolved, request)
         ids = lookup_subjects(memory, resolved.plan, resolved.snapshot, request, about=about, memory=memory)
         return self._lookup(resolved, ids)
+
+    async def subject_list(self, request: SubjectsRequest, *, about: int) -> tuple[SubjectList, Lookup]:
+        """The allowed subjects or the exceptions, and the lookup of their ids. Raises as ``subjects``."""
+        resolved = await self._resolver.resolve(request.tenant, request.snap_token, request.schema_version)
+        memory = self.memory(resolved, request)
+        found = await lookup_subject_list(memory, resolved.plan, resolved.snapshot, request, about=about, memory=memory)
+        return found, self._lookup(resolved, found.ids)
 
     def memory(self, resolved: ResolvedRequest, request: R) -> RequestMemory:
         """The facts and cached sub-checks for evaluating a request on this node."""

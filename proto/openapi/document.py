@@ -26,7 +26,7 @@ May this subject do this to that entity? Write a schema, write relationships, an
 - A client that will not wait says so with the header `Grpc-Timeout`, as in `Grpc-Timeout: 500m` for 500 milliseconds.
 - Answers are exact. With the header `Ringward-Max-Staleness: 5` they may be 5 seconds old; `Ringward-Staleness` tells
   their age.
-- The same services are served over gRPC, as package `base.v1`; Insight, Bundles and Backup as `ringward.v1`."""
+- The same services are served over gRPC, as package `base.v1`; Lookup, Insight, Bundles and Backup as `ringward.v1`."""
 
 _JSON = "application/json"
 _SWITCHED_OFF = ("Watch", "Decisions")

@@ -121,6 +121,13 @@ EXAMPLES: Mapping[str, Any] = {
         "deletes": [{"tuple_filter": {"entity": {"type": "document", "ids": ["plan"]}, "relation": "owner"}}],
         "relationships": [{"tuple": _tuple("document:plan#owner@user:max")}],
     },
+    "ringward.v1.Lookup.Subjects": {
+        "metadata": _WALK,
+        "entity": _entity("document:handbook"),
+        "permission": "view",
+        "subject_reference": {"type": "user"},
+        "page_size": 50,
+    },
     "ringward.v1.Bundles.List": {"page_size": 50},
     "ringward.v1.Insight.Explain": {
         "metadata": _WALK,

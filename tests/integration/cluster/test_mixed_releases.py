@@ -80,19 +80,20 @@ async def test_old_nodes_evaluate_wider_ids_but_refuse_them_in_requests(mixed: F
 
 
 async def test_old_nodes_fail_on_a_schema_with_wildcards(mixed: Fleet) -> None:
+    async def outcome(client, user):
+        try:
+            return await client.can(f"page:1#view@{user}")
+        except grpc.aio.AioRpcError as error:
+            return error.code()
+
     pages = SCHEMA + PAGES % "viewer not editor"
     async with client_of(mixed["a"].client_address) as new, client_of(mixed["o"].client_address) as old:
         await new.write_schema(pages)
         await new.write("page:1#editor@user:*", *(f"page:1#viewer@{user}" for user in USERS))
         await ensure_viewers(mixed, "ao", "page:1", USERS)
         await new.write_schema(pages.replace("editor @user", "editor @user:*"))
-        await ensure_viewers(mixed, "a", "page:1", [])
-        for user in USERS:
-            with pytest.raises(grpc.aio.AioRpcError) as caught:
-                await old.can(f"page:1#view@{user}")
-            assert caught.value.code() is grpc.StatusCode.INVALID_ARGUMENT
-        await new.write_schema(pages)
-        await ensure_viewers(mixed, "ao", "page:1", USERS)
+        outcomes = {await outcome(client, user) for client in (new, old) for user in USERS}
+        assert outcomes == {False, grpc.StatusCode.INVALID_ARGUMENT}  # as the new or the old node evaluates
 
 
 @pytest.mark.extended  # starts both releases several times

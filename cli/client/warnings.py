@@ -14,7 +14,7 @@ from ringward.client.pages import PAGE_SIZE, read_data, read_schema
 from ringward.client.schema_text import declares_wildcard
 from ringward.model.tuples import WILDCARD, RelationTuple
 from ringward.schema.compiled import CompiledSchema
-from ringward.schema.warnings import is_undeclared_wildcard, looks_like_wildcard, plain_id_warning
+from ringward.schema.warnings import is_undeclared_wildcard, plain_id_warning
 
 
 def written_warnings(node: NodeClient, items: Iterable[Stored]) -> Iterator[str]:
@@ -46,7 +46,7 @@ def stored_warnings(node: NodeClient, schema: CompiledSchema) -> Iterator[str]:
 
 
 def _one_per_relation(items: Iterable[Stored]) -> list[RelationTuple]:
-    rows = (item for item in items if isinstance(item, RelationTuple) and looks_like_wildcard(item))
+    rows = (item for item in items if isinstance(item, RelationTuple) and item.looks_like_wildcard)
     return list({(row.entity_type, row.relation, row.subject_type): row for row in rows}.values())
 
 
