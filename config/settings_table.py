@@ -368,7 +368,7 @@ SETTINGS: tuple[Setting, ...] = (
     Setting(
         "service.permission.index.max_size",
         "Most memory for the tenant index, which holds relationships and attributes; 0 turns it off. "
-        "The default is limited to a quarter of the memory the node may use, and leaves room for requests.",
+        "The default is lowered to fit the memory the node may use.",
         ValueKind.SIZE,
         "512MiB",
     ),

@@ -160,7 +160,6 @@ async def test_one_bad_text_in_the_last_operation_keeps_all_from_being_changed(
         ("id", "1#owner@user:eve"),
         ("id", "1#owner@user:eve\n"),
         ("id", "1#owner"),
-        ("g", "g}}{{.id}}"),
         ("g", ""),
     ],
 )
@@ -171,6 +170,12 @@ async def test_a_value_cannot_say_more_than_it_is_asked(client: Client, argument
     assert refusal.value.details() == "ERROR_CODE_VALIDATION"
     assert repr(value)[1:-1] in explanation(refusal.value)
     assert await _stored(client) == []
+
+
+async def test_a_value_is_not_expanded_as_a_template(client: Client) -> None:
+    await _write(client, _bundle("b", base.Operation(relationships_write=["doc:{{.id}}#viewer@user:{{.u}}"])))
+    await _run(client, "b", id="1", u="u}}{{.id}}")
+    assert await _stored(client) == ["doc:1#viewer@user:u}}{{.id}}"]
 
 
 async def test_what_is_deleted_need_not_fit_the_schema(client: Client) -> None:

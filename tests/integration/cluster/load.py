@@ -37,6 +37,7 @@ entity doc {
 }
 """
 DEADLINE_S = 10.0
+_WRITE_DEADLINE_S = 30.0  # a node that is paused inside a transaction keeps its locks for 10 s
 _SLACK_S = 10.0  # of a machine that is busy
 _GROUPS = 4  # of each writer
 _DOCUMENTS = 6  # of each group
@@ -86,10 +87,10 @@ class Load:
         self.answers: Counter[str] = Counter()
         self.failures: list[Failure] = []
         self.wrong: list[str] = []
-        self._times_s: dict[str, list[float]] = defaultdict(list)
+        self._times_s: dict[str, list[tuple[str, float]]] = defaultdict(list)
 
-    async def goes_on(self, *names: str, more: int = 60) -> float:
-        """Return once each of these nodes has given so many more answers; the longest any of them took."""
+    async def goes_on(self, *names: str, more: int = 60, untimed: str = "") -> float:
+        """Wait for so many more answers of each node; return the longest time, except of calls of the untimed kind."""
         goals = {name: self.answers[name] + more for name in names}
         begun = {name: len(self._times_s[name]) for name in names}
 
@@ -97,7 +98,7 @@ class Load:
             return all(self.answers[name] >= goal for name, goal in goals.items())
 
         await eventually(they_have, patience_s=60)
-        return max(max(self._times_s[name][start:]) for name, start in begun.items())
+        return max(s for name, start in begun.items() for what, s in self._times_s[name][start:] if what != untimed)
 
     def ensure_exact(self, *, may_fail: Sequence[str] = ()) -> None:
         """No answer was wrong, many were given, and no call failed but on nodes that may."""
@@ -116,9 +117,11 @@ class Load:
             return None
         finally:
             took_s = time.monotonic() - began_s
-            assert took_s < DEADLINE_S + _SLACK_S, f"{what} on {node} took {took_s:.1f} s"
+            assert took_s < (_WRITE_DEADLINE_S if what == "a write" else DEADLINE_S) + _SLACK_S, (
+                f"{what} on {node} took {took_s:.1f} s"
+            )
         self.answers[node] += 1
-        self._times_s[node].append(took_s)
+        self._times_s[node].append((what, took_s))
         return given
 
 
@@ -142,7 +145,7 @@ async def load_on(
             await first.write(*(f"group:users#member@user:u{number}" for number in range(_USERS)))
         async with asyncio.TaskGroup() as callers:
             for name, client in clients.items():
-                callers.create_task(_write(load, is_over, name, client))
+                callers.create_task(_write(load, is_over, name, client.within(_WRITE_DEADLINE_S)))
                 for _ in range(_ASKERS):
                     callers.create_task(_ask(load, is_over, name, client))
             try:
