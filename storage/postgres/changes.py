@@ -147,15 +147,18 @@ async def has_match(connection: asyncpg.Connection, tenant: str, where: DataFilt
 
 
 def _matching(where: DataFilter) -> tuple[str, list[Sequence[str]]]:
-    """Return the condition for live rows of the tenant ``$1`` that match a filter, and its arguments from ``$2``."""
-    restriction = restriction_of(where)
-    condition = "".join(
-        f" AND {column} = ANY (${number}::text[])" for number, column in enumerate(restriction, start=2)
-    )
-    return (
-        f"tenant = $1 AND expired = '{LIVE}'{condition}",
-        [[value for value in values if "\0" not in value] for values in restriction.values()],  # no stored name has NUL
-    )
+    """Return the condition for live rows of the tenant ``$1`` that match a filter, and its arguments from ``$2``.
+
+    A single value is compared with ``=``: for ``= ANY``, a planner without statistics scans the tenant.
+    """
+    condition = f"tenant = $1 AND expired = '{LIVE}'"
+    arguments: list[Sequence[str]] = []
+    for number, (column, values) in enumerate(restriction_of(where).items(), start=2):
+        storable = [value for value in values if "\0" not in value]  # no stored name has NUL
+        is_single = len(storable) == 1
+        condition += f" AND {column} = ${number}" if is_single else f" AND {column} = ANY (${number}::text[])"
+        arguments.append(storable[0] if is_single else storable)
+    return condition, arguments
 
 
 class _StatementBuilder:

@@ -1,0 +1,58 @@
+"""An atomic change waits for the locks of plain writers, and finds its rows through indexes."""
+
+from __future__ import annotations
+
+import asyncio
+
+import pytest
+
+from ringward.model.errors import FailedPrecondition
+from ringward.model.tuples import RelationTuple
+from ringward.storage.atomic import Precondition
+from ringward.storage.base import AtomicChange, Changeset
+from ringward.storage.postgres import changes
+from ringward.storage.postgres.locks import lock_statement, locks_on_keys
+from ringward.storage.postgres.settings import PostgresSettings
+from ringward.storage.postgres.store import PostgresStorage
+from ringward.storage.postgres.transaction_record import record_transaction
+from ringward.storage.reads import TupleFilter
+from tests.storage.postgres.test_changes import apply, connection
+
+__all__ = ("connection",)
+
+_WAITERS = """
+SELECT count(*) FROM pg_locks JOIN pg_database ON oid = database
+WHERE locktype = 'advisory' AND NOT granted AND datname = current_database()
+"""
+
+
+async def test_precondition_sees_a_plain_write_that_was_in_progress(connection, database):
+    plain = [Changeset([RelationTuple.parse("doc:1#owner@user:ann")])]
+    change = AtomicChange([Precondition(TupleFilter("doc", ["1"]), must_exist=False)])
+    store = await PostgresStorage.open(PostgresSettings(database))
+    try:
+        async with connection.transaction():
+            await connection.execute(lock_statement(locks_on_keys("t1", plain)))
+            await record_transaction(connection, "t1", change=next(changes.changeset_statements(plain)))
+            applying = asyncio.create_task(store.apply("t1", change))
+            while not (applying.done() or await connection.fetchval(_WAITERS)):  # noqa: ASYNC110 - no event for it
+                await asyncio.sleep(0.01)
+        with pytest.raises(FailedPrecondition):
+            await applying
+    finally:
+        await store.close()
+
+
+async def test_filters_of_one_id_read_few_rows_with_and_without_statistics(connection):
+    rows = [RelationTuple("doc", str(n), "viewer", "user", str(n)) for n in range(3000)]
+    await apply(connection, Changeset(rows))
+    rows_read = "SELECT seq_tup_read + idx_tup_fetch FROM pg_stat_xact_user_tables WHERE relname = 'tuples'"
+    filters = [rows[7], TupleFilter("doc", ["8"]), TupleFilter(subject_type="user", subject_ids=["9"])]
+    for statistics in ("", "ANALYZE ringward.tuples;"):
+        async with connection.transaction():
+            await connection.execute(statistics + changes.PLAN_FOR_FILTERS)
+            before = await connection.fetchval(rows_read)
+            for where in filters:
+                assert await changes.has_match(connection, "t1", where)
+                await changes.execute_changes(connection, "t1", [changes.expiry_statement(where, rows[:10])])
+            assert await connection.fetchval(rows_read) - before < 50
