@@ -21,7 +21,7 @@ from ringward.model.check import CheckAnswer, CheckRequest, Question, Verdict
 from ringward.model.errors import AuthzError, LimitExceeded
 from ringward.model.lookup import EntitiesRequest
 from ringward.model.snapshot import Snapshot
-from ringward.model.tuples import EntityRef
+from ringward.model.tuples import WILDCARD, EntityRef
 from ringward.schema.compiled import RelationTarget
 from ringward.storage.reads import GraphReader, IdRange, Listing
 
@@ -49,10 +49,11 @@ async def lookup_entities(
         raise plan.schema.unknown_member(request.entity_type, request.permission)
     search = _EntitySearch(reader, plan, snapshot, request, memory)
     windows = await search.windows()
+    hidden = {WILDCARD} if request.entity_type in plan.schema.wildcard_types else set()  # it is no entity
     through: str | None = request.beyond
     while through is not None:
         ids, through = await windows.following(through, about)
-        for part in _parts(sorted(ids.sure | ids.unsure)):
+        for part in _parts(sorted((ids.sure | ids.unsure) - hidden)):
             unsure = [found for found in part if found in ids.unsure]
             answers = await search.check(request.entity_type, request.permission, unsure)
             for found in part:

@@ -123,3 +123,12 @@ async def test_expand_and_explain_show_the_wildcard(client):
         subject = check_request(f"doc:1#view@user:{user}").subject
         request = insight_pb2.ExplainRequest(entity=DOC, permission="view", subject=subject, **COMMON)
         assert (await client.call("Insight.Explain", request)).sentence == sentence
+
+
+async def test_a_wildcard_is_never_listed_as_an_entity(client):
+    user = "entity user {\n attribute strikes integer\n permission greet = few(strikes)\n}"
+    await client.write_schema(SCHEMA.replace("entity user {}", user) + "rule few(strikes integer) { strikes < 3 }")
+    await client.write(PUBLIC, "doc:1#reader@user:ann")
+    asked = {"entity_type": "user", "permission": "greet", "subject": {"type": "user", "id": "ann"}}
+    found = await client.call("Permission.LookupEntity", pb.PermissionLookupEntityRequest(**COMMON, **asked))
+    assert found.entity_ids == ["ann"]

@@ -214,6 +214,8 @@ def _entities_one_by_one(case: Case, kind: str, name: str, subject: SubjectRef) 
     naive = NaiveEvaluator(_compiled(case.schema), case.tuples, case.attributes, case.context)
     found: list[str] = []
     for entity in sorted({*_known(case, kind), *([subject.id] if subject.type == kind else [])}):
+        if entity == "*" and kind in _compiled(case.schema).wildcard_types:
+            continue
         outcome = naive.outcome(Question(EntityRef(kind, entity), name, subject))
         if outcome == FAILED:
             return [*found, FAILURE]

@@ -172,7 +172,7 @@ async def watched(database: str) -> AsyncIterator[WatchedStore]:
         await store.close()
 
 
-@pytest.fixture(params=["empty", "filled", "analysed"])
+@pytest.fixture(params=["empty", *(pytest.param(each, marks=pytest.mark.extended) for each in ("filled", "analysed"))])
 async def any_store(request: pytest.FixtureRequest, watched: WatchedStore) -> WatchedStore:
     """Tables as they may be when a statement is prepared: small and unknown, large and unknown, known."""
     if request.param != "empty":
