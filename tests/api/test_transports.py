@@ -8,6 +8,7 @@ import weakref
 from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import asynccontextmanager
 from typing import Any
+from unittest.mock import patch
 
 import grpc
 import pytest
@@ -16,6 +17,7 @@ from grpc_health.v1.health_pb2 import HealthCheckRequest
 from grpc_reflection.v1alpha.reflection_pb2 import ServerReflectionRequest
 
 from ringward.api.admission import AdmissionControl
+from ringward.api.auth.roles import REQUIREMENTS, Requirement
 from ringward.api.context import ApiContext
 from ringward.api.errors import message_of, rich_status
 from ringward.api.grpc_host import CALLS_PER_CONNECTION, GrpcHost
@@ -69,7 +71,8 @@ async def serving(
     listing = Rpc.of(pb.DESCRIPTOR.services_by_name["Tenancy"].methods_by_name["List"])
     descriptor = pb.DESCRIPTOR.services_by_name["Permission"].methods_by_name["LookupEntityStream"]
     streaming = Rpc(STREAM, descriptor, pb.TenantListRequest)  # which an empty message is
-    endpoints = (UnaryEndpoint(listing, answer), StreamEndpoint(streaming, stream))
+    with patch.dict(REQUIREMENTS, {STREAM: Requirement(None, tenant_field="")}):  # that message names no tenant
+        endpoints = (UnaryEndpoint(listing, answer), StreamEndpoint(streaming, stream))
     services = Services({endpoint.rpc.name: endpoint for endpoint in endpoints})
     settings = NodeSettings(
         host="127.0.0.1", grpc_port=0, grpc_transport=transport, max_message_bytes=MOST_BYTES, grace_s=0.1
