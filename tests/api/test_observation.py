@@ -7,6 +7,7 @@ from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import asynccontextmanager
 from contextvars import ContextVar
 from typing import Any
+from unittest.mock import patch
 
 import grpc
 import pytest
@@ -15,6 +16,7 @@ from grpc_health.v1.health_pb2 import HealthCheckRequest
 
 from ringward.api.admission import AdmissionControl
 from ringward.api.auth.authenticator import Authenticator
+from ringward.api.auth.roles import REQUIREMENTS, Requirement
 from ringward.api.context import ApiContext
 from ringward.api.grpc_host import GrpcHost
 from ringward.api.health import Health
@@ -108,7 +110,8 @@ class Work:
         listing = Rpc.of(pb.DESCRIPTOR.services_by_name["Tenancy"].methods_by_name["List"])
         descriptor = pb.DESCRIPTOR.services_by_name["Permission"].methods_by_name["LookupEntityStream"]
         streaming = Rpc(STREAM, descriptor, pb.TenantListRequest)  # which an empty message is
-        return UnaryEndpoint(listing, self.answer), StreamEndpoint(streaming, self.stream)
+        with patch.dict(REQUIREMENTS, {STREAM: Requirement(None, tenant_field="")}):  # that message names no tenant
+            return UnaryEndpoint(listing, self.answer), StreamEndpoint(streaming, self.stream)
 
 
 class NobodyIsKnown(Authenticator):
