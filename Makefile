@@ -77,7 +77,7 @@ test: ## run the tests, on real PostgreSQL and real clusters; ARGS="tests/cli -k
 
 test-all: ## the same and the extended tests: third-party servers, Kubernetes, long histories; takes ARGS too
 	@$(MAKE) --no-print-directory -j 2 ready-all
-	@$(PYTEST) --dist loadgroup $(ARGS)
+	@$(PYTEST) $(ARGS)
 
 bench: setup ## measure how fast it is, in about 40 minutes; ARGS="--openfga PATH --check" measures more
 	@.ci/install-servers postgresql nghttp2-client
