@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import math
+import re
 from collections.abc import Iterator, Mapping
 from contextlib import suppress
 from pathlib import Path
@@ -20,6 +21,8 @@ from ringward.telemetry.destinations import BadValue, Destination, ExporterValue
 from ringward.text.value_forms import parse_number, parse_port
 
 _ADDRESSES = ("database.uri", "database.writer.uri", "database.reader.uri")
+
+_PUBLIC_URL = re.compile(r"https?://([\w.-]+|\[[0-9a-fA-F:.]+\])(:[0-9]{1,5})?(/[\w.~%/-]*)?", re.ASCII)
 
 _FOR_POSTGRES = (
     *_ADDRESSES[1:],
@@ -50,6 +53,7 @@ def check_together(values: Mapping[str, Value], places: Mapping[str, str]) -> tu
         *_telemetry_problems(values, places),
         *_decision_log_problems(values, places),
         *_profiler_problems(values, places),
+        *_public_url_problems(values, places),
     ]
     warnings = [
         *_warnings(values, places),
@@ -89,6 +93,13 @@ def _profiler_problems(values: Mapping[str, Value], places: Mapping[str, str]) -
         profiler_port(text)
     except ValueError as error:
         yield f"{places.get('profiler.port', 'default')}: profiler.port: {error}, got {text!r}"
+
+
+def _public_url_problems(values: Mapping[str, Value], places: Mapping[str, str]) -> Iterator[str]:
+    key = "server.http.public_url"
+    if (url := str(values[key])) and not _PUBLIC_URL.fullmatch(url):
+        shown = url.rpartition("@")[2]  # without a password
+        yield f"{places[key]}: {key}: expected a URL such as https://example.com, without user or query, got {shown!r}"
 
 
 def _database_problems(values: Mapping[str, Value], places: Mapping[str, str]) -> Iterator[str]:

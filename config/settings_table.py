@@ -118,6 +118,10 @@ SETTINGS: tuple[Setting, ...] = (
         ValueKind.LIST,
         "*",
     ),
+    Setting(
+        "server.http.public_url",
+        "URL at which clients reach the REST API, for AuthZEN's discovery document; if empty, only localhost gets it.",
+    ),
     # profiler
     Setting(
         "profiler.enabled",

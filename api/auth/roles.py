@@ -26,6 +26,7 @@ _WRITE_DATA = Requirement(Role.WRITE_DATA)
 _WRITE_SCHEMA = Requirement(Role.WRITE_SCHEMA)
 _INSIGHT = Requirement(Role.INSIGHT)
 _LIST_TENANTS = Requirement(Role.READ, "")  # the handlers list only the caller's tenants
+_AUTHZEN = Requirement(Role.CHECK, "")  # the tenant is in the path; api/rest/authzen/ checks it
 _AUTHENTICATED = Requirement(None, "")
 _PUBLIC = Requirement(None, "", is_public=True)
 
@@ -67,6 +68,11 @@ REQUIREMENTS: Mapping[str, Requirement] = {
     "/ringward.v1.Insight/Decisions": _INSIGHT,
     "/ringward.v1.Insight/Replay": _INSIGHT,
     "/ringward.v1.Insight/History": _INSIGHT,
+    "/access/v1/evaluation": _AUTHZEN,
+    "/access/v1/evaluations": _AUTHZEN,
+    "/access/v1/search/subject": _AUTHZEN,
+    "/access/v1/search/resource": _AUTHZEN,
+    "/access/v1/search/action": _AUTHZEN,
     "/grpc.reflection.v1.ServerReflection/ServerReflectionInfo": _AUTHENTICATED,
     "/grpc.reflection.v1alpha.ServerReflection/ServerReflectionInfo": _AUTHENTICATED,
     "/grpc.health.v1.Health/Check": _PUBLIC,
@@ -77,6 +83,8 @@ REQUIREMENTS: Mapping[str, Requirement] = {
     "/": _PUBLIC,
     "/docs": _PUBLIC,
     "/openapi.json": _PUBLIC,
+    "/.well-known/authzen-configuration": _PUBLIC,
+    "/.well-known/authzen-configuration/{tenant}": _PUBLIC,
 }
 """By the full name of an RPC, which also covers its REST route, or by the path of any other HTTP route."""
 

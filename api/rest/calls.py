@@ -4,8 +4,9 @@ from __future__ import annotations
 
 import asyncio
 import re
+from abc import ABC, abstractmethod
 from collections.abc import AsyncIterator, Callable
-from contextlib import asynccontextmanager
+from contextlib import AbstractAsyncContextManager, asynccontextmanager
 from dataclasses import dataclass
 from functools import partial
 from typing import NamedTuple, TypeVar
@@ -35,16 +36,13 @@ _BY_THE_WAY_BYTES = 16 * 1024
 _PLAIN_PATH = re.compile(r"(/(\w[\w-]*|\{\w+\}))+")
 
 
-class UnaryCall:
-    """An RPC with one response."""
+class HttpCall(ABC):
+    """Serves the calls of a route with one response, each in a task. name: that of its row in the table of roles."""
 
-    def __init__(
-        self, endpoint: UnaryEndpoint, binding: Binding, context: HttpCallContext, observation: Observation
-    ) -> None:
-        self._endpoint = endpoint
-        self._binding = binding
+    def __init__(self, name: str, context: HttpCallContext, observation: Observation) -> None:
+        self._name = name
         self._context = context
-        self._observed = observation.of(EdgeTransport.HTTP, endpoint.rpc.name)
+        self._observed = observation.of(EdgeTransport.HTTP, name)
 
     async def __call__(self, exchange: Exchange) -> None:
         """Answer one request."""
@@ -54,11 +52,24 @@ class UnaryCall:
             except ClientLeft:
                 record.failed(StatusCode.CANCELLED)
             except Exception as error:  # the edge: see ErrorResponse.of
-                refusal = ErrorResponse.of(error, self._endpoint.rpc.name)
-                record.failed(code_of(error), error)
-                exchange.respond(refusal.body, refusal.http_status, refusal.headers.items())
+                exchange.refuse(error, self._name, record)
             else:
                 exchange.respond(body, headers=headers)
+
+    @abstractmethod
+    async def _answer(self, exchange: Exchange) -> tuple[bytes, Metadata]:
+        """The body and the headers of the response."""
+
+
+class UnaryCall(HttpCall):
+    """An RPC with one response."""
+
+    def __init__(
+        self, endpoint: UnaryEndpoint, binding: Binding, context: HttpCallContext, observation: Observation
+    ) -> None:
+        super().__init__(endpoint.rpc.name, context, observation)
+        self._endpoint = endpoint
+        self._binding = binding
 
     async def _answer(self, exchange: Exchange) -> tuple[bytes, Metadata]:
         async with self._context.opened(exchange, self._endpoint.rpc, self._binding) as request:
@@ -128,19 +139,29 @@ class HttpCallContext:
     limits: TimeLimits
     max_message_bytes: int
 
+    def opened(self, exchange: Exchange, rpc: Rpc, binding: Binding) -> AbstractAsyncContextManager[Message]:
+        """``admitted`` for the request of an RPC."""
+        parse = partial(parse_request, rpc, exchange.path_fields)
+        return self.admitted(exchange, rpc.name, parse, has_body=binding.has_body)
+
     @asynccontextmanager
-    async def opened(self, exchange: Exchange, rpc: Rpc, binding: Binding) -> AsyncIterator[Message]:
-        """The request of a call, which goes on while the context lasts.
+    async def admitted(
+        self, exchange: Exchange, name: str, parse: Callable[[bytes], T], *, has_body: bool = True
+    ) -> AsyncIterator[T]:
+        """The parsed request of a call, which goes on while the context lasts.
 
         Raises the AuthzError by which the call is turned away before its body is read; InvalidRequest or LimitExceeded
         for what is no request, or has a header that cannot be read; and at any time ClientLeft, DeadlineExceeded, or
         Unavailable when the node stops.
         """
-        call = CallOrigin(rpc.name, exchange.request.header("authorization"))
+        call = CallOrigin(name, exchange.request.header("authorization"))
         async with self.limits.limited(exchange.timeout_s()) as limit, self.admission.admitted(call):
             staleness = CallStaleness(staleness_bound_of(exchange.request, self.admission.staleness))
             with Reservation(self.admission.memory) as reservation:
-                request = await self._read(exchange, rpc, binding, reservation)
+                body = await exchange.read_body(self.max_message_bytes, reservation) if has_body else b""
+                await reservation.wait_to_parse()
+                request = await aside(parse, body, size_bytes=len(body))
+                del body
                 if exchange.request.is_disconnected:
                     raise ClientLeft("before it was answered")
                 exchange.request.on_disconnect = lambda: limit.cancel(ClientLeft("before it was answered"))
@@ -149,11 +170,6 @@ class HttpCallContext:
                         yield request
                 finally:
                     exchange.request.on_disconnect = None
-
-    async def _read(self, exchange: Exchange, rpc: Rpc, binding: Binding, reservation: Reservation) -> Message:
-        body = await exchange.read_body(self.max_message_bytes, reservation) if binding.has_body else b""
-        await reservation.wait_to_parse()
-        return await aside(partial(parse_request, rpc, exchange.path_fields), body, size_bytes=len(body))
 
 
 def parse_request(rpc: Rpc, fields: PathFields, body: bytes) -> Message:

@@ -3,17 +3,16 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Coroutine
+from collections.abc import Callable, Coroutine
 from functools import lru_cache
 from typing import Any
 
 from ringward.api.batched_call import BatchedCall, CheckRoute
 from ringward.api.check_handler import CheckHandler
-from ringward.api.errors import code_of
 from ringward.api.observation import CallRecord, EdgeTransport, Observation
 from ringward.api.request_memory import SMALL_REQUEST_BYTES
-from ringward.api.rest.calls import Binding, HttpCallContext, UnaryCall, parse_request
-from ringward.api.rest.exchange import ErrorResponse, Exchange, PathFields
+from ringward.api.rest.calls import Binding, HttpCall, HttpCallContext, UnaryCall, parse_request
+from ringward.api.rest.exchange import Exchange, PathFields
 from ringward.api.rest.json_form import to_json
 from ringward.api.services import MOST_BYTES_REMEMBERED, REMEMBERED, UnaryEndpoint
 from ringward.api.time_limits import timed_out
@@ -24,20 +23,46 @@ _RESPONSES_REMEMBERED = 256  # those of Check differ only in verdict and count
 
 
 class RestChecks:
-    """Serves the calls of an endpoint whose handler is a ``CheckHandler``."""
+    """Serves the calls of a route whose handler is a ``CheckHandler``.
+
+    parse: validates a body, and raises AuthzError. json_of: the body for what the handler encodes. in_task: serves the
+    calls that must wait before they can be parsed.
+    """
 
     def __init__(
-        self, endpoint: UnaryEndpoint, binding: Binding, context: HttpCallContext, observation: Observation
+        self,
+        route: CheckRoute,
+        context: HttpCallContext,
+        *,
+        parse: Callable[[bytes, PathFields], CheckRequest],
+        json_of: Callable[[bytes], bytes],
+        in_task: HttpCall,
     ) -> None:
+        self.limits = context.limits
+        self.json_of = json_of
+        self._route = route
+        self._in_task = in_task
+        self._most_bytes = min(SMALL_REQUEST_BYTES, context.max_message_bytes)
+        self._parse = parse
+        self._parse_cached = lru_cache(REMEMBERED)(parse)
+
+    @staticmethod
+    def of(endpoint: UnaryEndpoint, binding: Binding, context: HttpCallContext, observation: Observation) -> RestChecks:
+        """The calls of Check or BulkCheck."""
         rpc, handler = endpoint.rpc.name, endpoint.handler
         assert isinstance(handler, CheckHandler)
-        self.limits = context.limits
-        self.json_of = lru_cache(_RESPONSES_REMEMBERED)(lambda raw: to_json(handler.response_type.FromString(raw)))
-        self._endpoint = endpoint
-        self._route = CheckRoute(rpc, handler, context.admission, observation.records_of(EdgeTransport.HTTP, rpc))
-        self._in_task = UnaryCall(endpoint, binding, context, observation)
-        self._most_bytes = min(SMALL_REQUEST_BYTES, context.max_message_bytes)
-        self._parse_cached = lru_cache(REMEMBERED)(self._parse)
+
+        def parse(body: bytes, fields: PathFields) -> CheckRequest:
+            request: CheckRequest = endpoint.reader.of_message(parse_request(endpoint.rpc, fields, body)).argument
+            return request
+
+        return RestChecks(
+            CheckRoute(rpc, handler, context.admission, observation.records_of(EdgeTransport.HTTP, rpc)),
+            context,
+            parse=parse,
+            json_of=lru_cache(_RESPONSES_REMEMBERED)(lambda raw: to_json(handler.response_type.FromString(raw))),
+            in_task=UnaryCall(endpoint, binding, context, observation),
+        )
 
     def __call__(self, exchange: Exchange) -> Coroutine[Any, Any, None] | None:
         """Begin a call. Returns a coroutine if the call must wait before it can be parsed."""
@@ -52,14 +77,10 @@ class RestChecks:
         _RestCheck(self, exchange).begin(self._route, request, caller)
         return None
 
-    def read(self, body: bytes, fields: PathFields) -> CheckRequest:
+    def read(self, exchange: Exchange) -> CheckRequest:
         """Parse and validate a request; small ones are cached, as in ``RequestReader``. Raises InvalidRequest."""
+        body, fields = bytes(exchange.request.body), exchange.path_fields
         return self._parse_cached(body, fields) if len(body) <= MOST_BYTES_REMEMBERED else self._parse(body, fields)
-
-    def _parse(self, body: bytes, fields: PathFields) -> CheckRequest:
-        message = parse_request(self._endpoint.rpc, fields, body)
-        request: CheckRequest = self._endpoint.reader.of_message(message).argument
-        return request
 
 
 class _RestCheck(BatchedCall):
@@ -78,7 +99,7 @@ class _RestCheck(BatchedCall):
             loop = asyncio.get_running_loop()
             self._deadline_s = loop.time() + timeout_s
             self._timer = loop.call_later(timeout_s, self._time_out)
-        return self._checks.read(bytes(exchange.request.body), exchange.path_fields)
+        return self._checks.read(exchange)
 
     def _time_out(self) -> None:
         self.cancel(timed_out())
@@ -90,9 +111,7 @@ class _RestCheck(BatchedCall):
         self._exchange.respond(self._checks.json_of(response), 200, headers)
 
     def _send_error(self, error: Exception, record: CallRecord) -> None:
-        refusal = ErrorResponse.of(error, self._route.rpc)
-        record.failed(code_of(error), error)
-        self._exchange.respond(refusal.body, refusal.http_status, refusal.headers.items())
+        self._exchange.refuse(error, self._route.rpc, record)
 
     def _release(self) -> None:
         self._exchange.request.on_disconnect = None

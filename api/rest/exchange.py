@@ -11,7 +11,8 @@ import structlog
 from google.rpc.status_pb2 import Status
 from grpc import StatusCode
 
-from ringward.api.errors import rich_status, status_of, status_of_bug
+from ringward.api.errors import code_of, rich_status, status_of, status_of_bug
+from ringward.api.observation import CallRecord
 from ringward.api.request_memory import Reservation
 from ringward.api.rest.json_form import print_json, to_object
 from ringward.api.rest.request import HttpRequest, encode_headers
@@ -74,6 +75,12 @@ class Exchange:
     def respond(self, body: bytes, http_status: int = 200, headers: Collection[tuple[str, str]] = ()) -> None:
         """Send a whole response."""
         self.request.respond(http_status, self._encoded(headers), body)
+
+    def refuse(self, error: Exception, rpc: str, record: CallRecord) -> None:
+        """Send the response for an error, and note it in the record."""
+        refusal = ErrorResponse.of(error, rpc)
+        record.failed(code_of(error), error)
+        self.respond(refusal.body, refusal.http_status, refusal.headers.items())
 
     def begin(self, http_status: int = 200, headers: Collection[tuple[str, str]] = ()) -> None:
         """Send the head of a response that has many lines, unless it is sent already."""

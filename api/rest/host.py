@@ -7,7 +7,7 @@ import re
 import ssl
 from collections.abc import Callable, Coroutine, Sequence
 from functools import lru_cache
-from typing import Any
+from typing import Any, NamedTuple
 
 from grpc import StatusCode
 from starlette.applications import Starlette
@@ -23,6 +23,9 @@ from ringward.api.auth.roles import is_public
 from ringward.api.check_handler import CheckHandler
 from ringward.api.context import ApiContext
 from ringward.api.rest.asgi import asgi_handler
+from ringward.api.rest.authzen.discovery import discovery_routes
+from ringward.api.rest.authzen.exchange import DEFAULT_TENANT, AuthzenExchange
+from ringward.api.rest.authzen.routes import authzen_handlers
 from ringward.api.rest.calls import Binding, HttpCallContext, StreamCall, UnaryCall
 from ringward.api.rest.checks import RestChecks
 from ringward.api.rest.description import description_routes
@@ -42,8 +45,16 @@ _PATHS_REMEMBERED = 10_000
 _MOST_PATH_REMEMBERED = 256  # characters
 _METHODS = ("GET", "POST", "HEAD", "PATCH", "DELETE", "PUT")
 _VARY = b"vary: Origin\r\n"
+_WITHOUT_TENANT = re.compile(r"/v1/(?:tenants/+)?(.+)")
 
 _RpcHandler = Callable[[Exchange], Coroutine[Any, Any, None] | None]
+
+
+class _Route(NamedTuple):
+    method: str
+    pattern: re.Pattern[str]
+    handler: _RpcHandler
+    exchange_type: type[Exchange] = Exchange
 
 
 class RestHost:
@@ -65,7 +76,7 @@ class RestHost:
         self._limits = TimeLimits()
         context = HttpCallContext(edge.admission, self._limits, max_message_bytes)
         self._server = HttpServer(
-            _Router(edge, context, settings).handle,
+            _Router(edge, context, settings, is_encrypted=ssl_context is not None).handle,
             host=host,
             port=settings.port,
             ssl_context=ssl_context,
@@ -91,22 +102,28 @@ class RestHost:
 
 
 class _Router:
-    """Routes the calls of RPCs. Starlette serves the rest: health, the API's description, preflights, unknown paths."""
+    """Routes the calls of RPCs and AuthZEN. Starlette serves health, descriptions, preflights and unknown paths."""
 
-    def __init__(self, edge: ApiContext, context: HttpCallContext, settings: RestSettings) -> None:
-        self._routes: list[tuple[str, re.Pattern[str], _RpcHandler]] = []
+    def __init__(
+        self, edge: ApiContext, context: HttpCallContext, settings: RestSettings, *, is_encrypted: bool
+    ) -> None:
+        self._routes: list[_Route] = []
         for endpoint in edge.services.endpoints.values():
             binding = Binding.of(endpoint.rpc.descriptor)
             handler: _RpcHandler
             if isinstance(endpoint, StreamEndpoint):
                 handler = StreamCall(endpoint, binding, context, edge.observation)
             elif isinstance(endpoint.handler, CheckHandler):
-                handler = RestChecks(endpoint, binding, context, edge.observation)
+                handler = RestChecks.of(endpoint, binding, context, edge.observation)
             else:
                 handler = UnaryCall(endpoint, binding, context, edge.observation)
-            self._routes.append((binding.method, compile_path(binding.path)[0], handler))
+            self._routes.append(_Route(binding.method, compile_path(binding.path)[0], handler))
+        for path, handler in authzen_handlers(edge, context).items():
+            for template in (path, "/{tenant}" + path):
+                self._routes.append(_Route("POST", compile_path(template)[0], handler, AuthzenExchange))
         self._match_cached = lru_cache(_PATHS_REMEMBERED)(self._match)
-        others = (*health_routes(edge.health), *description_routes())
+        discovery = discovery_routes(settings.public_url, is_encrypted=is_encrypted)
+        others = (*health_routes(edge.health), *description_routes(), *discovery)
         app = Starlette(
             routes=[route for route in others if isinstance(route, Route | Mount) and is_public(route.path)],
             exception_handlers={HTTPException: self._refuse_path},
@@ -121,25 +138,36 @@ class _Router:
         found = match(request.method, request.path)
         if found is None:
             return self._handle_other(request)
-        handler, fields = found
-        return handler(Exchange(request, fields, self._cors.response_headers(request.headers.get("origin"))))
+        route, fields = found
+        cors_headers = self._cors.response_headers(request.headers.get("origin"))
+        return route.handler(route.exchange_type(request, fields, cors_headers))
 
-    def _match(self, method: str, path: str) -> tuple[_RpcHandler, PathFields] | None:
-        for allowed, pattern, handler in self._routes:
-            if allowed == method and (found := pattern.match(path)):
-                return handler, tuple(found.groupdict().items())
+    def _match(self, method: str, path: str) -> tuple[_Route, PathFields] | None:
+        for route in self._routes:
+            if route.method == method and (found := route.pattern.match(path)):
+                return route, tuple(found.groupdict().items())
         return None
 
     async def _refuse_path(self, request: Request, error: Exception) -> Response:
         """Paths and methods that are not served, in the contract's words."""
         assert isinstance(error, HTTPException)
-        allowed = next((method for method, pattern, _ in self._routes if pattern.match(request.scope["path"])), None)
+        path = request.scope["path"]
+        allowed = next((route.method for route in self._routes if route.pattern.match(path)), None)
         if allowed or error.status_code == 405:
             refusal = ErrorResponse.plain(501, StatusCode.UNIMPLEMENTED, "Method Not Allowed")
         else:
-            refusal = ErrorResponse.plain(404, StatusCode.NOT_FOUND, "Not Found")
+            refusal = ErrorResponse.plain(
+                404, StatusCode.NOT_FOUND, self._missing_tenant(request.method, path) or "Not Found"
+            )
         headers = {"Allow": allowed} if allowed else error.headers or {}
         return Response(refusal.body, refusal.http_status, {**RPC_HEADERS, **headers}, "application/json")
+
+    def _missing_tenant(self, method: str, path: str) -> str:
+        """A message that names the right path, if this one lacks only its tenant; else empty."""
+        found = _WITHOUT_TENANT.fullmatch(path)
+        if found is None or self._match(method, example := f"/v1/tenants/{DEFAULT_TENANT}/{found[1]}") is None:
+            return ""
+        return f"{path} names no tenant: use /v1/tenants/{{tenant_id}}/{found[1]}, such as {example}"
 
 
 class Cors(CORSMiddleware):

@@ -75,6 +75,11 @@ def from_json(body: bytes, kind: type[M], *, is_strict: bool = False) -> M:
     return message
 
 
+def load_json(body: bytes) -> Any:
+    """The value of a JSON text. Raises InvalidRequest, also for a name that an object has twice."""
+    return _load(_without_mark(body))
+
+
 def _without_mark(body: bytes) -> bytes:
     """The body in UTF-8: clients send files as editors and shells save them."""
     try:

@@ -338,6 +338,17 @@ def test_rest_is_served_as_it_is_told_or_not_at_all() -> None:
     assert node_settings(load({"server.http.enabled": "false"})).http is None
 
 
+def test_the_public_url_is_a_plain_http_url() -> None:
+    key = "server.http.public_url"
+    for url in ("https://authz.example.com", "http://[::1]:3476/authz/"):
+        given = load({key: url})
+        assert (node_settings(given).http, given.problems) == (RestSettings(public_url=url), ())
+    for url in ("authz.example.com", "https://example.com?a", "https://example.com#a", "https://ann:hush@example.com"):
+        (problem,) = load({key: url}).problems
+        assert f"{key}: expected a URL" in problem
+        assert "hush" not in problem
+
+
 def test_the_address_of_a_gateway_that_is_not_there_is_ignored_with_a_warning() -> None:
     (warning,) = load({"server.http.grpc_target_host": "127.0.0.1"}).warnings
     assert "server.http.grpc_target_host: ignored" in warning

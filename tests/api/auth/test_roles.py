@@ -12,6 +12,8 @@ from grpc import StatusCode
 
 from ringward.api.auth import roles
 from ringward.api.auth.roles import REQUIREMENTS
+from ringward.api.rest.authzen.discovery import discovery_routes
+from ringward.api.rest.authzen.routes import PATHS as AUTHZEN_PATHS
 from ringward.api.rest.calls import Binding
 from ringward.api.rest.description import description_routes
 from ringward.api.rest.health import health_routes
@@ -132,6 +134,7 @@ EVERY_WAY = pytest.mark.parametrize(
 
 def test_the_table_lists_exactly_what_is_served():
     routes = {route.path for route in (*health_routes(None), *description_routes())}
+    routes |= {*AUTHZEN_PATHS, *(route.path for route in discovery_routes("", is_encrypted=False))}
     builtin = {name for name in REQUIREMENTS if name.startswith("/grpc.")}
     assert set(REQUIREMENTS) == {rpc.name for rpc in RPCS} | routes | builtin
     assert all(REQUIREMENTS[rpc.name].role for rpc in RPCS)
@@ -188,6 +191,28 @@ async def test_cached_answers_need_role_and_tenant_too(tmp_path, way, grpc_trans
         assert [code for code, _ in outcomes] == [expected[name] for name in names]
         code, text = await call(CHECK, secret("only-check"), request, ("ringward-reason", "true"))
         assert (code, "needs the role 'insight'" in text) == (StatusCode.PERMISSION_DENIED, True)
+
+
+async def test_every_authzen_endpoint_needs_its_role_and_its_tenant(tmp_path, monkeypatch):
+    async def status_of(path, name, action="view"):
+        body = {
+            "subject": {"type": "user", "id": "a"},
+            "action": {"name": action},
+            "resource": {"type": "doc", "id": "1"},
+        }
+        headers = {"authorization": f"Bearer {secret(name)}"}
+        async with served.http.post(served.node.rest_url + path, json=body, headers=headers) as response:
+            assert ("www-authenticate" in response.headers) == (response.status == 401)
+            return response.status
+
+    expected = {"only-check": 200, "only-admin": 200, "all-but-check": 403, "stranger": 403, "unknown": 401}
+    async with serving(tmp_path) as served:
+        for path in AUTHZEN_PATHS:
+            for base, action in (("", "view"), ("/t1", "view"), ("", "no name")):
+                assert {name: await status_of(base + path, name, action) for name in expected} == expected, path
+            assert await status_of("/t2" + path, "only-check") == 403
+        monkeypatch.setattr(roles, "REQUIREMENTS", {})
+        assert {await status_of(path, "only-admin") for path in AUTHZEN_PATHS} == {403}
 
 
 async def test_the_tenant_in_the_path_counts_and_not_the_one_in_the_body(tmp_path):

@@ -1,0 +1,176 @@
+"""Answers AuthZEN evaluations, single and in batches, through the handlers of Check and BulkCheck."""
+
+from __future__ import annotations
+
+import asyncio
+import json
+from collections.abc import Iterator, Sequence
+from contextlib import suppress
+from time import perf_counter
+from typing import NamedTuple
+
+from ringward.api.check_handler import CheckHandler
+from ringward.api.headers import note_reason
+from ringward.api.rest.authzen.exchange import DENIED, Unanswerable, with_reason
+from ringward.api.rest.authzen.reader import (
+    DEPTH,
+    PARTS,
+    JsonObject,
+    check_of,
+    context_of,
+    expect,
+    fields_of,
+    optional,
+    question_of,
+)
+from ringward.api.traces import describe
+from ringward.cluster.invoker.results import CheckResults
+from ringward.model.check import CheckRequest, Context, Question, Verdict
+from ringward.model.errors import AuthzError, InvalidRequest, NotFound
+from ringward.telemetry.spans import current_span
+
+MAX_ITEMS = 1_000
+MAX_INHERITED_BYTES = 4 * 2**20
+"""Of the defaults of a batch, counted once for each distinct context that they are copied into."""
+
+_ITEMS_PER_CHECK = 100  # as in BulkCheck
+_MEMBERS = (*PARTS, "context")
+_ALLOWED = Verdict.ALLOWED  # members of an enum are slow to look up
+_TRUE, _FALSE = b'{"decision":true}', b'{"decision":false}'
+_STOPS_AT = {"execute_all": None, "deny_on_first_deny": False, "permit_on_first_permit": True}
+
+
+class EvaluationBatch(NamedTuple):
+    """The items of a batch, in order: checks of neighbours with equal context, or the error of an invalid item.
+
+    stops_at: the decision after which no item is evaluated; None to evaluate all.
+    """
+
+    tenant: str
+    steps: Sequence[CheckRequest | AuthzError]
+    stops_at: bool | None
+
+
+class EvaluationHandler(CheckHandler):
+    """The handler of Check, encoding its result as an AuthZEN decision."""
+
+    def encode(self, results: CheckResults) -> bytes:
+        """The JSON of the decision. Raises Unanswerable for an unknown type or action, and any other error as it is."""
+        (answer,) = results.answers
+        if isinstance(answer.outcome, NotFound):
+            raise Unanswerable(answer.outcome, DENIED)
+        if results.reasons:
+            note_reason(results.reasons[0])
+        return _TRUE if answer.verdict() is _ALLOWED else _FALSE
+
+
+class Evaluator:
+    """Answers evaluations of calls that have a task. check, bulk_check: the handlers of these RPCs."""
+
+    def __init__(self, check: CheckHandler, bulk_check: CheckHandler) -> None:
+        self.single = EvaluationHandler(
+            check.form, batches=check.batches, pipeline=check.pipeline, recorder=check.recorder
+        )
+        self._bulk = bulk_check
+
+    async def answer(self, request: CheckRequest | EvaluationBatch) -> bytes:
+        """The JSON of the response. Raises what fails all items, such as an outage or a tenant without a schema."""
+        if (span := current_span()) is not None:
+            describe(span, request)
+        began_s = perf_counter()
+        arrived = await self.single.batches.wait(request.tenant)
+        if isinstance(request, CheckRequest):
+            return self.single.encode(await _results(self.single, request, arrived, began_s))
+        decisions: list[bytes] = []
+        for step in request.steps:
+            if isinstance(step, AuthzError):
+                decisions.append(with_reason(DENIED, step))
+            else:
+                results = await _results(self._bulk, step, arrived, began_s)
+                decisions += (_decision(answer.outcome) for answer in results.answers)
+            if (decisions[-1] == _TRUE) is request.stops_at:
+                break
+            await asyncio.sleep(0)
+        return b'{"evaluations":[%b]}' % b",".join(decisions)
+
+
+def batch_of(request: JsonObject, tenant: str) -> CheckRequest | EvaluationBatch:
+    """A batch, or a single check if it has no items. Raises InvalidRequest, and Unanswerable for a single check."""
+    items = optional(request.get("evaluations"), list, "evaluations")
+    stops_at = _stops_at(request)
+    if not items:
+        return check_of(request, tenant)
+    if len(items) > MAX_ITEMS:
+        raise InvalidRequest(f"evaluations has {len(items)} items; at most {MAX_ITEMS} are accepted")
+    # A batch that may stop checks its items one by one, so that the decision log has only what was answered.
+    longest = _ITEMS_PER_CHECK if stops_at is None else 1
+    steps: list[CheckRequest | AuthzError] = []
+    for item in _read_items(request, items):
+        if isinstance(item, AuthzError):
+            steps.append(item)
+            continue
+        question, context = item
+        last = steps[-1] if steps else None
+        if isinstance(last, CheckRequest) and len(last.questions) < longest and last.context.digest == context.digest:
+            steps[-1] = last.with_questions(*last.questions, question)
+        else:
+            steps.append(CheckRequest(tenant, (question,), DEPTH, context=context))
+    return EvaluationBatch(tenant, steps, stops_at)
+
+
+def _stops_at(request: JsonObject) -> bool | None:
+    place = "options.evaluations_semantic"
+    given = optional(request.get("options"), dict, "options").get("evaluations_semantic")
+    if given is None:
+        return None
+    with suppress(KeyError):
+        return _STOPS_AT[expect(given, str, place)]
+    raise InvalidRequest(f"{place} must be one of {', '.join(_STOPS_AT)}, got {given[:100]!a}")
+
+
+def _read_items(request: JsonObject, items: Sequence[object]) -> Iterator[tuple[Question, Context] | AuthzError]:
+    """Each item with the defaults filled in. Items that inherit all their data share one context."""
+    defaults = _members(request)
+    for name, value in defaults.items():
+        expect(value, dict, name)
+    contexts = {_sources(defaults): context_of(defaults)}
+    inherited_bytes = len(json.dumps(contexts[_sources(defaults)].data))
+    copies = 0
+    for number, item in enumerate(items):
+        whole = {**defaults, **_members(expect(item, dict, f"evaluations[{number}]"))}
+        if copies * inherited_bytes > MAX_INHERITED_BYTES:
+            raise InvalidRequest(
+                f"evaluations copies {inherited_bytes} bytes of default context and properties into too many items; "
+                f"at most {MAX_INHERITED_BYTES} bytes in all are accepted"
+            )
+        try:
+            question, sources = question_of(fields_of(whole)), _sources(whole)
+            if sources not in contexts:
+                copies += 1
+                contexts[sources] = context_of(whole)
+        except Unanswerable as error:
+            yield error.reason
+        except InvalidRequest as error:
+            yield InvalidRequest(str(error))  # without the frames, which hold the request
+        else:
+            yield question, contexts[sources]
+
+
+def _members(request: JsonObject) -> JsonObject:
+    return {name: request[name] for name in _MEMBERS if request.get(name) is not None}
+
+
+def _sources(request: JsonObject) -> tuple[int, ...]:
+    """Identifies the objects that the context of a request is made of, while the request lives."""
+    return id(request.get("context")), *(id(request.get(part, {}).get("properties")) for part in PARTS)
+
+
+def _decision(outcome: Verdict | AuthzError) -> bytes:
+    if isinstance(outcome, AuthzError):
+        return with_reason(DENIED, outcome)
+    return _TRUE if outcome is _ALLOWED else _FALSE
+
+
+async def _results(handler: CheckHandler, request: CheckRequest, arrived: float, began_s: float) -> CheckResults:
+    results = handler.submit(request, arrived, began_s)
+    return results if isinstance(results, CheckResults) else await results

@@ -1,0 +1,143 @@
+"""Reads the JSON of AuthZEN requests into questions and contexts.
+
+Properties and the request's context become context data, which only rules can read. They never become contextual
+attributes or relationships, so no request can replace what is stored. Unknown members are ignored, and null counts as
+absent. Functions raise InvalidRequest, naming the member, for one that is missing or has the wrong type.
+"""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Mapping
+from typing import Any, NamedTuple, TypeVar
+
+from ringward.api.rest.authzen.exchange import DENIED, Unanswerable
+from ringward.api.rest.json_form import load_json
+from ringward.model.check import NO_CONTEXT, CheckRequest, Context, Question
+from ringward.model.errors import InvalidRequest
+from ringward.model.identifiers import id_fault, name_fault
+from ringward.model.tuples import EntityRef, SubjectRef
+
+T = TypeVar("T")
+JsonObject = Mapping[str, Any]
+
+DEPTH = 100_000
+"""AuthZEN has no depth. The engine's limit of work bounds a check, as it does in lookups."""
+
+MAX_NESTING = 24
+"""Of a property. Nodes exchange contexts in protobuf, which allows 100 nested messages and needs three for a level."""
+
+PARTS = ("subject", "action", "resource")
+
+_KINDS = {dict: "an object", list: "an array", str: "a string", int: "an integer"}
+
+
+class Fields(NamedTuple):
+    """The strings of a request; None for those that its endpoint ignores."""
+
+    subject_type: str
+    subject_id: str | None
+    action_name: str | None
+    resource_type: str
+    resource_id: str | None
+
+    def require_valid(self, answer: JsonObject) -> None:
+        """Raise Unanswerable, with this negative answer, for a name or id that nothing stored can have."""
+        for field, text, fault_of in zip(self._fields, self, _FAULTS, strict=True):
+            if text is not None and (fault := fault_of(text)):
+                raise Unanswerable(InvalidRequest(f"{field.replace('_', '.')}: {fault}"), answer)
+
+    @property
+    def subject(self) -> SubjectRef:
+        """The subject, with an empty id if that is searched for."""
+        return SubjectRef(self.subject_type, self.subject_id or "")
+
+    @property
+    def resource(self) -> EntityRef:
+        """The resource, with an empty id if that is searched for."""
+        return EntityRef(self.resource_type, self.resource_id or "")
+
+
+_FAULTS = (name_fault, id_fault, name_fault, name_fault, id_fault)
+
+
+def object_of(body: bytes) -> JsonObject:
+    """The object that a body holds."""
+    if not body:
+        raise InvalidRequest("the body is empty; expected a JSON object")
+    return expect(load_json(body), dict, "the body")
+
+
+def expect(value: object, kind: type[T], place: str) -> T:
+    """The value of a required member. kind: dict, list, str or int."""
+    if type(value) is kind:
+        return value
+    if value is None:
+        raise InvalidRequest(f"{place} is missing; expected {_KINDS[kind]}")
+    found = _KINDS[type(value)] if isinstance(value, dict | list) else json.dumps(value)[:100]
+    raise InvalidRequest(f"{place} must be {_KINDS[kind]}, got {found}")
+
+
+def optional(value: object, kind: type[T], place: str) -> T:
+    """The value of an optional member; empty or 0 if it is absent."""
+    return kind() if value is None else expect(value, kind, place)
+
+
+def fields_of(request: JsonObject, searched: str = "") -> Fields:
+    """The strings of a request. searched: the one of ``PARTS`` whose id or name is ignored."""
+    subject = expect(request.get("subject"), dict, "subject")
+    action = None if searched == "action" else expect(request.get("action"), dict, "action")
+    resource = expect(request.get("resource"), dict, "resource")
+    return Fields(
+        expect(subject.get("type"), str, "subject.type"),
+        None if searched == "subject" else expect(subject.get("id"), str, "subject.id"),
+        None if action is None else expect(action.get("name"), str, "action.name"),
+        expect(resource.get("type"), str, "resource.type"),
+        None if searched == "resource" else expect(resource.get("id"), str, "resource.id"),
+    )
+
+
+def context_of(request: JsonObject) -> Context:
+    """The members of ``context`` under their names, and properties as ``subject_NAME`` and so on, which win."""
+    data = {}
+    if (given := request.get("context")) is not None:
+        data = _plain(expect(given, dict, "context"), "context")
+    for part in PARTS:
+        holder = request.get(part)
+        if isinstance(holder, dict) and (given := holder.get("properties")) is not None:
+            place = f"{part}.properties"
+            data.update({f"{part}_{name}": value for name, value in _plain(expect(given, dict, place), place).items()})
+    return Context(data=data) if data else NO_CONTEXT
+
+
+def question_of(fields: Fields) -> Question:
+    """What an evaluation asks. Raises Unanswerable."""
+    fields.require_valid(DENIED)
+    return Question(fields.resource, fields.action_name or "", fields.subject)
+
+
+def check_of(request: JsonObject, tenant: str) -> CheckRequest:
+    """The check for an evaluation, at the head and the latest schema. Also raises Unanswerable."""
+    fields, context = fields_of(request), context_of(request)
+    return CheckRequest(tenant, (question_of(fields),), DEPTH, context=context)
+
+
+def _plain(value: Any, place: str, depth: int = 0) -> Any:
+    """A value as context data has it: numbers are floats, and texts are valid Unicode."""
+    if isinstance(value, str):
+        try:
+            value.encode()
+        except UnicodeEncodeError as error:
+            raise InvalidRequest(f"{place} has a string with an unpaired surrogate: {value[:100]!a}") from error
+    elif type(value) is int:
+        try:
+            return float(value)
+        except OverflowError as error:
+            raise InvalidRequest(f"{place} has a number out of range: {str(value)[:50]}…") from error
+    elif isinstance(value, dict | list):
+        if depth > MAX_NESTING:
+            raise InvalidRequest(f"{place} has a value that nests deeper than {MAX_NESTING} levels")
+        if isinstance(value, list):
+            return [_plain(item, place, depth + 1) for item in value]
+        return {_plain(name, place): _plain(item, place, depth + 1) for name, item in value.items()}
+    return value
