@@ -5,10 +5,16 @@ A misspelt filter would match nothing: its delete would revoke nothing, and its 
 
 from __future__ import annotations
 
-from collections.abc import Collection
+from collections.abc import Collection, Iterable, Mapping
 
-from ringward.api.convert import attribute_filter_from_proto, tuple_filter_from_proto, tuple_from_proto
+from ringward.api.convert import (
+    attribute_filter_from_proto,
+    period_from_proto,
+    tuple_filter_from_proto,
+    tuple_from_proto,
+)
 from ringward.model.errors import ErrorCode, InvalidRequest, NotFound
+from ringward.model.periods import ALWAYS, Period
 from ringward.model.tuples import RelationTuple
 from ringward.proto.ringward.v1 import changes_pb2 as pb
 from ringward.schema.compiled import CompiledSchema
@@ -45,6 +51,23 @@ def filter_from_proto(message: pb.DataFilter) -> DataFilter:
             ErrorCode.VALIDATION,
         )
     return where
+
+
+def periods_from_proto(writes: Iterable[pb.RelationshipWrite]) -> Mapping[RelationTuple, Period]:
+    """Return the times of the relationships that have any.
+
+    Raises InvalidRequest (VALIDATION), naming the relationship, for invalid times or two different ones.
+    """
+    periods: dict[RelationTuple, Period] = {}
+    for write in writes:
+        row = tuple_from_proto(write.tuple)
+        try:
+            period = period_from_proto(write)
+        except InvalidRequest as error:
+            raise InvalidRequest(f"relationship {row}: {error}", ErrorCode.VALIDATION) from error
+        if periods.setdefault(row, period) != period:
+            raise InvalidRequest(f"relationship {row} is given twice, with different times", ErrorCode.VALIDATION)
+    return {row: period for row, period in periods.items() if period != ALWAYS}
 
 
 def size_of(where: DataFilter) -> int:

@@ -5,9 +5,10 @@ from __future__ import annotations
 from collections.abc import Sequence
 from dataclasses import dataclass
 
-from ringward.api.convert import attribute_to_proto, tuple_to_proto
-from ringward.client.data_text import DataPattern, Stored
+from ringward.api.convert import attribute_to_proto, period_to_proto, tuple_to_proto
+from ringward.client.data_text import DataItem, DataPattern
 from ringward.model.attributes import Attribute
+from ringward.model.periods import ALWAYS, TimedTuple
 from ringward.model.tuples import RelationTuple
 from ringward.proto.ringward.v1 import changes_pb2 as pb
 
@@ -24,7 +25,7 @@ class PatternChange:
     require: Sequence[DataPattern] = ()
     forbid: Sequence[DataPattern] = ()
     delete: Sequence[DataPattern] = ()
-    write: Sequence[Stored] = ()
+    write: Sequence[DataItem] = ()
 
     @property
     def is_empty(self) -> bool:
@@ -45,11 +46,15 @@ def apply_request(tenant: str, change: PatternChange) -> pb.ApplyRequest:
         tenant_id=tenant,
         preconditions=required + forbidden,
         deletes=[where for pattern in change.delete for where in _filters(pattern)],
-        relationships=[
-            pb.RelationshipWrite(tuple=tuple_to_proto(item)) for item in change.write if isinstance(item, RelationTuple)
-        ],
+        relationships=[_write_of(item) for item in change.write if not isinstance(item, Attribute)],
         attributes=[attribute_to_proto(item) for item in change.write if isinstance(item, Attribute)],
     )
+
+
+def _write_of(item: RelationTuple | TimedTuple) -> pb.RelationshipWrite:
+    relationship, period = item if isinstance(item, TimedTuple) else (item, ALWAYS)
+    starts_at, ends_at = period_to_proto(period)
+    return pb.RelationshipWrite(tuple=tuple_to_proto(relationship), starts_at=starts_at, ends_at=ends_at)
 
 
 def _filters(pattern: DataPattern) -> list[pb.DataFilter]:

@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 from datetime import UTC, datetime
-from typing import Any
+from typing import Any, Protocol
 
 from google.protobuf.any_pb2 import Any as PackedAny
 from google.protobuf.message import DecodeError
@@ -19,6 +19,7 @@ from ringward.model.attributes import Attribute, AttributeKind, AttributeValue
 from ringward.model.check import NO_CONTEXT, Context, Verdict
 from ringward.model.errors import ErrorCode, InvalidRequest
 from ringward.model.expand import Branch, Combination, Expansion, Subjects, Value, Values
+from ringward.model.periods import ALWAYS, Period
 from ringward.model.tuples import EntityRef, RelationTuple, SubjectRef
 from ringward.proto.base.v1 import base_pb2 as pb
 from ringward.storage.base import Bundle, BundleOperation
@@ -172,6 +173,31 @@ def time_to_proto(time: datetime) -> Timestamp:
     timestamp = Timestamp()
     timestamp.FromDatetime(time)
     return timestamp
+
+
+class _Timed(Protocol):
+    """A message with the times of a relationship."""
+
+    @property
+    def starts_at(self) -> Timestamp: ...
+
+    @property
+    def ends_at(self) -> Timestamp: ...
+
+    def HasField(self, field_name: Any, /) -> bool: ...  # noqa: N802 - protobuf's name
+
+
+def period_from_proto(message: _Timed) -> Period:
+    """The times of a message. Raises InvalidRequest as ``Period.between``."""
+    start = time_from_proto(message.starts_at) if message.HasField("starts_at") else None
+    end = time_from_proto(message.ends_at) if message.HasField("ends_at") else None
+    return Period.between(start, end) if start or end else ALWAYS
+
+
+def period_to_proto(period: Period) -> tuple[Timestamp | None, Timestamp | None]:
+    """The fields ``starts_at`` and ``ends_at``."""
+    start, end = (None if bound is None else Timestamp(seconds=bound) for bound in period)
+    return start, end
 
 
 def tuple_filter_from_proto(where: pb.TupleFilter) -> TupleFilter:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Callable, Iterable, Iterator
 from datetime import UTC, datetime, timedelta
 from typing import TYPE_CHECKING, Any, TypeVar
@@ -70,3 +71,30 @@ def _time(text: str) -> datetime:
 
 TIME = TextForm(_time, "time")
 """The type of arguments that are a time, or a duration before now."""
+
+
+def _moment(text: str) -> datetime:
+    try:
+        return datetime.fromisoformat(text).astimezone(UTC)
+    except (ValueError, OverflowError) as error:
+        raise InvalidRequest(f"expected a time such as 2027-01-31T17:00Z, got {text!r}") from error
+
+
+MOMENT = TextForm(_moment, "time")
+"""The type of arguments that are a time; in the local zone unless they name one."""
+
+
+def _duration(text: str) -> timedelta:
+    days = re.match(r"(\d{1,6})d", text, re.ASCII)
+    try:
+        rest = (text[days.end() :] or "0") if days else text
+        duration = timedelta(days=int(days[1]) if days else 0, seconds=parse_duration(rest))
+    except ValueError:
+        duration = timedelta()
+    if duration < timedelta(seconds=1):
+        raise InvalidRequest(f"expected a duration of at least 1s, such as 90m, 8h or 7d, got {text!r}")
+    return duration
+
+
+DURATION = TextForm(_duration, "duration")
+"""The type of arguments that are a duration, which may begin with days."""

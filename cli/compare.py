@@ -16,8 +16,9 @@ from ringward.cli.client.command import FAILED, ClientCommand, connected_to
 from ringward.cli.terminal import give_up, say_line
 from ringward.client.cel_text import NotPrintable
 from ringward.client.connection import NodeClient
-from ringward.client.data_text import Stored
+from ringward.client.data_text import DataItem
 from ringward.model.errors import InvalidRequest
+from ringward.model.periods import TimedTuple
 from ringward.storage.base import Tenant
 from ringward.text.text_file import TextFile
 from ringward.transfer.backup.catalog import list_tenant_ids
@@ -168,8 +169,8 @@ def _only_in(first: Mapping[str, object], second: Mapping[str, object], label: s
     return (f"{label} {name}" for name in first if name not in second)
 
 
-def _row_text(item: Stored) -> str:
-    value = encode_row(item)
+def _row_text(item: DataItem) -> str:
+    value = str(item) if isinstance(item, TimedTuple) else encode_row(item)
     return value if isinstance(value, str) else json.dumps(value, ensure_ascii=False)
 
 

@@ -18,10 +18,9 @@ from ringward.cli.progress import progress_shown
 from ringward.cli.terminal import give_up, warn
 from ringward.client.cel_text import NotPrintable
 from ringward.client.connection import CallFailed, NodeClient
-from ringward.client.data_text import Stored
+from ringward.client.data_text import DataItem
 from ringward.model.attributes import Attribute
 from ringward.model.errors import InvalidRequest
-from ringward.model.tuples import RelationTuple
 from ringward.text.documents import STANDARD_INPUT
 from ringward.text.text_file import Emit, written_text
 from ringward.transfer.backup.catalog import list_tenant_ids
@@ -110,7 +109,7 @@ def _export(node: NodeClient, file: str, *, bundles: Sequence[str], run: ExportR
         write_export(counted, emit, run)
 
 
-def _with_progress(rows: Iterator[Stored]) -> Iterator[Stored]:
+def _with_progress(rows: Iterator[DataItem]) -> Iterator[DataItem]:
     count = 0
     with progress_shown(lambda: count, done="exported") as tell:
         for count, item in enumerate(rows, 1):
@@ -126,7 +125,7 @@ def _write_yaml(state: TenantState, emit: Emit) -> None:
         emit(f"  {line}\n" if line else "\n")
     section = ""
     for item in state.read_rows():
-        heading = "relationships" if isinstance(item, RelationTuple) else "attributes"
+        heading = "attributes" if isinstance(item, Attribute) else "relationships"
         if heading != section:
             section = heading
             emit(f"\n{section}:\n")

@@ -6,10 +6,14 @@ from dataclasses import dataclass
 
 from ringward.model.attributes import Attribute
 from ringward.model.errors import InvalidRequest
+from ringward.model.periods import TimedTuple, parse_relationship
 from ringward.model.tuples import RelationTuple
 from ringward.proto.base.v1 import base_pb2 as pb
 
 Stored = RelationTuple | Attribute
+
+DataItem = Stored | TimedTuple
+"""What commands and files write and read: relationships may have times."""
 
 
 SHAPE = "TYPE[:ID][#RELATION][@TYPE[:ID][#RELATION]] or TYPE[:ID]$ATTRIBUTE"
@@ -18,6 +22,16 @@ SHAPE = "TYPE[:ID][#RELATION][@TYPE[:ID][#RELATION]] or TYPE[:ID]$ATTRIBUTE"
 def parse_stored(text: str) -> Stored:
     """Read ``type:id#relation@type:id`` or ``type:id$name|kind:value``. Raises InvalidRequest, quoting the text."""
     return Attribute.parse(text) if "$" in text.partition("#")[0] else RelationTuple.parse(text)
+
+
+def parse_item(text: str) -> DataItem:
+    """As ``parse_stored``; ``from TIME`` and ``until TIME`` may follow a relationship."""
+    return Attribute.parse(text) if "$" in text.partition("#")[0] else parse_relationship(text)
+
+
+def without_times(item: DataItem) -> Stored:
+    """The relationship or attribute of an item."""
+    return item.relationship if isinstance(item, TimedTuple) else item
 
 
 @dataclass(frozen=True, slots=True)

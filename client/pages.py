@@ -7,14 +7,16 @@ from typing import TypeVar
 
 import grpc
 
-from ringward.api.convert import attribute_from_proto, tuple_from_proto
+from ringward.api.convert import attribute_from_proto, period_from_proto, tuple_from_proto
 from ringward.client.connection import CallFailed, NodeClient
-from ringward.client.data_text import DataPattern, Stored
+from ringward.client.data_text import DataItem, DataPattern, Stored
+from ringward.model.periods import with_period
 from ringward.proto.base.v1 import base_pb2
 from ringward.proto.base.v1 import service_pb2 as pb
 from ringward.proto.ringward.v1 import backup_pb2, insight_pb2
 from ringward.proto.ringward.v1.bundles_pb2 import BundleListRequest, BundleListResponse
 from ringward.proto.ringward.v1.lookup_pb2 import LookupSubjectsResponse
+from ringward.proto.ringward.v1.relationships_pb2 import ReadRelationshipsRequest, ReadRelationshipsResponse
 
 PAGE_SIZE = 1000
 
@@ -23,6 +25,7 @@ PagedRequest = (
     | backup_pb2.BackupListTenantsRequest
     | backup_pb2.BackupListSchemasRequest
     | BundleListRequest
+    | ReadRelationshipsRequest
     | insight_pb2.HistoryRequest
     | pb.SchemaListRequest
     | pb.RelationshipReadRequest
@@ -37,6 +40,7 @@ _Page = TypeVar(
     backup_pb2.BackupListTenantsResponse,
     backup_pb2.BackupListSchemasResponse,
     BundleListResponse,
+    ReadRelationshipsResponse,
     insight_pb2.HistoryResponse,
     pb.SchemaListResponse,
     pb.RelationshipReadResponse,
@@ -88,6 +92,31 @@ def read_data(
         )
         for page in pages(node, "/base.v1.Data/ReadRelationships", asked, pb.RelationshipReadResponse):
             yield from map(tuple_from_proto, page.tuples)
+    yield from _read_attributes(node, pattern, snap_token, page_size)
+
+
+def read_items(
+    node: NodeClient, pattern: DataPattern, *, snap_token: str = "", page_size: int = PAGE_SIZE
+) -> Iterator[DataItem]:
+    """As ``read_data``, with the times of relationships and with those that have not started, if the node has any."""
+    if tuples := pattern.tuple_filter:
+        asked = ReadRelationshipsRequest(
+            tenant_id=node.tenant, snap_token=snap_token, filter=tuples, page_size=page_size
+        )
+        try:
+            for page in pages(node, "/ringward.v1.Relationships/Read", asked, ReadRelationshipsResponse):
+                yield from (
+                    with_period(tuple_from_proto(one.tuple), period_from_proto(one)) for one in page.relationships
+                )
+        except CallFailed as error:
+            if error.code is not grpc.StatusCode.UNIMPLEMENTED or asked.continuous_token:
+                raise
+            yield from read_data(node, pattern, snap_token=snap_token, page_size=page_size)
+            return
+    yield from _read_attributes(node, pattern, snap_token, page_size)
+
+
+def _read_attributes(node: NodeClient, pattern: DataPattern, snap_token: str, page_size: int) -> Iterator[Stored]:
     if attributes := pattern.attribute_filter:
         wanted = pb.AttributeReadRequest(
             tenant_id=node.tenant,

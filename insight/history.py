@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from ringward.api.convert import attribute_to_proto, time_from_proto, time_to_proto, tuple_to_proto
+from ringward.api.convert import attribute_to_proto, period_to_proto, time_from_proto, time_to_proto, tuple_to_proto
 from ringward.api.rpc.pages import messages_of, page_request
 from ringward.model.attributes import Attribute
 from ringward.model.errors import ErrorCode, InvalidRequest
@@ -24,6 +24,7 @@ async def history_page(store: HistoryStore, request: pb.HistoryRequest) -> pb.Hi
 
 def entry_to_proto(entry: HistoryEntry) -> pb.HistoryEntry:
     """Return the message of an entry."""
+    starts_at, ends_at = period_to_proto(entry.period)
     message = pb.HistoryEntry(
         id=entry.id,
         time=time_to_proto(entry.time),
@@ -31,6 +32,8 @@ def entry_to_proto(entry: HistoryEntry) -> pb.HistoryEntry:
         operation=pb.HISTORY_OPERATION_DELETE if entry.is_deletion else pb.HISTORY_OPERATION_WRITE,
         item=str(entry.item),
         author=author_to_proto(entry.author),
+        starts_at=starts_at,
+        ends_at=ends_at,
     )
     if isinstance(entry.item, RelationTuple):
         message.tuple.CopyFrom(tuple_to_proto(entry.item))

@@ -182,6 +182,8 @@ def _evidence_to_proto(evidence: Iterable[Evidence]) -> list[pb.Evidence]:
             message.attribute.CopyFrom(attribute_to_proto(one.fact))
         if one.since is not None:
             message.since.CopyFrom(time_to_proto(one.since))
+        if one.until is not None:
+            message.until.CopyFrom(time_to_proto(one.until))
         if one.author is not None:
             message.author.CopyFrom(author_to_proto(one.author))
         found.append(message)

@@ -134,6 +134,10 @@ class SnapshotExpired(InvalidRequest):
     """The snapshot is older than the horizon: its history may have been collected, so nothing is answered at it."""
 
 
+class SnapshotOutdated(SnapshotExpired):
+    """The snapshot may show a relationship beyond its end, or lack one that has started."""
+
+
 class Unauthenticated(AuthzError):
     """The caller has not sent a valid token."""
 

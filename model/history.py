@@ -11,6 +11,7 @@ from urllib.parse import quote, unquote_to_bytes
 
 from ringward.model.attributes import Attribute
 from ringward.model.errors import ErrorCode, InvalidRequest
+from ringward.model.periods import ALWAYS, Period
 from ringward.model.tuples import RelationTuple
 
 CHANGE_REASON = "ringward-change-reason"
@@ -29,6 +30,9 @@ class Author(NamedTuple):
 
 UNKNOWN_AUTHOR = Author()
 
+SCHEDULE_AUTHOR = Author("(schedule)")
+"""The author of the starts and ends of timed relationships."""
+
 
 class ItemKind(IntEnum):
     """What a change applies to. The numbers are stored."""
@@ -44,7 +48,7 @@ class HistoryEntry(NamedTuple):
     """One item that was written or deleted. A replaced attribute value is a deletion and a write.
 
     id: unique within the tenant. item: the relationship, the attribute, the schema version, the name of the bundle or
-    the id of the tenant.
+    the id of the tenant. period: the times that a relationship got, or had when it was deleted.
     """
 
     id: str
@@ -53,6 +57,7 @@ class HistoryEntry(NamedTuple):
     is_deletion: bool
     item: RelationTuple | Attribute | str
     author: Author
+    period: Period = ALWAYS
 
 
 @dataclass(frozen=True, slots=True)

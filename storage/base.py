@@ -13,7 +13,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from datetime import UTC, datetime
 from enum import Enum
@@ -22,6 +22,7 @@ from typing import NamedTuple, Protocol
 from ringward.model.attributes import Attribute, EntityAttribute
 from ringward.model.errors import Conflict, ErrorCode, NotFound, SnapshotExpired
 from ringward.model.history import UNKNOWN_AUTHOR, Author, HistoryEntry, HistoryFilter
+from ringward.model.periods import Period, TimedTuple
 from ringward.model.snapshot import Snapshot
 from ringward.model.tuples import RelationTuple
 from ringward.storage.atomic import Precondition
@@ -36,13 +37,15 @@ class Changeset:
     """Changes that are applied in this order: write tuples, write attributes, delete tuples, delete attributes.
 
     Writing an existing tuple and deleting a missing item change nothing. Writing an attribute replaces its value; if
-    one attribute is written twice, the last value wins.
+    one attribute is written twice, the last value wins. periods: the times of some of the written tuples. Writing or
+    deleting a tuple replaces the times it had; one that does not hold at the time of the transaction is deleted.
     """
 
     tuples_written: Sequence[RelationTuple] = ()
     attributes_written: Sequence[Attribute] = ()
     tuples_deleted: Sequence[RelationTuple] = ()
     attributes_deleted: Sequence[EntityAttribute] = ()
+    periods: Mapping[RelationTuple, Period] = field(default_factory=dict)
 
 
 @dataclass(frozen=True, slots=True)
@@ -215,6 +218,37 @@ def _text_of(time: datetime) -> str:
     return time.astimezone(UTC).isoformat(timespec="seconds").replace("+00:00", "Z")
 
 
+# --- starts and ends ---
+
+
+class DueTenants(NamedTuple):
+    """Tenants with starts or ends to apply, and the Unix time of the database."""
+
+    tenants: Sequence[str]
+    time: float
+
+
+class ScheduleStore(VersionReader, Protocol):
+    """Keeps the times of relationships until their last start or end is applied.
+
+    Deletes by filter also remove pending relationships. Preconditions see the starts and ends that are due. Methods
+    that take a snapshot raise as those of ``SnapshotReader``.
+    """
+
+    async def due_tenants(self) -> DueTenants:
+        """Return the tenants with the earliest due starts and ends; none if nothing is due."""
+
+    async def read_periods(
+        self, tenant: str, snapshot: Snapshot, tuples: Sequence[RelationTuple]
+    ) -> Mapping[RelationTuple, Period]:
+        """Return the times of those tuples that have any."""
+
+    async def read_pending(
+        self, tenant: str, snapshot: Snapshot, where: TupleFilter, page: PageRequest
+    ) -> Page[TimedTuple]:
+        """Return the relationships whose start the snapshot does not show, in order of writing."""
+
+
 # --- schemas, tenants, bundles ---
 
 
@@ -360,7 +394,7 @@ class CollectionReport:
 
 class Storage(
     SnapshotReader,
-    VersionReader,
+    ScheduleStore,
     DataWriter,
     ChangeFeed,
     TimeReader,

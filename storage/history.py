@@ -17,6 +17,7 @@ from ringward.model.history import Author, HistoryEntry, HistoryFilter, ItemKind
 from ringward.model.tuples import RelationTuple
 from ringward.storage.encoding import decode_value
 from ringward.storage.reads import Page, PageRequest
+from ringward.storage.schedule import decode_period
 from ringward.storage.tables import TUPLES
 from ringward.storage.tokens import bad_token, lower_bound_of, token_of
 
@@ -208,4 +209,5 @@ def _entry_of(tenant: str, row: Sequence[Any]) -> HistoryEntry:
         case ItemKind.TENANT:
             item = tenant
     author = Author(caller, request_id, reason)
-    return HistoryEntry(str(_Position(time, id_)), time, kind, bool(is_deletion), item, author)
+    period = decode_period(value if kind is ItemKind.RELATIONSHIP else None)
+    return HistoryEntry(str(_Position(time, id_)), time, kind, bool(is_deletion), item, author, period)

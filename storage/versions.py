@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import AsyncGenerator, Collection, Mapping, Sequence
+from math import inf
 from typing import NamedTuple, Protocol
 
 from ringward.model.attributes import AttributeValue
@@ -55,23 +56,29 @@ class TenantUpdate(NamedTuple):
     there is none or the horizon has passed it. changes: the versions whose creation or expiry the head sees and the
     given snapshot does not, in any order. None if no snapshot was given, it has expired or is not covered by the head,
     the tenant was deleted after it, the history is not that of the previous head, or there are too many.
+
+    due_at: the Unix time of the earliest start or end that the head does not show. timed_by: the newest transaction
+    that applied, replaced or deleted times; 0 if there is none or it has been collected.
     """
 
     schema_version: str
     deleted_by: int
     changes: Versions | None
+    due_at: float = inf
+    timed_by: int = 0
 
 
 class StoreUpdate(NamedTuple):
     """The result of one head read; all parts show the same moment.
 
     changed: includes every tenant whose data or schemas changed since the previous head; None if any may have. tenants:
-    one update for each tenant that was asked for.
+    one update for each tenant that was asked for. time: the Unix time of the database during the read.
     """
 
     head: StoreHead
     changed: Collection[str] | None
     tenants: Mapping[str, TenantUpdate]
+    time: float = 0.0
 
 
 class IndexedStore(GraphReader, Protocol):
@@ -93,6 +100,15 @@ class VersionReader(IndexedStore, Protocol):
         each with the snapshot at which the caller knows it. Raises Unavailable if the server does not accept writes,
         since another server may.
         """
+
+    async def apply_due(self, tenant: str) -> None:
+        """Apply the tenant's starts and ends that are due, earliest first, in transactions of limited size.
+
+        Any number of nodes may do so at once. Commits nothing if none is due. Raises as a write does.
+        """
+
+    async def has_times(self, tenant: str, snapshot: Snapshot) -> bool:
+        """Whether the tenant has or had timed relationships. False only if the snapshot shows none. Needs no head."""
 
     async def count_versions(self, tenant: str, limit: int) -> int:
         """Count the live tuples and attributes of a tenant, up to a limit."""

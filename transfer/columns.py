@@ -12,7 +12,7 @@ from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from operator import itemgetter
 
-from ringward.client.data_text import Stored, parse_stored
+from ringward.client.data_text import DataItem, parse_item
 from ringward.model.attributes import Attribute, AttributeKind, AttributeValue
 from ringward.model.errors import InvalidRequest
 from ringward.model.suggestions import closest_name
@@ -43,11 +43,11 @@ class RowTemplate:
     used: all columns that it reads. make raises InvalidRequest for cells that cannot be read.
     """
 
-    make: Callable[[Cells], Stored]
+    make: Callable[[Cells], DataItem]
     needed: Sequence[int]
     used: Sequence[int]
 
-    def __call__(self, cells: Cells) -> Stored | None:
+    def __call__(self, cells: Cells) -> DataItem | None:
         """What the row says; None if a cell that is needed is empty. Raises as ``make``."""
         for place in self.needed:
             if not cells[place]:
@@ -126,14 +126,14 @@ def _places_in(marked: str) -> Sequence[int]:
     return sorted({ord(character) - _MARKS.start for character in marked if ord(character) in _MARKS})
 
 
-def _maker(marked: str, text: str, kind_of: KindOf) -> Callable[[Cells], Stored]:
+def _maker(marked: str, text: str, kind_of: KindOf) -> Callable[[Cells], DataItem]:
     """Takes a template apart."""
     owner, hash_sign, rest = marked.partition("#")
     if "$" in owner:
         return _attribute_maker(marked, text, kind_of)
     if not hash_sign and len(marked) == 1:
         whole = _part(marked)
-        return lambda cells: parse_stored(whole(cells))
+        return lambda cells: parse_item(whole(cells))
     relation_text, at_sign, subject_text = rest.partition("@")
     if not (owner and at_sign and relation_text and subject_text):
         raise InvalidRequest(f"expected {SHAPE}, got {text!r}")
@@ -141,7 +141,7 @@ def _maker(marked: str, text: str, kind_of: KindOf) -> Callable[[Cells], Stored]
     return lambda cells: RelationTuple(*entity(cells), relation(cells), *subject(cells))
 
 
-def _attribute_maker(marked: str, text: str, kind_of: KindOf) -> Callable[[Cells], Stored]:
+def _attribute_maker(marked: str, text: str, kind_of: KindOf) -> Callable[[Cells], DataItem]:
     owner, _, rest = marked.partition("$")
     name_text, bar, typed = rest.partition("|")
     kind_text, colon, value_text = typed.partition(":")

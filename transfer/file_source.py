@@ -4,11 +4,13 @@ from __future__ import annotations
 
 import math
 import re
+import time
 import unicodedata
 from collections.abc import Iterator, Sequence
 
-from ringward.client.data_text import Stored
+from ringward.client.data_text import DataItem
 from ringward.model.errors import InvalidRequest
+from ringward.model.periods import TimedTuple
 from ringward.model.tuples import RelationTuple
 from ringward.schema.compiled import CompiledSchema
 from ringward.transfer.foreign.names import RowNames
@@ -78,9 +80,14 @@ class FileSource(FileReader):
         items = [self._checked(item, row.line or row.position) for item in row.items]
         return row if items == row.items else Row(row.position, items, row.cells, row.line)
 
-    def _checked(self, item: Stored | Rejected, line: int | str) -> Stored | Rejected:
+    def _checked(self, item: DataItem | Rejected, line: int | str) -> DataItem | Rejected:
         if isinstance(item, RelationTuple):
             return self._checked_relationship(item, line)
+        if isinstance(item, TimedTuple):
+            if item.period.ends_at is not None and item.period.ends_at <= time.time():
+                self.warnings.add("a relationship has ended, so writing it only deletes it", line, str(item))
+            checked = self._checked_relationship(item.relationship, line)
+            return checked if isinstance(checked, Rejected) else item._replace(relationship=checked)
         if isinstance(item, Rejected):
             return item
         value = item.value.value

@@ -12,8 +12,9 @@ from dataclasses import dataclass, field
 from itertools import groupby
 from typing import Protocol
 
-from ringward.client.data_text import Stored
+from ringward.client.data_text import DataItem, without_times
 from ringward.model.attributes import Attribute
+from ringward.model.periods import TimedTuple
 from ringward.transfer.import_log import ImportProgress
 from ringward.transfer.source import Row, RowRules, Source
 
@@ -24,7 +25,7 @@ BATCH_SIZE = 1000
 class Writer(Protocol):
     """Where items go, from several threads at once."""
 
-    def write(self, items: Sequence[Stored]) -> Mapping[Stored, str]:
+    def write(self, items: Sequence[DataItem]) -> Mapping[DataItem, str]:
         """Write the items, and return those that are refused, each with its reason."""
         ...
 
@@ -54,10 +55,11 @@ class _Batch:
     end: int = 0
     read: int = 0
     skipped: int = 0
-    items: list[Stored] = field(default_factory=list)
+    items: list[DataItem] = field(default_factory=list)
     rows: list[Row] = field(default_factory=list)
     rejected: list[tuple[Row, str]] = field(default_factory=list)
     has_attributes: bool = False
+    has_times: bool = False
 
 
 def import_rows(
@@ -68,7 +70,7 @@ def import_rows(
     Batches are written side by side and settled in order, so that the log never says more than is done. If an error
     ends it, the log says how far it came.
     """
-    pending: deque[tuple[_Batch, Future[Mapping[Stored, str]]]] = deque()
+    pending: deque[tuple[_Batch, Future[Mapping[DataItem, str]]]] = deque()
 
     def settle_first() -> None:
         batch, written = pending[0]
@@ -82,9 +84,13 @@ def import_rows(
         tell()
 
     with ThreadPoolExecutor(calls) as pool:
-        last_attributes: Future[Mapping[Stored, str]] | None = None
+        last_attributes: Future[Mapping[DataItem, str]] | None = None
+        has_times = False
         try:
             for batch in _batches(source, rules, log.progress.position):
+                has_times = has_times or batch.has_times
+                while has_times and pending:  # of several rows for one relationship, the last gives its times
+                    settle_first()
                 after = last_attributes if batch.has_attributes else None
                 pending.append((batch, pool.submit(_write_batch, writer, batch, after)))
                 if batch.has_attributes:
@@ -101,7 +107,9 @@ def import_rows(
             log.save()
 
 
-def _settle_done(pending: deque[tuple[_Batch, Future[Mapping[Stored, str]]]], settle_first: Callable[[], None]) -> None:
+def _settle_done(
+    pending: deque[tuple[_Batch, Future[Mapping[DataItem, str]]]], settle_first: Callable[[], None]
+) -> None:
     """Settle the first batches for as long as they are written or being written; the others are not begun."""
     for _, written in pending:
         written.cancel()
@@ -109,14 +117,14 @@ def _settle_done(pending: deque[tuple[_Batch, Future[Mapping[Stored, str]]]], se
         settle_first()
 
 
-def _write_batch(writer: Writer, batch: _Batch, after: Future[Mapping[Stored, str]] | None) -> Mapping[Stored, str]:
+def _write_batch(writer: Writer, batch: _Batch, after: Future[Mapping[DataItem, str]] | None) -> Mapping[DataItem, str]:
     """Write a batch. Attributes are written in the order of their rows, as the last value of each counts."""
     if after is not None:
         after.exception()
-    refused: dict[Stored, str] = {}
+    refused: dict[DataItem, str] = {}
     items = batch.items
     while items:
-        latest = {item.key if isinstance(item, Attribute) else item: item for item in items}
+        latest = {item.key if isinstance(item, Attribute) else without_times(item): item for item in items}
         newly_refused = writer.write(list(latest.values()))
         refused |= newly_refused
         unset = {item.key for item in newly_refused if isinstance(item, Attribute)}  # these get their previous value
@@ -138,6 +146,7 @@ def _batches(source: Source, rules: RowRules, after: int) -> Iterator[_Batch]:
                 batch.items.append(item)  # type: ignore[arg-type]  # what is Rejected has a fault
                 batch.rows.append(row)
                 batch.has_attributes = batch.has_attributes or isinstance(item, Attribute)
+                batch.has_times = batch.has_times or isinstance(item, TimedTuple)
         batch.end = row.position
         if max(len(batch.items), len(batch.rejected)) > BATCH_SIZE - max(len(row.items), 1):
             yield batch
@@ -152,5 +161,5 @@ def _once_per_row(faults: Sequence[tuple[Row, str]]) -> list[tuple[Row, str]]:
     return [(row, "; ".join(dict.fromkeys(reason for _, reason in group))) for row, group in by_row]
 
 
-def _pairs(batch: _Batch) -> Iterator[tuple[Stored, Row]]:
+def _pairs(batch: _Batch) -> Iterator[tuple[DataItem, Row]]:
     return zip(batch.items, batch.rows, strict=True)

@@ -7,7 +7,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from functools import lru_cache
 from typing import Any
 
-from ringward.client.data_text import Stored, parse_stored
+from ringward.client.data_text import DataItem, parse_item
 from ringward.model.attributes import AttributeKind
 from ringward.model.errors import InvalidRequest
 from ringward.text.text_file import NO_TEXT, TextFile, is_text
@@ -69,10 +69,10 @@ class JsonMapper:
         """Return the row of a decoded value."""
         return Row(line, self._items(value, line), [json.dumps(value, ensure_ascii=False)])
 
-    def _items(self, value: object, line: int) -> Sequence[Stored | Rejected]:
+    def _items(self, value: object, line: int) -> Sequence[DataItem | Rejected]:
         try:
             if isinstance(value, str):
-                return [parse_stored(value) if is_text(value) else Rejected(NO_TEXT)]
+                return [parse_item(value) if is_text(value) else Rejected(NO_TEXT)]
             if not isinstance(value, dict):
                 return [Rejected("expected a text or an object")]
             columns: list[str] = []

@@ -1,6 +1,7 @@
 """Maps the cells of a row to relationships and attributes, and accounts for the cells that no template uses.
 
 An unused cell rejects its row if the column's name says that it restricts access. Any other gives a warning.
+Columns with the usual names of a start or an end give their times to the row's relationships.
 """
 
 from __future__ import annotations
@@ -8,8 +9,10 @@ from __future__ import annotations
 import re
 from collections.abc import Sequence
 
-from ringward.client.data_text import Stored
+from ringward.client.data_text import DataItem
 from ringward.model.errors import InvalidRequest
+from ringward.model.periods import ALWAYS, Period, TimedTuple, parse_time
+from ringward.model.tuples import RelationTuple
 from ringward.transfer.columns import Cells, column_name, template_of, templates_for
 from ringward.transfer.reading import ReadContext
 from ringward.transfer.source import Rejected
@@ -29,6 +32,11 @@ _RESTRICTIONS = (
     (r"\b(deleted|revoked|removed|disabled|suspended|inactive|deny|denied)\b", "is revoked", _NEVER),
     (r"^(is ?)?(active|enabled|allow|allowed|granted|effect)$", "is not granted", _GRANTED),
     (r"^(optional|subject|user).*relation$", "has a subject relation", _UNSET | {"..."}),
+)
+_START = re.compile(r"starts? ?(at|date|time)|valid ?from|not ?before")
+_END = re.compile(
+    r"(optional )?(expires?|expiry|expiration)( ?(at|on|date|time))?|ends? ?(at|date|time)|(valid ?)?until|valid ?to"
+    r"|not ?after"
 )
 _WORD_BREAK = re.compile(r"[\W_]+|(?<=[a-z])(?=[A-Z])")
 
@@ -51,6 +59,10 @@ class RowMapper:
         checked = [place for place, name in enumerate(names) if name not in ignored]
         self._used = [place for place in checked if place in used]
         self._unused = [place for place in checked if place not in used]
+        self._bounds = [
+            next((place for place in self._unused if name.fullmatch(_words(columns[place]))), None)
+            for name in (_START, _END)
+        ]
         self._repeated = {place: first for place in self._unused if (first := names.index(names[place])) in used}
         self._restrictions = [_restriction(column) for column in columns]
         self._ignoring = [
@@ -58,18 +70,40 @@ class RowMapper:
             for column in columns
         ]
 
-    def items(self, cells: Cells, line: int) -> Sequence[Stored | Rejected]:
+    def items(self, cells: Cells, line: int) -> Sequence[DataItem | Rejected]:
         """Return the items of a row. The result is empty only if the user asked to skip such rows."""
         try:
             items = [item for template in self.templates if (item := template(cells)) is not None]
+            period = self._period(cells) if items and self._bounds != [None, None] else ALWAYS
         except InvalidRequest as error:
             return [Rejected(str(error))]
         if not items:
             return [] if self._context.options.skip_unmatched else [Rejected(self._why_unmatched(cells))]
         for place in self._unused if len(items) == len(self.templates) else self._unused_in(cells):
-            if cells[place] and (fault := self._check_unused(cells, place, line)):
+            if cells[place] and place not in self._bounds and (fault := self._check_unused(cells, place, line)):
                 return [Rejected(fault)]
-        return items
+        if period == ALWAYS:
+            return items
+        return [
+            TimedTuple(item, period)
+            if isinstance(item, RelationTuple)
+            else Rejected(f"{item} cannot be limited {period}")
+            for item in items
+        ]
+
+    def _period(self, cells: Cells) -> Period:
+        """Return the times of a row. Raises InvalidRequest."""
+        times = []
+        for place in self._bounds:
+            cell = "" if place is None or cells[place].lower() in _NEVER else cells[place]
+            try:
+                times.append(parse_time(cell) if cell else None)
+            except InvalidRequest as error:
+                column = self._columns[place or 0]
+                raise InvalidRequest(
+                    f"has a time limit in {column}: {error}; --ignore-column {column!r} drops it"
+                ) from error
+        return Period.between(*times)
 
     def _unused_in(self, cells: Cells) -> Sequence[int]:
         """Return the unused columns of a row that only some of the templates match."""
@@ -98,5 +132,9 @@ class RowMapper:
 
 
 def _restriction(column: str) -> tuple[str, frozenset[str]] | None:
-    words = _WORD_BREAK.sub(" ", column).strip().lower()
+    words = _words(column)
     return next(((meaning, values) for pattern, meaning, values in _RESTRICTIONS if re.search(pattern, words)), None)
+
+
+def _words(column: str) -> str:
+    return _WORD_BREAK.sub(" ", column).strip().lower()

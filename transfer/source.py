@@ -5,9 +5,10 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 from typing import NamedTuple, Protocol
 
-from ringward.client.data_text import Stored
+from ringward.client.data_text import DataItem
 from ringward.model.errors import AuthzError
 from ringward.model.identifiers import id_fault, name_fault
+from ringward.model.periods import TimedTuple
 from ringward.model.tuples import WILDCARD, RelationTuple
 from ringward.schema.admission import admit_attribute, admit_tuple
 from ringward.schema.compiled import CompiledSchema
@@ -29,7 +30,7 @@ class Row(NamedTuple):
     """
 
     position: int
-    items: Sequence[Stored | Rejected]
+    items: Sequence[DataItem | Rejected]
     cells: Sequence[str]
     line: int | str = ""
 
@@ -63,10 +64,12 @@ class RowRules:
         self._schema = schema
         self._by_shape: dict[tuple[str, str, str, str, bool], str] = {}
 
-    def fault_of(self, item: Stored | Rejected) -> str:
+    def fault_of(self, item: DataItem | Rejected) -> str:
         """Why it cannot be stored; empty if it can."""
         if isinstance(item, RelationTuple):
             return self._fault_of_relationship(item)
+        if isinstance(item, TimedTuple):
+            return self._fault_of_relationship(item.relationship)
         if isinstance(item, Rejected):
             return item.reason
         if fault := name_fault(item.entity_type) or id_fault(item.entity_id):

@@ -4,10 +4,12 @@ from __future__ import annotations
 
 import re
 from dataclasses import replace
+from time import time
 
-from ringward.client.data_text import Stored
+from ringward.client.data_text import DataItem, without_times
 from ringward.model.attributes import Attribute
 from ringward.model.check import Context
+from ringward.model.periods import TimedTuple
 from ringward.model.tuples import RelationTuple
 from ringward.schema.compiler import compile_schema
 from ringward.text.documents import SourceDocument, UnusableFile
@@ -54,7 +56,8 @@ class _StoreReader:
         self._source.use_schema(self._schema)
 
     def read(self, root: Field) -> ValidationFile:
-        places = self._items(self._store)
+        items = self._items(self._store)
+        places = {without_times(item): place for item, place in items.items()}
         relationships = tuple(item for item in places if isinstance(item, RelationTuple))
         names = RowNames(self._schema, self._context.renamed, self._context.warnings.add)
         sections = self._fields.entries(root)
@@ -71,18 +74,22 @@ class _StoreReader:
             attributes=tuple(item for item in places if isinstance(item, Attribute)),
             scenarios=tuple(scenarios),
             places=places,
+            periods=dict(item for item in items if isinstance(item, TimedTuple)),
             warnings=(*self._context.warnings, *self._fields.warnings),
         )
 
     def _test_context(self, keys: YamlMap) -> Context:
         store = open_store(self._document, keys, replace(self._context, files=[]))  # tests may share a tuple file
         items = self._items(store) if store else {}
-        return Context(tuples=tuple(item for item in items if isinstance(item, RelationTuple)))
+        holding = (
+            without_times(item) for item in items if not isinstance(item, TimedTuple) or item.period.holds_at(time())
+        )
+        return Context(tuples=tuple(item for item in holding if isinstance(item, RelationTuple)))
 
-    def _items(self, store: Source) -> dict[Stored, str]:
+    def _items(self, store: Source) -> dict[DataItem, str]:
         """Return the valid items of a store, each with its place. The others become problems."""
         rules = RowRules(self._schema)
-        places: dict[Stored, str] = {}
+        places: dict[DataItem, str] = {}
         for row in map(self._source.checked, store.rows(0)):
             place = f"{self._document.place}:{row.line or row.position}"
             for item in row.items:

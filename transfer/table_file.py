@@ -11,7 +11,7 @@ from functools import partial
 from itertools import chain, islice, product
 from typing import Any
 
-from ringward.client.data_text import Stored, parse_stored
+from ringward.client.data_text import DataItem, parse_item
 from ringward.model.errors import InvalidRequest
 from ringward.text.documents import UnusableFile
 from ringward.text.text_file import NO_TEXT, TextFile, is_text
@@ -48,7 +48,7 @@ class _Layout:
 
     delimiter: str
     columns: list[str]
-    items: Callable[[Cells, int], Sequence[Stored | Rejected]]
+    items: Callable[[Cells, int], Sequence[DataItem | Rejected]]
     header_line: int = 0
     is_escaped: bool = False
     first_cell: int = 0
@@ -207,7 +207,7 @@ class TableFile(FileReader):
         return None
 
 
-def _json_items(mapper: JsonMapper, cells: Cells, line: int) -> Sequence[Stored | Rejected]:
+def _json_items(mapper: JsonMapper, cells: Cells, line: int) -> Sequence[DataItem | Rejected]:
     rows = mapper.rows(cells[0], line)
     return rows[0].items if len(rows) == 1 else [Rejected("expected one relationship or attribute")]
 
@@ -220,7 +220,7 @@ def _first_rows(head: Sequence[str], delimiter: str) -> list[tuple[int, list[str
 
 def _is_stored(text: str) -> bool:
     try:
-        parse_stored(text)
+        parse_item(text)
     except InvalidRequest:
         return False
     return True

@@ -7,14 +7,17 @@ from collections.abc import Callable, Iterable, Mapping, Sequence
 
 import grpc
 
+from ringward.api.change_request import APPLY, PatternChange, apply_request
 from ringward.api.convert import attribute_to_proto
 from ringward.client.connection import CallFailed, NodeClient
-from ringward.client.data_text import Stored
+from ringward.client.data_text import DataItem, Stored
 from ringward.client.retries import RetryingCaller
 from ringward.model.attributes import Attribute
+from ringward.model.periods import TimedTuple
 from ringward.model.tuples import RelationTuple
 from ringward.proto.base.v1 import base_pb2
 from ringward.proto.base.v1 import service_pb2 as pb
+from ringward.proto.ringward.v1.changes_pb2 import ApplyResponse
 
 _REFUSALS = frozenset({
     grpc.StatusCode.INVALID_ARGUMENT,
@@ -36,30 +39,28 @@ class BatchWriter:
     version_for: returns the schema version to write an item under, empty for the latest; see ``HistoryRules``.
     """
 
-    def __init__(self, node: NodeClient, version_for: Callable[[Stored], str] = lambda _: "") -> None:
+    def __init__(self, node: NodeClient, version_for: Callable[[DataItem], str] = lambda _: "") -> None:
         self._version_for = version_for
         self._tenant = node.tenant
         self._caller = RetryingCaller(node)
 
-    def write(self, items: Sequence[Stored]) -> Mapping[Stored, str]:
+    def write(self, items: Sequence[DataItem]) -> Mapping[DataItem, str]:
         """Write the items, and return those that the node refuses, each with its reason.
 
         Writing what is there changes nothing, so a call without an answer is made again. Raises CallFailed if no
         attempt is answered, and for refusals that are about the caller.
         """
-        by_version: defaultdict[str, list[Stored]] = defaultdict(list)
+        by_version: defaultdict[str, list[DataItem]] = defaultdict(list)
         for item in items:
             by_version[self._version_for(item)].append(item)
-        refused: dict[Stored, str] = {}
+        refused: dict[DataItem, str] = {}
         for version, group in by_version.items():
             refused.update(self._write(group, version))
         return refused
 
-    def _write(self, items: Sequence[Stored], version: str) -> Mapping[Stored, str]:
-        request = write_request(self._tenant, items)
-        request.metadata.schema_version = version
+    def _write(self, items: Sequence[DataItem], version: str) -> Mapping[DataItem, str]:
         try:
-            self._caller.call("/base.v1.Data/Write", request, pb.DataWriteResponse)
+            write_items(self._caller, self._tenant, items, version)
         except CallFailed as error:
             if error.code not in _REFUSALS or error.reason == _NO_SCHEMA:
                 raise
@@ -110,12 +111,24 @@ class BatchWriter:
 class NoWriter:
     """Takes everything and writes nothing."""
 
-    def write(self, items: Sequence[Stored]) -> Mapping[Stored, str]:  # noqa: ARG002 - as the protocol has it
+    def write(self, items: Sequence[DataItem]) -> Mapping[DataItem, str]:  # noqa: ARG002 - as the protocol has it
         """Refuse none."""
         return {}
 
     def stop(self) -> None:
         """Nothing is to be stopped."""
+
+
+def write_items(caller: NodeClient | RetryingCaller, tenant: str, items: Sequence[DataItem], version: str = "") -> str:
+    """Write items in one transaction; return its snap token. Only times need more than base.v1. Raises CallFailed."""
+    stored = [item for item in items if not isinstance(item, TimedTuple)]
+    if len(stored) < len(items):
+        change = apply_request(tenant, PatternChange(write=items))
+        change.schema_version = version
+        return caller.call(APPLY, change, ApplyResponse).snap_token
+    request = write_request(tenant, stored)
+    request.metadata.schema_version = version
+    return caller.call("/base.v1.Data/Write", request, pb.DataWriteResponse).snap_token
 
 
 def write_request(tenant: str, stored: Iterable[Stored]) -> pb.DataWriteRequest:

@@ -15,6 +15,7 @@ from dataclasses import dataclass
 from itertools import chain
 from typing import NamedTuple, assert_never
 
+from ringward.client.data_text import without_times
 from ringward.model.attributes import Attribute
 from ringward.model.tuples import RelationTuple
 from ringward.schema.compiled import CompiledSchema, EntityDefinition, RelationTarget
@@ -140,7 +141,7 @@ def _written(file: ValidationFile) -> Iterator[RelationTuple | Attribute]:
     for scenario in file.scenarios:
         for case in scenario.changes:
             if case.expected is ChangeResult.APPLIED:
-                yield from case.change.write
+                yield from map(without_times, case.change.write)
 
 
 def _assertions(scenario: Scenario) -> Iterator[str]:

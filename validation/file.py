@@ -1,7 +1,7 @@
 """The validation file: a schema, data written under it, and scenarios that say who may do what.
 
 schema, relationships[], attributes[], scenarios[]
-  scenarios: name, description, changes[], checks[], entity_filters[], subject_filters[]
+  scenarios: name, description, at, changes[], checks[], entity_filters[], subject_filters[]
     changes: require[], forbid[], delete[], write[], expect
     checks: entity, subject, assertions{permission: bool}
     entity_filters: entity_type, subject, assertions{permission: [ids]}
@@ -20,6 +20,7 @@ from ringward.api.change_request import PatternChange
 from ringward.model.attributes import Attribute
 from ringward.model.check import Context
 from ringward.model.errors import InvalidRequest
+from ringward.model.periods import Period
 from ringward.model.tuples import EntityRef, RelationTuple, SubjectRef
 
 
@@ -110,12 +111,16 @@ class ChangeCase:
 
 @dataclass(frozen=True, slots=True)
 class Scenario:
-    """Cases in the order of the file. Its changes are applied before them, and no other scenario sees those."""
+    """Cases in the order of the file. Its changes are applied before them, and no other scenario sees those.
+
+    at: the Unix time at which it takes place; None for now.
+    """
 
     name: str
     description: str
     cases: tuple[Case, ...]
     changes: tuple[ChangeCase, ...] = ()
+    at: float | None = None
 
 
 @dataclass(frozen=True, slots=True)
@@ -123,6 +128,7 @@ class ValidationFile:
     """A whole file; the schema is its text, wherever that was kept.
 
     places: where each relationship and attribute stands first, as ``file:line``. warnings: what was passed over.
+    periods: the times of the relationships that have any.
     """
 
     schema: str
@@ -131,3 +137,4 @@ class ValidationFile:
     scenarios: tuple[Scenario, ...]
     places: Mapping[RelationTuple | Attribute, str] = field(default_factory=dict, compare=False)
     warnings: tuple[str, ...] = ()
+    periods: Mapping[RelationTuple, Period] = field(default_factory=dict)

@@ -12,6 +12,7 @@ from ringward.model.attributes import Attribute
 from ringward.model.check import NO_CONTEXT, Context
 from ringward.model.errors import InvalidRequest
 from ringward.model.identifiers import id_fault, name_fault
+from ringward.model.periods import ALWAYS, Period, TimedTuple, parse_relationship, parse_time
 from ringward.model.tuples import EntityRef, RelationTuple, SubjectRef
 from ringward.text.documents import SourceDocument, UnusableFile, is_web_address, read_beside, read_document
 from ringward.text.field_reader import Field, FieldReader
@@ -92,15 +93,17 @@ class _ValidationFileReader:
         self._document = document
         self._fields = fields
         self._places: dict[RelationTuple | Attribute, str] = {}
+        self._periods: dict[RelationTuple, Period] = {}
 
     def read(self, root: YamlNode) -> ValidationFile:
         sections = self._fields.section(Field("", root), _SECTIONS)
         file = ValidationFile(
             schema=self._schema(Field("", root), sections.get("schema")),
-            relationships=self._parsed_items(sections.get("relationships"), _parse_relationship),
+            relationships=self._parsed_items(sections.get("relationships"), self._timed_relationship),
             attributes=self._parsed_items(sections.get("attributes"), _parse_attribute),
             scenarios=tuple(self._scenario(field) for field in self._fields.items(sections.get("scenarios"))),
             places=self._places,
+            periods={row: period for row, period in self._periods.items() if period != ALWAYS},
             warnings=tuple(self._fields.warnings),
         )
         if self._fields.problems:
@@ -126,17 +129,28 @@ class _ValidationFileReader:
                 values.append(value)
         return tuple(values)
 
+    def _timed_relationship(self, text: str) -> RelationTuple:
+        """Return the relationship and note its times. Raises InvalidRequest."""
+        item = parse_relationship(text)
+        plain_text, period = (str(item.relationship), item.period) if isinstance(item, TimedTuple) else (text, ALWAYS)
+        relationship = _parse_relationship(plain_text)
+        if self._periods.setdefault(relationship, period) != period:
+            raise InvalidRequest(f"{relationship} is given twice, with different times")
+        return relationship
+
     def _scenario(self, field: Field) -> Scenario:
         kinds: dict[str, Callable[[Field], Case | None]] = {
             "checks": self._check,
             "entity_filters": self._entity_filter,
             "subject_filters": self._subject_filter,
         }
-        sections = self._fields.section(field, ("name", "description", "changes", *kinds))
+        sections = self._fields.section(field, ("name", "description", "at", "changes", *kinds))
         changes = tuple(self._change(item) for item in self._fields.items(sections.get("changes")))
         cases = [read(item) for kind, read in kinds.items() for item in self._fields.items(sections.get(kind))]
         name, description = (self._optional_text(sections.get(key)) for key in ("name", "description"))
-        return Scenario(name or field.path, description, tuple(case for case in cases if case is not None), changes)
+        at = self._fields.parsed(sections["at"], parse_time) if "at" in sections else None
+        found = tuple(case for case in cases if case is not None)
+        return Scenario(name or field.path, description, found, changes, at.timestamp() if at else None)
 
     def _change(self, field: Field) -> ChangeCase:
         sections = self._fields.section(field, ("require", "forbid", "delete", "write", "expect"))

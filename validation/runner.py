@@ -2,11 +2,11 @@
 
 from __future__ import annotations
 
+import time
 from collections.abc import Callable, Iterator
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from enum import Enum
 from functools import partial
-from itertools import starmap
 from typing import assert_never
 
 from google.protobuf.message import Message
@@ -15,6 +15,7 @@ from ringward.api.change_request import APPLY, apply_request
 from ringward.api.convert import attribute_to_proto, context_to_proto, tuple_to_proto
 from ringward.model.check import NO_CONTEXT, Context
 from ringward.model.errors import AuthzError, FailedPrecondition
+from ringward.model.periods import ALWAYS
 from ringward.model.tuples import EntityRef, SubjectRef
 from ringward.proto.base.v1 import base_pb2, service_pb2
 from ringward.proto.ringward.v1.lookup_pb2 import LookupSubjectsResponse
@@ -126,10 +127,11 @@ def assertions_of(file: ValidationFile) -> list[Assertion]:
 
 async def load(server: ServiceClient, file: ValidationFile) -> None:
     """Write the schema, then the data. Raises AuthzError where the server refuses, InvalidSchema for the schema."""
-    for tenant in dict.fromkeys([TENANT, *starmap(_tenant_of, enumerate(file.scenarios))]):
+    times = {TENANT: None} | {_tenant_of(number, one): one.at for number, one in enumerate(file.scenarios)}
+    for tenant, at in times.items():
         client = _TenantClient(server, tenant)
         await client.answer(WRITE_SCHEMA, schema_request(file))
-        for request in data_requests(file):
+        for request in data_requests(_as_of(file, time.time() if at is None else at)):
             await client.answer(WRITE_DATA, request)
 
 
@@ -148,8 +150,15 @@ async def settle(server: ServiceClient, assertion: Assertion) -> AssertionResult
 
 
 def _tenant_of(number: int, scenario: Scenario) -> str:
-    """A scenario that changes data gets a copy of the file's data, in a tenant of its own."""
-    return f"scenario-{number}" if scenario.changes else TENANT
+    """A scenario that changes data or sets the time gets a copy of the file's data, in a tenant of its own."""
+    return f"scenario-{number}" if scenario.changes or scenario.at is not None else TENANT
+
+
+def _as_of(file: ValidationFile, at: float) -> ValidationFile:
+    """The file with only the relationships that hold at a Unix time."""
+    return replace(
+        file, relationships=tuple(row for row in file.relationships if file.periods.get(row, ALWAYS).holds_at(at))
+    )
 
 
 @dataclass(frozen=True, slots=True)

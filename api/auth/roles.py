@@ -58,6 +58,7 @@ REQUIREMENTS: Mapping[str, Requirement] = {
     "/base.v1.Tenancy/Delete": Requirement(Role.ADMIN, "id"),
     "/ringward.v1.Changes/Apply": _WRITE_DATA,
     "/ringward.v1.Lookup/Subjects": _CHECK,
+    "/ringward.v1.Relationships/Read": _READ,
     "/ringward.v1.Bundles/List": _READ,
     "/ringward.v1.Backup/ListTenants": _LIST_TENANTS,
     "/ringward.v1.Backup/ReadTenant": _READ,

@@ -4,10 +4,17 @@ from __future__ import annotations
 
 from collections.abc import Awaitable, Callable, Iterable, Sequence
 from contextlib import suppress
+from dataclasses import replace
 
 from cachetools import FIFOCache
 
-from ringward.api.atomic_change import admit_filter, filter_from_proto, precondition_from_proto, size_of
+from ringward.api.atomic_change import (
+    admit_filter,
+    filter_from_proto,
+    periods_from_proto,
+    precondition_from_proto,
+    size_of,
+)
 from ringward.api.bundle_changes import changes_of, count_changes
 from ringward.api.convert import (
     attribute_filter_from_proto,
@@ -80,7 +87,7 @@ class DataService:
         """A page of tuples, in order of writing."""
         page = await self._storage.read_tuples(
             request.tenant_id,
-            await self._invoker.snapshot(request.tenant_id, request.metadata.snap_token),
+            await self._invoker.snapshot(request.tenant_id, request.metadata.snap_token, is_past=False),
             tuple_filter_from_proto(request.filter),
             page_request(request.page_size, request.continuous_token),
         )
@@ -142,7 +149,10 @@ class DataService:
         change = AtomicChange(
             preconditions=[precondition_from_proto(message) for message in request.preconditions],
             deletes=[filter_from_proto(message) for message in request.deletes],
-            writes=self._changeset((write.tuple for write in request.relationships), request.attributes),
+            writes=replace(
+                self._changeset((write.tuple for write in request.relationships), request.attributes),
+                periods=periods_from_proto(request.relationships),
+            ),
         )
         filters = [*(precondition.where for precondition in change.preconditions), *change.deletes]
         written = len(change.writes.tuples_written) + len(change.writes.attributes_written)

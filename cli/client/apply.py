@@ -14,7 +14,7 @@ from ringward.cli.client.output import output_option, print_one
 from ringward.cli.client.warnings import written_warnings
 from ringward.cli.terminal import give_up, warn
 from ringward.client.connection import CallFailed, NodeClient
-from ringward.client.data_text import DataPattern, parse_stored
+from ringward.client.data_text import DataPattern, parse_item
 from ringward.model.errors import InvalidRequest
 from ringward.proto.ringward.v1.changes_pb2 import ApplyResponse
 
@@ -49,7 +49,7 @@ def apply(
     No check sees the state between, and a relationship that is deleted and written again stays as it is. A PATTERN
     (see `ringward data read --help`) must have the id of an entity or of a subject.
     """
-    written = list(texts_to(parse_stored, write))
+    written = list(texts_to(parse_item, write))
     change = PatternChange(require, forbid, delete, written)
     if change.is_empty:
         raise click.UsageError("nothing to apply; give --require, --forbid, --delete or --write")

@@ -6,6 +6,7 @@ import signal
 import sys
 import time
 from collections.abc import Callable, Iterable, Iterator, Sequence
+from datetime import UTC, datetime, timedelta
 from itertools import chain
 from typing import Any
 
@@ -14,24 +15,27 @@ import grpc
 
 from ringward.api.convert import attribute_to_proto, tuple_to_proto
 from ringward.api.rest.json_form import to_object
-from ringward.cli.arguments import TextForm, texts_to
+from ringward.cli.arguments import DURATION, MOMENT, TextForm, texts_to
 from ringward.cli.client.apply import apply
 from ringward.cli.client.command import FAILED, ClientCommand, connected_to
 from ringward.cli.client.output import output_option, print_each, print_one
 from ringward.cli.client.warnings import written_warnings
 from ringward.cli.terminal import confirm, give_up, say_line, warn
 from ringward.client.connection import CallFailed, NodeClient
-from ringward.client.data_text import DataPattern, Stored, parse_stored
-from ringward.client.pages import current_snap_token, read_data
+from ringward.client.data_text import DataItem, DataPattern, parse_item, without_times
+from ringward.client.pages import current_snap_token, read_items
+from ringward.model.errors import InvalidRequest
+from ringward.model.periods import ALWAYS, Period, TimedTuple, time_at
 from ringward.model.tuples import RelationTuple
 from ringward.proto.base.v1 import base_pb2
 from ringward.proto.base.v1 import service_pb2 as pb
 from ringward.transfer.change_copier import ChangeCopier, item_of
-from ringward.transfer.writing import write_request
+from ringward.transfer.writing import write_items
 
 _EPILOG = """\b
 Examples:
   ringward data write document:plan#owner@user:ann 'document:plan$public|boolean:true'
+  ringward data write document:plan#viewer@user:ben --for 8h
   ringward data read document:plan                everything about an entity
   ringward data read document#owner@user:ann      what somebody owns
   ringward data delete document:plan#owner@user:ann
@@ -58,19 +62,33 @@ data.add_command(apply)
 
 @data.command(cls=ClientCommand, writes=True, short_help="Write relationships and attributes.")
 @click.argument("texts", nargs=-1, required=True, metavar="TEXT...")
+@click.option("--from", "start", type=MOMENT, metavar="TIME", help="When the relationships start; else at once.")
+@click.option("--until", "end", type=MOMENT, metavar="TIME", help="When they end, such as 2027-01-31T17:00Z.")
+@click.option("--for", "duration", type=DURATION, help="How long they last, such as 90m, 8h or 7d.")
 @output_option
-def write(node: NodeClient, texts: Sequence[str], output: str) -> None:
+def write(
+    node: NodeClient,
+    texts: Sequence[str],
+    *,
+    start: datetime | None,
+    end: datetime | None,
+    duration: timedelta | None,
+    output: str,
+) -> None:
     """Write relationships and attributes in one transaction, all of them or none.
 
     Each TEXT is TYPE:ID#RELATION@TYPE:ID[#RELATION] or 'TYPE:ID$ATTRIBUTE|KIND:VALUE'; `-` reads one from each line of
-    standard input. What is there already stays as it is; an attribute gets the new value.
+    standard input. An attribute gets the new value, and a relationship the new times: without any it is permanent.
+    `from TIME` and `until TIME` after a relationship give it times of its own.
     """
-    stored = list(texts_to(parse_stored, texts))
-    request = write_request(node.tenant, stored)
-    token = node.call("/base.v1.Data/Write", request, pb.DataWriteResponse).snap_token
+    stored = list(texts_to(parse_item, texts))
+    if (period := _period_of(start, end, duration)) != ALWAYS:
+        stored = [_timed(item, period) for item in stored]
+    token = write_items(node, node.tenant, stored)
+    times = f" {period}".rstrip()
     for warning in written_warnings(node, stored):
         warn(warning)
-    print_one({"snap_token": token}, f"written: {len(stored)}, snap token {token}", output)
+    print_one({"snap_token": token}, f"written: {len(stored)}{times}, snap token {token}", output)
 
 
 @data.command(cls=ClientCommand, short_help="Print relationships and attributes.")
@@ -83,7 +101,7 @@ def read(node: NodeClient, patterns: Sequence[DataPattern], snap_token: str, out
     A PATTERN is a relationship or attribute with parts left out: document, document:plan, document#owner,
     document:plan#owner@user, 'document$public'.
     """
-    found = (read_data(node, pattern, snap_token=snap_token) for pattern in patterns or [DataPattern()])
+    found = (read_items(node, pattern, snap_token=snap_token) for pattern in patterns or [DataPattern()])
     _print_stored(chain.from_iterable(found), output)
 
 
@@ -98,7 +116,7 @@ def delete(node: NodeClient, patterns: Sequence[DataPattern], dry_run: bool, yes
     `document:plan` deletes all that is stored of the entity itself, and no relationships in which it is the subject.
     """
     if dry_run:
-        _print_stored(chain.from_iterable(read_data(node, pattern) for pattern in patterns), output)
+        _print_stored(chain.from_iterable(read_items(node, pattern) for pattern in patterns), output)
         return
     for pattern in patterns:
         if pattern.is_relationship and not pattern.subject_relation and not yes:
@@ -144,18 +162,40 @@ def watch(node: NodeClient, snap_token: str, other: str | None, output: str) -> 
         show(transaction)
 
 
-def _print_stored(found: Iterable[Stored], output: str) -> None:
+def _period_of(start: datetime | None, end: datetime | None, duration: timedelta | None) -> Period:
+    if end and duration is not None:
+        raise click.UsageError("give either --until or --for")
+    now = datetime.now(UTC)
+    if end and end <= now:
+        raise click.UsageError(f"--until {end.isoformat()} has passed; `ringward data delete` deletes at once")
+    try:
+        return Period.between(start, end if duration is None else (start or now) + duration)
+    except (InvalidRequest, OverflowError) as error:
+        raise click.UsageError(str(error)) from error
+
+
+def _timed(item: DataItem, period: Period) -> TimedTuple:
+    if not isinstance(item, RelationTuple):
+        raise click.UsageError(f"--from, --until and --for are for relationships without times, got {str(item)!r}")
+    return TimedTuple(item, period)
+
+
+def _print_stored(found: Iterable[DataItem], output: str) -> None:
     print_each(found, text=str, value=_value_of, output=output)
 
 
-def _value_of(item: Stored) -> dict[str, Any]:
-    """The contract's JSON form."""
+def _value_of(item: DataItem) -> dict[str, Any]:
+    """The contract's JSON form; a relationship may also have ``starts_at`` and ``ends_at``."""
+    if isinstance(item, TimedTuple):
+        bounds = item.period._asdict().items()
+        times = {name: f"{time_at(bound):%Y-%m-%dT%H:%M:%SZ}" for name, bound in bounds if bound is not None}
+        return {**_value_of(item.relationship), **times}
     return to_object(tuple_to_proto(item) if isinstance(item, RelationTuple) else attribute_to_proto(item))
 
 
 def _require_no_userset(node: NodeClient, pattern: DataPattern) -> None:
     """End the command if the pattern, which names one subject, would delete a userset of that subject, too."""
-    for item in read_data(node, pattern):
+    for item in map(without_times, read_items(node, pattern)):
         if isinstance(item, RelationTuple) and item.subject_relation:
             give_up(
                 f"{pattern} would delete {item}, too: a node cannot tell them apart. --yes deletes both", code=FAILED

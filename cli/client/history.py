@@ -9,6 +9,7 @@ from typing import Any
 
 import click
 
+from ringward.api.convert import period_from_proto
 from ringward.api.rest.json_form import to_object
 from ringward.cli.arguments import TIME
 from ringward.cli.client.command import ClientCommand
@@ -115,7 +116,6 @@ def _entries(node: NodeClient, request: pb.HistoryRequest) -> Iterator[pb.Histor
 def _line_of(entry: pb.HistoryEntry) -> str:
     time = entry.time.ToDatetime().isoformat(timespec="seconds")
     sign = "-" if entry.operation == pb.HISTORY_OPERATION_DELETE else "+"
-    line = (
-        f"{time}Z  {sign} {_PREFIXES.get(entry.kind, '')}{entry.item}  by {entry.author.caller or 'an unknown caller'}"
-    )
+    item = f"{_PREFIXES.get(entry.kind, '')}{entry.item} {period_from_proto(entry)}".rstrip()
+    line = f"{time}Z  {sign} {item}  by {entry.author.caller or 'an unknown caller'}"
     return f"{line}: {entry.author.reason}" if entry.author.reason else line

@@ -9,7 +9,7 @@ from itertools import islice
 import grpc
 
 from ringward.client.connection import CallFailed, NodeClient
-from ringward.client.data_text import DataPattern, Stored
+from ringward.client.data_text import DataItem, DataPattern, Stored, without_times
 from ringward.client.pages import PAGE_SIZE, read_data, read_schema
 from ringward.client.schema_text import declares_wildcard
 from ringward.model.tuples import WILDCARD, RelationTuple
@@ -17,9 +17,9 @@ from ringward.schema.compiled import CompiledSchema
 from ringward.schema.warnings import is_undeclared_wildcard, plain_id_warning
 
 
-def written_warnings(node: NodeClient, items: Iterable[Stored]) -> Iterator[str]:
+def written_warnings(node: NodeClient, items: Iterable[DataItem]) -> Iterator[str]:
     """A warning for each relation in which the items have a ``*`` that the latest schema takes as a plain id."""
-    if rows := _one_per_relation(items):
+    if rows := _one_per_relation(map(without_times, items)):
         with suppress(CallFailed):  # the items are written already
             schema = read_schema(node)
             yield from (plain_id_warning(row) for row in rows if not declares_wildcard(schema, row))

@@ -6,6 +6,9 @@ one ``HeadReading`` and advance with it at no cost. A changed tenant keeps its o
 
 Calls may accept older heads (docs/design/consistency.md). A head's age counts from the start of its read. A head from
 before a write that this node acknowledged is never accepted.
+
+No head is accepted from the time of its tenant's next start or end on (docs/adr/0020). Each read returns the time of
+the database, which decides; between reads this node's clock measures how much of the wait may have passed.
 """
 
 from __future__ import annotations
@@ -19,11 +22,12 @@ from dataclasses import dataclass, field, replace
 from functools import partial
 from math import inf
 from typing import Protocol
+from weakref import WeakValueDictionary
 
 from ringward.cluster.invoker.invalidation_log import InvalidationLog
 from ringward.cluster.invoker.outage import WriterOutage
 from ringward.model.current_call import EXACT, staleness_bound
-from ringward.model.errors import AuthzError, ErrorCode, OutcomeUnknown, Unavailable
+from ringward.model.errors import AuthzError, ErrorCode, LimitExceeded, OutcomeUnknown, Unavailable
 from ringward.model.snapshot import Snapshot
 from ringward.storage.statement_batcher import StatementBatcher
 from ringward.storage.versions import StoreHead, StoreUpdate, TenantUpdate, VersionReader, Versions
@@ -36,6 +40,7 @@ _MAX_PAST_READINGS = 10_000  # for a replica that lags
 _BUSY_S = 0.2
 _PROBE_PAUSE_S = 0.25  # between two attempts to reach a lost writer
 _PROBE_TIMEOUT_S = 1.0
+_CLOCK_DRIFT = 1.001  # how much faster than ours the clock of the database may run
 _OWN_READ_S = 1.0  # a node that only peers ask still reads so often: outages and eviction go by its own reads
 
 # Time spent suspended counts: a machine that wakes up must not take the heads it knows for new.
@@ -55,10 +60,11 @@ class Replica(Protocol):
 
 @dataclass(slots=True)
 class HeadReading:
-    """A head, and when the last read that found it began."""
+    """A head, and when the last read that found it began. time: that of the database during that read."""
 
     head: StoreHead
     read_at: float
+    time: float = 0.0
 
 
 @dataclass(slots=True, eq=False)
@@ -67,7 +73,8 @@ class TenantHead:
 
     changed_at: every snapshot between this one and the head shows the same data. revision: replaced whenever an answer
     may change. written_at: when this node last acknowledged a write. serves_stale: a call has accepted an older head.
-    busy_until: it changed recently, so until then each read asks for its changes right away.
+    busy_until: it changed recently, so until then each read asks for its changes right away. due_at, timed_by: see
+    ``TenantUpdate``.
     """
 
     name: str
@@ -81,6 +88,29 @@ class TenantHead:
     written_at: float = -inf
     serves_stale: bool = False
     busy_until: float = -inf
+    due_at: float = inf
+    timed_by: int = 0
+
+    @property
+    def is_due(self) -> bool:
+        """Whether the head lacks a start or end whose time had come when it was read."""
+        return self.due_at <= self.reading.time
+
+    @property
+    def has_times(self) -> bool:
+        """Whether the tenant has timed relationships, or had them since the horizon."""
+        return self.due_at < inf or self.timed_by > 0
+
+    def may_be_due(self, now: float) -> bool:
+        """Whether the next start or end may have come by a time of this node's clock."""
+        return self.due_at <= self.reading.time + (now - self.reading.read_at) * _CLOCK_DRIFT
+
+    def is_outdated(self, snapshot: Snapshot) -> bool:
+        """Whether a snapshot shows other data than the head, and may miss a transaction that applied or replaced times.
+
+        One that had a lower id than ``timed_by`` in progress counts, since that transaction may be another such.
+        """
+        return snapshot.xmin <= self.timed_by and not snapshot.covers(self.changed_at)
 
 
 class HeadTracker:
@@ -102,6 +132,7 @@ class HeadTracker:
         self._past: deque[HeadReading] = deque(maxlen=_MAX_PAST_READINGS if replica else 0)
         self._tenants: dict[str, TenantHead] = {}
         self._written_at = -inf  # for tenants that were not known when they were written
+        self._applying: WeakValueDictionary[str, asyncio.Lock] = WeakValueDictionary()
         self._batcher = StatementBatcher(self._read_for_all, at_once=1, most=MAX_TENANTS // 10)
 
     def __repr__(self) -> str:
@@ -118,11 +149,16 @@ class HeadTracker:
 
     def is_at_head(self, name: str, history: str, position: str) -> bool:
         """Whether a tenant is known at a head that another node has read, and this one has read recently."""
-        tenant = self._tenants.get(name)
-        if tenant is None or self.now() - tenant.reading.read_at > _OWN_READ_S:
+        tenant, now = self._tenants.get(name), self.now()
+        if tenant is None or now - tenant.reading.read_at > _OWN_READ_S or tenant.may_be_due(now):
             return False
         head = tenant.reading.head
         return head.position == position and head.history == history
+
+    async def has_times(self, name: str, snapshot: Snapshot) -> bool:
+        """As ``VersionReader.has_times``, for a snapshot that no head can be compared with."""
+        tenant = self._tenants.get(name)
+        return (tenant is not None and tenant.has_times) or await self._store.has_times(name, snapshot)
 
     def written_at(self, name: str) -> float:
         """A time at or after the commit of the last write to a tenant that this node acknowledged."""
@@ -138,7 +174,9 @@ class HeadTracker:
         if usual_s or outage_s:
             tenant.serves_stale = True
         limit_s = max(usual_s, outage_s) if self.outage.is_lost else usual_s
-        return tenant if tenant.reading.read_at > arrived or self._is_within(tenant, tenant.reading, limit_s) else None
+        if tenant.reading.read_at > arrived:
+            return None if tenant.is_due else tenant
+        return tenant if self._is_within(tenant, tenant.reading, limit_s) else None
 
     async def read(self, names: Sequence[str]) -> Sequence[TenantHead]:
         """The tenants, with heads that were read after this call. Raises as ``VersionReader.read_head``."""
@@ -159,6 +197,23 @@ class HeadTracker:
                 return None
         return await self.read(names)
 
+    async def without_due(self, tenant: TenantHead) -> TenantHead:
+        """The tenant at a head that shows all due starts and ends; they are applied if need be.
+
+        This is no part of ``read``, so that other tenants don't wait for it. Raises Unavailable if it fails.
+        """
+        name = tenant.name
+        while tenant.is_due:
+            async with self._applying.setdefault(name, asyncio.Lock()):
+                tenant = self._tenants.get(name, tenant)
+                if tenant.is_due:
+                    try:
+                        await self._store.apply_due(name)
+                    except (OutcomeUnknown, LimitExceeded) as error:
+                        raise Unavailable(f"a start or end of a relationship is due: {error}") from error
+                    (tenant,) = await self.read([name])
+        return tenant
+
     def shown_by_replica(self, tenant: TenantHead) -> HeadReading:
         """The newest reading that the current call accepts and the replica shows; else the tenant's own."""
         view, newest = self._replica.view if self._replica else None, tenant.reading
@@ -168,7 +223,7 @@ class HeadTracker:
         for reading in reversed(self._past):
             if not self._is_within(tenant, reading, max(bound) if self.outage.is_lost else bound.usual_s):
                 break
-            if view.covers(reading.head.snapshot):
+            if view.covers(reading.head.snapshot) and not tenant.is_outdated(reading.head.snapshot):
                 return reading
         return newest
 
@@ -205,7 +260,10 @@ class HeadTracker:
                     await self.read([])
 
     def _is_within(self, tenant: TenantHead, reading: HeadReading, limit_s: float) -> bool:
-        return limit_s > 0 and reading.read_at >= max(tenant.written_at, self.now() - limit_s)
+        if limit_s <= 0:
+            return False
+        now = self.now()
+        return reading.read_at >= max(tenant.written_at, now - limit_s) and not tenant.may_be_due(now)
 
     def _has_fallback(self, names: Sequence[str]) -> bool:
         limit_s = staleness_bound().outage_s
@@ -256,7 +314,7 @@ class HeadTracker:
                         self._tenants[name].reading = before
         if shared is None:
             shared = self._reading = HeadReading(head, began_at)
-        shared.head, shared.read_at = head, began_at
+        shared.head, shared.read_at, shared.time = head, began_at, update.time
         return shared
 
     def _update(self, name: str, update: TenantUpdate, reading: HeadReading) -> None:
@@ -268,10 +326,11 @@ class HeadTracker:
             tenant.written_at = self._written_at
             self._tenants[name], changes = tenant, Versions()
         has_changed = bool(changes.tuples or changes.attributes)
-        known = tenant.schema_version, tenant.reading.head.horizon
-        if has_changed or known != (update.schema_version, head.horizon):
+        known = tenant.schema_version, tenant.reading.head.horizon, tenant.timed_by
+        if has_changed or known != (update.schema_version, head.horizon, update.timed_by):
             tenant.revision = object()
         tenant.reading, tenant.schema_version, tenant.deleted_by = reading, update.schema_version, update.deleted_by
+        tenant.due_at, tenant.timed_by = update.due_at, update.timed_by
         if has_changed:
             tenant.changed_at, tenant.busy_until = head.snapshot, reading.read_at + _BUSY_S
             tenant.log.advance(changes, len(self._tenants))

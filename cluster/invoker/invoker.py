@@ -31,7 +31,7 @@ from ringward.model.current_call import (
     note_token_replaced,
     staleness_bound,
 )
-from ringward.model.errors import ErrorCode, InvalidRequest, NotFound, SnapshotExpired
+from ringward.model.errors import ErrorCode, InvalidRequest, NotFound, SnapshotExpired, SnapshotOutdated
 from ringward.model.expand import ExpandRequest, Expansion
 from ringward.model.lookup import EntitiesRequest, SubjectsRequest
 from ringward.model.snapshot import Snapshot, encode_snap_token, is_of_permify, is_of_store
@@ -118,7 +118,7 @@ class Invoker:
     def revision(self, tenant: str, arrived: float) -> object | None:
         """An object that is replaced whenever an answer may change; None if no head was read after ``arrived``."""
         known = self._heads.known(tenant)
-        if known is None or known.reading.read_at <= arrived:
+        if known is None or known.reading.read_at <= arrived or known.is_due:
             return None
         known.used_at = arrived
         return known.revision
@@ -158,6 +158,7 @@ class Invoker:
 
         That is the token's own snapshot while the store keeps it. Afterwards, or if another store issued the token, it
         is the newest state, which is noted by ``note_token_replaced``. Further pages of a list need the same snapshot.
+        A later start or end replaces any token, even that of a further page, which continues behind the last id.
         """
         if not request.snap_token:
             return await answer(request)
@@ -166,8 +167,9 @@ class Invoker:
             if not is_ours:
                 message = "the continuous token was given by another database; begin the list anew"
                 raise InvalidRequest(message, ErrorCode.INVALID_CONTINUOUS_TOKEN)
-            return await answer(request)
-        if is_ours:
+            with suppress(SnapshotOutdated):
+                return await answer(request)
+        elif is_ours:
             with suppress(SnapshotExpired):
                 return await answer(request)
         return await answer(_without_token(request))
@@ -233,18 +235,26 @@ class Invoker:
     def _lookup(self, resolved: ResolvedRequest, ids: AsyncGenerator[str]) -> Lookup:
         return Lookup(encode_snap_token(resolved.snapshot, self._mark), resolved.schema_version, ids)
 
-    async def snapshot(self, tenant: str, snap_token: str) -> Snapshot:
-        """See ``SnapshotResolver.snapshot``; head for a token of Permify. Raises InvalidRequest for another store's."""
+    async def snapshot(self, tenant: str, snap_token: str, *, is_past: bool = True) -> Snapshot:
+        """See ``SnapshotResolver.snapshot``; head for a token of Permify. Raises InvalidRequest for another store's.
+
+        is_past: False replaces a token from before a start or an end too.
+        """
         if snap_token and is_of_permify(snap_token):
             note_token_replaced()
             snap_token = ""
         self._ensure_ours(snap_token)
+        if not is_past:
+            with suppress(SnapshotOutdated):
+                return await self._resolver.current_snapshot(tenant, snap_token)
+            note_token_replaced()
+            snap_token = ""
         return await self._resolver.snapshot(tenant, snap_token)
 
     async def resolve(self, tenant: str, snap_token: str, schema_version: str) -> ResolvedRequest:
-        """See ``SnapshotResolver.resolve``. Raises InvalidRequest for a token of another store."""
+        """See ``SnapshotResolver.resolve``; a token shows the past. Raises InvalidRequest for one of another store."""
         self._ensure_ours(snap_token)
-        return await self._resolver.resolve(tenant, snap_token, schema_version)
+        return await self._resolver.resolve(tenant, snap_token, schema_version, is_past=True)
 
     async def locator(self, tenant: str) -> Callable[[str], Location]:
         """See ``SnapshotResolver.locator``."""

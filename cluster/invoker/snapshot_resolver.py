@@ -10,7 +10,7 @@ from math import inf
 from ringward.cluster.invoker.head_tracker import HeadTracker, TenantHead
 from ringward.engine.plan import Plan, SchemaCatalog
 from ringward.model.current_call import EXACT, note_staleness, staleness_bound
-from ringward.model.errors import ErrorCode, NotFound, SnapshotExpired, Unavailable
+from ringward.model.errors import ErrorCode, NotFound, SnapshotExpired, SnapshotOutdated, Unavailable
 from ringward.model.snapshot import Snapshot, decode_snap_token, is_of_store
 from ringward.storage.base import Head
 
@@ -64,14 +64,18 @@ class SnapshotResolver:
         if plan is None or (snap_token and not is_fresh):
             return None
         token = self.parse_token(snap_token)[0] if snap_token else None
+        if token is not None:
+            _ensure_current(tenant, token)
         snapshot, known, step = self._locate(tenant, token, is_fresh=is_fresh)
         return ResolvedRequest(version, plan, snapshot, known, step)
 
-    async def resolve(self, name: str, snap_token: str, schema_version: str) -> ResolvedRequest:
+    async def resolve(
+        self, name: str, snap_token: str, schema_version: str, *, is_past: bool = False
+    ) -> ResolvedRequest:
         """The snapshot of the token, or head if it is empty; the plan of the version, or of the latest.
 
-        Raises InvalidRequest for a malformed token, SnapshotExpired, NotFound (SCHEMA_NOT_FOUND), and as
-        ``VersionReader.read_head``.
+        is_past: the caller asks what was, so later starts and ends don't matter. Raises InvalidRequest for a malformed
+        token, SnapshotExpired, SnapshotOutdated, NotFound (SCHEMA_NOT_FOUND), and as ``VersionReader.read_head``.
         """
         token = self.parse_token(snap_token)[0] if snap_token else None
         try:
@@ -80,7 +84,16 @@ class SnapshotResolver:
             if token is None or not schema_version:
                 raise
             self._spare_writer()  # the request needs no head, and a replica may answer it
+            if not is_past and await self.heads.has_times(name, token):
+                raise
             return ResolvedRequest(schema_version, await self.plan(name, schema_version), token)
+        if token is not None and not is_past:
+            if is_fresh:
+                _ensure_current(tenant, token)
+            else:
+                self._spare_writer()
+                if await self.heads.has_times(name, token):
+                    raise Unavailable("the writer cannot be reached, which a snap token needs in a tenant with times")
         snapshot, known, step = self._locate(tenant, token, is_fresh=is_fresh)
         version = schema_version or latest_version(name, tenant)
         return ResolvedRequest(version, await self._catalog.plan(name, version, tenant.log), snapshot, known, step)
@@ -94,9 +107,16 @@ class SnapshotResolver:
         self.requests += 1
         return tenant.reading.head.snapshot if is_fresh else self._stale_snapshot(tenant, reads_store=True)
 
+    async def current_snapshot(self, name: str, snap_token: str) -> Snapshot:
+        """As ``snapshot``, for reading relationships without their times. Raises SnapshotOutdated."""
+        snapshot = await self.snapshot(name, snap_token)
+        if snap_token and await self.heads.has_times(name, snapshot):
+            _ensure_current(await self._read(name), snapshot)
+        return snapshot
+
     async def locator(self, name: str) -> Callable[[str], Location]:
         """Read the head, and return a function that resolves many tokens by it. That raises SnapshotExpired."""
-        (tenant,) = await self.heads.read([name])
+        tenant = await self._read(name)
         return lambda token: self._locate(tenant, self.parse_token(token)[0] if token else None, is_fresh=True)
 
     def parse_token(self, snap_token: str) -> tuple[Snapshot, bool]:
@@ -129,9 +149,13 @@ class SnapshotResolver:
         if tenant is not None and not has_token:
             return tenant, False
         read = await self.heads.read_unless_lost([name])
-        tenant = read[0] if read else self.heads.known(name)
+        tenant = await self.heads.without_due(read[0]) if read else self.heads.known(name)
         assert tenant is not None, "only a known head spares the read"
         return tenant, read is not None
+
+    async def _read(self, name: str) -> TenantHead:
+        (tenant,) = await self.heads.read([name])
+        return await self.heads.without_due(tenant)
 
     def _locate(self, tenant: TenantHead, token: Snapshot | None, *, is_fresh: bool) -> Location:
         head, tenant.used_at = tenant.reading.head, tenant.reading.read_at
@@ -172,6 +196,12 @@ def latest_version(tenant: str, head: Head | TenantHead) -> str:
     if not head.schema_version:
         raise NotFound(f"tenant {tenant!r} has no schema", ErrorCode.SCHEMA_NOT_FOUND)
     return head.schema_version
+
+
+def _ensure_current(tenant: TenantHead, token: Snapshot) -> None:
+    """Raise SnapshotOutdated unless starts and ends make no difference between a token and a fresh head."""
+    if tenant.has_times and (tenant.is_outdated(token) or not tenant.reading.head.snapshot.covers(token)):
+        raise SnapshotOutdated(f"the snap token for transaction {token.xmax - 1} precedes a start or an end")
 
 
 @lru_cache(4_096)

@@ -16,16 +16,18 @@ from ringward.insight.explain.provenance import entry_of_write, revocations_of
 from ringward.model.check import Verdict
 from ringward.model.errors import ErrorCode, InvalidRequest, NotFound
 from ringward.model.history import HistoryEntry
+from ringward.model.periods import time_at
 from ringward.model.snapshot import Snapshot, encode_snap_token
+from ringward.model.tuples import RelationTuple
 from ringward.schema.admission import admit_tuple
-from ringward.storage.base import HistoryStore, TimeReader
+from ringward.storage.base import HistoryStore, ScheduleStore, TimeReader
 from ringward.storage.reads import EntityRead, SnapshotReader, Wanted
 
 _CLOCK_SKEW = timedelta(seconds=5)  # by which the clock of a caller may be ahead
 _MAX_AUTHORS = 100  # of one explanation; each is a search of the history
 
 
-class Store(SnapshotReader, TimeReader, HistoryStore, Protocol):
+class Store(SnapshotReader, TimeReader, HistoryStore, ScheduleStore, Protocol):
     """What explanations read."""
 
     @property
@@ -129,6 +131,10 @@ class Explainer:
                 dated[fact] = Evidence(fact, since=entry.time, author=entry.author)
             else:
                 dated[fact] = Evidence(fact, since=since.time, since_at_latest=since.is_at_latest)
+        tuples = [fact for fact in dated if isinstance(fact, RelationTuple)]
+        for fact, period in (await self._store.read_periods(tenant, snapshot, tuples)).items():
+            if period.ends_at is not None:
+                dated[fact] = dated[fact]._replace(until=time_at(period.ends_at))
         return dated
 
     async def _revocations(

@@ -89,6 +89,7 @@ class Evidence(NamedTuple):
     """A fact that counted. is_contextual: the request brought it. since: when it was stored, if that is known.
 
     since_at_latest: True if it may have been stored earlier than ``since``. author: who wrote it, if the history tells.
+    until: when it ends, if it does.
     """
 
     fact: Fact
@@ -96,6 +97,7 @@ class Evidence(NamedTuple):
     since: datetime | None = None
     since_at_latest: bool = False
     author: Author | None = None
+    until: datetime | None = None
 
 
 @dataclass(frozen=True, slots=True)

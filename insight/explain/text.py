@@ -10,7 +10,8 @@ from typing import NamedTuple
 from ringward.insight.explain.explanation import Effect, Evidence, Explanation, FactChange, Proposal, Step
 from ringward.model.attributes import Attribute
 from ringward.model.check import Verdict
-from ringward.model.history import UNKNOWN_AUTHOR, Author
+from ringward.model.history import SCHEDULE_AUTHOR, UNKNOWN_AUTHOR, Author
+from ringward.model.periods import time_at
 from ringward.model.tuples import EntityRef, SubjectRef
 
 _WIDEST_COLUMN = 60
@@ -36,7 +37,10 @@ def text_of(explanation: Explanation) -> str:
     rows += chain.from_iterable(_rows(tree, "  ", at))
     lines = [f"{explanation.verdict.name}  {explanation.sentence}", *_aligned(rows)]
     for number, entry in enumerate(explanation.revoked):
-        label = "     and" if number else " Revoked"
+        if entry.author == SCHEDULE_AUTHOR and entry.period.ends_at is not None:
+            lines.append(f" Expired: {entry.item} on {_minute(time_at(entry.period.ends_at))} UTC")
+            continue
+        label = "     and" if number and not lines[-1].startswith(" Expired") else " Revoked"
         lines.append(f"{label}: {entry.item} on {_minute(entry.time)} UTC{_by(entry.author)}")
     if explanation.obstacle:
         lines.append(f"To allow: {explanation.obstacle}")
@@ -129,7 +133,8 @@ def _evidence(evidence: Sequence[Evidence], at: datetime | None) -> tuple[str, s
         if one.since is not None:
             is_recent = at is not None and at - one.since < _RECENT
             since = f"{_minute(one.since)} UTC" if is_recent else _day(one.since)
-            return str(one.fact), f"since {'before ' if one.since_at_latest else ''}{since}{_by(one.author)}"
+            until = f" until {_minute(one.until)} UTC" if one.until else ""
+            return str(one.fact), f"since {'before ' if one.since_at_latest else ''}{since}{until}{_by(one.author)}"
         return str(one.fact), ""
     return "", ""
 

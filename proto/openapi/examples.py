@@ -128,6 +128,7 @@ EXAMPLES: Mapping[str, Any] = {
         "subject_reference": {"type": "user"},
         "page_size": 50,
     },
+    "ringward.v1.Relationships.Read": {"filter": {"entity": {"type": "document", "ids": ["plan"]}}, "page_size": 50},
     "ringward.v1.Bundles.List": {"page_size": 50},
     "ringward.v1.Insight.Explain": {
         "metadata": _WALK,

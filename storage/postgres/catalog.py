@@ -115,7 +115,7 @@ UNION (SELECT DISTINCT tenant FROM ringward.schemas WHERE tenant >= $1 ORDER BY 
 UNION (SELECT DISTINCT tenant FROM ringward.bundles WHERE tenant >= $1 ORDER BY tenant LIMIT $2)
 ORDER BY id LIMIT $2
 """
-_TENANT_TABLES = ("tuples", "attributes", "schemas", "bundles")
+_TENANT_TABLES = ("tuples", "attributes", "schedule", "schemas", "bundles")
 
 
 async def insert_tenant(writer: PostgresWriter, tenant_id: str, name: str, *, author: Author) -> Tenant:

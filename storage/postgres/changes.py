@@ -18,6 +18,7 @@ from ringward.storage.changes import last_values
 from ringward.storage.encoding import encode_value
 from ringward.storage.postgres.snapshots import LIVE
 from ringward.storage.reads import DataFilter
+from ringward.storage.schedule import SCHEDULE
 from ringward.storage.tables import TUPLES, restriction_of, table_of
 
 T = TypeVar("T")
@@ -79,8 +80,8 @@ _EXPIRE_TUPLES = _EXPIRE.format(table="tuples", live=_LIVE_TUPLES)
 _FORGET_ATTRIBUTES = _FORGET.format(table="attributes", live=_LIVE_ATTRIBUTES)
 _EXPIRE_ATTRIBUTES = _EXPIRE.format(table="attributes", live=_LIVE_ATTRIBUTES)
 
-_USE_INDEXES = "SET LOCAL enable_seqscan = off; SET LOCAL jit = off;"  # a disabled scan's cost would trigger the JIT
-PLAN_FOR_FILTERS = f"{_USE_INDEXES} SET LOCAL plan_cache_mode = force_custom_plan;"
+USE_INDEXES = "SET LOCAL enable_seqscan = off; SET LOCAL jit = off;"  # a disabled scan's cost would trigger the JIT
+PLAN_FOR_FILTERS = f"{USE_INDEXES} SET LOCAL plan_cache_mode = force_custom_plan;"
 """SQL to run before statements with filters. A plan cached while the table was small might scan the whole tenant."""
 
 _ROWS_PER_STATEMENT = 1000  # what the event loop encodes in about a millisecond
@@ -108,7 +109,7 @@ def planner_settings(changesets: Sequence[Changeset]) -> str:
     Plans are cached. One made for a table that was analysed while nearly empty would keep scanning it as it grows.
     """
     looks_up = any(each.attributes_written or each.attributes_deleted or each.tuples_deleted for each in changesets)
-    return _USE_INDEXES if looks_up else ""
+    return USE_INDEXES if looks_up else ""
 
 
 def changeset_statements(changesets: Sequence[Changeset]) -> Iterator[ChangeStatement]:
@@ -125,15 +126,21 @@ def changeset_statements(changesets: Sequence[Changeset]) -> Iterator[ChangeStat
             yield from builder.delete_attributes(changes.attributes_deleted)
 
 
-def expiry_statement(where: DataFilter, kept: Sequence[RelationTuple] = ()) -> ChangeStatement:
-    """Return the statement that deletes what matches a filter except ``kept``, before the transaction creates rows."""
+def expiry_statement(
+    where: DataFilter, kept: Sequence[RelationTuple] = (), *, of_times: bool = False
+) -> ChangeStatement:
+    """Return the statement that deletes what matches a filter except ``kept``, before the transaction creates rows.
+
+    of_times: it deletes from the schedule instead.
+    """
+    table, more = (SCHEDULE, ", due_at = NULL") if of_times else (table_of(where), "")
     condition, arguments = _matching(where)
     if kept:
         lists = ", ".join(f"${len(arguments) + 2 + place}::text[]" for place in range(len(TUPLES.columns)))
         condition += f" AND ({', '.join(TUPLES.columns)}) NOT IN (SELECT * FROM unnest({lists}))"  # noqa: S608 - constants
         arguments += zip(*kept, strict=True)
     return ChangeStatement(
-        f"UPDATE ringward.{table_of(where).name} SET expired = pg_current_xact_id()"  # noqa: S608 - names are constants
+        f"UPDATE ringward.{table.name} SET expired = pg_current_xact_id(){more}"  # noqa: S608 - names are constants
         f" WHERE {condition} AND {{guard}}",
         arguments,
     )

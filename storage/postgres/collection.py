@@ -25,6 +25,7 @@ import asyncpg
 
 from ringward.model.snapshot import Snapshot
 from ringward.storage.base import CollectionReport
+from ringward.storage.postgres.horizon import HORIZON, SNAPSHOT_COLUMN
 from ringward.storage.postgres.snapshots import LIVE, snapshot_of, trimmed, wire_of
 from ringward.storage.postgres.writer import PostgresWriter
 
@@ -32,11 +33,11 @@ _ROWS_PER_STEP = 1000  # of each table; about 20 ms of the server
 
 _TRY_LOCK = "SELECT pg_try_advisory_xact_lock(x'72776764'::int, 1)"  # two numbers, unlike the locks of writers
 
-_LOOK = """
-SELECT pg_current_snapshot() AS view, (SELECT snapshot FROM ringward.horizon) AS horizon,
+_LOOK = f"""
+SELECT pg_current_snapshot() AS view, (SELECT snapshot FROM {HORIZON}) AS horizon,
     (SELECT id FROM ringward.transactions ORDER BY id DESC LIMIT 1) AS newest,
     (SELECT snapshot FROM ringward.moments ORDER BY number DESC LIMIT 1) AS noted
-"""
+"""  # noqa: S608 - a constant
 _NOTE = "INSERT INTO ringward.moments (snapshot) VALUES ($1)"
 _NEWEST_OLD_MOMENT = """
 SELECT number, snapshot FROM ringward.moments
@@ -49,7 +50,7 @@ DELETE FROM ringward.moments USING (
 ) AS old
 WHERE moments.number = old.number AND date_trunc('hour', old.seen_at) = date_trunc('hour', old.next)
 """
-_MOVE = "UPDATE ringward.horizon SET snapshot = $1"
+_MOVE = "UPDATE ringward.horizon SET {} = $1"
 _FORGET_DELETIONS = "DELETE FROM ringward.deletions_of_tenants WHERE pg_visible_in_snapshot(id, $1::pg_snapshot)"
 
 _REMOVE_ROWS = """
@@ -59,9 +60,9 @@ DELETE FROM ringward.{table} USING (
     ORDER BY {ended} LIMIT $2
 ) AS gone WHERE {table}.tenant = gone.tenant AND {table}.id = gone.id
 """
-_REMOVE_TUPLES, _REMOVE_ATTRIBUTES = (
+_REMOVE_TUPLES, _REMOVE_ATTRIBUTES, _REMOVE_SCHEDULE = (
     _REMOVE_ROWS.format(table=table, ended="expired", condition=f" AND expired < '{LIVE}'")  # as in the index
-    for table in ("tuples", "attributes")
+    for table in ("tuples", "attributes", "schedule")
 )
 # The newest stays on record, since heads are cut off behind the newest there is.
 _REMOVE_TRANSACTIONS = _REMOVE_ROWS.format(table="transactions", ended="id", condition=" AND id < $3")
@@ -93,10 +94,11 @@ class _Removed(NamedTuple):
 
     tuples: int
     attributes: int
+    schedule: int
     transactions: int
 
 
-_NOTHING = _Removed(0, 0, 0)
+_NOTHING = _Removed(0, 0, 0, 0)
 
 
 async def _move_horizon(connection: asyncpg.Connection, *, window_s: float) -> Snapshot:
@@ -113,7 +115,7 @@ async def _move_horizon(connection: asyncpg.Connection, *, window_s: float) -> S
         await connection.execute(_FORGET_MOMENTS, number)
         moved = snapshot_of(wire)
         if moved != horizon and moved.covers(horizon):
-            await connection.execute(_MOVE, wire)
+            await connection.execute(_MOVE.format(await connection.fetchval(SNAPSHOT_COLUMN)), wire)
             return moved
     return horizon
 
@@ -127,6 +129,7 @@ async def _remove(connection: asyncpg.Connection, *, horizon: Snapshot, limit: i
     return _Removed(
         tuples=_count(await connection.execute(_REMOVE_TUPLES, wire, limit)),
         attributes=_count(await connection.execute(_REMOVE_ATTRIBUTES, wire, limit)),
+        schedule=_count(await connection.execute(_REMOVE_SCHEDULE, wire, limit)),
         transactions=_count(await connection.execute(_REMOVE_TRANSACTIONS, wire, limit, horizon.xmax - 1)),
     )
 

@@ -29,6 +29,7 @@ from ringward.model.errors import AuthzError, ErrorCode, Unavailable
 from ringward.model.snapshot import Snapshot
 from ringward.storage.postgres.errors import DRIVER_ERRORS
 from ringward.storage.postgres.head_query import HISTORY
+from ringward.storage.postgres.horizon import HORIZON
 from ringward.storage.postgres.pools import Pool
 from ringward.storage.postgres.snapshots import snapshot_of, wire_of
 
@@ -38,7 +39,7 @@ CHANNEL = "ringward_changes"
 
 _NOTIFY = f"SELECT pg_notify('{CHANNEL}', digest) FROM unnest($1::text[]) AS changed (digest)"  # noqa: S608 - a constant
 _HAVE_COME = f"""
-SELECT {HISTORY} AS history, (SELECT snapshot FROM ringward.horizon) AS horizon, EXISTS (
+SELECT {HISTORY} AS history, (SELECT snapshot FROM {HORIZON}) AS horizon, EXISTS (
     SELECT FROM ringward.transactions
     WHERE tenant = waiting.tenant AND id >= pg_snapshot_xmin(since) AND NOT pg_visible_in_snapshot(id, since)
 ) AS has_come

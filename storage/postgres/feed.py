@@ -32,19 +32,20 @@ from ringward.storage.changes import CommitChanges
 from ringward.storage.encoding import attribute_of
 from ringward.storage.postgres.commit_notifier import PostgresCommitNotifier
 from ringward.storage.postgres.heads import HeadReader
+from ringward.storage.postgres.horizon import HORIZON
 from ringward.storage.postgres.pools import Pool
 from ringward.storage.postgres.snapshots import LIVE, ensure_readable, raised, snapshot_of, wire_of
 
-_AHEAD = """
-SELECT pg_current_snapshot() AS view, (SELECT snapshot FROM ringward.horizon) AS horizon,
-    (SELECT id_offset FROM ringward.horizon) AS id_offset,
+_AHEAD = f"""
+SELECT pg_current_snapshot() AS view, (SELECT snapshot FROM {HORIZON}) AS horizon,
+    (SELECT id_offset FROM {HORIZON}) AS id_offset,
     (SELECT id FROM ringward.deletions_of_tenants
         WHERE tenant = $1 AND NOT pg_visible_in_snapshot(id, $2::pg_snapshot) ORDER BY id DESC LIMIT 1) AS deletion,
     ARRAY(SELECT id FROM ringward.transactions
         WHERE tenant = $1 AND id >= pg_snapshot_xmin($2::pg_snapshot)
             AND NOT pg_visible_in_snapshot(id, $2::pg_snapshot)
         ORDER BY id LIMIT $3) AS numbers
-"""
+"""  # noqa: S608 - a constant
 _DELETED_TUPLE, _CREATED_TUPLE, _DELETED_ATTRIBUTE, _CREATED_ATTRIBUTE = range(4)
 _CHANGES = f"""
 DECLARE changes NO SCROLL CURSOR FOR

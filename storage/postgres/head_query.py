@@ -18,6 +18,7 @@ from __future__ import annotations
 
 from collections.abc import Collection, Mapping, Sequence
 from itertools import groupby
+from math import inf
 from operator import itemgetter
 from typing import Any
 
@@ -26,6 +27,7 @@ import asyncpg
 from ringward.model.errors import ErrorCode, StorageFailed
 from ringward.model.snapshot import Snapshot
 from ringward.storage.encoding import attribute_version_of
+from ringward.storage.postgres.horizon import HORIZON
 from ringward.storage.postgres.readiness import ensure_counter
 from ringward.storage.postgres.snapshot_query import is_searchable
 from ringward.storage.postgres.snapshots import (
@@ -44,6 +46,12 @@ HISTORY = "concat(extract(epoch FROM pg_postmaster_start_time()), ' ', pg_relati
 
 WRITABLE_HISTORY = f"CASE WHEN current_setting('transaction_read_only') = 'off' THEN {HISTORY} END"
 """SQL: the same, but null if the server refuses writes. The setting is always on during recovery."""
+
+CLOCK = "date_part('epoch', clock_timestamp())"
+"""SQL: the Unix time of the server."""
+
+NEXT_DUE = "(SELECT due_at FROM ringward.schedule WHERE tenant = {} AND due_at IS NOT NULL ORDER BY due_at LIMIT 1)"
+"""SQL, to be formatted with a tenant: the time of its next start or end; null if it has no times."""
 
 _MAX_ROWS_TOGETHER = 3 * MAX_CHANGED_ROWS  # of all tenants; beyond that, none with new transactions gets its changes
 _MAX_TRANSACTIONS_BETWEEN = 1000  # two heads; beyond that, any tenant may have changed
@@ -78,9 +86,9 @@ WITH recorded AS MATERIALIZED (
     SELECT * FROM {_UNSEEN.format(where="true", since=_BEFORE, limit=_MAX_TRANSACTIONS_BETWEEN)}
 )"""  # noqa: S608 - names are constants
 _HEAD_ROW = f"""
-SELECT {WRITABLE_HISTORY}, pg_current_snapshot()::text, snapshot::text, id_offset::text, NULL, NULL,
+SELECT {WRITABLE_HISTORY}, pg_current_snapshot()::text, snapshot::text, id_offset::text, {CLOCK}::text, NULL,
     (SELECT id FROM ringward.transactions ORDER BY id DESC LIMIT 1), NULL::xid8, {_HEAD}, 0::bigint
-FROM ringward.horizon
+FROM {HORIZON}
 """  # noqa: S608 - names are constants
 # A null stands for any tenant.
 _CHANGED_TENANTS = f"""
@@ -106,9 +114,12 @@ asked AS MATERIALIZED (
 """  # noqa: S608 - names are constants
 _TENANT_ROWS = f"""
 SELECT (SELECT version FROM ringward.schemas WHERE tenant = asked.tenant ORDER BY sequence DESC LIMIT 1),
-    {{transactions}}::text, NULL, NULL, NULL, NULL,
+    {{transactions}}::text, {NEXT_DUE.format("asked.tenant")}::text, NULL, NULL, NULL,
     (SELECT id FROM ringward.deletions_of_tenants WHERE tenant = asked.tenant ORDER BY id DESC LIMIT 1),
-    NULL, {_TENANT}, place
+    (
+        SELECT expired FROM ringward.schedule WHERE tenant = asked.tenant AND expired < '{LIVE}'
+        ORDER BY expired DESC LIMIT 1
+    ), {_TENANT}, place
 FROM {{asked}}
 """  # noqa: S608 - names are constants
 
@@ -184,7 +195,7 @@ class HeadRows:
 
         Raises StorageFailed if the server counts transactions from a lower id than the data has.
         """
-        history, position, horizon, _, _, _, newest, *_ = self._head
+        history, position, horizon, _, time, _, newest, *_ = self._head
         changed: Collection[str] | None = None
         if previous and (previous.history, previous.position) == (history, position):
             head, changed = previous, ()
@@ -198,7 +209,7 @@ class HeadRows:
         if previous and previous.history != history:
             tenants = dict.fromkeys(tenants)
         updates = {name: self._tenant(place, since, head) for place, (name, since) in enumerate(tenants.items(), 1)}
-        return StoreUpdate(head, changed, updates)
+        return StoreUpdate(head, changed, updates, float(time))
 
     def _changed_tenants(self, before: Snapshot, view: Snapshot) -> Collection[str] | None:
         rows = self._rows.get((_CHANGED, 0), ())
@@ -208,7 +219,7 @@ class HeadRows:
         return None if None in changed else changed
 
     def _tenant(self, place: int, since: Snapshot | None, head: StoreHead) -> TenantUpdate:
-        ((version, transactions, _, _, _, _, deletion, _, _, _),) = self._rows[_TENANT, place]
+        ((version, transactions, due_at, _, _, _, deletion, timed_by, _, _),) = self._rows[_TENANT, place]
         deleted_by = deletion + self.id_offset if deletion else 0
         if head.horizon.sees(deleted_by):
             deleted_by = 0
@@ -220,7 +231,13 @@ class HeadRows:
             and since.covers(head.horizon)
             and head.snapshot.covers(since)
         )
-        return TenantUpdate(version or "", deleted_by, self._changes(place) if is_complete else None)
+        return TenantUpdate(
+            version or "",
+            deleted_by,
+            self._changes(place) if is_complete else None,
+            due_at=inf if due_at is None else int(due_at),
+            timed_by=timed_by + self.id_offset if timed_by else 0,
+        )
 
     def _changes(self, place: int) -> Versions | None:
         tuples, attributes = self._rows.get((_TUPLE, place), ()), self._rows.get((_ATTRIBUTE, place), ())

@@ -29,12 +29,12 @@ from time import perf_counter
 from ringward.model.errors import AuthzError, ErrorCode, InvalidRequest, Unavailable
 from ringward.model.snapshot import Snapshot
 from ringward.storage.base import Head
-from ringward.storage.postgres.head_query import WRITABLE_HISTORY, HeadRows, head_query
+from ringward.storage.postgres.head_query import CLOCK, WRITABLE_HISTORY, HeadRows, head_query
 from ringward.storage.postgres.pools import Pool
 from ringward.storage.statement_batcher import StatementBatcher
 from ringward.storage.versions import StoreHead, StoreUpdate, TenantUpdate, Versions
 
-_POSITION = f"SELECT {WRITABLE_HISTORY}, pg_current_snapshot()::text"
+_POSITION = f"SELECT {WRITABLE_HISTORY}, pg_current_snapshot()::text, {CLOCK}"
 _BUSY_MOVES = 3  # after so many reads in a row have found a new head, the next one is expected to
 _MAX_KNOWN_TENANTS = 10_000
 _NO_CHANGES = Versions()
@@ -67,7 +67,7 @@ class HeadReader:
         """See VersionReader. Raises as ``read``."""
         expected = self._expected_update(previous, tenants)
         update = await self._read(previous, tenants, expected)
-        if update is expected:
+        if expected is not None and update.tenants is expected.tenants:
             self._moves = 0
         else:
             self._remember(update)
@@ -118,11 +118,11 @@ class HeadReader:
         self._moves = 0 if update.head is self._head else self._moves + 1
         if self._moves or len(self._unchanged) > _MAX_KNOWN_TENANTS:
             self._head, self._unchanged = update.head, {}
-        for tenant, (version, deleted_by, _) in update.tenants.items():
-            self._unchanged[tenant] = TenantUpdate(version, deleted_by, _NO_CHANGES)
+        for tenant, of_tenant in update.tenants.items():
+            self._unchanged[tenant] = of_tenant._replace(changes=_NO_CHANGES)
 
     async def _read_tenants(self, names: Sequence[str]) -> Sequence[Head]:
-        head, _, tenants = await self._read(None, dict.fromkeys(names), None)
+        head, _, tenants, _ = await self._read(None, dict.fromkeys(names), None)
         return [Head(head.snapshot, tenants[name].schema_version) for name in names]
 
     async def _read(
@@ -132,9 +132,10 @@ class HeadReader:
         began_s = perf_counter()
         try:
             if expected is not None:
-                ((history, position),) = await self._writer.fetch(_POSITION)
-                if position != expected.head.position or history != expected.head.history:
-                    expected = None
+                ((history, position, time),) = await self._writer.fetch(_POSITION)
+                head = expected.head
+                is_unchanged = position == head.position and history == head.history
+                expected = StoreUpdate(head, (), expected.tenants, time) if is_unchanged else None
             update = expected or await self._query(previous, dict(tenants))
         except AuthzError:
             self._read_at, self._head = -inf, None

@@ -15,6 +15,7 @@ import asyncpg
 
 from ringward.model.errors import StorageFailed
 from ringward.model.snapshot import Snapshot
+from ringward.storage.postgres.horizon import HORIZON
 from ringward.storage.postgres.snapshots import LIVE, raised, snapshot_of, wire_of
 
 LOWEST = 3
@@ -25,6 +26,7 @@ _COLUMNS = {
     "deletions_of_tenants": ("id",),
     "tuples": ("created", "expired"),
     "attributes": ("created", "expired"),
+    "schedule": ("created", "expired"),
 }
 _LOCK = f"""
 SET LOCAL statement_timeout = 0;
@@ -32,13 +34,14 @@ SET LOCAL lock_timeout = '10s';
 LOCK TABLE ringward.horizon, ringward.moments, {", ".join(f"ringward.{table}" for table in _COLUMNS)}
     IN ACCESS EXCLUSIVE MODE
 """
-_IS_OWNER = """
+_IS_OWNER = f"""
 SELECT id_offset >= 0 AND (
     SELECT bool_and(pg_has_role(relowner, 'USAGE')) FROM pg_class
     WHERE relnamespace = 'ringward'::regnamespace AND relkind IN ('r', 'p')
-) FROM ringward.horizon
-"""
-_REPLACE_HORIZON = "INSERT INTO ringward.horizon (snapshot, id_offset) VALUES ($1, $2)"
+) FROM {HORIZON}
+"""  # noqa: S608 - a constant
+_READ_HORIZON = f"SELECT snapshot, id_offset FROM {HORIZON}"  # noqa: S608 - a constant
+_REPLACE_HORIZON = "INSERT INTO ringward.horizon VALUES (DEFAULT, $1, DEFAULT, $2)"  # by position, as HORIZON
 
 
 async def ensure_owner(connection: asyncpg.Connection) -> None:
@@ -54,7 +57,7 @@ async def lock_tables(connection: asyncpg.Connection) -> None:
 
 async def lower_ids(connection: asyncpg.Connection, by: int) -> None:
     """Lower all ids by a number, in a transaction that has locked the tables."""
-    ((wire, id_offset),) = await connection.fetch("SELECT snapshot, id_offset FROM ringward.horizon")
+    ((wire, id_offset),) = await connection.fetch(_READ_HORIZON)
     for table, columns in _COLUMNS.items():
         ended = columns[-1]
         await connection.execute(  # what no snapshot from the new horizon on can see, as garbage collection would

@@ -37,6 +37,8 @@ Connect = Callable[[], Awaitable[asyncpg.Connection]]
 
 LATEST = 0
 
+_SCHEDULE_STEP = 5
+
 _LOCK = 0x72696E6777617264  # "ringward" in bytes; the key space of advisory locks is shared by the whole database
 
 
@@ -165,6 +167,8 @@ class Migrations:
 
     def _downgrade_to(self, connection: Connection, before: int, goal: int) -> Sequence[MigrationStep]:
         removed = [step for step in reversed(self._steps(connection)) if goal < step.number <= before]
+        if 0 < goal < _SCHEDULE_STEP <= before:
+            _ensure_no_times(connection)
         if removed:
             with _exact_version(connection, before, goal):
                 command.downgrade(self._config(connection), readiness.revision_of(goal) if goal else "base")
@@ -201,12 +205,25 @@ class Migrations:
 def _exact_version(connection: Connection, before: int, after: int) -> Iterator[None]:
     """Show Alembic the newest applied step while it runs; then store the newest step that a node has to know."""
     update = text("UPDATE ringward.alembic_version SET version_num = :version")
+    required = 0  # a compatible step that nodes have to know since it is in use, as the fence of step 5 demands
     if before in readiness.COMPATIBLE_STEPS:
+        required = int(connection.execute(text("SELECT version_num FROM ringward.alembic_version")).scalar_one())
         connection.execute(update, {"version": readiness.revision_of(before)})
     yield
-    while after in readiness.COMPATIBLE_STEPS:
+    while after in readiness.COMPATIBLE_STEPS and after != required:
         after -= 1
         connection.execute(update, {"version": readiness.revision_of(after)})
+
+
+def _ensure_no_times(connection: Connection) -> None:
+    """Raise StorageFailed while relationships have times, which they would lose with the schedule."""
+    connection.execute(text("LOCK TABLE ringward.schedule IN EXCLUSIVE MODE"))
+    statement = "SELECT tenant, count(*) FROM ringward.schedule WHERE due_at IS NOT NULL GROUP BY 1 ORDER BY 1 LIMIT 5"
+    if found := [f"{count} in tenant {tenant!r}" for tenant, count in connection.execute(text(statement))]:
+        raise StorageFailed(
+            f"relationships with times would become permanent or never start: {', '.join(found)}; list them with"
+            " `ringward data read`, and delete them or write them again without times"
+        )
 
 
 def _ensure_ledger(connection: Connection) -> None:

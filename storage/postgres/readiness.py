@@ -18,6 +18,7 @@ from asyncpg import Record
 from ringward.model.backoff import Backoff
 from ringward.model.errors import AuthzError, ErrorCode, Misconfigured, StorageFailed, Unavailable
 from ringward.storage.postgres.errors import DRIVER_ERRORS, cause_of, translated
+from ringward.storage.postgres.horizon import HORIZON
 from ringward.storage.postgres.settings import PostgresSettings, place_of
 
 Fetch = Callable[[str], Awaitable[Sequence[Record]]]
@@ -25,11 +26,12 @@ Fetch = Callable[[str], Awaitable[Sequence[Record]]]
 
 OLDEST_SERVER = 13
 
-COMPATIBLE_STEPS = frozenset({4})
+COMPATIBLE_STEPS = frozenset({4, 5})
 """The migrations that earlier releases can run on without knowing them.
 
 A node refuses to start if it does not know Alembic's version. So that version stays at the step before these, and only
 ``ringward.migrations`` lists them. Old nodes can then restart during an upgrade, and a rollback needs no migration.
+Step 5 raises the version later, with the first write of a timed relationship.
 """
 
 APPLIED_STEPS = "SELECT number, applied_at FROM ringward.migrations"
@@ -39,12 +41,12 @@ NEWER_TABLES = (
     " brought it there, or go back with that version's `ringward migrate down --target {known}`"
 )
 
-COUNTER = """
+COUNTER = f"""
     SELECT pg_snapshot_xmax(pg_current_snapshot())::text::numeric AS next_id,
            GREATEST((SELECT id::text::numeric FROM ringward.transactions ORDER BY id DESC LIMIT 1),
                     (SELECT id::text::numeric FROM ringward.deletions_of_tenants ORDER BY id DESC LIMIT 1),
-                    (SELECT pg_snapshot_xmax(snapshot)::text::numeric - 1 FROM ringward.horizon)) AS newest_id
-"""
+                    (SELECT pg_snapshot_xmax(snapshot)::text::numeric - 1 FROM {HORIZON})) AS newest_id
+"""  # noqa: S608 - a constant
 """The id the server gives next, and the newest one stored.
 
 Rows whose transaction is no longer listed were collected, so they lie behind the horizon.

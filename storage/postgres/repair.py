@@ -21,6 +21,7 @@ import asyncpg
 
 from ringward.model.errors import DeadlineExceeded, ErrorCode, StorageFailed, Unavailable
 from ringward.storage.postgres.errors import DRIVER_ERRORS, translated
+from ringward.storage.postgres.horizon import HORIZON
 from ringward.storage.postgres.lowering import LOWEST, ensure_owner, lock_tables, lower_ids
 from ringward.storage.postgres.readiness import COUNTER, open_connection
 from ringward.storage.postgres.settings import PostgresSettings
@@ -40,7 +41,7 @@ _PAUSE_S = 0.2
 
 _COUNTER = f"""
 SELECT next_id, newest_id, pg_snapshot_xmin(pg_current_snapshot())::text::numeric AS running_from,
-    (SELECT pg_snapshot_xmin(snapshot)::text::numeric FROM ringward.horizon) AS history_from
+    (SELECT pg_snapshot_xmin(snapshot)::text::numeric FROM {HORIZON}) AS history_from
 FROM ({COUNTER}) AS counter
 """  # noqa: S608 - names are constants
 # Rows that were restored or replicated were inserted by other transactions than those they name.

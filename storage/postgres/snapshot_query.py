@@ -19,6 +19,7 @@ from typing import NamedTuple
 import asyncpg
 
 from ringward.model.snapshot import Snapshot
+from ringward.storage.postgres.horizon import HORIZON
 from ringward.storage.postgres.pools import Pool
 from ringward.storage.postgres.snapshots import newest_seen, raised, snapshot_of, wire_of
 
@@ -33,7 +34,7 @@ proof AS MATERIALIZED (
             AND EXISTS (SELECT FROM ringward.transactions WHERE id = {newest}::xid8)
         ) AS is_complete,
         {more} AS more
-    FROM ringward.horizon
+    FROM {horizon_table}
 )
 SELECT answer.*, proof.view AS view_, proof.is_standby AS is_standby_, proof.horizon AS horizon_,
     proof.id_offset AS id_offset_, proof.is_complete AS is_complete_, proof.more AS more_
@@ -109,6 +110,7 @@ async def ask(pool: Pool, query: SnapshotQuery, id_offset: int) -> SnapshotResul
 @lru_cache(maxsize=1024)
 def _proven(statement: str, newest: int, more: str) -> str:
     whole = _PROVEN.replace("{newest}", f"${newest}").replace("{more}", more)
+    whole = whole.replace("{horizon_table}", HORIZON)
     whole = whole.replace("{horizon}", _HORIZON_OF_TENANT if _OF_TENANT in statement else "snapshot")
     return whole.replace("{statement}", statement).replace("{at}", "$1::pg_snapshot")
 

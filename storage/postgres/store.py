@@ -15,6 +15,7 @@ from ringward.model.attributes import Attribute
 from ringward.model.current_call import is_writer_lost
 from ringward.model.errors import ErrorCode, StorageFailed, Unavailable
 from ringward.model.history import UNKNOWN_AUTHOR, Author, HistoryEntry, HistoryFilter
+from ringward.model.periods import Period, TimedTuple
 from ringward.model.snapshot import Snapshot
 from ringward.model.tuples import EntityRef, RelationTuple
 from ringward.model.xid import XidSequence, time_of_xid
@@ -24,6 +25,7 @@ from ringward.storage.base import (
     Changeset,
     CollectionReport,
     Commit,
+    DueTenants,
     Head,
     RequiredSchema,
     SchemaRecord,
@@ -40,11 +42,13 @@ from ringward.storage.postgres.entities import PostgresEntityReader
 from ringward.storage.postgres.feed import PostgresChangeReader
 from ringward.storage.postgres.heads import HeadReader
 from ringward.storage.postgres.history import PostgresHistoryTable
+from ringward.storage.postgres.horizon import HORIZON
 from ringward.storage.postgres.lists import PostgresListReader
 from ringward.storage.postgres.pools import PoolCounts, Pools
 from ringward.storage.postgres.readiness import ensure_counter, ensure_ready, open_connection
 from ringward.storage.postgres.reading import SnapshotReads
 from ringward.storage.postgres.replica import ReplicaLag, ReplicaReader
+from ringward.storage.postgres.schedule import PostgresScheduleReader
 from ringward.storage.postgres.settings import PostgresSettings
 from ringward.storage.postgres.snapshots import raised
 from ringward.storage.postgres.times import PostgresTimeReader
@@ -60,9 +64,11 @@ from ringward.storage.reads import (
     PageRequest,
     TupleFilter,
 )
+from ringward.storage.schedule import PENDING, SCHEDULE, timed_tuple_of
 from ringward.storage.tables import ATTRIBUTES, TUPLES, restriction_of
 from ringward.storage.versions import StoreHead, StoreUpdate, Versions
 
+_MARK = f"SELECT mark, id_offset FROM {HORIZON}"  # noqa: S608 - a constant
 _STATE = """
 SELECT pg_is_in_recovery() OR current_setting('transaction_read_only')::boolean AS is_read_only,
     pg_snapshot_xmax(pg_current_snapshot()) AS next_id,
@@ -107,6 +113,7 @@ class PostgresStorage:
         self._lists = PostgresListReader(self._reads)
         self._row_versions = PostgresVersionReader(pools.writer, self._reads, self._heads)
         self._times = PostgresTimeReader(pools.writer, self._reads)
+        self._schedule = PostgresScheduleReader(pools.writer, self._reads)
         self._history = PostgresHistoryTable(pools.writer)
         self._versions = XidSequence(clock, origin=os.urandom(5), first_counter=int.from_bytes(os.urandom(3), "big"))
 
@@ -121,7 +128,7 @@ class PostgresStorage:
         try:
             await ensure_ready(pools.writer.fetch)
             store = cls(pools, settings, clock)
-            ((store.mark, id_offset),) = await pools.writer.fetch("SELECT mark, id_offset FROM ringward.horizon")
+            ((store.mark, id_offset),) = await pools.writer.fetch(_MARK)
             store._heads.found_usable(id_offset)
             if replica := store.replica:
                 with suppress(Unavailable, StorageFailed):  # the writer may be a standby now; tried again when needed
@@ -213,6 +220,34 @@ class PostgresStorage:
     ) -> Snapshot:
         """See DataWriter. Raises as ``write``."""
         return await self._writer.apply(tenant, change, schema=schema, author=author)
+
+    # --- starts and ends ---
+
+    async def apply_due(self, tenant: str) -> None:
+        """See VersionReader."""
+        await self._writer.apply_due(tenant)
+
+    async def has_times(self, tenant: str, snapshot: Snapshot) -> bool:
+        """See VersionReader."""
+        return await self._schedule.has_times(tenant, snapshot)
+
+    async def due_tenants(self) -> DueTenants:
+        """See ScheduleStore."""
+        return await self._schedule.due_tenants()
+
+    async def read_periods(
+        self, tenant: str, snapshot: Snapshot, tuples: Sequence[RelationTuple]
+    ) -> Mapping[RelationTuple, Period]:
+        """See ScheduleStore."""
+        return await self._schedule.read_periods(tenant, snapshot, tuples)
+
+    async def read_pending(
+        self, tenant: str, snapshot: Snapshot, where: TupleFilter, page: PageRequest
+    ) -> Page[TimedTuple]:
+        """See ScheduleStore."""
+        restriction = {**restriction_of(where), "state": (PENDING,)}
+        selection = pages.PostgresSelection(SCHEDULE, tenant, snapshot, restriction)
+        return await pages.read_page(self._reads, selection=selection, page=page, make=timed_tuple_of)
 
     # --- the change feed ---
 

@@ -14,6 +14,7 @@ from ringward.model.attributes import Attribute
 from ringward.model.snapshot import Snapshot
 from ringward.model.tuples import RelationTuple
 from ringward.storage.base import StoredSince, state_expired
+from ringward.storage.postgres.horizon import HORIZON
 from ringward.storage.postgres.pools import Pool
 from ringward.storage.postgres.reading import SnapshotReads
 from ringward.storage.postgres.snapshot_query import is_searchable
@@ -38,7 +39,7 @@ SELECT base.snapshot AS base, (SELECT id FROM newest) AS newest, horizon.snapsho
         UNION SELECT pg_snapshot_xip(pg_current_snapshot())
     ) AS hidden,
     (SELECT min(seen_at) FROM ringward.moments WHERE snapshot::text = horizon.snapshot::text) AS oldest
-FROM base CROSS JOIN ringward.horizon
+FROM base CROSS JOIN {HORIZON}
 """  # noqa: S608 - a number
 
 _NOTHING = Snapshot(1, 1)

@@ -15,6 +15,8 @@ import asyncpg
 from ringward.model.snapshot import Snapshot
 from ringward.storage.base import RequiredSchema
 from ringward.storage.postgres.changes import ChangeStatement
+from ringward.storage.postgres.head_query import NEXT_DUE
+from ringward.storage.postgres.horizon import HORIZON
 from ringward.storage.postgres.readiness import ensure_counter
 from ringward.storage.postgres.snapshots import raised, snapshot_of, snapshot_with, trimmed
 
@@ -26,19 +28,24 @@ WITH state AS (
     INSERT INTO ringward.transactions (tenant)
     SELECT $1::text FROM state WHERE newest < pg_snapshot_xmax(taken) AND {has_schema} RETURNING id, created_at
 ){change}
-SELECT id, created_at, taken, newest, (SELECT id_offset FROM ringward.horizon) FROM state LEFT JOIN recorded ON true
+SELECT id, created_at, taken, newest, (SELECT id_offset FROM {horizon}), {next_due} IS NOT NULL
+FROM state LEFT JOIN recorded ON true
 """
 _IS_LATEST = "${} = (SELECT version FROM ringward.schemas WHERE tenant = $1 ORDER BY sequence DESC LIMIT 1)"
 _EXISTS = "EXISTS (SELECT FROM ringward.schemas WHERE tenant = $1 AND version = ${})"
 
 
 class TransactionRecord(NamedTuple):
-    """A row of ``ringward.transactions``, and the snapshot that includes it, with the id offset added."""
+    """A row of ``ringward.transactions``, and the snapshot that includes it, with the id offset added.
+
+    has_times: the tenant had timed relationships when the transaction held its locks.
+    """
 
     tenant: str
     id: int
     created_at: datetime
     snapshot: Snapshot
+    has_times: bool = False
 
 
 async def record_transaction(
@@ -58,16 +65,21 @@ async def record_transaction(
         arguments = (*arguments, schema.version)
         has_schema = _IS_LATEST if schema.must_be_latest else _EXISTS
     statement = _statement(template, has_schema, 1 + len(arguments))
-    ((xid, created_at, taken, newest, id_offset),) = await connection.fetch(statement, tenant, *arguments)
+    ((xid, created_at, taken, newest, id_offset, has_times),) = await connection.fetch(statement, tenant, *arguments)
     if xid is None:
         ensure_counter(next_id=snapshot_of(taken).xmax, newest_id=newest)
         assert schema is not None, "there is no other precondition"
         raise schema.not_found(tenant)
     snapshot = trimmed(snapshot_with(snapshot_of(taken), xid), xid)
-    return TransactionRecord(tenant, xid, created_at, raised(snapshot, id_offset))
+    return TransactionRecord(tenant, xid, created_at, raised(snapshot, id_offset), has_times)
 
 
 @lru_cache(256)
 def _statement(template: str, has_schema: str, last_parameter: int) -> str:
     change = template.format(guard="EXISTS (SELECT FROM recorded)")
-    return _RECORD.format(has_schema=has_schema.format(last_parameter), change=change and f", changed AS ({change})")
+    return _RECORD.format(
+        horizon=HORIZON,
+        next_due=NEXT_DUE.format("$1"),
+        has_schema=has_schema.format(last_parameter),
+        change=change and f", changed AS ({change})",
+    )

@@ -4,7 +4,8 @@ Most writes take three round trips:
 
 1. BEGIN, the time limits, the author for the history, and the locks (``locks.py``).
 2. The preconditions, the transaction's row and the first change (``transaction_record.py``). This needs a snapshot
-   taken after the locks. Each further statement of ``changes.py`` adds a round trip.
+   taken after the locks. Each further statement of ``changes.py`` adds a round trip. So do those of
+   ``schedule.py``, in a tenant with timed relationships.
 3. COMMIT. It is sent only once the transaction's id is known here, so that a lost answer can be resolved. A deferred
    trigger first copies the changes to the history.
 
@@ -24,7 +25,7 @@ from __future__ import annotations
 
 import asyncio
 import random
-from collections.abc import AsyncIterator, Awaitable, Callable, Iterator, Sequence
+from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
 from contextlib import asynccontextmanager, suppress
 from itertools import chain, count
 from typing import TypeVar
@@ -33,14 +34,13 @@ import asyncpg
 
 from ringward.model.backoff import Backoff
 from ringward.model.errors import AuthzError, ErrorCode, LimitExceeded, OutcomeUnknown, StorageFailed, Unavailable
-from ringward.model.history import UNKNOWN_AUTHOR, Author
+from ringward.model.history import SCHEDULE_AUTHOR, UNKNOWN_AUTHOR, Author
 from ringward.model.snapshot import Snapshot
-from ringward.storage.atomic import deletions_of
+from ringward.storage.atomic import Deletion, deletions_of
 from ringward.storage.base import AtomicChange, Changeset, RequiredSchema
 from ringward.storage.changes import ensure_no_nul
 from ringward.storage.postgres.changes import (
     PLAN_FOR_FILTERS,
-    ChangeStatement,
     changeset_statements,
     execute_changes,
     expiry_statement,
@@ -50,11 +50,21 @@ from ringward.storage.postgres.changes import (
 from ringward.storage.postgres.connection import CONNECTION_LOST, PooledConnection, outcome_unknown
 from ringward.storage.postgres.errors import LOST_CONNECTION
 from ringward.storage.postgres.history import author_statement
+from ringward.storage.postgres.horizon import HORIZON
 from ringward.storage.postgres.locks import NO_LOCKS, Locks, lock_statement, locks_on_keys, locks_on_tenant
 from ringward.storage.postgres.pools import Pool
+from ringward.storage.postgres.schedule import FENCE, WITH_TIMES, ensure_none_due, read_due, update_schedule
 from ringward.storage.postgres.settings import PostgresSettings
 from ringward.storage.postgres.transaction_record import TransactionRecord, record_transaction
 from ringward.storage.reads import AttributeFilter, TupleFilter
+from ringward.storage.schedule import (
+    TRANSITIONS_PER_COMMIT,
+    NothingDue,
+    TransitionsDue,
+    effective_at,
+    has_periods,
+    transitions_of,
+)
 
 T = TypeVar("T")
 Work = Callable[[asyncpg.Connection], Awaitable[T]]
@@ -64,7 +74,7 @@ Work = Callable[[asyncpg.Connection], Awaitable[T]]
 _IS_IN_PROGRESS = "SELECT CASE WHEN $1 < pg_current_xact_id() THEN pg_xact_status($1) = 'in progress' END"
 # The lock makes the next commit wait for the standby, which proves that the standby has the row.
 _FIND_RECORD = "SELECT id FROM ringward.transactions WHERE tenant = $1 AND id = $2 AND created_at = $3 FOR KEY SHARE"
-_IS_COLLECTED = "SELECT $1 < pg_snapshot_xmax(snapshot) FROM ringward.horizon"
+_IS_COLLECTED = f"SELECT $1 < pg_snapshot_xmax(snapshot) FROM {HORIZON}"  # noqa: S608 - a constant
 _CONFLICTS = (asyncpg.TransactionRollbackError, asyncpg.UniqueViolationError)  # the former include deadlocks
 _BACKOFF = Backoff(0.02, 0.64, jitter=(0.5, 1.5))
 # Allocates new pages and frees them, so it fails if the disk is full.
@@ -117,7 +127,7 @@ class PostgresWriter:
         ensure_no_nul(changesets)
         return await self._commit_recorded(
             locks_on_keys(tenant, changesets),
-            lambda connection: _apply(connection, tenant, changes=changeset_statements(changesets), schema=schema),
+            lambda connection: _apply(connection, tenant, changesets=changesets, schema=schema),
             setup=author_statement(author) + planner_settings(changesets),
         )
 
@@ -130,10 +140,10 @@ class PostgresWriter:
         author: Author = UNKNOWN_AUTHOR,
     ) -> Snapshot:
         """See DataWriter. Raises as ``commit``."""
-        changes = [expiry_statement(where) for where in (tuples, attributes) if where is not None]
+        deletions = [Deletion(where) for where in (tuples, attributes) if where is not None]
         return await self._commit_recorded(
             locks_on_tenant(tenant),
-            lambda connection: _apply(connection, tenant, changes=iter(changes), schema=None),
+            lambda connection: _apply(connection, tenant, deletions=deletions),
             setup=author_statement(author),
         )
 
@@ -155,15 +165,34 @@ class PostgresWriter:
         ensure_no_nul([change.writes])
 
         async def work(connection: asyncpg.Connection) -> TransactionRecord:
+            if change.preconditions:
+                await ensure_none_due(connection, tenant)
             for precondition in change.preconditions:
                 precondition.ensure(exists=await has_match(connection, tenant, precondition.where))
-            deletions = deletions_of(change.deletes, change.writes.tuples_written)
-            expiries = (expiry_statement(where, kept) for where, kept in deletions)
-            changes = chain(expiries, changeset_statements([change.writes]))
-            return await _apply(connection, tenant, changes=changes, schema=schema)
+            deletions = list(deletions_of(change.deletes, change.writes.tuples_written))
+            return await _apply(connection, tenant, deletions=deletions, changesets=[change.writes], schema=schema)
 
         setup = author_statement(author) + PLAN_FOR_FILTERS
-        return await self._commit_recorded(locks_on_tenant(tenant), work, setup=setup)
+        while True:
+            with suppress(TransitionsDue):
+                return await self._commit_recorded(locks_on_tenant(tenant), work, setup=setup)
+            await self.apply_due(tenant)
+
+    async def apply_due(self, tenant: str) -> None:
+        """See VersionReader. Raises as ``commit``."""
+        applied = TRANSITIONS_PER_COMMIT
+
+        async def work(connection: asyncpg.Connection) -> TransactionRecord:
+            nonlocal applied
+            due = await read_due(connection, tenant)
+            if not (applied := len(due)):
+                raise NothingDue
+            return await _apply(connection, tenant, changesets=transitions_of(due))
+
+        with suppress(NothingDue):
+            while applied == TRANSITIONS_PER_COMMIT:
+                setup = author_statement(SCHEDULE_AUTHOR) + WITH_TIMES
+                await self._commit_recorded(locks_on_tenant(tenant), work, setup=setup)
 
     async def commit(
         self, tenant: str, locks: Locks, work: Work[object], *, author: Author = UNKNOWN_AUTHOR
@@ -301,10 +330,28 @@ class PostgresWriter:
 
 
 async def _apply(
-    connection: asyncpg.Connection, tenant: str, *, changes: Iterator[ChangeStatement], schema: RequiredSchema | None
+    connection: asyncpg.Connection,
+    tenant: str,
+    *,
+    deletions: Sequence[Deletion] = (),
+    changesets: Sequence[Changeset] = (),
+    schema: RequiredSchema | None = None,
 ) -> TransactionRecord:
-    record = await record_transaction(connection, tenant, change=next(changes, None), schema=schema)
+    """Record the transaction, delete by filter, apply the changesets, and update the schedule."""
+    expiries = (expiry_statement(where, kept) for where, kept in deletions)
+    if is_timed := has_periods(changesets):  # which tuples to write depends on the time in the record
+        await connection.execute(WITH_TIMES + FENCE)
+        record = await record_transaction(connection, tenant, schema=schema)
+        changes = chain(expiries, changeset_statements(effective_at(changesets, record.created_at.timestamp())))
+    else:
+        changes = chain(expiries, changeset_statements(changesets))
+        record = await record_transaction(connection, tenant, change=next(changes, None), schema=schema)
+        if record.has_times:
+            await connection.execute(WITH_TIMES)
     await execute_changes(connection, tenant, changes)
+    if is_timed or record.has_times:
+        time = record.created_at.timestamp()
+        await update_schedule(connection, tenant, deletions=deletions, changesets=changesets, time=time)
     return record
 
 

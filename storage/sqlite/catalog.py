@@ -129,7 +129,7 @@ UNION SELECT tenant FROM bundles WHERE tenant {0} ?1
 ORDER BY 1 LIMIT ?2
 """
 
-_TENANT_TABLES = ("tuples", "attributes", "schemas", "bundles")
+_TENANT_TABLES = ("tuples", "attributes", "schedule", "schemas", "bundles")
 _EPOCH = datetime(1970, 1, 1, tzinfo=UTC)
 
 

@@ -18,11 +18,13 @@ from ringward.storage.atomic import Deletion, deletions_of
 from ringward.storage.base import AtomicChange, Changeset
 from ringward.storage.changes import ensure_no_nul, last_values
 from ringward.storage.encoding import encode_value
-from ringward.storage.reads import DataFilter
+from ringward.storage.reads import AttributeFilter, DataFilter
+from ringward.storage.schedule import SCHEDULE, NothingDue, TransitionsDue, effective_at, has_periods, transitions_of
+from ringward.storage.sqlite import schedule
 from ringward.storage.sqlite.layout import CREATED, LIVE, ROWS_PER_COMMIT
 from ringward.storage.sqlite.pages import condition_of, parameters_of
 from ringward.storage.sqlite.reader import Timeline
-from ringward.storage.tables import restriction_of, table_of
+from ringward.storage.tables import Table, restriction_of, table_of
 
 # OR FAIL: any error undoes the whole transaction. Otherwise SQLite journals each statement that fires a trigger.
 _WRITE_TUPLE = """
@@ -39,7 +41,7 @@ WHERE entity_type = ?1 AND entity_id = ?2 AND relation = ?3 AND subject_type = ?
   AND subject_relation = ?6 AND tenant = ?7 AND expired = {LIVE}
 """
 _LIVE_ATTRIBUTE = f"WHERE entity_type = ?1 AND entity_id = ?2 AND name = ?3 AND tenant = ?4 AND expired = {LIVE}"
-_FIND_TUPLE = f"SELECT id FROM tuples {_LIVE_TUPLE}"  # noqa: S608 - names are constants
+_FIND_TUPLE = f"SELECT id FROM {{}} {_LIVE_TUPLE}"  # noqa: S608 - names are constants
 
 # No snapshot sees a row that one commit writes and deletes, so it is removed; others are kept for old snapshots.
 _FORGET_TUPLE = f"DELETE FROM tuples {_LIVE_TUPLE} AND {CREATED} = ?8"  # noqa: S608 - names are constants
@@ -60,44 +62,75 @@ def ensure_storable(changesets: Sequence[Changeset]) -> None:
 
 
 def apply_changesets(
-    connection: sqlite3.Connection, *, tenant: str, number: int, changesets: Sequence[Changeset]
+    connection: sqlite3.Connection,
+    *,
+    tenant: str,
+    number: int,
+    changesets: Sequence[Changeset],
+    time: float,
+    deletions: Sequence[Deletion] = (),
 ) -> None:
-    """Apply changesets in order, as commit ``number``."""
+    """Delete by filter, then apply changesets in order, as commit ``number`` at a Unix time."""
+    is_timed = has_periods(changesets) or schedule.next_due(connection, tenant) is not None
+    last_entry = schedule.last_history_row(connection) if is_timed else 0
+    for deletion in deletions:
+        _expire_matching(connection, table_of(deletion.where), tenant=tenant, number=number, deletion=deletion)
+        if is_timed and not isinstance(deletion.where, AttributeFilter):
+            _expire_matching(connection, SCHEDULE, tenant=tenant, number=number, deletion=deletion)
     commit = _Commit(connection, tenant, number)
-    for changes in changesets:
+    for changes in effective_at(changesets, time):
         commit.write_tuples(changes.tuples_written)
         commit.write_attributes(changes.attributes_written)
         commit.delete_tuples(changes.tuples_deleted)
         commit.delete_attributes(changes.attributes_deleted)
+    if is_timed:
+        schedule.update_schedule(connection, tenant=tenant, number=number, changesets=changesets, time=time)
+        schedule.record_times(connection, tenant=tenant, number=number, after_row=last_entry)
 
 
-def apply_change(connection: sqlite3.Connection, *, tenant: str, number: int, change: AtomicChange) -> None:
-    """Apply an atomic change as commit ``number``, which has written nothing yet. Raises FailedPrecondition."""
+def apply_transitions(connection: sqlite3.Connection, *, tenant: str, number: int, time: float) -> None:
+    """Apply the earliest due starts and ends as commit ``number``. Raises NothingDue."""
+    if not (due := schedule.read_due(connection, tenant, time)):
+        raise NothingDue
+    apply_changesets(connection, tenant=tenant, number=number, changesets=transitions_of(due), time=time)
+
+
+def apply_change(
+    connection: sqlite3.Connection, *, tenant: str, number: int, change: AtomicChange, time: float
+) -> None:
+    """Apply an atomic change as commit ``number``. Raises FailedPrecondition, TransitionsDue."""
+    if change.preconditions and (due_at := schedule.next_due(connection, tenant)) is not None and due_at <= time:
+        raise TransitionsDue
     for precondition in change.preconditions:
         precondition.ensure(exists=_has_match(connection, tenant, precondition.where))
-    for deletion in deletions_of(change.deletes, change.writes.tuples_written):
-        _expire_matching(connection, tenant=tenant, number=number, deletion=deletion)
-    apply_changesets(connection, tenant=tenant, number=number, changesets=[change.writes])
+    deletions = list(deletions_of(change.deletes, change.writes.tuples_written))
+    apply_changesets(
+        connection, tenant=tenant, number=number, changesets=[change.writes], time=time, deletions=deletions
+    )
 
 
 def _has_match(connection: sqlite3.Connection, tenant: str, where: DataFilter) -> bool:
-    source, condition, parameters = _matching(tenant, where)
+    source, condition, parameters = _matching(table_of(where), tenant, where)
     statement = f"SELECT 1 FROM {source} WHERE {condition} LIMIT 1"  # noqa: S608 - names are constants
     return bool(connection.execute(statement, parameters).fetchall())
 
 
-def _expire_matching(connection: sqlite3.Connection, *, tenant: str, number: int, deletion: Deletion) -> None:
-    source, condition, parameters = _matching(tenant, deletion.where)
-    if kept := [row_id for row in deletion.kept for (row_id,) in connection.execute(_FIND_TUPLE, (*row, tenant))]:
+def _expire_matching(
+    connection: sqlite3.Connection, table: Table, *, tenant: str, number: int, deletion: Deletion
+) -> None:
+    source, condition, parameters = _matching(table, tenant, deletion.where)
+    find = _FIND_TUPLE.format(table.name)
+    if kept := [row_id for row in deletion.kept for (row_id,) in connection.execute(find, (*row, tenant))]:
         condition += " AND id NOT IN (SELECT value FROM json_each(?))"
         parameters.append(json.dumps(kept))
-    statement = f"UPDATE {source} SET expired = ? WHERE {condition}"  # noqa: S608 - names are constants
+    more = ", due_at = NULL" if table is SCHEDULE else ""
+    statement = f"UPDATE {source} SET expired = ?{more} WHERE {condition}"  # noqa: S608 - names are constants
     connection.execute(statement, (number, *parameters))
 
 
-def _matching(tenant: str, where: DataFilter) -> tuple[str, str, list[str]]:
+def _matching(table: Table, tenant: str, where: DataFilter) -> tuple[str, str, list[str]]:
     """Return the table with its index, the condition and the parameters for the live rows that match a filter."""
-    table, restriction = table_of(where), restriction_of(where)
+    restriction = restriction_of(where)
     indexes = table.indexes_for(restriction)
     index = indexes[0].name if indexes else f"{table.name}_by_tenant"
     condition = f"tenant = ?{condition_of(restriction)} AND expired = {LIVE}"
@@ -180,6 +213,7 @@ class Removed(NamedTuple):
 
     tuples: int
     attributes: int
+    schedule: int
     commits: int
 
 
@@ -194,6 +228,7 @@ def remove_expired(connection: sqlite3.Connection, *, horizon: int, limit: int) 
     return Removed(
         tuples=_remove_rows(connection, "tuples", horizon, limit),
         attributes=_remove_rows(connection, "attributes", horizon, limit),
+        schedule=_remove_rows(connection, "schedule", horizon, limit),
         commits=connection.execute(_REMOVE_COMMITS, (horizon, limit)).rowcount,
     )
 

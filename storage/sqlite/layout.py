@@ -28,6 +28,8 @@ CREATED = "(id >> 24)"
 
 APPLICATION_ID = 0x52574752  # "RWGR", in the file's header
 LAYOUT_VERSION = 1
+TIMED_LAYOUT_VERSION = 2
+"""Of a file that has held times. Earlier releases, which would ignore them, refuse it."""
 
 FIRST_TENANT = ("t1", "example tenant")
 
@@ -109,6 +111,20 @@ _LATER_ADDITIONS = (
     (hour INTEGER PRIMARY KEY, number INTEGER NOT NULL UNIQUE, created_at_us INTEGER NOT NULL)""",
     "CREATE TABLE IF NOT EXISTS mark_of_tokens (mark INTEGER NOT NULL)",
     "INSERT INTO mark_of_tokens SELECT abs(random() % (1 << 52)) WHERE NOT EXISTS (SELECT 1 FROM mark_of_tokens)",
+    # Times are Unix seconds. due_at is the next start or end of a live row, and null for an expired one.
+    f"""CREATE TABLE IF NOT EXISTS schedule (
+        id INTEGER PRIMARY KEY, tenant TEXT NOT NULL,
+        entity_type TEXT NOT NULL, entity_id TEXT NOT NULL, relation TEXT NOT NULL,
+        subject_type TEXT NOT NULL, subject_id TEXT NOT NULL, subject_relation TEXT NOT NULL,
+        starts_at INTEGER, ends_at INTEGER, state TEXT NOT NULL, due_at INTEGER, expired INTEGER NOT NULL DEFAULT {LIVE}
+    )""",
+    """CREATE UNIQUE INDEX IF NOT EXISTS schedule_by_entity ON schedule
+    (tenant, entity_type, entity_id, relation, subject_relation, subject_type, subject_id, expired)""",
+    "CREATE INDEX IF NOT EXISTS schedule_by_tenant ON schedule (tenant)",
+    "CREATE INDEX IF NOT EXISTS schedule_by_time ON schedule (due_at) WHERE due_at IS NOT NULL",
+    "CREATE INDEX IF NOT EXISTS schedule_by_tenant_time ON schedule (tenant, due_at) WHERE due_at IS NOT NULL",
+    f"CREATE INDEX IF NOT EXISTS schedule_by_expiry ON schedule (expired) WHERE expired < {LIVE}",
+    f"CREATE INDEX IF NOT EXISTS schedule_by_tenant_expiry ON schedule (tenant, expired) WHERE expired < {LIVE}",
 )
 """What files made by an earlier version lack; they get it when they are opened."""
 
@@ -215,10 +231,11 @@ def _verify(connection: sqlite3.Connection, place: str) -> None:
             f"{place} is a database of another program; point the database path at another file", ErrorCode.DATASTORE
         )
     version = _pragma(connection, "user_version")
-    if version != LAYOUT_VERSION:
+    if version not in (LAYOUT_VERSION, TIMED_LAYOUT_VERSION):
         remedy = "start a newer Ringward" if version > LAYOUT_VERSION else "start the Ringward that wrote it"
         raise StorageFailed(
-            f"{place} has layout version {version}, this program reads {LAYOUT_VERSION}; {remedy}, or use another file",
+            f"{place} has layout version {version}, this program reads {LAYOUT_VERSION} and {TIMED_LAYOUT_VERSION};"
+            f" {remedy}, or use another file",
             ErrorCode.DATASTORE,
         )
 

@@ -5,6 +5,7 @@ from __future__ import annotations
 import os
 import time
 from collections.abc import AsyncGenerator, Callable, Coroutine, Mapping, Sequence
+from contextlib import suppress
 from datetime import datetime
 from functools import partial
 from pathlib import Path
@@ -12,7 +13,8 @@ from sqlite3 import Connection
 from typing import Any, Self, TypeVar
 
 from ringward.model.attributes import Attribute
-from ringward.model.history import UNKNOWN_AUTHOR, Author, HistoryEntry, HistoryFilter
+from ringward.model.history import SCHEDULE_AUTHOR, UNKNOWN_AUTHOR, Author, HistoryEntry, HistoryFilter
+from ringward.model.periods import Period, TimedTuple
 from ringward.model.snapshot import Snapshot
 from ringward.model.tuples import EntityRef, RelationTuple
 from ringward.model.xid import XidSequence, time_of_xid
@@ -22,6 +24,7 @@ from ringward.storage.base import (
     Changeset,
     CollectionReport,
     Commit,
+    DueTenants,
     Head,
     RequiredSchema,
     SchemaRecord,
@@ -31,6 +34,7 @@ from ringward.storage.base import (
 from ringward.storage.encoding import attribute_of
 from ringward.storage.history import read_history
 from ringward.storage.reads import AttributeFilter, EntityRead, Facts, IdRange, Listing, Page, PageRequest, TupleFilter
+from ringward.storage.schedule import PENDING, SCHEDULE, NothingDue, TransitionsDue, timed_tuple_of
 from ringward.storage.sqlite import catalog, changes, pages
 from ringward.storage.sqlite.connection import FileOwnership, SqliteConnections, open_file, open_memory
 from ringward.storage.sqlite.entities import SqliteEntityReader
@@ -38,6 +42,7 @@ from ringward.storage.sqlite.feed import SqliteChangeReader, SqliteCommitNotifie
 from ringward.storage.sqlite.history import SqliteHistoryTable, as_author
 from ringward.storage.sqlite.lists import SqliteListReader
 from ringward.storage.sqlite.reader import Reader
+from ringward.storage.sqlite.schedule import SqliteScheduleReader
 from ringward.storage.sqlite.settings import SqliteSettings
 from ringward.storage.sqlite.times import SqliteTimeReader
 from ringward.storage.sqlite.versions import SqliteVersionReader
@@ -74,8 +79,9 @@ class SqliteStorage:
         self._entities = SqliteEntityReader(self._reader, self._timeline)
         self._lists = SqliteListReader(self._reader, self._timeline)
         self._feed = SqliteChangeReader(self._reader, self._timeline)
-        self._row_versions = SqliteVersionReader(self._reader, self._timeline, self._feed)
+        self._row_versions = SqliteVersionReader(self._reader, self._timeline, self._feed, clock)
         self._times = SqliteTimeReader(self._reader, self._timeline)
+        self._schedule = SqliteScheduleReader(self._reader, self._timeline)
         self._notifier = SqliteCommitNotifier()
         self._latest_versions: dict[str, str] = {}  # of tenants, for as long as nothing is written
         self._state_of_versions = self._timeline.state
@@ -193,7 +199,9 @@ class SqliteStorage:
         def work(connection: Connection, number: int) -> None:
             if schema is not None:
                 catalog.ensure_schema(connection, tenant, schema)
-            changes.apply_changesets(connection, tenant=tenant, number=number, changesets=changesets)
+            changes.apply_changesets(
+                connection, tenant=tenant, number=number, changesets=changesets, time=self._clock()
+            )
 
         return await self._commit(tenant, work, author)
 
@@ -223,9 +231,51 @@ class SqliteStorage:
         def work(connection: Connection, number: int) -> None:
             if schema is not None:
                 catalog.ensure_schema(connection, tenant, schema)
-            changes.apply_change(connection, tenant=tenant, number=number, change=change)
+            changes.apply_change(connection, tenant=tenant, number=number, change=change, time=self._clock())
 
-        return await self._commit(tenant, work, author)
+        while True:
+            with suppress(TransitionsDue):
+                return await self._commit(tenant, work, author)
+            await self.apply_due(tenant)
+
+    # --- starts and ends ---
+
+    async def apply_due(self, tenant: str) -> None:
+        """See VersionReader."""
+
+        def work(connection: Connection, number: int) -> None:
+            changes.apply_transitions(connection, tenant=tenant, number=number, time=self._clock())
+
+        with suppress(NothingDue):
+            while True:
+                await self._commit(tenant, work, SCHEDULE_AUTHOR)
+
+    async def has_times(self, tenant: str, snapshot: Snapshot) -> bool:  # noqa: ARG002 - any snapshot
+        """See VersionReader."""
+        return self._schedule.has_times(tenant)
+
+    async def due_tenants(self) -> DueTenants:
+        """See ScheduleStore."""
+        time = self._clock()
+        return DueTenants(self._schedule.due_tenants(time), time)
+
+    async def read_periods(
+        self, tenant: str, snapshot: Snapshot, tuples: Sequence[RelationTuple]
+    ) -> Mapping[RelationTuple, Period]:
+        """See ScheduleStore."""
+        found = await self._schedule.read_periods(tenant, self._timeline.number_of(snapshot), tuples)
+        await self._feed.ensure_kept(tenant, snapshot)
+        return found
+
+    async def read_pending(
+        self, tenant: str, snapshot: Snapshot, where: TupleFilter, page: PageRequest
+    ) -> Page[TimedTuple]:
+        """See ScheduleStore."""
+        restriction = {**restriction_of(where), "state": (PENDING,)}
+        selection = pages.SqliteSelection(SCHEDULE, tenant, self._timeline.number_of(snapshot), restriction)
+        found = await pages.read_page(self._reader, self._timeline, selection=selection, page=page, make=timed_tuple_of)
+        await self._feed.ensure_kept(tenant, snapshot)
+        return found
 
     # --- the change feed ---
 

@@ -7,9 +7,10 @@ from __future__ import annotations
 
 import asyncio
 import os
-from collections.abc import AsyncGenerator, Collection, Iterator, Mapping, Sequence
+from collections.abc import AsyncGenerator, Callable, Collection, Iterator, Mapping, Sequence
 from contextlib import suppress
 from itertools import product
+from math import inf
 
 from ringward.model.errors import InvalidRequest, SnapshotExpired
 from ringward.model.snapshot import Snapshot
@@ -18,6 +19,7 @@ from ringward.storage.encoding import attribute_version_of
 from ringward.storage.sqlite.feed import SqliteChangeReader
 from ringward.storage.sqlite.layout import CREATED, LIVE, ROWS_PER_COMMIT
 from ringward.storage.sqlite.reader import STATEMENT_COST, Execute, Reader, Row, Timeline, run_in_turns
+from ringward.storage.sqlite.schedule import NEXT_DUE, TIMED_BY
 from ringward.storage.tables import ATTRIBUTES, TUPLES, Table
 from ringward.storage.versions import MAX_CHANGED_ROWS, MAX_ENTITY_ROWS, StoreHead, StoreUpdate, TenantUpdate, Versions
 
@@ -66,7 +68,10 @@ _TABLES = _TUPLES, _ATTRIBUTES = _Statements(TUPLES), _Statements(ATTRIBUTES)
 class SqliteVersionReader:
     """Implements ``VersionReader``. Each opening begins a new history, since the file may have been replaced."""
 
-    def __init__(self, reader: Reader, timeline: Timeline, feed: SqliteChangeReader) -> None:
+    def __init__(
+        self, reader: Reader, timeline: Timeline, feed: SqliteChangeReader, clock: Callable[[], float]
+    ) -> None:
+        self._clock = clock
         self._reader = reader
         self._timeline = timeline
         self._feed = feed
@@ -130,7 +135,7 @@ class SqliteVersionReader:
         self._timeline.ensure_readable(snapshot.xmax - 1)
 
     async def _try_head(self, previous: StoreHead | None, tenants: Mapping[str, Snapshot | None]) -> StoreUpdate | None:
-        """Return None if a tenant deletion or a garbage collection may have removed rows during the read."""
+        """Return None if rows may have been removed, or times applied, by a commit that the head does not show."""
         horizon = self._timeline.horizon
         number, schema = self._timeline.state
         position = f"{number}:{schema}:{horizon}"
@@ -150,11 +155,14 @@ class SqliteVersionReader:
             with suppress(SnapshotExpired, InvalidRequest):
                 if since and head.snapshot.covers(since):
                     changes = await self._changes(tenant, self._timeline.number_of(since), number)
+            ((due_at,),) = self._reader.rows(NEXT_DUE, (tenant,))
+            ((timed_by,),) = self._reader.rows(TIMED_BY, (tenant,))  # second, so that it reveals a commit between
             deleted_by = self._feed.deletion_after(tenant, horizon)
-            if deleted_by > number:
+            if max(deleted_by, timed_by or 0) > number:
                 return None
-            updates[tenant] = TenantUpdate(versions[0][0] if versions else "", deleted_by, changes)
-        return StoreUpdate(head, changed, updates) if horizon == self._timeline.horizon else None
+            version = versions[0][0] if versions else ""
+            updates[tenant] = TenantUpdate(version, deleted_by, changes, due_at or inf, timed_by or 0)
+        return StoreUpdate(head, changed, updates, self._clock()) if horizon == self._timeline.horizon else None
 
     def _changed_tenants(self, previous: StoreHead, number: int, schema: int) -> Collection[str] | None:
         first, first_schema, _ = map(int, previous.position.split(":"))

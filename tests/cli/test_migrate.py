@@ -20,7 +20,7 @@ from tests.support.postgres import PostgresServer, postgres_server
 from tests.support.processes import free_port
 
 NAMES = itertools.count(1)
-STEPS = ("0001_tables.py", "0002_writer.py", "0003_decisions.py", "0004_history.py")
+STEPS = ("0001_tables.py", "0002_writer.py", "0003_decisions.py", "0004_history.py", "0005_schedule.py")
 FIRST, LAST = STEPS[0], STEPS[-1]
 
 

@@ -58,7 +58,7 @@ class Follower:
         """Read a head, and update some tenants."""
         current = self._head.snapshot if self._head else None
         asked = {name: self._stale.get(name, current) for name in names}
-        head, changed, updates = await self._store.read_head(self._head, asked)
+        head, changed, updates, _ = await self._store.read_head(self._head, asked)
         assert current is None or head.snapshot.covers(current)
         self._head = head
         for name in TENANTS if changed is None else changed:

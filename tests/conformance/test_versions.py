@@ -47,7 +47,7 @@ async def test_first_head_shows_all_writes_and_the_latest_schema(store: Storage)
     await store.write_schema("t1", "first")
     version = await store.write_schema("t1", "second")
     written = await store.write("t1", [Changeset([ANN])])
-    head, changed, tenants = await store.read_head(None, {"t1": None, "other": None})
+    head, changed, tenants, _ = await store.read_head(None, {"t1": None, "other": None})
     assert head.snapshot.covers(written)
     assert changed is None
     assert tenants == {"t1": TenantUpdate(version, 0, None), "other": TenantUpdate("", 0, None)}
@@ -57,13 +57,13 @@ async def test_repeated_head_reads_notice_schema_and_data_writes(store: Storage)
     head, version = (await store.read_head(None, {})).head, ""
     for item in (ANN, BOB):
         for _ in range(3):
-            head, _, tenants = await store.read_head(head, {"t1": head.snapshot})
+            head, _, tenants, _ = await store.read_head(head, {"t1": head.snapshot})
             assert tenants == {"t1": TenantUpdate(version, 0, Versions())}
         await store.write("other", [Changeset([item])])
-        head, changed, _ = await store.read_head(head, {})
+        head, changed, _, _ = await store.read_head(head, {})
         assert changed == {"other"}
         version = await store.write_schema("t1", "text")
-        head, changed, _ = await store.read_head(head, {})
+        head, changed, _, _ = await store.read_head(head, {})
         assert changed == {"t1"}
 
 
@@ -124,13 +124,13 @@ async def test_tenant_deletion_is_reported_until_the_horizon_passes_it(store: St
     await store.write_schema("t1", "text")
     before = await store.write("t1", [Changeset([ANN])])
     await store.delete_tenant("t1")
-    head, _, tenants = await store.read_head(None, {"t1": before})
+    head, _, tenants, _ = await store.read_head(None, {"t1": before})
     assert tenants["t1"] == TenantUpdate("", xid(head.snapshot), None)
     assert await update_since(store, head.snapshot) == TenantUpdate("", xid(head.snapshot), Versions())
     with pytest.raises(SnapshotExpired):
         await store.read_versions("t1", before, [DOC])
     report = await store.collect_garbage(0)
-    head, _, tenants = await store.read_head(head, {"t1": before})
+    head, _, tenants, _ = await store.read_head(head, {"t1": before})
     assert head.horizon == report.horizon
     assert tenants["t1"] == TenantUpdate("", 0, None)
 

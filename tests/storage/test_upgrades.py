@@ -104,7 +104,7 @@ async def test_postgres_is_upgraded_under_a_running_node(release, tmp_path, data
         await verify_and_write(store, token)
         await verify_history(store, await change_everything(old))
         await store.close()
-    if [step.number for step in applied] == [4]:  # the previous release also starts again, as in a rollback
+    if [step.number for step in applied] == [4, 5]:  # the previous release also starts again, as in a rollback
         async with old_node(release, tmp_path, "postgres", settings.writer_uri) as old:
             await old.write(OLD)
             assert not await migrations.up()

@@ -143,6 +143,9 @@ class ConcurrentStore:
             return StoreUpdate(previous, (), updates)
         return StoreUpdate(head, self._chance.choice((None, {"t1"})), updates)
 
+    async def has_times(self, _tenant, _snapshot):
+        return False
+
     async def count_versions(self, _tenant, limit):
         await self._pause()
         return min(limit, sum(row.expired is None for row in self._rows))

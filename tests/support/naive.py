@@ -7,13 +7,14 @@ The engine is held equal to this by property tests.
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator
-from dataclasses import dataclass
+from collections.abc import Iterable, Iterator, Mapping
+from dataclasses import dataclass, field
 
 from ringward.engine.decisions import ALLOWED, DENIED, FAILED, Outcome
 from ringward.model.attributes import Attribute, AttributeKind, AttributeValue, EntityAttribute
 from ringward.model.check import NO_CONTEXT, CheckAnswer, Context, Question, Verdict
 from ringward.model.errors import AuthzError
+from ringward.model.periods import ALWAYS, Period
 from ringward.model.tuples import RelationTuple, SubjectRef
 from ringward.schema.compiled import (
     Arrow,
@@ -46,13 +47,18 @@ class Path:
 
 @dataclass(frozen=True)
 class NaiveEvaluator:
-    """A schema and a state of the data; ``depth`` as in a request, None for no bound."""
+    """A schema and a state of the data; ``depth`` as in a request, None for no bound.
+
+    A tuple with a period counts only if the Unix ``time`` lies in it.
+    """
 
     schema: CompiledSchema
     tuples: Iterable[RelationTuple]
     attributes: Iterable[Attribute] = ()
     context: Context = NO_CONTEXT
     depth: int | None = None
+    periods: Mapping[RelationTuple, Period] = field(default_factory=dict)
+    time: float = 0
 
     def outcome(self, question: Question) -> Outcome:
         """The outcome of a question about a member that exists."""
@@ -112,6 +118,9 @@ class NaiveEvaluator:
         targets = self.schema.entities[entity_type].relations.get(relation, ())
         wildcards = [SubjectRef(kind, "*") for kind in self._wildcards(place)]
         for row in self.tuples:
+            start, end = self.periods.get(row, ALWAYS)
+            if (start is not None and self.time < start) or (end is not None and end <= self.time):
+                continue
             is_admitted = RelationTarget(row.subject_type, row.subject_relation) in targets or row.subject in wildcards
             if row.entity_relation == place and is_admitted:
                 yield row.subject

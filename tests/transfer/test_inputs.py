@@ -115,7 +115,7 @@ def test_restricted_rows_stay_rejected(tenant: Run, name: str, reason: str, expe
         (json.dumps(TUPLE | {"user": "team:a", "userRelation": "member"}), "subject relation"),
         (json.dumps({"tuples": [{"key": TUPLE | {"condition": {"name": "x"}}}]}), "condition"),
         (yaml.dump({"tuples": [TUPLE | {"expires": "soon"}]}), "time limit"),
-        (f"relationships:\n- {ANN}[expiration:2020-01-01T00:00:00Z]\n", "is limited"),
+        (f"relationships:\n- {ANN}[on_duty][expiration:2020-01-01T00:00:00Z]\n", "is limited"),
     ],
 )
 def test_no_restriction_is_dropped(tenant: Run, content: str, reason: str) -> None:

@@ -3,6 +3,9 @@
 A file is JSON lines: a header, the schema versions from the oldest, bundles, relationships, attributes, and a trailer
 with counts and the SHA-256 of all lines before it. Rows are read exactly as they were written: none of the guesses that
 other formats need apply. Older releases ignore header fields that they do not know.
+
+If there are timed relationships, the trailer begins with their count. Releases without times expect the checksum
+there, so they reject the whole file.
 """
 
 from __future__ import annotations
@@ -19,9 +22,10 @@ from typing import Any, NamedTuple
 from google.protobuf import json_format
 
 from ringward.api.convert import value_to_any
-from ringward.client.data_text import Stored
+from ringward.client.data_text import DataItem
 from ringward.model.attributes import Attribute, AttributeKind, AttributeValue
 from ringward.model.errors import InvalidRequest
+from ringward.model.periods import TimedTuple, parse_relationship
 from ringward.model.tuples import EntityRef, RelationTuple
 from ringward.proto.base.v1.base_pb2 import DataBundle
 from ringward.storage.base import SchemaRecord, Tenant
@@ -71,15 +75,24 @@ def write_export(state: TenantState, emit: Emit, run: ExportRun | None = None) -
         emit_value({"schema": record.text, "version": record.version, "created_at": time})
     for bundle in state.bundles:
         emit_value({"bundle": json_format.MessageToDict(bundle)})
-    counts = {"relationships": 0, "attributes": 0}
+    counts = {"relationships": 0, "attributes": 0, "timed": 0}
     for item in state.read_rows():
         emit_value(encode_row(item))
-        counts["relationships" if isinstance(item, RelationTuple) else "attributes"] += 1
-    emit(json.dumps({"sha256": digest.hexdigest(), **counts}) + "\n")
+        kind = (
+            "timed"
+            if isinstance(item, TimedTuple)
+            else "attributes"
+            if isinstance(item, Attribute)
+            else "relationships"
+        )
+        counts[kind] += 1
+    emit(_trailer(digest.hexdigest(), **counts) + "\n")
 
 
-def encode_row(item: Stored) -> object:
+def encode_row(item: DataItem) -> object:
     """The JSON value of a row. Unlike the text form of an attribute, it is unambiguous."""
+    if isinstance(item, TimedTuple):
+        return {"timed": str(item)}
     if isinstance(item, RelationTuple):
         return str(item)
     entity = f"{item.entity_type}:{item.entity_id}"
@@ -132,7 +145,7 @@ class ExportFile:
             copy.flush()
         return TextFile(copy.name)
 
-    def _decoded(self, after: int) -> Iterator[tuple[int, Stored, str]]:
+    def _decoded(self, after: int) -> Iterator[tuple[int, DataItem, str]]:
         with self._decoding():
             for number, line in enumerate(self._verified_lines(), 1):
                 if number > after and not line.startswith(_DEFINITIONS):
@@ -159,17 +172,19 @@ class ExportFile:
     def _verified_lines(self) -> Iterator[str]:
         """All lines but the trailer. Raises UnusableFile at the end if the trailer does not match them."""
         digest = sha256()
-        relationships = attributes = 0
+        relationships = attributes = timed = 0
         with self._file.opened() as lines:
             last = next(lines, "")
             for line in lines:
                 digest.update(last.encode(errors="surrogateescape"))
                 relationships += last.startswith('"')
                 attributes += last.startswith('{"entity":')
+                timed += last.startswith('{"timed": "')
                 yield last
                 last = line
-        trailer = {"sha256": digest.hexdigest(), "relationships": relationships, "attributes": attributes}
-        if last.rstrip() != json.dumps(trailer):
+        if last.rstrip() != _trailer(
+            digest.hexdigest(), relationships=relationships, attributes=attributes, timed=timed
+        ):
             raise UnusableFile(f"{self._place}: the checksum at its end is missing or another: it is not whole")
 
     @contextmanager
@@ -182,9 +197,16 @@ class ExportFile:
             raise UnusableFile(f"{self._place}: invalid export file: {error!r}") from error
 
 
-def _decode_row(value: Any) -> Stored:
+def _trailer(checksum: str, *, relationships: int, attributes: int, timed: int) -> str:
+    fields = {"sha256": checksum, "relationships": relationships, "attributes": attributes}
+    return json.dumps({"timed": timed, **fields} if timed else fields)
+
+
+def _decode_row(value: Any) -> DataItem:
     if isinstance(value, str):
         return RelationTuple.parse(value)
+    if "timed" in value:
+        return parse_relationship(value["timed"])
     kind = AttributeKind.parse(value["kind"])
     typed = AttributeValue(kind, tuple(value["value"]) if kind.is_array else value["value"])
     value_to_any(typed)  # raises for a value of another kind

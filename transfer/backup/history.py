@@ -15,7 +15,7 @@ from functools import lru_cache
 
 from ringward.api.convert_schema import schema_to_proto
 from ringward.client.cel_text import NotPrintable
-from ringward.client.data_text import Stored
+from ringward.client.data_text import DataItem, Stored, without_times
 from ringward.client.schema_text import print_definition
 from ringward.model.errors import AuthzError
 from ringward.model.tuples import WILDCARD, RelationTuple
@@ -48,15 +48,15 @@ class HistoryRules(RowRules):
             return _compile(self._versions[-1].text) if self._versions else None
         return None
 
-    def fault_of(self, item: Stored | Rejected) -> str:
+    def fault_of(self, item: DataItem | Rejected) -> str:
         """Why the item cannot be stored, in terms of the latest version; empty if it can."""
         if isinstance(item, Rejected):
             return item.reason
-        return super().fault_of(item) or self._admission(item)[1]
+        return super().fault_of(item) or self._admission(without_times(item))[1]
 
-    def version_for(self, item: Stored) -> str:
+    def version_for(self, item: DataItem) -> str:
         """The id of the newest version that admits the item; empty if none does."""
-        return self._admission(item)[0]
+        return self._admission(without_times(item))[0]
 
     def _admission(self, item: Stored) -> tuple[str, str]:
         """The version and the fault, of which one is empty. They depend only on names, kinds and wildcards."""

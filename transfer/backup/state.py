@@ -12,8 +12,8 @@ from functools import partial
 
 from ringward.api.convert import time_from_proto
 from ringward.client.connection import NodeClient
-from ringward.client.data_text import DataPattern, Stored
-from ringward.client.pages import current_snap_token, pages, read_data
+from ringward.client.data_text import DataItem, DataPattern
+from ringward.client.pages import current_snap_token, pages, read_items
 from ringward.model.errors import InvalidRequest
 from ringward.proto.base.v1 import base_pb2
 from ringward.proto.base.v1 import service_pb2 as pb
@@ -47,7 +47,7 @@ class TenantState:
     registration: Tenant | None
     versions: Sequence[SchemaRecord]
     bundles: Sequence[base_pb2.DataBundle]
-    read_rows: Callable[[], Iterator[Stored]]
+    read_rows: Callable[[], Iterator[DataItem]]
     snap_token: str
     gaps: Set[Gap]
 
@@ -85,7 +85,7 @@ def read_state(node: NodeClient, bundle_names: Sequence[str] = ()) -> TenantStat
         registration=Tenant(tenant.id, tenant.name, time_from_proto(tenant.created_at)) if tenant else None,
         versions=versions,
         bundles=bundles,
-        read_rows=partial(read_data, node, DataPattern(), snap_token=snap_token, page_size=_PAGE_SIZE),
+        read_rows=partial(read_items, node, DataPattern(), snap_token=snap_token, page_size=_PAGE_SIZE),
         snap_token=snap_token,
         gaps=gaps,
     )

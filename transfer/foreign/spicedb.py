@@ -7,8 +7,10 @@ from __future__ import annotations
 
 import re
 
-from ringward.client.data_text import Stored, parse_stored
+from ringward.client.data_text import DataItem, parse_item
 from ringward.model.errors import InvalidRequest
+from ringward.model.periods import Period, TimedTuple, parse_time
+from ringward.model.tuples import RelationTuple
 from ringward.transfer.foreign.translation import (
     NO_CONDITIONS,
     Expression,
@@ -22,6 +24,7 @@ from ringward.transfer.foreign.translation import (
 from ringward.transfer.source import Rejected
 
 _LIMITED = re.compile(r"^[^$\[]*\[(.*)\]$", re.DOTALL)
+_EXPIRING = re.compile(r"([^$\[]*)\[expiration:([^\]]*)\]")
 _LOOSE = {"&": "and", "-": "not"}
 
 
@@ -45,12 +48,15 @@ def translate_spicedb(text: str, place: str, first_line: int = 1) -> Translated:
     return schema.finish()
 
 
-def read_spicedb_relationship(text: str) -> Stored | Rejected:
-    """A relationship such as ``doc:1#reader@user:1``, or an attribute; caveats and expiry are rejected."""
-    if limited := _LIMITED.search(text):
+def read_spicedb_relationship(text: str) -> DataItem | Rejected:
+    """A relationship or an attribute; an expiration becomes its end. Caveats are rejected."""
+    expiring = _EXPIRING.fullmatch(text)
+    if not expiring and (limited := _LIMITED.search(text)):
         return Rejected(f"is limited by {limited[1]}, which relationships cannot be here")
     try:
-        return parse_stored(text)
+        if expiring:
+            return TimedTuple(RelationTuple.parse(expiring[1]), Period.between(None, parse_time(expiring[2])))
+        return parse_item(text)
     except InvalidRequest as error:
         return Rejected(str(error))
 
@@ -77,7 +83,7 @@ def _definition(tokens: Tokens, schema: Translation) -> None:
 def _targets(tokens: Tokens, schema: Translation) -> list[str]:
     targets: list[str] = []
     while True:
-        take_target(tokens, schema, targets)
+        take_target(tokens, schema, targets, has_expiration=True)
         if not tokens.skip("|"):
             return targets
 

@@ -173,8 +173,11 @@ class Tokens:
             depth += {"{": 1, "}": -1}.get(self.take(), 0)
 
 
-def take_target(tokens: Tokens, schema: Translation, targets: list[str]) -> None:
-    """Take a target of a relation, such as ``group#member`` or ``user:*``, and add it to the targets."""
+def take_target(tokens: Tokens, schema: Translation, targets: list[str], *, has_expiration: bool = False) -> None:
+    """Take a target of a relation, such as ``group#member`` or ``user:*``, and add it to the targets.
+
+    has_expiration: ``with expiration`` is no condition. Any relationship may have an end here.
+    """
     line, target = tokens.line, schema.take_type(tokens)
     if tokens.skip(":"):
         target += f":{tokens.take('*')}"
@@ -182,7 +185,9 @@ def take_target(tokens: Tokens, schema: Translation, targets: list[str]) -> None
         target += f"#{schema.take_member(tokens)}"
     if tokens.skip("with"):
         sign = "$" if tokens.skip("$") else ""
-        schema.complain(line, f"{target} with {sign}{tokens.take()}: {NO_CONDITIONS}")
+        trait = sign + tokens.take()
+        if trait != "expiration" or not has_expiration or tokens.next == "and":
+            schema.complain(line, f"{target} with {trait}: {NO_CONDITIONS}")
         while tokens.skip("and"):
             tokens.take()
     if target not in targets:

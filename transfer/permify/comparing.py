@@ -10,13 +10,13 @@ from array import array
 from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass
 
-from ringward.client.data_text import Stored
-from ringward.model.tuples import RelationTuple
+from ringward.client.data_text import DataItem
+from ringward.model.attributes import Attribute
 
 _BUCKETS = 1 << 14
 _MOST_ITEMS = 50_000  # kept of one side
 
-ReadItems = Callable[[], Iterable[Stored]]
+ReadItems = Callable[[], Iterable[DataItem]]
 
 
 @dataclass(frozen=True, slots=True)
@@ -28,8 +28,8 @@ class Comparison:
     """
 
     count: int
-    missing: Sequence[Stored] = ()
-    surplus: Sequence[Stored] = ()
+    missing: Sequence[DataItem] = ()
+    surplus: Sequence[DataItem] = ()
     is_complete: bool = True
 
     @property
@@ -57,7 +57,7 @@ def compare(first: ReadItems, second: ReadItems) -> Comparison:
     )
 
 
-def _fingerprints(items: Iterable[Stored]) -> tuple[int, array[int]]:
+def _fingerprints(items: Iterable[DataItem]) -> tuple[int, array[int]]:
     """How many items there are, and the XOR of the hashes in each bucket."""
     found = array("q", bytes(8 * _BUCKETS))
     count = 0
@@ -67,10 +67,10 @@ def _fingerprints(items: Iterable[Stored]) -> tuple[int, array[int]]:
     return count, found
 
 
-def _items_in(items: Iterable[Stored], buckets: frozenset[int]) -> dict[object, Stored]:
+def _items_in(items: Iterable[DataItem], buckets: frozenset[int]) -> dict[object, DataItem]:
     return {key: item for item in items if hash(key := _key(item)) % _BUCKETS in buckets}
 
 
-def _key(item: Stored) -> object:
+def _key(item: DataItem) -> object:
     """What two equal items have in common; for a value its repr, as a NaN does not equal itself."""
-    return item if isinstance(item, RelationTuple) else (*item.key, item.value.kind, repr(item.value.value))
+    return (*item.key, item.value.kind, repr(item.value.value)) if isinstance(item, Attribute) else item

@@ -19,7 +19,7 @@ from urllib.parse import quote
 
 from ringward.client.cel_text import NotPrintable
 from ringward.client.connection import NodeClient
-from ringward.client.data_text import DataPattern, Stored
+from ringward.client.data_text import DataItem, DataPattern, Stored, without_times
 from ringward.client.pages import current_snap_token, read_data
 from ringward.model.attributes import Attribute
 from ringward.schema.compiled import CompiledSchema
@@ -343,7 +343,11 @@ class TenantMirror:
         found = self._compare(snapshot, rules)
         while self._options.reconciles and not found.is_equal:
             replaced = {item.key for item in found.missing if isinstance(item, Attribute)}
-            surplus = [item for item in found.surplus if not (isinstance(item, Attribute) and item.key in replaced)]
+            surplus = [
+                item
+                for item in map(without_times, found.surplus)
+                if not (isinstance(item, Attribute) and item.key in replaced)
+            ]
             for start in range(0, len(surplus), BATCH_SIZE):
                 writer.delete(surplus[start : start + BATCH_SIZE])
             self.deleted += len(surplus)
@@ -391,7 +395,7 @@ class _LateWriter:
         self._writer = writer
         self._former = former
 
-    def write(self, items: Sequence[Stored]) -> Mapping[Stored, str]:
+    def write(self, items: Sequence[DataItem]) -> Mapping[DataItem, str]:
         """As Writer says."""
         return self._writer.write([item for item in items if self._former.fault_of(item)])
 

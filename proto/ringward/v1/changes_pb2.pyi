@@ -1,4 +1,7 @@
+import datetime
+
 from ringward.proto.base.v1 import base_pb2 as _base_pb2
+from google.protobuf import timestamp_pb2 as _timestamp_pb2
 from google.protobuf.internal import containers as _containers
 from google.protobuf import descriptor as _descriptor
 from google.protobuf import message as _message
@@ -48,7 +51,11 @@ class DataFilter(_message.Message):
     def __init__(self, tuple_filter: _Optional[_Union[_base_pb2.TupleFilter, _Mapping[str, object]]] = ..., attribute_filter: _Optional[_Union[_base_pb2.AttributeFilter, _Mapping[str, object]]] = ..., tuple: _Optional[_Union[_base_pb2.Tuple, _Mapping[str, object]]] = ...) -> None: ...
 
 class RelationshipWrite(_message.Message):
-    __slots__ = ("tuple",)
+    __slots__ = ("tuple", "starts_at", "ends_at")
     TUPLE_FIELD_NUMBER: _ClassVar[int]
+    STARTS_AT_FIELD_NUMBER: _ClassVar[int]
+    ENDS_AT_FIELD_NUMBER: _ClassVar[int]
     tuple: _base_pb2.Tuple
-    def __init__(self, tuple: _Optional[_Union[_base_pb2.Tuple, _Mapping[str, object]]] = ...) -> None: ...
+    starts_at: _timestamp_pb2.Timestamp
+    ends_at: _timestamp_pb2.Timestamp
+    def __init__(self, tuple: _Optional[_Union[_base_pb2.Tuple, _Mapping[str, object]]] = ..., starts_at: _Optional[_Union[datetime.datetime, _timestamp_pb2.Timestamp, _Mapping[str, object]]] = ..., ends_at: _Optional[_Union[datetime.datetime, _timestamp_pb2.Timestamp, _Mapping[str, object]]] = ...) -> None: ...

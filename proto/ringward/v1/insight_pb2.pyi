@@ -100,20 +100,22 @@ class ExplainResponse(_message.Message):
     def __init__(self, can: _Optional[_Union[_base_pb2.CheckResult, str]] = ..., sentence: _Optional[str] = ..., evidence: _Optional[_Iterable[_Union[Evidence, _Mapping[str, object]]]] = ..., changes: _Optional[_Iterable[_Union[ChangeSet, _Mapping[str, object]]]] = ..., obstacle: _Optional[str] = ..., tree: _Optional[_Union[Step, _Mapping[str, object]]] = ..., schema_version: _Optional[str] = ..., snap_token: _Optional[str] = ..., at: _Optional[_Union[datetime.datetime, _timestamp_pb2.Timestamp, _Mapping[str, object]]] = ..., cost: _Optional[_Union[Cost, _Mapping[str, object]]] = ..., text: _Optional[str] = ..., latest_schema_version: _Optional[str] = ..., revoked: _Optional[_Iterable[_Union[HistoryEntry, _Mapping[str, object]]]] = ...) -> None: ...
 
 class Evidence(_message.Message):
-    __slots__ = ("tuple", "attribute", "contextual", "since", "since_or_earlier", "author")
+    __slots__ = ("tuple", "attribute", "contextual", "since", "since_or_earlier", "author", "until")
     TUPLE_FIELD_NUMBER: _ClassVar[int]
     ATTRIBUTE_FIELD_NUMBER: _ClassVar[int]
     CONTEXTUAL_FIELD_NUMBER: _ClassVar[int]
     SINCE_FIELD_NUMBER: _ClassVar[int]
     SINCE_OR_EARLIER_FIELD_NUMBER: _ClassVar[int]
     AUTHOR_FIELD_NUMBER: _ClassVar[int]
+    UNTIL_FIELD_NUMBER: _ClassVar[int]
     tuple: _base_pb2.Tuple
     attribute: _base_pb2.Attribute
     contextual: bool
     since: _timestamp_pb2.Timestamp
     since_or_earlier: bool
     author: Author
-    def __init__(self, tuple: _Optional[_Union[_base_pb2.Tuple, _Mapping[str, object]]] = ..., attribute: _Optional[_Union[_base_pb2.Attribute, _Mapping[str, object]]] = ..., contextual: _Optional[bool] = ..., since: _Optional[_Union[datetime.datetime, _timestamp_pb2.Timestamp, _Mapping[str, object]]] = ..., since_or_earlier: _Optional[bool] = ..., author: _Optional[_Union[Author, _Mapping[str, object]]] = ...) -> None: ...
+    until: _timestamp_pb2.Timestamp
+    def __init__(self, tuple: _Optional[_Union[_base_pb2.Tuple, _Mapping[str, object]]] = ..., attribute: _Optional[_Union[_base_pb2.Attribute, _Mapping[str, object]]] = ..., contextual: _Optional[bool] = ..., since: _Optional[_Union[datetime.datetime, _timestamp_pb2.Timestamp, _Mapping[str, object]]] = ..., since_or_earlier: _Optional[bool] = ..., author: _Optional[_Union[Author, _Mapping[str, object]]] = ..., until: _Optional[_Union[datetime.datetime, _timestamp_pb2.Timestamp, _Mapping[str, object]]] = ...) -> None: ...
 
 class ChangeSet(_message.Message):
     __slots__ = ("changes", "effects", "effects_complete", "broad", "summary")
@@ -366,7 +368,7 @@ class HistoryResponse(_message.Message):
     def __init__(self, entries: _Optional[_Iterable[_Union[HistoryEntry, _Mapping[str, object]]]] = ..., continuous_token: _Optional[str] = ...) -> None: ...
 
 class HistoryEntry(_message.Message):
-    __slots__ = ("id", "time", "kind", "operation", "item", "tuple", "attribute", "author")
+    __slots__ = ("id", "time", "kind", "operation", "item", "tuple", "attribute", "author", "starts_at", "ends_at")
     ID_FIELD_NUMBER: _ClassVar[int]
     TIME_FIELD_NUMBER: _ClassVar[int]
     KIND_FIELD_NUMBER: _ClassVar[int]
@@ -375,6 +377,8 @@ class HistoryEntry(_message.Message):
     TUPLE_FIELD_NUMBER: _ClassVar[int]
     ATTRIBUTE_FIELD_NUMBER: _ClassVar[int]
     AUTHOR_FIELD_NUMBER: _ClassVar[int]
+    STARTS_AT_FIELD_NUMBER: _ClassVar[int]
+    ENDS_AT_FIELD_NUMBER: _ClassVar[int]
     id: str
     time: _timestamp_pb2.Timestamp
     kind: HistoryKind
@@ -383,7 +387,9 @@ class HistoryEntry(_message.Message):
     tuple: _base_pb2.Tuple
     attribute: _base_pb2.Attribute
     author: Author
-    def __init__(self, id: _Optional[str] = ..., time: _Optional[_Union[datetime.datetime, _timestamp_pb2.Timestamp, _Mapping[str, object]]] = ..., kind: _Optional[_Union[HistoryKind, str]] = ..., operation: _Optional[_Union[HistoryOperation, str]] = ..., item: _Optional[str] = ..., tuple: _Optional[_Union[_base_pb2.Tuple, _Mapping[str, object]]] = ..., attribute: _Optional[_Union[_base_pb2.Attribute, _Mapping[str, object]]] = ..., author: _Optional[_Union[Author, _Mapping[str, object]]] = ...) -> None: ...
+    starts_at: _timestamp_pb2.Timestamp
+    ends_at: _timestamp_pb2.Timestamp
+    def __init__(self, id: _Optional[str] = ..., time: _Optional[_Union[datetime.datetime, _timestamp_pb2.Timestamp, _Mapping[str, object]]] = ..., kind: _Optional[_Union[HistoryKind, str]] = ..., operation: _Optional[_Union[HistoryOperation, str]] = ..., item: _Optional[str] = ..., tuple: _Optional[_Union[_base_pb2.Tuple, _Mapping[str, object]]] = ..., attribute: _Optional[_Union[_base_pb2.Attribute, _Mapping[str, object]]] = ..., author: _Optional[_Union[Author, _Mapping[str, object]]] = ..., starts_at: _Optional[_Union[datetime.datetime, _timestamp_pb2.Timestamp, _Mapping[str, object]]] = ..., ends_at: _Optional[_Union[datetime.datetime, _timestamp_pb2.Timestamp, _Mapping[str, object]]] = ...) -> None: ...
 
 class Author(_message.Message):
     __slots__ = ("caller", "request_id", "reason")

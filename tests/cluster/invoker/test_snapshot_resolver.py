@@ -53,6 +53,9 @@ class Store:
         updates = {name: TenantUpdate("v1", 0, since and Versions()) for name, since in tenants.items()}
         return StoreUpdate(previous, (), updates) if found == previous else StoreUpdate(found, {TENANT}, updates)
 
+    async def has_times(self, _tenant, _snapshot):
+        return False
+
     def acknowledged_before(self, time: float) -> Snapshot:
         """The snapshot that shows what was acknowledged before a time, and no more."""
         return Snapshot.at_commit(sum(at < time for at in self.acknowledged_at) - 1)

@@ -125,7 +125,7 @@ async def test_late_commits_change_only_their_tenants(
         await store.write_schema("early", "")
         head = (await store.read_head(None, {})).head
     await late.end("COMMIT")
-    head, changed, _ = await store.read_head(head, {})
+    head, changed, _, _ = await store.read_head(head, {})
     assert changed == {"data", "schema"}
     await undone.end("ROLLBACK")
     await connection.execute("NOTIFY anything")
@@ -159,7 +159,7 @@ async def test_tables_are_read_only_after_commits() -> None:
             watch.ran.clear()
             for _ in range(5):
                 server.execute(_empty_writes(1))
-                head, changed, _ = await store.read_head(head, {})
+                head, changed, _, _ = await store.read_head(head, {})
                 assert changed == {"t1"}
             assert watch.sorts == ["position", "tables"] * 3 + ["tables"] * 2
             assert store.counts.head_reads == 10

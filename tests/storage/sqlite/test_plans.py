@@ -183,7 +183,7 @@ async def test_expired_rows_are_found_by_the_index_of_expired_rows(store: Sqlite
         if statement.startswith("DELETE")
         for *_, detail in store._connections.writing.execute(f"EXPLAIN QUERY PLAN {statement}")
     ]
-    assert sum("_by_expiry (expired<?)" in detail for detail in plans) == 2
+    assert sum("_by_expiry (expired<?)" in detail for detail in plans) == 3
     assert not any(detail.startswith("SCAN") for detail in plans)
 
 

@@ -44,7 +44,7 @@ async def test_commits_and_their_rows_are_found_by_indexes_without_sorting(store
         if "SELECT" in statement
         for *_, detail in store._connections.writing.execute(f"EXPLAIN QUERY PLAN {statement}")
     ]
-    assert len(plan) == 12
+    assert len(plan) == 14
     assert all(step.startswith("SEARCH") for step in plan)
 
 
@@ -122,8 +122,8 @@ async def test_nothing_is_told_of_a_tenant_that_is_deleted_meanwhile(store: Sqli
             asyncio.get_running_loop().call_soon(store._timeline.publish_head, 2)
 
     store._connections.reading.set_trace_callback(delete)
-    head, _, tenants = await store.read_head(None, {"gone": Snapshot.at_commit(0)})
-    assert (head.snapshot, tenants["gone"]) == (Snapshot.at_commit(2), ("", 2, None))
+    head, _, tenants, _ = await store.read_head(None, {"gone": Snapshot.at_commit(0)})
+    assert (head.snapshot, tenants["gone"][:3]) == (Snapshot.at_commit(2), ("", 2, None))
 
 
 # --- history ---

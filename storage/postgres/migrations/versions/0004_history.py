@@ -47,7 +47,7 @@ CREATE INDEX IF NOT EXISTS history_by_{side} ON ringward.history (tenant, {side}
 """
 
 # As the owner, since the role of a running node may have no rights on a new table.
-_FUNCTION = """
+FUNCTION = """
 CREATE FUNCTION ringward.{name}() RETURNS trigger LANGUAGE plpgsql
 SECURITY DEFINER SET search_path = pg_catalog, pg_temp {settings} AS $$
 DECLARE
@@ -58,18 +58,18 @@ BEGIN
     RETURN NULL;
 END $$
 """
-_AUTHOR = "author ->> 0, author ->> 1, author ->> 2"
+AUTHOR = "author ->> 0, author ->> 1, author ->> 2"
 
 # One plan serves tables of any size. A range in order of transaction ids, with sorting disabled, leaves the planner
 # only the index by transaction; it might otherwise scan the tenant. The cost of a disabled step would trigger the JIT.
-_FIXED_PLAN = "SET plan_cache_mode = force_generic_plan SET enable_sort = off SET jit = off"
+FIXED_PLAN = "SET plan_cache_mode = force_generic_plan SET enable_sort = off SET jit = off"
 _CHANGED = """
 SELECT {kind} AS kind, {is_deletion} AS is_deletion, id, entity_type, entity_id, {columns} FROM (
     SELECT * FROM ringward.{table}
     WHERE tenant = NEW.tenant AND {column} BETWEEN NEW.id AND NEW.id {condition} ORDER BY {column} OFFSET 0
 ) AS found
 """
-_CHANGES = " UNION ALL ".join(
+CHANGES = " UNION ALL ".join(
     _CHANGED.format(kind=kind, table=table, columns=columns, is_deletion=gone, column=column, condition=condition)
     for kind, table, columns in (
         (
@@ -81,21 +81,21 @@ _CHANGES = " UNION ALL ".join(
     )
     for gone, column, condition in ((True, "expired", f"AND expired < '{_LIVE}'"), (False, "created", ""))
 )
-_ITEM = (
+ITEM = (
     "kind, is_deletion, entity_type, entity_id, relation, subject_type, subject_id, subject_relation, value_kind, value"
 )
-_RECORD_DATA = f"""
-INSERT INTO ringward.history (changed_at, tenant, caller, request_id, reason, {_ITEM})
-SELECT NEW.created_at, NEW.tenant, {_AUTHOR}, {_ITEM} FROM ({_CHANGES}) AS changes ORDER BY kind, is_deletion DESC, id
+RECORD_DATA = f"""
+INSERT INTO ringward.history (changed_at, tenant, caller, request_id, reason, {ITEM})
+SELECT NEW.created_at, NEW.tenant, {AUTHOR}, {ITEM} FROM ({CHANGES}) AS changes ORDER BY kind, is_deletion DESC, id
 """
 _RECORD = f"""
 INSERT INTO ringward.history (changed_at, caller, request_id, reason, kind, is_deletion, tenant, relation)
-VALUES (clock_timestamp(), {_AUTHOR}, {{}})
+VALUES (clock_timestamp(), {AUTHOR}, {{}})
 """
 _ERASE = "DELETE FROM ringward.history WHERE tenant = NEW.tenant AND kind <> 5;"
 
 _TRIGGERS = {  # by table: the events, and the body of the function. Writers lock ``transactions`` first.
-    "transactions": ("INSERT", _RECORD_DATA),
+    "transactions": ("INSERT", RECORD_DATA),
     "tenants": ("INSERT OR UPDATE", _RECORD.format("5, false, NEW.id, ''")),
     "schemas": ("INSERT", _RECORD.format("3, false, NEW.tenant, NEW.version")),
     "bundles": (
@@ -128,7 +128,7 @@ def upgrade() -> None:
     _drop_triggers()
     for table, (events, body) in _TRIGGERS.items():
         is_data = table == "transactions"
-        op.execute(_FUNCTION.format(name=f"record_{table}", settings=_FIXED_PLAN if is_data else "", body=body))
+        op.execute(FUNCTION.format(name=f"record_{table}", settings=FIXED_PLAN if is_data else "", body=body))
         op.execute(
             f"CREATE CONSTRAINT TRIGGER history AFTER {events} ON ringward.{table}"
             f" {'INITIALLY DEFERRED' if is_data else ''} FOR EACH ROW EXECUTE FUNCTION ringward.record_{table}()"

@@ -1,0 +1,7 @@
+"""Names the columns of ``ringward.horizon`` by position, since the fence of migration 5 renames two of them."""
+
+HORIZON = "ringward.horizon AS horizon (only_row, snapshot, writer_started, id_offset, mark)"
+"""SQL: the table, to follow FROM."""
+
+SNAPSHOT_COLUMN = "SELECT attname FROM pg_attribute WHERE attrelid = 'ringward.horizon'::regclass AND attnum = 2"
+"""SQL: the present name of the column ``snapshot``, which UPDATE needs."""

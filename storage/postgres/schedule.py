@@ -1,0 +1,137 @@
+"""Reads and changes the schedule; ``storage/schedule.py`` decides what to change."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping, Sequence
+
+import asyncpg
+
+from ringward.model.periods import Period
+from ringward.model.snapshot import Snapshot
+from ringward.model.tuples import RelationTuple
+from ringward.storage.atomic import Deletion
+from ringward.storage.base import Changeset, DueTenants
+from ringward.storage.postgres.changes import USE_INDEXES, execute_changes, expiry_statement
+from ringward.storage.postgres.head_query import CLOCK, NEXT_DUE
+from ringward.storage.postgres.pools import Pool
+from ringward.storage.postgres.reading import SnapshotReads
+from ringward.storage.postgres.snapshot_query import is_searchable
+from ringward.storage.postgres.snapshots import LIVE, visible
+from ringward.storage.reads import AttributeFilter
+from ringward.storage.schedule import (
+    SCHEDULE,
+    TRANSITIONS_PER_COMMIT,
+    ScheduleRow,
+    TransitionsDue,
+    periods_after,
+    schedule_change,
+    timed_tuple_of,
+)
+from ringward.storage.tables import TUPLES
+
+WITH_TIMES = f"SET LOCAL ringward.has_times = 'on'; {USE_INDEXES}"
+"""SQL that a transaction runs before it reads or changes the schedule; see migration 5."""
+
+FENCE = "SELECT ringward.fence()"
+"""SQL that shuts out earlier releases. It may give the transaction its id, so it must follow the locks."""
+
+_ROWS_PER_STATEMENT = 1000
+_KEY, _COLUMNS = ", ".join(TUPLES.columns), ", ".join(SCHEDULE.columns)
+_KEYS = ", ".join(f"${number}::text[]" for number in range(3, 9))
+
+# The statements have the shapes that changes.py explains. $2 is the tenant, as in statements at a snapshot.
+_FIND = f"""
+SELECT found.* FROM unnest({_KEYS}) AS given ({_KEY}) CROSS JOIN LATERAL (
+    SELECT {{columns}} FROM ringward.schedule
+    WHERE tenant = $2 AND {" AND ".join(f"{column} = given.{column}" for column in TUPLES.columns)} AND {{version}}
+    LIMIT 1
+) AS found
+"""  # noqa: S608 - names are constants
+_VISIBLE = _FIND.format(columns=_COLUMNS, version=visible("{at}"))
+_LIVE = _FIND.format(columns=_COLUMNS, version="expired = $1")
+_EXPIRE = f"""
+INSERT INTO ringward.schedule OVERRIDING SYSTEM VALUE {_FIND.format(columns="*", version="expired = $1")}
+ON CONFLICT (tenant, id) DO UPDATE SET expired = pg_current_xact_id(), due_at = NULL
+"""
+_INSERT = f"""
+INSERT INTO ringward.schedule (tenant, {_COLUMNS}, due_at)
+SELECT $1, * FROM unnest($2::text[], $3::text[], $4::text[], $5::text[], $6::text[], $7::text[],
+    $8::bigint[], $9::bigint[], $10::text[], $11::bigint[])
+"""  # noqa: S608 - names are constants
+_IS_DUE = f"due_at <= (SELECT floor({CLOCK})::bigint)"
+_DUE_ROWS = f"""
+SELECT {_COLUMNS} FROM ringward.schedule WHERE tenant = $1 AND {_IS_DUE} ORDER BY due_at LIMIT {TRANSITIONS_PER_COMMIT}
+"""  # noqa: S608 - names are constants
+_DUE_TENANTS = f"""
+SELECT ARRAY(SELECT DISTINCT tenant FROM (
+    SELECT tenant FROM ringward.schedule WHERE {_IS_DUE} ORDER BY due_at LIMIT {2 * TRANSITIONS_PER_COMMIT}
+) AS due), {CLOCK}
+"""  # noqa: S608 - names are constants
+_HAS_DUE = f"SELECT {NEXT_DUE.format('$1')} <= {CLOCK}"
+_ANY_ROW = "SELECT id FROM ringward.schedule WHERE tenant = $2 AND {at} IS NOT NULL ORDER BY id LIMIT 1"
+
+
+async def ensure_none_due(connection: asyncpg.Connection, tenant: str) -> None:
+    """Raise TransitionsDue unless the tenant's tuples are those that hold now."""
+    if await connection.fetchval(_HAS_DUE, tenant):
+        raise TransitionsDue
+
+
+async def read_due(connection: asyncpg.Connection, tenant: str) -> Sequence[ScheduleRow]:
+    """Return the earliest rows whose transitions are due, as many as one transaction applies."""
+    return [ScheduleRow.of(row) for row in await connection.fetch(_DUE_ROWS, tenant)]
+
+
+async def update_schedule(
+    connection: asyncpg.Connection,
+    tenant: str,
+    *,
+    deletions: Sequence[Deletion],
+    changesets: Sequence[Changeset],
+    time: float,
+) -> None:
+    """Replace the times of the relationships that a write names or matches. time: of the transaction."""
+    of_tuples = [each for each in deletions if not isinstance(each.where, AttributeFilter)]
+    await execute_changes(connection, tenant, (expiry_statement(*each, of_times=True) for each in of_tuples))
+    periods = periods_after(changesets)
+    stored: list[ScheduleRow] = []
+    for keys in _by_column([row for row in periods if is_searchable(*row)]):
+        stored += map(ScheduleRow.of, await connection.fetch(_LIVE, LIVE, tenant, *keys))
+    removed, added = schedule_change(periods, stored, time)
+    for keys in _by_column([row.relationship for row in removed]):
+        await connection.execute(_EXPIRE, LIVE, tenant, *keys)
+    for values in _by_column([row.values for row in added]):
+        await connection.execute(_INSERT, tenant, *values)
+
+
+class PostgresScheduleReader:
+    """Reads the schedule. Raises as ``Pool.fetch`` and ``SnapshotReads.fetch``."""
+
+    def __init__(self, writer: Pool, reads: SnapshotReads) -> None:
+        self._writer = writer
+        self._reads = reads
+
+    async def due_tenants(self) -> DueTenants:
+        """See ScheduleStore."""
+        ((tenants, time),) = await self._writer.fetch(_DUE_TENANTS)
+        return DueTenants(tenants, time)
+
+    async def has_times(self, tenant: str, snapshot: Snapshot) -> bool:
+        """See VersionReader."""
+        return is_searchable(tenant) and bool(await self._reads.fetch(snapshot, _ANY_ROW, tenant))
+
+    async def read_periods(
+        self, tenant: str, snapshot: Snapshot, tuples: Sequence[RelationTuple]
+    ) -> Mapping[RelationTuple, Period]:
+        """See ScheduleStore."""
+        periods: dict[RelationTuple, Period] = {}
+        if tuples and await self.has_times(tenant, snapshot):
+            for keys in _by_column([row for row in tuples if is_searchable(*row)]):
+                periods.update(map(timed_tuple_of, await self._reads.fetch(snapshot, _VISIBLE, tenant, *keys)))
+        return periods
+
+
+def _by_column(rows: Sequence[Sequence[object]]) -> Iterator[Sequence[Sequence[object]]]:
+    """Yield the arguments of a statement for each part of the rows."""
+    for start in range(0, len(rows), _ROWS_PER_STATEMENT):
+        yield tuple(zip(*rows[start : start + _ROWS_PER_STATEMENT], strict=True))

@@ -1,0 +1,150 @@
+"""Reads and changes the schedule; ``storage/schedule.py`` decides what to change."""
+
+from __future__ import annotations
+
+import sqlite3
+from collections.abc import Iterator, Mapping, Sequence
+from itertools import count
+from math import floor
+
+from ringward.model.history import ItemKind
+from ringward.model.periods import Period
+from ringward.model.tuples import RelationTuple
+from ringward.storage.base import Changeset
+from ringward.storage.schedule import (
+    ACTIVE,
+    PENDING,
+    SCHEDULE,
+    TRANSITIONS_PER_COMMIT,
+    ScheduleRow,
+    encode_period,
+    periods_after,
+    schedule_change,
+    timed_tuple_of,
+)
+from ringward.storage.sqlite.layout import CREATED, LIVE, ROWS_PER_COMMIT, TIMED_LAYOUT_VERSION
+from ringward.storage.sqlite.reader import STATEMENT_COST, Execute, Reader, Timeline, run_in_turns
+from ringward.storage.tables import TUPLES
+
+NEXT_DUE = "SELECT min(due_at) FROM schedule INDEXED BY schedule_by_tenant_time WHERE tenant = ? AND due_at IS NOT NULL"
+TIMED_BY = f"""
+SELECT max(expired) FROM schedule INDEXED BY schedule_by_tenant_expiry WHERE tenant = ? AND expired < {LIVE}
+"""  # noqa: S608 - a number
+
+_KEY = ", ".join(TUPLES.columns)
+_SELECT = f"SELECT {', '.join(SCHEDULE.columns)} FROM schedule"  # noqa: S608 - names are constants
+_OF_KEY = f"INDEXED BY schedule_by_entity WHERE tenant = ? AND {' AND '.join(f'{name} = ?' for name in TUPLES.columns)}"
+_LIVE_ROW = f"{_SELECT} {_OF_KEY} AND expired = {LIVE}"
+_VISIBLE_ROW = f"{_SELECT} {_OF_KEY} AND expired > ? AND {CREATED} <= ?"
+_DUE_ROWS = f"{_SELECT} INDEXED BY schedule_by_tenant_time WHERE tenant = ? AND due_at <= ? ORDER BY due_at LIMIT ?"
+_CREATED_ROWS = f"{_SELECT} WHERE id >= ?1 * {ROWS_PER_COMMIT}"
+_EXPIRED_ROWS = f"{_SELECT} INDEXED BY schedule_by_expiry WHERE expired = ?1 AND expired < {LIVE}"
+_INSERT = f"INSERT INTO schedule (id, tenant, {', '.join(SCHEDULE.columns)}, due_at) VALUES ({', '.join('?' * 12)})"  # noqa: S608
+_EXPIRE = f"""
+UPDATE schedule INDEXED BY schedule_by_entity SET expired = ?, due_at = NULL
+WHERE tenant = ? AND {" AND ".join(f"{name} = ?" for name in TUPLES.columns)} AND expired = {LIVE}
+"""  # noqa: S608 - names are constants
+_DUE_TENANTS = f"""
+SELECT DISTINCT tenant FROM (
+    SELECT tenant FROM schedule INDEXED BY schedule_by_time WHERE due_at <= ?
+    ORDER BY due_at LIMIT {TRANSITIONS_PER_COMMIT}
+)
+"""  # noqa: S608 - a number
+
+_NEW_ENTRIES = f"SELECT rowid, is_deletion, {_KEY} FROM history WHERE rowid > ? AND kind = {ItemKind.RELATIONSHIP:d}"  # noqa: S608
+_ADD_ENTRY = f"""
+INSERT INTO history (id, changed_at, kind, caller, request_id, reason, tenant, is_deletion, value, {_KEY})
+SELECT coalesce((SELECT max(rowid) FROM history), 0) + 1,
+    (SELECT created_at_us FROM commits ORDER BY number DESC LIMIT 1),
+    {ItemKind.RELATIONSHIP:d}, caller, request_id, reason, ?, ?, ?, ?, ?, ?, ?, ?, ?
+FROM author
+"""  # noqa: S608 - names are constants
+
+
+def next_due(connection: sqlite3.Connection, tenant: str) -> int | None:
+    """Return the time of the tenant's next transition; None if it has no times."""
+    ((due_at,),) = connection.execute(NEXT_DUE, (tenant,)).fetchall()
+    return None if due_at is None else int(due_at)
+
+
+def read_due(connection: sqlite3.Connection, tenant: str, time: float) -> Sequence[ScheduleRow]:
+    """Return the earliest rows whose transitions are due, as many as one commit applies."""
+    return [*map(ScheduleRow.of, connection.execute(_DUE_ROWS, (tenant, floor(time), TRANSITIONS_PER_COMMIT)))]
+
+
+def update_schedule(
+    connection: sqlite3.Connection, *, tenant: str, number: int, changesets: Sequence[Changeset], time: float
+) -> None:
+    """Replace the times of the relationships that commit ``number`` names. The first times shut out older releases."""
+    periods = periods_after(changesets)
+    stored = [ScheduleRow.of(row) for key in periods for row in connection.execute(_LIVE_ROW, (tenant, *key))]
+    removed, added = schedule_change(periods, stored, time)
+    connection.executemany(_EXPIRE, [(number, tenant, *row.relationship) for row in removed])
+    ids = count(number * ROWS_PER_COMMIT)
+    connection.executemany(_INSERT, [(next(ids), tenant, *row.values) for row in added])
+    if added and connection.execute("PRAGMA user_version").fetchall() != [(TIMED_LAYOUT_VERSION,)]:
+        connection.execute(f"PRAGMA user_version = {TIMED_LAYOUT_VERSION}")
+
+
+def last_history_row(connection: sqlite3.Connection) -> int:
+    """Return the row id of the newest entry of the history; 0 if there is none."""
+    ((row_id,),) = connection.execute("SELECT coalesce(max(rowid), 0) FROM history").fetchall()
+    return int(row_id)
+
+
+def record_times(connection: sqlite3.Connection, *, tenant: str, number: int, after_row: int) -> None:
+    """Add the changes that a commit made to the schedule to the history, whose triggers have recorded its tuples.
+
+    A relationship is recorded as deleted if its tuple went or its pending start was cancelled, and as written if its
+    tuple came or its times changed.
+    """
+    old, new = (
+        {row.relationship: row for row in map(ScheduleRow.of, connection.execute(statement, (number,)))}
+        for statement in (_EXPIRED_ROWS, _CREATED_ROWS)
+    )
+    entries = {(row[1], RelationTuple(*row[2:])): row[0] for row in connection.execute(_NEW_ENTRIES, (after_row,))}
+
+    def record(key: RelationTuple, row: ScheduleRow | None, *, is_deletion: bool) -> None:
+        value = encode_period(row.period) if row else None
+        if row_id := entries.get((is_deletion, key)):
+            connection.execute("UPDATE history SET value = ? WHERE rowid = ?", (value, row_id))
+        else:
+            connection.execute(_ADD_ENTRY, (tenant, is_deletion, value, *key))
+
+    for key in old | new:
+        went, came, state = (True, key) in entries, (False, key) in entries, old[key].state if key in old else None
+        if went or (state == PENDING and not came and key not in new):
+            record(key, old.get(key), is_deletion=True)
+        if key in new or (state == ACTIVE and not went):
+            record(key, new.get(key), is_deletion=False)
+
+
+class SqliteScheduleReader:
+    """Reads the schedule. Raises as ``Reader.rows``."""
+
+    def __init__(self, reader: Reader, timeline: Timeline) -> None:
+        self._reader = reader
+        self._timeline = timeline
+
+    def due_tenants(self, time: float) -> Sequence[str]:
+        """Return the tenants with the earliest due transitions."""
+        return [tenant for (tenant,) in self._reader.rows(_DUE_TENANTS, (floor(time),))]
+
+    def has_times(self, tenant: str) -> bool:
+        """See VersionReader."""
+        return bool(self._reader.rows("SELECT 1 FROM schedule WHERE tenant = ? LIMIT 1", (tenant,)))
+
+    async def read_periods(
+        self, tenant: str, number: int, tuples: Sequence[RelationTuple]
+    ) -> Mapping[RelationTuple, Period]:
+        """See ScheduleStore."""
+        periods: dict[RelationTuple, Period] = {}
+
+        def steps_of(execute: Execute) -> Iterator[int]:
+            for key in tuples if has_times else ():
+                periods.update(map(timed_tuple_of, execute(_VISIBLE_ROW, (tenant, *key, number, number)).fetchall()))
+                yield STATEMENT_COST
+
+        has_times = self.has_times(tenant)
+        await run_in_turns(self._reader, self._timeline, number, steps_of)
+        return periods

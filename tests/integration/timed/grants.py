@@ -1,0 +1,32 @@
+"""Writes relationships with times that count from the start of the test's clock."""
+
+from ringward.model.periods import ALWAYS, Period
+from ringward.model.snapshot import encode_snap_token
+from ringward.model.tuples import RelationTuple
+from ringward.storage.base import Changeset
+from tests.support.database_clock import START
+
+SCHEMA = """
+entity user {}
+entity group { relation member @user }
+entity doc {
+    relation viewer @user @group#member
+    relation banned @user @group#member
+    permission view = viewer not banned
+}
+"""
+ANN, BEN, BAN = "doc:1#viewer@user:ann", "doc:1#viewer@user:ben", "doc:1#banned@user:ann"
+
+
+def period(start=None, end=None):
+    return Period(*(None if bound is None else START + bound for bound in (start, end)))
+
+
+def changeset(*texts, start=None, end=None):
+    rows, times = [RelationTuple.parse(text) for text in texts], period(start, end)
+    return Changeset(rows, periods={} if times == ALWAYS else dict.fromkeys(rows, times))
+
+
+async def grant(store, *texts, start=None, end=None, tenant="t1"):
+    """Return the snap token."""
+    return encode_snap_token(await store.write(tenant, [changeset(*texts, start=start, end=end)]), store.mark)

@@ -1,0 +1,213 @@
+"""No answer outlives a start or an end: not from the cache, a token, a stale head or another node."""
+
+import asyncio
+import random
+from contextlib import AsyncExitStack, aclosing
+
+import pytest
+
+from ringward.cluster.task_group import kept_running
+from ringward.engine.decisions import ALLOWED
+from ringward.model.current_call import CallStaleness, StalenessBound
+from ringward.model.errors import Unavailable
+from ringward.model.lookup import SubjectsRequest
+from ringward.model.snapshot import decode_snap_token
+from ringward.model.tuples import EntityRef, RelationTuple
+from ringward.schema.compiler import compile_schema
+from ringward.storage.base import Changeset
+from ringward.storage.postgres.settings import PostgresSettings
+from ringward.storage.postgres.store import PostgresStorage
+from ringward.storage.reads import TupleFilter
+from tests.cluster.invoker.pipeline import Pipeline, question
+from tests.integration.timed.grants import ANN, BAN, BEN, SCHEMA, grant, period
+from tests.support.naive import NaiveEvaluator
+
+USERS = ("ann", "ben", "cy")
+
+
+@pytest.fixture
+async def version(store):
+    return await store.write_schema("t1", SCHEMA)
+
+
+@pytest.fixture
+def node(store, version):  # noqa: ARG001 - it needs the schema
+    return Pipeline(store)
+
+
+def lose_writer(node):
+    async def fail(*_):
+        raise Unavailable("it has gone")
+
+    node.store.read_head = node.store.apply_due = fail
+
+
+@pytest.mark.parametrize("is_loaded", [False, True])
+async def test_cached_answers_change_at_the_second(store, clock, node, is_loaded):
+    await grant(store, ANN, start=10, end=40)
+    await grant(store, BAN, start=20, end=30)
+    if is_loaded:
+        await node.load()
+    for now, expected in ((9.9, False), (10, True), (19.9, True), (20, False), (30, True), (39.9, True), (40, False)):
+        clock.set(now)
+        arrived = node.invoker.now()
+        await node.invoker.refresh(["t1"])
+        assert (node.invoker.revision("t1", arrived) is None) == (now % 1 == 0)
+        assert [*await node.can("ann"), *await node.can("ann")] == [expected] * 2
+
+
+async def test_a_token_keeps_no_grant_alive(store, clock, node, version):
+    token = await grant(store, ANN, end=10)
+    await grant(store, BEN)
+    assert await node.can("ann", "ben", snap_token=token) == [True, False]
+    clock.set(10)
+    assert await node.can("ann", "ben", snap_token=token) == [False, True]
+    assert await Pipeline(store).can("ann", snap_token=token, schema_version=version) == [False]
+    assert await node.invoker.snapshot("t1", token, is_past=False) == (await store.head("t1")).snapshot
+    assert (await node.invoker.resolve("t1", token, "")).snapshot == decode_snap_token(token)  # as Explain does
+
+
+async def test_a_token_keeps_no_grant_alive_that_was_deleted_before_its_end(store, clock, node):
+    token = await grant(store, ANN, end=10)
+    await store.delete("t1", TupleFilter("doc"), None)
+    clock.set(10)
+    assert await node.can("ann", snap_token=token) == [False]
+
+
+async def test_tokens_of_other_tenants_keep_their_meaning(store, clock, node):
+    token = await grant(store, ANN)
+    await store.delete("t1", TupleFilter("doc"), None)
+    await grant(store, ANN, end=10, tenant="other")
+    clock.set(10)
+    await store.apply_due("other")
+    assert await node.can("ann", snap_token=token) == [True]
+
+
+async def test_a_stale_head_serves_only_until_the_next_end(store, clock, node):
+    await grant(store, ANN, end=1000)
+    with CallStaleness(StalenessBound(5000, 0)):
+        assert await node.can("ann") == [True]
+        await grant(store, BEN)
+        assert await node.can("ann", "ben") == [True, False]
+        position = node.heads.known("t1").reading.head.position
+        clock.set(1000)
+        node.skipped_s = 1000
+        assert await node.can("ann", "ben") == [False, True]
+    assert node.heads.known("t1").reading.head.position != position
+
+
+async def test_the_position_of_a_peer_is_not_trusted_past_an_end(store, clock, node):
+    await grant(store, ANN, end=10)
+    clock.set(9.9)
+    head = (await node.invoker.resolve("t1", "", "")).tenant.reading.head
+    read_at = node.heads.known("t1").reading.read_at
+    for later_s, is_trusted in ((0.05, True), (0.11, False)):
+        node.heads.now = lambda later_s=later_s: read_at + later_s
+        assert node.heads.is_at_head("t1", head.history, head.position) == is_trusted
+
+
+async def test_an_outage_past_an_end_is_unavailable(store, node):
+    await grant(store, ANN, end=1000)
+    with CallStaleness(StalenessBound(0, 5000)):
+        assert await node.can("ann") == [True]
+        lose_writer(node)
+        assert await node.can("ann") == [True]
+        node.skipped_s = 1000
+        with pytest.raises(Unavailable):
+            await node.can("ann")
+
+
+async def test_token_and_version_need_the_writer_once_there_are_times(store, node, version):
+    lose_writer(node)
+    assert await node.can("ann", snap_token=await grant(store, ANN), schema_version=version) == [True]
+    with pytest.raises(Unavailable):
+        await node.can("ann", snap_token=await grant(store, ANN, end=10), schema_version=version)
+
+
+async def test_a_tenant_that_cannot_be_brought_up_to_date_holds_up_no_other(store, clock, node):
+    await store.write_schema("other", SCHEMA)
+    await grant(store, ANN, tenant="other")
+    await grant(store, ANN, end=10)
+    clock.set(10)
+    async with node.store.locks["apply_due"]:
+        waiting = asyncio.create_task(node.can("ann"))
+        await node.store.called("apply_due")
+        await node.invoker.refresh(["t1", "other"])
+        assert await node.can("ann", tenant="other") == [True]
+    assert await waiting == [False]
+
+
+class History:
+    """Random writes and clock steps, one after the other, beside readers on several nodes.
+
+    A reader's answers must all be those of one state that existed, or was being entered, during its call.
+    """
+
+    def __init__(self, stores, clock, seed):
+        self._stores, self._clock, self._chance = stores, clock, random.Random(seed)
+        self._schema = compile_schema(SCHEMA)
+        self._periods = {}
+        self._states = [self._verdicts(clock())]
+        self._settled = 0
+        subjects = [*(f"user:{user}" for user in USERS), "group:g#member"]
+        texts = [f"doc:1#{relation}@{subject}" for relation in ("viewer", "viewer", "banned") for subject in subjects]
+        self._rows = [RelationTuple.parse(text) for text in (*texts, *(f"group:g#member@user:{u}" for u in USERS))]
+        self.is_over = False
+        self.seen = set()
+
+    def _verdicts(self, time):
+        naive = NaiveEvaluator(self._schema, list(self._periods), periods=self._periods, time=time)
+        return [naive.outcome(question(f"doc:1#view@user:{user}")) == ALLOWED for user in USERS]
+
+    async def step(self):
+        chance, now, store = self._chance, self._clock.elapsed_s, self._chance.choice(self._stores)
+        row, kind = chance.choice(self._rows), chance.random()
+        if kind < 0.3:
+            self._states.append(self._verdicts(self._clock() + 1))
+            self._clock.set(now + 1)
+            work = store.apply_due("t1") if kind < 0.05 else asyncio.sleep(0)
+        elif kind < 0.4:
+            self._periods.pop(row, None)
+            work = store.write("t1", [Changeset(tuples_deleted=[row])])
+        else:
+            start = chance.choice((None, now - 1, now + 1, now + 2))
+            end = chance.choice((None, (now if start is None else start) + chance.randint(1, 5)))
+            self._periods[row] = period(start, end)
+            work = grant(store, str(row), start=start, end=end)
+        self._states.append(self._verdicts(self._clock()))
+        await work
+        self._settled = len(self._states) - 1
+        await asyncio.sleep(chance.random() * 0.004)
+
+    async def read(self, node):
+        while not self.is_over:
+            first = self._settled
+            if self._chance.random() < 0.7:
+                found = await node.can(*USERS)
+            else:
+                wanted = SubjectsRequest("t1", EntityRef("doc", "1"), "view", "user", "")
+                async with aclosing((await node.invoker.subjects(wanted, about=10)).ids) as ids:
+                    listed = [one async for one in ids]
+                found = [user in listed for user in USERS]
+            assert found in self._states[first:]
+            self.seen.add(tuple(found))
+            await asyncio.sleep(0.001)
+
+
+async def test_concurrent_histories_on_three_nodes_equal_the_naive_evaluator(store, clock, rounds):
+    await store.write_schema("t1", SCHEMA)
+    async with AsyncExitStack() as stack:
+        stores = [store] * 3
+        for number in (1, 2) if clock.uri else ():
+            stores[number] = await PostgresStorage.open(PostgresSettings(clock.uri))
+            stack.push_async_callback(stores[number].close)
+        nodes = [Pipeline(each) for each in stores]
+        await stack.enter_async_context(kept_running(nodes[0].indexes.run, nodes[1].indexes.run))
+        history = History(stores, clock, seed=1)
+        async with asyncio.TaskGroup() as group:
+            for node in nodes * 2:
+                group.create_task(history.read(node))
+            for _ in rounds(1500):
+                await history.step()
+            history.is_over = True
+    assert len(history.seen) > 3

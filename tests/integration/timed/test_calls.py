@@ -1,0 +1,142 @@
+"""The calls of a node write, read, watch and explain timed relationships."""
+
+from datetime import UTC, datetime
+
+import grpc
+import pytest
+
+from ringward.api.convert import period_from_proto, period_to_proto, tuple_from_proto
+from ringward.api.settings import WatchSettings
+from ringward.node.node import open_node
+from ringward.node.settings import DatabaseEngine, DatabaseSettings, NodeSettings
+from ringward.proto.base.v1 import base_pb2 as base
+from ringward.proto.base.v1 import service_pb2 as pb
+from ringward.proto.ringward.v1 import changes_pb2, insight_pb2, relationships_pb2
+from ringward.storage.postgres.settings import PostgresSettings
+from tests.integration.timed.grants import ANN, BEN, SCHEMA, period
+from tests.support.client import Client, check_request, explanation, tuple_message
+from tests.support.database_clock import postgres_clock
+
+VIEW = "doc:1#view@user:ann"
+
+
+@pytest.fixture
+def clock(databases):
+    with postgres_clock(databases) as made:
+        yield made
+
+
+@pytest.fixture
+async def channel(clock):
+    database = DatabaseSettings(DatabaseEngine.POSTGRES, postgres=PostgresSettings(clock.uri))
+    settings = NodeSettings(
+        host="127.0.0.1", grpc_port=0, database=database, watch=WatchSettings(enabled=True), grace_s=0.1
+    )
+    async with open_node(settings) as node, grpc.aio.insecure_channel(node.grpc_address) as opened:
+        yield opened
+
+
+@pytest.fixture
+async def client(channel):
+    client = Client(channel)
+    await client.write_schema(SCHEMA)
+    return client
+
+
+def timed(text, start=None, end=None):
+    starts_at, ends_at = period_to_proto(period(start, end))
+    return changes_pb2.RelationshipWrite(tuple=tuple_message(text), starts_at=starts_at, ends_at=ends_at)
+
+
+async def apply(client, *writes):
+    request = changes_pb2.ApplyRequest(tenant_id="t1", relationships=writes)
+    return (await client.call("Changes.Apply", request)).snap_token
+
+
+async def test_replayed_responses_and_tokens_end_with_the_grant(client, clock):
+    token = await apply(client, timed(ANN, end=10))
+    read = pb.RelationshipReadRequest(tenant_id="t1", metadata={"snap_token": token}, filter={})
+    for now, expected in ((9.9, (True, None)), (10, (False, "replaced"))):
+        clock.set(now)
+        for _ in range(4):
+            response, headers = await client.with_headers("Permission.Check", check_request(VIEW, snap_token=token))
+            assert (response.can == base.CHECK_RESULT_ALLOWED, headers.get("ringward-snap-token")) == expected
+            assert await client.can(VIEW) == expected[0]
+        response, headers = await client.with_headers("Data.ReadRelationships", read)
+        assert (bool(response.tuples), headers.get("ringward-snap-token")) == expected
+
+
+async def test_a_further_page_continues_at_the_head(client, clock):
+    await apply(client, timed(ANN), timed(BEN, end=10), timed("doc:1#viewer@user:cy"))
+    request = pb.PermissionLookupSubjectRequest(
+        tenant_id="t1",
+        metadata={"depth": 20},
+        entity={"type": "doc", "id": "1"},
+        permission="view",
+        subject_reference={"type": "user"},
+        page_size=1,
+    )
+    request.continuous_token = (await client.call("Permission.LookupSubject", request)).continuous_token
+    clock.set(10)
+    page, headers = await client.with_headers("Permission.LookupSubject", request)
+    assert (page.subject_ids, headers["ringward-snap-token"]) == (["cy"], "replaced")
+
+
+async def test_watch_reports_starts_and_ends_without_any_check(client, channel, clock):
+    token = await apply(client, timed(ANN, 10, 20))
+    watch = channel.unary_stream(
+        "/base.v1.Watch/Watch", pb.WatchRequest.SerializeToString, pb.WatchResponse.FromString
+    )(pb.WatchRequest(tenant_id="t1", snap_token=token))
+    for now, operation in ((10.9, base.DataChange.OPERATION_CREATE), (20.9, base.DataChange.OPERATION_DELETE)):
+        clock.set(now)
+        (change,) = (await watch.read()).changes.data_changes
+        assert (change.operation, change.tuple) == (operation, tuple_message(ANN))
+    watch.cancel()
+
+
+@pytest.mark.parametrize("size", [1, 2, 50])
+async def test_pages_of_relationships_show_one_snapshot(client, clock, size):
+    later = "doc:1#viewer@user:cy"
+    await apply(client, timed(later, 10), timed(ANN), timed(BEN, end=10))
+    request, found = relationships_pb2.ReadRelationshipsRequest(tenant_id="t1", page_size=size), []
+    while True:
+        page = await client.call("Relationships.Read", request)
+        found += [(str(tuple_from_proto(one.tuple)), period_from_proto(one), one.pending) for one in page.relationships]
+        clock.set(10)
+        assert not await client.can("doc:1#view@user:ben")
+        if not page.continuous_token:
+            break
+        request.continuous_token = page.continuous_token
+    assert found == [(ANN, period(), False), (BEN, period(end=10), False), (later, period(10), True)]
+
+
+async def test_explain_shows_the_end_and_still_sees_the_past(client, clock):
+    token = await apply(client, timed(ANN, end=3600))
+    request = insight_pb2.ExplainRequest.FromString(b"")
+    asked = check_request(VIEW)
+    for field in ("metadata", "entity", "subject"):
+        getattr(request, field).MergeFromString(getattr(asked, field).SerializeToString())
+    request.tenant_id, request.permission = "t1", "view"
+    explained = await client.call("Insight.Explain", request)
+    assert explained.evidence[0].until.ToDatetime(UTC) == datetime(2033, 5, 18, 4, 33, 20, tzinfo=UTC)
+    assert "until 18 May 2033 04:33 UTC" in explained.text
+    clock.set(4000)
+    assert f"Expired: {ANN} on 18 May 2033 04:33 UTC" in (await client.call("Insight.Explain", request)).text
+    request.metadata.snap_token = token
+    assert (await client.call("Insight.Explain", request)).can == base.CHECK_RESULT_ALLOWED
+
+
+async def test_invalid_times_name_the_relationship(client):
+    early = timed(ANN)
+    early.ends_at.seconds = -1
+    for writes, problem in (
+        ([timed(ANN, 10, 10)], "the end must be later"),
+        ([early], "1970 to 9999"),
+        ([timed(ANN), timed(ANN, end=10)], "twice"),
+    ):
+        with pytest.raises(grpc.aio.AioRpcError) as refused:
+            await apply(client, timed(BEN), *writes)
+        assert refused.value.code() is grpc.StatusCode.INVALID_ARGUMENT
+        assert ANN in explanation(refused.value)
+        assert problem in explanation(refused.value)
+    assert not await client.can("doc:1#view@user:ben")

@@ -1,0 +1,102 @@
+"""The first timed relationship shuts out the released programs, which would take it for permanent."""
+
+from functools import partial
+from sqlite3 import connect
+
+import grpc
+import pytest
+
+from ringward.model.errors import StorageFailed
+from ringward.storage.postgres.migrating import Migrations
+from ringward.storage.postgres.readiness import open_connection
+from ringward.storage.postgres.settings import PostgresSettings
+from ringward.storage.postgres.store import PostgresStorage
+from ringward.storage.reads import TupleFilter
+from ringward.storage.sqlite import SqliteStorage
+from tests.cli.program import started
+from tests.integration.timed.grants import ANN, BAN, BEN, SCHEMA, grant
+from tests.storage.test_upgrades import old_node
+from tests.support.releases import FIRST_RELEASE, PREVIOUS_RELEASE, program_of
+
+VIEW = "doc:1#view@user:ann"
+
+
+@pytest.fixture(scope="module")
+def previous(tmp_path_factory):
+    return program_of(PREVIOUS_RELEASE, tmp_path_factory.mktemp("release") / "code")
+
+
+def refusal(release, home, engine, uri):
+    """Return what a release prints when it does not start."""
+    options = ("--grpc-port=0", "--http-enabled=false", "--server-host=127.0.0.1")
+    with started(
+        "serve", *options, f"--database-engine={engine}", f"--database-uri={uri}", home=home, code=release
+    ) as process:
+        output = process.communicate(timeout=90)
+        assert process.returncode
+        return " ".join("".join(filter(None, output)).split())
+
+
+async def ensure_shut_out(old, store):
+    version = await old.write_schema(SCHEMA)
+    await old.write(ANN)
+    for _ in range(200):  # enough for its shortcuts around the head read
+        assert await old.can(VIEW)
+    token = await grant(store, BAN, start=10)
+    for call in (
+        partial(old.can, VIEW),
+        partial(old.can, VIEW, snap_token=token),
+        partial(old.can, VIEW, snap_token=token, schema_version=version),
+        partial(old.write, BAN, schema_version=version),
+    ):
+        with pytest.raises(grpc.aio.AioRpcError):
+            await call()
+
+
+async def test_postgres_shuts_out_the_previous_release_until_the_times_are_gone(previous, tmp_path, database):
+    settings = PostgresSettings(database)
+    migrations = Migrations(partial(open_connection, settings))
+    store = await PostgresStorage.open(settings)
+    async with old_node(previous, tmp_path, "postgres", database) as old:
+        await ensure_shut_out(old, store)
+        assert "the database is at migration 5" in refusal(previous, tmp_path, "postgres", database)
+        assert not await migrations.up()
+        await store.collect_garbage(0)
+        with pytest.raises(StorageFailed, match="1 in tenant 't1'"):
+            await migrations.down(4)
+        await store.delete("t1", TupleFilter(relation="banned"), None)
+        await store.close()
+        await migrations.down(4)
+    async with old_node(previous, tmp_path, "postgres", database) as old:
+        await old.write(BEN)
+        assert await old.can(VIEW)
+
+
+@pytest.mark.extended
+async def test_postgres_shuts_out_a_running_node_of_the_first_release(tmp_path, databases):
+    name = databases.new()
+    databases.server.execute("DROP SCHEMA ringward CASCADE", name)
+    settings = PostgresSettings(databases.server.uri(name))
+    async with old_node(program_of(FIRST_RELEASE, tmp_path / "code"), tmp_path, "postgres", settings.writer_uri) as old:
+        await Migrations(partial(open_connection, settings)).up()
+        store = await PostgresStorage.open(settings)
+        await ensure_shut_out(old, store)
+        await store.close()
+    databases.remove(name)
+
+
+async def test_a_sqlite_file_shuts_out_the_previous_release(previous, tmp_path):
+    path = tmp_path / "store.db"
+    store = await SqliteStorage.open(path)
+    await store.write_schema("t1", SCHEMA)
+    await grant(store, ANN, end=10)
+    await store.close()
+    assert "has layout version 2" in refusal(previous, tmp_path, "sqlite", path)
+    store = await SqliteStorage.open(path)
+    await grant(store, ANN)
+    await store.close()
+    connection = connect(path)
+    connection.execute("PRAGMA user_version = 1")  # the documented way back
+    connection.close()
+    async with old_node(previous, tmp_path, "sqlite", path) as old:
+        assert await old.can(VIEW)

@@ -1,0 +1,127 @@
+"""Both stores keep, replace, apply and collect the times of relationships."""
+
+import asyncio
+from math import inf
+
+import pytest
+
+from ringward.model.errors import FailedPrecondition
+from ringward.model.history import SCHEDULE_AUTHOR
+from ringward.model.periods import ALWAYS
+from ringward.model.snapshot import decode_snap_token
+from ringward.model.tuples import RelationTuple
+from ringward.storage.atomic import Precondition
+from ringward.storage.base import AtomicChange, ChangeKind, Changeset
+from ringward.storage.reads import PageRequest, TupleFilter
+from ringward.storage.schedule import TRANSITIONS_PER_COMMIT
+from tests.conformance.examples import head_of, tuples, tuples_at
+from tests.conformance.test_history import entries
+from tests.integration.timed.grants import ANN, BEN, changeset, grant, period
+from tests.support.database_clock import START
+
+DOC = TupleFilter("doc", ["1"])
+
+
+async def state(store, snapshot=None):
+    """The relationships that hold and the pending ones, each with its period."""
+    snapshot = snapshot or await head_of(store)
+    rows = tuples(*await tuples_at(store, snapshot))
+    periods = await store.read_periods("t1", snapshot, rows)
+    pending = await store.read_pending("t1", snapshot, TupleFilter(), PageRequest(100))
+    return {str(row): periods.get(row, ALWAYS) for row in rows}, {str(row): times for row, times in pending.items}
+
+
+async def due_at(store):
+    return (await store.read_head(None, {"t1": None})).tenants["t1"].due_at
+
+
+async def test_a_start_and_an_end_are_transactions_of_the_feed(store, clock):
+    written = decode_snap_token(await grant(store, ANN, start=10, end=20))
+    for now, expected, due in (
+        (9.9, ({}, {ANN: period(10, 20)}), START + 10),
+        (10, ({ANN: period(10, 20)}, {}), START + 20),
+        (19.9, ({ANN: period(10, 20)}, {}), START + 20),
+        (20, ({}, {}), inf),
+    ):
+        clock.set(now)
+        assert await store.due_tenants() == ([] if now % 1 else ["t1"], pytest.approx(START + now, abs=0.01))
+        await asyncio.gather(store.apply_due("t1"), store.apply_due("t1"))
+        assert (await state(store), await due_at(store)) == (expected, due)
+    commits = await store.commits_since("t1", written, 10)
+    assert [[change.operation for change in one.changes] for one in commits] == [
+        [ChangeKind.CREATE],
+        [ChangeKind.DELETE],
+    ]
+    assert await state(store, commits[0].snapshot) == ({ANN: period(10, 20)}, {})
+
+
+@pytest.mark.parametrize("start", [None, 10], ids=["active", "pending"])
+async def test_every_write_replaces_the_times(store, start):
+    (row,) = tuples(ANN)
+    permanent, gone = ({ANN: ALWAYS}, {}), ({}, {})
+    for change, expected in (
+        (lambda: grant(store, ANN), permanent),
+        (lambda: grant(store, ANN, start=-5), permanent),
+        (lambda: grant(store, ANN, end=30), ({ANN: period(end=30)}, {})),
+        (lambda: grant(store, ANN, start=5), ({}, {ANN: period(5)})),
+        (lambda: grant(store, ANN, end=0), gone),
+        (lambda: store.write("t1", [Changeset(tuples_deleted=[row])]), gone),
+        (lambda: store.write("t1", [changeset(ANN, end=30), Changeset(tuples_deleted=[row])]), gone),
+        (lambda: store.delete("t1", TupleFilter(subject_type="user", subject_ids=["ann"]), None), gone),
+        (lambda: store.apply("t1", AtomicChange(deletes=[row])), gone),
+        (lambda: store.apply("t1", AtomicChange(deletes=[DOC], writes=changeset(ANN))), permanent),
+        (lambda: store.delete_tenant("t1"), gone),
+    ):
+        await grant(store, ANN, start=start, end=20)
+        await change()
+        assert await state(store) == expected
+        assert (await due_at(store) == inf) == (expected in (permanent, gone))
+
+
+async def test_preconditions_see_what_is_due(store, clock):
+    await grant(store, ANN, end=10)
+    await grant(store, BEN, start=10)
+    ann, ben = tuples(ANN, BEN)
+    swapped = AtomicChange([Precondition(ann, must_exist=False), Precondition(ben, must_exist=True)])
+    with pytest.raises(FailedPrecondition):
+        await store.apply("t1", swapped)
+    clock.set(10)
+    await store.apply("t1", swapped)
+
+
+async def test_the_history_has_the_times(store, clock):
+    await grant(store, ANN, start=10, end=20)
+    await grant(store, ANN, start=10, end=20)
+    for now in (10, 20):
+        clock.set(now)
+        await store.apply_due("t1")
+    for times in ({"end": 30}, {"end": 40}, {}, {"start": 50}):
+        await grant(store, BEN, **times)
+    await store.delete("t1", DOC, None)
+    found = [
+        (one.is_deletion, str(one.item), one.period, one.author == SCHEDULE_AUTHOR)
+        for one in await entries(store, "t1")
+    ]
+    assert found[::-1] == [
+        (False, ANN, period(10, 20), False),
+        (False, ANN, period(10, 20), True),
+        (True, ANN, period(10, 20), True),
+        (False, BEN, period(end=30), False),
+        (False, BEN, period(end=40), False),
+        (False, BEN, ALWAYS, False),
+        (True, BEN, ALWAYS, False),
+        (False, BEN, period(50), False),
+        (True, BEN, period(50), False),
+    ]
+
+
+async def test_many_ends_take_several_transactions_and_are_collected(store, clock):
+    rows = [str(RelationTuple("doc", "1", "viewer", "user", str(n))) for n in range(TRANSITIONS_PER_COMMIT + 1)]
+    written = decode_snap_token(await grant(store, *rows, end=10))
+    clock.set(10)
+    await store.apply_due("t1")
+    assert [len(one.changes) for one in await store.commits_since("t1", written, 10)] == [TRANSITIONS_PER_COMMIT, 1]
+    assert await store.has_times("t1", await head_of(store))
+    clock.set(20)
+    assert (await store.collect_garbage(0)).tuples_removed == len(rows)
+    assert not await store.has_times("t1", await head_of(store))
