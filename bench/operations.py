@@ -19,7 +19,7 @@ from ringward.model.tuples import EntityRef, RelationTuple, SubjectRef
 BATCH = 500
 """Tuples in each write of a dataset."""
 
-Feature: TypeAlias = Literal["permify-api", "rest", "restart", "index"]
+Feature: TypeAlias = Literal["permify-api", "rest", "restart", "index", "times"]
 """What only some systems offer. Without Permify's API, they get plain checks, entity lookups and writes of tuples."""
 
 
@@ -89,7 +89,7 @@ class Write:
     """A write of tuples, some of which may be stored already.
 
     in_background: the write accompanies the measured requests and is not measured itself. creates: an entity with
-    which the application stores the snap token of this write.
+    which the application stores the snap token of this write. lasts_s: for each tuple, in how many seconds it ends.
     """
 
     tuples: tuple[RelationTuple, ...]
@@ -97,6 +97,7 @@ class Write:
     attributes: tuple[Attribute, ...] = ()
     tenant: int = 0
     creates: EntityRef | None = None
+    lasts_s: tuple[int, ...] = ()
 
 
 Operation: TypeAlias = Check | BulkCheck | SubjectPermission | LookupEntities | LookupSubjects | Write

@@ -39,6 +39,7 @@ from ringward.model.check import NO_CONTEXT, Context, Question
 from ringward.model.tuples import EntityRef
 from ringward.proto.base.v1 import base_pb2 as base
 from ringward.proto.base.v1 import service_pb2 as pb
+from ringward.proto.ringward.v1.changes_pb2 import ApplyRequest, RelationshipWrite
 
 CACHE_OPTIONS = (
     "--service-permission-cache-max-cost=256MiB",
@@ -164,6 +165,8 @@ class PermifyEndpoint:
 
     def request(self, operation: Operation) -> Request:
         """Encode an operation."""
+        if isinstance(operation, Write) and operation.lasts_s:
+            return self._timed_write(operation)
         method, message = self._message(operation)
         if self.transport == "grpc":
             return Request(f"/base.v1.{method}", message.SerializeToString())
@@ -191,6 +194,15 @@ class PermifyEndpoint:
                 return None
             case _:
                 assert_never(operation)
+
+    def _timed_write(self, write: Write) -> Request:
+        now = int(time.time())
+        timed = (
+            RelationshipWrite(tuple=tuple_to_proto(row), ends_at={"seconds": now + lasts_s})
+            for row, lasts_s in zip(write.tuples, write.lasts_s, strict=True)
+        )
+        request = ApplyRequest(tenant_id=self.tenant_id(write.tenant), relationships=timed)
+        return Request("/ringward.v1.Changes/Apply", request.SerializeToString())
 
     def _decode(self, kind: type[M], reply: Reply) -> M:
         body = only_message(reply)

@@ -121,10 +121,14 @@ class RingwardSystem:
             )
 
     async def _features(self, folder: Path) -> frozenset[Feature]:
-        """Older builds have no index and refuse its option."""
+        """Older builds have neither an index, whose option they refuse, nor times."""
         await run_program((self._program, "serve", "--help"), log=folder / "help.log")
-        features: frozenset[Feature] = frozenset({"permify-api", "rest", "restart", "index"})
-        return features if _INDEX_SIZE in (folder / "help.log").read_text(encoding="utf-8") else features - {"index"}
+        features: frozenset[Feature] = frozenset({"permify-api", "rest", "restart", "index", "times"})
+        return (
+            features
+            if _INDEX_SIZE in (folder / "help.log").read_text(encoding="utf-8")
+            else features - {"index", "times"}
+        )
 
     @property
     def _program(self) -> Path:

@@ -9,9 +9,11 @@ from typing import Any
 
 from ringward.bench.operations import RequestStyle
 from ringward.bench.options import BenchOptions
+from ringward.bench.results import Parameter
 from ringward.bench.workloads.applications import Application, DriveApplication, ProjectsApplication, RolesApplication
 from ringward.bench.workloads.drive import DriveData
 from ringward.bench.workloads.drive_operations import PARTS, DriveChecks, DriveLookups, DriveWrites
+from ringward.bench.workloads.expiring import ExpiringData
 from ringward.bench.workloads.requests import LookupRequests, NewRequests, RepeatedChecks, SingleWrites
 from ringward.bench.workloads.sessions import Sessions
 from ringward.bench.workloads.shapes import ShapeChecks, ShapesData
@@ -58,6 +60,7 @@ def all_workloads(options: BenchOptions) -> Iterator[Workload]:
             yield from _request_shapes(application)
     large = DriveApplication(10 * min(options.tuples))
     yield Workload("index-load", {"tuples": large.size}, large, NewRequests(large, part=1), measures_loading=True)
+    yield from _expiring_workloads(min(options.tuples))  # last, because grants go on expiring for an hour
 
 
 def cluster_workloads(size: int, names: Sequence[str]) -> Sequence[Workload]:
@@ -129,6 +132,15 @@ def _drive_workloads(size: int) -> Iterator[Workload]:
         yield Workload("mixed", {**tuples, "writes": writes}, data, mixed, rate_per_s=1_000.0)
     yield Workload("cached-beside-writes", {**tuples, "writes": 0.01}, data, DriveChecks(data, cached=1, writes=0.01))
     yield Workload("bulk-write", {**tuples, "batch": _BATCH}, data, DriveWrites(data, _BATCH), items=_BATCH)
+
+
+def _expiring_workloads(size: int) -> Iterator[Workload]:
+    drive = DriveData(size)
+    for grants in ("permanent", "expiring"):
+        data = ExpiringData(drive, expires=grants == "expiring")
+        for checks, source in (("cached", DriveChecks(drive, cached=1)), ("new", DriveChecks(drive))):
+            parameters: dict[str, Parameter] = {"tuples": size, "checks": checks, "grants": grants}
+            yield Workload("beside-grants", parameters, data, source, has_times=True)
 
 
 def _fits(workload: Workload, pattern: str) -> bool:

@@ -37,7 +37,7 @@ class Workload:
     number of callers. requests: the length of a measurement, if all systems must get the same requests; else it is a
     duration. uses_h2load: h2load sends the first operation of ``warm_up``, again and again. supply: the number of
     operations, if a fast system could use them up. index_share: the part of the dataset that fits into a node's index.
-    measures_loading: the loading of the index is measured instead of the operations.
+    measures_loading: the loading of the index is measured instead of the operations. has_times: relationships end.
     """
 
     name: str
@@ -53,6 +53,7 @@ class Workload:
     style: RequestStyle | None = None
     index_share: float | None = None
     measures_loading: bool = False
+    has_times: bool = False
 
     @property
     def needs(self) -> frozenset[Feature]:
@@ -62,6 +63,7 @@ class Workload:
             "rest": self.style is not None and self.style.transport == "http",
             "restart": self.index_share is not None or self.measures_loading,
             "index": self.measures_loading,
+            "times": self.has_times,
         }
         return frozenset(feature for feature, is_needed in needed.items() if is_needed)
 

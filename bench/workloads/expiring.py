@@ -1,0 +1,54 @@
+"""Generates the document store's data with as many grants again, which may expire evenly over an hour."""
+
+from __future__ import annotations
+
+import random
+from collections.abc import Iterator
+from dataclasses import dataclass
+from itertools import chain, islice
+
+from ringward.bench.operations import BATCH, Write
+from ringward.bench.workloads.drive import DriveData
+from ringward.model.tuples import RelationTuple
+
+_SPREAD_S = 3600
+
+
+@dataclass(frozen=True, slots=True)
+class ExpiringData:
+    """The grants name users who never ask, so no answer changes. expires: False stores them without ends."""
+
+    drive: DriveData
+    expires: bool
+
+    @property
+    def schema(self) -> str:
+        """In Ringward's language."""
+        return self.drive.schema
+
+    @property
+    def tenants(self) -> int:
+        """One."""
+        return 1
+
+    def tuples(self) -> Iterator[RelationTuple]:
+        """Generate the tuples of the document store, then the grants."""
+        return chain(self.drive.tuples(), self._grants())
+
+    def writes(self) -> Iterator[Write]:
+        """Generate the writes that store all data. The grants of each write end all over the hour."""
+        chance = random.Random(self.drive.seed)
+        for rows, expires in ((self.drive.tuples(), False), (self._grants(), self.expires)):
+            while batch := tuple(islice(rows, BATCH)):
+                yield Write(batch, lasts_s=tuple(chance.randint(1, _SPREAD_S) for _ in batch if expires))
+
+    def _grants(self) -> Iterator[RelationTuple]:
+        """Like the other tuples, one in ten is about a group and one in ten about a folder."""
+        data, chance = self.drive, random.Random(self.drive.seed)
+        places = (
+            ("group", "member", data.groups),
+            ("folder", "viewer", data.folders),
+            ("document", "viewer", data.documents),
+        )
+        for number, (kind, relation, count) in enumerate(chance.choices(places, (1, 1, 8), k=data.size)):
+            yield RelationTuple(kind, f"{kind[0]}{chance.randrange(count)}", relation, "user", f"guest{number}")
