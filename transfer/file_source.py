@@ -20,8 +20,11 @@ from ringward.transfer.source import Rejected, Row, Source
 _SUSPECT_ID = re.compile(
     r"(?P<wildcard>\*)|(?P<shortened>\d([.,]\d+)?[eE]\+\d+)|(?P<point>-?\d+[.,]0+)"
     r"|(?P<missing>NaN|nan|NULL|null|None|N/A|NA|undefined)"
-    r"|(?P<quoted>'.*'|'\d+)|(?P<misread>.*(?:[\xc2\xc3][\xa1-\xbf]|\xe2\u20ac).*)|(?P<unicode>.*[^\x00-\x7f].*)"
+    r"|(?P<quoted>'.*'|'\d+)|(?P<unicode>[\x00-\x7f]*+.+)"
 ).fullmatch
+_SUSPECT_CHARACTERS = re.compile(
+    r"(?P<misread>[\xc2\xc3][\xa1-\xbf]|\xe2\u20ac)|(?P<typographic>[\u2010-\u2015\u2018-\u201f])"
+).search
 _REJECTIONS = {
     "wildcard": "is a wildcard only as a subject whose relation declares it, as in @user:*",
     "shortened": "is a number that a spreadsheet has shortened",
@@ -31,7 +34,8 @@ _WARNINGS = {
     "missing": "an id looks like a missing value, and is taken literally",
     "quoted": "an id seems to be quoted with apostrophes, which are stored as part of it",
     "misread": "an id looks like UTF-8 that was read in another encoding, and is taken literally",
-    "unicode": "an id is not in Unicode's composed form (NFC); it differs from the composed id that looks the same",
+    "typographic": "an id has a typographic quote or dash, as word processors insert; it differs from ' and -",
+    "decomposed": "an id is not in Unicode's composed form (NFC); it differs from the composed id that looks the same",
 }
 
 
@@ -108,8 +112,8 @@ class FileSource(FileReader):
         return self._check_id(item.entity_id, line) or self._check_id(item.subject_id, line) or item
 
     def _check_id(self, text: str, line: int | str) -> Rejected | None:
-        kind = found.lastgroup if self._checks_ids and (found := _SUSPECT_ID(text)) else None
-        if kind is None or (kind == "unicode" and unicodedata.is_normalized("NFC", text)):
+        kind = _suspicion(text) if self._checks_ids else None
+        if kind is None:
             return None
         if self._is_native:
             if kind == "wildcard":
@@ -119,6 +123,16 @@ class FileSource(FileReader):
         else:
             self.warnings.add(_WARNINGS[kind], line, text)
         return None
+
+
+def _suspicion(text: str) -> str | None:
+    """Return the key of the rejection or warning for an id; None if it looks intact."""
+    found = _SUSPECT_ID(text)
+    if found and found.lastgroup == "unicode":
+        found = _SUSPECT_CHARACTERS(text)
+        if not (found or unicodedata.is_normalized("NFC", text)):
+            return "decomposed"
+    return found.lastgroup if found else None
 
 
 def _is_nan(value: object) -> bool:

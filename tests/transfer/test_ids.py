@@ -48,6 +48,7 @@ def test_an_id_that_looks_like_an_escaped_formula_survives_rejection(ringward):
         ("'007", "apostrophes"),
         ("josÃ©", "another encoding"),
         ("jose\u0301", "NFC"),
+        ("o\u2019brien", "typographic"),
         ("josé", ""),
     ],
 )
