@@ -19,7 +19,7 @@ from ringward.model.tuples import EntityRef, RelationTuple, SubjectRef
 BATCH = 500
 """Tuples in each write of a dataset."""
 
-Feature: TypeAlias = Literal["permify-api", "rest", "restart", "index", "times"]
+Feature: TypeAlias = Literal["permify-api", "rest", "authzen", "restart", "index", "times"]
 """What only some systems offer. Without Permify's API, they get plain checks, entity lookups and writes of tuples."""
 
 
@@ -28,12 +28,14 @@ class RequestStyle:
     """How operations are sent through Permify's API.
 
     snapshot: checks have no snap token, that of the tenant's last write during loading, or that of the write that
-    created the checked entity. has_version: checks name the schema version.
+    created the checked entity. has_version: checks name the schema version. is_authzen: checks over HTTP
+    are AuthZEN evaluations.
     """
 
     transport: Literal["grpc", "http"] = "grpc"
     snapshot: Literal["head", "tenant", "entity"] = "head"
     has_version: bool = False
+    is_authzen: bool = False
 
 
 @dataclass(frozen=True, slots=True)

@@ -165,6 +165,8 @@ class PermifyEndpoint:
 
     def request(self, operation: Operation) -> Request:
         """Encode an operation."""
+        if self.style.is_authzen and isinstance(operation, Check):
+            return Request(f"/{self.tenant_id(operation.tenant)}/access/v1/evaluation", _evaluation(operation))
         if isinstance(operation, Write) and operation.lasts_s:
             return self._timed_write(operation)
         method, message = self._message(operation)
@@ -177,6 +179,8 @@ class PermifyEndpoint:
     def answer(self, operation: Operation, reply: Reply) -> Answer:
         """Decode the reply to an operation. Raises ValueError if it is malformed."""
         match operation:
+            case Check() if self.style.is_authzen:
+                return _decision(only_message(reply))
             case Check():
                 return _is_allowed(self._decode(pb.PermissionCheckResponse, reply).can)
             case BulkCheck(questions):
@@ -277,6 +281,24 @@ def _question(question: Question) -> dict[str, Any]:
         "permission": question.permission,
         "subject": question.subject._asdict(),
     }
+
+
+def _evaluation(check: Check) -> bytes:
+    question = check.question
+    body = {
+        "subject": {"type": question.subject.type, "id": question.subject.id},
+        "action": {"name": question.permission},
+        "resource": question.entity._asdict(),
+    }
+    return json.dumps({**body, "context": check.context.data} if check.context.data else body).encode()
+
+
+def _decision(body: bytes) -> bool:
+    """Raises ValueError also for a denial with a context, which tells of a failure."""
+    answer = json.loads(body)
+    if answer not in ({"decision": True}, {"decision": False}):
+        raise ValueError(f"expected a decision: {body[:200]!r}")
+    return bool(answer["decision"])
 
 
 def _context(context: Context) -> base.Context | None:

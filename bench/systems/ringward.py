@@ -121,13 +121,13 @@ class RingwardSystem:
             )
 
     async def _features(self, folder: Path) -> frozenset[Feature]:
-        """Older builds have neither an index, whose option they refuse, nor times."""
+        """A build without the option of the index, which it would refuse, lacks the later features too."""
         await run_program((self._program, "serve", "--help"), log=folder / "help.log")
-        features: frozenset[Feature] = frozenset({"permify-api", "rest", "restart", "index", "times"})
+        features: frozenset[Feature] = frozenset({"permify-api", "rest", "authzen", "restart", "index", "times"})
         return (
             features
             if _INDEX_SIZE in (folder / "help.log").read_text(encoding="utf-8")
-            else features - {"index", "times"}
+            else features - {"authzen", "index", "times"}
         )
 
     @property

@@ -92,6 +92,12 @@ def _request_shapes(data: Application) -> Iterator[Workload]:
     yield shape("new-check-rest", NewRequests(data, part=3), style=RequestStyle("http"))
     yield shape("repeated", RepeatedChecks(data))
     yield shape("repeated-rest", RepeatedChecks(data), style=RequestStyle("http"))
+    if isinstance(data, DriveApplication):
+        for name, has_context in (("http-repeated", False), ("http-context-data", True)):
+            for api in ("rest", "authzen"):
+                style = RequestStyle("http", is_authzen=api == "authzen")
+                workload = shape(name, RepeatedChecks(data, has_context=has_context), style=style)
+                yield replace(workload, parameters={**workload.parameters, "api": api})
     yield shape("repeated-token", RepeatedChecks(data), style=RequestStyle(snapshot="tenant"))
     yield shape("repeated-token-version", RepeatedChecks(data), style=RequestStyle(snapshot="tenant", has_version=True))
     yield shape("stored-tokens", NewRequests(data, "created"), style=RequestStyle(snapshot="entity"))

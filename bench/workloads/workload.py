@@ -61,6 +61,7 @@ class Workload:
         needed: dict[Feature, bool] = {
             "permify-api": self.style is not None or isinstance(self.dataset, TenantDataset),
             "rest": self.style is not None and self.style.transport == "http",
+            "authzen": self.style is not None and self.style.is_authzen,
             "restart": self.index_share is not None or self.measures_loading,
             "index": self.measures_loading,
             "times": self.has_times,
