@@ -62,9 +62,11 @@ _IS_DUE = f"due_at <= (SELECT floor({CLOCK})::bigint)"
 _DUE_ROWS = f"""
 SELECT {_COLUMNS} FROM ringward.schedule WHERE tenant = $1 AND {_IS_DUE} ORDER BY due_at LIMIT {TRANSITIONS_PER_COMMIT}
 """  # noqa: S608 - names are constants
+# A range with two unknown ends and a hidden limit keep the planner from scanning the table.
 _DUE_TENANTS = f"""
 SELECT ARRAY(SELECT DISTINCT tenant FROM (
-    SELECT tenant FROM ringward.schedule WHERE {_IS_DUE} ORDER BY due_at LIMIT {2 * TRANSITIONS_PER_COMMIT}
+    SELECT tenant FROM ringward.schedule WHERE due_at >= (SELECT 0::bigint) AND {_IS_DUE}
+    ORDER BY due_at LIMIT (SELECT {2 * TRANSITIONS_PER_COMMIT})
 ) AS due), {CLOCK}
 """  # noqa: S608 - names are constants
 _HAS_DUE = f"SELECT {NEXT_DUE.format('$1')} <= {CLOCK}"
