@@ -89,6 +89,7 @@ check: setup ## format, lint, types, layers, generated code: all without changin
 	$(BIN)/mypy
 	$(BIN)/lint-imports
 	$(BIN)/python -m ringward.proto.generate --check
+	$(BIN)/python -m ringward.proto.generate_client --check
 	$(BIN)/python -m ringward.cli.settings_page --check
 	$(BIN)/python -m helm.dashboards.generate --check
 	$(BIN)/python -m helm.generate --check
@@ -101,6 +102,7 @@ fmt: setup ## format the code and mend what ruff can mend
 
 proto: setup ## generate the Python modules of the .proto files
 	$(BIN)/python -m ringward.proto.generate
+	$(BIN)/python -m ringward.proto.generate_client
 
 # Keeps the versions that are pinned already, unless ARGS has --upgrade or --upgrade-package NAME. pip refuses a hashed lock that
 # lacks an extra which one of its packages asks for, hence --no-strip-extras.

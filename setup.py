@@ -9,13 +9,17 @@ from setuptools_rust import Binding, RustExtension
 
 # The packages of ringward are folders at the root, and src/ringward links to them. A clone made without symbolic links,
 # or an unpacked ZIP file, has text files or nothing in their place; then the packages are taken from the root.
+# ringward.sdk is the source of the distribution ringward-client, so that neither has to depend on the other.
 at_root = {path.parent.name for path in Path().glob("*/__init__.py")} - {"helm", "tests"} | {"examples"}
-unlinked = sorted(name for name in at_root if not Path("src/ringward", name).is_dir())
+folders = {name: name for name in sorted(at_root)} | {"sdk": "sdk/python/ringward_client"}
+unlinked = {name: folder for name, folder in folders.items() if not Path("src/ringward", name).is_dir()}
 packages = find_namespace_packages("src")
-for name in filter(os.path.isdir, unlinked):
-    packages += [f"ringward.{name}", *(f"ringward.{name}.{each}" for each in find_namespace_packages(name))]
-if "ringward.cli" not in packages:
-    sys.exit("error: the sources are incomplete: neither cli/ nor src/ringward/cli/ exists")
+for name, folder in unlinked.items():
+    if os.path.isdir(folder):
+        packages += [f"ringward.{name}", *(f"ringward.{name}.{each}" for each in find_namespace_packages(folder))]
+for name in ("cli", "sdk"):
+    if f"ringward.{name}" not in packages:
+        sys.exit(f"error: the sources are incomplete: neither {name}/ nor src/ringward/{name}/ exists")
 
 # The native transport. Where Rust is missing or too old the package is installed without it, and grpcio serves gRPC.
 # RINGWARD_NATIVE=0 leaves it out, which saves a minute; RINGWARD_NATIVE=1 fails where it cannot be built.
@@ -32,6 +36,6 @@ native = RustExtension(
 
 setup(
     packages=packages,
-    package_dir={"": "src", **{f"ringward.{name}": name for name in unlinked}},
+    package_dir={"": "src", **{f"ringward.{name}": folder for name, folder in unlinked.items()}},
     rust_extensions=[] if wanted == "0" else [native],
 )

@@ -1,1 +1,1 @@
-"""Calls a node over gRPC: connection, paging, retries and the text forms of data and schemas."""
+"""What the commands add to the Python client: calls with the server's types, and text forms of data and schemas."""

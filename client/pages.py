@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
+from copy import deepcopy
 from typing import TypeVar
 
 import grpc
@@ -17,6 +18,7 @@ from ringward.proto.ringward.v1 import backup_pb2, insight_pb2
 from ringward.proto.ringward.v1.bundles_pb2 import BundleListRequest, BundleListResponse
 from ringward.proto.ringward.v1.lookup_pb2 import LookupSubjectsResponse
 from ringward.proto.ringward.v1.relationships_pb2 import ReadRelationshipsRequest, ReadRelationshipsResponse
+from ringward.sdk.steps import Call, turn_page
 
 PAGE_SIZE = 1000
 
@@ -55,14 +57,11 @@ def pages(node: NodeClient, method: str, request: PagedRequest, response: type[_
     """Every page, each asked for when it is needed. Raises CallFailed, also for a list that does not advance."""
     if isinstance(request, pb.TenantListRequest | pb.SchemaListRequest) and not request.page_size:
         request.page_size = PAGE_SIZE  # without one, Permify returns an empty page and a token
-    while True:
-        page = node.call(method, request, response)
-        if page.continuous_token and page.continuous_token == request.continuous_token:
-            raise CallFailed(f"{node.address} repeats a page of {method}", grpc.StatusCode.DATA_LOSS)
+    call, has_more = Call(method, deepcopy(request), response), True  # callers may send their request again
+    while has_more:
+        page = node.perform(call)
+        has_more = turn_page(call, page, address=node.address)
         yield page
-        if not page.continuous_token:
-            return
-        request.continuous_token = page.continuous_token
 
 
 def schema_versions(node: NodeClient) -> list[str]:

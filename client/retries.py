@@ -3,25 +3,19 @@
 from __future__ import annotations
 
 from threading import Event
-from typing import TypeVar
+from typing import TypeVar, cast
 
 import grpc
 from google.protobuf.message import Message
 
 from ringward.client.connection import CallFailed, NodeClient
+from ringward.sdk.errors import TRANSIENT
+from ringward.sdk.steps import Call, retried
+
+__all__ = ["PAUSES_S", "TRANSIENT", "RetryingCaller"]
 
 PAUSES_S = (0.2, 1, 2, 5, 10, 10, 10, 10)
 """Between attempts."""
-
-TRANSIENT = frozenset({
-    grpc.StatusCode.UNAVAILABLE,
-    grpc.StatusCode.DEADLINE_EXCEEDED,
-    grpc.StatusCode.RESOURCE_EXHAUSTED,
-    grpc.StatusCode.ABORTED,
-    grpc.StatusCode.CANCELLED,
-    grpc.StatusCode.INTERNAL,
-})  # fmt: skip
-"""The codes of failures that may pass."""
 
 _LARGE_BYTES = 1 << 20
 
@@ -41,15 +35,13 @@ class RetryingCaller:
 
     def call(self, method: str, request: Message, response: type[_M]) -> _M:
         """The answer. Raises CallFailed if no attempt is answered; its code is OUT_OF_RANGE for too large a request."""
-        for pause_s in PAUSES_S:
-            try:
-                return self._node.call(method, request, response)
-            except CallFailed as error:
-                if error.code is grpc.StatusCode.RESOURCE_EXHAUSTED and request.ByteSize() > _LARGE_BYTES:
-                    raise CallFailed(str(error), grpc.StatusCode.OUT_OF_RANGE, error.reason) from error
-                if error.code not in self._waits_for or self._stopped.wait(pause_s):
-                    raise
-        return self._node.call(method, request, response)
+
+        def policy(error: CallFailed, retries: int) -> float | None:
+            if error.code is grpc.StatusCode.RESOURCE_EXHAUSTED and request.ByteSize() > _LARGE_BYTES:
+                raise CallFailed(str(error), grpc.StatusCode.OUT_OF_RANGE, error.reason) from error
+            return PAUSES_S[retries] if error.code in self._waits_for and retries < len(PAUSES_S) else None
+
+        return cast("_M", self._node.run(retried(Call(method, request, response), policy), self._stopped.wait))
 
     def stop(self) -> None:
         """Make no more attempts at what fails."""

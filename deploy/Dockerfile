@@ -44,6 +44,7 @@ COPY model model
 COPY node node
 COPY proto proto
 COPY schema schema
+COPY sdk sdk
 COPY shadow shadow
 COPY src src
 COPY storage storage

@@ -15,7 +15,8 @@ from pathlib import Path
 import pytest
 
 ROOT = Path(__file__).parents[1]
-PARTS = {path.parent.name for path in ROOT.glob("*/__init__.py")} - {"helm", "tests"} | {"examples"}
+PARTS = {path.parent.name for path in ROOT.glob("*/__init__.py")} - {"helm", "tests"} | {"examples", "sdk"}
+FOLDERS = {name: name for name in PARTS} | {"sdk": "sdk/python/ringward_client"}
 
 
 def test_each_folder_is_linked_and_listed():
@@ -47,7 +48,7 @@ def unlinked(tmp_path):
     for name in PARTS:
         link = folder / "src" / "ringward" / name
         link.unlink()
-        link.write_text(f"../../{name}", encoding="utf-8")
+        link.write_text(f"../../{FOLDERS[name]}", encoding="utf-8")
     return folder
 
 
@@ -67,8 +68,12 @@ def built(kind, source):
 
 @pytest.mark.parametrize("through_sdist", [False, True])
 def test_a_clone_without_symbolic_links_builds_a_whole_wheel(unlinked, tmp_path, through_sdist):
-    files = (path for name in PARTS for path in (unlinked / name).rglob("*"))
-    expected = {f"ringward/{path.relative_to(unlinked)}" for path in files if path.is_file() and path.suffix != ".md"}
+    expected = {
+        f"ringward/{name}/{path.relative_to(unlinked / folder)}"
+        for name, folder in FOLDERS.items()
+        for path in (unlinked / folder).rglob("*")
+        if path.is_file() and path.suffix != ".md"
+    }
     source = unlinked
     if through_sdist:
         with tarfile.open(built("sdist", unlinked)) as archive:

@@ -7,8 +7,8 @@ from collections.abc import Callable, Iterable, Mapping, Sequence
 
 import grpc
 
-from ringward.api.change_request import APPLY, PatternChange, apply_request
 from ringward.api.convert import attribute_to_proto
+from ringward.client.change_request import APPLY, PatternChange, apply_request
 from ringward.client.connection import CallFailed, NodeClient
 from ringward.client.data_text import DataItem, Stored
 from ringward.client.retries import RetryingCaller

@@ -16,7 +16,7 @@ from dataclasses import dataclass, field
 from enum import StrEnum
 from typing import NamedTuple, Self
 
-from ringward.api.change_request import PatternChange
+from ringward.client.change_request import PatternChange
 from ringward.model.attributes import Attribute
 from ringward.model.check import Context
 from ringward.model.errors import InvalidRequest

@@ -6,7 +6,7 @@ import re
 from collections.abc import Callable, Mapping
 from typing import TypeVar
 
-from ringward.api.change_request import PatternChange
+from ringward.client.change_request import PatternChange
 from ringward.client.data_text import DataPattern, Stored, parse_stored
 from ringward.model.attributes import Attribute
 from ringward.model.check import NO_CONTEXT, Context

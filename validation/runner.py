@@ -11,8 +11,8 @@ from typing import assert_never
 
 from google.protobuf.message import Message
 
-from ringward.api.change_request import APPLY, apply_request
 from ringward.api.convert import attribute_to_proto, context_to_proto, tuple_to_proto
+from ringward.client.change_request import APPLY, apply_request
 from ringward.model.check import NO_CONTEXT, Context
 from ringward.model.errors import AuthzError, FailedPrecondition
 from ringward.model.periods import ALWAYS

@@ -7,12 +7,12 @@ from collections.abc import Sequence
 import click
 import grpc
 
-from ringward.api.change_request import APPLY, PatternChange, apply_request
 from ringward.cli.arguments import TextForm, texts_to
 from ringward.cli.client.command import ClientCommand
 from ringward.cli.client.output import output_option, print_one
 from ringward.cli.client.warnings import written_warnings
 from ringward.cli.terminal import give_up, warn
+from ringward.client.change_request import APPLY, PatternChange, apply_request
 from ringward.client.connection import CallFailed, NodeClient
 from ringward.client.data_text import DataPattern, parse_item
 from ringward.model.errors import InvalidRequest

@@ -34,6 +34,7 @@ class Session(ExitStack):
             "HOME": str(folder),
             "TZ": "UTC",
             "PYTHONUTF8": "1",
+            "PYTHONPATH": str(ROOT / "sdk" / "python"),
             "RINGWARD_SERVER_HOST": "127.0.0.1",
             **{f"RINGWARD_{name}_PORT": str(self._ports[port]) for name, port in _DEFAULT_PORTS.items()},
             **variables,
@@ -49,6 +50,10 @@ class Session(ExitStack):
             (self._folder / step.name).write_text(self._with_free_ports(step.text), encoding="utf-8")
         elif step.script.startswith("ringward serve"):
             self._serve(step.script)
+        elif step.script.startswith("uvicorn "):
+            process = self.enter_context(self._start(f"exec {self._with_free_ports(step.script)}"))
+            self.callback(_kill, process)
+            read_until(process, "Uvicorn running")
         else:
             self._run(step)
 

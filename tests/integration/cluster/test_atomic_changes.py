@@ -8,7 +8,7 @@ from contextlib import AsyncExitStack
 import grpc
 import pytest
 
-from ringward.api.change_request import PatternChange, apply_request
+from ringward.client.change_request import PatternChange, apply_request
 from ringward.client.data_text import DataPattern, parse_stored
 from ringward.proto.base.v1 import service_pb2 as pb
 from tests.integration.cluster.fleet import ClusterNode, fleet_of

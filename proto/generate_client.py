@@ -1,0 +1,106 @@
+"""Generates the descriptors that the Python client loads into its private pool.
+
+    python -m ringward.proto.generate_client             writes sdk/python/ringward_client/contract.binpb
+    python -m ringward.proto.generate_client --check     only compares; exits 1 if it differs
+
+The file holds the messages of the methods that the client calls, and those they refer to. Options are left out, and
+with them the imports of validation rules and HTTP bindings.
+"""
+
+from __future__ import annotations
+
+import argparse
+import sys
+from collections.abc import Iterator
+from pathlib import Path
+from typing import Any
+
+from google.protobuf.descriptor_pb2 import DescriptorProto, FileDescriptorProto, FileDescriptorSet
+from google.rpc import error_details_pb2, status_pb2
+
+from ringward.proto.base.v1 import base_pb2, service_pb2
+from ringward.proto.ringward.v1 import changes_pb2, insight_pb2, lookup_pb2
+
+TARGET = Path(__file__).resolve().parents[1] / "sdk" / "python" / "ringward_client" / "contract.binpb"
+
+_METHODS: list[tuple[Any, str, str]] = [
+    (service_pb2, "Permission", "Check"),
+    (service_pb2, "Permission", "BulkCheck"),
+    (service_pb2, "Permission", "LookupEntity"),
+    (service_pb2, "Schema", "Write"),
+    (service_pb2, "Data", "Write"),
+    (service_pb2, "Watch", "Watch"),
+    (changes_pb2, "Changes", "Apply"),
+    (insight_pb2, "Insight", "Explain"),
+    (lookup_pb2, "Lookup", "Subjects"),
+]
+
+
+def main(arguments: list[str] | None = None) -> None:
+    """Run the command line at the top of this file. Raises SystemExit for a stale file."""
+    parser = argparse.ArgumentParser(description="Generate the descriptors of the Python client.")
+    parser.add_argument("--check", action="store_true", help="only compare; exit 1 if the file is not up to date")
+    fresh = descriptors().SerializeToString(deterministic=True)
+    if not parser.parse_args(arguments).check:
+        TARGET.write_bytes(fresh)
+    elif TARGET.read_bytes() != fresh:
+        sys.exit(f"not up to date, run python -m ringward.proto.generate_client: {TARGET.name}")
+
+
+def descriptors() -> FileDescriptorSet:
+    """Return the reduced files, each after its dependencies."""
+    needed: dict[str, Any] = {}
+    waiting = list(_roots())
+    while waiting:
+        kind = waiting.pop()
+        if kind.full_name not in needed:
+            needed[kind.full_name] = kind
+            referred = (field.message_type or field.enum_type for field in getattr(kind, "fields", ()))
+            waiting += filter(None, [*referred, kind.containing_type])
+    used = {kind.file.name: kind.file for kind in needed.values()}
+    files: dict[str, FileDescriptorProto] = {}
+
+    def add(file: Any) -> None:
+        dependencies = [each for each in file.dependencies if each.name in used]
+        for each in dependencies:
+            add(each)
+        whole = FileDescriptorProto.FromString(file.serialized_pb)
+        files[file.name] = FileDescriptorProto(
+            name=file.name,
+            package=file.package,
+            syntax=whole.syntax,
+            dependency=[each.name for each in dependencies],
+            message_type=[_plain(each) for each in whole.message_type if f"{file.package}.{each.name}" in needed],
+            enum_type=[each for each in whole.enum_type if f"{file.package}.{each.name}" in needed],
+        )
+
+    for name in sorted(used):
+        add(used[name])
+    return FileDescriptorSet(file=files.values())
+
+
+def _roots() -> Iterator[Any]:
+    for module, service, name in _METHODS:
+        method = module.DESCRIPTOR.services_by_name[service].methods_by_name[name]
+        yield from (method.input_type, method.output_type)
+    yield from (kind for name, kind in base_pb2.DESCRIPTOR.message_types_by_name.items() if name.endswith("Value"))
+    yield from (
+        kind.DESCRIPTOR for kind in (status_pb2.Status, error_details_pb2.ErrorInfo, error_details_pb2.RetryInfo)
+    )
+
+
+def _plain(message: DescriptorProto) -> DescriptorProto:
+    """Remove the options of a message and its parts, except the mark of a map entry."""
+    if not message.options.map_entry:
+        message.ClearField("options")
+    for field in message.field:
+        field.ClearField("options")
+    for oneof in message.oneof_decl:
+        oneof.ClearField("options")
+    for nested in message.nested_type:
+        _plain(nested)
+    return message
+
+
+if __name__ == "__main__":
+    main()

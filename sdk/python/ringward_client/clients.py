@@ -1,0 +1,169 @@
+"""Defines ``Client`` and ``AsyncClient``, which run the same operations on different connections."""
+
+from __future__ import annotations
+
+import copy
+import sys
+from collections.abc import AsyncGenerator, Callable, Generator
+from dataclasses import dataclass, field
+from functools import wraps
+from os import PathLike
+from pathlib import Path
+from typing import Concatenate, ParamSpec, Self, TypeVar
+
+from . import operations
+from .connection import DEFAULT_ADDRESS, DEFAULT_TENANT, DEPTH, AsyncConnection, Channels, Connection, NodeAccess
+from .operations import Scope
+from .pending import Pending, discards_result
+from .steps import Items, Steps
+
+P = ParamSpec("P")
+T = TypeVar("T")
+Pem = bytes | str | PathLike[str] | None
+
+_CHANNEL_OPTIONS: list[tuple[str, int | str]] = [
+    ("grpc.lb_policy_name", "round_robin"),
+    ("grpc.use_local_subchannel_pool", 1),  # a forked process must not find its parent's sockets
+    ("grpc.initial_reconnect_backoff_ms", 100),
+    ("grpc.max_reconnect_backoff_ms", 2_000),
+    ("grpc.keepalive_time_ms", 300_000),  # the least that every gRPC server accepts
+]
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Tls:
+    """TLS settings; each file is a path, or PEM as bytes. server_name: in the certificate, if it is not the host."""
+
+    ca: Pem = None
+    certificate: Pem = None
+    key: Pem = field(default=None, repr=False)
+    server_name: str = ""
+
+
+class _Base:
+    def __init__(
+        self,
+        address: str = DEFAULT_ADDRESS,
+        *,
+        tenant: str = DEFAULT_TENANT,
+        token: str = "",
+        tls: Tls | bool = False,
+        timeout: float = 5.0,
+        depth: int = DEPTH,
+    ) -> None:
+        """Nothing is connected before the first call. timeout: seconds for each request, its retries included."""
+        files = tls if isinstance(tls, Tls) else Tls()
+        if (files.certificate is None) != (files.key is None):
+            raise ValueError("a client certificate and its key go together")
+        if not (token.isascii() and token.isprintable()):
+            raise ValueError("the token has characters that no token has, such as a line end")
+        ca, certificate, key = (
+            pem if pem is None or isinstance(pem, bytes) else Path(pem).read_bytes()
+            for pem in (files.ca, files.certificate, files.key)
+        )
+        access = NodeAccess(address, token, tenant, bool(tls), ca, certificate, key, files.server_name, timeout)
+        channels = Channels(access, _CHANNEL_OPTIONS)
+        self._scope = Scope(address, tenant, depth, timeout)
+        self._blocking = Connection(channels, access)
+        self._async = AsyncConnection(channels, access)
+
+    def using(self, *, tenant: str | None = None, timeout: float | None = None) -> Self:
+        """Return a client for another tenant or with another timeout, on the same connections."""
+        other = copy.copy(self)
+        if tenant is not None:
+            other._scope = other._scope._replace(tenant=tenant)
+        if timeout is not None:
+            other._scope = other._scope._replace(timeout_s=timeout)
+        return other
+
+
+def _blocking(operation: Callable[Concatenate[Scope, P], Steps[T]]) -> Callable[Concatenate[_Base, P], T]:
+    @wraps(operation)
+    def method(self: _Base, /, *args: P.args, **kwargs: P.kwargs) -> T:
+        return self._blocking.run(operation(self._scope, *args, **kwargs))
+
+    return method
+
+
+def _iterating(
+    operation: Callable[Concatenate[Scope, P], Items[T]],
+) -> Callable[Concatenate[_Base, P], Generator[T, None, None]]:
+    @wraps(operation)
+    def method(self: _Base, /, *args: P.args, **kwargs: P.kwargs) -> Generator[T, None, None]:
+        return self._blocking.iterate(operation(self._scope, *args, **kwargs))
+
+    return method
+
+
+def _awaited(operation: Callable[Concatenate[Scope, P], Steps[T]]) -> Callable[Concatenate[_Base, P], Pending[T]]:
+    @wraps(operation)
+    def method(self: _Base, /, *args: P.args, **kwargs: P.kwargs) -> Pending[T]:
+        if discards_result(sys._getframe(1)):
+            raise TypeError("a call of AsyncClient would have no effect: 'await' is missing")
+        return Pending(self._async.run(operation(self._scope, *args, **kwargs)))
+
+    return method
+
+
+def _async_iterating(
+    operation: Callable[Concatenate[Scope, P], Items[T]],
+) -> Callable[Concatenate[_Base, P], AsyncGenerator[T, None]]:
+    @wraps(operation)
+    def method(self: _Base, /, *args: P.args, **kwargs: P.kwargs) -> AsyncGenerator[T, None]:
+        return self._async.iterate(operation(self._scope, *args, **kwargs))
+
+    return method
+
+
+class Client(_Base):
+    """A blocking client. Make one for the application: threads may share it."""
+
+    check = _blocking(operations.check)
+    require = _blocking(operations.require)
+    check_many = _blocking(operations.check_many)
+    filter = _blocking(operations.filter_items)
+    lookup_entities = _iterating(operations.lookup_entities)
+    lookup_subjects = _blocking(operations.lookup_subjects)
+    explain = _blocking(operations.explain)
+    write = _blocking(operations.write)
+    delete = _blocking(operations.delete)
+    apply = _blocking(operations.apply)
+    write_schema = _blocking(operations.write_schema)
+    watch = _iterating(operations.watch)
+
+    def close(self) -> None:
+        """Close the connections, and cancel the calls on them."""
+        self._blocking.close()
+
+    def __enter__(self) -> Self:
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        self.close()
+
+
+class AsyncClient(_Base):
+    """A client for asyncio, with the methods of ``Client``. It may be made before the event loop runs."""
+
+    check = _awaited(operations.check)
+    require = _awaited(operations.require)
+    check_many = _awaited(operations.check_many)
+    filter = _awaited(operations.filter_items)
+    lookup_entities = _async_iterating(operations.lookup_entities)
+    lookup_subjects = _awaited(operations.lookup_subjects)
+    explain = _awaited(operations.explain)
+    write = _awaited(operations.write)
+    delete = _awaited(operations.delete)
+    apply = _awaited(operations.apply)
+    write_schema = _awaited(operations.write_schema)
+    watch = _async_iterating(operations.watch)
+
+    async def close(self) -> None:
+        """Close the connections of the running loop, and cancel the calls on them."""
+        await self._async.close()
+
+    async def __aenter__(self) -> Self:
+        return self
+
+    async def __aexit__(self, *_: object) -> None:
+        await self.close()

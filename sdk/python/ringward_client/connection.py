@@ -1,0 +1,252 @@
+"""Opens gRPC channels and performs the steps of operations on them, blocking or with asyncio."""
+
+from __future__ import annotations
+
+import asyncio
+import gc
+import os
+import time
+from collections.abc import AsyncGenerator, Callable, Generator, Sequence
+from dataclasses import dataclass, field
+from typing import Any, TypeVar, cast
+from urllib.parse import quote
+from weakref import WeakSet
+
+import grpc
+
+from .errors import CallFailed, failure_of
+from .steps import Call, Items, Pause, Receive, Steps
+
+DEFAULT_ADDRESS = "localhost:3478"
+DEFAULT_TENANT = "t1"
+
+DEPTH = 100
+"""How many levels a check may go down."""
+
+T = TypeVar("T")
+Options = Sequence[tuple[str, int | str]]
+
+
+@dataclass(frozen=True, slots=True)
+class NodeAccess:
+    """A node's address, and the credentials for it.
+
+    is_encrypted: use TLS, with gRPC's default authorities if ``ca`` is None. certificate, key: for a node that asks
+    for a client certificate. All three are in PEM form. server_name: the name in the node's certificate, if it is not
+    the host. timeout_s: for each call that is no stream. reason: recorded in the history with every change.
+    """
+
+    address: str = DEFAULT_ADDRESS
+    token: str = field(default="", repr=False)
+    tenant: str = DEFAULT_TENANT
+    is_encrypted: bool = False
+    ca: bytes | None = None
+    certificate: bytes | None = None
+    key: bytes | None = field(default=None, repr=False)
+    server_name: str = ""
+    timeout_s: float = 30.0
+    reason: str = ""
+
+
+def channel_options(access: NodeAccess) -> Options:
+    """Return the options of a gRPC channel to the node."""
+    return [
+        ("grpc.enable_http_proxy", 0),
+        ("grpc.max_receive_message_length", -1),
+        *([("grpc.ssl_target_name_override", access.server_name)] if access.server_name else []),
+    ]
+
+
+class Channels:
+    """Opens a channel on first use, one for each process and event loop: a channel works in no other."""
+
+    def __init__(self, access: NodeAccess, options: Options = ()) -> None:
+        self._access = access
+        self._options = [*channel_options(access), *options]
+        self._open: dict[tuple[int, asyncio.AbstractEventLoop | None], tuple[Any, dict[object, Any]]] = {}
+
+    def stub(self, call: Call, loop: asyncio.AbstractEventLoop | None, kind: str = "unary_unary") -> Any:
+        """Return the callable for a method; a blocking one if there is no loop."""
+        key = (os.getpid(), loop)
+        channel, stubs = self._open.get(key) or self._open.setdefault(key, (self._connect(loop), {}))
+        if (stub := stubs.get((call.method, call.response))) is None:
+            stub = getattr(channel, kind)(call.method, _serialized, call.response.FromString)
+            stubs[call.method, call.response] = stub
+        return stub
+
+    def remove(self, loop: asyncio.AbstractEventLoop | None) -> Any:
+        """Return the channel of this process and loop for closing, or None. The parent's is never touched."""
+        return self._open.pop((os.getpid(), loop), (None, None))[0]
+
+    def drop_finished(self) -> None:
+        """Drop the channels of event loops that are closed."""
+        for _, loop in list(self._open):
+            if loop and loop.is_closed():
+                self.remove(loop)
+
+    def has_inherited_loop(self) -> bool:
+        """Return whether the parent process had an asyncio channel open when it forked."""
+        return any(loop and pid != os.getpid() for pid, loop in list(self._open))
+
+    def _connect(self, loop: asyncio.AbstractEventLoop | None) -> Any:
+        if any(each.has_inherited_loop() for each in list(_async_channels)):
+            raise RuntimeError("gRPC cannot work after a fork from a running event loop; use the start method 'spawn'")
+        if loop:
+            _async_channels.add(self)
+            self.drop_finished()
+        access = self._access
+        library: Any = grpc.aio if loop else grpc
+        if not access.is_encrypted:
+            return library.insecure_channel(access.address, self._options)
+        credentials = grpc.ssl_channel_credentials(access.ca, access.key, access.certificate)
+        return library.secure_channel(access.address, credentials, self._options)
+
+
+_async_channels: WeakSet[Channels] = WeakSet()
+
+
+def _before_fork() -> None:
+    """End the thread of grpc.aio, which lives as long as one of its objects. With it, gRPC aborts in the child."""
+    if channels := list(_async_channels):
+        for each in channels:
+            each.drop_finished()
+        gc.collect()
+
+
+if hasattr(os, "register_at_fork"):
+    os.register_at_fork(before=_before_fork)
+
+
+class _Caller:
+    def __init__(self, channels: Channels, access: NodeAccess) -> None:
+        self.channels = channels
+        self.access = access
+        self._metadata = self._metadata_with(access.reason)
+
+    def _metadata_with(self, reason: str) -> tuple[tuple[str, str], ...]:
+        headers = {
+            "authorization": self.access.token and f"Bearer {self.access.token}",
+            "ringward-change-reason": quote(reason.strip(), safe=" ", errors="surrogateescape"),
+        }
+        return tuple((name, value) for name, value in headers.items() if value)
+
+    def _start(self, call: Call, loop: asyncio.AbstractEventLoop | None) -> Any:
+        timeout_s = self.access.timeout_s if call.timeout_s is None else call.timeout_s
+        metadata = self._metadata_with(call.reason) if call.reason else self._metadata
+        return self.channels.stub(call, loop)(call.request, timeout=timeout_s, metadata=metadata)
+
+    def _stream(self, step: Receive, loop: asyncio.AbstractEventLoop | None) -> Any:
+        if step.stream is None:
+            stub = self.channels.stub(step.call, loop, "unary_stream")
+            step.stream = stub(step.call.request, metadata=self._metadata)
+        return step.stream
+
+    def _failure(self, error: grpc.RpcError, step: object) -> CallFailed:
+        timeout_s = step.timeout_s if isinstance(step, Call) else None
+        return failure_of(error, address=self.access.address, timeout_s=timeout_s or self.access.timeout_s)
+
+
+class Connection(_Caller):
+    """Performs steps, blocking. Thread-safe."""
+
+    def perform(self, step: Call | Pause | Receive, sleep: Callable[[float], object] = time.sleep) -> Any:
+        """Return the result of one step. Raises CallFailed."""
+        try:
+            if isinstance(step, Call):
+                return self._start(step, None)
+            return sleep(step.seconds) if isinstance(step, Pause) else next(self._stream(step, None), None)
+        except grpc.RpcError as error:
+            raise self._failure(error, step) from error
+
+    def run(self, steps: Steps[T], sleep: Callable[[float], object] = time.sleep) -> T:
+        """Return the result of an operation."""
+        try:
+            step = next(steps)
+            while True:
+                try:
+                    result = self.perform(step, sleep)
+                except CallFailed as error:
+                    step = steps.throw(error)
+                else:
+                    step = steps.send(result)
+        except StopIteration as done:
+            return cast("T", done.value)
+
+    def iterate(self, steps: Items[T]) -> Generator[T, None, None]:
+        """Yield the results of an operation."""
+        try:
+            step = next(steps)
+            while True:
+                if isinstance(step, list):
+                    yield from step
+                try:
+                    result = None if isinstance(step, list) else self.perform(step)
+                except CallFailed as error:
+                    step = steps.throw(error)
+                else:
+                    step = steps.send(result)
+        except StopIteration:
+            return
+        finally:
+            steps.close()
+
+    def close(self) -> None:
+        """Close the channel, which cancels its calls. A later call opens a new one."""
+        if channel := self.channels.remove(None):
+            channel.close()
+
+
+class AsyncConnection(_Caller):
+    """Performs steps on the running event loop. The methods are those of ``Connection``."""
+
+    async def perform(self, step: Call | Pause | Receive) -> Any:
+        """Return the result of one step. Raises CallFailed."""
+        try:
+            if isinstance(step, Call):
+                return await self._start(step, asyncio.get_running_loop())
+            if isinstance(step, Pause):
+                return await asyncio.sleep(step.seconds)
+            return await self._stream(step, asyncio.get_running_loop()).read() or None  # grpc.aio.EOF is false
+        except grpc.RpcError as error:
+            raise self._failure(error, step) from error
+
+    async def run(self, steps: Steps[T]) -> T:
+        """Return the result of an operation."""
+        try:
+            step = next(steps)
+            while True:
+                try:
+                    result = await self.perform(step)
+                except CallFailed as error:
+                    step = steps.throw(error)
+                else:
+                    step = steps.send(result)
+        except StopIteration as done:
+            return cast("T", done.value)
+
+    async def iterate(self, steps: Items[T]) -> AsyncGenerator[T, None]:
+        """Yield the results of an operation."""
+        try:
+            step = next(steps)
+            while True:
+                for item in step if isinstance(step, list) else ():
+                    yield item
+                try:
+                    result = None if isinstance(step, list) else await self.perform(step)
+                except CallFailed as error:
+                    step = steps.throw(error)
+                else:
+                    step = steps.send(result)
+        except StopIteration:
+            return
+        finally:
+            steps.close()
+
+    async def close(self) -> None:
+        """Close the channel, which cancels its calls. A later call opens a new one."""
+        if channel := self.channels.remove(asyncio.get_running_loop()):
+            await channel.close()
+
+
+def _serialized(request: Any) -> Any:
+    return request.SerializeToString()

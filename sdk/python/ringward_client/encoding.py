@@ -1,0 +1,160 @@
+"""Converts plain values to the fields of wire messages, as dicts, and messages back to values."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterable, Mapping
+from datetime import UTC, date, datetime, timedelta
+from typing import Any
+from uuid import UUID
+
+from .contract import message
+from .errors import InvalidReference
+from .values import Attribute, Everyone, Fact, Match, Relationship, Selection, Subject, SubjectSet
+
+Fields = dict[str, Any]
+
+# Refuses what has a meaning in text forms. The node checks lengths and the remaining characters.
+_reference = re.compile(r"([A-Za-z_][A-Za-z0-9_]*):([^#$*\x00-\x20\ud800-\udfff]+)").fullmatch
+_KINDS: dict[type, str] = {bool: "Boolean", int: "Integer", float: "Double", str: "String"}
+_LARGEST_EXACT = 2**53
+
+
+def entity_fields(text: str) -> Fields:
+    """Read ``type:id``. Raises InvalidReference."""
+    if found := _reference(text):
+        return {"type": found[1], "id": found[2]}
+    hint = "; for a group of subjects use SubjectSet or Everyone" if "#" in text or "*" in text else ""
+    raise InvalidReference(f"expected type:id, without blanks or any of #$* in the id, got {text!r}{hint}")
+
+
+def subject_fields(subject: Subject) -> Fields:
+    """Return the fields of a subject. Raises InvalidReference."""
+    if isinstance(subject, Everyone):
+        return {"type": _named(subject.type), "id": "*"}
+    if isinstance(subject, SubjectSet):
+        return {**entity_fields(subject.entity), "relation": _named(subject.relation)}
+    return entity_fields(subject)
+
+
+def question_fields(subject: Subject, permission: str, entity: str) -> Fields:
+    """Return the fields that all kinds of checks share."""
+    return {"subject": subject_fields(subject), "permission": permission, "entity": entity_fields(entity)}
+
+
+def fact_fields(facts: Iterable[Fact]) -> tuple[list[Fields], list[Fields]]:
+    """Return the relationships, as ``RelationshipWrite``, and the attributes."""
+    items = listed(facts)
+    relationships = [_write_fields(item) for item in items if not isinstance(item, Attribute)]
+    return relationships, [_attribute_fields(item) for item in items if isinstance(item, Attribute)]
+
+
+def filter_fields(selection: Selection) -> Fields:
+    """Return a ``DataFilter``. An empty text is refused: on the wire it would match everything."""
+    if not isinstance(selection, Match):
+        return {"tuple": _write_fields(selection)["tuple"]}
+    entity = _side(selection.entity)
+    if selection.attribute is None:
+        relation = "" if selection.relation is None else _named(selection.relation)
+        return {"tuple_filter": {"entity": entity, "relation": relation, "subject": _side(selection.subject)}}
+    if selection.relation is not None or selection.subject is not None:
+        raise InvalidReference(f"an attribute has no relation or subject, got {selection}")
+    return {"attribute_filter": {"entity": entity, "attributes": [_named(selection.attribute)]}}
+
+
+def context_of(data: Mapping[str, object] | None, facts: Iterable[Fact]) -> Any:
+    """Return a ``Context``. Raises TypeError or ValueError for a value that cannot be sent exactly."""
+    relationships, attributes = fact_fields(facts)
+    if any(len(fields) > 1 for fields in relationships):
+        raise ValueError("a contextual relationship cannot have a start or an end")
+    context = message("base.v1.Context")(tuples=[fields["tuple"] for fields in relationships], attributes=attributes)
+    if data:
+        context.data.update(_json(data, "context"))
+    return context
+
+
+def listed(items: object) -> list[Any]:
+    """Return the items as a list. A single text or value stands for a list of one."""
+    return [items] if isinstance(items, str) or not isinstance(items, Iterable) else list(items)
+
+
+def fact_of(holder: Any) -> Relationship | Attribute:
+    """Return the value in a message that has either ``tuple`` or ``attribute``."""
+    if holder.HasField("attribute"):
+        item = holder.attribute
+        data = message(item.value.type_url.rpartition("/")[2]).FromString(item.value.value).data
+        value = data if isinstance(data, bool | int | float | str) else list(data)
+        return Attribute(f"{item.entity.type}:{item.entity.id}", item.attribute, value)
+    row = holder.tuple
+    owner = f"{row.subject.type}:{row.subject.id}"
+    subject: Subject = Everyone(row.subject.type) if row.subject.id == "*" else owner
+    if row.subject.relation:
+        subject = SubjectSet(owner, row.subject.relation)
+    return Relationship(f"{row.entity.type}:{row.entity.id}", row.relation, subject)
+
+
+def _named(name: str) -> str:
+    if not name.isidentifier():
+        raise InvalidReference(f"expected the name of a type, relation or attribute, got {name!r}")
+    return name
+
+
+def _side(part: Subject | None) -> Fields:
+    if part is None:
+        return {}
+    if isinstance(part, str) and ":" not in part:
+        return {"type": _named(part)}
+    fields = subject_fields(part)
+    fields["ids"] = [fields.pop("id")]
+    return fields
+
+
+def _write_fields(item: str | Relationship) -> Fields:
+    item = Relationship.parse(item) if isinstance(item, str) else item
+    row = {
+        "entity": entity_fields(item.entity),
+        "relation": _named(item.relation),
+        "subject": subject_fields(item.subject),
+    }
+    times = {"starts_at": item.starts_at, "ends_at": item.ends_at}
+    return {"tuple": row, **{name: _timestamp(time) for name, time in times.items() if time is not None}}
+
+
+def _timestamp(time: datetime | timedelta) -> Fields:
+    time = datetime.now(UTC) + time if isinstance(time, timedelta) else time
+    return {"seconds": int(_zoned(time).timestamp())}
+
+
+def _zoned(time: datetime) -> datetime:
+    if time.utcoffset() is None:
+        raise ValueError(f"the time {time} has no zone; give it one, such as datetime.UTC")
+    return time
+
+
+def _attribute_fields(item: Attribute) -> Fields:
+    is_single = isinstance(item.value, bool | int | float | str)
+    values = listed(item.value)
+    kind = item.kind or next((kind for kind in _KINDS if values and all(isinstance(v, kind) for v in values)), None)
+    if kind is None or kind not in _KINDS:
+        raise TypeError(f"attribute {item.name!r}: give kind=bool, int, float or str for the value {item.value!r}")
+    name = f"base.v1.{_KINDS[kind]}{'' if is_single else 'Array'}Value"
+    encoded = message(name)(data=item.value if is_single else values).SerializeToString()
+    packed = message("google.protobuf.Any")(type_url=f"type.googleapis.com/{name}", value=encoded)
+    return {"entity": entity_fields(item.entity), "attribute": item.name, "value": packed}
+
+
+def _json(value: object, path: str) -> Any:
+    match value:
+        case int() if abs(value) > _LARGEST_EXACT:
+            raise ValueError(f"{path}: {value} would be rounded, as numbers are sent as doubles; send it as a string")
+        case None | bool() | int() | float() | str():
+            return value
+        case datetime():
+            return _zoned(value).isoformat()
+        case date() | UUID():
+            return str(value)
+        case Mapping() if all(isinstance(key, str) for key in value):
+            return {key: _json(item, f"{path}.{key}") for key, item in value.items()}
+        case list() | tuple() | set() | frozenset():
+            return [_json(item, path) for item in value]
+    raise TypeError(f"{path}: {value!r} cannot be sent; use JSON types, times or UUIDs")

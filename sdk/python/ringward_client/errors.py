@@ -1,0 +1,89 @@
+"""The client's exceptions, and their translation from gRPC statuses."""
+
+from __future__ import annotations
+
+from contextlib import suppress
+from typing import Any
+
+import grpc
+from google.protobuf.message import DecodeError
+
+from .contract import message
+
+TRANSIENT = frozenset({
+    grpc.StatusCode.UNAVAILABLE,
+    grpc.StatusCode.DEADLINE_EXCEEDED,
+    grpc.StatusCode.RESOURCE_EXHAUSTED,
+    grpc.StatusCode.ABORTED,
+    grpc.StatusCode.CANCELLED,
+    grpc.StatusCode.INTERNAL,
+})  # fmt: skip
+"""The codes of failures that may pass."""
+
+
+class Denied(Exception):
+    """``require`` was answered with a denial."""
+
+
+class InvalidReference(ValueError):
+    """The text of an entity, subject or relationship is malformed. Nothing was sent."""
+
+
+class TooMany(Exception):
+    """A lookup has more results than its limit."""
+
+
+class CallFailed(Exception):
+    """A node refused a call or did not answer it. This is never a verdict.
+
+    reason: the name of the error, such as ``ERROR_CODE_SCHEMA_NOT_FOUND``; empty if the node sent none.
+    retry_after_s: set if the node refused the call because it is busy.
+    """
+
+    def __init__(self, text: str, code: grpc.StatusCode, reason: str = "", retry_after_s: float | None = None) -> None:
+        super().__init__(text)
+        self.code = code
+        self.reason = reason
+        self.retry_after_s = retry_after_s
+
+    def __reduce__(self) -> tuple[Any, ...]:
+        return type(self), (str(self), self.code, self.reason, self.retry_after_s)
+
+
+class Unavailable(CallFailed):
+    """The service is unreachable, overloaded, failing or too slow. A change may have been applied all the same."""
+
+
+class PreconditionFailed(CallFailed):
+    """A precondition of a change does not hold. Nothing was written."""
+
+
+def failure_of(error: grpc.RpcError, *, address: str, timeout_s: float) -> CallFailed:
+    """Return the exception for a failed call, with the node's explanation if it sent one."""
+    code, text = error.code(), error.details() or ""
+    kind = Unavailable if code in TRANSIENT else CallFailed
+    if code is grpc.StatusCode.FAILED_PRECONDITION:
+        kind = PreconditionFailed
+    if info := _detail(error, "google.rpc.ErrorInfo"):
+        retry = _detail(error, "google.rpc.RetryInfo")
+        retry_after_s = retry.retry_delay.seconds + retry.retry_delay.nanos / 1e9 if retry else None
+        return kind(info.metadata["explanation"] or text, code, info.reason, retry_after_s)
+    match code:
+        case grpc.StatusCode.UNAVAILABLE:
+            text = f"{address} cannot be reached: {text}"
+        case grpc.StatusCode.DEADLINE_EXCEEDED:
+            text = f"{address} gave no answer within {timeout_s:g} s"
+        case grpc.StatusCode.UNIMPLEMENTED:
+            text = f"{address} does not have this call: {text or 'it runs another release'}"
+    is_reason = text.startswith("ERROR_CODE_") and text.isidentifier()  # Permify sends the name alone
+    return kind(text or code.name, code, text if is_reason else "")
+
+
+def _detail(error: Any, name: str) -> Any:
+    """Return the status detail of that type, or None."""
+    encoded = next((value for key, value in error.trailing_metadata() or () if key == "grpc-status-details-bin"), b"")
+    with suppress(DecodeError):
+        for packed in message("google.rpc.Status").FromString(encoded).details:
+            if packed.type_url.endswith(f"/{name}"):
+                return message(name).FromString(packed.value)
+    return None

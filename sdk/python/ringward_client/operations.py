@@ -1,0 +1,276 @@
+"""Implements the methods of both clients, as generators of steps."""
+
+from __future__ import annotations
+
+import logging
+import random
+from collections.abc import Callable, Iterable, Mapping
+from typing import Any, NamedTuple, TypedDict, TypeVar, Unpack
+
+import grpc
+
+from . import encoding
+from .contract import message
+from .encoding import Fields
+from .errors import CallFailed, Denied, TooMany, Unavailable
+from .steps import Call, Items, Pause, Receive, Steps, retried, turn_page
+from .values import Commit, Explanation, Fact, Selection, Subject, Subjects
+
+log = logging.getLogger("ringward_client")
+
+T = TypeVar("T")
+
+_ALLOWED = 1  # CHECK_RESULT_ALLOWED
+_CREATE, _DELETE = 1, 2  # DataChange.Operation
+_BULK_ITEMS = 100  # the contract's limit
+_PAGE_SIZE = 1000
+_PAUSES_S = (0.05, 0.2, 0.5, 1.0)
+
+
+class Scope(NamedTuple):
+    """The settings of a client that operations need."""
+
+    address: str
+    tenant: str
+    depth: int
+    timeout_s: float
+
+
+class Options(TypedDict, total=False):
+    """What every question takes. context: ``context.data`` of rules. contextual: facts for this request only."""
+
+    context: Mapping[str, object] | None
+    contextual: Iterable[Fact]
+    snap_token: str
+    schema_version: str
+
+
+def check(scope: Scope, subject: Subject, permission: str, entity: str, **options: Unpack[Options]) -> Steps[bool]:
+    """Return whether the subject has the permission on the entity. Raises CallFailed if that cannot be decided."""
+    return _check(scope, _shared(scope, **options), encoding.question_fields(subject, permission, entity))
+
+
+def require(scope: Scope, subject: Subject, permission: str, entity: str, **options: Unpack[Options]) -> Steps[None]:
+    """Raise Denied unless ``check`` allows."""
+    if not (yield from check(scope, subject, permission, entity, **options)):
+        raise Denied(f"{subject} does not have {permission} on {entity}")
+
+
+def check_many(
+    scope: Scope, checks: Iterable[tuple[Subject, str, str]], **options: Unpack[Options]
+) -> Steps[list[bool]]:
+    """Answer any number of ``(subject, permission, entity)`` in order. Raises CallFailed if one cannot be decided."""
+    shared = _shared(scope, **options)
+    questions = [encoding.question_fields(*each) for each in checks]
+    verdicts = []
+    for start in range(0, len(questions), _BULK_ITEMS):
+        items = questions[start : start + _BULK_ITEMS]
+        call = _call(scope, "/base.v1.Permission/BulkCheck", "base.v1.PermissionBulkCheck", items=items, **shared)
+        response = yield from retried(call, _read_policy)
+        for question, result in zip(items, response.results, strict=True):
+            # BulkCheck reports an item's error as a denial with a count of 1. Check tells the two apart.
+            is_doubtful = result.can != _ALLOWED and result.metadata.check_count == 1
+            verdicts.append((yield from _check(scope, shared, question)) if is_doubtful else result.can == _ALLOWED)
+    return verdicts
+
+
+def filter_items(
+    scope: Scope,
+    subject: Subject,
+    permission: str,
+    items: Iterable[T],
+    *,
+    key: Callable[[T], str] = str,
+    **options: Unpack[Options],
+) -> Steps[list[T]]:
+    """Return the items on which the subject has the permission, in order. key: returns an item's ``type:id``."""
+    candidates = list(items)
+    verdicts = yield from check_many(scope, [(subject, permission, key(item)) for item in candidates], **options)
+    return [item for item, is_allowed in zip(candidates, verdicts, strict=True) if is_allowed]
+
+
+def lookup_entities(
+    scope: Scope,
+    subject: Subject,
+    permission: str,
+    entity_type: str,
+    *,
+    limit: int | None = None,
+    **options: Unpack[Options],
+) -> Items[str]:
+    """Yield the ids of the entities on which the subject has the permission. Raises TooMany beyond the limit."""
+    fields = {"subject": encoding.subject_fields(subject), "permission": permission, "entity_type": entity_type}
+    fields |= _shared(scope, **options)
+    method = "/base.v1.Permission/LookupEntity"
+    call = _call(scope, method, "base.v1.PermissionLookupEntity", page_size=_PAGE_SIZE, **fields)
+    count = 0
+    while True:
+        page = yield from retried(call, _read_policy)
+        count += len(page.entity_ids)
+        if limit is not None and count > limit:
+            raise TooMany(
+                f"{subject} has {permission} on more than {limit} entities of type {entity_type}; "
+                "raise the limit, or select candidates first and pass them to filter()"
+            )
+        yield list(page.entity_ids)
+        if not turn_page(call, page, address=scope.address):
+            return
+
+
+def lookup_subjects(
+    scope: Scope, subject_type: str, permission: str, entity: str, **options: Unpack[Options]
+) -> Steps[Subjects]:
+    """Return all subjects of a type that have the permission on the entity."""
+    request = message("base.v1.PermissionLookupSubjectRequest")(
+        entity=encoding.entity_fields(entity),
+        permission=permission,
+        subject_reference={"type": subject_type},
+        page_size=_PAGE_SIZE,
+        **_shared(scope, **options),
+    )
+    call = Call("/ringward.v1.Lookup/Subjects", request, message("ringward.v1.LookupSubjectsResponse"), scope.timeout_s)
+    ids: list[str] = []
+    excluded: list[str] = []
+    while True:
+        page = yield from retried(call, _read_policy)
+        ids += page.subject_ids
+        excluded += page.excluded_ids
+        if not turn_page(call, page, address=scope.address):
+            return Subjects(frozenset(ids), page.everyone, frozenset(excluded))
+
+
+def explain(
+    scope: Scope, subject: Subject, permission: str, entity: str, **options: Unpack[Options]
+) -> Steps[Explanation]:
+    """Return why a check is allowed or denied. The key needs the role ``insight``."""
+    fields = _shared(scope, **options) | encoding.question_fields(subject, permission, entity)
+    call = _call(scope, "/ringward.v1.Insight/Explain", "ringward.v1.Explain", **fields)
+    answer = yield from retried(call, _read_policy)
+    evidence = tuple(map(encoding.fact_of, answer.evidence))
+    return Explanation(answer.can == _ALLOWED, answer.sentence, answer.text, evidence)
+
+
+def write(scope: Scope, *facts: Fact, reason: str = "") -> Steps[str]:
+    """Write relationships and attributes in one transaction; return its snap token."""
+    return apply(scope, write=facts, reason=reason)
+
+
+def delete(scope: Scope, *selections: Selection, reason: str = "") -> Steps[str]:
+    """Delete relationships, and everything that a ``Match`` selects, in one transaction; return its snap token."""
+    return apply(scope, delete=selections, reason=reason)
+
+
+def apply(
+    scope: Scope,
+    *,
+    must_exist: Iterable[Selection] = (),
+    must_not_exist: Iterable[Selection] = (),
+    delete: Iterable[Selection] = (),
+    write: Iterable[Fact] = (),
+    reason: str = "",
+) -> Steps[str]:
+    """Test the preconditions, delete, then write, in one transaction; return its snap token.
+
+    Raises PreconditionFailed. reason: recorded in the history.
+    """
+    conditions = {"must_exist": encoding.listed(must_exist), "must_not_exist": encoding.listed(must_not_exist)}
+    relationships, attributes = encoding.fact_fields(write)
+    call = _call(
+        scope,
+        "/ringward.v1.Changes/Apply",
+        "ringward.v1.Apply",
+        tenant_id=scope.tenant,
+        preconditions=[{kind: encoding.filter_fields(each)} for kind, items in conditions.items() for each in items],
+        deletes=[encoding.filter_fields(each) for each in encoding.listed(delete)],
+        relationships=relationships,
+        attributes=attributes,
+    )
+    return str((yield from retried(call._replace(reason=reason), _write_policy)).snap_token)
+
+
+def write_schema(scope: Scope, schema: str, *, reason: str = "") -> Steps[str]:
+    """Store the text of a schema as the tenant's newest; return its version."""
+    call = _call(scope, "/base.v1.Schema/Write", "base.v1.SchemaWrite", tenant_id=scope.tenant, schema=schema)
+    return str((yield from retried(call._replace(reason=reason), _write_policy)).schema_version)
+
+
+def watch(scope: Scope, snap_token: str = "") -> Items[Commit]:
+    """Yield each commit after the token, or after the first iteration begins, once and in order.
+
+    Reconnects without end. Raises Unavailable only while it has no token to resume from.
+    """
+    snap_token = snap_token or (yield from _present_token(scope))
+    failures = 0
+    while True:
+        step = Receive(
+            _call(scope, "/base.v1.Watch/Watch", "base.v1.Watch", tenant_id=scope.tenant, snap_token=snap_token)
+        )
+        try:
+            while response := (yield step):
+                snap_token, failures = response.changes.snap_token, 0
+                if changes := response.changes.data_changes:
+                    written, deleted = (
+                        tuple(encoding.fact_of(each) for each in changes if each.operation == operation)
+                        for operation in (_CREATE, _DELETE)
+                    )
+                    yield [Commit(snap_token, written, deleted)]
+            raise Unavailable(f"{scope.address} ended the stream", grpc.StatusCode.UNAVAILABLE)
+        except Unavailable as error:
+            if not snap_token or error.code is grpc.StatusCode.CANCELLED:  # cancelled: the client was closed
+                raise
+            log.log(logging.WARNING if failures else logging.INFO, "resuming a watch: %s", error)
+        finally:
+            step.cancel()
+        yield Pause(_jittered(_PAUSES_S[min(failures, len(_PAUSES_S) - 1)]))
+        failures += 1
+
+
+def _present_token(scope: Scope) -> Steps[str]:
+    """Return the token of the present state, from an empty write; empty if the key may not write."""
+    call = _call(scope, "/base.v1.Data/Write", "base.v1.DataWrite", tenant_id=scope.tenant, metadata={})
+    try:
+        return str((yield from retried(call, _read_policy)).snap_token)
+    except CallFailed as error:
+        if isinstance(error, Unavailable):
+            raise
+        return ""
+
+
+def _check(scope: Scope, shared: Fields, question: Fields) -> Steps[bool]:
+    call = _call(scope, "/base.v1.Permission/Check", "base.v1.PermissionCheck", **shared, **question)
+    return bool((yield from retried(call, _read_policy)).can == _ALLOWED)
+
+
+def _call(scope: Scope, method: str, stem: str, /, **fields: Any) -> Call:
+    """Return the call of a method whose messages are named ``stem`` with Request and Response."""
+    return Call(method, message(stem + "Request")(**fields), message(stem + "Response"), scope.timeout_s)
+
+
+def _shared(
+    scope: Scope,
+    *,
+    context: Mapping[str, object] | None = None,
+    contextual: Iterable[Fact] = (),
+    snap_token: str = "",
+    schema_version: str = "",
+) -> Fields:
+    metadata = {"depth": scope.depth, "snap_token": snap_token, "schema_version": schema_version}
+    fields = {"tenant_id": scope.tenant, "metadata": metadata}
+    return fields | {"context": encoding.context_of(context, contextual)} if context or contextual else fields
+
+
+def _write_policy(error: CallFailed, retries: int) -> float | None:
+    """Retry only what a busy node refused. A repeated change could undo a later one of another caller."""
+    if error.retry_after_s is None or retries == len(_PAUSES_S):
+        return None
+    return error.retry_after_s + _jittered(_PAUSES_S[retries])
+
+
+def _read_policy(error: CallFailed, retries: int) -> float | None:
+    if error.code is grpc.StatusCode.UNAVAILABLE and retries < len(_PAUSES_S):
+        return _jittered(_PAUSES_S[retries])
+    return _write_policy(error, retries)
+
+
+def _jittered(pause_s: float) -> float:
+    return pause_s * random.uniform(0.5, 1)  # noqa: S311 - not a secret

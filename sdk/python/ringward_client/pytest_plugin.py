@@ -1,0 +1,83 @@
+"""Fixtures for pytest: one real node for the session, and a new tenant for each test."""
+
+from __future__ import annotations
+
+import os
+import shutil
+import subprocess
+import sys
+from collections.abc import Iterator
+from importlib.util import find_spec
+from threading import Timer
+from uuid import uuid4
+
+import pytest
+
+from .clients import AsyncClient, Client
+
+_START_TIMEOUT_S = 120
+_SERVE = (
+    "serve", "--database-engine=memory", "--server-host=127.0.0.1", "--grpc-port=0", "--http-enabled=false",
+    "--service-watch-enabled", "--server-rate-limit=0", "--log-level=error",
+)  # fmt: skip
+
+
+@pytest.fixture(scope="session")
+def ringward_address(tmp_path_factory: pytest.TempPathFactory) -> Iterator[str]:
+    """The address of a node that serves from memory. Override it to use a node of your own."""
+    home = tmp_path_factory.mktemp("ringward")
+    variables = {name: value for name, value in os.environ.items() if not name.startswith(("RINGWARD_", "PERMIFY_"))}
+    with (
+        (home / "log").open("w") as log,
+        subprocess.Popen(  # noqa: S603 - a fixed command
+            [*_program(), *_SERVE], cwd=home, env=variables, stdout=subprocess.PIPE, stderr=log, text=True
+        ) as process,
+    ):
+        watchdog = Timer(_START_TIMEOUT_S, process.kill)
+        watchdog.start()
+        try:
+            address = next((line.split()[1] for line in process.stdout or () if line.startswith("  gRPC ")), None)
+            watchdog.cancel()
+            if address is None:
+                pytest.fail(f"ringward did not start:\n{(home / 'log').read_text(errors='replace')}", pytrace=False)
+            yield address
+        finally:
+            watchdog.cancel()
+            process.kill()
+
+
+@pytest.fixture
+def ringward_schema() -> str:
+    """The schema that each new tenant gets; none unless you override this fixture."""
+    return ""
+
+
+@pytest.fixture
+def ringward_tenant(ringward_address: str, ringward_schema: str) -> str:
+    """The id of a new tenant."""
+    tenant = f"test-{uuid4().hex}"
+    if ringward_schema:
+        with Client(ringward_address, tenant=tenant, timeout=60) as client:
+            client.write_schema(ringward_schema)
+    return tenant
+
+
+@pytest.fixture
+def ringward_client(ringward_address: str, ringward_tenant: str) -> Iterator[Client]:
+    """A client for the test's tenant."""
+    with Client(ringward_address, tenant=ringward_tenant, timeout=60) as client:
+        yield client
+
+
+@pytest.fixture
+def ringward_async_client(ringward_address: str, ringward_tenant: str) -> AsyncClient:
+    """An AsyncClient for the test's tenant; it works on any event loop."""
+    return AsyncClient(ringward_address, tenant=ringward_tenant, timeout=60)
+
+
+def _program() -> list[str]:
+    if (package := find_spec("ringward")) and package.origin:
+        return [sys.executable, "-m", "ringward"]
+    if program := shutil.which("ringward"):
+        return [program]
+    pytest.fail("the Ringward server is needed: install it, or put the command ringward on PATH", pytrace=False)

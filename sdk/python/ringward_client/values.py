@@ -1,0 +1,126 @@
+"""The plain values that the client takes and returns.
+
+An entity or a subject is the text ``type:id``. Such a text always names one entity: a subject set or a wildcard needs
+``SubjectSet`` or ``Everyone``. So an untrusted id in ``f"user:{name}"`` cannot widen a grant.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from dataclasses import KW_ONLY, dataclass
+from datetime import datetime, timedelta
+
+from .errors import InvalidReference
+
+
+@dataclass(frozen=True, slots=True)
+class SubjectSet:
+    """All subjects that have a relation to an entity: ``SubjectSet("team:sales", "member")``."""
+
+    entity: str
+    relation: str
+
+    def __str__(self) -> str:
+        return f"{self.entity}#{self.relation}"
+
+
+@dataclass(frozen=True, slots=True)
+class Everyone:
+    """Every subject of a type, for a relation that declares ``@type:*``."""
+
+    type: str
+
+    def __str__(self) -> str:
+        return f"{self.type}:*"
+
+
+Subject = str | SubjectSet | Everyone
+
+
+@dataclass(frozen=True, slots=True)
+class Relationship:
+    """A relationship. With times it holds from ``starts_at`` until ``ends_at``; a timedelta counts from the call."""
+
+    entity: str
+    relation: str
+    subject: Subject
+    _: KW_ONLY
+    starts_at: datetime | timedelta | None = None
+    ends_at: datetime | timedelta | None = None
+
+    @classmethod
+    def parse(cls, text: str) -> Relationship:
+        """Read ``type:id#relation@type:id``. The ids are validated when it is sent."""
+        entity, _, rest = text.partition("#")
+        relation, _, subject = rest.partition("@")
+        if not (entity and relation and subject):
+            raise InvalidReference(f"expected type:id#relation@type:id, got {text!r}")
+        return cls(entity, relation, subject)
+
+    def __str__(self) -> str:
+        return f"{self.entity}#{self.relation}@{self.subject}"
+
+
+@dataclass(frozen=True, slots=True)
+class Attribute:
+    """An attribute of an entity. kind: the type of the value or its elements; needed for an empty list."""
+
+    entity: str
+    name: str
+    value: bool | int | float | str | Sequence[bool | int | float | str]
+    kind: type | None = None
+
+
+@dataclass(frozen=True, slots=True)
+class Match:
+    """Selects stored relationships, or with ``attribute`` an entity's attribute. An absent part matches everything.
+
+    The entity or the subject must be given with its id; the other may be a type alone.
+    """
+
+    entity: str | None = None
+    relation: str | None = None
+    subject: Subject | None = None
+    _: KW_ONLY
+    attribute: str | None = None
+
+
+Fact = str | Relationship | Attribute
+Selection = str | Relationship | Match
+
+
+@dataclass(frozen=True, slots=True)
+class Subjects:
+    """The ids that have a permission; or, with ``everyone``, all subjects of the type except ``excluded``."""
+
+    ids: frozenset[str]
+    everyone: bool = False
+    excluded: frozenset[str] = frozenset()
+
+    def __contains__(self, subject_id: str) -> bool:
+        return subject_id not in self.excluded if self.everyone else subject_id in self.ids
+
+    def __bool__(self) -> bool:
+        return self.everyone or bool(self.ids)
+
+
+@dataclass(frozen=True, slots=True)
+class Explanation:
+    """Why a check is allowed or denied; false if denied. text: all details, for people. evidence: what decided."""
+
+    allowed: bool
+    sentence: str
+    text: str
+    evidence: tuple[Relationship | Attribute, ...]
+
+    def __bool__(self) -> bool:
+        return self.allowed
+
+
+@dataclass(frozen=True, slots=True)
+class Commit:
+    """What one transaction changed. Pass ``snap_token`` to ``watch`` to continue after it."""
+
+    snap_token: str
+    written: tuple[Relationship | Attribute, ...]
+    deleted: tuple[Relationship | Attribute, ...]

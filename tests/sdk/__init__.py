@@ -1,0 +1,1 @@
+"""Tests of the Python client, imported as applications import it."""

@@ -1,0 +1,199 @@
+"""Outages, retries, balancing, TLS and fork. Relays on loopback pass calls to the shared node, or fail them."""
+
+import asyncio
+import pickle
+import subprocess
+import sys
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import ExitStack
+from threading import Event
+
+import grpc
+import pytest
+import trustme
+
+from ringward_client import AsyncClient, Attribute, Client, Commit, Relationship, Tls, Unavailable, operations
+from tests.cli.program import ROOT
+from tests.sdk.conftest import Awaited
+
+QUESTION = ("user:ann", "view", "document:plan")
+
+
+class Relay(grpc.GenericRpcHandler):
+    """Fails the next ``failures`` calls, and ends each stream after one message. on_stream runs as a stream opens."""
+
+    def __init__(self, channel):
+        self.channel = channel
+        self.calls = []
+        self.failures = 0
+        self.hang = None
+        self.on_stream = lambda: None
+
+    def service(self, details):
+        def unary(request, context):
+            self.calls.append(dict(details.invocation_metadata))
+            if self.hang:
+                self.hang.wait()
+            if self.failures:
+                self.failures -= 1
+                context.abort(grpc.StatusCode.UNAVAILABLE, "restarting")
+            return self.channel.unary_unary(details.method)(request)
+
+        def stream(request, context):
+            self.on_stream()
+            if not self.failures:
+                yield next(self.channel.unary_stream(details.method)(request))
+            self.failures = 0
+            context.abort(grpc.StatusCode.UNAVAILABLE, "restarting")
+
+        if details.method.endswith("/Watch"):
+            return grpc.unary_stream_rpc_method_handler(stream)
+        return grpc.unary_unary_rpc_method_handler(unary)
+
+
+@pytest.fixture
+def new_relay(ringward_address, monkeypatch):
+    monkeypatch.setattr(operations, "_PAUSES_S", (0.01,) * 4)
+
+    def start(credentials=None):
+        relay = Relay(stack.enter_context(grpc.insecure_channel(ringward_address)))
+        relay.server = server = grpc.server(stack.enter_context(ThreadPoolExecutor(4)), [relay])
+        where = "127.0.0.1:0"
+        port = server.add_secure_port(where, credentials) if credentials else server.add_insecure_port(where)
+        relay.address = f"127.0.0.1:{port}"
+        server.start()
+        stack.callback(lambda: server.stop(0).wait())
+        return relay
+
+    with ExitStack() as stack:
+        yield start
+
+
+@pytest.fixture(params=[Client, AsyncClient])
+async def connect(request, ringward_tenant):
+    clients = []
+
+    def connect(address, **options):
+        clients.append(Awaited(request.param(address, tenant=ringward_tenant, **{"timeout": 60, **options})))
+        return clients[-1]
+
+    yield connect
+    for client in clients:
+        await client.close()
+
+
+async def test_reads_are_retried_and_changes_are_not(new_relay, connect):
+    relay = new_relay()
+    authz = connect(relay.address, token="secret")
+    relay.failures = 2
+    assert await authz.check(*QUESTION) is False
+    assert [call["authorization"] for call in relay.calls] == ["Bearer secret"] * 3
+    relay.failures = 1
+    with pytest.raises(Unavailable, match="restarting"):
+        await authz.write("document:plan#owner@user:ann")
+    assert len(relay.calls) == 4
+
+
+async def test_an_outage_is_an_exception(new_relay, connect):
+    relay = new_relay()
+    relay.failures = 1000
+    authz = connect(relay.address)
+    for method in (authz.check, authz.require):
+        with pytest.raises(Unavailable, match="cannot be reached") as raised:
+            await method(*QUESTION)
+    with pytest.raises(Unavailable):
+        await authz.filter("user:ann", "view", ["document:plan"])
+    assert pickle.loads(pickle.dumps(raised.value)).code is grpc.StatusCode.UNAVAILABLE
+
+
+async def test_a_call_has_a_deadline(new_relay, connect):
+    relay = new_relay()
+    relay.hang = Event()
+    try:
+        with pytest.raises(Unavailable, match=r"no answer within 0\.05 s"):
+            await Awaited(connect(relay.address).client.using(timeout=0.05)).check(*QUESTION)
+    finally:
+        relay.hang.set()
+
+
+async def test_calls_are_spread_over_nodes_and_survive_the_loss_of_one(new_relay, connect):
+    first, second = new_relay(), new_relay()
+    authz = connect(f"ipv4:{first.address},{second.address}")
+    async with asyncio.timeout(60):
+        while min(len(first.calls), len(second.calls)) < 3:
+            await authz.check(*QUESTION)
+    first.server.stop(10).wait()
+    assert [await authz.check(*QUESTION) for _ in range(4)] == [False] * 4
+
+
+async def test_tls_with_a_client_certificate(new_relay, connect, tmp_path):
+    ca = trustme.CA()
+    node, own = ca.issue_cert("node.example.com"), ca.issue_cert("application.example.com")
+    pair = (node.private_key_pem.bytes(), node.cert_chain_pems[0].bytes())
+    relay = new_relay(grpc.ssl_server_credentials([pair], ca.cert_pem.bytes(), require_client_auth=True))
+    ca.cert_pem.write_to_path(tmp_path / "ca.pem")
+    shown = {"certificate": own.cert_chain_pems[0].bytes(), "key": own.private_key_pem.bytes()}
+    tls = Tls(ca=tmp_path / "ca.pem", server_name="node.example.com", **shown)
+    assert await connect(relay.address, tls=tls).check(*QUESTION) is False
+    with pytest.raises(Unavailable):
+        await connect(relay.address, tls=Tls(server_name="node.example.com", **shown)).check(*QUESTION)
+
+
+async def test_watch_resumes_without_gaps_or_repeats(new_relay, connect, ringward_client):
+    """The first stream breaks before its first message, with commits made meanwhile; the others after one message."""
+    relay = new_relay()
+    owner, level = Relationship("document:plan", "owner", "user:ann"), Attribute("document:plan", "tags", ["a", "b"])
+    tokens = []
+
+    def change_and_fail():
+        if not tokens:
+            tokens.extend([ringward_client.write(owner), ringward_client.write(level), ringward_client.delete(owner)])
+            relay.failures = 1
+
+    relay.on_stream = change_and_fail
+    client = connect(relay.address).client
+    commits = client.watch()
+    if isinstance(client, Client):
+        seen = [next(commits) for _ in range(3)]
+        commits.close()
+    else:
+        seen = [await anext(commits) for _ in range(3)]
+        await commits.aclose()
+    assert seen == [Commit(tokens[0], (owner,), ()), Commit(tokens[1], (level,), ()), Commit(tokens[2], (), (owner,))]
+
+
+FORKING = """
+import asyncio, os, signal, sys
+from ringward_client import AsyncClient, Client
+assert not any(name.split(".")[0] == "ringward" for name in sys.modules)
+blocking, awaited = (kind(sys.argv[1], tenant=sys.argv[2], timeout=30) for kind in (Client, AsyncClient))
+async def ask():
+    return await awaited.check("user:ann", "view", "document:plan")
+def use():
+    signal.alarm(45)
+    assert blocking.check("user:ann", "view", "document:plan") and asyncio.run(ask())
+blocking.write("document:plan#owner@user:ann")
+for _ in range(3):
+    if not (child := os.fork()):
+        use()
+        blocking.close()
+        sys.exit()
+    assert os.waitpid(child, 0)[1] == 0
+    use()
+async def fork_in_a_running_loop():
+    await ask()
+    if not (child := os.fork()):
+        try:
+            use()
+        except RuntimeError as error:
+            os._exit("spawn" not in str(error))
+        os._exit(2)
+    assert os.waitpid(child, 0)[1] == 0
+asyncio.run(fork_in_a_running_loop())
+"""
+
+
+def test_parent_and_children_use_the_same_clients(ringward_address, ringward_tenant):
+    command = [sys.executable, "-c", FORKING, ringward_address, ringward_tenant]
+    done = subprocess.run(command, cwd=ROOT / "sdk" / "python", capture_output=True, text=True, check=False)
+    assert done.returncode == 0, done.stderr
