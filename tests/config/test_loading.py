@@ -502,6 +502,7 @@ def test_blanks_around_a_value_do_not_count() -> None:
 def test_index_size_is_limited_by_usable_memory_unless_set(
     monkeypatch: pytest.MonkeyPatch, usable_mib: int, size: str, expected_mib: int
 ) -> None:
-    monkeypatch.setattr("ringward.config.loading.usable_memory_bytes", lambda: usable_mib << 20)
+    for module in ("config.loading", "text.value_forms"):  # the cache's share counts too
+        monkeypatch.setattr(f"ringward.{module}.usable_memory_bytes", lambda: usable_mib << 20)
     configuration = load(environment={"RINGWARD_SERVICE_PERMISSION_INDEX_MAX_SIZE": size})
     assert node_settings(configuration).index_bytes == expected_mib << 20
