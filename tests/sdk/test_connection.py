@@ -12,6 +12,8 @@ import grpc
 import pytest
 import trustme
 
+from ringward.api.errors import rich_status
+from ringward.model.errors import LimitExceeded
 from ringward_client import AsyncClient, Attribute, Client, Commit, Relationship, Tls, Unavailable, operations
 from tests.cli.program import ROOT
 from tests.sdk.conftest import Awaited
@@ -27,6 +29,7 @@ class Relay(grpc.GenericRpcHandler):
         self.calls = []
         self.failures = 0
         self.hang = None
+        self.refusals = 0
         self.on_stream = lambda: None
 
     def service(self, details):
@@ -34,6 +37,11 @@ class Relay(grpc.GenericRpcHandler):
             self.calls.append(dict(details.invocation_metadata))
             if self.hang:
                 self.hang.wait()
+            if self.refusals:
+                self.refusals -= 1
+                status = rich_status(LimitExceeded("too many calls", retry_after_s=0.001))
+                context.set_trailing_metadata([("grpc-status-details-bin", status.SerializeToString())])
+                context.abort(grpc.StatusCode.RESOURCE_EXHAUSTED, status.message)
             if self.failures:
                 self.failures -= 1
                 context.abort(grpc.StatusCode.UNAVAILABLE, "restarting")
@@ -92,6 +100,18 @@ async def test_reads_are_retried_and_changes_are_not(new_relay, connect):
     with pytest.raises(Unavailable, match="restarting"):
         await authz.write("document:plan#owner@user:ann")
     assert len(relay.calls) == 4
+
+
+async def test_a_change_that_a_busy_node_refused_is_retried(new_relay, connect):
+    relay = new_relay()
+    authz = connect(relay.address)
+    relay.refusals = 2
+    await authz.write("document:plan#owner@user:ann")
+    assert len(relay.calls) == 3
+    relay.refusals = 5
+    with pytest.raises(Unavailable, match="too many calls"):
+        await authz.delete("document:plan#owner@user:ann")
+    assert await authz.check(*QUESTION)
 
 
 async def test_an_outage_is_an_exception(new_relay, connect):
