@@ -19,6 +19,7 @@ PARTS = {path.parent.name for path in ROOT.glob("*/__init__.py")} - {"helm", "te
 FOLDERS = {name: name for name in PARTS} | {"sdk": "sdk/python/ringward_client"}
 
 
+@pytest.mark.extended
 def test_each_folder_is_linked_and_listed():
     settings = tomllib.loads((ROOT / "pyproject.toml").read_text(encoding="utf-8"))["tool"]
     layers = " ".join(settings["importlinter"]["contracts"][0]["layers"]).split()
@@ -30,6 +31,7 @@ def test_each_folder_is_linked_and_listed():
     assert {name for name in PARTS if f"COPY {name} {name}" in copied and f"!{name}" in unignored} == PARTS
 
 
+@pytest.mark.extended
 def test_no_folder_shadows_a_dependency_or_the_standard_library():
     """Tests run from the root, where every folder can be imported."""
     others = {name for name, owners in packages_distributions().items() if set(owners) != {"ringward"}}
@@ -66,6 +68,7 @@ def built(kind, source):
     return file
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("through_sdist", [False, True])
 def test_a_clone_without_symbolic_links_builds_a_whole_wheel(unlinked, tmp_path, through_sdist):
     expected = {

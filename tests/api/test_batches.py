@@ -292,6 +292,7 @@ KINDS = {"cached": OK, "new": OK, "stored": OK, "missing": NOT_FOUND, "bug": INT
 turns = st.lists(st.lists(st.tuples(st.sampled_from(sorted(KINDS)), st.sampled_from("ab")), max_size=6), max_size=5)
 
 
+@pytest.mark.extended
 @settings(max_examples=60, deadline=None, suppress_health_check=[HealthCheck.too_slow])
 @given(turns, st.booleans(), st.sampled_from((Onlooker, Counter)))
 async def test_whatever_comes_together_each_call_ends_once_and_as_it_would_alone(

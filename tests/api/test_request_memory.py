@@ -80,6 +80,7 @@ async def test_waiting_is_bounded(monkeypatch):
     assert repr(memory) == IDLE
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("way", ["grpc", "rest"])
 async def test_a_burst_of_large_contexts_is_answered_within_the_budget(way):
     """Without the budget, all are parsed at once: about 5 MB."""

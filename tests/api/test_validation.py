@@ -210,6 +210,7 @@ def test_ids_as_identity_providers_issue_them_pass(user: str) -> None:
     assert failure_of(request) is None
 
 
+@pytest.mark.extended
 @given(text=names, at=st.integers(0, 64), character=st.characters(exclude_characters=NAME_CHARACTERS, codec="utf-8"))
 def test_any_other_character_spoils_a_name(text: str, at: int, character: str) -> None:
     kept = text[:60]

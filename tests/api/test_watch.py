@@ -292,6 +292,7 @@ async def test_a_client_that_leaves_leaves_nothing_behind(node_settings: NodeSet
         await until_tasks_end(before)
 
 
+@pytest.mark.extended
 async def test_a_client_that_stops_reading_is_told_where_to_go_on(node_settings: NodeSettings) -> None:
     settings = replace(node_settings, watch=WatchSettings(enabled=True, stall_timeout_s=2.0))
     rows = [tuple_message(f"doc:{i}{'x' * 100}#viewer@user:{'y' * 100}{i}") for i in range(1000)]
@@ -320,6 +321,7 @@ async def test_a_client_that_stops_reading_is_told_where_to_go_on(node_settings:
         assert numbers == [*range(decode_snap_token(start).xmax + 1, decode_snap_token(start).xmax + 31)]
 
 
+@pytest.mark.extended
 async def test_a_stalled_client_that_leaves_leaves_nothing_behind(node_settings: NodeSettings) -> None:
     settings = replace(node_settings, watch=WatchSettings(enabled=True, stall_timeout_s=OFTEN_S))
     async with open_node(settings) as node:
@@ -334,6 +336,7 @@ async def test_a_stalled_client_that_leaves_leaves_nothing_behind(node_settings:
         await until_tasks_end(before)
 
 
+@pytest.mark.extended
 async def test_one_slow_client_holds_nobody_up(channel: grpc.aio.Channel, client: Client) -> None:
     async with watching(channel), watching(channel) as fast:
         for i in range(200):

@@ -54,6 +54,7 @@ def test_what_was_not_measured_has_no_section(tmp_path: Path) -> None:
     assert titles(report_of(bench_run(row()), tmp_path, Targets())) == ["Figures", "Systems"]
 
 
+@pytest.mark.extended
 def test_each_row_is_there_with_each_figure(tmp_path: Path) -> None:
     rows = [row(), row("nesting", parameters={"depth": 1}), row("nesting", parameters={"depth": 9})]
     markdown = report_of(bench_run(*rows), tmp_path)
@@ -84,6 +85,7 @@ def test_failures_are_in_a_warning(tmp_path: Path) -> None:
     assert "(UNAVAILABLE, WRONG)" in warning
 
 
+@pytest.mark.extended
 def test_a_late_load_generator_is_in_a_warning_if_it_spoils_latencies(tmp_path: Path) -> None:
     late = [sample(p50_ms=2, late_ms=1.5)]
     (warning,) = warnings(report_of(bench_run(row(samples=late, loop="open", rate_per_s=9.0)), tmp_path))
@@ -123,6 +125,7 @@ def test_each_row_is_relative_to_its_own_baseline_and_each_peer(tmp_path: Path) 
     ]
 
 
+@pytest.mark.extended
 def test_only_clusters_of_one_size_are_compared(tmp_path: Path) -> None:
     clusters = [
         row("cached", system, parameters={"nodes": nodes})
@@ -206,6 +209,7 @@ def test_the_page_loads_nothing_from_a_network(html: str) -> None:
     assert "@import" not in html
 
 
+@pytest.mark.extended
 def test_ids_are_unique(html: str) -> None:
     ids = [each.attributes["id"] for each in taken_apart(html).elements if "id" in each.attributes]
     assert len(ids) == len(set(ids))

@@ -106,6 +106,7 @@ def test_an_interrupt_ends_all_that_was_started_and_what_was_measured_is_written
     assert left_over(str(place)) == []
 
 
+@pytest.mark.extended
 def test_an_interrupt_before_anything_was_measured_leaves_an_older_report_alone(tmp_path: Path) -> None:
     (tmp_path / "bench-results").mkdir()
     (tmp_path / "bench-results" / "results.json").write_text("older")
@@ -161,6 +162,7 @@ def test_run_may_be_named_and_need_not_be() -> None:
     assert named.exit_code == unnamed.exit_code == 0
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize(
     ("arguments", "complaint"),
     [

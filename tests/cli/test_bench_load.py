@@ -37,6 +37,7 @@ def is_gone(tenant, access):
     return listed.exit_code == 0 and tenant not in listed.output and schema.exit_code != 0
 
 
+@pytest.mark.extended
 def test_load_reports_all_workloads_and_deletes_its_tenant(access, tmp_path):
     done = finished("bench", *access, *SMALL, "--tenant=whole", "-o", "out", home=tmp_path)
     assert done.returncode == 0, done.stdout + done.stderr
@@ -49,6 +50,7 @@ def test_load_reports_all_workloads_and_deletes_its_tenant(access, tmp_path):
     assert is_gone("whole", access)
 
 
+@pytest.mark.extended
 def test_interrupt_deletes_the_tenant(access, tmp_path):
     with started("bench", "load", *access, *SMALL, "--duration=3", "--tenant=cut", home=tmp_path) as process:
         read_until(process, "cached (")
@@ -58,6 +60,7 @@ def test_interrupt_deletes_the_tenant(access, tmp_path):
     assert is_gone("cut", access)
 
 
+@pytest.mark.extended
 def test_created_tenant_is_refused_and_kept(access, tmp_path):
     assert run("tenant", "create", "created", *access).exit_code == 0
     done = finished("bench", "load", *access, *SMALL, "--tenant=created", home=tmp_path)
@@ -65,6 +68,7 @@ def test_created_tenant_is_refused_and_kept(access, tmp_path):
     assert "created" in run("tenant", "list", *access).output
 
 
+@pytest.mark.extended
 def test_tenant_with_only_a_schema_is_refused_and_kept(access, tmp_path):
     assert run("schema", "write", "-", "--tenant=implicit", *access, input="entity mine {}").exit_code == 0
     done = finished("bench", "load", *access, *SMALL, "--tenant=implicit", home=tmp_path)

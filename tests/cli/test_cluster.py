@@ -197,6 +197,7 @@ def test_status_tells_what_each_has_cached_and_done_for_others(shared: Nodes) ->
     assert asking.count("closed") == 2
 
 
+@pytest.mark.extended
 def test_whoever_has_another_key_is_told_so_and_nothing_else(shared: Nodes) -> None:
     for arguments in (("members",), ("status",), ("drain", shared.running[1].peer)):
         result = shared.ask(*arguments, key="another key")
@@ -230,6 +231,7 @@ def test_a_node_nobody_knows_is_not_drained(shared: Nodes) -> None:
     assert shared.running[0].peer in result.stderr
 
 
+@pytest.mark.extended
 def test_a_node_that_stands_still_is_shown_as_giving_no_answer(database: str, tmp_path: Path) -> None:
     with three_nodes(database, tmp_path) as nodes:
         nodes.settle()
@@ -245,6 +247,7 @@ def test_a_node_that_stands_still_is_shown_as_giving_no_answer(database: str, tm
             assert "has not answered within" in silences
 
 
+@pytest.mark.extended
 def test_a_drained_node_ends_in_good_order_while_calls_to_the_others_go_on(database: str, tmp_path: Path) -> None:
     with three_nodes(database, tmp_path, "--server-drain-delay=500ms") as nodes:
         nodes.settle()
@@ -291,6 +294,7 @@ async def _call_while_draining(nodes: Nodes, drained: Running) -> Answers:
     return answers
 
 
+@pytest.mark.extended
 def test_a_node_may_be_asked_to_drain_itself(database: str, tmp_path: Path) -> None:
     with three_nodes(database, tmp_path) as nodes:
         nodes.settle()

@@ -58,6 +58,7 @@ def test_every_key_of_a_configuration_file_is_read(name: str) -> None:
     assert [warning.partition(": ")[2] for warning in readings.warnings] == ["logger.file: nothing reads this key"]
 
 
+@pytest.mark.extended
 def test_a_node_runs_with_the_configuration_of_a_single_node(tmp_path: Path) -> None:
     shown = finished("config", "-c", str(CONFIGURATIONS / "single_node.yaml"), home=tmp_path)
     assert shown.returncode == 0, shown.stderr
@@ -84,6 +85,7 @@ def test_of_the_configuration_of_a_cluster_everything_is_understood_and_secrets_
     assert not any(secret in result.stdout + result.stderr for secret in ("first-secret", "hidden-password", "3fa9"))
 
 
+@pytest.mark.extended
 def test_validation_files_hold_as_paths_and_as_file_addresses(tmp_path: Path) -> None:
     paths = [SCENARIOS / f"{name}.yaml" for name in VALIDATION_FILES]
     sources = [*map(str, paths[:2]), *(path.as_uri() for path in paths[2:])]
@@ -95,6 +97,7 @@ def test_validation_files_hold_as_paths_and_as_file_addresses(tmp_path: Path) ->
         assert f"  {kind}:\n    success: " in result.stdout
 
 
+@pytest.mark.extended
 def test_a_validation_file_holds_from_the_web_and_fails_where_an_answer_differs(
     scenarios_on_the_web: str, tmp_path: Path
 ) -> None:
@@ -110,6 +113,7 @@ def test_a_validation_file_holds_from_the_web_and_fails_where_an_answer_differs(
     assert "      missing:  [savings]\n      too many: [company]\n" in result.stdout
 
 
+@pytest.mark.extended
 def test_a_schema_may_lie_beside_the_file_on_disk_and_on_the_web(tmp_path: Path) -> None:
     (tmp_path / "parts").mkdir()
     (tmp_path / "parts" / "doc.perm").write_text("entity user {}\nentity doc {\n relation owner @user\n}\n", "utf-8")
@@ -134,6 +138,7 @@ def test_a_schema_may_lie_beside_the_file_on_disk_and_on_the_web(tmp_path: Path)
     assert (missing.returncode, missing.stderr.count("cannot read: 404 ")) == (1, 1)
 
 
+@pytest.mark.extended
 def test_coverage_of_a_validation_file_is_told(tmp_path: Path) -> None:
     path = str(SCENARIOS / "notion_like.yaml")
     result = finished("coverage", path, "--coverage-relationships=70", "--output=json", home=tmp_path)

@@ -50,6 +50,7 @@ def over(server: PostgresServer, database: str) -> tuple[str, ...]:
 # --- told to stop before it serves ---
 
 
+@pytest.mark.extended
 def test_while_it_waits_for_a_database_that_is_not_there(tmp_path: Path) -> None:
     (port,) = free_ports(1)
     uri = f"postgres://nobody@127.0.0.1:{port}/none"
@@ -62,6 +63,7 @@ def test_while_it_waits_for_a_database_that_is_not_there(tmp_path: Path) -> None
     assert "Traceback" not in stderr
 
 
+@pytest.mark.extended
 def test_while_it_waits_for_a_database_that_says_nothing(tmp_path: Path) -> None:
     with socket.create_server(("127.0.0.1", 0)) as mute:
         uri = f"postgres://nobody@127.0.0.1:{mute.getsockname()[1]}/none?sslmode=disable"
@@ -76,6 +78,7 @@ def test_while_it_waits_for_a_database_that_says_nothing(tmp_path: Path) -> None
     assert "Traceback" not in stderr
 
 
+@pytest.mark.extended
 def test_in_the_midst_of_a_migration(server: PostgresServer, database: str, tmp_path: Path) -> None:
     """Each step of it takes a while. What was done is undone, and the next start finds the database as it was."""
     server.execute(
@@ -97,6 +100,7 @@ def test_in_the_midst_of_a_migration(server: PostgresServer, database: str, tmp_
         assert process.wait(TIMEOUT_S) == 0
 
 
+@pytest.mark.extended
 def test_killed_in_the_midst_of_a_migration(server: PostgresServer, database: str, tmp_path: Path) -> None:
     server.execute(
         "CREATE FUNCTION rest() RETURNS event_trigger LANGUAGE plpgsql AS 'BEGIN PERFORM pg_sleep(1); END'", database
@@ -113,6 +117,7 @@ def test_killed_in_the_midst_of_a_migration(server: PostgresServer, database: st
         assert process.wait(TIMEOUT_S) == 0
 
 
+@pytest.mark.extended
 def test_while_another_migrates(server: PostgresServer, database: str, tmp_path: Path) -> None:
     lock = "SELECT pg_advisory_lock(x'72696E6777617264'::bigint)"
     with server_session(server, database, f"{lock}; SELECT pg_sleep(600)"):
@@ -141,6 +146,7 @@ def test_twice_as_the_first_process_of_a_container(tmp_path: Path) -> None:
 # --- nobody takes its output ---
 
 
+@pytest.mark.extended
 def test_with_output_that_nobody_reads_it_serves_and_stops(tmp_path: Path) -> None:
     """Standard output and standard error are one pipe, which is full from the beginning."""
     reader, writer = os.pipe()
@@ -157,6 +163,7 @@ def test_with_output_that_nobody_reads_it_serves_and_stops(tmp_path: Path) -> No
     os.close(writer)
 
 
+@pytest.mark.extended
 def test_with_a_full_disk_for_its_output_it_serves_and_stops(tmp_path: Path) -> None:
     with (
         Path("/dev/full").open("wb") as full,
@@ -167,6 +174,7 @@ def test_with_a_full_disk_for_its_output_it_serves_and_stops(tmp_path: Path) -> 
         assert process.wait(SOON_S) == 0
 
 
+@pytest.mark.extended
 def test_with_closed_output_it_serves_stops_and_writes_into_nothing_else(tmp_path: Path) -> None:
     data = tmp_path / "x.db"
     (port,) = free_ports(1)
@@ -179,6 +187,7 @@ def test_with_closed_output_it_serves_stops_and_writes_into_nothing_else(tmp_pat
         assert process.wait(SOON_S) == 0
 
 
+@pytest.mark.extended
 def test_where_it_is_read_no_word_is_lost(tmp_path: Path) -> None:
     with started("serve", *LISTENERS, "--database-engine=memory", "--log-output=json", home=tmp_path) as process:
         read_until(process, "node started", from_stderr=True)
@@ -191,6 +200,7 @@ def test_where_it_is_read_no_word_is_lost(tmp_path: Path) -> None:
 # --- it cannot serve ---
 
 
+@pytest.mark.extended
 def test_a_database_that_grants_nothing_is_one_line_and_exit_code_1(
     server: PostgresServer, database: str, tmp_path: Path
 ) -> None:
@@ -202,6 +212,7 @@ def test_a_database_that_grants_nothing_is_one_line_and_exit_code_1(
     assert result.stderr.count("\n") == 1
 
 
+@pytest.mark.extended
 def test_tables_of_a_newer_version_are_one_line_and_exit_code_1(
     server: PostgresServer, database: str, tmp_path: Path
 ) -> None:
@@ -214,6 +225,7 @@ def test_tables_of_a_newer_version_are_one_line_and_exit_code_1(
     assert result.stderr.count("\n") == 1
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize(
     ("uri", "word"),
     [

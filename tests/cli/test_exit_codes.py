@@ -31,6 +31,7 @@ def ended(words: tuple[str, ...], *, stdout: int) -> tuple[int, str]:
     return done.returncode, done.stderr
 
 
+@pytest.mark.extended
 @pytest.mark.skipif(not Path("/dev/full").exists(), reason="there is no /dev/full")
 @pytest.mark.parametrize("words", COMMANDS, ids=" ".join)
 def test_on_a_full_disk_it_says_so(words: tuple[str, ...]) -> None:
@@ -41,6 +42,7 @@ def test_on_a_full_disk_it_says_so(words: tuple[str, ...]) -> None:
         )
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("words", COMMANDS, ids=" ".join)
 def test_if_nobody_reads_it_is_silent(words: tuple[str, ...]) -> None:
     reading, writing = os.pipe()

@@ -66,6 +66,7 @@ def test_json_says_the_same(address: str, tmp_path: Path) -> None:
     assert json.loads(result.stdout) == {"address": address, "state": "serving"}
 
 
+@pytest.mark.extended
 def test_a_node_on_its_way_out_is_exit_code_1(tmp_path: Path) -> None:
     with node(tmp_path, "--server-drain-delay=1m") as (process, address):
         process.send_signal(signal.SIGTERM)
@@ -91,6 +92,7 @@ def test_one_that_says_nothing_is_given_up_in_time(tmp_path: Path) -> None:
     assert "gives no answer: Deadline Exceeded" in result.stderr
 
 
+@pytest.mark.extended
 def test_the_node_of_this_machine_is_found_by_its_variables(address: str, tmp_path: Path) -> None:
     result = asked(tmp_path, RINGWARD_GRPC_PORT=address.rpartition(":")[2])
     assert (result.returncode, result.stdout) == (0, f"localhost:{address.rpartition(':')[2]} serving\n")
@@ -122,6 +124,7 @@ def test_settings_it_cannot_read_are_exit_code_2(tmp_path: Path) -> None:
     assert "nowhere.yaml: cannot read the configuration file" in missing.stderr
 
 
+@pytest.mark.extended
 def test_the_node_of_this_machine_is_trusted_by_its_own_certificate(
     encrypted: str, files: Files, tmp_path: Path
 ) -> None:
@@ -135,6 +138,7 @@ def test_the_node_of_this_machine_is_trusted_by_its_own_certificate(
     assert asked(tmp_path, **variables, RINGWARD_GRPC_TLS_CERT_PATH=str(other.key)).returncode == 2
 
 
+@pytest.mark.extended
 def test_another_node_is_trusted_by_its_ca_and_name(encrypted: str, files: Files, tmp_path: Path) -> None:
     named = ("--address", encrypted, "--ca", str(files.client_ca), "--server-name", "node.example.com")
     assert finished("health", *named, home=tmp_path).returncode == 0
@@ -143,6 +147,7 @@ def test_another_node_is_trusted_by_its_ca_and_name(encrypted: str, files: Files
     assert finished("health", "--address", encrypted, home=tmp_path).returncode == 2, "it speaks nothing unencrypted"
 
 
+@pytest.mark.extended
 def test_a_node_that_asks_for_certificates_is_shown_one(files: Files, ca: trustme.CA, tmp_path: Path) -> None:
     caller = Files(tmp_path)
     caller.write(issue(ca))

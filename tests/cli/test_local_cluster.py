@@ -60,6 +60,7 @@ def _left_over(mark: str) -> list[str]:
     return found
 
 
+@pytest.mark.extended
 def test_make_cluster_shows_a_check_and_the_ring_and_leaves_nothing_behind(place: Path) -> None:
     result = subprocess.run(
         ["make", "-s", "cluster", "RUN_ONCE=1"],
@@ -80,6 +81,7 @@ def test_make_cluster_shows_a_check_and_the_ring_and_leaves_nothing_behind(place
     assert _left_over(str(place)) == []
 
 
+@pytest.mark.extended
 def test_an_interrupt_while_it_starts_ends_all_that_was_started(place: Path, tmp_path: Path) -> None:
     with started("local-cluster", home=tmp_path, environment={"TMPDIR": str(place)}) as process:
         read_until(process, "starting PostgreSQL")

@@ -74,6 +74,7 @@ def test_up_status_down_and_reset_say_what_they_did(uri: str) -> None:
     assert pending(at) == list(STEPS)
 
 
+@pytest.mark.extended
 def test_wait_ends_once_somebody_else_has_migrated(uri: str, tmp_path: Path) -> None:
     with started("migrate", "wait", f"--database-uri={uri}", home=tmp_path) as waiting:
         with pytest.raises(subprocess.TimeoutExpired):
@@ -83,6 +84,7 @@ def test_wait_ends_once_somebody_else_has_migrated(uri: str, tmp_path: Path) -> 
         assert waiting.returncode == 0
 
 
+@pytest.mark.extended
 def test_wait_gives_up_in_time_and_has_changed_nothing(uri: str) -> None:
     gave_up = run("migrate", "wait", f"--database-uri={uri}", "--timeout=0.1")
     assert (gave_up.exit_code, gave_up.stderr) == (
@@ -135,6 +137,7 @@ def test_a_number_there_is_not_is_told_with_those_there_are(uri: str) -> None:
     assert run("migrate", "up", f"--database-uri={uri}", "--target=x").exit_code == 2
 
 
+@pytest.mark.extended
 def test_the_program_as_a_process_migrates_and_fails_without_a_traceback(uri: str, tmp_path: Path) -> None:
     done = finished("migrate", "up", f"--database-uri={uri}", home=tmp_path)
     assert (done.returncode, done.stdout, done.stderr) == (0, said("applied", *STEPS), "")
@@ -143,6 +146,7 @@ def test_the_program_as_a_process_migrates_and_fails_without_a_traceback(uri: st
     assert failed.stderr.count("\n") == 1
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize(("answer", "is_gone"), [("n\n", False), ("y\n", True)])
 def test_on_a_terminal_it_asks_before_data_is_removed(uri: str, tmp_path: Path, answer: str, is_gone: bool) -> None:
     at = f"--database-uri={uri}"
@@ -189,6 +193,7 @@ def test_what_needs_no_repair_says_so(uri: str) -> None:
     assert result.output.endswith("nothing to repair\n")
 
 
+@pytest.mark.extended
 def test_a_dry_run_tells_what_is_missing_and_changes_nothing(server: PostgresServer, uri: str) -> None:
     at = restored(server, uri, ahead=250_000)
 
@@ -205,6 +210,7 @@ def test_a_dry_run_tells_what_is_missing_and_changes_nothing(server: PostgresSer
     assert run("repair", "datastore", at).stdout.endswith("nothing to repair\n")
 
 
+@pytest.mark.extended
 def test_a_repair_that_is_not_verbose_leaves_out_the_progress(server: PostgresServer, uri: str) -> None:
     at = restored(server, uri, ahead=250_000)
     quiet = run("repair", "datastore", at, "--verbose=false", "--batch-size=10000")

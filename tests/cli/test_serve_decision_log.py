@@ -46,6 +46,7 @@ async def call_every_route(client: Client, url: str) -> set[str | int]:
     return statuses
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("transport", ["native", "grpcio"])
 async def test_a_durable_log_has_every_answer_after_a_failure_and_a_kill(tmp_path: Path, transport: str) -> None:
     log = tmp_path / "decisions.jsonl"
@@ -67,6 +68,7 @@ async def test_a_durable_log_has_every_answer_after_a_failure_and_a_kill(tmp_pat
     assert methods == {"Check": 20, "BulkCheck": 60, "SubjectPermission": 20}
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("mode", ["drop", "wait"])
 async def test_records_unwritten_at_the_stop_are_reported(tmp_path: Path, mode: str) -> None:
     log = tmp_path / "decisions.jsonl"
@@ -81,6 +83,7 @@ async def test_records_unwritten_at_the_stop_are_reported(tmp_path: Path, mode: 
         assert "lost=5" in read_until(process, "were lost", from_stderr=True)
 
 
+@pytest.mark.extended
 async def test_sighup_reopens_the_log(tmp_path: Path) -> None:
     log = tmp_path / "decisions.jsonl"
     with node(tmp_path, *DURABLE) as (process, address):
@@ -93,6 +96,7 @@ async def test_sighup_reopens_the_log(tmp_path: Path) -> None:
     assert (moved.read_text(), json.loads(log.read_text())["entity"]) == ("", "doc:1")
 
 
+@pytest.mark.extended
 def test_sighup_does_not_end_a_node_without_a_log(tmp_path: Path) -> None:
     with node(tmp_path) as (process, _):
         process.send_signal(signal.SIGHUP)
@@ -100,6 +104,7 @@ def test_sighup_does_not_end_a_node_without_a_log(tmp_path: Path) -> None:
         assert process.wait(TIMEOUT_S) == 0
 
 
+@pytest.mark.extended
 def test_a_collector_cannot_be_durable(tmp_path: Path) -> None:
     result = finished("serve", *DURABLE, "--decisions-sink=otlp", home=tmp_path)
     assert result.returncode != 0

@@ -99,6 +99,7 @@ async def test_what_was_acknowledged_is_there_after_kill_and_restart(uri: str, t
     assert "Traceback" not in stderr
 
 
+@pytest.mark.extended
 async def test_nodes_that_start_at_once_on_an_empty_database_see_each_others_writes_at_once(
     uri: str, tmp_path: Path
 ) -> None:
@@ -117,6 +118,7 @@ async def test_nodes_that_start_at_once_on_an_empty_database_see_each_others_wri
                 assert not await writer.can(question)
 
 
+@pytest.mark.extended
 async def test_without_migration_a_node_serves_from_nothing_but_tables_that_fit(uri: str, tmp_path: Path) -> None:
     at = ("--database-engine=postgres", f"--database-uri={uri}")
     refused = finished("serve", *LISTENERS, *at, "--database-auto-migrate=false", home=tmp_path)
@@ -175,6 +177,7 @@ async def test_behind_pgbouncer_a_node_serves_once_it_is_told(server: PostgresSe
                     assert await other.can(f"doc:{turn}#view@user:ann")
 
 
+@pytest.mark.extended
 async def test_a_node_may_start_before_its_database(tmp_path: Path) -> None:
     with postgres_server() as late:
         late.stop()
@@ -186,6 +189,7 @@ async def test_a_node_may_start_before_its_database(tmp_path: Path) -> None:
                 await client.write_schema(SCHEMA)
 
 
+@pytest.mark.extended
 def test_a_database_that_will_never_be_is_one_line_and_exit_code_1(uri: str, tmp_path: Path) -> None:
     at = ("--database-engine=postgres", f"--database-uri={uri}-not")
     result = finished("serve", *LISTENERS, *at, home=tmp_path)

@@ -131,6 +131,7 @@ async def test_ids_come_in_the_order_of_their_bytes(store: Storage) -> None:
     assert await whole(store, snapshot, KnownEntities("doc"), about=3) == ids
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("subjects", [1, 7, 300])
 async def test_long_lists_join_up_whether_few_subjects_hold_much_or_many_hold_little(
     store: Storage, subjects: int

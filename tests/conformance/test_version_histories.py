@@ -126,6 +126,7 @@ async def play(store: Storage, rounds: Sequence[Round]) -> None:
         await follower.verify()
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize(("kind", "id_offset"), [*((kind, 0) for kind in KINDS), ("postgres", 10**6)])
 @settings(max_examples=15, deadline=None, suppress_health_check=[HealthCheck.too_slow])
 @given(rounds=st.lists(_rounds, min_size=4, max_size=10))

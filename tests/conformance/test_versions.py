@@ -79,6 +79,7 @@ async def test_changes_have_each_version_once(store: Storage) -> None:
     assert sorted(changes.attributes) == [(*SMALL, one, two), (*LARGE, two, 0)]
 
 
+@pytest.mark.extended
 async def test_too_many_changes_affect_only_their_tenant(store: Storage) -> None:
     start = await store.write("t1", [])
     second = await store.write("t1", [Changeset(attributes_written=[SMALL])])

@@ -74,6 +74,7 @@ def validated(folder: Path, files: str) -> Ended:
     return Ended(result.returncode, commands_in(result.stdout), pairs, summary.read_text(encoding="utf-8"))
 
 
+@pytest.mark.extended
 def test_what_holds_is_told_in_outputs_and_summary(tmp_path: Path) -> None:
     (tmp_path / "deep" / "er").mkdir(parents=True)
     for place in ("one.yaml", "deep/two words.yaml", "deep/er/three.yaml"):
@@ -87,6 +88,7 @@ def test_what_holds_is_told_in_outputs_and_summary(tmp_path: Path) -> None:
     assert "\n    SUCCESS" in ended.summary
 
 
+@pytest.mark.extended
 def test_an_assertion_that_does_not_hold_is_marked_at_its_line(tmp_path: Path) -> None:
     (tmp_path / "a.yaml").write_text(HOLDS_NOT, encoding="utf-8")
     ended = validated(tmp_path, "a.yaml")
@@ -97,6 +99,7 @@ def test_an_assertion_that_does_not_hold_is_marked_at_its_line(tmp_path: Path) -
     assert ended.outputs == {"result": "failed", "assertions": "1", "held": "0"}
 
 
+@pytest.mark.extended
 def test_what_is_wrong_with_a_file_is_marked_at_its_line(tmp_path: Path) -> None:
     (tmp_path / "a.yaml").write_text(HOLDS_NOT.replace("relationships:", "relations:"), encoding="utf-8")
     ended = validated(tmp_path, "a.yaml")
@@ -105,6 +108,7 @@ def test_what_is_wrong_with_a_file_is_marked_at_its_line(tmp_path: Path) -> None
     assert ended.outputs["result"] == "unusable"
 
 
+@pytest.mark.extended
 def test_what_is_wrong_with_a_schema_is_marked_at_its_line(tmp_path: Path) -> None:
     (tmp_path / "a.yaml").write_text(HOLDS_NOT.replace("view = owner", "view = ownr"), encoding="utf-8")
     ended = validated(tmp_path, "a.yaml")
@@ -112,6 +116,7 @@ def test_what_is_wrong_with_a_schema_is_marked_at_its_line(tmp_path: Path) -> No
     assert ended.annotations == ["::error file=a.yaml,line=5,title=ringward validate::undefined relation reference"]
 
 
+@pytest.mark.extended
 def test_the_worst_of_several_files_counts(tmp_path: Path) -> None:
     (tmp_path / "bad.yaml").write_text(HOLDS_NOT, encoding="utf-8")
     (tmp_path / "good.yaml").write_text(GOOD, encoding="utf-8")
@@ -120,6 +125,7 @@ def test_the_worst_of_several_files_counts(tmp_path: Path) -> None:
     assert int(ended.outputs["assertions"]) == int(ended.outputs["held"]) + 1
 
 
+@pytest.mark.extended
 def test_files_that_are_not_there_are_marked(tmp_path: Path) -> None:
     (tmp_path / "good.yaml").write_text(GOOD, encoding="utf-8")
     ended = validated(tmp_path, "good.yaml\nnone/*.yaml\nnone.yaml")
@@ -136,6 +142,7 @@ def test_names_of_files_are_no_code(tmp_path: Path) -> None:
     assert not (tmp_path / "hacked").exists()
 
 
+@pytest.mark.extended
 def test_names_and_contents_of_files_command_nobody(tmp_path: Path) -> None:
     """They may come with a pull request; one of them tries to let the runner obey again."""
     names = ["a\n::add-mask::x.yaml", "::error::b,line=1.yaml", "##[error]c.yaml"]

@@ -4,6 +4,8 @@ from __future__ import annotations
 
 import gc
 
+import pytest
+
 from ringward.node.memory import ShortCollections
 from tests.support.eventually import eventually
 
@@ -45,6 +47,7 @@ async def test_objects_are_looked_at_once_by_the_collector() -> None:
     assert is_looked_at(kept)
 
 
+@pytest.mark.extended
 async def test_what_becomes_unreachable_later_is_freed_when_objects_have_piled_up(monkeypatch) -> None:
     monkeypatch.setattr("ringward.node.memory._LOOK_EVERY_S", 0.01)
     async with ShortCollections() as collections:

@@ -12,6 +12,7 @@ from pathlib import Path
 from typing import Any
 
 import grpc
+import pytest
 
 from ringward.client.connection import NodeAccess, connected
 from ringward.client.pages import pages
@@ -45,6 +46,7 @@ def test_callers_get_the_primarys_answers_and_differences_are_saved(
     assert run("validate", str(tmp_path / first["file"])).exit_code == 0
 
 
+@pytest.mark.extended
 def test_a_second_system_that_is_behind_gets_time(
     shadow: Start, tenants: Tenants, address: str, other_address: str
 ) -> None:
@@ -56,6 +58,7 @@ def test_a_second_system_that_is_behind_gets_time(
     assert (summary["agree"], summary["behind"], summary["different"]) in {(0, 1, 0), (1, 0, 0)}
 
 
+@pytest.mark.extended
 def test_a_second_system_that_is_away_or_slow_harms_nobody(shadow: Start, tenants: Tenants, address: str) -> None:
     def sleep(*_: Any) -> bytes:
         time.sleep(30)
@@ -70,6 +73,7 @@ def test_a_second_system_that_is_away_or_slow_harms_nobody(shadow: Start, tenant
             assert second in next(iter(summary["not_compared"]))
 
 
+@pytest.mark.extended
 def test_what_permify_does_differently_is_told_apart(shadow: Start, tenants: Tenants, address: str) -> None:
     def runs_out_of_depth(_: bytes, context: grpc.ServicerContext) -> bytes:
         context.abort(grpc.StatusCode.INVALID_ARGUMENT, "ERROR_CODE_DEPTH_NOT_ENOUGH")
@@ -87,6 +91,7 @@ def test_what_permify_does_differently_is_told_apart(shadow: Start, tenants: Ten
     assert summary["different"] == 0
 
 
+@pytest.mark.extended
 def test_stored_data_explains_what_permify_does_differently(shadow: Start, tenants: Tenants, address: str) -> None:
     allowed = pb.PermissionCheckResponse(can=base_pb2.CHECK_RESULT_ALLOWED).SerializeToString()
 
@@ -107,6 +112,7 @@ def test_stored_data_explains_what_permify_does_differently(shadow: Start, tenan
     assert summary["known"] == {NO_LONGER_FITS: 1, STORED_BEFORE_CONTEXT: 1}
 
 
+@pytest.mark.extended
 def test_groups_that_permify_lists_among_everybody_are_known(shadow: Start, tenants: Tenants, address: str) -> None:
     """But not a subject that is stored nowhere."""
 
@@ -125,6 +131,7 @@ def test_groups_that_permify_lists_among_everybody_are_known(shadow: Start, tena
     assert [found["question"] for found in running.differences] == ["document:open#view@user:zoe"]
 
 
+@pytest.mark.extended
 def test_another_answer_from_the_same_data_fails_in_validate(
     shadow: Start, tenants: Tenants, run: Run, address: str, tmp_path: Path
 ) -> None:
@@ -136,6 +143,7 @@ def test_another_answer_from_the_same_data_fails_in_validate(
     assert run("validate", str(tmp_path / found["file"])).exit_code == 1
 
 
+@pytest.mark.extended
 def test_each_page_of_a_lookup_is_compared_with_the_ids_it_covers(
     shadow: Start, tenants: Tenants, tenant: str, address: str, other_address: str
 ) -> None:
@@ -167,6 +175,7 @@ def test_without_the_comparing_process_calls_are_passed_on(shadow: Start, tenant
         tenants(running.grpc)("check", "document:plan#view@user:bob")
 
 
+@pytest.mark.extended
 def test_after_the_swap_it_works_the_other_way_round(shadow: Start, tenants: Tenants, address: str) -> None:
     with (
         permify(address, {"LookupEntity": lambda *_: b""}) as second,
@@ -176,6 +185,7 @@ def test_after_the_swap_it_works_the_other_way_round(shadow: Start, tenants: Ten
         assert list(running.stop()["known"].values()) == [1]
 
 
+@pytest.mark.extended
 def test_another_one_takes_over_the_ports(
     shadow: Start, tenants: Tenants, address: str, other_address: str, tmp_path: Path
 ) -> None:
@@ -192,6 +202,7 @@ def test_another_one_takes_over_the_ports(
             tenants(second.grpc)("check", "document:new#view@user:ann")
 
 
+@pytest.mark.extended
 def test_rest_passes_byte_for_byte_and_is_compared(
     shadow: Start, tenants: Tenants, tenant: str, other_address: str, tmp_path: Path
 ) -> None:

@@ -31,6 +31,7 @@ def token_of(tenants: Tenants, place: str) -> str:
     return tenants(place)("data", "write", "team:z#member@user:zoe").output.split()[-1]
 
 
+@pytest.mark.extended
 def test_a_missing_pinned_version_is_a_difference(
     shadow: Start, tenants: Tenants, address: str, other_address: str
 ) -> None:
@@ -42,6 +43,7 @@ def test_a_missing_pinned_version_is_a_difference(
     assert [found["cause"] for found in running.differences] == [f"{other_address} lacks schema version {version}"]
 
 
+@pytest.mark.extended
 def test_a_misread_token_is_a_difference(shadow: Start, tenants: Tenants, address: str) -> None:
     def check(asked: bytes, _: grpc.ServicerContext) -> bytes:
         has_token = pb.PermissionCheckRequest.FromString(asked).metadata.snap_token
@@ -53,6 +55,7 @@ def test_a_misread_token_is_a_difference(shadow: Start, tenants: Tenants, addres
     assert "agrees only without snap token" in running.differences[0]["cause"]
 
 
+@pytest.mark.extended
 def test_a_ban_that_no_longer_fits_is_a_difference(shadow: Start, tenants: Tenants, address: str) -> None:
     text = (
         "entity user {} entity document { relation owner @user relation banned @%s permission view = owner not banned }"
@@ -66,6 +69,7 @@ def test_a_ban_that_no_longer_fits_is_a_difference(shadow: Start, tenants: Tenan
     assert running.differences[0]["cause"] == f"{NO_LONGER_FITS}, such as document:plan#banned@user:ann"
 
 
+@pytest.mark.extended
 def test_going_back_needs_drop_tokens(shadow: Start, tenants: Tenants, address: str, other_address: str) -> None:
     check = ("check", ANN, "--at", token_of(tenants, address))
     with permify(other_address, {}) as old:
@@ -82,6 +86,7 @@ def test_going_back_needs_drop_tokens(shadow: Start, tenants: Tenants, address: 
             assert running.stop()["agree"] == 2
 
 
+@pytest.mark.extended
 def test_tokens_are_dropped_over_rest(
     shadow: Start, tenants: Tenants, tenant: str, address: str, tmp_path: Path
 ) -> None:

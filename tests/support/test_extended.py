@@ -74,6 +74,7 @@ def test_only_a_marked_test_may_start_an_extended_program_and_properties_run_in_
     assert len((tmp_path / "histories").read_text()) >= 50
 
 
+@pytest.mark.extended
 def test_a_quick_run_has_fewer_examples_and_says_what_it_left_out(run, tmp_path):
     *_, note, last = run("--quick", "-n1", "-k", "not unmarked").splitlines()
     assert note == "Extended tests left out: 1. make test-all runs them, with the same ARGS."

@@ -4,6 +4,8 @@ import json
 import signal
 from pathlib import Path
 
+import pytest
+
 from tests.cli.calling import Run
 from tests.cli.program import node, read_until, started
 
@@ -11,6 +13,7 @@ SCHEMA = "entity user {}\nentity team { relation member @user @team @team#member
 BOTH = ("team:a#member@team:b", "team:a#member@team:b#member")
 
 
+@pytest.mark.extended
 def test_watched_changes_are_made_at_another_node_too(run: Run, address: str, tmp_path: Path) -> None:
     with node(tmp_path) as (_, other):
 

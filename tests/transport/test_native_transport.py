@@ -263,6 +263,7 @@ async def test_a_call_that_times_out_before_the_loop_takes_it_is_counted() -> No
 # --- what is held ---
 
 
+@pytest.mark.extended
 async def test_answers_that_nobody_takes_are_bounded_over_all_connections() -> None:
     body = bytes(2**20 - 100)
     async with listening(replace(BOUNDS, calls_per_connection=1_000)) as (_, address), AsyncExitStack() as clients:

@@ -163,6 +163,7 @@ async def test_a_token_found_good_is_checked_again_once_its_key_is_withdrawn(ask
     assert (await refusal(ask, old)).details() == INVALID
 
 
+@pytest.mark.extended
 async def test_tokens_with_unknown_keys_cannot_make_the_node_flood_the_issuer(ask: Ask, issuer: FakeIssuer) -> None:
     async def refused(number: int) -> None:
         token = STRANGER.sign(issuer.claims(), kid=f"unknown-{number % 300}")

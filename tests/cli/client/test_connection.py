@@ -61,6 +61,7 @@ def test_a_call_is_answered(address: str, files: Files) -> None:
         assert re.fullmatch(r"[0-9a-z]{20}\n", result.output)
 
 
+@pytest.mark.extended
 def test_a_refusal_is_one_line_with_its_explanation(address: str, files: Files) -> None:
     tls = ("--tls-ca", str(files.client_ca), "--tls-name", "node.example.com")
     result = run("entity user {}", "--address", address, *tls, "--token", "guess")

@@ -4,6 +4,8 @@ import json
 import signal
 from pathlib import Path
 
+import pytest
+
 from tests.cli.calling import Run
 from tests.cli.program import read_until, started
 
@@ -41,6 +43,7 @@ def test_nothing_is_written_unless_all_texts_can_be(ringward: Run) -> None:
     assert ringward("data", "read").output == ""
 
 
+@pytest.mark.extended
 def test_what_a_pattern_matches_is_deleted_and_a_dry_run_shows_it(ringward: Run) -> None:
     ringward("data", "write", *PLAN, *OTHERS)
     assert ringward("data", "delete", "document:plan", "--dry-run").output.splitlines() == list(PLAN)

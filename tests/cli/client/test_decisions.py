@@ -34,6 +34,7 @@ def logged(ringward: Run) -> Run:
     return ringward
 
 
+@pytest.mark.extended
 def test_records_are_printed_one_a_line(logged: Run) -> None:
     lines = logged("decisions").stdout.splitlines()
     assert [line.split(maxsplit=2)[2] for line in lines[:2]] == [

@@ -15,6 +15,7 @@ def asking(ringward: Run) -> Run:
     return ringward
 
 
+@pytest.mark.extended
 def test_an_explanation_reads_the_same_however_the_question_is_written(asking: Run) -> None:
     forms = (
         ["user:ann", "view", "document:plan"],

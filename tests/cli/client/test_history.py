@@ -27,6 +27,7 @@ def test_changes_are_listed_newest_first_with_their_reasons(ringward):
     assert "no matching changes" in ringward("history", "document:other").stderr
 
 
+@pytest.mark.extended
 def test_patterns_and_options_filter(ringward):
     size = "document:plan$size|integer:3"
     ringward("data", "write", PLAN, TEAM, MEMBER, size)

@@ -119,6 +119,7 @@ def test_shares_are_equal_within_a_tenth_at_3_to_100_members(pattern: str) -> No
         assert all(0.9 <= share * size <= 1.1 for share in ring.shares().values()), size
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("weights", [(1, 2), (1, 4, 8), (1, 100), tuple(range(1, 101, 9))])
 def test_shares_are_in_proportion_to_weights_within_a_tenth(weights: tuple[int, ...]) -> None:
     ring = None

@@ -367,6 +367,7 @@ def test_every_answer_is_what_the_naive_evaluator_says_at_its_snapshot(
         runner.run(History(case, other.schema, one).run())
 
 
+@pytest.mark.extended
 @settings(max_examples=40, deadline=None)
 @given(case=cases(), seed=st.integers(0, 2**32))
 def test_answers_are_exact_when_all_limits_are_tiny(runner: asyncio.Runner, case: Case, seed: int) -> None:
@@ -405,6 +406,7 @@ class FolderHistory(History):
         return []
 
 
+@pytest.mark.extended
 def test_answers_are_exact_while_grants_change(runner: asyncio.Runner) -> None:
     seen: Counter[str] = Counter()
     for seed in range(200):

@@ -172,6 +172,7 @@ def test_neither_secret_nor_name_can_be_seen() -> None:
     assert "orders" not in shown
 
 
+@pytest.mark.extended
 @settings(max_examples=20, deadline=None)  # a guess is meant to cost something
 @given(st.text(), st.text(), st.text(), st.text())
 def test_digests_are_equal_where_secret_and_name_are(secret: str, name: str, other: str, other_name: str) -> None:

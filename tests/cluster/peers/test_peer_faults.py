@@ -83,6 +83,7 @@ async def test_killing_a_peer_releases_all_waiters() -> None:
             await assert_fails_fast(peers, there.address)
 
 
+@pytest.mark.extended
 async def test_a_killed_peer_is_asked_again_once_it_is_back() -> None:
     async with asking() as peers:
         with peer_process() as there:

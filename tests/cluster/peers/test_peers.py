@@ -65,6 +65,7 @@ def state_of(peers: Peers) -> BreakerState:
     return peers.states[0].breaker
 
 
+@pytest.mark.extended
 async def test_each_gets_its_own_answer_when_thousands_ask_at_once_both_ways() -> None:
     async def ask_many(peers: Peers, address: str, seed: int) -> None:
         randomness = random.Random(seed)

@@ -3,9 +3,12 @@ from __future__ import annotations
 import json
 from pathlib import Path
 
+import pytest
+
 from tests.cli.calling import SCHEMA, Run
 
 
+@pytest.mark.extended
 def test_a_schema_is_judged_by_the_data_of_the_recorded_moment(ringward: Run, tmp_path: Path) -> None:
     ringward("data", "write", "document:1#owner@user:ann", "document:2$public|boolean:true")
     log = tmp_path / "decisions.jsonl"

@@ -20,6 +20,7 @@ _BALANCING = json.dumps(
 BALANCED = (("grpc.service_config", _BALANCING), ("grpc.default_authority", "ringward"))  # a list is no authority
 
 
+@pytest.mark.extended
 async def test_a_node_that_joins_has_taken_over_answers_before_it_serves(fleet: Fleet) -> None:
     async with load_on(addresses(fleet)) as load, client_of(fleet["a"].client_address) as client:
         await load.goes_on("a", "b", "c", more=100)
@@ -63,6 +64,7 @@ async def test_a_node_that_is_told_to_leave_finishes_what_it_has_and_nothing_is_
     load.ensure_exact()
 
 
+@pytest.mark.extended
 async def test_restarting_all_nodes_one_after_the_other_loses_no_call(fleet: Fleet) -> None:
     """Clients call by a list of all nodes; what was sent to one is not sent again to another."""
     everybody = "ipv4:" + ",".join(addresses(fleet).values())

@@ -41,6 +41,7 @@ async def test_a_node_killed_with_9_costs_its_own_calls_and_nobody_elses(fleet: 
     load.ensure_exact(may_fail="c")
 
 
+@pytest.mark.extended
 async def test_a_paused_node_is_answered_for_and_says_nothing_stale_when_it_wakes(fleet: Fleet) -> None:
     async with load_on(addresses(fleet)) as load:
         await load.goes_on("a", "b", "c")
@@ -55,6 +56,7 @@ async def test_a_paused_node_is_answered_for_and_says_nothing_stale_when_it_wake
     load.ensure_exact(may_fail="c")
 
 
+@pytest.mark.extended
 async def test_a_node_cut_off_from_its_peers_serves_by_itself_and_so_do_they(fleet: Fleet) -> None:
     async with load_on(addresses(fleet)) as load:
         await load.goes_on("a", "b", "c")

@@ -62,6 +62,7 @@ async def test_schema_changes_tokens_and_contexts_cross_releases(mixed: Fleet) -
         assert peer.answered > 10 * (1 + peer.failed)
 
 
+@pytest.mark.extended
 async def test_old_nodes_evaluate_wider_ids_but_refuse_them_in_requests(mixed: Fleet) -> None:
     users = [f"user:josé'{{{number}}}" for number in range(60)]
     async with client_of(mixed["a"].client_address) as new, client_of(mixed["o"].client_address) as old:

@@ -6,6 +6,7 @@ from pathlib import Path
 from urllib.parse import urlsplit
 
 import aiohttp
+import pytest
 
 from ringward.cluster.hashring.ring import Ring
 from ringward.cluster.invoker.placement import _slot_owners, routing_key
@@ -25,6 +26,7 @@ async def loaded_tenants(port: int) -> float:
     return float(line.split()[1])
 
 
+@pytest.mark.extended
 async def test_a_small_tenant_is_loaded_by_its_owners_only(database_uri: str, tmp_path: Path) -> None:
     ports = {name: free_port() for name in "abcd"}
     options = (f"--database-uri={database_uri}", "--metrics-enabled")
@@ -47,6 +49,7 @@ async def test_a_small_tenant_is_loaded_by_its_owners_only(database_uri: str, tm
         assert not fleet.troubles()
 
 
+@pytest.mark.extended
 async def test_a_node_cut_off_from_the_database_forwards_checks(database_uri: str, tmp_path: Path) -> None:
     server = urlsplit(database_uri).netloc.rpartition("@")[2]
     async with Proxy(server).running() as proxy:

@@ -18,6 +18,7 @@ from tests.support.postgres import migrate, postgres_server, replica_of
 CHECK = "Permission.Check"
 
 
+@pytest.mark.extended
 async def test_a_node_whose_replica_lags_answers_as_the_others_do(tmp_path: Path) -> None:
     with postgres_server() as primary:
         migrate(primary.uri())

@@ -40,6 +40,7 @@ def odd_fleet(database_uri: str, tmp_path: Path, clock: SetClock) -> Iterator[Fl
         assert not fleet.troubles()
 
 
+@pytest.mark.extended
 async def test_a_node_with_another_key_is_kept_out_by_both_sides_and_answers_rightly_by_itself(
     odd_fleet: Fleet,
 ) -> None:

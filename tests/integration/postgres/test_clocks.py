@@ -44,6 +44,7 @@ def server(clock: SetClock) -> Iterator[PostgresServer]:
 # --- of the server ---
 
 
+@pytest.mark.extended
 async def test_while_the_servers_clock_jumps_every_answer_is_right_and_none_is_late(
     server: PostgresServer, clock: SetClock
 ) -> None:
@@ -92,6 +93,7 @@ async def collecting(server: PostgresServer) -> AsyncIterator[Callable[[], Await
 # --- of a node ---
 
 
+@pytest.mark.extended
 async def test_while_a_nodes_clock_jumps_calls_keep_their_time_and_the_last_schema_written_counts(
     database: str, clock: SetClock, tmp_path: Path
 ) -> None:

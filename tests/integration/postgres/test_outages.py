@@ -7,6 +7,7 @@ from contextlib import suppress
 
 import asyncpg
 import grpc
+import pytest
 
 from ringward.storage.postgres.settings import PostgresSettings
 from tests.integration.postgres.load import ensure_kept, failure_of, load_on, some_done
@@ -26,6 +27,7 @@ def settings_of(server: PostgresServer) -> PostgresSettings:
 # --- stopped ---
 
 
+@pytest.mark.extended
 async def test_what_a_stopped_and_a_crashed_server_acknowledged_is_kept_and_the_node_goes_on(
     server: PostgresServer,
 ) -> None:
@@ -47,6 +49,7 @@ async def test_what_a_stopped_and_a_crashed_server_acknowledged_is_kept_and_the_
 # --- read-only ---
 
 
+@pytest.mark.extended
 async def test_read_only_database_answers_only_checks_that_need_no_head(server: PostgresServer) -> None:
     """Another server may be taking the writes."""
     async with serving(settings_of(server)) as client:
@@ -69,6 +72,7 @@ async def test_read_only_database_answers_only_checks_that_need_no_head(server: 
         await ensure_kept(client, account)
 
 
+@pytest.mark.extended
 async def test_a_primary_that_comes_back_as_a_standby_answers_nothing_at_head_until_it_is_promoted(
     server: PostgresServer,
 ) -> None:
@@ -93,6 +97,7 @@ async def test_a_primary_that_comes_back_as_a_standby_answers_nothing_at_head_un
 # --- killed ---
 
 
+@pytest.mark.extended
 async def test_amid_statements_cancelled_and_connections_killed_nothing_acknowledged_is_lost(
     server: PostgresServer,
 ) -> None:
@@ -107,6 +112,7 @@ async def test_amid_statements_cancelled_and_connections_killed_nothing_acknowle
         await ensure_kept(client, account)
 
 
+@pytest.mark.extended
 async def test_killed_for_good_a_connection_costs_only_who_used_it(server: PostgresServer) -> None:
     """Once nobody kills any more, nothing fails: no dead connection is left among those kept."""
     async with serving(settings_of(server)) as client:
@@ -123,6 +129,7 @@ async def test_killed_for_good_a_connection_costs_only_who_used_it(server: Postg
 # --- no connection left ---
 
 
+@pytest.mark.extended
 async def test_without_a_connection_left_the_node_says_so_and_serves_again_when_there_is_one(
     server: PostgresServer,
 ) -> None:

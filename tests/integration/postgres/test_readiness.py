@@ -7,6 +7,7 @@ from collections.abc import AsyncIterator
 from contextlib import ExitStack, asynccontextmanager
 
 import aiohttp
+import pytest
 
 from ringward.api.settings import OperationsSettings
 from ringward.node.node import open_node
@@ -90,6 +91,7 @@ async def test_a_node_is_not_ready_while_its_database_is_away_and_lives_all_the_
         assert await operations.metric("ringward_ready") == 1
 
 
+@pytest.mark.extended
 async def test_a_node_says_that_its_replica_was_promoted_and_serves_on() -> None:
     with ExitStack() as stack:
         writer = stack.enter_context(postgres_server(wal_level="replica"))

@@ -159,6 +159,7 @@ async def node_over(primary: PostgresServer, replica: PostgresServer) -> AsyncIt
         yield node, client
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("way", WAYS)
 async def test_answers_go_on_while_the_writer_is_lost(
     primary: PostgresServer, replica: PostgresServer, way: str

@@ -100,6 +100,7 @@ async def test_a_length_nobody_would_send_is_refused_at_once(victim: Victim) -> 
 # --- floods ---
 
 
+@pytest.mark.extended
 async def test_thousands_of_calls_reset_at_once_end_the_connection_or_nothing(victim: Victim) -> None:
     for _ in range(10):
         async with connected(victim.address) as wire:
@@ -224,6 +225,7 @@ async def forgotten(victim: Victim, before_mb: float) -> None:
             await asyncio.sleep(0.05)
 
 
+@pytest.mark.extended
 async def test_half_closed_connections_get_their_answer_and_are_let_go(victim: Victim) -> None:
     for _ in range(200):
         async with connected(victim.address) as wire:
@@ -243,6 +245,7 @@ def many_files() -> Iterator[None]:
     resource.setrlimit(resource.RLIMIT_NOFILE, (soft, hard))
 
 
+@pytest.mark.extended
 @pytest.mark.usefixtures("many_files")
 async def test_thousands_of_idle_connections_cost_little(victim: Victim) -> None:
     idle = min(IDLE, resource.getrlimit(resource.RLIMIT_NOFILE)[0] // 2)
@@ -290,6 +293,7 @@ def encrypted(tmp_path: Path) -> Iterator[str]:
         yield read_until(process, "gRPC").split()[1]
 
 
+@pytest.mark.extended
 async def test_plain_text_at_an_encrypted_port_is_hung_up_on_and_silence_soon(encrypted: str) -> None:
     context = ssl.create_default_context()
     context.check_hostname, context.verify_mode = False, ssl.CERT_NONE

@@ -10,6 +10,8 @@ import asyncio
 import random
 from contextlib import AsyncExitStack
 
+import pytest
+
 from ringward.model.tuples import SubjectRef
 from ringward.storage.base import Changeset
 from ringward.storage.postgres.settings import PostgresSettings
@@ -21,6 +23,7 @@ _ROUNDS = 150
 _VIEWERS = Wanted(memberships=("viewer",))
 
 
+@pytest.mark.extended
 async def test_after_every_burst_the_head_of_every_node_is_exact(database: str) -> None:
     chance = random.Random(7)
     async with AsyncExitStack() as stack:
@@ -53,6 +56,7 @@ async def _ensure_exact(node: PostgresStorage, *, granted: set[str], revoked: se
     assert {user for user, found in zip(users, facts, strict=True) if found.memberships} == granted
 
 
+@pytest.mark.extended
 async def test_what_one_node_acknowledged_every_node_sees_while_others_write(database: str) -> None:
     """Reading at head right after the acknowledgement, on the other node, amid writers who never pause."""
     async with AsyncExitStack() as stack:

@@ -139,6 +139,7 @@ async def test_tables_are_known_to_be_current_missing_or_not_ours_to_see(own_ser
         await is_migrated(PostgresSettings(stranger))
 
 
+@pytest.mark.extended
 def test_a_node_that_has_nothing_to_migrate_does_not_load_what_migrates(own_server: PostgresServer) -> None:
     start = (
         "import asyncio, sys\n"

@@ -4,6 +4,8 @@ from __future__ import annotations
 
 import asyncio
 
+import pytest
+
 from ringward.model.tuples import RelationTuple, SubjectRef
 from ringward.storage.base import Changeset
 from ringward.storage.postgres.store import PostgresStorage
@@ -12,6 +14,7 @@ from ringward.storage.reads import EntityRead, Facts, Wanted
 _VIEWER = Wanted(memberships=("viewer",), subjects=("viewer",))
 
 
+@pytest.mark.extended
 async def test_a_wide_answer_does_not_spoil_those_it_is_asked_together_with(store: PostgresStorage) -> None:
     rows = [RelationTuple("doc", "wide", "viewer", "user", f"{n:05}") for n in range(5000)]
     rows += [RelationTuple("doc", f"d{n}", "viewer", "user", str(n)) for n in range(20)]

@@ -64,6 +64,7 @@ async def test_a_restart_nobody_noticed_costs_readers_nothing(own_server: Postgr
         assert await tuples_at(store, written) == [ANN]
 
 
+@pytest.mark.extended
 async def test_crashes_under_load_lose_nothing_acknowledged(own_server: PostgresServer) -> None:
     own_server.configure(synchronous_commit="on", fsync="on")
     own_server.stop()

@@ -118,6 +118,7 @@ async def test_who_waits_is_woken_by_a_commit_that_comes_late(store: PostgresSto
     assert await changes_since(store, since) == [["+doc:old#viewer@user:1"]]
 
 
+@pytest.mark.extended
 async def test_replaying_the_feed_gives_the_state_whatever_is_written_at_once_on_two_nodes(
     store: PostgresStorage, other: PostgresStorage, database: str
 ) -> None:

@@ -93,6 +93,7 @@ async def run(server: PostgresServer, statement: str) -> None:
         await connection.close()
 
 
+@pytest.mark.extended
 async def test_data_recent_history_and_snap_tokens_are_kept(target: PostgresServer, snapshots: list[Snapshot]) -> None:
     before = await repair_of(target).examine()
     assert before.is_lowering
@@ -111,6 +112,7 @@ async def test_data_recent_history_and_snap_tokens_are_kept(target: PostgresServ
         assert commit.snapshot == snapshots[2]
 
 
+@pytest.mark.extended
 async def test_what_comes_after_the_repair_goes_on_from_there(
     target: PostgresServer, snapshots: list[Snapshot]
 ) -> None:
@@ -147,6 +149,7 @@ async def test_a_repair_that_is_cut_off_changes_nothing_and_can_be_run_again(
         assert await tuples_at(store, snapshots[1]) == [ANN, BEN]
 
 
+@pytest.mark.extended
 async def test_it_is_refused_while_nodes_write_and_keeps_what_they_wrote(
     target: PostgresServer, snapshots: list[Snapshot]
 ) -> None:
@@ -164,6 +167,7 @@ async def test_it_is_refused_while_nodes_write_and_keeps_what_they_wrote(
         assert (await head_of(store)).covers(snapshots[2])
 
 
+@pytest.mark.extended
 async def test_after_a_switch_to_a_server_filled_by_logical_replication_nothing_is_missing() -> None:
     with postgres_server(wal_level="logical") as blue, postgres_server() as green:
         use_up(blue, 9000)
@@ -214,6 +218,7 @@ async def test_a_user_who_does_not_own_the_tables_is_told_so_at_once(
     assert not steps
 
 
+@pytest.mark.extended
 async def test_partitioned_tables_are_repaired_too(target: PostgresServer, snapshots: list[Snapshot]) -> None:
     transaction, _, _ = statements_with("PARTITION BY HASH").partition("COMMIT;")
     await run(target, f"{transaction}COMMIT;")
@@ -222,6 +227,7 @@ async def test_partitioned_tables_are_repaired_too(target: PostgresServer, snaps
         assert await tuples_at(store, snapshots[1]) == [ANN, BEN]
 
 
+@pytest.mark.extended
 async def test_a_transaction_whose_id_is_stored_is_waited_for(
     target: PostgresServer, snapshots: list[Snapshot], monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -238,6 +244,7 @@ async def test_a_transaction_whose_id_is_stored_is_waited_for(
     await connection.close()
 
 
+@pytest.mark.extended
 async def test_a_replica_that_has_not_replayed_the_repair_is_not_read_from() -> None:
     """The ids of a snapshot mean something else there."""
     with postgres_server(wal_level="replica") as server:

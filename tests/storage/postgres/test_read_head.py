@@ -168,6 +168,7 @@ async def test_tables_are_read_only_after_commits() -> None:
 # --- how much ---
 
 
+@pytest.mark.extended
 async def test_transactions_have_the_same_limit_as_rows(store: PostgresStorage, connection: asyncpg.Connection) -> None:
     head = (await store.read_head(None, {})).head
     await connection.execute(_empty_writes(MAX_CHANGED_ROWS - 1))
@@ -178,6 +179,7 @@ async def test_transactions_have_the_same_limit_as_rows(store: PostgresStorage, 
     assert (await store.read_head(head, {"t1": head.snapshot})).tenants["t1"].changes is None
 
 
+@pytest.mark.extended
 async def test_changes_of_all_tenants_together_are_limited(store: PostgresStorage) -> None:
     start = await head_of(store)
     for tenant in "abcd":
@@ -202,6 +204,7 @@ SELECT 't1', 'doc', 'd' || n, 'public', 1, 'true' FROM generate_series(1, 20000)
 _UNFILL = "DELETE FROM ringward.transactions WHERE id > '1000000'"
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("state", ["empty", "filled", "analysed"])
 @pytest.mark.parametrize("mode", ["force_generic_plan", "force_custom_plan"])
 async def test_transactions_and_rows_are_found_by_index(

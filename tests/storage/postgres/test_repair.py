@@ -154,6 +154,7 @@ async def test_ids_are_used_up_in_batches_and_each_is_told(restored: PostgresSer
     assert steps[-1] == 0
 
 
+@pytest.mark.extended
 async def test_a_lost_connection_is_opened_again_as_often_as_allowed(restored: PostgresServer) -> None:
     losses: list[Counter] = []
 

@@ -102,6 +102,7 @@ async def test_with_replay_paused_everything_is_answered_exactly(
             replica.execute("SELECT pg_wal_replay_resume()")
 
 
+@pytest.mark.extended
 async def test_a_replica_is_never_ahead_of_itself_under_writers(
     primary: PostgresServer, replica: PostgresServer
 ) -> None:
@@ -138,6 +139,7 @@ async def test_a_dead_replica_is_left_alone_and_comes_back_when_it_lives(primary
             assert pause_of(store)._until == 0.0
 
 
+@pytest.mark.extended
 async def test_a_replica_that_lagged_while_another_was_set_up_catches_up_and_answers(primary: PostgresServer) -> None:
     with replica_of(primary) as lagging:
         async with opened(primary, lagging.uri()) as store:
@@ -227,6 +229,7 @@ async def test_an_independent_server_is_not_read_from(primary: PostgresServer) -
             assert ANN not in await tuples_at(store, snapshot)
 
 
+@pytest.mark.extended
 async def test_a_server_filled_by_logical_replication_is_not_read_from() -> None:
     with postgres_server(wal_level="logical") as publisher, postgres_server() as subscriber:
         migrate(publisher.uri())
@@ -256,6 +259,7 @@ async def until_copied(subscriber: PostgresServer) -> None:
     await connection.close()
 
 
+@pytest.mark.extended
 async def test_a_standby_that_stays_with_the_old_writer_after_a_failover_is_not_read_from(
     primary: PostgresServer,
 ) -> None:
@@ -272,6 +276,7 @@ async def test_a_standby_that_stays_with_the_old_writer_after_a_failover_is_not_
             assert ANN not in await tuples_at(store, snapshot)
 
 
+@pytest.mark.extended
 async def test_a_standby_of_a_promoted_server_is_not_read_from_for_the_writer(primary: PostgresServer) -> None:
     """Nodes have written nothing there, so it still names the writer; but it lacks the newest transactions."""
     with replica_of(primary) as promoted, replica_of(promoted) as follower:
@@ -286,6 +291,7 @@ async def test_a_standby_of_a_promoted_server_is_not_read_from_for_the_writer(pr
             assert store.counts.replica_reads["behind"] == 1
 
 
+@pytest.mark.extended
 async def test_after_a_failover_a_standby_that_follows_the_new_writer_is_read_from(primary: PostgresServer) -> None:
     with replica_of(primary) as successor, replica_of(successor) as follower:
         await replayed(primary, follower)
@@ -353,6 +359,7 @@ async def test_what_the_successor_of_a_lost_writer_does_not_know_is_no_mistake_o
     await store.close()
 
 
+@pytest.mark.extended
 async def test_a_promoted_replica_is_asked_only_for_what_it_showed_before(primary: PostgresServer) -> None:
     """It gives again the ids of what it never received, so a snapshot that sees these would show something else."""
     with replica_of(primary) as replica:

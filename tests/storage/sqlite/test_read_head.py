@@ -55,6 +55,7 @@ async def test_a_huge_commit_leaves_the_loop_its_share(store: SqliteStorage) -> 
     assert await turns_during(store.read_head(None, {"t1": start})) >= 6
 
 
+@pytest.mark.extended
 async def test_of_too_large_a_commit_no_more_is_read_than_shows_it(store: SqliteStorage) -> None:
     start = await head_of(store)
     await store.write("t1", [Changeset([RelationTuple("doc", str(i), "v", "user", "1") for i in range(60_000)])])

@@ -41,6 +41,7 @@ def export(source: NodeClient, tmp_path: Path) -> Path:
     return tmp_path / "acme.jsonl"
 
 
+@pytest.mark.extended
 def test_a_pinned_version_answers_as_before(source: NodeClient, target: NodeClient, export: Path) -> None:
     for _ in range(2):  # the second import changes nothing
         command(target, "import", export)
@@ -205,6 +206,7 @@ def test_compare_checks_order_time_and_text_of_versions(source: NodeClient, targ
         assert message in output
 
 
+@pytest.mark.extended
 def test_the_previous_release_is_a_source_and_a_target(source: NodeClient, target: NodeClient, tmp_path: Path) -> None:
     release = program_of(PREVIOUS_RELEASE, tmp_path / "release")
     file, folder = tmp_path / "old.jsonl", tmp_path / "all"

@@ -12,6 +12,7 @@ from pathlib import Path
 from threading import Thread
 
 import asyncpg
+import pytest
 
 from ringward.client.data_text import parse_stored
 from tests.cli.calling import Run
@@ -89,6 +90,7 @@ def write_by_chance(uri: str, tenant: str, seed: int) -> None:
     store.close()
 
 
+@pytest.mark.extended
 def test_all_that_is_written_meanwhile_arrives(
     permify: PermifyStore, permify_uri: str, tenant: str, address: str, tmp_path: Path, run: Run
 ) -> None:
@@ -110,6 +112,7 @@ def test_all_that_is_written_meanwhile_arrives(
     assert len(run("data", "read", "--address", address, "--tenant", tenant).output.splitlines()) == count
 
 
+@pytest.mark.extended
 def test_what_differs_at_the_end_is_listed(
     permify: PermifyStore, permify_uri: str, tenant: str, address: str, tmp_path: Path, run: Run
 ) -> None:
@@ -125,6 +128,7 @@ def test_what_differs_at_the_end_is_listed(
     assert f"{tenant}: only here: document:1$size|integer:1\n" in output
 
 
+@pytest.mark.extended
 def test_schemas_and_tenants_that_come_later_are_taken_over(
     permify: PermifyStore, permify_uri: str, tenant: str, address: str, tmp_path: Path
 ) -> None:
@@ -139,6 +143,7 @@ def test_schemas_and_tenants_that_come_later_are_taken_over(
     assert (code, output.count("equal, 1 relationships")) == (0, 2), output
 
 
+@pytest.mark.extended
 def test_a_lost_connection_costs_nothing(
     permify: PermifyStore, permify_uri: str, tenant: str, address: str, tmp_path: Path
 ) -> None:
@@ -157,6 +162,7 @@ def test_a_lost_connection_costs_nothing(
     assert (code, "equal, 10002 relationships" in output) == (0, True), output
 
 
+@pytest.mark.extended
 def test_an_import_that_is_interrupted_goes_on_and_takes_over_changes(
     permify: PermifyStore, permify_uri: str, tenant: str, address: str, tmp_path: Path
 ) -> None:
@@ -180,6 +186,7 @@ def test_an_import_that_is_interrupted_goes_on_and_takes_over_changes(
     assert (code, f"{tenant}: equal" in output) == (0, True), output
 
 
+@pytest.mark.extended
 def test_on_a_replica_a_transaction_that_commits_late_is_not_lost_either(address: str, tmp_path: Path) -> None:
     with postgres_server() as primary, replica_of(primary) as replica, ExitStack() as stack:
         store, late, reader = (PermifyStore(uri) for uri in (primary.uri(), primary.uri(), replica.uri()))
