@@ -64,7 +64,7 @@ class Follower:
         for name in TENANTS if changed is None else changed:
             self._stale.setdefault(name, current)
         for name, since in asked.items():
-            self._schemas[name], deleted_by, changes = updates[name]
+            self._schemas[name], deleted_by, changes, *_ = updates[name]
             assert (changes is not None) == bool(since and since.covers(head.horizon) and since.sees(deleted_by))
             self._stale.pop(name, None)
             if since and changes is not None:
