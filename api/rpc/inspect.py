@@ -1,0 +1,110 @@
+"""Handles the Inspect service: describes the cluster, validates drafts of schemas, and lists ids by prefix."""
+
+from __future__ import annotations
+
+import asyncio
+import socket
+from collections.abc import Callable, Sequence
+
+from ringward.api.rpc.pages import page_request
+from ringward.api.services import answered_again
+from ringward.cluster.invoker.invoker import Invoker
+from ringward.cluster.peers.admin import ClusterAdmin, NodeReport
+from ringward.cluster.peers.node_info import NodeState
+from ringward.model.caller import current_caller
+from ringward.model.errors import InvalidSchema
+from ringward.model.identifiers import has_id_characters
+from ringward.proto.ringward.v1 import inspect_pb2 as pb
+from ringward.schema.compiler import compile_schema
+from ringward.schema.warnings import schema_warnings
+from ringward.storage.base import Storage
+from ringward.storage.reads import KnownEntities
+from ringward.storage.tokens import bad_token, lower_bound_of, token_of
+from ringward.version import installed_version
+
+_MAX_IDS_PER_PAGE = 100
+
+
+class InspectService:
+    """load: of this node, with the tenants that match some patterns. cluster: None for a node without one."""
+
+    def __init__(
+        self,
+        storage: Storage,
+        invoker: Invoker,
+        *,
+        load: Callable[[Sequence[str]], pb.NodeLoad],
+        cluster: ClusterAdmin | None,
+    ) -> None:
+        self._storage = storage
+        self._invoker = invoker
+        self._load = load
+        self._cluster = cluster
+
+    async def describe_cluster(self, _request: pb.DescribeClusterRequest) -> pb.DescribeClusterResponse:
+        """Every member with its load. Only the caller's tenants are named or counted."""
+        tenants = current_caller().tenants.patterns
+        if self._cluster is None:
+            alone = pb.ClusterNode(
+                address=socket.gethostname(),
+                release=installed_version(),
+                share=1.0,
+                state=NodeState.SERVING.value,
+                load=self._load(tenants),
+            )
+            return pb.DescribeClusterResponse(nodes=[alone])
+        reports = await self._cluster.describe(with_others=True, tenants=tenants)
+        own = reports[0]
+        assert isinstance(own, NodeReport), "a node reaches itself"
+        places = {place.member.address: place for place in own.places}
+        response = pb.DescribeClusterResponse(distributed=True, zonal=own.is_zonal)
+        for report in reports:
+            if isinstance(report, NodeReport):
+                node = response.nodes.add(address=report.address, state=report.card.state.value, load=report.load)
+            else:
+                node = response.nodes.add(address=report.address, state="unreachable", problem=report.reason)
+            if place := places.get(report.address):
+                node.zone, node.release, node.share = place.member.zone, place.member.release, place.share_ratio
+        for address, reason in sorted(own.refused.items()):
+            response.nodes.add(address=address, state="refused", problem=reason)
+        return response
+
+    async def validate_schema(self, request: pb.ValidateSchemaRequest) -> pb.ValidateSchemaResponse:
+        """The first fault, or the warnings. Raises LimitExceeded for a text that is too long."""
+        return await asyncio.to_thread(_validate, request.schema)
+
+    @answered_again
+    async def list_ids(self, request: pb.ListIdsRequest) -> pb.ListIdsResponse:
+        """A page of ids. It reads ranges of the store's indexes, so its cost does not grow with the tenant."""
+        tenant, prefix = request.tenant_id, request.prefix
+        if prefix and not has_id_characters(prefix):
+            return pb.ListIdsResponse()
+        beyond: str | None = _just_before(prefix)
+        if request.continuous_token:
+            beyond = lower_bound_of(request.continuous_token)
+            if not (has_id_characters(beyond) and beyond.startswith(prefix)):
+                raise bad_token(request.continuous_token)
+        size = min(page_request(request.page_size, "").size, _MAX_IDS_PER_PAGE)
+        snapshot = await self._invoker.snapshot(tenant, "")
+        listings = [KnownEntities(request.type)]
+        ids: list[str] = []
+        while beyond is not None and len(ids) <= size:
+            (found,) = await self._storage.list_ids(tenant, snapshot, listings, beyond=beyond, about=size + 1)
+            matching = [each for each in found.ids if each.startswith(prefix)]
+            ids += matching
+            beyond = found.through if len(matching) == len(found.ids) else None
+        return pb.ListIdsResponse(ids=ids[:size], continuous_token=token_of(ids[size - 1]) if len(ids) > size else "")
+
+
+def _validate(text: str) -> pb.ValidateSchemaResponse:
+    try:
+        return pb.ValidateSchemaResponse(warnings=schema_warnings(compile_schema(text)))
+    except InvalidSchema as error:
+        message = str(error).removeprefix(f"{error.line}:{error.column}: ")
+        fault = pb.SchemaFault(line=error.line, column=error.column, message=message, hint=error.hint)
+        return pb.ValidateSchemaResponse(fault=fault)
+
+
+def _just_before(prefix: str) -> str:
+    """A text below the prefix with no id between the two: ids cannot hold the last code point."""
+    return f"{prefix[:-1]}{chr(ord(prefix[-1]) - 1)}\U0010ffff" if prefix else ""

@@ -1,0 +1,121 @@
+from google.protobuf.internal import containers as _containers
+from google.protobuf import descriptor as _descriptor
+from google.protobuf import message as _message
+from collections.abc import Iterable as _Iterable, Mapping as _Mapping
+from typing import ClassVar as _ClassVar, Optional as _Optional, Union as _Union
+
+DESCRIPTOR: _descriptor.FileDescriptor
+
+class DescribeClusterRequest(_message.Message):
+    __slots__ = ()
+    def __init__(self) -> None: ...
+
+class DescribeClusterResponse(_message.Message):
+    __slots__ = ("nodes", "distributed", "zonal")
+    NODES_FIELD_NUMBER: _ClassVar[int]
+    DISTRIBUTED_FIELD_NUMBER: _ClassVar[int]
+    ZONAL_FIELD_NUMBER: _ClassVar[int]
+    nodes: _containers.RepeatedCompositeFieldContainer[ClusterNode]
+    distributed: bool
+    zonal: bool
+    def __init__(self, nodes: _Optional[_Iterable[_Union[ClusterNode, _Mapping[str, object]]]] = ..., distributed: _Optional[bool] = ..., zonal: _Optional[bool] = ...) -> None: ...
+
+class ClusterNode(_message.Message):
+    __slots__ = ("address", "zone", "release", "share", "state", "problem", "load")
+    ADDRESS_FIELD_NUMBER: _ClassVar[int]
+    ZONE_FIELD_NUMBER: _ClassVar[int]
+    RELEASE_FIELD_NUMBER: _ClassVar[int]
+    SHARE_FIELD_NUMBER: _ClassVar[int]
+    STATE_FIELD_NUMBER: _ClassVar[int]
+    PROBLEM_FIELD_NUMBER: _ClassVar[int]
+    LOAD_FIELD_NUMBER: _ClassVar[int]
+    address: str
+    zone: str
+    release: str
+    share: float
+    state: str
+    problem: str
+    load: NodeLoad
+    def __init__(self, address: _Optional[str] = ..., zone: _Optional[str] = ..., release: _Optional[str] = ..., share: _Optional[float] = ..., state: _Optional[str] = ..., problem: _Optional[str] = ..., load: _Optional[_Union[NodeLoad, _Mapping[str, object]]] = ...) -> None: ...
+
+class NodeLoad(_message.Message):
+    __slots__ = ("health", "uptime_s", "bounds_s", "calls", "cache_lookups", "cache_hits", "tenants", "tenant_count")
+    HEALTH_FIELD_NUMBER: _ClassVar[int]
+    UPTIME_S_FIELD_NUMBER: _ClassVar[int]
+    BOUNDS_S_FIELD_NUMBER: _ClassVar[int]
+    CALLS_FIELD_NUMBER: _ClassVar[int]
+    CACHE_LOOKUPS_FIELD_NUMBER: _ClassVar[int]
+    CACHE_HITS_FIELD_NUMBER: _ClassVar[int]
+    TENANTS_FIELD_NUMBER: _ClassVar[int]
+    TENANT_COUNT_FIELD_NUMBER: _ClassVar[int]
+    health: str
+    uptime_s: float
+    bounds_s: _containers.RepeatedScalarFieldContainer[float]
+    calls: _containers.RepeatedScalarFieldContainer[int]
+    cache_lookups: int
+    cache_hits: int
+    tenants: _containers.RepeatedCompositeFieldContainer[TenantInMemory]
+    tenant_count: int
+    def __init__(self, health: _Optional[str] = ..., uptime_s: _Optional[float] = ..., bounds_s: _Optional[_Iterable[float]] = ..., calls: _Optional[_Iterable[int]] = ..., cache_lookups: _Optional[int] = ..., cache_hits: _Optional[int] = ..., tenants: _Optional[_Iterable[_Union[TenantInMemory, _Mapping[str, object]]]] = ..., tenant_count: _Optional[int] = ...) -> None: ...
+
+class TenantInMemory(_message.Message):
+    __slots__ = ("tenant_id", "relationships", "size_bytes", "loading")
+    TENANT_ID_FIELD_NUMBER: _ClassVar[int]
+    RELATIONSHIPS_FIELD_NUMBER: _ClassVar[int]
+    SIZE_BYTES_FIELD_NUMBER: _ClassVar[int]
+    LOADING_FIELD_NUMBER: _ClassVar[int]
+    tenant_id: str
+    relationships: int
+    size_bytes: int
+    loading: bool
+    def __init__(self, tenant_id: _Optional[str] = ..., relationships: _Optional[int] = ..., size_bytes: _Optional[int] = ..., loading: _Optional[bool] = ...) -> None: ...
+
+class ValidateSchemaRequest(_message.Message):
+    __slots__ = ("tenant_id", "schema")
+    TENANT_ID_FIELD_NUMBER: _ClassVar[int]
+    SCHEMA_FIELD_NUMBER: _ClassVar[int]
+    tenant_id: str
+    schema: str
+    def __init__(self, tenant_id: _Optional[str] = ..., schema: _Optional[str] = ...) -> None: ...
+
+class ValidateSchemaResponse(_message.Message):
+    __slots__ = ("fault", "warnings")
+    FAULT_FIELD_NUMBER: _ClassVar[int]
+    WARNINGS_FIELD_NUMBER: _ClassVar[int]
+    fault: SchemaFault
+    warnings: _containers.RepeatedScalarFieldContainer[str]
+    def __init__(self, fault: _Optional[_Union[SchemaFault, _Mapping[str, object]]] = ..., warnings: _Optional[_Iterable[str]] = ...) -> None: ...
+
+class SchemaFault(_message.Message):
+    __slots__ = ("line", "column", "message", "hint")
+    LINE_FIELD_NUMBER: _ClassVar[int]
+    COLUMN_FIELD_NUMBER: _ClassVar[int]
+    MESSAGE_FIELD_NUMBER: _ClassVar[int]
+    HINT_FIELD_NUMBER: _ClassVar[int]
+    line: int
+    column: int
+    message: str
+    hint: str
+    def __init__(self, line: _Optional[int] = ..., column: _Optional[int] = ..., message: _Optional[str] = ..., hint: _Optional[str] = ...) -> None: ...
+
+class ListIdsRequest(_message.Message):
+    __slots__ = ("tenant_id", "type", "prefix", "page_size", "continuous_token")
+    TENANT_ID_FIELD_NUMBER: _ClassVar[int]
+    TYPE_FIELD_NUMBER: _ClassVar[int]
+    PREFIX_FIELD_NUMBER: _ClassVar[int]
+    PAGE_SIZE_FIELD_NUMBER: _ClassVar[int]
+    CONTINUOUS_TOKEN_FIELD_NUMBER: _ClassVar[int]
+    tenant_id: str
+    type: str
+    prefix: str
+    page_size: int
+    continuous_token: str
+    def __init__(self, tenant_id: _Optional[str] = ..., type: _Optional[str] = ..., prefix: _Optional[str] = ..., page_size: _Optional[int] = ..., continuous_token: _Optional[str] = ...) -> None: ...
+
+class ListIdsResponse(_message.Message):
+    __slots__ = ("ids", "continuous_token")
+    IDS_FIELD_NUMBER: _ClassVar[int]
+    CONTINUOUS_TOKEN_FIELD_NUMBER: _ClassVar[int]
+    ids: _containers.RepeatedScalarFieldContainer[str]
+    continuous_token: str
+    def __init__(self, ids: _Optional[_Iterable[str]] = ..., continuous_token: _Optional[str] = ...) -> None: ...
