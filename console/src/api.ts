@@ -1,0 +1,77 @@
+// Calls the node's REST API with the user's key, which is kept for this tab and sent only in a header.
+
+const KEY = "ringward.key";
+
+export const DEPTH = 100;
+
+/** An error of the API. code: the gRPC status. */
+export class ApiError extends Error {
+  constructor(
+    readonly code: number,
+    message: string,
+  ) {
+    super(message);
+  }
+}
+
+export const Status = {
+  invalid: 3,
+  notFound: 5,
+  forbidden: 7,
+  exhausted: 8,
+  notServed: 12,
+  unavailable: 14,
+  noKey: 16,
+};
+
+export const hasStatus = (error: unknown, code: number) => error instanceof ApiError && error.code === code;
+
+export const hasKey = () => sessionStorage.getItem(KEY) !== null;
+
+/** Stores the key, or with null forgets it, and starts afresh so that nothing read with another key remains. */
+export function changeKey(key: string | null) {
+  if (key === null) sessionStorage.clear();
+  else sessionStorage.setItem(KEY, key);
+  location.reload();
+}
+
+export const tenantPath = (tenant: string, path: string) => `tenants/${encodeURIComponent(tenant)}/${path}`;
+
+export async function call<T>(path: string, body: object, signal: AbortSignal): Promise<T> {
+  return (await post(path, body, signal)).json();
+}
+
+/** All results of a streaming call that ends by itself. */
+export async function collect<T>(path: string, body: object, signal: AbortSignal): Promise<T[]> {
+  const text = await (await post(path, body, signal)).text().catch(unreachable);
+  return text
+    .split("\n")
+    .filter(Boolean)
+    .map((line) => {
+      const { result, error } = JSON.parse(line);
+      if (error) throw errorOf(error);
+      return result as T;
+    });
+}
+
+async function post(path: string, body: object, signal: AbortSignal): Promise<Response> {
+  const key = sessionStorage.getItem(KEY);
+  const headers = { "Content-Type": "application/json", ...(key ? { Authorization: `Bearer ${key}` } : {}) };
+  const request = { method: "POST", headers, body: JSON.stringify(body), signal };
+  const response = await fetch(`v1/${path}`, request).catch(unreachable);
+  if (response.ok) return response;
+  const content = await response.json().catch(() => ({}));
+  const error = content.error ?? content;
+  if (error.code === undefined)
+    throw new ApiError(Status.unavailable, `The answer has the HTTP status ${response.status}.`);
+  throw errorOf(error);
+}
+
+/** The message is often only the name of a code; the details then have the explanation. */
+function errorOf(status: { code: number; message: string; details?: { metadata?: { explanation?: string } }[] }) {
+  return new ApiError(status.code, status.details?.[0]?.metadata?.explanation || status.message);
+}
+
+function unreachable(): never {
+  throw new ApiError(Status.unavailable, "The node cannot be reached.");
+}

@@ -1,0 +1,49 @@
+// Text forms of references, facts, times and numbers, and CSV.
+import { ApiError, Status } from "./api";
+import type { Fact, Ref } from "./messages";
+
+export const entityText = (ref: Ref) => `${ref.type}:${ref.id}`;
+
+export const refText = (ref: Ref) => entityText(ref) + (ref.relation ? `#${ref.relation}` : "");
+
+export const typeOf = (text = "") => text.split(":")[0] ?? "";
+
+/** Reads `type:id` or `type:id#relation`. Throws an ApiError that names the field. */
+export function parseRef(text: string, field: string): Ref {
+  const [, type, id, relation] = /^([^:]+):([^#]+)(?:#(.+))?$/.exec(text) ?? [];
+  if (!type || !id) throw new ApiError(Status.invalid, `Write the ${field} as type:id, not as "${text}".`);
+  return relation ? { type, id, relation } : { type, id };
+}
+
+export function factText({ tuple, attribute }: Fact): string {
+  if (tuple) return `${entityText(tuple.entity)}#${tuple.relation}@${refText(tuple.subject)}`;
+  if (!attribute) return "";
+  return `${entityText(attribute.entity)}$${attribute.attribute} = ${JSON.stringify(attribute.value.data)}`;
+}
+
+const TIME = new Intl.DateTimeFormat(undefined, { dateStyle: "medium", timeStyle: "medium" });
+
+export const timeText = (time: string) => TIME.format(new Date(time));
+
+export const numberText = (value: number | string, digits = 0) =>
+  Number(value).toLocaleString(undefined, { maximumFractionDigits: digits });
+
+export const countText = (count: number, noun: string) => `${numberText(count)} ${noun}${count === 1 ? "" : "s"}`;
+
+export const percentText = (ratio: number) => `${numberText(ratio * 100, 1)} %`;
+
+export const durationText = (s: number) => (s < 1 ? `${numberText(s * 1000, 2)} ms` : `${numberText(s, 1)} s`);
+
+export const bytesText = (bytes: number) =>
+  bytes < 2 ** 20 ? `${numberText(bytes / 1024, 1)} KiB` : `${numberText(bytes / 2 ** 20, 1)} MiB`;
+
+/** Saves rows as CSV. A cell that a spreadsheet would take for a formula gets an apostrophe in front. */
+export function downloadCsv(name: string, rows: string[][]) {
+  const cell = (text: string) => `"${text.replace(/^(?=\s*[=+\-@＝＋－＠]|[\t\r\n])/, "'").replaceAll('"', '""')}"`;
+  const lines = rows.map((row) => `${row.map(cell).join(",")}\r\n`);
+  const link = document.createElement("a");
+  link.href = URL.createObjectURL(new Blob(["\ufeff", ...lines], { type: "text/csv" }));
+  link.download = name;
+  link.click();
+  setTimeout(() => URL.revokeObjectURL(link.href), 60_000);
+}

@@ -1,0 +1,112 @@
+// Small pieces that all views are built from.
+import type { ComponentChildren } from "preact";
+import { factText, timeText } from "../format";
+import type { usePages } from "../loading";
+import { ALLOWED, type Author, DENIED, type Fact } from "../messages";
+
+export function Card(props: { title: string; actions?: ComponentChildren; children: ComponentChildren }) {
+  return (
+    <section class="card" aria-label={props.title}>
+      <header>
+        <h2>{props.title}</h2>
+        <div class="inline">{props.actions}</div>
+      </header>
+      {props.children}
+    </section>
+  );
+}
+
+export function Tabs({ label, tabs }: { label: string; tabs: [text: string, href: string, isCurrent: boolean][] }) {
+  return (
+    <nav class="tabs" aria-label={label}>
+      {tabs.map(([text, href, isCurrent]) => (
+        <a key={text} href={href} aria-current={isCurrent ? "page" : undefined}>
+          {text}
+        </a>
+      ))}
+    </nav>
+  );
+}
+
+/** In a narrow window each row becomes a block, with the column's name before each cell. */
+export function Table({ columns, rows }: { columns: string[]; rows: [key: string, ...cells: ComponentChildren[]][] }) {
+  return (
+    <table>
+      <thead>
+        <tr>
+          {columns.map((column) => (
+            <th key={column}>{column}</th>
+          ))}
+        </tr>
+      </thead>
+      <tbody>
+        {rows.map(([key, ...cells]) => (
+          <tr key={key}>
+            {columns.map((column, index) => (
+              <td key={column} data-label={column}>
+                <div>{cells[index]}</div>
+              </td>
+            ))}
+          </tr>
+        ))}
+      </tbody>
+    </table>
+  );
+}
+
+export function Pager({ pages, next }: { pages: ReturnType<typeof usePages>; next?: string }) {
+  if (pages.number === 1 && !next) return null;
+  return (
+    <nav class="pager" aria-label="Pages">
+      <button type="button" disabled={pages.number === 1} onClick={pages.back}>
+        Previous
+      </button>
+      <span>Page {pages.number}</span>
+      <button type="button" aria-disabled={!next} onClick={() => next && pages.next(next)}>
+        Next
+      </button>
+    </nav>
+  );
+}
+
+export function Verdict({ can }: { can: string }) {
+  if (can === ALLOWED) return <span class="badge good">Allowed</span>;
+  return can === DENIED ? <span class="badge bad">Denied</span> : <span class="badge warn">Failed</span>;
+}
+
+export function LiveSwitch({ isLive, onChange }: { isLive: boolean; onChange: (isLive: boolean) => void }) {
+  return (
+    <>
+      <span class={isLive ? "badge good" : "badge"}>{isLive ? "Live" : "Paused"}</span>
+      <button type="button" onClick={() => onChange(!isLive)}>
+        {isLive ? "Pause" : "Resume"}
+      </button>
+    </>
+  );
+}
+
+export const Time = ({ time }: { time: string }) => (
+  <time dateTime={time} title={time}>
+    {timeText(time)}
+  </time>
+);
+
+export const Muted = ({ children }: { children: ComponentChildren }) => <span class="muted">{children}</span>;
+
+/** Breaks, if it must, between the parts of a fact. */
+export const FactCode = ({ fact }: { fact: Fact }) => (
+  <code>
+    {factText(fact)
+      .split(/(?=[#@$])/)
+      .flatMap((part) => [<wbr />, part])}
+  </code>
+);
+
+export function By({ author }: { author: Author | null }) {
+  return (
+    <div title={author?.request_id && `Request ${author.request_id}`}>
+      {author?.caller || <Muted>{author ? "anonymous" : "not recorded"}</Muted>}
+      {author?.reason && <q>{author.reason}</q>}
+    </div>
+  );
+}

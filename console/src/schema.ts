@@ -1,0 +1,77 @@
+// Reads a tenant's schema, finds definitions in its text, and suggests names and ids.
+import { call, tenantPath } from "./api";
+import { pause, useLoad } from "./loading";
+import type { EntityDefinition, Paged, SchemaVersion } from "./messages";
+
+export type Entities = Map<string, EntityDefinition>;
+export type Suggest = (text: string, signal: AbortSignal) => Promise<string[]>;
+
+const VERSIONS_PER_PAGE = 10;
+const MAX_VERSION_PAGES = 10;
+const MAX_SUGGESTIONS = 8;
+
+export async function readEntities(tenant: string, version: string, signal: AbortSignal): Promise<Entities> {
+  type Response = { schema: { entity_definitions: Record<string, EntityDefinition> } };
+  const body = { metadata: { schema_version: version } };
+  const { schema } = await call<Response>(tenantPath(tenant, "schemas/read"), body, signal);
+  return new Map(Object.entries(schema.entity_definitions).sort(([a], [b]) => a.localeCompare(b)));
+}
+
+export function listVersions(tenant: string, token: string, signal: AbortSignal, size = VERSIONS_PER_PAGE) {
+  const body = { page_size: size, continuous_token: token };
+  return call<Paged & { versions: SchemaVersion[] }>(tenantPath(tenant, "backup/list-schemas"), body, signal);
+}
+
+/** A version with its text; null unless it is among the newest hundred. */
+export async function findVersion(tenant: string, version: string, signal: AbortSignal) {
+  let token = "";
+  for (let page = 0; page <= MAX_VERSION_PAGES; page++) {
+    const listed = await listVersions(tenant, token, signal, page ? VERSIONS_PER_PAGE : 1);
+    const found = listed.versions.find((each) => each.version === version);
+    token = listed.continuous_token;
+    if (found || !token) return found ?? null;
+  }
+  return null;
+}
+
+/** The line, from 1, of each `type#member` and of each `#rule`. */
+export function definitionLines(text: string): Map<string, number> {
+  const lines = new Map<string, number>();
+  const tokens =
+    /\/\/.*|\/\*[\s\S]*?\*\/|"(?:\\.|[^"\\\n])*"|'(?:\\.|[^'\\\n])*'|\b(entity|rule|relation|permission|action|attribute)\s+(\w+)/g;
+  let [type, line, offset] = ["", 1, 0];
+  for (const { 1: keyword, 2: name = "", index } of text.matchAll(tokens)) {
+    line += text.slice(offset, index).split("\n").length - 1;
+    offset = index;
+    if (keyword === "entity") type = name;
+    else if (keyword) lines.set(`${keyword === "rule" ? "" : type}#${name}`, line);
+  }
+  return lines;
+}
+
+/** Suggestions for the fields of a form. A key that may not read the schema gets none. */
+export function useSuggestions(tenant: string) {
+  const entities: Entities = useLoad(tenant, (signal) => readEntities(tenant, "", signal)).value ?? new Map();
+  const starting = (names: string[], text: string) => names.filter((name) => name.startsWith(text));
+  const types: Suggest = async (text) => starting([...entities.keys()], text);
+  const members =
+    (type: string): Suggest =>
+    async (text) => {
+      const known = entities.get(type);
+      const definitions = known ? [known] : [...entities.values()];
+      const names = definitions.flatMap((each) =>
+        [each.permissions, each.relations].flatMap((of) => Object.keys(of).sort()),
+      );
+      return starting([...new Set(names)], text);
+    };
+  const refs: Suggest = async (text, signal) => {
+    const [, type, prefix] = /^([^:]+):([^#]*)$/.exec(text) ?? [];
+    if (!type) return (await types(text, signal)).map((name) => `${name}:`);
+    if (!entities.has(type)) return [];
+    await pause(120, signal);
+    const body = { type, prefix, page_size: MAX_SUGGESTIONS };
+    const { ids } = await call<{ ids: string[] }>(tenantPath(tenant, "ids/list"), body, signal);
+    return ids.map((id) => `${type}:${id}`);
+  };
+  return { types, members, refs, version: entities.size };
+}

@@ -1,0 +1,164 @@
+// Edits a draft of the schema, which is never stored, and replays recent decisions under it.
+import { useState } from "preact/hooks";
+import { call, tenantPath } from "../api";
+import { countText } from "../format";
+import { pause, useLoad, usePages } from "../loading";
+import { ALLOWED, DENIED, type Decision, type Replayed, type SchemaVersion, type Validation } from "../messages";
+import { Editor } from "../parts/editor";
+import { Card, Muted, Pager, Table } from "../parts/layout";
+import { Await, Notice } from "../parts/states";
+import { newestDecisions, whyLink } from "./decisions";
+
+const REPLAYED = 500;
+const PAGE_SIZE = 20;
+
+export function Draft({ tenant, latest }: { tenant: string; latest: SchemaVersion }) {
+  const place = `ringward.draft.${tenant}`;
+  const [text, setText] = useState(sessionStorage.getItem(place) ?? latest.schema);
+  const [resets, setResets] = useState(0);
+  const [compared, setCompared] = useState<string>();
+  const validation = useLoad(text, async (signal) => {
+    await pause(300, signal);
+    return call<Validation>(tenantPath(tenant, "schemas/validate"), { schema: text }, signal);
+  });
+  const edit = (edited: string) => {
+    setText(edited);
+    sessionStorage.setItem(place, edited);
+  };
+  const reset = () => {
+    sessionStorage.removeItem(place);
+    setText(latest.schema);
+    setResets(resets + 1);
+  };
+  const actions = (
+    <button type="button" disabled={text === latest.schema} onClick={reset}>
+      Discard edits
+    </button>
+  );
+  const compare = (
+    <button type="button" class="primary" disabled={validation.value?.fault !== null} onClick={() => setCompared(text)}>
+      Compare
+    </button>
+  );
+  return (
+    <div class="columns wide-first">
+      <Card title="Draft" actions={actions}>
+        <Editor key={resets} label="Draft" text={text} onChange={edit} fault={validation.value?.fault} />
+      </Card>
+      <div class="stack">
+        <Card title="Validation">
+          <Await loaded={validation}>{(found) => <Findings {...found} />}</Await>
+        </Card>
+        <Card title="Whose access would change" actions={compare}>
+          {compared === text ? (
+            <Impact tenant={tenant} latest={latest.schema} draft={text} />
+          ) : (
+            <Muted>
+              Answers the newest {REPLAYED} recorded checks under the latest schema and under the draft. Nothing is
+              stored.
+            </Muted>
+          )}
+        </Card>
+      </div>
+    </div>
+  );
+}
+
+function Findings({ fault, warnings }: Validation) {
+  return (
+    <ul class="list" aria-live="polite">
+      {fault ? (
+        <li>
+          <span class="badge bad">
+            Line {fault.line}, column {fault.column}
+          </span>{" "}
+          {fault.message}
+          <div class="muted">{fault.hint}</div>
+        </li>
+      ) : (
+        <li>
+          <span class="badge good">Valid</span> The draft compiles.
+        </li>
+      )}
+      {warnings.map((warning) => (
+        <li key={warning}>
+          <span class="badge warn">Warning</span> {warning}
+        </li>
+      ))}
+    </ul>
+  );
+}
+
+function Impact({ tenant, latest, draft }: { tenant: string; latest: string; draft: string }) {
+  const pages = usePages();
+  const loaded = useLoad(draft, (signal) => replayBoth(tenant, latest, draft, signal));
+  const start = Number(pages.token);
+  return (
+    <Await loaded={loaded}>
+      {({ total, skipped, changed }) =>
+        total + skipped ? (
+          <>
+            <p role="status">
+              <strong>
+                {changed.length} of {countText(total, "distinct check")}
+              </strong>{" "}
+              would be answered differently.{" "}
+              <Muted>
+                Access that no recent check asked about is not examined.
+                {skipped > 0 && ` Left out, since the latest schema cannot answer them: ${skipped}.`}
+              </Muted>
+            </p>
+            {changed.length > 0 && (
+              <Table
+                columns={["Effect", "Check"]}
+                rows={changed.slice(start, start + PAGE_SIZE).map(({ decision, after }) => [
+                  decision.id,
+                  <Effect can={after.can} />,
+                  <>
+                    <a class="mono" href={whyLink(tenant, decision)}>
+                      {decision.subject} {decision.permission} {decision.entity}
+                    </a>
+                    <div class="muted">{after.error || after.sentence}</div>
+                  </>,
+                ])}
+              />
+            )}
+            <Pager pages={pages} next={start + PAGE_SIZE < changed.length ? String(start + PAGE_SIZE) : ""} />
+          </>
+        ) : (
+          <Notice title="No decisions to compare">
+            <p>The comparison needs recorded checks of this tenant.</p>
+          </Notice>
+        )
+      }
+    </Await>
+  );
+}
+
+function Effect({ can }: { can: string }) {
+  if (can === ALLOWED) return <span class="badge good">Gains</span>;
+  return can === DENIED ? <span class="badge bad">Loses</span> : <span class="badge warn">Fails</span>;
+}
+
+/** Replays under both schemas, so that a difference comes from the draft and not from an earlier version. */
+async function replayBoth(tenant: string, latest: string, draft: string, signal: AbortSignal) {
+  const replay = async (schema: string, decisions: Decision[], explain: boolean) => {
+    if (!decisions.length) return [];
+    const body = { schema, decisions, explain };
+    return (await call<{ decisions: Replayed[] }>(tenantPath(tenant, "decisions/replay"), body, signal)).decisions;
+  };
+  const recent = (await newestDecisions(tenant, { limit: REPLAYED }, signal)).reverse();
+  const question = (each: Decision) =>
+    JSON.stringify([each.subject, each.permission, each.entity, each.context, each.arguments]);
+  const distinct = [...new Map(recent.map((each) => [question(each), each])).values()];
+  const before = await replay(latest, distinct, false);
+  const answered = distinct.flatMap((each, index) => {
+    const answer = before[index];
+    return answer && !answer.error ? [{ ...each, can: answer.can, error: "" }] : [];
+  });
+  const changed = (await replay(draft, answered, true)).flatMap((after, index) => {
+    const decision = answered[index];
+    return decision && after.can !== decision.can ? [{ decision, after }] : [];
+  });
+  return { total: answered.length, skipped: distinct.length - answered.length, changed };
+}

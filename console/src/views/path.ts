@@ -1,0 +1,61 @@
+// Turns an explanation into a graph that leads from the subject to the entity.
+import { entityText, factText, parseRef } from "../format";
+import { ALLOWED, type Evidence, type Explanation, type Fact, type Ref, type Step } from "../messages";
+import type { GraphEdge, GraphNode } from "../parts/graph";
+
+const MAX_EDGES = 60;
+
+/** Every step, and whether it speaks against the permission if it holds. */
+export function* stepsOf(step: Step, isAgainst = false): Generator<[Step, boolean]> {
+  const against = isAgainst !== step.excluded;
+  yield [step, against];
+  for (const below of step.steps) yield* stepsOf(below, against);
+}
+
+/** The evidence in the order of the path, from the subject to the entity. */
+export function orderedEvidence({ tree, evidence }: Explanation): Evidence[] {
+  const visited = [...stepsOf(tree)].flatMap(([step]) => step.evidence.map(factText));
+  return evidence.toSorted((a, b) => visited.indexOf(factText(b)) - visited.indexOf(factText(a)));
+}
+
+export function pathOf({ can, tree, evidence, changes }: Explanation, subjectText: string) {
+  const nodes = new Map<string, GraphNode>();
+  const edges = new Map<string, GraphEdge>();
+  let isCut = false;
+  const node = (ref: Ref, isMarked = false) => {
+    const id = entityText(ref);
+    if (!nodes.has(id)) nodes.set(id, { id, caption: ref.type, title: ref.id, isMarked });
+    return id;
+  };
+  const add = (fact: Fact, kind: GraphEdge["kind"]) => {
+    const [id, { tuple, attribute }] = [factText(fact), fact];
+    if (edges.has(id)) return;
+    if (edges.size >= MAX_EDGES) {
+      isCut = true;
+    } else if (tuple) {
+      const label = kind === "missing" ? `${tuple.relation} (missing)` : tuple.relation;
+      edges.set(id, { from: node(tuple.subject), to: node(tuple.entity), label, kind });
+    } else if (attribute) {
+      nodes.set(id, { id, caption: attribute.attribute, title: JSON.stringify(attribute.value.data) ?? "" });
+      edges.set(id, {
+        from: id,
+        to: node(attribute.entity),
+        label: kind === "missing" ? "(missing)" : "attribute",
+        kind,
+      });
+    }
+  };
+  const subject = parseRef(subjectText, "subject");
+  node(subject, true);
+  node(tree.entity, true);
+  for (const [step, isAgainst] of stepsOf(tree)) {
+    for (const fact of step.evidence) add(fact, step.can !== ALLOWED ? "plain" : isAgainst ? "bad" : "good");
+  }
+  for (const fact of evidence) add(fact, can === ALLOWED ? "good" : "plain");
+  for (const change of changes[0]?.changes ?? []) if (change.add) add(change, "missing");
+  const everyone = `${subject.type}:*`;
+  if (nodes.has(everyone) && subject.id !== "*") {
+    edges.set(everyone, { from: node(subject), to: everyone, label: "is one of", kind: "plain" });
+  }
+  return { nodes: [...nodes.values()], edges: [...edges.values()], isCut };
+}
