@@ -19,7 +19,7 @@ INSTALL = { $(UV) pip install --quiet --python $(BIN)/python --no-deps --require
 	|| $(BIN)/python -m pip install --quiet --disable-pip-version-check --no-deps --require-hashes -r $(1); }
 PACKAGE = $(BIN)/python -m pip install --quiet --disable-pip-version-check --no-deps --no-build-isolation -e .
 
-.PHONY: help setup run cluster servers extended-programs ready ready-all test test-all bench check fmt proto lock clean
+.PHONY: help setup run cluster servers extended-programs ready ready-all test test-all bench check fmt proto console lock clean
 
 help: ## list the tasks
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "  make %-8s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
@@ -103,6 +103,9 @@ fmt: setup ## format the code and mend what ruff can mend
 proto: setup ## generate the Python modules of the .proto files
 	$(BIN)/python -m ringward.proto.generate
 	$(BIN)/python -m ringward.proto.generate_client
+
+console: ## format, build and check the console; needs Node.js
+	cd console && npm ci && npm run fmt && npm run build && npm run check
 
 # Keeps the versions that are pinned already, unless ARGS has --upgrade or --upgrade-package NAME. pip refuses a hashed lock that
 # lacks an extra which one of its packages asks for, hence --no-strip-extras.

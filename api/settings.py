@@ -24,12 +24,14 @@ class RestSettings:
     cors_origins: origins like ``https://app.example.com`` whose pages may call, ``https://*.example.com`` for all
     subdomains, ``*`` for all there are. cors_headers: the request headers that those pages may send.
     public_url: where clients reach the server, for AuthZEN's discovery document; empty if that is not known.
+    console: whether ``/console`` is served.
     """
 
     port: int = 3476
     cors_origins: tuple[str, ...] = ("*",)
     cors_headers: tuple[str, ...] = ("*",)
     public_url: str = ""
+    console: bool = False
 
 
 @dataclass(frozen=True, slots=True)

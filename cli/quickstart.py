@@ -12,9 +12,10 @@ from pathlib import Path
 import click
 import grpc.aio
 
-from ringward.api.settings import RestSettings, WatchSettings
+from ringward.api.settings import DecisionLogSettings, RestSettings, WatchSettings
 from ringward.cli.running import run_until_signal
 from ringward.cli.sample import demonstrate, read_sample
+from ringward.cli.sample_history import write_earlier_schema, write_later_changes
 from ringward.cli.serve import describe_node, start_logs
 from ringward.cli.terminal import give_up, say
 from ringward.model.errors import Unavailable
@@ -51,7 +52,8 @@ def quickstart(once: bool) -> None:
             grpc_port=_USUAL_PORT,
             database=DatabaseSettings(engine=DatabaseEngine.SQLITE, path=Path(folder) / "ringward.db"),
             watch=WatchSettings(enabled=True),
-            http=RestSettings(),
+            http=RestSettings(console=True),
+            decisions=DecisionLogSettings(path=Path(folder) / "decisions.jsonl", sample_allowed=1.0),
         )
         run_until_signal(partial(_run, file, settings, once))
 
@@ -63,11 +65,14 @@ async def _run(file: ValidationFile, settings: NodeSettings, once: bool, stop: a
             node = await stack.enter_async_context(open_node(settings))
         except Unavailable:
             say("the usual ports are taken, so this node uses free ones", style="yellow")
-            elsewhere = replace(settings, grpc_port=0, http=RestSettings(port=0))
+            elsewhere = replace(settings, grpc_port=0, http=RestSettings(port=0, console=True))
             node = await stack.enter_async_context(open_node(elsewhere))
         say(describe_node(node))
         async with grpc.aio.insecure_channel(node.grpc_address) as channel:
+            await write_earlier_schema(channel, file.schema)
             await demonstrate(GrpcClient(channel), file, address=node.grpc_address)
+            await write_later_changes(channel)
         if not once:
+            say(f"See it in a browser: {node.console_url}")
             say("\nserving until Ctrl-C", style="bold")
             await node.serve_until(stop)

@@ -87,6 +87,8 @@ def describe_rest(node: Node) -> str:
 
 
 def _operations(node: Node) -> Iterator[str]:
+    if node.console_url:
+        yield f"  console   {node.console_url}"
     if node.operations_url:
         yield f"  metrics   {node.operations_url}/metrics (health {node.operations_url}/readyz)"
     if node.profiler_url:

@@ -403,6 +403,7 @@ def _rest_settings(configuration: Configuration) -> RestSettings | None:
         cors_origins=configuration.items("server.http.cors_allowed_origins"),
         cors_headers=configuration.items("server.http.cors_allowed_headers"),
         public_url=configuration.text("server.http.public_url"),
+        console=configuration.is_on("server.http.console"),
     )
 
 

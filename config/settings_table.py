@@ -122,6 +122,12 @@ SETTINGS: tuple[Setting, ...] = (
         "server.http.public_url",
         "URL at which clients reach the REST API, for AuthZEN's discovery document; if empty, only localhost gets it.",
     ),
+    Setting(
+        "server.http.console",
+        "Serve the read-only console at /console. Its users see what their keys allow.",
+        ValueKind.SWITCH,
+        "false",
+    ),
     # profiler
     Setting(
         "profiler.enabled",

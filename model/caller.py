@@ -63,6 +63,11 @@ class TenantScope:
     def __contains__(self, tenant: str) -> bool:
         return tenant in self._ids or tenant.startswith(self._prefixes)
 
+    @property
+    def patterns(self) -> tuple[str, ...]:
+        """The ids and prefixes that make an equal set."""
+        return (*self._ids, *(f"{prefix}*" for prefix in self._prefixes))
+
     def first_from(self, tenant: str) -> str | None:
         """The least id of the set that is not less than this one; None if there is none."""
         if tenant in self:

@@ -39,6 +39,7 @@ from ringward.model.check import CheckRequest
 from ringward.model.errors import AuthzError
 from ringward.node.check_stack import CheckStack
 from ringward.node.cluster_admin import NodeClusterAdmin
+from ringward.node.load import LoadReporter
 from ringward.node.settings import ClusterSettings, NodeSettings
 from ringward.node.transports import PeerTransport, Transports
 
@@ -73,6 +74,7 @@ class Cluster:
         answering: CheckStack,
         transport: PeerTransport,
         *,
+        load: LoadReporter,
         reach: Callable[[NodeStatus], None],
         stop: Callable[[], None],
         tracer: Tracer | None = None,
@@ -103,9 +105,10 @@ class Cluster:
             count_received=self.checks.placement.count_received,
             resume=None if tracer is None else partial(answer_span, tracer, me.address),
         )
-        overseeing = NodeClusterAdmin(
+        self.admin = NodeClusterAdmin(
             card=self._shown_card,
             counts=self.counts,
+            load=load.report,
             member_tracker=self.member_tracker,
             peers=self.peers,
             placement=self.checks.placement,
@@ -122,7 +125,7 @@ class Cluster:
             info=self._shown_card,
             on_leave=self.member_tracker.member_left,
             hot_entries=self._give,
-            admin=overseeing,
+            admin=self.admin,
         )
         self.warm_up = WarmUp(answering.cache, local)
         self._transport = transport
@@ -240,12 +243,13 @@ class Cluster:
         return f"<Cluster as {self.address}, {self._state.value}, {self.member_tracker!r}>"
 
 
-def cluster_of(
+def cluster_of(  # noqa: PLR0913 - as for Cluster
     settings: NodeSettings,
     answering: CheckStack,
     transports: Transports,
     tls: ListenerTls | None,
     *,
+    load: LoadReporter,
     reach: Callable[[NodeStatus], None],
     stop: Callable[[], None],
     tracer: Tracer | None = None,
@@ -261,7 +265,7 @@ def cluster_of(
     peer_tls = PeerTls(cluster.server_name) if cluster.tls else None
     engine = membership_of(cluster.engine, peer_tls, peer_port=cluster.port)
     transport = transports.peers(PEER_SETTINGS, cluster, wanted_address(settings.host, cluster.port), tls)
-    return Cluster(cluster, me, engine, answering, transport, reach=reach, stop=stop, tracer=tracer)
+    return Cluster(cluster, me, engine, answering, transport, load=load, reach=reach, stop=stop, tracer=tracer)
 
 
 def address_of(settings: NodeSettings) -> str:

@@ -25,6 +25,7 @@ from ringward.cluster.peers.node_info import NodeInfo
 from ringward.cluster.peers.peers import Peers
 from ringward.model.check import Question
 from ringward.model.errors import AuthzError, NotFound, Unavailable
+from ringward.proto.ringward.v1.inspect_pb2 import NodeLoad
 
 log = structlog.get_logger(__name__)
 
@@ -34,7 +35,7 @@ _ASKED_AT_ONCE = 64
 class NodeClusterAdmin:
     """Fulfils ``ClusterAdmin`` for one node.
 
-    card and counts: what it says of itself now. stop: has it leave the cluster and end, as a signal would.
+    card, counts and load: what it says of itself now. stop: has it leave the cluster and end, as a signal would.
     """
 
     def __init__(  # noqa: PLR0913 - all that people may want to know
@@ -42,6 +43,7 @@ class NodeClusterAdmin:
         *,
         card: Callable[[], NodeInfo],
         counts: Callable[[], NodeCounts],
+        load: Callable[[Sequence[str]], NodeLoad],
         member_tracker: MemberTracker,
         peers: Peers,
         placement: Placement,
@@ -52,6 +54,7 @@ class NodeClusterAdmin:
     ) -> None:
         self._card = card
         self._counts = counts
+        self._load = load
         self._member_tracker = member_tracker
         self._peers = peers
         self._placement = placement
@@ -63,13 +66,15 @@ class NodeClusterAdmin:
     def __repr__(self) -> str:
         return f"<Overseeing of {self._card().member.address}>"
 
-    async def describe(self, *, with_others: bool) -> Sequence[NodeReport | UnreachableNode]:
+    async def describe(
+        self, *, with_others: bool, tenants: Sequence[str] = ()
+    ) -> Sequence[NodeReport | UnreachableNode]:
         """As the port promises."""
         others = self._others() if with_others else []
         places = await asyncio.to_thread(places_of, self._member_tracker.members, is_zonal=self._is_zonal)
         room = asyncio.Semaphore(_ASKED_AT_ONCE)
         async with asyncio.TaskGroup() as group:
-            asked = [group.create_task(self._description_of(address, room)) for address in others]
+            asked = [group.create_task(self._description_of(address, tenants, room)) for address in others]
         mine = NodeReport(
             card=self._card(),
             is_zonal=self._is_zonal,
@@ -77,6 +82,7 @@ class NodeClusterAdmin:
             refused=dict(self._member_tracker.refused),
             counts=self._counts(),
             peers=self._peers.states,
+            load=self._load(tenants),
         )
         return [mine, *(task.result() for task in asked)]
 
@@ -107,10 +113,13 @@ class NodeClusterAdmin:
         me = self._card().member.address
         return sorted(member.address for member in self._member_tracker.members if member.address != me)
 
-    async def _description_of(self, address: str, room: asyncio.Semaphore) -> NodeReport | UnreachableNode:
+    async def _description_of(
+        self, address: str, tenants: Sequence[str], room: asyncio.Semaphore
+    ) -> NodeReport | UnreachableNode:
         try:
             async with room:
-                (found,) = await RemoteClusterAdmin(self._peer_client, address).describe(with_others=False)
+                other = RemoteClusterAdmin(self._peer_client, address)
+                (found,) = await other.describe(with_others=False, tenants=tenants)
         except (NoAnswer, AuthzError) as error:
             return UnreachableNode(address, str(error))
         return found

@@ -20,6 +20,7 @@ from ringward.api.rest.host import RestHost
 from ringward.api.rpc.backup import BackupService
 from ringward.api.rpc.bundle import BundleListService, BundleService
 from ringward.api.rpc.data import DataService
+from ringward.api.rpc.inspect import InspectService
 from ringward.api.rpc.permission import LookupService, PermissionService
 from ringward.api.rpc.relationships import RelationshipService
 from ringward.api.rpc.schema import SchemaService
@@ -39,6 +40,7 @@ from ringward.node.cluster import Cluster, cluster_of
 from ringward.node.decision_log import NO_DECISION_LOG, DecisionLog, opened_decision_log
 from ringward.node.exporting import ExportQueues, logs_sent, opened_tracer
 from ringward.node.housekeeping import CollectionCounts, apply_transitions, garbage_collected, remove_old_history
+from ringward.node.load import LoadReporter
 from ringward.node.metrics.parts import MeasuredParts
 from ringward.node.operating import measurements_of, measuring, operations_served, profiles_served
 from ringward.node.settings import NodeSettings
@@ -60,7 +62,8 @@ class Node:
     grpc_address: ``host:port`` for clients on this machine. storage_place: where the data is. rest_url: where REST is
     served, empty for nowhere. is_grpc_encrypted and asks_for_tokens: what clients must know to be let in. drained: set
     when people have it leave the cluster. operations_url and profiler_url: where metrics and health are served, and
-    where profiles; empty for nowhere. reopen_decision_log: see ``DecisionLog.reopen``.
+    where profiles; empty for nowhere. reopen_decision_log: see ``DecisionLog.reopen``. console_url: where the
+    console is served, empty for nowhere.
     """
 
     grpc_address: str
@@ -73,6 +76,7 @@ class Node:
     operations_url: str = ""
     profiler_url: str = ""
     reopen_decision_log: Callable[[], None] | None = None
+    console_url: str = ""
 
     async def serve_until(self, stop: asyncio.Event) -> None:
         """Serve until the event is set, or the node is drained; then report NOT_SERVING: no new call is sent here."""
@@ -88,8 +92,10 @@ class Node:
 async def open_services(settings: NodeSettings) -> AsyncIterator[Services]:
     """The services of a node without any transport, over a store of their own."""
     async with opened_storage(settings.database) as storage:
-        invoker = CheckStack.over(storage, settings).invoker()
-        yield _services(settings, storage, invoker, _tails(settings, storage))
+        checks = CheckStack.over(storage, settings)
+        invoker = checks.invoker()
+        inspect = InspectService(storage, invoker, load=LoadReporter(checks, Health(), None).report, cluster=None)
+        yield _services(settings, storage, invoker, _tails(settings, storage), inspect=inspect)
 
 
 @asynccontextmanager
@@ -117,15 +123,24 @@ async def open_node(settings: NodeSettings, log_tap: LogTap | None = None) -> As
         answering = CheckStack.over(storage, settings, is_traced=tracer is not None)
         drained = asyncio.Event()
         transports = Transports(settings.grpc_transport)
+        load = LoadReporter(answering, health, measured.calls if measured else None)
         cluster = (
             cluster_of(
-                settings, answering, transports, tls.get("peer"), reach=health.reach, stop=drained.set, tracer=tracer
+                settings,
+                answering,
+                transports,
+                tls.get("peer"),
+                load=load,
+                reach=health.reach,
+                stop=drained.set,
+                tracer=tracer,
             )
             if settings.cluster
             else None
         )
         invoker = answering.invoker(cluster.checks if cluster else None)
-        services = _services(settings, storage, invoker, tails, decisions)
+        inspect = InspectService(storage, invoker, load=load.report, cluster=cluster.admin if cluster else None)
+        services = _services(settings, storage, invoker, tails, inspect=inspect, decisions=decisions)
         admission = AdmissionControl(authenticator, settings.limits, cluster_limit, settings.staleness)
         edge = ApiContext(services, health, admission, _observation(tracer, measured))
         host = transports.clients(settings, edge, tls.get("grpc"))
@@ -167,6 +182,7 @@ async def open_node(settings: NodeSettings, log_tap: LogTap | None = None) -> As
                 operations_url=operations_url,
                 profiler_url=profiler_url,
                 reopen_decision_log=decisions.reopen,
+                console_url=f"{rest_host.url}/console" if rest_host and settings.http and settings.http.console else "",
             )
 
 
@@ -245,6 +261,8 @@ def _services(
     storage: Storage,
     invoker: Invoker,
     tails: Tails[WatchResponse],
+    *,
+    inspect: InspectService,
     decisions: DecisionLog = NO_DECISION_LOG,
 ) -> Services:
     data = DataService(storage, invoker, settings.database.max_data_per_write)
@@ -259,6 +277,7 @@ def _services(
             "Bundle": BundleService(storage),
             "Bundles": BundleListService(storage),
             "Backup": BackupService(storage, invoker),
+            "Inspect": inspect,
             "Tenancy": TenancyService(storage, invoker),
             "Watch": WatchService(tails, settings.watch, storage.mark),
             "Insight": InsightService(

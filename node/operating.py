@@ -65,8 +65,9 @@ async def profiles_served(settings: NodeSettings) -> AsyncIterator[str]:
 
 
 def measurements_of(settings: NodeSettings) -> Measurements | None:
-    """Measurements that calls fill in; None if neither metrics nor their export are on."""
-    if settings.operations is None and settings.telemetry.metrics is None:
+    """Measurements that calls fill in; None if metrics, their export and the console are all off."""
+    has_console = settings.http is not None and settings.http.console
+    if settings.operations is None and settings.telemetry.metrics is None and not has_console:
         return None
     from ringward.node.metrics.measurements import Measurements
 

@@ -3,7 +3,15 @@
 from __future__ import annotations
 
 from ringward.proto.base.v1 import service_pb2
-from ringward.proto.ringward.v1 import backup_pb2, bundles_pb2, changes_pb2, insight_pb2, lookup_pb2, relationships_pb2
+from ringward.proto.ringward.v1 import (
+    backup_pb2,
+    bundles_pb2,
+    changes_pb2,
+    insight_pb2,
+    inspect_pb2,
+    lookup_pb2,
+    relationships_pb2,
+)
 
 SERVICE_FILES = (
     service_pb2.DESCRIPTOR,
@@ -13,4 +21,5 @@ SERVICE_FILES = (
     backup_pb2.DESCRIPTOR,
     changes_pb2.DESCRIPTOR,
     relationships_pb2.DESCRIPTOR,
+    inspect_pb2.DESCRIPTOR,
 )

@@ -28,6 +28,7 @@ from ringward.api.rest.authzen.exchange import DEFAULT_TENANT, AuthzenExchange
 from ringward.api.rest.authzen.routes import authzen_handlers
 from ringward.api.rest.calls import Binding, HttpCallContext, StreamCall, UnaryCall
 from ringward.api.rest.checks import RestChecks
+from ringward.api.rest.console.routes import console_routes
 from ringward.api.rest.description import description_routes
 from ringward.api.rest.exchange import RPC_HEADERS, ErrorResponse, Exchange, PathFields
 from ringward.api.rest.health import health_routes
@@ -123,7 +124,8 @@ class _Router:
                 self._routes.append(_Route("POST", compile_path(template)[0], handler, AuthzenExchange))
         self._match_cached = lru_cache(_PATHS_REMEMBERED)(self._match)
         discovery = discovery_routes(settings.public_url, is_encrypted=is_encrypted)
-        others = (*health_routes(edge.health), *description_routes(), *discovery)
+        console = console_routes(is_enabled=settings.console)
+        others = (*health_routes(edge.health), *description_routes(), *console, *discovery)
         app = Starlette(
             routes=[route for route in others if isinstance(route, Route | Mount) and is_public(route.path)],
             exception_handlers={HTTPException: self._refuse_path},

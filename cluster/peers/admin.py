@@ -25,6 +25,7 @@ from ringward.cluster.peers.wire_requests import question_from_proto, question_t
 from ringward.model.check import Question
 from ringward.model.errors import AuthzError
 from ringward.proto.dispatch.v1 import dispatch_pb2 as pb
+from ringward.proto.ringward.v1.inspect_pb2 import NodeLoad
 
 _ANSWERING_S = 10.0  # a node that calls others waits no longer for each of them than for node information
 
@@ -52,7 +53,8 @@ class NodeReport:
     """The state of a node, reported by itself.
 
     is_zonal: each zone shares all keys among its own nodes. places: the members it sees, in order of address. refused:
-    nodes that are kept out of the ring, and why. peers: the nodes it sends checks to.
+    nodes that are kept out of the ring, and why. peers: the nodes it sends checks to. load: None from a release
+    without it.
     """
 
     card: NodeInfo
@@ -61,6 +63,7 @@ class NodeReport:
     refused: Mapping[str, str]
     counts: NodeCounts
     peers: tuple[PeerState, ...]
+    load: NodeLoad | None = None
 
     @property
     def address(self) -> str:
@@ -104,8 +107,13 @@ def places_of(members: Iterable[Member], *, is_zonal: bool) -> tuple[MemberShare
 class ClusterAdmin(Protocol):
     """What people may ask of a node, and have it do."""
 
-    async def describe(self, *, with_others: bool) -> Sequence[NodeReport | UnreachableNode]:
-        """Reports of this node and, if wanted, of the other members, in order of address."""
+    async def describe(
+        self, *, with_others: bool, tenants: Sequence[str] = ()
+    ) -> Sequence[NodeReport | UnreachableNode]:
+        """Reports of this node and, if wanted, of the other members, in order of address.
+
+        tenants: ids and prefixes of those that the reports may name.
+        """
 
     async def owners(self, tenant: str, schema_version: str, question: Question) -> KeyOwners:
         """The owners of a question; without a version, under the latest. Raises as ``SnapshotResolver.resolve``."""
@@ -124,9 +132,11 @@ class RemoteClusterAdmin:
     def __repr__(self) -> str:
         return f"<RemoteClusterAdmin at {self._address}>"
 
-    async def describe(self, *, with_others: bool) -> Sequence[NodeReport | UnreachableNode]:
+    async def describe(
+        self, *, with_others: bool, tenants: Sequence[str] = ()
+    ) -> Sequence[NodeReport | UnreachableNode]:
         """See ``ClusterAdmin``."""
-        request = pb.DescribeRequest(with_others=with_others)
+        request = pb.DescribeRequest(with_others=with_others, tenants=tenants)
         raw = await self._request(
             DESCRIBE, request.SerializeToString(), answering_s=_ANSWERING_S if with_others else 0.0
         )
@@ -163,7 +173,7 @@ def admin_methods(admin: ClusterAdmin) -> Mapping[str, Callable[[bytes], Awaitab
 
     async def describe(raw: bytes) -> bytes:
         request = pb.DescribeRequest.FromString(raw)
-        found = await admin.describe(with_others=request.with_others)
+        found = await admin.describe(with_others=request.with_others, tenants=request.tenants)
         return reports_to_proto(found).SerializeToString()
 
     async def owner(raw: bytes) -> bytes:
@@ -226,6 +236,7 @@ def _report_to_proto(report: NodeReport) -> pb.Description:
         refused=report.refused,
         counts=_counts_to_proto(report.counts),
         peers=map(_peer_to_proto, report.peers),
+        load=report.load,
     )
 
 
@@ -237,6 +248,7 @@ def _report_from_proto(message: pb.Description) -> NodeReport:
         refused=dict(message.refused),
         counts=_counts_from_proto(message.counts),
         peers=tuple(map(_peer_from_proto, message.peers)),
+        load=message.load if message.HasField("load") else None,
     )
 
 

@@ -24,6 +24,7 @@ def test_once_it_answers_the_sample_and_stops(tmp_path: Path) -> None:
     assert "user:cem edit document:budget?  denied" in result.stdout
     assert "sample questions are answered as expected" in result.stdout
     assert "grpcurl -plaintext -d '{" in result.stdout
+    assert "/console\n" in result.stdout
     assert "serving until" not in result.stdout
 
 

@@ -338,6 +338,11 @@ def test_rest_is_served_as_it_is_told_or_not_at_all() -> None:
     assert node_settings(load({"server.http.enabled": "false"})).http is None
 
 
+def test_the_console_is_off_unless_it_is_turned_on() -> None:
+    assert node_settings(load({})).http == RestSettings(console=False)
+    assert node_settings(load({"server.http.console": "true"})).http == RestSettings(console=True)
+
+
 def test_the_public_url_is_a_plain_http_url() -> None:
     key = "server.http.public_url"
     for url in ("https://authz.example.com", "http://[::1]:3476/authz/"):

@@ -88,6 +88,11 @@ class Indexes:
         partial = sum(not (one.is_closed or one in whole) for one in self.hot.tenants)
         return {"loading": len(self._wanted), "complete": len(whole) - len(self._wanted), "partial": partial}
 
+    @property
+    def loaded(self) -> list[tuple[str, LoadedTenant]]:
+        """The tenants that are loaded or loading, with their ids."""
+        return [(tenant.name, loaded) for tenant, loaded in self._loaded.items()]
+
     def find(self, tenant: TenantHead) -> LoadedTenant | None:
         """The index of a tenant if it is at the tenant's head. Starts loading one that is missing."""
         loaded = self._loaded.get(tenant)

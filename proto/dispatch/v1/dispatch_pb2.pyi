@@ -1,3 +1,4 @@
+from ringward.proto.ringward.v1 import inspect_pb2 as _inspect_pb2
 from google.protobuf.internal import containers as _containers
 from google.protobuf.internal import enum_type_wrapper as _enum_type_wrapper
 from google.protobuf import descriptor as _descriptor
@@ -296,10 +297,12 @@ class KeptAnswer(_message.Message):
     def __init__(self, key: _Optional[_Iterable[str]] = ..., depth: _Optional[int] = ..., outcome: _Optional[_Union[Outcome, _Mapping[str, object]]] = ..., evidence: _Optional[_Union[Evidence, _Mapping[str, object]]] = ...) -> None: ...
 
 class DescribeRequest(_message.Message):
-    __slots__ = ("with_others",)
+    __slots__ = ("with_others", "tenants")
     WITH_OTHERS_FIELD_NUMBER: _ClassVar[int]
+    TENANTS_FIELD_NUMBER: _ClassVar[int]
     with_others: bool
-    def __init__(self, with_others: _Optional[bool] = ...) -> None: ...
+    tenants: _containers.RepeatedScalarFieldContainer[str]
+    def __init__(self, with_others: _Optional[bool] = ..., tenants: _Optional[_Iterable[str]] = ...) -> None: ...
 
 class DescribeResponse(_message.Message):
     __slots__ = ("descriptions", "silences")
@@ -310,7 +313,7 @@ class DescribeResponse(_message.Message):
     def __init__(self, descriptions: _Optional[_Iterable[_Union[Description, _Mapping[str, object]]]] = ..., silences: _Optional[_Iterable[_Union[Silence, _Mapping[str, object]]]] = ...) -> None: ...
 
 class Description(_message.Message):
-    __slots__ = ("card", "is_zonal", "places", "refused", "counts", "peers")
+    __slots__ = ("card", "is_zonal", "places", "refused", "counts", "peers", "load")
     class RefusedEntry(_message.Message):
         __slots__ = ("key", "value")
         KEY_FIELD_NUMBER: _ClassVar[int]
@@ -324,13 +327,15 @@ class Description(_message.Message):
     REFUSED_FIELD_NUMBER: _ClassVar[int]
     COUNTS_FIELD_NUMBER: _ClassVar[int]
     PEERS_FIELD_NUMBER: _ClassVar[int]
+    LOAD_FIELD_NUMBER: _ClassVar[int]
     card: CardResponse
     is_zonal: bool
     places: _containers.RepeatedCompositeFieldContainer[MemberPlace]
     refused: _containers.ScalarMap[str, str]
     counts: Counts
     peers: _containers.RepeatedCompositeFieldContainer[PeerState]
-    def __init__(self, card: _Optional[_Union[CardResponse, _Mapping[str, object]]] = ..., is_zonal: _Optional[bool] = ..., places: _Optional[_Iterable[_Union[MemberPlace, _Mapping[str, object]]]] = ..., refused: _Optional[_Mapping[str, str]] = ..., counts: _Optional[_Union[Counts, _Mapping[str, object]]] = ..., peers: _Optional[_Iterable[_Union[PeerState, _Mapping[str, object]]]] = ...) -> None: ...
+    load: _inspect_pb2.NodeLoad
+    def __init__(self, card: _Optional[_Union[CardResponse, _Mapping[str, object]]] = ..., is_zonal: _Optional[bool] = ..., places: _Optional[_Iterable[_Union[MemberPlace, _Mapping[str, object]]]] = ..., refused: _Optional[_Mapping[str, str]] = ..., counts: _Optional[_Union[Counts, _Mapping[str, object]]] = ..., peers: _Optional[_Iterable[_Union[PeerState, _Mapping[str, object]]]] = ..., load: _Optional[_Union[_inspect_pb2.NodeLoad, _Mapping[str, object]]] = ...) -> None: ...
 
 class MemberPlace(_message.Message):
     __slots__ = ("address", "zone", "weight", "release", "share_ratio")

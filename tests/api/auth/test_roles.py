@@ -15,6 +15,7 @@ from ringward.api.auth.roles import REQUIREMENTS
 from ringward.api.rest.authzen.discovery import discovery_routes
 from ringward.api.rest.authzen.routes import PATHS as AUTHZEN_PATHS
 from ringward.api.rest.calls import Binding
+from ringward.api.rest.console.routes import console_routes
 from ringward.api.rest.description import description_routes
 from ringward.api.rest.health import health_routes
 from ringward.api.rest.json_form import to_json
@@ -133,7 +134,7 @@ EVERY_WAY = pytest.mark.parametrize(
 
 
 def test_the_table_lists_exactly_what_is_served():
-    routes = {route.path for route in (*health_routes(None), *description_routes())}
+    routes = {route.path for route in (*health_routes(None), *description_routes(), *console_routes(is_enabled=True))}
     routes |= {*AUTHZEN_PATHS, *(route.path for route in discovery_routes("", is_encrypted=False))}
     builtin = {name for name in REQUIREMENTS if name.startswith("/grpc.")}
     assert set(REQUIREMENTS) == {rpc.name for rpc in RPCS} | routes | builtin
@@ -142,7 +143,11 @@ def test_the_table_lists_exactly_what_is_served():
 
 def test_every_rpc_but_the_lists_of_tenants_has_its_tenant_checked():
     without = {rpc.name for rpc in RPCS if not REQUIREMENTS[rpc.name].tenant_field}
-    assert without == {"/base.v1.Tenancy/List", "/ringward.v1.Backup/ListTenants"}
+    assert without == {
+        "/base.v1.Tenancy/List",
+        "/ringward.v1.Backup/ListTenants",
+        "/ringward.v1.Inspect/DescribeCluster",
+    }
 
 
 def test_roles_that_only_look_change_nothing():

@@ -27,6 +27,7 @@ from ringward.model.check import Question
 from ringward.model.errors import NotFound
 from ringward.model.tuples import EntityRef, SubjectRef
 from ringward.proto.dispatch.v1 import dispatch_pb2 as pb
+from ringward.proto.ringward.v1.inspect_pb2 import NodeLoad
 
 QUESTION = Question(EntityRef("doc", "1"), "view", SubjectRef("group", "g", "member"), ("10", "x"))
 MEMBERS = (Member("a:1", "east", 1, "1.0"), Member("b:1", "east", 3, "1.1"), Member("c:1", "west", 2, ""))
@@ -46,6 +47,7 @@ def description(member: Member) -> NodeReport:
             answered_for_peers=41,
         ),
         peers=(PeerState("b:1", True, BreakerState.HALF_OPEN, 51, 52, 53, 54, 55, "it broke"),),
+        load=NodeLoad(cache_hits=61) if member.release else None,
     )
 
 
@@ -54,9 +56,11 @@ class FakeAdmin:
 
     def __init__(self) -> None:
         self.drained: list[str] = []
+        self.tenants: list[str] = []
         self.asked: list[tuple[str, str, Question]] = []
 
-    async def describe(self, *, with_others: bool) -> Sequence[NodeReport | UnreachableNode]:
+    async def describe(self, *, with_others: bool, tenants=()) -> Sequence[NodeReport | UnreachableNode]:
+        self.tenants = list(tenants)
         others: list[NodeReport | UnreachableNode] = [description(MEMBERS[2]), UnreachableNode("b:1", "nobody there")]
         return [description(MEMBERS[0]), *(others if with_others else [])]
 
@@ -90,6 +94,12 @@ async def test_descriptions_arrive_whole_the_asked_node_first_and_the_others_in_
         UnreachableNode("b:1", "nobody there"),
         description(MEMBERS[2]),
     ]
+
+
+async def test_the_tenants_that_a_report_may_name_arrive() -> None:
+    admin = FakeAdmin()
+    await Wired(admin).describe(with_others=False, tenants=["t1", "acme-*"])
+    assert admin.tenants == ["t1", "acme-*"]
 
 
 async def test_a_question_arrives_whole_and_so_do_its_owners() -> None:
