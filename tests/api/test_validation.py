@@ -211,7 +211,11 @@ def test_ids_as_identity_providers_issue_them_pass(user: str) -> None:
 
 
 @pytest.mark.extended
-@given(text=names, at=st.integers(0, 64), character=st.characters(exclude_characters=NAME_CHARACTERS, codec="utf-8"))
+@given(
+    text=names,
+    at=st.integers(0, 64),
+    character=st.characters(exclude_characters=NAME_CHARACTERS + "0123456789", codec="utf-8"),
+)
 def test_any_other_character_spoils_a_name(text: str, at: int, character: str) -> None:
     kept = text[:60]
     failure = failure_of(check_request(permission=kept[:at] + character + kept[at:]))

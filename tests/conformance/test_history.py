@@ -50,7 +50,7 @@ async def test_every_kind_of_change_is_recorded_with_its_author_and_time(store):
     await store.delete("t", TupleFilter(), None, author=ANN)
     await store.write("t", [Changeset(attributes_deleted=[public.key])])
     found = (await entries(store))[::-1]
-    assert [one[2:] for one in found] == [
+    assert [one[2:6] for one in found] == [
         (ItemKind.TENANT, False, "t", ANN),
         (ItemKind.TENANT, False, "t", BEN),
         (ItemKind.SCHEMA, False, "v0", ANN),

@@ -156,13 +156,14 @@ async def test_a_profile_can_be_read() -> None:
 
 
 @pytest.mark.extended
+@pytest.mark.timeout(900)  # Go compiles pprof when it is first used
 @pytest.mark.skipif(shutil.which("go") is None, reason="go tool pprof is not here")
 async def test_go_opens_what_it_is_given(tmp_path: Path) -> None:
     async with served() as rest, busy():
         file = tmp_path / "profile.pb.gz"
         file.write_bytes(await fetched(rest, f"{INDEX}profile?seconds=1"))
     words = ["go", "tool", "pprof", "-top", str(file)]
-    result = await asyncio.to_thread(subprocess.run, words, capture_output=True, text=True, timeout=60, check=True)
+    result = await asyncio.to_thread(subprocess.run, words, capture_output=True, text=True, timeout=800, check=True)
     assert "keep_busy" in result.stdout
 
 

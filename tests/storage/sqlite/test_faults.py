@@ -16,7 +16,7 @@ from ringward.model.tuples import RelationTuple, SubjectRef
 from ringward.storage.base import Changeset
 from ringward.storage.reads import AttributeFilter, EntityRead, PageRequest, TupleFilter, Wanted
 from ringward.storage.sqlite import SqliteSettings, SqliteStorage
-from ringward.storage.sqlite.layout import LAYOUT_VERSION
+from ringward.storage.sqlite.layout import LAYOUT_VERSION, TIMED_LAYOUT_VERSION
 from tests.conformance.examples import ALL, head_of, tuples, tuples_at
 
 _IMPATIENT = SqliteSettings(busy_timeout_s=0.05)
@@ -68,11 +68,14 @@ async def test_a_database_of_another_program_is_left_as_it_is(path: Path) -> Non
     assert path.read_bytes() == before
 
 
-@pytest.mark.parametrize(("step", "remedy"), [(1, "start a newer Ringward"), (-1, "start the Ringward that wrote it")])
-async def test_another_layout_is_refused_saying_what_to_do(path: Path, step: int, remedy: str) -> None:
+@pytest.mark.parametrize(
+    ("version", "remedy"),
+    [(TIMED_LAYOUT_VERSION + 1, "start a newer Ringward"), (LAYOUT_VERSION - 1, "start the Ringward that wrote it")],
+)
+async def test_another_layout_is_refused_saying_what_to_do(path: Path, version: int, remedy: str) -> None:
     await (await SqliteStorage.open(path)).close()
     other = sqlite3.connect(path)
-    other.execute(f"PRAGMA user_version = {LAYOUT_VERSION + step}")
+    other.execute(f"PRAGMA user_version = {version}")
     other.close()
     with pytest.raises(StorageFailed, match=remedy) as caught:
         await SqliteStorage.open(path)
