@@ -42,9 +42,9 @@ def pytest_collection() -> Iterator[None]:
 def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
     """Put the longest tests first, or the other workers would be idle while the last of them runs.
 
-    Workers steal from the end of a queue, so this also keeps a group that shares a costly server with one worker.
+    Workers steal from the end of a queue, so this also keeps the tests that share a control plane with one worker.
     """
-    items.sort(key=lambda item: (not item.get_closest_marker("xdist_group"), item.path.name != "test_rehearsal.py"))
+    items.sort(key=lambda item: (item.path.parent.name != "kubernetes", item.path.name != "test_rehearsal.py"))
 
 
 @pytest.fixture(scope="session")

@@ -17,7 +17,7 @@ from tests.console.data import FORMULA, MARKUP, MEMBERS, ODD_ID, key_of
 from tests.support.client import Client
 from tests.support.processes import free_ports
 
-pytestmark = [pytest.mark.extended, pytest.mark.asyncio(loop_scope="module"), pytest.mark.xdist_group("console")]
+pytestmark = [pytest.mark.extended, pytest.mark.asyncio(loop_scope="module")]
 
 WHY = "why?permission=view&entity=document:budget&subject=user:"
 ACCESS = "access?entity=document:budget&type=user&permission=view"

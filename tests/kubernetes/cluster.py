@@ -38,7 +38,7 @@ T = TypeVar("T")
 FIRST_CHART = "920f6341d13e778da374cb5522840f4fe60001e4"
 ZONE = "topology.kubernetes.io/zone"
 PATIENCE_S = 700
-MARKS = [pytest.mark.extended, pytest.mark.timeout(900), pytest.mark.xdist_group("kubernetes")]
+MARKS = [pytest.mark.extended, pytest.mark.timeout(900)]
 
 
 @dataclass(frozen=True)

@@ -13,7 +13,7 @@ from tests.kubernetes.release import Release
 _NUMBERS = itertools.count()
 
 
-@pytest.fixture(scope="session")
+@pytest.fixture(scope="package")
 def cluster() -> Iterator[Cluster]:
     with running_cluster() as running:
         yield running

@@ -95,6 +95,12 @@ def pytest_runtest_protocol(item: pytest.Item) -> Iterator[None]:
         _unmarked.clear()
 
 
+@pytest.hookimpl(tryfirst=True)
+def pytest_runtest_teardown() -> None:
+    """Shared fixtures end with whichever test comes last, even if an extended one started them."""
+    _unmarked.clear()
+
+
 @pytest.fixture(scope="session", autouse=True)
 def _guarded_programs(tmp_path_factory: pytest.TempPathFactory) -> Iterator[None]:
     """Check each program that a test starts. What that program starts in turn finds stand-ins that fail in its PATH."""

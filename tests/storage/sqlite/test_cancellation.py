@@ -49,7 +49,7 @@ async def test_a_write_cancelled_after_it_began_happens_whole_and_is_published(s
     begun, may_end = Event(), Event()
 
     def work(connection: Connection, number: int) -> None:
-        apply_changesets(connection, tenant="t1", number=number, changesets=[Changeset(_PAIR[:1])])
+        apply_changesets(connection, tenant="t1", number=number, changesets=[Changeset(_PAIR[:1])], time=0.0)
         begun.set()
         may_end.wait(10)
         connection.execute("INSERT INTO bundles VALUES ('t1', 'late', '{}')")
