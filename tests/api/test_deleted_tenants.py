@@ -72,6 +72,7 @@ async def test_a_snap_token_from_before_the_deletion_is_refused_on_every_node(no
         assert refusal == "ERROR_CODE_SCHEMA_NOT_FOUND" or "too old" in refusal
 
 
+@pytest.mark.extended
 async def test_a_deleted_schema_version_is_not_found_although_a_node_has_it_compiled(nodes: Nodes) -> None:
     version = await nodes.first.write_schema(SCHEMA)
     await nodes.first.write("doc:1#viewer@user:1")

@@ -12,7 +12,7 @@ from ringward.api.settings import DecisionLogSettings, RestSettings
 from ringward.node.node import open_node
 from ringward.proto.base.v1 import service_pb2 as pb
 from ringward.proto.ringward.v1 import insight_pb2
-from tests.api.test_decisions import records
+from tests.api.test_decisions import logged
 from tests.support.client import check_request, explanation
 
 # UTF-16 would sort the last two the other way round, and a locale most of the others.
@@ -81,7 +81,7 @@ async def test_ids_are_compared_exactly_in_checks_deletions_history_and_the_log(
             assert not await client.can(question)
     history = await client.call("Insight.History", insight_pb2.HistoryRequest(tenant_id="t1", entity=f"doc:{LONGEST}"))
     assert len(history.entries) == 2
-    assert [each.entity for each in await records(channel, subject="user:josé")] == ["doc:josé"] * 3
+    assert [each.entity for each in await logged(channel, 3, subject="user:josé")] == ["doc:josé"] * 3
 
 
 async def test_rest_and_bundles_keep_the_ids(client, node):

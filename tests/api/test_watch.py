@@ -174,6 +174,7 @@ async def test_a_stream_without_a_token_begins_when_it_stands(channel: grpc.aio.
             assert await watcher.changes() == [f"+doc:{i}#viewer@user:1"]
 
 
+@pytest.mark.extended
 async def test_every_token_leads_to_all_that_came_after_it_while_writers_go_on(
     channel: grpc.aio.Channel, client: Client
 ) -> None:

@@ -41,6 +41,7 @@ def children() -> set[int]:
     return set(family(os.getpid())) - {os.getpid()}
 
 
+@pytest.mark.extended
 async def test_a_server_that_stalls_shows_in_p99_though_only_for_a_moment() -> None:
     async with generating(server=StubServer(stall=(1.0, 0.2))) as (generator, _):
         await generator.warm_up(Schedule(2.0, rate_per_s=200, arrivals="constant"), 0.3)
@@ -52,6 +53,7 @@ async def test_a_server_that_stalls_shows_in_p99_though_only_for_a_moment() -> N
     assert percentile_ms(result.delays_s, 99) < 50
 
 
+@pytest.mark.extended
 async def test_a_stretch_of_a_number_of_requests_makes_a_tenth_of_them_before() -> None:
     async with generating(processes=2) as (generator, server):
         for stretch in (1, 2):
@@ -68,6 +70,7 @@ async def test_a_number_of_requests_of_which_most_are_missing_is_no_measurement(
             await generator.measure()
 
 
+@pytest.mark.extended
 async def test_several_processes_share_the_load_and_none_asks_what_another_does() -> None:
     async with generating(processes=2) as (generator, server):
         for _ in "ab":
@@ -78,6 +81,7 @@ async def test_several_processes_share_the_load_and_none_asks_what_another_does(
     assert {int(body) % 2 for body in server.seen} == {0, 1}
 
 
+@pytest.mark.extended
 async def test_callers_that_do_not_suffice_for_all_processes_leave_some_at_rest() -> None:
     async with generating(processes=2) as (generator, server):
         await generator.warm_up(Schedule(0.2, callers=1), 0.0)
@@ -86,6 +90,7 @@ async def test_callers_that_do_not_suffice_for_all_processes_leave_some_at_rest(
     assert {int(body) % 2 for body in server.seen} == {0}
 
 
+@pytest.mark.extended
 async def test_what_a_workload_wants_asked_first_is_called_before_each_stretch_and_not_counted() -> None:
     async with generating(StubSource(warm=("first", BROKEN.decode()))) as (generator, server):
         for _ in "ab":
@@ -124,6 +129,7 @@ async def test_nobody_listening_is_errors_not_an_end() -> None:
     assert (result.completed, result.errors) == (0, {"UNAVAILABLE": 4})
 
 
+@pytest.mark.extended
 async def test_a_process_that_dies_is_told_and_none_is_left() -> None:
     before = children()
     async with generating(processes=2) as (generator, _):

@@ -114,6 +114,7 @@ def test_ringward_is_shown_relative_to_other_systems(tmp_path: Path) -> None:
     assert "0.25" in cells[5:]
 
 
+@pytest.mark.extended
 def test_each_row_is_relative_to_its_own_baseline_and_each_peer(tmp_path: Path) -> None:
     systems = ("ringward", "ringward-baseline", "ringward-postgres", "ringward-postgres-baseline", "openfga")
     found = ratios(tmp_path, *(row("cached", system) for system in systems))
@@ -138,6 +139,7 @@ def test_only_clusters_of_one_size_are_compared(tmp_path: Path) -> None:
     ]
 
 
+@pytest.mark.extended
 def test_other_loads_are_not_compared(tmp_path: Path) -> None:
     assert ratios(tmp_path, row("cached"), row("never-seen", "openfga"), row("cached", "openfga", callers=4)) == []
 
@@ -151,6 +153,7 @@ def test_a_report_is_four_files_in_a_new_folder(tmp_path: Path) -> None:
     assert (folder / "report.html").read_text(encoding="utf-8").startswith("<!doctype html>")
 
 
+@pytest.mark.extended
 def test_a_later_report_replaces_the_earlier_and_no_other_file(tmp_path: Path) -> None:
     (tmp_path / "notes.txt").write_text("mine")
     write_report(bench_run(row()), [], tmp_path)
@@ -159,6 +162,7 @@ def test_a_later_report_replaces_the_earlier_and_no_other_file(tmp_path: Path) -
     assert "another" in (tmp_path / "report.md").read_text(encoding="utf-8")
 
 
+@pytest.mark.extended
 def test_a_report_that_cannot_be_written_leaves_the_earlier(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     write_report(bench_run(row()), [], tmp_path)
     before = {name: (tmp_path / name).read_bytes() for name in NAMES}
@@ -172,6 +176,7 @@ def test_a_report_that_cannot_be_written_leaves_the_earlier(tmp_path: Path, monk
     assert {path.name: path.read_bytes() for path in tmp_path.iterdir()} == before
 
 
+@pytest.mark.extended
 def test_a_file_in_place_of_the_folder_is_an_error(tmp_path: Path) -> None:
     (tmp_path / "file").write_text("")
     with pytest.raises(OSError, match="file"):
@@ -191,6 +196,7 @@ def html(tmp_path_factory: pytest.TempPathFactory) -> str:
     return (folder / "report.html").read_text(encoding="utf-8")
 
 
+@pytest.mark.extended
 def test_the_page_has_a_language_a_title_and_plots(html: str) -> None:
     page = taken_apart(html)
     assert page.one("html").attributes["lang"] == "en"

@@ -216,6 +216,7 @@ def test_the_rest_of_the_program_does_without_what_measures() -> None:
     assert found.stdout == "[]\n"
 
 
+@pytest.mark.extended
 def test_where_the_extra_is_not_installed_that_is_said(tmp_path: Path) -> None:
     code = "import sys; sys.modules['hdrh'] = None; from ringward.cli.main import main; main()"
     with started("bench", home=tmp_path, code=code) as process:

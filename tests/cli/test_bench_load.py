@@ -76,6 +76,7 @@ def test_tenant_with_only_a_schema_is_refused_and_kept(access, tmp_path):
     assert "entity mine" in run("schema", "read", "--tenant=implicit", *access).output
 
 
+@pytest.mark.extended
 def test_wrong_answers_fail_the_run(access, monkeypatch):
     monkeypatch.setattr(DriveData, "is_allowed", lambda *_: True)
     result = run("bench", "load", *access, *SMALL, "-w", "cached", "--tenant=wrong")

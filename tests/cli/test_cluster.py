@@ -121,6 +121,7 @@ async def _use(nodes: Nodes) -> None:
                 await client.can(f"doc:1#view@user:{number}")
 
 
+@pytest.mark.extended
 def test_members_are_shown_with_their_shares_whomever_one_asks(shared: Nodes) -> None:
     peers = sorted(node.peer for node in shared.running)
     views = [shared.known("members", at=peer) for peer in peers]
@@ -303,6 +304,7 @@ def test_a_node_may_be_asked_to_drain_itself(database: str, tmp_path: Path) -> N
         assert asked.process.wait(TIMEOUT_S) == 0
 
 
+@pytest.mark.extended
 def test_the_program_needs_no_terminal_to_print_whole_lines(shared: Nodes) -> None:
     """As wide as it is, also where a terminal would be narrow."""
     command = [sys.executable, "-c", RINGWARD, "cluster", "status", f"--address={shared.running[0].peer}"]

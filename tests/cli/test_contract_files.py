@@ -72,6 +72,7 @@ def test_a_node_runs_with_the_configuration_of_a_single_node(tmp_path: Path) -> 
     assert event["data"].startswith("memory")
 
 
+@pytest.mark.extended
 def test_of_the_configuration_of_a_cluster_everything_is_understood_and_secrets_are_kept(tmp_path: Path) -> None:
     result = finished("config", "-c", str(CONFIGURATIONS / "cluster.yaml"), home=tmp_path)
 

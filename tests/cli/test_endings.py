@@ -242,6 +242,7 @@ def test_an_address_of_no_database_is_one_line_and_exit_code_1(uri: str, word: s
     assert result.stderr.count("\n") == 1
 
 
+@pytest.mark.extended
 def test_a_data_folder_that_may_not_be_written_is_one_line_and_exit_code_1() -> None:
     """Asked for by somebody who is not root, to whom all folders can be written."""
     home = Path("/tmp") / f"ringward-unwritable-{os.getpid()}"

@@ -98,6 +98,7 @@ def test_the_node_of_this_machine_is_found_by_its_variables(address: str, tmp_pa
     assert (result.returncode, result.stdout) == (0, f"localhost:{address.rpartition(':')[2]} serving\n")
 
 
+@pytest.mark.extended
 def test_the_node_of_this_machine_is_found_by_its_configuration_file(address: str, tmp_path: Path) -> None:
     host, _, port = address.rpartition(":")
     (tmp_path / "config").mkdir()

@@ -54,6 +54,7 @@ def pending(at: str) -> list[str]:
     return [line.split()[-1] for line in result.output.splitlines()[1:] if line.startswith("pending")]
 
 
+@pytest.mark.extended
 def test_up_status_down_and_reset_say_what_they_did(uri: str) -> None:
     at = f"--database-uri={uri}"
     assert pending(at) == list(STEPS)

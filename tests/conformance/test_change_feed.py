@@ -201,6 +201,7 @@ async def test_behind_the_horizon_there_is_no_feed_and_from_it_on_there_is(store
     assert await changes_since(store, new) == [["+doc:2#viewer@user:1"]]
 
 
+@pytest.mark.extended
 async def test_a_reading_overtaken_by_the_horizon_is_refused_not_cut_short(store: Storage) -> None:
     start = await head_of(store)
     await store.write("t1", [Changeset([RelationTuple("doc", str(i), "viewer", "user", "1") for i in range(6000)])])

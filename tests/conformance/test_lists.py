@@ -153,6 +153,7 @@ async def test_a_range_has_about_as_many_ids_as_asked_for(store: Storage) -> Non
     assert id_range.ids[0] == "00500"
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("kind", KINDS)
 @settings(max_examples=100, deadline=None)
 @given(history=st.lists(changesets, max_size=4), listing=listings, about=st.integers(1, 5))

@@ -46,6 +46,7 @@ def test_there_are_three() -> None:
     assert [file.stem for file in WORKFLOWS] == ["chart", "image", "test"]
 
 
+@pytest.mark.extended
 def test_they_are_what_github_says() -> None:
     valid("github-workflows", *WORKFLOWS)
     valid("github-actions", ACTION)

@@ -186,6 +186,7 @@ async def test_a_sampler_that_never_samples_sends_nothing(settings: NodeSettings
     assert not collector.paths
 
 
+@pytest.mark.extended
 @both_transports
 async def test_a_refusal_is_no_failure_and_a_failing_store_is_one(
     settings: NodeSettings, collector: Collector, transport: GrpcTransport, monkeypatch: pytest.MonkeyPatch
@@ -402,6 +403,7 @@ async def test_a_collector_that_comes_back_is_told_again(
 # --- nothing ---
 
 
+@pytest.mark.extended
 def test_a_node_that_sends_nothing_loads_nothing_for_it() -> None:
     program = """
 import asyncio, sys

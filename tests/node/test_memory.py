@@ -27,6 +27,7 @@ def is_looked_at(wanted: object) -> bool:
     return any(each is wanted for each in gc.get_objects())
 
 
+@pytest.mark.extended
 async def test_objects_are_looked_at_once_by_the_collector() -> None:
     before = gc.get_threshold()
     kept = Ring()

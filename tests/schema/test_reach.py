@@ -120,6 +120,7 @@ def test_beyond_its_budget_reach_is_too_large_but_never_too_small(monkeypatch: p
     assert coarse["g", "a"].anyone
 
 
+@pytest.mark.extended
 def test_a_long_chain_of_relations_compiles() -> None:
     letters = "abcdefghijklmnopqrstuvwxyz"
     names = ["n" + a + b + c for a in letters[:8] for b in letters for c in letters]

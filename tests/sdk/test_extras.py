@@ -62,6 +62,7 @@ def site():
     connection.connection.close()
 
 
+@pytest.mark.extended
 def test_django_checks_objects_and_filters_querysets(site, ringward_client, ringward_address, ringward_tenant):
     from asgiref.sync import async_to_sync
     from django.test import override_settings

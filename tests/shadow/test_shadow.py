@@ -167,6 +167,7 @@ def test_each_page_of_a_lookup_is_compared_with_the_ids_it_covers(
     assert running.differences[0]["question"] == "document:c#view@user:dan"
 
 
+@pytest.mark.extended
 def test_without_the_comparing_process_calls_are_passed_on(shadow: Start, tenants: Tenants, address: str) -> None:
     with shadow(address, address) as running:
         (child,) = Path(f"/proc/{running.process.pid}/task/{running.process.pid}/children").read_text().split()

@@ -115,6 +115,7 @@ def test_lists_of_permify_end(tenants: Tenants, run: Run, tenant: str, address: 
         assert "repeats a page" in tenants(old)("schema", "list", code=2).stderr
 
 
+@pytest.mark.extended
 def test_revokes_reach_permify_for_any_id(
     tenants: Tenants, tenant: str, address: str, other_address: str, tmp_path: Path
 ) -> None:

@@ -64,6 +64,7 @@ def run(tmp_path):
     return run
 
 
+@pytest.mark.extended
 def test_only_a_marked_test_may_start_an_extended_program_and_properties_run_in_full(run, tmp_path):
     output = run()
     assert "test_marked PASSED" in output

@@ -3,6 +3,8 @@
 import subprocess
 import sys
 
+import pytest
+
 from tests.cli.program import ROOT, TIMEOUT_S
 
 INTERRUPTS_A_CHILD = """
@@ -33,10 +35,12 @@ def run_in_background(source, folder):
     return subprocess.run(command, cwd=ROOT, capture_output=True, text=True, check=True, timeout=TIMEOUT_S).stdout
 
 
+@pytest.mark.extended
 def test_a_run_in_the_background_can_interrupt_its_children(tmp_path):
     assert "1 passed" in run_in_background(INTERRUPTS_A_CHILD, tmp_path)
 
 
+@pytest.mark.extended
 def test_the_teardown_of_a_failed_test_has_a_timeout(tmp_path):
     output = run_in_background(HANGS_AFTER_FAILING, tmp_path)
     assert "1 failed, 1 error" in output

@@ -115,6 +115,7 @@ def test_a_tenant_without_a_schema_is_told_how_to_get_one(run: Run, address: str
     assert (result.exit_code, "`ringward schema write`" in result.stderr) == (2, True)
 
 
+@pytest.mark.extended
 def test_all_tenants_are_exported_into_a_folder(run: Run, address: str, tmp_path: Path) -> None:
     at = ("--address", address)
     run("tenant", "create", "listed", *at)

@@ -131,6 +131,7 @@ def test_wildcards_are_restored_from_an_export(empty, run, address):
     assert run("check", "lab_s3:b#action_@lab_person:anybody", *other).exit_code == 0
 
 
+@pytest.mark.extended
 def test_a_schema_file_may_be_above_the_store_but_not_above_the_working_folder(empty, monkeypatch):
     file("definition user {}", "a.zed")
     empty("import", file("schemaFile: ../a.zed", "stores/a.yaml"))

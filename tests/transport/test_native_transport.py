@@ -144,6 +144,7 @@ async def test_a_name_with_several_addresses_is_listened_to_at_all_of_them() -> 
         await first.close(0)
 
 
+@pytest.mark.extended
 async def test_whoever_has_said_nothing_yet_does_not_hold_up_the_end() -> None:
     """Clients that must still take their answers get a second. A busy machine may be as slow, but not every time."""
 
@@ -368,6 +369,7 @@ async def test_a_channel_whose_connection_has_broken_connects_anew() -> None:
         await second.close(0)
 
 
+@pytest.mark.extended
 async def test_who_stops_waiting_for_an_answer_has_the_server_told() -> None:
     began, ended = asyncio.Event(), asyncio.Event()
 

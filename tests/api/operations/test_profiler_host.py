@@ -135,6 +135,7 @@ async def test_the_index_leads_to_all_there_is() -> None:
     assert "go tool pprof" in page
 
 
+@pytest.mark.extended
 async def test_a_profile_shows_where_time_is_spent() -> None:
     async with served() as rest, busy():
         profile = Profile.FromString(gzip.decompress(await fetched(rest, f"{INDEX}profile?seconds=1")))
@@ -143,6 +144,7 @@ async def test_a_profile_shows_where_time_is_spent() -> None:
     assert 0.5e9 < sum(sample.value[1] for sample in profile.sample) < 3e9
 
 
+@pytest.mark.extended
 async def test_a_profile_can_be_opened_in_speedscope() -> None:
     async with served() as rest, busy():
         told = json.loads(await fetched(rest, f"{INDEX}profile?seconds=1&format=speedscope"))
@@ -150,6 +152,7 @@ async def test_a_profile_can_be_opened_in_speedscope() -> None:
     assert "keep_busy" in {frame["name"] for frame in told["shared"]["frames"]}
 
 
+@pytest.mark.extended
 async def test_a_profile_can_be_read() -> None:
     async with served() as rest, busy():
         assert "keep_busy" in (await fetched(rest, f"{INDEX}profile?seconds=1&format=text")).decode()

@@ -51,6 +51,7 @@ def run(*arguments: str, **variables: str) -> Result:
     return CliRunner().invoke(write_schema, arguments, env=variables)
 
 
+@pytest.mark.extended
 def test_a_call_is_answered(address: str, files: Files) -> None:
     tls = ("--tls-ca", str(files.client_ca), "--tls-name", "node.example.com")
     for result in (

@@ -4,6 +4,8 @@ import json
 import os
 from pathlib import Path
 
+import pytest
+
 from ringward.cli.client.contexts import contexts_file
 from tests.cli.calling import Run
 from tests.support.processes import free_ports
@@ -20,6 +22,7 @@ def test_commands_use_the_context_in_use_unless_told_otherwise(run: Run, address
     assert run("schema", "list", "--context", "good").output.endswith("latest\n")
 
 
+@pytest.mark.extended
 def test_with_an_address_of_its_own_a_command_takes_nothing_of_the_context(run: Run, address: str) -> None:
     run("context", "set", "encrypted", "--address", "127.0.0.1:1", "--tls", "--tenant", "other")
     assert run("tenant", "list", "--address", address).exit_code == 0

@@ -61,6 +61,7 @@ def test_a_record_is_explained_at_its_moment(logged: Run) -> None:
     assert "cannot be explained: " in logged("decisions", "show", failed).stdout
 
 
+@pytest.mark.extended
 def test_what_is_not_there_or_makes_no_sense_is_exit_code_2(logged: Run) -> None:
     assert "has no record 'x'" in logged("decisions", "show", "x", code=2).stderr
     assert "expected nothing or 'show ID'" in logged("decisions", "shw", code=2).stderr

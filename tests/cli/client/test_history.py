@@ -15,6 +15,7 @@ def items(ringward, *words):
     return [entry["item"] for entry in json.loads(ringward("history", *words, "--output", "json").stdout)]
 
 
+@pytest.mark.extended
 def test_changes_are_listed_newest_first_with_their_reasons(ringward):
     ringward("data", "write", PLAN, "--reason", "Büro 移転 100%25")
     ringward("data", "delete", PLAN, "--reason", "left\n\x1b[2J")

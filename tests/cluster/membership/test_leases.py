@@ -49,6 +49,7 @@ def announcing(
             process.kill()
 
 
+@pytest.mark.extended
 async def test_a_frozen_process_is_forgotten_and_seen_again_once_it_goes_on(engine: Engine) -> None:
     one = membership_of(engine.place(CLUSTER).url)
     async with announced(one, ANN):

@@ -94,6 +94,7 @@ async def test_a_killed_peer_is_asked_again_once_it_is_back() -> None:
             assert state_of(peers) is BreakerState.CLOSED
 
 
+@pytest.mark.extended
 async def test_an_asking_peer_that_is_killed_leaves_no_work_and_no_noise_behind(
     caplog: pytest.LogCaptureFixture,
 ) -> None:
@@ -114,6 +115,7 @@ async def test_an_asking_peer_that_is_killed_leaves_no_work_and_no_noise_behind(
     assert not [record for record in caplog.records if record.levelname != "DEBUG"]
 
 
+@pytest.mark.extended
 async def test_a_peer_that_stands_still_costs_one_patience_and_then_none_until_it_goes_on() -> None:
     doubted: list[str] = []
     with peer_process() as there:
@@ -170,6 +172,7 @@ async def test_a_network_that_drops_everything_and_then_does_not() -> None:
         assert proxy.connections > 1
 
 
+@pytest.mark.extended
 async def test_a_peer_that_stands_still_costs_little_memory() -> None:
     """Each ask has 100 kB. What is not sent is bounded and goes when nobody waits for it any more."""
     settings = replace(

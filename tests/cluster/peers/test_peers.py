@@ -225,6 +225,7 @@ async def test_a_caller_waits_no_longer_than_it_said_and_the_peer_works_no_longe
         await eventually(own.is_cancelled)
 
 
+@pytest.mark.extended
 async def test_a_hard_question_among_answered_ones_does_not_make_the_peer_a_dead_one() -> None:
     async with serving(FakeOwn()) as there, asking(settings=tolerating(silence_s=1.5)) as peers:
         await ask(peers, there.address)

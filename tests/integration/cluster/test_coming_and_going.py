@@ -50,6 +50,7 @@ async def test_what_a_node_has_taken_over_is_as_exact_as_what_it_found_itself(fl
     load.ensure_exact()
 
 
+@pytest.mark.extended
 async def test_a_node_that_is_told_to_leave_finishes_what_it_has_and_nothing_is_lost_elsewhere(fleet: Fleet) -> None:
     async with load_on(addresses(fleet, "ab")) as load, client_of(fleet["c"].client_address) as client:
         await load.goes_on("a", "b")

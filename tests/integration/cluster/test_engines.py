@@ -43,6 +43,7 @@ async def loses_one(fleet: Fleet) -> None:
     load.ensure_exact(may_fail="c")
 
 
+@pytest.mark.extended
 async def test_nodes_that_find_each_other_by_serf(database_uri: str, tmp_path: Path) -> None:
     with serf_agents() as agents:
         engines = [agents.new().url() for _ in "abc"]

@@ -80,6 +80,7 @@ async def test_old_nodes_evaluate_wider_ids_but_refuse_them_in_requests(mixed: F
     assert peer.answered > peer.failed
 
 
+@pytest.mark.extended
 async def test_old_nodes_fail_on_a_schema_with_wildcards(mixed: Fleet) -> None:
     async def outcome(client, user):
         try:

@@ -60,6 +60,7 @@ async def test_while_the_servers_clock_jumps_every_answer_is_right_and_none_is_l
         await ensure_kept(client, account)
 
 
+@pytest.mark.extended
 async def test_a_clock_that_jumps_ahead_costs_no_token_from_after_the_last_collection(
     server: PostgresServer, clock: SetClock
 ) -> None:

@@ -194,6 +194,7 @@ class History:
             await asyncio.sleep(0.001)
 
 
+@pytest.mark.extended
 async def test_concurrent_histories_on_three_nodes_equal_the_naive_evaluator(store, clock, rounds):
     await store.write_schema("t1", SCHEMA)
     async with AsyncExitStack() as stack:

@@ -124,6 +124,7 @@ async def two_with_everything(database: str, folder: Path, stack: ExitStack) -> 
         yield node
 
 
+@pytest.mark.extended
 async def test_a_node_with_everything_exports_exactly_what_is_documented(database: str, tmp_path: Path) -> None:
     with ExitStack() as stack:
         async with asyncio.timeout(TIMEOUT_S), two_with_everything(database, tmp_path, stack) as node:

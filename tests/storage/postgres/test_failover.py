@@ -159,6 +159,7 @@ async def test_a_refused_write_shows_that_a_connection_is_read_only_where_the_se
     await pool.close()
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("is_reported", [True, False])
 async def test_heads_are_refused_by_a_read_only_primary_until_the_name_moves(
     primary: PostgresServer,
@@ -189,6 +190,7 @@ async def test_heads_are_refused_by_a_read_only_primary_until_the_name_moves(
     await store.close()
 
 
+@pytest.mark.extended
 async def test_old_primary_is_not_read_at_a_snapshot_of_the_new_one(
     primary: PostgresServer, standby: PostgresServer, name: ServerName
 ) -> None:

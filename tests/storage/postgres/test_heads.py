@@ -270,6 +270,7 @@ async def test_a_tenant_that_is_no_text_fails_alone(store: PostgresStorage) -> N
     assert (await good).schema_version == ""
 
 
+@pytest.mark.extended
 async def test_a_tenant_with_nul_has_no_schema_and_fails_nobody(store: PostgresStorage) -> None:
     async with asyncio.TaskGroup() as group:
         tasks = [group.create_task(store.head(name)) for name in ("t1", "a\0b", "t2")]

@@ -74,6 +74,7 @@ async def test_the_lag_grows_while_the_replica_stands_still_and_ends_when_it_has
         await until_caught_up(store)
 
 
+@pytest.mark.extended
 async def test_a_replica_that_is_gone_lags_behind_what_is_written(
     primary: PostgresServer, replica: PostgresServer
 ) -> None:

@@ -134,6 +134,7 @@ async def test_what_comes_after_the_repair_goes_on_from_there(
         assert not snapshots[1].covers(report.horizon)
 
 
+@pytest.mark.extended
 async def test_a_repair_that_is_cut_off_changes_nothing_and_can_be_run_again(
     target: PostgresServer, snapshots: list[Snapshot]
 ) -> None:
@@ -205,6 +206,7 @@ async def until_copied(server: PostgresServer, last: Snapshot) -> None:
     await connection.close()
 
 
+@pytest.mark.extended
 async def test_a_user_who_does_not_own_the_tables_is_told_so_at_once(
     target: PostgresServer, snapshots: list[Snapshot]
 ) -> None:

@@ -69,6 +69,7 @@ async def partitioned(database: str) -> PostgresSettings:
     return PostgresSettings(database)
 
 
+@pytest.mark.extended
 async def test_what_was_stored_is_there_and_changes_go_on(partitioned: PostgresSettings) -> None:
     store = await PostgresStorage.open(partitioned)
     try:
@@ -85,6 +86,7 @@ async def test_what_was_stored_is_there_and_changes_go_on(partitioned: PostgresS
         await store.close()
 
 
+@pytest.mark.extended
 async def test_a_read_looks_into_the_partition_of_its_tenant_alone(partitioned: PostgresSettings) -> None:
     connection = await asyncpg.connect(partitioned.writer_uri)
     await connection.execute("SELECT pg_stat_reset()")

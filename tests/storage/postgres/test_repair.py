@@ -91,6 +91,7 @@ def told(_: Counter) -> None:
     """A report nobody reads."""
 
 
+@pytest.mark.extended
 async def test_a_restored_database_is_not_served_from_until_it_is_repaired(restored: PostgresServer) -> None:
     stored = await rows(restored)
     assert (await fetch(restored, VISIBLE))[0][0] == 0
@@ -144,6 +145,7 @@ async def test_an_open_store_refuses_everything_as_soon_as_its_data_is_from_a_hi
     await store.close()
 
 
+@pytest.mark.extended
 async def test_ids_are_used_up_in_batches_and_each_is_told(restored: PostgresServer) -> None:
     steps: list[int] = []
     before = await Repair(settings_of(restored)).examine()
@@ -171,6 +173,7 @@ async def test_a_lost_connection_is_opened_again_as_often_as_allowed(restored: P
     assert after.missing == 0
 
 
+@pytest.mark.extended
 async def test_after_half_an_hour_it_ends_and_says_how_to_go_on(restored: PostgresServer) -> None:
     times = iter([0.0, 1.0, LIMIT_S])
     steps: list[Counter] = []
@@ -179,6 +182,7 @@ async def test_after_half_an_hour_it_ends_and_says_how_to_go_on(restored: Postgr
     assert len(steps) == 1
 
 
+@pytest.mark.extended
 async def test_a_gap_too_wide_to_walk_is_leapt_over_with_the_server_stopped(restored: PostgresServer) -> None:
     far = 3 * 2**32 + 7
     await fetch(restored, f"INSERT INTO ringward.transactions (tenant, id) VALUES ('t1', '{far}')")

@@ -107,6 +107,7 @@ def test_a_ban_that_no_longer_fits_is_reported(
     ringward("check", "document:1#view@user:ann", code=1)
 
 
+@pytest.mark.extended
 def test_a_bad_schema_stops_only_its_tenant(
     ringward: Run, run: Run, address: str, permify: PermifyStore, permify_uri: str, tenant: str
 ) -> None:
