@@ -17,7 +17,7 @@ from ringward.api.auth.authenticator import Authenticator, NoAuthentication
 from ringward.api.auth.roles import authorize
 from ringward.api.cluster_limit import ClusterLimit
 from ringward.api.observation import CallHead
-from ringward.api.request_memory import RequestMemory
+from ringward.api.request_memory import RequestBudget
 from ringward.api.settings import LimitSettings
 from ringward.model.caller import Caller, set_caller
 from ringward.model.current_call import EXACT, StalenessBound
@@ -60,7 +60,7 @@ class AdmissionControl:
         self.staleness = staleness
         self.calls = ConcurrencyLimit(limits.calls_at_once, "calls")
         self.streams = ConcurrencyLimit(limits.streams_at_once, "streams")
-        self.memory = RequestMemory(limits.request_bytes)
+        self.memory = RequestBudget(limits.request_bytes)
         self.unauthenticated = 0
         self._streaming = _streaming_rpcs()
 

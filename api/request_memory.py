@@ -21,7 +21,7 @@ _MAX_WAIT_S = 30.0
 _RETRY_S = 1.0
 
 
-class RequestMemory:
+class RequestBudget:
     """The budget of one node. refused: how many requests found no room."""
 
     def __init__(self, max_bytes: int) -> None:
@@ -33,7 +33,7 @@ class RequestMemory:
         self._waiting: deque[tuple[int, asyncio.Future[None]]] = deque()
 
     def __repr__(self) -> str:
-        return f"<RequestMemory {self._received} received, {self._parsed} parsed, {len(self._waiting)} waiting>"
+        return f"<RequestBudget {self._received} received, {self._parsed} parsed, {len(self._waiting)} waiting>"
 
     def take_received(self, size: int, *, held: int) -> None:
         """Count more bytes of a request that holds some already. Raises LimitExceeded; one alone always has room."""
@@ -82,7 +82,7 @@ class Reservation:
 
     __slots__ = ("_memory", "_parsed", "_received", "_size")
 
-    def __init__(self, memory: RequestMemory) -> None:
+    def __init__(self, memory: RequestBudget) -> None:
         self._memory = memory
         self._size = self._received = self._parsed = 0
 

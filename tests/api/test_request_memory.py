@@ -10,7 +10,7 @@ import grpc
 import pytest
 
 from ringward.api import request_memory
-from ringward.api.request_memory import SMALL_REQUEST_BYTES, RequestMemory, Reservation
+from ringward.api.request_memory import SMALL_REQUEST_BYTES, RequestBudget, Reservation
 from ringward.api.rest.json_form import to_json
 from ringward.api.settings import LimitSettings, RestSettings
 from ringward.model.errors import LimitExceeded
@@ -20,7 +20,7 @@ from tests.api.conftest import SCHEMA
 from tests.support.client import Client, check_request, context
 
 KB = 1000
-IDLE = "<RequestMemory 0 received, 0 parsed, 0 waiting>"
+IDLE = "<RequestBudget 0 received, 0 parsed, 0 waiting>"
 
 
 async def hold(memory, size, running, done):
@@ -38,7 +38,7 @@ async def started(memory, sizes, running, done):
 
 
 async def test_large_requests_wait_in_order_and_small_ones_pass():
-    memory, running, done = RequestMemory(900 * KB), [], asyncio.Event()
+    memory, running, done = RequestBudget(900 * KB), [], asyncio.Event()
     tasks = await started(memory, [20 * KB, 100 * KB, 5 * KB, SMALL_REQUEST_BYTES], running, done)
     assert running == [20 * KB, SMALL_REQUEST_BYTES]
     done.set()
@@ -48,7 +48,7 @@ async def test_large_requests_wait_in_order_and_small_ones_pass():
 
 
 async def test_a_request_is_refused_if_its_bytes_have_no_room_unless_it_is_alone():
-    memory, running, done = RequestMemory(900 * KB), [], asyncio.Event()
+    memory, running, done = RequestBudget(900 * KB), [], asyncio.Event()
     first, second = await started(memory, [2000 * KB, 5 * KB], running, done)
     done.set()
     with pytest.raises(LimitExceeded, match=r"server\.max_request_memory"):
@@ -59,7 +59,7 @@ async def test_a_request_is_refused_if_its_bytes_have_no_room_unless_it_is_alone
 
 @pytest.mark.parametrize("turns", range(4))
 async def test_a_cancelled_request_frees_its_memory_whenever_it_is_cancelled(turns):
-    memory, running, done = RequestMemory(900 * KB), [], asyncio.Event()
+    memory, running, done = RequestBudget(900 * KB), [], asyncio.Event()
     tasks = await started(memory, [100 * KB] * 3, running, done)
     done.set()
     for _ in range(turns):
@@ -71,7 +71,7 @@ async def test_a_cancelled_request_frees_its_memory_whenever_it_is_cancelled(tur
 
 async def test_waiting_is_bounded(monkeypatch):
     monkeypatch.setattr(request_memory, "_MAX_WAIT_S", 0.001)
-    memory, done = RequestMemory(900 * KB), asyncio.Event()
+    memory, done = RequestBudget(900 * KB), asyncio.Event()
     first, second = await started(memory, [100 * KB] * 2, [], done)
     with pytest.raises(LimitExceeded):
         await second
