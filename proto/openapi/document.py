@@ -26,7 +26,7 @@ May this subject do this to that entity? Write a schema, write relationships, an
 - A client that will not wait says so with the header `Grpc-Timeout`, as in `Grpc-Timeout: 500m` for 500 milliseconds.
 - Answers are exact. With the header `Ringward-Max-Staleness: 5` they may be 5 seconds old; `Ringward-Staleness` tells
   their age.
-- The same services are served over gRPC, as package `base.v1`; Lookup, Insight, Bundles and Backup as `ringward.v1`."""
+- The same services are served over gRPC, as package `base.v1`; Ringward's additions as `ringward.v1`."""
 
 _JSON = "application/json"
 _SWITCHED_OFF = ("Watch", "Decisions")
@@ -57,9 +57,9 @@ _REFUSALS: Mapping[int, _Refusal] = {
     ),
     403: _Refusal(
         "PermissionDenied",
-        "The caller lacks the right to insight, which `insight.keys` and `insight.scope` give.",
+        "The caller lacks the role that the call needs, or may not use the tenant.",
         7,
-        "this needs the right to insight: one of the keys in insight.keys",
+        "the caller 'shop' has no role in the tenant 'acme'",
     ),
     404: _Refusal(
         "NotFound",
@@ -202,8 +202,6 @@ def _answer(rpc: MethodDescriptor, comments: Mapping[str, str]) -> dict[str, Any
 def _refusals(rpc: MethodDescriptor) -> dict[str, Schema]:
     """The refusals of an RPC, by status."""
     left_out = set()
-    if rpc.containing_service.name != "Insight":
-        left_out.add(403)
     if rpc.containing_service.name != "Changes":
         left_out.add(409)
     if rpc.name not in _SWITCHED_OFF:

@@ -109,10 +109,9 @@ def test_every_operation_says_how_it_may_fail(operation: dict[str, Any]) -> None
         assert set(operation["responses"]) == {"200", "503"}
     else:
         can_be_off = {"501"} if operation["operationId"] in {"watch", "insightDecisions"} else set()
-        needs_right = {"403"} if operation["tags"] == ["Insight"] else set()
         usual = {"200", "400", "401", "404", "429", "500", "503", "504"}
         has_preconditions = {"409"} if operation["operationId"] == "changesApply" else set()
-        assert set(operation["responses"]) == usual | can_be_off | needs_right | has_preconditions
+        assert set(operation["responses"]) == usual | can_be_off | {"403"} | has_preconditions
 
 
 def test_what_nodes_ask_each_other_is_not_in_it() -> None:
