@@ -21,7 +21,7 @@ import asyncio
 import time
 from collections import deque
 from collections.abc import AsyncIterator, Callable
-from contextlib import asynccontextmanager
+from contextlib import asynccontextmanager, suppress
 from itertools import count
 from typing import TYPE_CHECKING, NamedTuple, Protocol
 
@@ -121,6 +121,12 @@ class ClusterLimit:
             text = f"{rpc} is rejected: the cluster accepts {self._per_s} calls per second, please retry later"
             raise LimitExceeded(text, retry_after_s=refused_s)
 
+    async def connect(self) -> None:
+        """Try the shared bucket once, so that the first calls count too. If it fails, ``keep_filled`` tries again."""
+        with suppress(Unavailable):
+            await self._tokens.lease(0, within_s=_CONNECT_S)
+            self._is_away = False
+
     async def keep_filled(self) -> None:
         """Lease tokens as they are needed, until cancelled."""
         while True:
@@ -195,7 +201,9 @@ async def opened_cluster_limit(settings: LimitSettings) -> AsyncIterator[Cluster
         yield None
         return
     async with settings.shared_in.connected(_CONNECT_S) as redis:
-        yield ClusterLimit(RedisTokens(settings.shared_in, redis, settings.calls_per_s), settings.calls_per_s)
+        limit = ClusterLimit(RedisTokens(settings.shared_in, redis, settings.calls_per_s), settings.calls_per_s)
+        await limit.connect()
+        yield limit
 
 
 class LeasedTokens(NamedTuple):

@@ -455,6 +455,21 @@ async def test_no_redis_or_no_limit_is_no_shared_limit() -> None:
             assert limit is None
 
 
+async def test_the_limit_is_shared_from_the_first_call(redis: OwnRedis, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(ringward.api.cluster_limit, "_CONNECT_S", PATIENCE_S)
+    async with opened_cluster_limit(LimitSettings(4, shared_in=RedisServer.of(redis.url()))) as limit:
+        assert limit is not None
+        assert not limit.is_away
+
+
+async def test_a_node_starts_while_redis_is_down(redis: OwnRedis) -> None:
+    redis.stop()
+    async with opened_cluster_limit(LimitSettings(4, shared_in=RedisServer.of(redis.url()))) as limit:
+        assert limit is not None
+        assert limit.is_away
+        assert passes_at_once(limit)
+
+
 async def refusal_by(address: str) -> str:
     """What a node says to a call; nothing if it lets it in."""
     async with grpc.aio.insecure_channel(address) as channel:
@@ -467,10 +482,10 @@ async def refusal_by(address: str) -> str:
 
 async def test_two_nodes_that_serve_share_their_limit(redis: OwnRedis, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(ringward.api.cluster_limit, "ClusterLimit", partial(ClusterLimit, trip_s=PATIENCE_S))
+    monkeypatch.setattr(ringward.api.cluster_limit, "_CONNECT_S", PATIENCE_S)
     limits = LimitSettings(calls_per_s=4, shared_in=RedisServer.of(redis.url()))
     settings = NodeSettings(host="127.0.0.1", grpc_port=0, grace_s=0.1, limits=limits)
     async with open_node(settings) as one, open_node(settings) as other:
-        await wait_until(lambda: trips(redis) >= 2)  # each has found the bucket
         began_s = time.monotonic()
         outcomes: list[str] = []
         while not any(outcomes):
