@@ -18,7 +18,7 @@ from ringward.cluster.invoker.warm_up import WarmUp
 from ringward.cluster.member import Member
 from ringward.cluster.peers.incoming import IncomingCheck, OwnPipeline
 from ringward.cluster.peers.peer import _message_of
-from ringward.model.check import CheckRequest, PermissionsRequest, Question, Verdict
+from ringward.model.check import CheckRequest, Context, PermissionsRequest, Question, Verdict
 from ringward.model.current_call import CallStaleness, StalenessBound, is_token_replaced, note_staleness, time_limited
 from ringward.model.errors import AuthzError, NotFound, Unavailable
 from ringward.model.snapshot import encode_snap_token
@@ -131,6 +131,14 @@ async def may_view(node: Node, *users: str, doc: str = "plan", version: str = ""
     results = node.invoker.submit(CheckRequest("t1", questions, 20, token, version), arrived)
     answered = results if isinstance(results, CheckResults) else await results
     return [answer.verdict() is Verdict.ALLOWED for answer in answered.answers]
+
+
+@pytest.mark.parametrize(("size", "asked"), [(1000, [PEER]), (1001, [])])
+async def test_a_large_context_is_not_forwarded(node: Node, version: str, size: int, asked: list[str]) -> None:
+    user = node.user_of(PEER)
+    context = Context(tuple(RelationTuple("doc", str(number), "viewer", "user", user) for number in range(size)))
+    results = await node.invoker.check(CheckRequest("t1", (_question(user, "7"),), 20, "", version, context=context))
+    assert (results.answers[0].verdict(), node.asked) == (Verdict.ALLOWED, asked)
 
 
 async def test_this_node_answers_what_it_owns(storage: SqliteStorage, node: Node, version: str) -> None:
