@@ -13,7 +13,7 @@ _TURNED_AWAY = (
 )
 # Who watches stays for hours, which says nothing of how fast anything is.
 _TIMES = 'ringward_request_duration_seconds_bucket{<nodes>, rpc=~"$rpc", rpc!="base.v1.Watch/Watch"}'
-_CHECKS = 'ringward_request_duration_seconds_bucket{<nodes>, rpc="base.v1.Permission/Check"}'
+_CHECKS = 'ringward_request_duration_seconds_bucket{<nodes>, rpc=~"base.v1.Permission/Check|access/v1/evaluation"}'
 
 
 def _with_zone(by_node: str) -> str:

@@ -5,50 +5,50 @@
 # explains other alerts.
 groups:
   # Availability objective: 99.9 % of the calls of 30 days don't fail through the nodes' fault. Alerts fire by the burn rate of
-  # the other 0.1 %, over a long window and a short one, which ends them soon after the trouble. Watch doesn't count: its
-  # streams end with their node and continue on another. Source: The Site Reliability Workbook, chapter 5.
+  # the other 0.1 %, over a long window and a short one, which ends them soon after the trouble. Health, reflection and
+  # streams that last until their node stops don't count. Source: The Site Reliability Workbook, chapter 5.
   # Windows of days are expensive, so they are evaluated once a minute.
   - name: ringward-availability
     interval: 1m
     rules:
       - record: namespace_job:ringward_requests_failed:ratio_rate5m
         expr: |
-          sum by (namespace, job) (rate(ringward_requests_total{rpc=~"base[.]v1[.].+", rpc!="base.v1.Watch/Watch", code=~"INTERNAL|UNAVAILABLE|DEADLINE_EXCEEDED|UNKNOWN|DATA_LOSS"}[5m]))
+          sum by (namespace, job) (rate(ringward_requests_total{rpc!~"grpc[.].+|base.v1.Watch/Watch|ringward.v1.Insight/Decisions", code=~"INTERNAL|UNAVAILABLE|DEADLINE_EXCEEDED|UNKNOWN|DATA_LOSS"}[5m]))
           /
-          sum by (namespace, job) (rate(ringward_requests_total{rpc=~"base[.]v1[.].+", rpc!="base.v1.Watch/Watch"}[5m]))
+          sum by (namespace, job) (rate(ringward_requests_total{rpc!~"grpc[.].+|base.v1.Watch/Watch|ringward.v1.Insight/Decisions"}[5m]))
       - record: namespace_job:ringward_requests_failed:ratio_rate30m
         expr: |
-          sum by (namespace, job) (rate(ringward_requests_total{rpc=~"base[.]v1[.].+", rpc!="base.v1.Watch/Watch", code=~"INTERNAL|UNAVAILABLE|DEADLINE_EXCEEDED|UNKNOWN|DATA_LOSS"}[30m]))
+          sum by (namespace, job) (rate(ringward_requests_total{rpc!~"grpc[.].+|base.v1.Watch/Watch|ringward.v1.Insight/Decisions", code=~"INTERNAL|UNAVAILABLE|DEADLINE_EXCEEDED|UNKNOWN|DATA_LOSS"}[30m]))
           /
-          sum by (namespace, job) (rate(ringward_requests_total{rpc=~"base[.]v1[.].+", rpc!="base.v1.Watch/Watch"}[30m]))
+          sum by (namespace, job) (rate(ringward_requests_total{rpc!~"grpc[.].+|base.v1.Watch/Watch|ringward.v1.Insight/Decisions"}[30m]))
       - record: namespace_job:ringward_requests_failed:ratio_rate1h
         expr: |
-          sum by (namespace, job) (rate(ringward_requests_total{rpc=~"base[.]v1[.].+", rpc!="base.v1.Watch/Watch", code=~"INTERNAL|UNAVAILABLE|DEADLINE_EXCEEDED|UNKNOWN|DATA_LOSS"}[1h]))
+          sum by (namespace, job) (rate(ringward_requests_total{rpc!~"grpc[.].+|base.v1.Watch/Watch|ringward.v1.Insight/Decisions", code=~"INTERNAL|UNAVAILABLE|DEADLINE_EXCEEDED|UNKNOWN|DATA_LOSS"}[1h]))
           /
-          sum by (namespace, job) (rate(ringward_requests_total{rpc=~"base[.]v1[.].+", rpc!="base.v1.Watch/Watch"}[1h]))
+          sum by (namespace, job) (rate(ringward_requests_total{rpc!~"grpc[.].+|base.v1.Watch/Watch|ringward.v1.Insight/Decisions"}[1h]))
       - record: namespace_job:ringward_requests_failed:ratio_rate2h
         expr: |
-          sum by (namespace, job) (rate(ringward_requests_total{rpc=~"base[.]v1[.].+", rpc!="base.v1.Watch/Watch", code=~"INTERNAL|UNAVAILABLE|DEADLINE_EXCEEDED|UNKNOWN|DATA_LOSS"}[2h]))
+          sum by (namespace, job) (rate(ringward_requests_total{rpc!~"grpc[.].+|base.v1.Watch/Watch|ringward.v1.Insight/Decisions", code=~"INTERNAL|UNAVAILABLE|DEADLINE_EXCEEDED|UNKNOWN|DATA_LOSS"}[2h]))
           /
-          sum by (namespace, job) (rate(ringward_requests_total{rpc=~"base[.]v1[.].+", rpc!="base.v1.Watch/Watch"}[2h]))
+          sum by (namespace, job) (rate(ringward_requests_total{rpc!~"grpc[.].+|base.v1.Watch/Watch|ringward.v1.Insight/Decisions"}[2h]))
       - record: namespace_job:ringward_requests_failed:ratio_rate6h
         expr: |
-          sum by (namespace, job) (rate(ringward_requests_total{rpc=~"base[.]v1[.].+", rpc!="base.v1.Watch/Watch", code=~"INTERNAL|UNAVAILABLE|DEADLINE_EXCEEDED|UNKNOWN|DATA_LOSS"}[6h]))
+          sum by (namespace, job) (rate(ringward_requests_total{rpc!~"grpc[.].+|base.v1.Watch/Watch|ringward.v1.Insight/Decisions", code=~"INTERNAL|UNAVAILABLE|DEADLINE_EXCEEDED|UNKNOWN|DATA_LOSS"}[6h]))
           /
-          sum by (namespace, job) (rate(ringward_requests_total{rpc=~"base[.]v1[.].+", rpc!="base.v1.Watch/Watch"}[6h]))
+          sum by (namespace, job) (rate(ringward_requests_total{rpc!~"grpc[.].+|base.v1.Watch/Watch|ringward.v1.Insight/Decisions"}[6h]))
       - record: namespace_job:ringward_requests_failed:ratio_rate1d
         expr: |
-          sum by (namespace, job) (rate(ringward_requests_total{rpc=~"base[.]v1[.].+", rpc!="base.v1.Watch/Watch", code=~"INTERNAL|UNAVAILABLE|DEADLINE_EXCEEDED|UNKNOWN|DATA_LOSS"}[1d]))
+          sum by (namespace, job) (rate(ringward_requests_total{rpc!~"grpc[.].+|base.v1.Watch/Watch|ringward.v1.Insight/Decisions", code=~"INTERNAL|UNAVAILABLE|DEADLINE_EXCEEDED|UNKNOWN|DATA_LOSS"}[1d]))
           /
-          sum by (namespace, job) (rate(ringward_requests_total{rpc=~"base[.]v1[.].+", rpc!="base.v1.Watch/Watch"}[1d]))
+          sum by (namespace, job) (rate(ringward_requests_total{rpc!~"grpc[.].+|base.v1.Watch/Watch|ringward.v1.Insight/Decisions"}[1d]))
       - record: namespace_job:ringward_requests_failed:ratio_rate3d
         expr: |
-          sum by (namespace, job) (rate(ringward_requests_total{rpc=~"base[.]v1[.].+", rpc!="base.v1.Watch/Watch", code=~"INTERNAL|UNAVAILABLE|DEADLINE_EXCEEDED|UNKNOWN|DATA_LOSS"}[3d]))
+          sum by (namespace, job) (rate(ringward_requests_total{rpc!~"grpc[.].+|base.v1.Watch/Watch|ringward.v1.Insight/Decisions", code=~"INTERNAL|UNAVAILABLE|DEADLINE_EXCEEDED|UNKNOWN|DATA_LOSS"}[3d]))
           /
-          sum by (namespace, job) (rate(ringward_requests_total{rpc=~"base[.]v1[.].+", rpc!="base.v1.Watch/Watch"}[3d]))
+          sum by (namespace, job) (rate(ringward_requests_total{rpc!~"grpc[.].+|base.v1.Watch/Watch|ringward.v1.Insight/Decisions"}[3d]))
       - record: namespace_job:ringward_requests_failed:increase1h
         expr: |
-          sum by (namespace, job) (increase(ringward_requests_total{rpc=~"base[.]v1[.].+", rpc!="base.v1.Watch/Watch", code=~"INTERNAL|UNAVAILABLE|DEADLINE_EXCEEDED|UNKNOWN|DATA_LOSS"}[1h]))
+          sum by (namespace, job) (increase(ringward_requests_total{rpc!~"grpc[.].+|base.v1.Watch/Watch|ringward.v1.Insight/Decisions", code=~"INTERNAL|UNAVAILABLE|DEADLINE_EXCEEDED|UNKNOWN|DATA_LOSS"}[1h]))
 
       # A burn rate of 14.4 spends 2 % of the month's budget in an hour, 6 spends 5 % in six hours. A few failures don't page.
       - alert: RingwardErrorBudgetFast
@@ -91,44 +91,44 @@ groups:
     rules:
       - record: namespace_job:ringward_checks_slow:ratio_rate5m
         expr: |
-          1 - sum by (namespace, job) (rate(ringward_request_duration_seconds_bucket{rpc="base.v1.Permission/Check", le="0.1"}[5m]))
+          1 - sum by (namespace, job) (rate(ringward_request_duration_seconds_bucket{rpc=~"base.v1.Permission/Check|access/v1/evaluation", le="0.1"}[5m]))
           /
-          sum by (namespace, job) (rate(ringward_request_duration_seconds_count{rpc="base.v1.Permission/Check"}[5m]))
+          sum by (namespace, job) (rate(ringward_request_duration_seconds_count{rpc=~"base.v1.Permission/Check|access/v1/evaluation"}[5m]))
       - record: namespace_job:ringward_checks_slow:ratio_rate30m
         expr: |
-          1 - sum by (namespace, job) (rate(ringward_request_duration_seconds_bucket{rpc="base.v1.Permission/Check", le="0.1"}[30m]))
+          1 - sum by (namespace, job) (rate(ringward_request_duration_seconds_bucket{rpc=~"base.v1.Permission/Check|access/v1/evaluation", le="0.1"}[30m]))
           /
-          sum by (namespace, job) (rate(ringward_request_duration_seconds_count{rpc="base.v1.Permission/Check"}[30m]))
+          sum by (namespace, job) (rate(ringward_request_duration_seconds_count{rpc=~"base.v1.Permission/Check|access/v1/evaluation"}[30m]))
       - record: namespace_job:ringward_checks_slow:ratio_rate1h
         expr: |
-          1 - sum by (namespace, job) (rate(ringward_request_duration_seconds_bucket{rpc="base.v1.Permission/Check", le="0.1"}[1h]))
+          1 - sum by (namespace, job) (rate(ringward_request_duration_seconds_bucket{rpc=~"base.v1.Permission/Check|access/v1/evaluation", le="0.1"}[1h]))
           /
-          sum by (namespace, job) (rate(ringward_request_duration_seconds_count{rpc="base.v1.Permission/Check"}[1h]))
+          sum by (namespace, job) (rate(ringward_request_duration_seconds_count{rpc=~"base.v1.Permission/Check|access/v1/evaluation"}[1h]))
       - record: namespace_job:ringward_checks_slow:ratio_rate2h
         expr: |
-          1 - sum by (namespace, job) (rate(ringward_request_duration_seconds_bucket{rpc="base.v1.Permission/Check", le="0.1"}[2h]))
+          1 - sum by (namespace, job) (rate(ringward_request_duration_seconds_bucket{rpc=~"base.v1.Permission/Check|access/v1/evaluation", le="0.1"}[2h]))
           /
-          sum by (namespace, job) (rate(ringward_request_duration_seconds_count{rpc="base.v1.Permission/Check"}[2h]))
+          sum by (namespace, job) (rate(ringward_request_duration_seconds_count{rpc=~"base.v1.Permission/Check|access/v1/evaluation"}[2h]))
       - record: namespace_job:ringward_checks_slow:ratio_rate6h
         expr: |
-          1 - sum by (namespace, job) (rate(ringward_request_duration_seconds_bucket{rpc="base.v1.Permission/Check", le="0.1"}[6h]))
+          1 - sum by (namespace, job) (rate(ringward_request_duration_seconds_bucket{rpc=~"base.v1.Permission/Check|access/v1/evaluation", le="0.1"}[6h]))
           /
-          sum by (namespace, job) (rate(ringward_request_duration_seconds_count{rpc="base.v1.Permission/Check"}[6h]))
+          sum by (namespace, job) (rate(ringward_request_duration_seconds_count{rpc=~"base.v1.Permission/Check|access/v1/evaluation"}[6h]))
       - record: namespace_job:ringward_checks_slow:ratio_rate1d
         expr: |
-          1 - sum by (namespace, job) (rate(ringward_request_duration_seconds_bucket{rpc="base.v1.Permission/Check", le="0.1"}[1d]))
+          1 - sum by (namespace, job) (rate(ringward_request_duration_seconds_bucket{rpc=~"base.v1.Permission/Check|access/v1/evaluation", le="0.1"}[1d]))
           /
-          sum by (namespace, job) (rate(ringward_request_duration_seconds_count{rpc="base.v1.Permission/Check"}[1d]))
+          sum by (namespace, job) (rate(ringward_request_duration_seconds_count{rpc=~"base.v1.Permission/Check|access/v1/evaluation"}[1d]))
       - record: namespace_job:ringward_checks_slow:ratio_rate3d
         expr: |
-          1 - sum by (namespace, job) (rate(ringward_request_duration_seconds_bucket{rpc="base.v1.Permission/Check", le="0.1"}[3d]))
+          1 - sum by (namespace, job) (rate(ringward_request_duration_seconds_bucket{rpc=~"base.v1.Permission/Check|access/v1/evaluation", le="0.1"}[3d]))
           /
-          sum by (namespace, job) (rate(ringward_request_duration_seconds_count{rpc="base.v1.Permission/Check"}[3d]))
+          sum by (namespace, job) (rate(ringward_request_duration_seconds_count{rpc=~"base.v1.Permission/Check|access/v1/evaluation"}[3d]))
       - record: namespace_job:ringward_checks_slow:increase1h
         expr: |
-          sum by (namespace, job) (increase(ringward_request_duration_seconds_count{rpc="base.v1.Permission/Check"}[1h]))
+          sum by (namespace, job) (increase(ringward_request_duration_seconds_count{rpc=~"base.v1.Permission/Check|access/v1/evaluation"}[1h]))
           -
-          sum by (namespace, job) (increase(ringward_request_duration_seconds_bucket{rpc="base.v1.Permission/Check", le="0.1"}[1h]))
+          sum by (namespace, job) (increase(ringward_request_duration_seconds_bucket{rpc=~"base.v1.Permission/Check|access/v1/evaluation", le="0.1"}[1h]))
 
       - alert: RingwardLatencyBudgetFast
         expr: |

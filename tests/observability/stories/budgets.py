@@ -20,7 +20,23 @@ def _checks(total: str, fast: str) -> dict[str, str]:
     }
 
 
+def _of(rpc: str, series: dict[str, str]) -> dict[str, str]:
+    return {name.replace("base.v1.Permission/Check", rpc): values for name, values in series.items()}
+
+
 BUDGETS = (
+    *(
+        Story("RingwardErrorBudgetFast", f"{rpc} fails", _of(rpc, _calls("0+30000x24", "0+3000x24")), "2h", ("",), "5m")
+        for rpc in ("access/v1/evaluation", "ringward.v1.Changes/Apply")
+    ),
+    Story(
+        "RingwardLatencyBudgetFast",
+        "a fifth of AuthZEN evaluations is slow",
+        _of("access/v1/evaluation", _checks("0+30000x40", "0+24000x40")),
+        "2h",
+        ("",),
+        "5m",
+    ),
     # 100 calls a second; from the second hour on 2 of them fail.
     Story(
         "RingwardErrorBudgetFast", "2 % fail for an hour", _calls("0+30000x40", "0x12 500+600x28"), "2h30m", ("",), "5m"
@@ -55,6 +71,7 @@ BUDGETS = (
             CALLS % "OK": "0+30000x60",
             FAILED.replace("base.v1.Permission/Check", "grpc.health.v1.Health/Check"): "0+9000x60",
             FAILED.replace("base.v1.Permission/Check", "base.v1.Watch/Watch"): "0+9000x60",
+            FAILED.replace("base.v1.Permission/Check", "ringward.v1.Insight/Decisions"): "0+9000x60",
         },
         "3h",
         (),
