@@ -14,8 +14,10 @@ from ringward.schema.compiled import (
     EntityDefinition,
     Operator,
     Rewrite,
+    RewriteLeaf,
     RuleCall,
     SetOperation,
+    SubjectArrow,
     depth_of,
 )
 from ringward.schema.rules import Rule
@@ -104,17 +106,21 @@ def _child(rewrite: Rewrite, *, is_binary: bool) -> pb.Child:
     return pb.Child(leaf=_leaf(rewrite))
 
 
-def _leaf(rewrite: ComputedUserset | ComputedAttribute | Arrow | RuleCall) -> pb.Leaf:
+def _leaf(rewrite: RewriteLeaf) -> pb.Leaf:
     match rewrite:
         case ComputedUserset(name):
             return pb.Leaf(computed_user_set=pb.ComputedUserSet(relation=name))
         case ComputedAttribute(name):
             return pb.Leaf(computed_attribute=pb.ComputedAttribute(name=name))
         case Arrow(relation, name):
-            arrow = pb.TupleToUserSet(
-                tupleSet=pb.TupleSet(relation=relation), computed=pb.ComputedUserSet(relation=name)
-            )
-            return pb.Leaf(tuple_to_user_set=arrow)
+            return _arrow(relation, name)
+        case SubjectArrow(kind, name):
+            return _arrow(f"@{kind}", name)
         case RuleCall(rule, names):
             arguments = [pb.Argument(computed_attribute=pb.ComputedAttribute(name=name)) for name in names]
             return pb.Leaf(call=pb.Call(rule_name=rule, arguments=arguments))
+
+
+def _arrow(relation: str, name: str) -> pb.Leaf:
+    arrow = pb.TupleToUserSet(tupleSet=pb.TupleSet(relation=relation), computed=pb.ComputedUserSet(relation=name))
+    return pb.Leaf(tuple_to_user_set=arrow)

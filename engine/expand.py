@@ -26,7 +26,9 @@ from ringward.schema.compiled import (
     Rewrite,
     RuleCall,
     SetOperation,
+    SubjectArrow,
     depth_of,
+    text_of,
 )
 from ringward.storage.reads import EntityRead, Facts, GraphReader, Wanted
 
@@ -107,6 +109,9 @@ class _Expander:
                 ends = self._subjects((entity_type, entity_id, relation), facts)
                 children = [await self.member((end.type, end.id, name), path=path, depth=depth + 1) for end in ends]
                 return Expansion(entity, relation, Branch(Combination.UNION, children))
+            case SubjectArrow():  # a condition like a rule, but there is no subject whose values could be shown
+                self._count(depth)
+                return Expansion(entity, text_of(rewrite), Values({}))
             case RuleCall(rule, arguments):
                 self._count(depth)
                 values = {name: self._argument(entity, name, facts) for name in arguments}

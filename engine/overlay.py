@@ -44,6 +44,12 @@ class Overlay:
         self.rules = RuleRuns(context.data)
         self.fits_schema = all(_fits(schema, row) for row in context.tuples)
 
+    def entity_ids(self, entity_type: str) -> set[str]:
+        """The entities of a type that the context names, as entity or as subject."""
+        ids = {key.entity_id for key in self.attributes if key.entity_type == entity_type}
+        ids |= {entity_id for kind, entity_id, _ in self.subjects if kind == entity_type}
+        return ids | {one.id for subjects in self.subjects.values() for one in subjects if one.type == entity_type}
+
     def is_true(self, key: EntityAttribute, facts: Facts) -> bool:
         """The value of a boolean attribute: the contextual one, else the stored one, else False.
 

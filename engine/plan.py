@@ -21,7 +21,15 @@ from ringward.engine.unions import Union, compile_unions
 from ringward.model.check import CheckRequest, Context
 from ringward.model.errors import ErrorCode, NotFound
 from ringward.model.tuples import SubjectRef
-from ringward.schema.compiled import Arrow, CompiledSchema, ComputedUserset, RelationTarget, RuleCall, leaves_of
+from ringward.schema.compiled import (
+    Arrow,
+    CompiledSchema,
+    ComputedUserset,
+    RelationTarget,
+    RuleCall,
+    SubjectArrow,
+    leaves_of,
+)
 from ringward.schema.compiler import compile_schema
 from ringward.storage.base import SchemaStore
 
@@ -58,7 +66,7 @@ class Plan:
                 *chain.from_iterable(entity.relations.values()),
                 *(RelationTarget(entity.name, name) for name in (*entity.relations, *entity.permissions)),
             )
-        ).union(map(RelationTarget, schema.wildcard_types))
+        ).union(map(RelationTarget, schema.wildcard_types | schema.subject_arrow_types))
 
     def __repr__(self) -> str:
         return f"<Plan of {len(self.schema.entities)} entity types for {len(self._members)} types of subject>"
@@ -146,6 +154,8 @@ class Plan:
                     yield leaf.rule
                 elif isinstance(leaf, Arrow):
                     stack += [(target.type, leaf.name) for target in entity.relations[leaf.relation]]
+                elif isinstance(leaf, SubjectArrow):
+                    stack.append((leaf.type, leaf.name))
                 elif isinstance(leaf, ComputedUserset):
                     stack.append((kind, leaf.name))
 

@@ -24,6 +24,7 @@ from ringward.engine.rewrites import (
     RelationLeaf,
     RelationPlan,
     RuleLeaf,
+    SubjectLeaf,
 )
 from ringward.engine.wildcards import wildcards_in, with_wildcards
 from ringward.model.tuples import WILDCARD, SubjectRef
@@ -38,6 +39,7 @@ from ringward.schema.compiled import (
     Rewrite,
     RuleCall,
     SetOperation,
+    SubjectArrow,
 )
 from ringward.storage.reads import Wanted
 
@@ -130,9 +132,17 @@ class _Planner:
             case RuleCall(rule, arguments):
                 return RuleLeaf.of(self._schema.rules[rule], arguments)
             case Arrow(relation, name):
-                targets = frozenset(entity.relations[relation])
-                can_allow = any(self._can_allow(target.type, name) for target in targets)
-                return ArrowLeaf(relation, name, targets) if can_allow else None
+                return self._arrow(entity, relation, name)
+            case SubjectArrow(kind, name):
+                return self._subject_arrow(kind, name)
+
+    def _arrow(self, entity: EntityDefinition, relation: str, name: str) -> Leaf | None:
+        targets = frozenset(entity.relations[relation])
+        can_allow = any(self._can_allow(target.type, name) for target in targets)
+        return ArrowLeaf(relation, name, targets) if can_allow else None
+
+    def _subject_arrow(self, kind: str, name: str) -> Leaf | None:
+        return SubjectLeaf(name) if self._target == RelationTarget(kind) and self._can_allow(kind, name) else None
 
     def _computed_userset(self, entity: EntityDefinition, name: str) -> Leaf | None:
         if not self._can_allow(entity.name, name):
@@ -169,8 +179,8 @@ class _Need(NamedTuple):
     @classmethod
     def of(cls, names: Iterable[str], leaves: Sequence[Leaf]) -> _Need:
         """What permissions with these names and leaves need."""
-        covers = frozenset((*names, *(leaf.name for leaf in leaves if not isinstance(leaf, ArrowLeaf))))
-        return cls(_wanted(leaves), covers)
+        own = (leaf.name for leaf in leaves if not isinstance(leaf, ArrowLeaf | SubjectLeaf))
+        return cls(_wanted(leaves), frozenset((*names, *own)))
 
 
 class _Needs:
@@ -234,7 +244,7 @@ def _wanted(leaves: Iterable[Leaf]) -> Wanted:
                 attributes.add(leaf.name)
             case RuleLeaf():
                 attributes.update(leaf.arguments)
-            case PermissionLeaf():
+            case PermissionLeaf() | SubjectLeaf():
                 pass
     wanted = Wanted(*(tuple(sorted(names)) for names in (memberships, usersets, subjects, attributes)))
     return with_wildcards(wanted, tuple(sorted(wildcards)))

@@ -51,6 +51,13 @@ class ArrowLeaf:
 
 
 @dataclass(frozen=True, slots=True)
+class SubjectLeaf:
+    """A member of the subject's own entity; only in plans for subjects of its type."""
+
+    name: str
+
+
+@dataclass(frozen=True, slots=True)
 class RuleLeaf:
     """A rule call. name is its text, which no member can have."""
 
@@ -68,7 +75,7 @@ class RuleLeaf:
         return cls(name, rule, arguments, Wanted(attributes=arguments), frozenset((name,)))
 
 
-Leaf = RelationLeaf | PermissionLeaf | AttributeLeaf | ArrowLeaf | RuleLeaf
+Leaf = RelationLeaf | PermissionLeaf | AttributeLeaf | ArrowLeaf | SubjectLeaf | RuleLeaf
 
 
 @dataclass(frozen=True, slots=True)

@@ -23,6 +23,7 @@ from ringward.engine.rewrites import (
     PermissionPlan,
     RelationPlan,
     RuleLeaf,
+    SubjectLeaf,
 )
 from ringward.schema.compiled import RelationTarget
 
@@ -61,8 +62,15 @@ class Intersection:
     level: int
 
 
-Condition = str | RuleLeaf | Intersection
-"""The name of a boolean attribute, a rule call, or an intersection."""
+@dataclass(frozen=True, slots=True, eq=False)
+class AtSubject:
+    """A member of the subject's own entity, as the one operand of an intersection, so that cycles are noticed."""
+
+    intersection: Intersection
+
+
+Condition = str | RuleLeaf | Intersection | AtSubject
+"""The name of a boolean attribute, a rule call, an intersection, or an arrow to the subject."""
 
 
 def compile_unions(
@@ -113,6 +121,9 @@ class _Compiler:
             elif isinstance(part, ArrowLeaf):
                 for target in sorted(part.targets):
                     self._add_hop(union, slot_of(part.relation, *target), (target.type, part.name), level + 1)
+            elif isinstance(part, SubjectLeaf):
+                member = self._unions[self._target.type, part.name]
+                union.conditions.append(AtSubject(Intersection(((member, False),), level + 1)))
             elif isinstance(part, RuleLeaf):
                 union.conditions.append(part)
                 union.levels = max(union.levels, level + 1)

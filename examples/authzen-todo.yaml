@@ -2,53 +2,36 @@
 #
 #   ringward validate examples/authzen-todo.yaml
 #
-# The application sends a todo's owner as the property `ownerID`, an email address. Users have other ids, and their
-# addresses are stored here. AuthZEN hands the property to rules as `context.data.resource_ownerID`.
+# The application sends a todo's owner as the property `ownerID`, an email address, and stores nothing about todos here.
+# Users have other ids; their addresses and roles are stored. AuthZEN hands the property to rules as
+# `context.data.resource_ownerID`, and `@user.NAME` tests the user who asks.
 
 schema: |
   entity user {
-    relation self @user
     attribute email string
+    attribute admin boolean
+    attribute editor boolean
+    attribute viewer boolean
 
-    // without `self`, anybody could change a todo whose owner is an editor
-    permission is_owner = self and owns(email)
-  }
-
-  entity list {
-    relation admin @user
-    relation editor @user
-    relation viewer @user
-
-    permission read = viewer or editor or admin
-    permission create = editor or admin
-    permission change = admin or (editor and editor.is_owner)
+    permission is_owner = owns(email)
   }
 
   entity todo {
-    relation list @list
-
-    permission can_read_todos = list.read
-    permission can_create_todo = list.create
-    permission can_update_todo = list.change
-    permission can_delete_todo = list.change
+    permission can_read_todos = @user.viewer or can_create_todo
+    permission can_create_todo = @user.editor or @user.admin
+    permission can_update_todo = @user.admin or (@user.editor and @user.is_owner)
+    permission can_delete_todo = can_update_todo
   }
 
   rule owns(email string) {
     email != "" && has(context.data.resource_ownerID) && context.data.resource_ownerID == email
   }
 
-relationships:
-  - user:u1#self@user:u1
-  - user:u2#self@user:u2
-  - user:u3#self@user:u3
-  - user:u4#self@user:u4
-  - list:team#admin@user:u1
-  - list:team#editor@user:u2
-  - list:team#editor@user:u3
-  - list:team#viewer@user:u4
-  - todo:1#list@list:team
-
 attributes:
+  - user:u1$admin|boolean:true
+  - user:u2$editor|boolean:true
+  - user:u3$editor|boolean:true
+  - user:u4$viewer|boolean:true
   - user:u1$email|string:ann@example.com
   - user:u2$email|string:ben@example.com
   - user:u3$email|string:cleo@example.com

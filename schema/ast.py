@@ -28,6 +28,15 @@ class Path:
 
 
 @dataclass(frozen=True, slots=True)
+class SubjectPath:
+    """``@type.name``."""
+
+    type: Name
+    name: Name
+    span: TextSpan = field(compare=False)
+
+
+@dataclass(frozen=True, slots=True)
 class RuleCallNode:
     """``rule(argument, …)``; the arguments may be none."""
 
@@ -47,7 +56,7 @@ class Binary:
     depth: int = field(compare=False)
 
 
-Expression = Path | RuleCallNode | Binary
+Expression = Path | SubjectPath | RuleCallNode | Binary
 
 
 @dataclass(frozen=True, slots=True)

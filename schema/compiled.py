@@ -51,6 +51,14 @@ class Arrow:
 
 
 @dataclass(frozen=True, slots=True)
+class SubjectArrow:
+    """``@type.name``: a member of the subject's own entity. It allows no userset, and no subject of another type."""
+
+    type: str
+    name: str
+
+
+@dataclass(frozen=True, slots=True)
 class ComputedAttribute:
     """A boolean attribute of the same entity."""
 
@@ -65,7 +73,7 @@ class RuleCall:
     arguments: tuple[str, ...]
 
 
-RewriteLeaf = ComputedUserset | Arrow | ComputedAttribute | RuleCall
+RewriteLeaf = ComputedUserset | Arrow | SubjectArrow | ComputedAttribute | RuleCall
 Rewrite = SetOperation | RewriteLeaf
 
 
@@ -99,6 +107,8 @@ def text_of(rewrite: Rewrite) -> str:
             return f" {operator.value} ".join(texts)
         case Arrow(relation, name):
             return f"{relation}.{name}"
+        case SubjectArrow(kind, name):
+            return f"@{kind}.{name}"
         case RuleCall(rule, arguments):
             return f"{rule}({', '.join(arguments)})"
         case ComputedUserset(name) | ComputedAttribute(name):
@@ -159,7 +169,8 @@ class CompiledSchema:
     """A whole schema version.
 
     reach: for each relation and permission of each entity type. text: the canonical form, which compiles to an equal
-    schema. wildcard_types: the types that any relation declares as ``@type:*``.
+    schema. wildcard_types: the types that any relation declares as ``@type:*``. subject_arrow_types: those that any
+    permission names as ``@type.name``.
     """
 
     entities: Mapping[str, EntityDefinition]
@@ -167,6 +178,7 @@ class CompiledSchema:
     reach: Mapping[tuple[str, str], Reach]
     text: str
     wildcard_types: frozenset[str] = frozenset()
+    subject_arrow_types: frozenset[str] = frozenset()
 
     def definition(self, entity_type: str) -> EntityDefinition:
         """The definition of a type. Raises NotFound if there is none."""

@@ -11,7 +11,7 @@ from collections.abc import Mapping
 from ringward.model.attributes import AttributeKind
 from ringward.model.errors import ErrorCode, InvalidSchema, LimitExceeded
 from ringward.schema.ast import AttributeNode, EntityNode, PermissionNode, RelationNode, RuleNode, SchemaNode
-from ringward.schema.compiled import CompiledSchema, EntityDefinition, RelationTarget, Rewrite
+from ringward.schema.compiled import CompiledSchema, EntityDefinition, RelationTarget, Rewrite, SubjectArrow, leaves_of
 from ringward.schema.names import Names, check_references, declared_kind
 from ringward.schema.parser import parse_schema
 from ringward.schema.printer import print_schema
@@ -53,7 +53,9 @@ def compile_tree(schema: SchemaNode) -> CompiledSchema:
         else:
             rules[node.name.text] = _rule(node, schema.source)
     wildcard_types = frozenset(kind for one in entities.values() for kinds in one.wildcards.values() for kind in kinds)
-    return CompiledSchema(entities, rules, schema_reach(entities), print_schema(schema), wildcard_types)
+    leaves = (leaf for one in entities.values() for rewrite in one.permissions.values() for leaf in leaves_of(rewrite))
+    arrow_types = frozenset(leaf.type for leaf in leaves if isinstance(leaf, SubjectArrow))
+    return CompiledSchema(entities, rules, schema_reach(entities), print_schema(schema), wildcard_types, arrow_types)
 
 
 def _entity(node: EntityNode, resolver: Resolver) -> EntityDefinition:

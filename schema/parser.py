@@ -30,6 +30,7 @@ from ringward.schema.ast import (
     RuleCallNode,
     RuleNode,
     SchemaNode,
+    SubjectPath,
     TargetNode,
 )
 from ringward.schema.compiled import Operator
@@ -171,6 +172,13 @@ class _TreeBuilder(Transformer[Token, object]):
 
     def path(self, children: list[Token]) -> Path:
         return Path(tuple(map(_name, children)), TextSpan(_span(children[0]).start, _span(children[-1]).end))
+
+    def subject_path(self, children: tuple[Token, Path]) -> SubjectPath:
+        sign, path = children
+        if len(path.names) != 2:
+            hint = "a path to the subject has its type and one member, as in @user.is_admin"
+            raise self._fault(_span(sign).start, "no prefix parse function for SIGN found", hint)
+        return SubjectPath(path.names[0], path.names[1], TextSpan(_span(sign).start, path.span.end))
 
     def call(self, children: list[Token | Path]) -> RuleCallNode:
         rule, _, *arguments, closing = children

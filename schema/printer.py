@@ -20,6 +20,7 @@ from ringward.schema.ast import (
     RuleCallNode,
     RuleNode,
     SchemaNode,
+    SubjectPath,
 )
 
 
@@ -54,6 +55,8 @@ def _pieces(expression: Expression) -> Iterator[str]:
     match expression:
         case Path(names):
             yield ".".join(name.text for name in names)
+        case SubjectPath(kind, name):
+            yield f"@{kind.text}.{name.text}"
         case RuleCallNode(rule, arguments):
             printed = ", ".join(".".join(name.text for name in argument.names) for argument in arguments)
             yield f"{rule.text}({printed})"

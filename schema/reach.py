@@ -19,6 +19,7 @@ from ringward.schema.compiled import (
     RelationTarget,
     Rewrite,
     RuleCall,
+    SubjectArrow,
     leaves_of,
 )
 from ringward.schema.components import components
@@ -80,6 +81,8 @@ def _of_permission(member: _Member, rewrite: Rewrite, entities: Mapping[str, Ent
                         others.append((target.type, name))
                     elif name in owner.attributes:
                         own.add(_ANYONE)
+            case SubjectArrow(kind):
+                own.add(RelationTarget(kind))
             case ComputedAttribute() | RuleCall():
                 own.add(_ANYONE)
     return _Sources(frozenset(own), others)

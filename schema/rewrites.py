@@ -17,6 +17,7 @@ from ringward.schema.ast import (
     RelationNode,
     RuleCallNode,
     RuleNode,
+    SubjectPath,
 )
 from ringward.schema.compiled import (
     Arrow,
@@ -26,6 +27,7 @@ from ringward.schema.compiled import (
     Rewrite,
     RuleCall,
     SetOperation,
+    SubjectArrow,
 )
 from ringward.schema.names import Names, kind_of
 from ringward.schema.source import did_you_mean
@@ -52,16 +54,18 @@ class Resolver:
                 return SetOperation(operator, (first, last))
             case RuleCallNode():
                 return self._call(expression)
+            case SubjectPath(kind, name):
+                return self._subject_arrow(kind, name)
             case Path(names=(name,)):
-                return self._leaf(name)
+                return self._leaf(self.entity, name)
             case Path(names=(relation, name)):
                 return self._arrow(relation, name)
             case Path(names=names):
                 hint = "a path takes one step; put the next one into a permission of the entity it leads to"
                 raise self._fault(names[2], "not supported relation walk", ErrorCode.NOT_SUPPORTED_RELATION_WALK, hint)
 
-    def _leaf(self, name: Name) -> Rewrite:
-        match self.names.member(self.entity, name.text):
+    def _leaf(self, entity: str, name: Name) -> Rewrite:
+        match self.names.member(entity, name.text):
             case RelationNode() | PermissionNode():
                 return ComputedUserset(name.text)
             case AttributeNode(kind=kind):
@@ -70,7 +74,14 @@ class Resolver:
                 hint = f"{name.text!r} is {kind.text}; only a boolean attribute stands alone, others go into a rule"
                 raise self._fault(name, "schema compile", ErrorCode.SCHEMA_COMPILE, hint)
             case None:
-                raise self._undefined(name, self._no_member(self.entity, name))
+                raise self._undefined(name, self._no_member(entity, name))
+
+    def _subject_arrow(self, kind: Name, name: Name) -> Rewrite:
+        if kind.text not in self.names.members:
+            hint = f"{kind.text!r} is no entity type; {did_you_mean(kind.text, self.names.members)}".rstrip("; ")
+            raise self._undefined(kind, hint)
+        self._leaf(kind.text, name)
+        return SubjectArrow(kind.text, name.text)
 
     def _arrow(self, relation: Name, name: Name) -> Rewrite:
         node = self.names.member(self.entity, relation.text)

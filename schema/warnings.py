@@ -14,6 +14,7 @@ from ringward.schema.compiled import (
     Rewrite,
     RewriteLeaf,
     SetOperation,
+    SubjectArrow,
     leaves_of,
 )
 from ringward.schema.components import components
@@ -33,7 +34,7 @@ def schema_warnings(schema: CompiledSchema) -> Iterator[str]:
                     yield (
                         f"{entity.name}#{name}: {arrow.relation}.{arrow.name} allows any subject, strangers too, once "
                         f"{arrow.name} holds for one {arrow.relation}, since {kind}#{arrow.name} does not depend on "
-                        f"who asks. Give {kind} a relation `self` to itself, and write `self and (…)` in {arrow.name}"
+                        f"who asks. To test the subject, write `{arrow.relation} and @{kind}.{arrow.name}`"
                     )
 
 
@@ -90,7 +91,7 @@ def _is_open(rewrite: Rewrite, open_permissions: Set[str]) -> bool:
         case ComputedUserset(name):
             return name in open_permissions
         case _:
-            return not isinstance(rewrite, Arrow)
+            return not isinstance(rewrite, Arrow | SubjectArrow)
 
 
 def _granting_leaves(rewrite: Rewrite) -> Iterator[RewriteLeaf]:

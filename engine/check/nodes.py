@@ -25,6 +25,7 @@ from ringward.engine.rewrites import (
     RelationLeaf,
     RelationPlan,
     RuleLeaf,
+    SubjectLeaf,
 )
 from ringward.model.attributes import EntityAttribute
 from ringward.model.errors import AuthzError
@@ -199,6 +200,8 @@ def _evaluated(operand: GatePlan | Leaf, node: SubCheck, facts: Facts) -> Gate |
             return gate
         case AttributeLeaf(name):
             return _attribute(name, node, facts)
+        case SubjectLeaf(name):
+            return node.walk.node(node.walk.subject.type, node.walk.subject.id, name) or DENIED
         case RuleLeaf():  # a node, so that the rule runs only if nothing else decides first
             return node.walk.node(node.entity_type, node.entity_id, operand.name, operand) or DENIED
 

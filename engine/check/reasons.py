@@ -11,7 +11,7 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 from ringward.engine.check.gates import Gate, deciding_operands
 from ringward.engine.check.nodes import SubCheck
 from ringward.engine.check.reads import NO_FACTS
-from ringward.engine.decisions import ALLOWED, DENIED, Reason
+from ringward.engine.decisions import ALLOWED, DENIED, Outcome, Reason
 from ringward.engine.rewrites import (
     ArrowLeaf,
     AttributeLeaf,
@@ -22,6 +22,7 @@ from ringward.engine.rewrites import (
     RelationLeaf,
     RelationPlan,
     RuleLeaf,
+    SubjectLeaf,
 )
 from ringward.model.attributes import Attribute, EntityAttribute
 from ringward.model.tuples import EntityRelation, RelationTuple, SubjectRef
@@ -92,32 +93,31 @@ class _Facts:
                 return self._attributes((name,)) if found is not None and found.outcome == ALLOWED else None
             case ArrowLeaf(relation, name):
                 return self._through(relation, [(end, name) for end in self._ends(relation, self._facts.subjects)])
-            case PermissionLeaf(name) | RuleLeaf(name):
-                return self._member(name)
+            case PermissionLeaf() | RuleLeaf() | SubjectLeaf():
+                return self._member(operand, ALLOWED)
 
     def _denied(self, operand: GatePlan | Leaf) -> _Proof | None:
         """What stands behind a ``not`` and made an operand DENIED."""
-        node = self._node
         match operand:
             case GatePlan():
                 against = (self._allowed(one) for one in operand.excluded)
                 return next(filter(None, against), None) or _joined(
                     filter(None, (self._denied(one) for one in operand.operands))
                 )
-            case PermissionLeaf(name):
-                found = self._deciders.get((node.entity_type, node.entity_id, name))
-                return ([], [found]) if found is not None and found.outcome == DENIED else None
+            case PermissionLeaf() | SubjectLeaf():
+                return self._member(operand, DENIED)
             case ArrowLeaf(relation, name):
                 ends = ((end.type, end.id, name) for end in self._ends(relation, self._facts.subjects))
                 return [], [found for end in ends if (found := self._deciders.get(end)) and found.outcome == DENIED]
             case _:
                 return None
 
-    def _member(self, name: str) -> _Proof | None:
-        """Why another member of the entity is ALLOWED."""
+    def _member(self, leaf: PermissionLeaf | RuleLeaf | SubjectLeaf, outcome: Outcome) -> _Proof | None:
+        """The node of a leaf, if it decided with this outcome."""
         node = self._node
-        found = self._deciders.get((node.entity_type, node.entity_id, name))
-        return ([], [found]) if found is not None and found.outcome == ALLOWED else None
+        entity = node.walk.subject[:2] if isinstance(leaf, SubjectLeaf) else (node.entity_type, node.entity_id)
+        found = self._deciders.get((*entity, leaf.name))
+        return ([], [found]) if found is not None and found.outcome == outcome else None
 
     def _relation(self, name: str) -> _Proof | None:
         node = self._node

@@ -133,8 +133,10 @@ class UnionSearch:
                     outcome = self._intersection(condition, entity, level + condition.level, record)
                 elif isinstance(condition, str):
                     outcome = self._attribute(condition, entity, record) if condition in record else DENIED
-                else:
+                elif isinstance(condition, RuleLeaf):
                     outcome = self._rule(condition, entity, record)
+                else:
+                    outcome = self._at_subject(condition.intersection, level)
                 if outcome == ALLOWED:
                     return self._allow(step, facts_before, own_facts)
                 result |= outcome
@@ -198,6 +200,13 @@ class UnionSearch:
         self._nesting -= 1
         self._intersections[node] = result, facts[start : start + MOST_FACTS]
         return result
+
+    def _at_subject(self, intersection: Intersection, level: int) -> Outcome:
+        ((union, _),) = intersection.operands
+        record = self._record(union, self._subject_key)
+        if record is None:
+            return UNDECIDED
+        return self._intersection(intersection, self._subject_key, level + intersection.level, record)
 
     def _open_operands(self, intersection: Intersection, level: int, record: Record) -> list[tuple[Union, bool]] | None:
         """The operands for which the record has any data; None if it has none for one that is required."""

@@ -13,9 +13,11 @@ from ringward.engine.lookup.reverse_expand import (
     ThroughTuples,
     TupleEdge,
     WhereRule,
+    WhereSubjectHas,
     WhereTrue,
 )
 from ringward.engine.overlay import Overlay
+from ringward.model.check import Verdict
 from ringward.model.errors import AuthzError
 from ringward.model.tuples import WILDCARD, EntityRef, SubjectRef
 from ringward.schema.compiled import CompiledSchema, RuleCall
@@ -52,11 +54,21 @@ class CandidateSource:
 
 
 class CandidateSources:
-    """Makes the sources for one request. named: entities that it names, known even if no tuple has them."""
+    """Makes the sources for one request. named: entities that it names, known even if no tuple has them.
+
+    of_subject: the outcome of each member of the subject's own entity that a leaf needs.
+    """
 
     def __init__(
-        self, schema: CompiledSchema, subject: SubjectRef, overlay: Overlay, named: Iterable[EntityRef] = ()
+        self,
+        schema: CompiledSchema,
+        subject: SubjectRef,
+        overlay: Overlay,
+        *,
+        named: Iterable[EntityRef],
+        of_subject: Mapping[str, Verdict | AuthzError],
     ) -> None:
+        self._of_subject = of_subject
         self._rules = schema.rules
         self._subject = subject
         self._overlay = overlay
@@ -81,6 +93,8 @@ class CandidateSources:
                 return self._of_attribute(entity_type, attribute)
             case WhereRule(entity_type, call):
                 return self._of_rule(entity_type, call)
+            case WhereSubjectHas(entity_type, name):
+                return self._all_or_none(entity_type, self._of_subject[name])
 
     def of_edge(self, edge: TupleEdge, subjects: KnownIds) -> CandidateSource:
         """The entities that an edge leads to from these subjects."""
@@ -118,6 +132,14 @@ class CandidateSources:
         if self._is_denied_at_zero(call):
             listings = [WithAttribute(entity_type, name) for name in call.arguments]
             return CandidateSource(unsure=listings, given_unsure=self._with_contextual(entity_type, call.arguments))
+        return self._all_unsure(entity_type)
+
+    def _all_or_none(self, entity_type: str, outcome: Verdict | AuthzError) -> CandidateSource:
+        if outcome is Verdict.ALLOWED:
+            return CandidateSource(sure=(KnownEntities(entity_type),), given_sure=self._known_by_request(entity_type))
+        return CandidateSource() if outcome is Verdict.DENIED else self._all_unsure(entity_type)
+
+    def _all_unsure(self, entity_type: str) -> CandidateSource:
         return CandidateSource(unsure=(KnownEntities(entity_type),), given_unsure=self._known_by_request(entity_type))
 
     def _is_denied_at_zero(self, call: RuleCall) -> bool:
@@ -132,11 +154,7 @@ class CandidateSources:
         return {key.entity_id for key in attributes if key.entity_type == entity_type and key.name in names}
 
     def _known_by_request(self, entity_type: str) -> Set[str]:
-        held = self._overlay.subjects
-        known = {entity.id for entity in self._named if entity.type == entity_type}
-        known |= {entity_id for kind, entity_id, _ in held if kind == entity_type}
-        known |= {found.id for subjects in held.values() for found in subjects if found.type == entity_type}
-        return known | {key.entity_id for key in self._overlay.attributes if key.entity_type == entity_type}
+        return self._overlay.entity_ids(entity_type) | {one.id for one in self._named if one.type == entity_type}
 
 
 def _joined(sources: Sequence[CandidateSource]) -> CandidateSource:

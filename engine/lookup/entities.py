@@ -92,7 +92,11 @@ class _EntitySearch:
         if only_goal_scoped and len(given) <= _FEW_GIVEN:
             return GivenWindows(given)
         named = [EntityRef(request.entity_type, one) for one in given if only_goal_scoped]
-        sources = CandidateSources(self._plan.schema, request.subject, overlay, named)
+        of_subject = {
+            name: (await self.check(subject.type, name, [subject.id]))[subject.id].outcome
+            for name in (expansion.subject_members() if self._plan.schema.subject_arrow_types else ())
+        }
+        sources = CandidateSources(self._plan.schema, subject, overlay, named=named, of_subject=of_subject)
         closure = Closure(expansion, sources, self._list_ids, self._decide, scope=request.scope, most_ids=MOST_IDS)
         try:
             intermediate = await closure.sets()

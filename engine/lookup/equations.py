@@ -27,6 +27,7 @@ from ringward.engine.rewrites import (
     RelationLeaf,
     RelationPlan,
     RuleLeaf,
+    SubjectLeaf,
 )
 from ringward.engine.wildcards import Read, wildcard_reader
 from ringward.model.attributes import EntityAttribute
@@ -83,7 +84,7 @@ def intersection(sets: Iterable[SubjectSet]) -> SubjectSet:
 
 
 class Extent(NamedTuple):
-    """The subjects that are certainly in a set, and those that possibly are; for those between, a check fails.
+    """The subjects that are certainly in a set, and those that possibly are; those between need a check.
 
     The algebra is that of outcomes (``engine/decisions.py``), subject by subject.
     """
@@ -101,7 +102,7 @@ class Extent(NamedTuple):
 NONE = Extent(NOBODY, NOBODY)
 ALL = Extent(EVERYBODY, EVERYBODY)
 UNDECIDED = Extent(NOBODY, EVERYBODY)
-"""The check fails for every subject."""
+"""Every subject needs a check."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -139,12 +140,13 @@ Equation = DirectSubjects | CombinedSets | SetReference | Extent
 class Equations:
     """The equations by place, that of the permission first, and the relations whose subjects are the unknowns.
 
-    has_exclusion: some equation has an excluded operand.
+    has_exclusion: some equation has an excluded operand. has_subject_arrow: one depends on each subject's own entity.
     """
 
     by_place: dict[Place, Equation] = field(default_factory=dict)
     direct: list[DirectSubjects] = field(default_factory=list)
     has_exclusion: bool = False
+    has_subject_arrow: bool = False
 
 
 async def equations_for(read: Read, plan: Plan, target: RelationTarget, overlay: Overlay, place: Place) -> Equations:
@@ -255,6 +257,9 @@ class _Builder:
             case ArrowLeaf(relation, name, targets):
                 ends = self._ends(EntityRelation(kind, entity_id, relation), facts, targets)
                 return CombinedSets(is_union=True, operands=tuple(self.refer_to((*end, name)) for end in ends))
+            case SubjectLeaf():
+                self.equations.has_subject_arrow = True
+                return UNDECIDED
             case RuleLeaf():
                 return self._rule(EntityRef(kind, entity_id), operand, facts)
 

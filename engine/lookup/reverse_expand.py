@@ -29,6 +29,7 @@ from ringward.schema.compiled import (
     Rewrite,
     RuleCall,
     SetOperation,
+    SubjectArrow,
 )
 
 Member = tuple[str, str]
@@ -86,7 +87,15 @@ class WhereRule:
     call: RuleCall
 
 
-SetLeaf = ThroughTuples | IntermediateSet | SubjectItself | WhereTrue | WhereRule
+@dataclass(frozen=True, slots=True, eq=False)
+class WhereSubjectHas:
+    """All entities of a type if the subject has a member on its own entity, else none."""
+
+    entity_type: str
+    name: str
+
+
+SetLeaf = ThroughTuples | IntermediateSet | SubjectItself | WhereTrue | WhereRule | WhereSubjectHas
 
 
 @dataclass(frozen=True, slots=True, eq=False)
@@ -153,7 +162,7 @@ def effort_of(expression: Expression) -> int:
     match expression:
         case UnionOfSets() | IntersectionOfSets() | DifferenceOfSets():
             return expression.effort
-        case WhereRule():
+        case WhereRule() | WhereSubjectHas():
             return 2
         case WhereTrue():
             return 1
@@ -167,6 +176,11 @@ class ReverseExpansion:
 
     goal: Expression
     intermediate: Mapping[Member, Expression]
+
+    def subject_members(self) -> list[str]:
+        """The members of the subject's own entity that the expressions depend on."""
+        leaves = (leaf for one in (self.goal, *self.intermediate.values()) for leaf in all_leaves(one))
+        return sorted({leaf.name for leaf in leaves if isinstance(leaf, WhereSubjectHas)})
 
 
 def reverse_expand(plan: Plan, goal: Member, subject: SubjectRef, overlay: Overlay) -> ReverseExpansion:
@@ -291,6 +305,9 @@ class _Reversal:
                 return self._member((kind, name))
             case Arrow(relation, name):
                 return self._tuple_to_userset(kind, relation, name)
+            case SubjectArrow(subject_type, name):
+                fits = self._target == RelationTarget(subject_type)
+                return WhereSubjectHas(kind, name) if fits else UnionOfSets.of(())
             case RuleCall():
                 return WhereRule(kind, rewrite)
 

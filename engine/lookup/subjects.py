@@ -17,12 +17,12 @@ from ringward.engine.lookup.equations import STRANGER, DirectSubjects, Equations
 from ringward.engine.lookup.solver import Solver
 from ringward.engine.overlay import overlay_of
 from ringward.engine.plan import Plan
-from ringward.model.check import CheckRequest, Question, Verdict
+from ringward.model.check import CheckAnswer, CheckRequest, Question, Verdict
 from ringward.model.lookup import SubjectsRequest
 from ringward.model.snapshot import Snapshot
 from ringward.model.tuples import WILDCARD, SubjectRef
 from ringward.schema.compiled import RelationTarget
-from ringward.storage.reads import GraphReader, IdRange, KnownSubjects, Listing, SubjectsHeld
+from ringward.storage.reads import GraphReader, IdRange, KnownEntities, KnownSubjects, Listing, SubjectsHeld
 
 _LEAST_WINDOW = 64
 _MOST_WINDOW = 1000
@@ -41,7 +41,8 @@ async def lookup_subjects(
     """Ids in byte order, without repetition, each exactly if a check of it allows; about: how many are awaited.
 
     Where subjects that no tuple names are allowed, the list has those that occur in tuples at the snapshot or in the
-    context. If the schema declares a wildcard for the type, ``*`` is listed exactly if every subject is allowed.
+    context; for a type with ``@type.name`` in the schema, all its known entities. If the schema declares a wildcard
+    for the type, ``*`` is listed exactly if every subject is allowed.
 
     A subject whose check fails ends the list with that error in its place, and errors that end a whole check are raised
     as in ``engine/check/check.py``; so a list that ends without error is complete. Raises NotFound for an unknown type
@@ -108,7 +109,10 @@ class _Lookup:
         self._direct = equations.direct
         self._solver = Solver(equations)
         self._memory = memory
-        self._has_exclusion = equations.has_exclusion
+        self._has_subject_arrow = equations.has_subject_arrow
+        self._has_exceptions = (
+            equations.has_exclusion or equations.has_subject_arrow
+        )  # else data only adds to an answer
         self.has_wildcard = not request.subject_relation and request.subject_type in plan.schema.wildcard_types
 
     @classmethod
@@ -138,7 +142,7 @@ class _Lookup:
 
     async def denied(self, beyond: str, about: int) -> AsyncGenerator[str]:
         """The subjects that are denied although strangers are allowed."""
-        through = beyond if self._has_exclusion else None  # without exclusions, a tuple can only add to an answer
+        through = beyond if self._has_exceptions else None
         while through is not None:
             candidates, extent, through = await self._window(through, about, lists_denied=True)
             for found in candidates:
@@ -156,11 +160,14 @@ class _Lookup:
         """True if no subject is denied. One whose check fails counts as denied; the list fails where it stands."""
         if not await self.allows_strangers():
             return False
-        through = "" if self._has_exclusion else None
+        through = "" if self._has_exceptions else None
         while through is not None:
             candidates, extent, through = await self._window(through, _MOST_WINDOW, lists_denied=True)
-            if not all(extent.certain.has(found) or found == WILDCARD for found in candidates):
-                return False
+            for found in candidates:
+                if extent.certain.has(found) or found == WILDCARD:
+                    continue
+                if not extent.possible.has(found) or (await self._check(found)).outcome is not Verdict.ALLOWED:
+                    return False
         return True
 
     async def _window(self, beyond: str, about: int, *, lists_denied: bool) -> _Window:
@@ -178,10 +185,11 @@ class _Lookup:
         candidates = set(extent.possible.ids)
         if lists_denied:
             candidates |= extent.certain.ids
-        elif extent.possible.is_complement:
-            (known,) = await self._list_ids([KnownSubjects(*target)], beyond, about)
+        if self._has_subject_arrow if lists_denied else extent.possible.is_complement:
+            listing, named = self._known_subjects()
+            (known,) = await self._list_ids([listing], beyond, about)
             ends += [] if known.through is None else [known.through]
-            candidates.update(known.ids, *holding.values(), self._named_by_context())
+            candidates.update(known.ids, *holding.values(), named)
             candidates.update([WILDCARD] if self.has_wildcard else [])
         through = min(ends, default=None)
         within = (found for found in candidates if beyond < found and (through is None or found <= through))
@@ -189,18 +197,25 @@ class _Lookup:
 
     async def _is_allowed(self, subject_id: str) -> bool:
         """The verdict of a check of one subject; raises the error of a check that fails."""
+        return (await self._check(subject_id)).verdict() is Verdict.ALLOWED
+
+    async def _check(self, subject_id: str) -> CheckAnswer:
         request = self._request
         subject = SubjectRef(request.subject_type, subject_id, request.subject_relation)
         question = Question(request.entity, request.permission, subject)
         alone = CheckRequest(request.tenant, (question,), _DEEP, context=request.context)
         (answer,) = await check(self._reader, self._plan, self._snapshot, alone, memory=self._memory)
-        return answer.verdict() is Verdict.ALLOWED
+        return answer
 
-    def _named_by_context(self) -> set[str]:
-        request = self._request
+    def _known_subjects(self) -> tuple[Listing, set[str]]:
+        """The stored subjects that may differ from strangers, and those of the context."""
+        request, schema = self._request, self._plan.schema
+        kind, relation = target = (request.subject_type, request.subject_relation)
+        if not relation and kind in schema.subject_arrow_types:
+            return KnownEntities(kind), overlay_of(request.context, schema).entity_ids(kind)
         rows = request.context.tuples
-        target = (request.subject_type, request.subject_relation)
-        return {row.subject_id for row in rows if (row.subject_type, row.subject_relation) == target}
+        named = {row.subject_id for row in rows if (row.subject_type, row.subject_relation) == target}
+        return KnownSubjects(*target), named
 
     async def _list_ids(self, listings: list[Listing], beyond: str, about: int) -> list[IdRange]:
         if not listings:

@@ -19,7 +19,7 @@ from ringward.insight.explain.members import (
     StoredFact,
 )
 from ringward.model.tuples import EntityRef
-from ringward.schema.compiled import Arrow, ComputedUserset, RelationTarget
+from ringward.schema.compiled import Arrow, ComputedUserset, RelationTarget, SubjectArrow
 
 
 @dataclass(slots=True)
@@ -79,22 +79,31 @@ def is_in_reach(members: Members, entity_type: str, name: str) -> bool:
 def _visit(causes: Causes, members: Members, place: Place) -> list[tuple[EntityRef, Formula]]:
     """Record a denied member if it is a cause; return its formula if it has been read."""
     definition = members.evaluation.plan.schema.entities.get(place[0].type)
-    if definition is not None and place[1] in definition.relations:
+    if _is_attribute(members, place):
+        causes.attributes.append(place)
+    elif definition is not None and place[1] in definition.relations:
         causes.relations.append(place)
     elif place not in members.read:
         causes.unread.append(place)
     return [(place[0], members.read[place].formula)] if place in members.read else []
 
 
+def _is_attribute(members: Members, place: Place) -> bool:
+    definition = members.evaluation.plan.schema.entities.get(place[0].type)
+    return definition is not None and place[1] in definition.attributes
+
+
 def _can_hold(members: Members, formula: Formula, entity_type: str) -> bool:
     match formula:
         case MemberOf((entity, name)):
-            return is_in_reach(members, entity.type, name)
+            return is_in_reach(members, entity.type, name) or _is_attribute(members, formula.place)
         case Leaf(_, ComputedUserset(name)):
             return is_in_reach(members, entity_type, name)
         case Leaf(_, Arrow(relation, name)):
             targets = members.evaluation.plan.schema.entities[entity_type].relations[relation]
             return any(is_in_reach(members, target.type, name) for target in targets)
+        case Leaf(_, SubjectArrow(), inner):
+            return _can_hold(members, inner, entity_type)
         case AnyOf(operands):
             return any(_can_hold(members, one, entity_type) for one in operands)
         case AllOf(operands):

@@ -27,7 +27,7 @@ from ringward.insight.explain.search import IMPOSSIBLE, NOTHING_NEEDED, FactSet,
 from ringward.insight.explain.witness import MOST_MEMBERS, exclusions_of
 from ringward.model.attributes import Attribute
 from ringward.model.check import Verdict
-from ringward.model.tuples import EntityRef, RelationTuple, SubjectRef
+from ringward.model.tuples import EntityRef, RelationTuple
 
 Changes = tuple[FactChange, ...]
 
@@ -67,10 +67,17 @@ class Reversal:
         return NOTHING_NEEDED if self._members.outcomes[place] == (ALLOWED if wanted else DENIED) else IMPOSSIBLE
 
 
-def breadth_of(changes: Iterable[FactChange], subject: SubjectRef) -> int:
-    """Whom changes are about: 0 the subject, 1 a userset, 2 everybody, as with attributes and parent links."""
-    facts = (one.fact for one in changes if not one.names(subject))
+def breadth_of(changes: Iterable[FactChange], evaluation: Evaluation) -> int:
+    """Whom changes are about: 0 the subject, 1 a userset, 2 everybody, as with most attributes and parent links."""
+    facts = (one.fact for one in changes if not _is_personal(one, evaluation))
     return max((1 if isinstance(one, RelationTuple) and one.subject_relation else 2 for one in facts), default=0)
+
+
+def _is_personal(change: FactChange, evaluation: Evaluation) -> bool:
+    subject, place = evaluation.subject, place_of(change)
+    if isinstance(change.fact, Attribute) and subject == (*place[0], ""):
+        return reverse_schema(evaluation.plan.schema).is_private(kind_of(place))
+    return change.names(subject)
 
 
 def privileged_names_in(changes: Iterable[FactChange]) -> int:
@@ -84,17 +91,17 @@ async def candidate_changes(members: Members, place: Place, *, read_all: bool) -
     These are the smallest and nearest sets, then those that the fewest permissions of the schema depend on. Sets that
     name only the subject are preferred in both. read_all: whether to look for ways beyond the nearest.
     """
-    subject, reverse = members.evaluation.subject, reverse_schema(members.evaluation.plan.schema)
+    evaluation, reverse = members.evaluation, reverse_schema(members.evaluation.plan.schema)
     reversal = Reversal(members)
 
     def nearest(facts: FactSet) -> tuple[object, ...]:
         changes = cast("frozenset[FactChange]", facts)
         distance = sum(distances.get(place_of(one)[0], 0) for one in changes)
-        return breadth_of(changes, subject), len(changes), distance, power(changes), sorted(map(str, changes))
+        return breadth_of(changes, evaluation), len(changes), distance, power(changes), sorted(map(str, changes))
 
     def weakest(facts: FactSet) -> tuple[object, ...]:
         changes = cast("frozenset[FactChange]", facts)
-        return breadth_of(changes, subject), power(changes), nearest(facts)
+        return breadth_of(changes, evaluation), power(changes), nearest(facts)
 
     def power(changes: frozenset[FactChange]) -> tuple[int, int]:
         permissions = {kind for one in changes for kind in reverse.permissions_using(kind_of(place_of(one)))}
@@ -114,7 +121,7 @@ async def candidate_changes(members: Members, place: Place, *, read_all: bool) -
         if frontier and len(seen) <= (MOST_MEMBERS if read_all else _ENOUGH_MEMBERS):
             continue
         found = best(nearest)
-        is_simple = bool(found) and len(found[0]) <= 1 and not breadth_of(found[0], subject)
+        is_simple = bool(found) and len(found[0]) <= 1 and not breadth_of(found[0], evaluation)
         if not frontier or is_simple or len(seen) > MOST_MEMBERS:
             return found if len(found) < _MOST_ALTERNATIVES else [*dict.fromkeys(found + best(weakest))]
 

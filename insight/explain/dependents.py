@@ -15,7 +15,7 @@ from ringward.insight.explain.members import Place
 from ringward.insight.explain.witness import negated_leaves
 from ringward.model.attributes import Attribute
 from ringward.model.tuples import EntityRef
-from ringward.schema.compiled import Arrow, CompiledSchema, RuleCall
+from ringward.schema.compiled import Arrow, CompiledSchema, RuleCall, SubjectArrow
 from ringward.storage.reads import EntitiesHolding, IdRange
 
 MAX_ENTITIES = 25
@@ -40,11 +40,15 @@ class Influence(NamedTuple):
 
 
 class _Edge(NamedTuple):
-    """Leads to a dependent member. via: relation and subject relation of linking tuples; None on the same entity."""
+    """Leads to a dependent member. via: relation and subject relation of linking tuples; None on the same entity.
+
+    is_everywhere: it leads to that member of every entity, as ``@user.name`` does.
+    """
 
     kind: MemberKind
     negates: bool = False
     via: tuple[str, str] | None = None
+    is_everywhere: bool = False
 
 
 class ReverseSchema:
@@ -74,6 +78,11 @@ class ReverseSchema:
             self._permissions[kind] = frozenset(filter(self.is_permission, seen))
         return self._permissions[kind]
 
+    def is_private(self, kind: MemberKind) -> bool:
+        """True if a member of a subject's entity reaches other entities, and only by arrows to that subject."""
+        edges = [edge for one in (kind, *self.permissions_using(kind)) if one[0] == kind[0] for edge in self.edges[one]]
+        return any(edge.is_everywhere for edge in edges) and not any(edge.via for edge in edges)
+
     def is_permission(self, kind: MemberKind) -> bool:
         """False for a relation or an attribute."""
         return kind[1] in self._schema.entities[kind[0]].permissions
@@ -87,6 +96,8 @@ class ReverseSchema:
                     self.arrows[entity_type, relation].append(edge)
                     for target in entity.relations[relation]:
                         self.edges[target.type, name].append(edge._replace(via=(relation, target.relation)))
+                case SubjectArrow(kind, name):
+                    self.edges[kind, name].append(edge._replace(is_everywhere=True))
                 case RuleCall(_, arguments):
                     for name in arguments:  # another value can turn a rule either way
                         self.edges[entity_type, name] += [edge, edge._replace(negates=not edge.negates)]
@@ -135,13 +146,23 @@ async def influences_of(
             found[one] = None
             for edge in reverse.edges[kind]:
                 grants = one.grants != edge.negates
-                if edge.via is None:
+                if edge.is_everywhere:
+                    is_complete = False
+                    frontier += _at_question(edge, entity, evaluation, grants=grants)
+                elif edge.via is None:
                     frontier.append(Influence((entity, edge.kind[1]), grants, one.on_others))
                 else:
                     remote[edge, entity.type, grants, one.on_others].append(entity.id)
         frontier, is_all = await _follow(remote, evaluation, list_ids) if remote else ([], True)
         is_complete = is_complete and is_all
     return list(found), is_complete
+
+
+def _at_question(edge: _Edge, source: EntityRef, evaluation: Evaluation, *, grants: bool) -> Iterator[Influence]:
+    """Of all the entities that an arrow to the subject affects, the one that is asked about."""
+    (question,) = evaluation.request.questions
+    if question.subject == (*source, "") and question.entity.type == edge.kind[0]:
+        yield Influence((question.entity, edge.kind[1]), grants, on_others=False)
 
 
 def _direct_influences(change: FactChange, evaluation: Evaluation) -> Iterator[Influence]:

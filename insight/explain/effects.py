@@ -29,13 +29,13 @@ async def ranked_proposals(
     shows_all: whether to include broad changes even if there is one that names the subject alone.
     """
     if not shows_all:
-        candidates = [one for one in candidates if not breadth_of(one, evaluation.subject)] or candidates
+        candidates = [one for one in candidates if not breadth_of(one, evaluation)] or candidates
     most = _MAX_PROPOSALS if shows_all else _FEW_PROPOSALS
     tiers: dict[tuple[int, bool], dict[Changes, Sequence[Influence]]] = {}
     for changes in candidates:
         await asyncio.sleep(0)  # a candidate can take milliseconds, and the embedded store does not yield
         found, is_complete = await influences_of(changes, evaluation, list_ids)
-        tiers.setdefault((breadth_of(changes, evaluation.subject), not is_complete), {})[changes] = found
+        tiers.setdefault((breadth_of(changes, evaluation), not is_complete), {})[changes] = found
     proposals: list[Proposal] = []
     for (_, is_cut), tier in sorted(tiers.items()):
         if len(proposals) < most:  # later tiers are not shown, so they need no checks
@@ -69,7 +69,7 @@ async def _proposal(
         *dict.fromkeys(_own_effects(own, before, after)),
         *(Effect(*one.place, one.grants, on_others=True, is_certain=False) for one in influences if one.on_others),
     ]
-    return Proposal(changes, effects, is_complete, is_broad=bool(breadth_of(changes, evaluation.subject)))
+    return Proposal(changes, effects, is_complete, is_broad=bool(breadth_of(changes, evaluation)))
 
 
 async def _outcomes(evaluation: Evaluation, places: Sequence[Place]) -> dict[Place, Outcome]:

@@ -95,6 +95,13 @@ class Evaluation:
         )
         return [next(facts) if plan else NO_FACTS for plan in found]
 
+    def is_covered(self, name: str, member: tuple[EntityRef, str]) -> bool:
+        """Whether the ``facts`` of a member also tell another one of its entity. A plan leaves out useless operands."""
+        target = RelationTarget(self.subject.type, self.subject.relation)
+        plans = self.plan.members_for(target, fits_schema=self.overlay.fits_schema)
+        plan = plans.get((member[0].type, member[1]))
+        return (member[0].type, name) not in plans or (plan is not None and name in plan.covers)
+
     async def facts_for(self, entity: EntityRef, rule: RuleLeaf) -> Facts:
         """What is stored of an entity, as far as a rule call sees it."""
         (facts,) = await self._read([(entity, rule.wanted)])

@@ -28,6 +28,8 @@ from ringward.schema.compiled import (
     RewriteLeaf,
     RuleCall,
     SetOperation,
+    SubjectArrow,
+    text_of,
 )
 from ringward.storage.reads import Facts
 
@@ -47,10 +49,14 @@ class StoredFact:
 
 @dataclass(frozen=True, slots=True)
 class MemberOf:
-    """Another relation, permission or attribute, and the relationship that leads to it, if it is another entity's."""
+    """Another relation, permission or attribute, and the relationship that leads to it, if it is another entity's.
+
+    is_of_subject: a member of the subject's own entity, which needs no link.
+    """
 
     place: Place
     link: StoredFact | None = None
+    is_of_subject: bool = False
 
 
 @dataclass(frozen=True, slots=True)
@@ -140,14 +146,15 @@ class Members:
         )
 
     def _formulas_of(self, facts_of: Iterable[tuple[Place, Facts]]) -> dict[Place, Formula]:
-        """The formulas of places, and of all that they refer to by name, as the same facts tell these."""
+        """The formulas of places, and of all that they refer to by name, as far as the same facts tell these."""
         formulas: dict[Place, Formula] = {}
-        stack = [*facts_of]
+        stack = [(place, facts, place) for place, facts in facts_of]
         while stack:
-            place, facts = stack.pop()
+            place, facts, read_for = stack.pop()
             if place not in formulas and place not in self.read:
                 formulas[place] = formula = self._formula(place, facts)
-                stack += [(one.place, facts) for one in members_in(formula) if one.link is None]
+                named = (one.place for one in members_in(formula) if not (one.link or one.is_of_subject))
+                stack += [(one, facts, read_for) for one in named if self.evaluation.is_covered(one[1], read_for)]
         return formulas
 
     def _settle(self, formulas: dict[Place, Formula]) -> list[Place]:
@@ -241,8 +248,16 @@ class Members:
                     for end, link in self._subjects(entity, relation, definition, facts.subjects)
                 ]
                 return Leaf(f"{relation}.{name}", rewrite, AnyOf(ends))
+            case SubjectArrow():
+                return Leaf(text_of(rewrite), rewrite, self._of_subject(rewrite))
             case RuleCall(rule, arguments):
                 return Leaf(f"{rule}({', '.join(arguments)})", rewrite, self._rule(rule, arguments, entity, facts))
+
+    def _of_subject(self, arrow: SubjectArrow) -> Formula:
+        subject = self.evaluation.subject
+        if subject.type != arrow.type or subject.relation:
+            return NEVER
+        return MemberOf((EntityRef(subject.type, subject.id), arrow.name), is_of_subject=True)
 
     def _relation(self, entity: EntityRef, name: str, definition: EntityDefinition, facts: Facts) -> Formula:
         subject = self.evaluation.subject

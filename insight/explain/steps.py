@@ -92,7 +92,7 @@ class Steps:
         if self._shows_all or self._members.outcomes[place] == ALLOWED:
             return True
         question = self._members.evaluation.request.questions[0]
-        return not is_excluded and (place[0] == question.entity or place in self._way)
+        return not is_excluded and (place[0] in (question.entity, question.subject[:2]) or place in self._way)
 
     def _operand(self, operand: _Operand, level: int) -> Step:
         formula, is_excluded = operand

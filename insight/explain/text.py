@@ -60,7 +60,7 @@ def text_of(explanation: Explanation) -> str:
 
 def effect_lines(proposal: Proposal, subject: SubjectRef) -> list[str]:
     """What else a proposal grants or removes, and for whom."""
-    lines = [_scope(change) for change in proposal.changes if not change.names(subject)]
+    lines = [_scope(change) for change in proposal.changes if proposal.is_broad and not change.names(subject)]
     groups: dict[str, list[Effect]] = {}
     for effect in proposal.effects:
         who, verb = "others" if effect.on_others else subject, "gain" if effect.grants else "lose"

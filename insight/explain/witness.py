@@ -36,6 +36,7 @@ from ringward.schema.compiled import (
     RewriteLeaf,
     RuleCall,
     SetOperation,
+    SubjectArrow,
 )
 
 _MOST_PERMISSIONS = 256  # of which it is remembered what they exclude
@@ -212,6 +213,8 @@ def exclusions_of(schema: CompiledSchema, member: tuple[str, str]) -> Exclusions
                 case Arrow(relation, below):
                     ends = definition.relations[relation]
                     stack += [((kind, relation), negated), *(((end.type, below), negated) for end in ends)]
+                case SubjectArrow(subject_type, below):
+                    stack.append(((subject_type, below), negated))
                 case ComputedUserset(below):
                     stack.append(((kind, below), negated))
     return Exclusions(frozenset(one for one, negations in seen if negations), are_plain)

@@ -150,9 +150,18 @@ def _fold(tree: Expansion, question: Question, schema: CompiledSchema, case: Cas
                 return min(outcomes[0], ALLOWED - outcomes[1])
             return max(outcomes, default=DENIED) if combination is Combination.UNION else min(outcomes)
         case Subjects(subjects):
-            return ALLOWED if question.subject in subjects else DENIED
+            wildcard = question.subject._replace(id="*")
+            is_public = wildcard in subjects and schema.entities[tree.entity.type].is_wildcard(
+                tree.permission, wildcard
+            )
+            return ALLOWED if question.subject in subjects or is_public else DENIED
         case Value(value):
             return ALLOWED if value.value is True else DENIED
+        case Values() if tree.permission.startswith("@"):
+            kind, name = tree.permission[1:].split(".")
+            own = Question(EntityRef(kind, question.subject.id), name, question.subject)
+            naive = NaiveEvaluator(schema, case.tuples, case.attributes, case.context)
+            return naive.outcome(own) if kind == question.subject.type else DENIED
         case Values(values):
             try:
                 arguments = {name: value.value for name, value in values.items()}

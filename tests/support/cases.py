@@ -1,6 +1,7 @@
 """Random schemas, data and questions, small enough that a counter-example can be read.
 
-Two types, group and doc, have the same member names, so that any arrow between them compiles; users have none.
+Two types, group and doc, have the same member names, so that any arrow between them compiles. Users have a few
+of their own, for arrows to the subject.
 Strategies are cached: Hypothesis takes several times as long to make one as to draw from it.
 """
 
@@ -22,6 +23,14 @@ PERMISSIONS = ("view", "edit", "admin")
 TYPES = ("group", "doc")
 IDS = ("a", "b")
 SUBJECT_IDS = (*IDS, *IDS, "*")
+
+USER = """entity user {
+  relation parent @group
+  attribute flag boolean
+  attribute level integer
+  permission view = parent.view or high(level)
+  permission edit = within(flag, level) not @user.flag
+}"""
 
 RULES = """
 rule high(level integer) {
@@ -78,7 +87,8 @@ def _leaves() -> st.SearchStrategy[str]:
     members = st.sampled_from([*RELATIONS[:2], *PERMISSIONS, "flag"])
     arrows = st.sampled_from([f"parent.{name}" for name in (*RELATIONS[:2], *PERMISSIONS)])
     calls = st.sampled_from(["high(level)", "within(flag, level)"])
-    return st.one_of(members, members, members, arrows, arrows, calls)
+    subjects = st.sampled_from(["@user.flag", "@user.view", "@user.edit", "@doc.view", "@group.member"])
+    return st.one_of(members, members, members, arrows, arrows, calls, subjects)
 
 
 @cache
@@ -103,8 +113,8 @@ def _permissions() -> st.SearchStrategy[dict[str, str]]:
 @st.composite
 def schemas(draw: st.DrawFn) -> tuple[str, Targets]:
     """A schema's text and what its relations may point at."""
-    targets: dict[tuple[str, str], tuple[RelationTarget, ...]] = {}
-    lines = ["entity user {}"]
+    targets: dict[tuple[str, str], tuple[RelationTarget, ...]] = {("user", "parent"): (RelationTarget("group"),)}
+    lines = [USER]
     for kind in TYPES:
         lines.append(f"entity {kind} {{")
         for relation in RELATIONS:
@@ -124,7 +134,7 @@ def cases(draw: st.DrawFn) -> Case:
     return Case(
         schema=schema,
         tuples=tuple(draw(st.lists(_stored_tuples(targets), max_size=20, unique=True))),
-        attributes=tuple(draw(st.lists(_attributes(), max_size=3, unique_by=lambda attribute: attribute.key))),
+        attributes=tuple(draw(st.lists(_attributes(), max_size=4, unique_by=lambda attribute: attribute.key))),
         context=draw(_contexts()),
         questions=tuple(draw(st.lists(_questions(), min_size=5, max_size=5))),
     )
@@ -148,7 +158,7 @@ def _stored_tuples(draw: st.DrawFn, targets: Targets) -> RelationTuple:
 def _attributes() -> st.SearchStrategy[Attribute]:
     flags = st.builds(AttributeValue, st.just(AttributeKind.BOOLEAN), st.booleans())
     levels = st.builds(AttributeValue, st.just(AttributeKind.INTEGER), st.integers(0, 3))
-    kinds, ids = st.sampled_from(TYPES), st.sampled_from(IDS)
+    kinds, ids = st.sampled_from([*TYPES, "user"]), st.sampled_from(IDS)
     return st.one_of(
         st.builds(Attribute, kinds, ids, st.just("flag"), flags),
         st.builds(Attribute, kinds, ids, st.just("level"), levels),

@@ -26,6 +26,7 @@ from ringward.schema.compiled import (
     Rewrite,
     RuleCall,
     SetOperation,
+    SubjectArrow,
 )
 
 Place = tuple[str, str, str]  # entity type, entity id, member name or rule call
@@ -100,6 +101,9 @@ class NaiveEvaluator:
             case Arrow(relation, name):
                 ends = self._subjects((entity_type, entity_id, relation))
                 return max((self._member((end.type, end.id, name), subject, path) for end in ends), default=DENIED)
+            case SubjectArrow(kind, name):
+                fits = subject.type == kind and not subject.relation
+                return self._member((kind, subject.id, name), subject, path) if fits else DENIED
             case RuleCall(rule, arguments):
                 return self._rule((entity_type, entity_id, rule), arguments, path)
         raise AssertionError(rewrite)

@@ -10,7 +10,7 @@ from collections.abc import Callable, Iterable, Mapping
 
 from ringward.model.errors import InvalidRequest
 from ringward.model.tuples import RelationTuple
-from ringward.schema.compiled import Arrow, CompiledSchema, ComputedUserset, leaves_of
+from ringward.schema.compiled import Arrow, CompiledSchema, ComputedUserset, SubjectArrow, leaves_of
 from ringward.schema.tokens import KEYWORDS
 
 _Shape = tuple[str, str, str, str]
@@ -97,6 +97,8 @@ def direct_relations(schema: CompiledSchema) -> Mapping[tuple[str, str], str]:
                 if isinstance(leaf, Arrow):
                     shared.add((type_, leaf.relation))
                     shared.update((target.type, leaf.name) for target in entity.relations[leaf.relation])
+                elif isinstance(leaf, SubjectArrow):
+                    shared.add((leaf.type, leaf.name))
                 elif leaf == ComputedUserset(direct):
                     found[type_, name] = direct
                 elif isinstance(leaf, ComputedUserset):

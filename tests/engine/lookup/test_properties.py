@@ -66,7 +66,11 @@ def test_a_scope_leaves_out_entities_and_adds_none(
             if FAILURE in allowed:
                 continue
             found = runner.run(_entities(case, kind, name, subject, ROOMY, scope=scope))
-            assert set(found) <= set(allowed) & scope.get(kind, set(allowed))
+            assert set(found) <= scope.get(kind, set(allowed))
+            naive = NaiveEvaluator(_compiled(case.schema), case.tuples, case.attributes, case.context)
+            for named in set(found) - set(allowed):  # a scope may name entities that have no data
+                assert named not in _known(case, kind)
+                assert naive.outcome(Question(EntityRef(kind, named), name, subject)) == ALLOWED
             everything = {kind: _known(case, kind) | {subject.id} for kind in TYPES}
             assert runner.run(_entities(case, kind, name, subject, ROOMY, scope=everything)) == allowed
 
@@ -188,6 +192,8 @@ def _has_wildcard(case, sort):
 
 
 def _known_subjects(case: Case, sort: tuple[str, str]) -> set[str]:
+    if not sort[1] and f"@{sort[0]}." in case.schema:
+        return _known(case, sort[0])
     rows = (*case.tuples, *case.context.tuples)
     return {row.subject_id for row in rows if (row.subject_type, row.subject_relation) == sort}
 

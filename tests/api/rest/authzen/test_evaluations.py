@@ -162,7 +162,7 @@ async def test_calls_are_limited_counted_and_logged(tmp_path):
 async def load_example(pdp, name):
     example = yaml.safe_load((EXAMPLES / name).read_text("utf-8"))
     await pdp.client.write_schema(example["schema"])
-    await pdp.client.write(*example["relationships"], attributes=example.get("attributes", ()))
+    await pdp.client.write(*example.get("relationships", ()), attributes=example.get("attributes", ()))
     return example
 
 
