@@ -61,6 +61,11 @@ class Keys:
     def __repr__(self) -> str:
         return f"<Keys {len(self._callers)} {self._tokens or 'only'}>"
 
+    @property
+    def is_file_invalid(self) -> bool:
+        """Whether the file could not be used when it was last read, so that earlier keys are in force."""
+        return bool(self._problem)
+
     def known(self, authorization: str | None) -> Caller | None:
         """See ``Authenticator``."""
         if caller := self._by_header.get(authorization):
@@ -97,10 +102,10 @@ class Keys:
         try:
             content = await asyncio.to_thread(read_key_file, file.path)
             if content != self._content:
-                self._content = content
                 self._replace_named(await asyncio.to_thread(self._parse, file, content))
-                self._problem = ""
+                self._content = content
                 log.info("the key file was reloaded", file=str(file.path), keys=len(self._named))
+            self._problem = ""
         except Misconfigured as error:
             if self._problem != str(error):
                 self._problem = str(error)

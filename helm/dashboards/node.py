@@ -196,6 +196,13 @@ _LIMITS = PanelRow(
             is_low_bad=True,
         ),
         Panel(
+            "Key file: invalid",
+            "0.",
+            "1: the node keeps its previous keys, revoked ones too. Its log names the faulty line.",
+            (Query("ringward_key_file_invalid{<nodes>}", "{{instance}}"),),
+            highest=1,
+        ),
+        Panel(
             "What runs",
             "One version and transport for all nodes.",
             "Others: an upgrade under way, or a node without the native transport, which is slower.",

@@ -7,6 +7,7 @@ and what of it is shared.
 from __future__ import annotations
 
 from ringward.api.admission import AdmissionControl
+from ringward.api.auth.keys import Keys
 from ringward.api.cluster_limit import ClusterLimit
 from ringward.node.check_stack import CheckStack
 from ringward.telemetry.call_metrics import CallMetrics
@@ -51,6 +52,11 @@ def declare_admission(metrics: Metrics, admission: AdmissionControl) -> None:
             ("streams_at_once",): admission.streams.refused,
             ("request_memory",): admission.memory.refused,
         },
+    )
+    metrics.gauge(
+        "ringward_key_file_invalid",
+        "1 while the file of named keys cannot be used, so that its previous keys stay valid.",
+        lambda: isinstance(admission.authenticator, Keys) and admission.authenticator.is_file_invalid,
     )
     metrics.gauge(
         "ringward_rate_limit_calls_per_second",

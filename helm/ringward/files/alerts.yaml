@@ -273,6 +273,16 @@ groups:
           description: "The certificate of the {{ $labels.listener }} listener of {{ $labels.instance }} ({{ $labels.job }} {{ $labels.namespace }}) expires in {{ $value | humanizeDuration }}."
           runbook_url: docs/reference/alerts.md#ringwardcertificateexpired
 
+      - alert: RingwardKeyFileInvalid
+        expr: ringward_key_file_invalid == 1
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: A Ringward node cannot use its key file
+          description: "{{ $labels.instance }} of {{ $labels.job }} {{ $labels.namespace }} keeps its previous keys, so revocations have no effect."
+          runbook_url: docs/reference/alerts.md#ringwardkeyfileinvalid
+
       - alert: RingwardLogLinesLost
         expr: increase(ringward_log_lines_lost_total[15m]) > 0
         labels:

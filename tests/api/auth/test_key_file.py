@@ -122,6 +122,9 @@ async def test_an_invalid_edit_keeps_the_previous_keys_until_it_is_fixed(path):
         path.write_text(FILE.replace("check", "chek"))
         await wait_until(lambda: any("chek" in each.get("error", "") for each in logs))
         assert keys.known(f"Bearer {SECRET}").name == "shop"
+        assert keys.is_file_invalid
+        path.write_text(FILE)
+        await wait_until(lambda: not keys.is_file_invalid)
         path.write_text("[]")
         await wait_until(lambda: keys.known(f"Bearer {SECRET}") is None)
         following.cancel()

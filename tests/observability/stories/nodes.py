@@ -154,6 +154,14 @@ NODES = (
         )
     ),
     Story(
+        "RingwardKeyFileInvalid",
+        "it stays invalid",
+        {"ringward_key_file_invalid{<a>}": "0x5 1x20"},
+        "15m",
+        ('instance="a:9464"',),
+    ),
+    Story("RingwardKeyFileInvalid", "it is fixed at once", {"ringward_key_file_invalid{<a>}": "0x11 1 1 0x20"}, "15m"),
+    Story(
         "RingwardLogLinesLost",
         "some are lost",
         {"ringward_log_lines_lost_total{<a>}": "0x10 7x20"},
