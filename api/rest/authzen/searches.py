@@ -36,7 +36,7 @@ _INCOMPLETE = {
 }
 
 
-class Search(NamedTuple):
+class SearchRequest(NamedTuple):
     """A valid search.
 
     searched: ``subject``, ``resource`` or ``action``. position: where the page begins; empty for the first. is_paged:
@@ -57,9 +57,9 @@ class Search(NamedTuple):
         return blake2b(ascii((self.tenant, *self.fields, self.context.digest)).encode(), digest_size=8).hexdigest()
 
 
-def search_of(request: JsonObject, tenant: str, *, searched: str) -> Search:
+def search_of(request: JsonObject, tenant: str, *, searched: str) -> SearchRequest:
     """Read a search. Raises InvalidRequest, also for the token of another question, and Unanswerable."""
-    search = Search(tenant, searched, fields_of(request, searched), context_of(request))
+    search = SearchRequest(tenant, searched, fields_of(request, searched), context_of(request))
     page = optional(request.get("page"), dict, "page")
     token, limit = optional(page.get("token"), str, "page.token"), optional(page.get("limit"), int, "page.limit")
     if limit < 0:
@@ -92,7 +92,7 @@ class Searcher(NamedTuple):
     lookup_entity: Handler
     subject_permission: Handler
 
-    async def answer(self, search: Search) -> bytes:
+    async def answer(self, search: SearchRequest) -> bytes:
         """The JSON of the response. Raises as the handlers, but Unanswerable for an unknown type or action."""
         find = {"subject": self._subjects, "resource": self._resources, "action": self._actions}[search.searched]
         try:
@@ -110,7 +110,7 @@ class Searcher(NamedTuple):
             response["context"] = page.context
         return await aside(print_json, response, size_bytes=len(page.results) * _BYTES_PER_RESULT)
 
-    async def _subjects(self, search: Search) -> _Page:
+    async def _subjects(self, search: SearchRequest) -> _Page:
         """AuthZEN cannot say "everyone except these". Then the known subjects are listed, and the context says so."""
         fields = search.fields
         wanted = SubjectsRequest(
@@ -124,7 +124,7 @@ class Searcher(NamedTuple):
         results = [{"type": fields.subject_type, "id": each} for each in found.subject_ids]
         return _Page(results, found.continuous_token, context)
 
-    async def _resources(self, search: Search) -> _Page:
+    async def _resources(self, search: SearchRequest) -> _Page:
         fields = search.fields
         wanted = EntitiesRequest(
             search.tenant,
@@ -137,7 +137,7 @@ class Searcher(NamedTuple):
         found = await self.lookup_entity(_traced(PageOf(wanted, search.limit)))
         return _Page([{"type": fields.resource_type, "id": each} for each in found.entity_ids], found.continuous_token)
 
-    async def _actions(self, search: Search) -> _Page:
+    async def _actions(self, search: SearchRequest) -> _Page:
         """Permissions by name; the position is the last name of the page before."""
         fields = search.fields
         wanted = PermissionsRequest(
@@ -149,7 +149,7 @@ class Searcher(NamedTuple):
         return _Page([{"name": name} for name in page], page[-1] if len(names) > len(page) else "")
 
 
-def _lookup_fields(search: Search) -> JsonObject:
+def _lookup_fields(search: SearchRequest) -> JsonObject:
     """The context and the cursor, as both kinds of lookup take them."""
     return {"context": search.context, **cursor_of(search.position, PermissionLookupEntityRequestMetadata())._asdict()}
 
