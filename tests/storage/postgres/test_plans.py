@@ -182,12 +182,11 @@ async def any_store(request: pytest.FixtureRequest, watched: WatchedStore) -> Wa
     return watched
 
 
-MODES = pytest.mark.parametrize("mode", ["force_generic_plan", "force_custom_plan"])
+MODES = ("force_generic_plan", "force_custom_plan")
 _USER = SubjectRef("user", "1")
 _RELATION = ("tenant", "entity_type", "entity_id", "relation")
 
 
-@MODES
 @pytest.mark.parametrize(
     ("wanted", "indexes", "columns"),
     [
@@ -206,42 +205,43 @@ _RELATION = ("tenant", "entity_type", "entity_id", "relation")
     ],
 )
 async def test_a_fact_is_one_descent_into_an_index(
-    any_store: WatchedStore, mode: str, wanted: Wanted, indexes: Sequence[str], columns: Sequence[str]
+    any_store: WatchedStore, wanted: Wanted, indexes: Sequence[str], columns: Sequence[str]
 ) -> None:
     _, watch = await any_store.read(EntityRead("doc", "narrow", _USER, wanted))
-    (look,) = await watch.looks(mode)
-    assert look.sort in ("Index Scan", "Index Only Scan")
-    assert look.index in indexes
-    assert all(f"({column}" in look.condition for column in columns)
+    for mode in MODES:
+        (look,) = await watch.looks(mode)
+        assert look.sort in ("Index Scan", "Index Only Scan")
+        assert look.index in indexes
+        assert all(f"({column}" in look.condition for column in columns)
 
 
-@MODES
-async def test_a_whole_entity_is_one_descent_into_an_index_however_wide_it_is(
-    any_store: WatchedStore, mode: str
-) -> None:
+async def test_a_whole_entity_is_one_descent_into_an_index_however_wide_it_is(any_store: WatchedStore) -> None:
     watch = await any_store.whole(EntityRef("doc", "narrow"), EntityRef("doc", "wide"))
-    looks = await watch.looks(mode)
-    assert [look.index for look in looks] == ["tuples_by_entity", "attributes_by_entity"]
-    assert all(f"({column}" in look.condition for look in looks for column in ("tenant", "entity_type", "entity_id"))
-    assert await watch.blocks() < 100
+    for mode in MODES:
+        looks = await watch.looks(mode)
+        assert [look.index for look in looks] == ["tuples_by_entity", "attributes_by_entity"]
+        assert all(
+            f"({column}" in look.condition for look in looks for column in ("tenant", "entity_type", "entity_id")
+        )
+        assert await watch.blocks() < 100
 
 
-@MODES
-async def test_scan_follows_the_index_by_entity_without_sorting(any_store: WatchedStore, mode: str) -> None:
+async def test_scan_follows_the_index_by_entity_without_sorting(any_store: WatchedStore) -> None:
     watch = await any_store.scan()
-    looks = await watch.looks(mode)
-    assert {look.index for look in looks} == {"tuples_by_entity", "attributes_by_entity"}
-    assert all("ROW(" in look.condition for look in looks)
-    assert not any("Sort" in node["Node Type"] for plan in await watch.explained(mode) for node in _nodes(plan))
+    for mode in MODES:
+        looks = await watch.looks(mode)
+        assert {look.index for look in looks} == {"tuples_by_entity", "attributes_by_entity"}
+        assert all("ROW(" in look.condition for look in looks)
+        assert not any("Sort" in node["Node Type"] for plan in await watch.explained(mode) for node in _nodes(plan))
 
 
-@MODES
-async def test_versions_are_read_by_entity_for_a_tenant_that_statistics_miss(watched: WatchedStore, mode: str) -> None:
+async def test_versions_are_read_by_entity_for_a_tenant_that_statistics_miss(watched: WatchedStore) -> None:
     await watched.connection.execute(_FILL.replace("'t1'", "'t' || n % 1000 + 2"))
     await watched.connection.execute("VACUUM ANALYZE")
     await watched.fill()
     for watch in (await watched.scan(), await watched.whole(EntityRef("doc", "narrow"))):
-        assert {look.index for look in await watch.looks(mode)} == {"tuples_by_entity", "attributes_by_entity"}
+        for mode in MODES:
+            assert {look.index for look in await watch.looks(mode)} == {"tuples_by_entity", "attributes_by_entity"}
 
 
 async def test_a_read_of_many_entities_is_one_statement(watched: WatchedStore) -> None:
@@ -299,7 +299,6 @@ async def test_the_subject_of_many_entities_is_found_in_one_as_any_other_is(watc
 _BY_SUBJECT = ("subject_type", "subject_id", "subject_relation", "entity_type", "relation", "entity_id >")
 
 
-@MODES
 @pytest.mark.parametrize(
     ("listing", "indexes", "columns"),
     [
@@ -319,13 +318,14 @@ _BY_SUBJECT = ("subject_type", "subject_id", "subject_relation", "entity_type", 
     ],
 )
 async def test_each_sort_of_list_comes_in_order_from_an_index(
-    any_store: WatchedStore, mode: str, listing: Listing, indexes: Sequence[str], columns: Sequence[str]
+    any_store: WatchedStore, listing: Listing, indexes: Sequence[str], columns: Sequence[str]
 ) -> None:
     _, watch = await any_store.ids(listing, "a", 10)
-    looks = await watch.looks(mode)
-    assert {look.index for look in looks} == set(indexes)
-    assert all(look.sort in ("Index Scan", "Index Only Scan") for look in looks)
-    assert all(column in look.condition for look in looks for column in ("tenant", *columns))
+    for mode in MODES:
+        looks = await watch.looks(mode)
+        assert {look.index for look in looks} == set(indexes)
+        assert all(look.sort in ("Index Scan", "Index Only Scan") for look in looks)
+        assert all(column in look.condition for look in looks for column in ("tenant", *columns))
 
 
 @pytest.mark.parametrize(
@@ -351,7 +351,6 @@ async def test_a_range_costs_its_own_length_however_long_the_list_is(
 _ONE, _MANY = ["d1"], ["d1", "d2", "wide-not"]
 
 
-@MODES
 @pytest.mark.parametrize("ids", [_ONE, _MANY])
 @pytest.mark.parametrize(
     ("where", "index"),
@@ -362,30 +361,28 @@ _ONE, _MANY = ["d1"], ["d1", "d2", "wide-not"]
     ],
 )
 async def test_tuples_of_named_entities_are_found_by_entity(
-    any_store: WatchedStore, mode: str, ids: list[str], where: TupleFilter, index: str
+    any_store: WatchedStore, ids: list[str], where: TupleFilter, index: str
 ) -> None:
     watch = await any_store.page(TupleFilter(where.entity_type, ids, where.relation, where.subject_type))
-    (look,) = await watch.looks(mode)
-    assert look.index == index
-    assert "entity_type" in look.condition
-    assert "entity_id" in look.condition
-    assert look.removed_rows == 0
+    for mode in MODES:
+        (look,) = await watch.looks(mode)
+        assert look.index == index
+        assert "entity_type" in look.condition
+        assert "entity_id" in look.condition
+        assert look.removed_rows == 0
 
 
-@MODES
-async def test_tuples_of_named_subjects_are_found_by_subject_and_attributes_by_entity(
-    any_store: WatchedStore, mode: str
-) -> None:
-    watch = await any_store.page(TupleFilter(relation="viewer", subject_type="user", subject_ids=["u1", "u2"]))
-    (look,) = await watch.looks(mode)
-    assert look.index == "tuples_by_subject"
-    watch = await any_store.page(AttributeFilter("doc", ["d1"], ["public"]))
-    (look,) = await watch.looks(mode)
-    assert look.index in ("attributes_by_entity", "attributes_by_name")
-    assert "entity_id" in look.condition
+async def test_tuples_of_named_subjects_are_found_by_subject_and_attributes_by_entity(any_store: WatchedStore) -> None:
+    of_tuples = await any_store.page(TupleFilter(relation="viewer", subject_type="user", subject_ids=["u1", "u2"]))
+    of_attributes = await any_store.page(AttributeFilter("doc", ["d1"], ["public"]))
+    for mode in MODES:
+        (look,) = await of_tuples.looks(mode)
+        assert look.index == "tuples_by_subject"
+        (look,) = await of_attributes.looks(mode)
+        assert look.index in ("attributes_by_entity", "attributes_by_name")
+        assert "entity_id" in look.condition
 
 
-@MODES
 @pytest.mark.parametrize(
     "where",
     [
@@ -399,12 +396,13 @@ async def test_tuples_of_named_subjects_are_found_by_subject_and_attributes_by_e
     ],
 )
 async def test_all_other_filters_walk_the_tenant_in_order_and_never_sort_it(
-    any_store: WatchedStore, mode: str, where: TupleFilter | AttributeFilter
+    any_store: WatchedStore, where: TupleFilter | AttributeFilter
 ) -> None:
     watch = await any_store.page(where)
-    looks = await watch.looks(mode)
-    assert looks
-    assert all(look.index.endswith("_pkey") and "id >=" in look.condition for look in looks)
+    for mode in MODES:
+        looks = await watch.looks(mode)
+        assert looks
+        assert all(look.index.endswith("_pkey") and "id >=" in look.condition for look in looks)
 
 
 async def test_a_page_of_everything_reads_little_more_than_itself(watched: WatchedStore) -> None:

@@ -6,6 +6,7 @@ import asyncio
 import json
 from collections.abc import AsyncIterator, Sequence
 from contextlib import asynccontextmanager
+from itertools import product
 from typing import Any
 
 import asyncpg
@@ -206,9 +207,8 @@ _UNFILL = "DELETE FROM ringward.transactions WHERE id > '1000000'"
 
 @pytest.mark.extended
 @pytest.mark.parametrize("state", ["empty", "filled", "analysed"])
-@pytest.mark.parametrize("mode", ["force_generic_plan", "force_custom_plan"])
 async def test_transactions_and_rows_are_found_by_index(
-    store: PostgresStorage, connection: asyncpg.Connection, state: str, mode: str
+    store: PostgresStorage, connection: asyncpg.Connection, state: str
 ) -> None:
     """One tenant has them all, and few transactions wrote them."""
     head = (await store.read_head(None, {})).head
@@ -222,7 +222,7 @@ async def test_transactions_and_rows_are_found_by_index(
     watch = Watch(store)
     assert len(changed_tuples(await store.read_head(head, {"t1": head.snapshot}))) == 1
     assert watch.sorts == ["tables"]
-    for statement, arguments in watch.ran:
+    for (statement, arguments), mode in product(watch.ran, ("force_generic_plan", "force_custom_plan")):
         await connection.execute(f"SET plan_cache_mode = '{mode}'; PREPARE watched AS {statement}")
         values = ", ".join(_literal(argument) for argument in arguments)
         plan = json.loads(await connection.fetchval(f"EXPLAIN (FORMAT JSON) EXECUTE watched ({values})"))[0]["Plan"]
