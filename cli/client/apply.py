@@ -50,6 +50,8 @@ def apply(
     (see `ringward data read --help`) must have the id of an entity or of a subject.
     """
     written = list(texts_to(parse_item, write))
+    if write and not written:  # a command before the pipe may have failed, and a replacement would only delete
+        raise click.UsageError("standard input is empty, so nothing was changed; to only delete, leave out --write")
     change = PatternChange(require, forbid, delete, written)
     if change.is_empty:
         raise click.UsageError("nothing to apply; give --require, --forbid, --delete or --write")

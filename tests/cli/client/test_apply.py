@@ -44,6 +44,7 @@ def test_whole_relationship_does_not_match_a_userset(ringward):
         (("--delete", "document"), "filter 'document' is too broad"),
         (("--delete", "document:1#owner@user:ann#a:b"), "expected type:id#relation"),
         (("--forbid", "document:1#onwer"), "unknown relation 'onwer'; did you mean 'owner'"),
+        (("--delete", "document:1", "--write", "-"), "standard input is empty"),
         (("--delete", "document:1", "--write", "document:1#owner@document:2"), "not @document"),
     ],
 )
