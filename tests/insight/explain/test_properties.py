@@ -144,11 +144,12 @@ def _flips(case, proposal, subject):
     """Each (entity, name, is granted) whose answer the proposal turns around, except what it changes directly."""
     facts = (*case.tuples, *case.context.tuples, *(one.fact for one in proposal.changes))
     definitions = _compiled(case.schema).entities
+    entities = {*(EntityRef(*fact[:2]) for fact in facts), *(question.entity for question in case.questions)}
     places = {
-        (EntityRef(*fact[:2]), name)
-        for fact in facts
-        if fact[0] in definitions
-        for name in (*definitions[fact[0]].relations, *definitions[fact[0]].permissions)
+        (entity, name)
+        for entity in entities
+        if entity.type in definitions
+        for name in (*definitions[entity.type].relations, *definitions[entity.type].permissions)
     }
     changed, flips = _changed(case, proposal.changes), set()
     for place in places - set(map(place_of, proposal.changes)):
