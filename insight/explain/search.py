@@ -33,7 +33,8 @@ Sets = Sequence[FactSet]
 NOTHING_NEEDED: Sets = (frozenset(),)
 IMPOSSIBLE: Sets = ()
 
-_MOST_ROUNDS = 50  # members that exclude each other may never settle
+_MOST_ROUNDS = 50
+_MOST_TURNS = 8  # each passes one more exclusion within an exclusion
 
 
 _Side = tuple[Place, bool]  # a member, and whether it is to be true or false
@@ -75,16 +76,40 @@ class Search:
     def solve(self, place: Place, *, wanted: bool = True) -> Sets:
         """The best sets for a member."""
         lowest_first, refer_to_each_other = self._needed((place, wanted))
-        for _ in range(_MOST_ROUNDS if refer_to_each_other else 1):
-            changed = False
-            for one, side in lowest_first:
-                found = self.sets(self._members[one].formula, wanted=side)
-                if found != self._of_member(one, wanted=side):
-                    self._found[one, side] = found
-                    changed = True
-            if not changed:
-                break
+        if refer_to_each_other:
+            self._alternate(lowest_first)
+        else:
+            self._update(lowest_first)
         return self._of_member(place, wanted=wanted)
+
+    def _alternate(self, sides: Sequence[_Side]) -> None:
+        """Settle what is to be false, then what is to be true, in turns.
+
+        Sets for being false are too hopeful until they have settled, and a cycle of true members would keep such a set.
+        """
+        false, true = ([one for one in sides if one[1] is wanted] for wanted in (False, True))
+        for _ in range(_MOST_TURNS if false else 1):
+            for one in false:
+                self._found.pop(one, None)
+            self._settle(false)
+            if not self._settle(true):
+                return
+
+    def _settle(self, sides: Sequence[_Side]) -> bool:
+        """Update until nothing changes; True if anything did."""
+        rounds = 0
+        while rounds < _MOST_ROUNDS and self._update(sides):
+            rounds += 1
+        return rounds > 0
+
+    def _update(self, sides: Iterable[_Side]) -> bool:
+        changed = False
+        for place, wanted in sides:
+            found = self.sets(self._members[place].formula, wanted=wanted)
+            if found != self._of_member(place, wanted=wanted):
+                self._found[place, wanted] = found
+                changed = True
+        return changed
 
     def _needed(self, root: _Side) -> tuple[Sequence[_Side], bool]:
         """What the sets of a member are made of, those referred to first; and whether any refer to each other."""

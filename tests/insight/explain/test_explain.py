@@ -376,3 +376,23 @@ def test_recent_facts_have_the_time_of_day_and_old_ones_the_day():
 def test_an_unknown_permission_is_an_error(name):
     with pytest.raises(Exception, match=name):
         explained(f"user:ann {name} document:plan")
+
+
+def test_a_cycle_through_an_exclusion_gives_no_proposal_that_does_not_help():
+    schema = """
+    entity user {}
+    entity group { relation owner @user @doc#view }
+    entity doc {
+      relation owner @user @group#owner @doc#member
+      relation member @user @group#owner
+      permission view = owner or (member not member)
+    }"""
+    data = """
+    doc:a#owner@doc:b#member doc:a#member@group:b#owner doc:b#member@group:a#owner doc:b#owner@group:a#owner
+    group:a#owner@doc:a#view group:b#owner@doc:b#view group:b#owner@user:ben
+    """
+    proposals = explained("user:ben view doc:b", data, schema=schema).proposals
+    assert proposals
+    for proposal in proposals:
+        rows = {*data.split()} ^ {str(change.fact) for change in proposal.changes}
+        assert explained("user:ben view doc:b", " ".join(sorted(rows)), schema=schema).verdict is Verdict.ALLOWED
