@@ -65,7 +65,7 @@ def test_readers_accept_or_refuse():
                     assert json.loads(with_reason(DENIED, step))["context"]["error"]["message"]
                 else:
                     assert sent_to_a_peer(step.context).digest == step.context.digest
-    assert set(outcomes) == {"CheckRequest", "EvaluationBatch", "Search", "InvalidRequest", "Unanswerable"}
+    assert set(outcomes) == {"CheckRequest", "EvaluationBatch", "SearchRequest", "InvalidRequest", "Unanswerable"}
 
 
 def test_the_deepest_property_fits_into_protobuf():
