@@ -24,6 +24,7 @@ Series: TypeAlias = list[tuple[dict[str, str], float]]
 
 _LOOKS_FOR_S = 10.0  # a window of rates, and some
 _PATIENCE_S = 120.0
+_SETTLED_S = 2.0  # after which the scrapes of a moment have been stored
 
 
 @dataclass(frozen=True, slots=True)
@@ -62,16 +63,16 @@ async def play(folder: Path, rules: Path) -> Scene:
         with prometheus_server(folder, list(instances.values()), rules) as prometheus:
             everywhere = addresses(fleet)
             async with load_on(everywhere) as load, unusual_calls(everywhere["a"]):
-                await asyncio.sleep(_LOOKS_FOR_S)
+                await asyncio.sleep(_LOOKS_FOR_S + _SETTLED_S)
                 exported = await asyncio.to_thread(_exported, prometheus)
                 traces = await asyncio.to_thread(_traces, prometheus)
-                well = await asyncio.to_thread(_view, prometheus)
+                well = await _view_while_scraped(prometheus, nodes=3)
                 told = await asyncio.to_thread(_told_by, instances["a"])
             load.ensure_exact()
             fleet["c"].stop()
             async with load_on(addresses(fleet, "ab")):
                 await _is_missed(prometheus, instances["c"])
-                broken = await asyncio.to_thread(_view, prometheus)
+                broken = await _view_while_scraped(prometheus, nodes=2)
             rules_seen = await asyncio.to_thread(prometheus.asked, "rules")
             found = [rule for group in rules_seen["groups"] for rule in group["rules"]]
             return Scene(instances, exported, well, broken, traces, found, told)
@@ -87,19 +88,32 @@ async def _is_missed(prometheus: PrometheusServer, instance: str) -> None:
         return gone is not None and seen == 2
 
     await eventually(it_is, patience_s=_PATIENCE_S)
-    await asyncio.sleep(2)  # rules are evaluated each second
+    await asyncio.sleep(2 + _SETTLED_S)  # rules are evaluated each second
 
 
-def _view(prometheus: PrometheusServer) -> View:
+async def _view_while_scraped(prometheus: PrometheusServer, *, nodes: int) -> View:
+    """The view at a moment when the running nodes had been scraped for a while. On a busy machine scrapes time out."""
+    at_s = 0.0
+
+    async def were_scraped() -> bool:
+        nonlocal at_s
+        at_s = time.time() - _SETTLED_S
+        return len(await asyncio.to_thread(prometheus.series, "min_over_time(up[4s]) == 1", at_s)) == nodes
+
+    await eventually(were_scraped, patience_s=_PATIENCE_S)
+    return await asyncio.to_thread(_view, prometheus, at_s)
+
+
+def _view(prometheus: PrometheusServer, at_s: float) -> View:
     panels = {
         (dashboard.title, panel.title): [
-            prometheus.series(without_variables(expression_of(query))) for query in panel.queries
+            prometheus.series(without_variables(expression_of(query)), at_s) for query in panel.queries
         ]
         for dashboard in DASHBOARDS
         for row in dashboard.rows
         for panel in row.panels
     }
-    return View(panels, [(labels["alertname"], labels) for labels, _ in prometheus.series("ALERTS")])
+    return View(panels, [(labels["alertname"], labels) for labels, _ in prometheus.series("ALERTS", at_s)])
 
 
 def _told_by(instance: str) -> str:

@@ -54,9 +54,9 @@ class PrometheusServer:
         with urllib.request.urlopen(address, timeout=_TIMEOUT_S) as answer:
             return json.load(answer)["data"]
 
-    def series(self, expression: str) -> list[tuple[dict[str, str], float]]:
-        """What the expression is now: labels and value of each series."""
-        found = self.asked("query", query=expression)["result"]
+    def series(self, expression: str, at_s: float | None = None) -> list[tuple[dict[str, str], float]]:
+        """What the expression is now, or at a Unix time: labels and value of each series."""
+        found = self.asked("query", query=expression, **({"time": str(at_s)} if at_s else {}))["result"]
         return [(series["metric"], float(series["value"][1])) for series in found]
 
     def value(self, expression: str) -> float | None:

@@ -14,6 +14,9 @@ from functools import partial
 from pathlib import Path
 from threading import Thread
 
+_PATIENCE_S = 60
+_TURNS_TO_ACCEPT = 10  # of the event loop, until the handler of an accepted connection has started
+
 
 class Cables:
     """The proxies of all nodes, in a thread of their own. pids: of the nodes that run now, by name.
@@ -36,7 +39,7 @@ class Cables:
         try:
             yield
         finally:
-            asyncio.run_coroutine_threadsafe(self._close(), self._loop).result(10)
+            asyncio.run_coroutine_threadsafe(self._close(), self._loop).result(_PATIENCE_S)
             self._loop.call_soon_threadsafe(self._loop.stop)
             thread.join()
             self._loop.close()
@@ -44,7 +47,7 @@ class Cables:
     def lay(self, name: str, port: int) -> int:
         """The port at which others reach a node that listens at another one."""
         start = asyncio.start_server(partial(self._connected, name, port), "127.0.0.1", 0)
-        server = asyncio.run_coroutine_threadsafe(start, self._loop).result(10)
+        server = asyncio.run_coroutine_threadsafe(start, self._loop).result(_PATIENCE_S)
         self._servers.append(server)
         return int(server.sockets[0].getsockname()[1])
 
@@ -52,7 +55,7 @@ class Cables:
         """From now on nothing flows between nodes of different sides, and all that does between others."""
         ends = [(one, other) for one in sides for other in sides if one is not other]
         cut = frozenset((here, there) for one, other in ends for here in one for there in other)
-        asyncio.run_coroutine_threadsafe(self._set(cut), self._loop).result(10)
+        asyncio.run_coroutine_threadsafe(self._set(cut), self._loop).result(_PATIENCE_S)
 
     def mend(self) -> None:
         """From now on everything flows, which it does at the beginning."""
@@ -66,9 +69,11 @@ class Cables:
     async def _connected(
         self, name: str, port: int, reader: asyncio.StreamReader, writer: asyncio.StreamWriter
     ) -> None:
-        way = (self._opener_of(writer.get_extra_info("peername")[1]), name)
         there_writer = None
         try:
+            if (opener := writer.get_extra_info("peername")) is None:  # it has hung up already
+                return
+            way = (self._opener_of(opener[1]), name)
             await self._flows(way)
             there_reader, there_writer = await asyncio.open_connection("127.0.0.1", port)
             async with asyncio.TaskGroup() as group:
@@ -95,6 +100,11 @@ class Cables:
             await self._changed.wait()
 
     async def _close(self) -> None:
+        """Stop accepting first: a connection whose server closes before its handler has started is never closed."""
+        for listening in (one for server in self._servers for one in server.sockets):
+            self._loop.remove_reader(listening.fileno())
+        for _ in range(_TURNS_TO_ACCEPT):
+            await asyncio.sleep(0)
         for server in self._servers:
             server.close()
         tasks = asyncio.all_tasks() - {asyncio.current_task()}

@@ -16,8 +16,10 @@ from tests.integration.cluster.load import SCHEMA, client_of
 from tests.integration.cluster.test_coming_and_going import BALANCED
 from tests.integration.cluster.test_faults import addresses
 from tests.support.client import Client
+from tests.support.eventually import wait_until
 
 PER_S = 500
+MAX_IN_FLIGHT = 200  # on a machine that cannot keep the rate, a backlog would grow without end
 DOCUMENTS = 300  # half of them viewed by somebody
 SEEN_S = 1.0  # for a balancer to see that a node is back
 
@@ -30,6 +32,10 @@ class Steady:
     answered: int = 0
     wrong: list[str] = field(default_factory=list)
     failures: Counter[str] = field(default_factory=Counter)
+
+    @property
+    def in_flight(self) -> int:
+        return self.asked - self.answered - len(self.wrong) - self.failures.total()
 
     async def check(self, client: Client, number: int) -> None:
         """Ask for one document."""
@@ -47,7 +53,7 @@ class Steady:
 
 @asynccontextmanager
 async def steady_checks(client: Client) -> AsyncIterator[Steady]:
-    """So many a second while the context lasts, each sent at its time, however long those before it take."""
+    """So many a second while the context lasts, each sent at its time unless too many are waiting."""
     load = Steady()
     is_over = asyncio.Event()
     loop = asyncio.get_running_loop()
@@ -56,10 +62,11 @@ async def steady_checks(client: Client) -> AsyncIterator[Steady]:
         began_s = loop.time()
         async with asyncio.TaskGroup() as checks:
             while not is_over.is_set():
-                while load.asked < (loop.time() - began_s) * PER_S:
+                if load.asked < (loop.time() - began_s) * PER_S and load.in_flight < MAX_IN_FLIGHT:
                     checks.create_task(load.check(client, load.asked % DOCUMENTS))
                     await asyncio.sleep(0)  # it counts itself
-                await asyncio.sleep(1 / PER_S)
+                else:
+                    await asyncio.sleep(1 / PER_S)
 
     async with asyncio.TaskGroup() as group:
         group.create_task(send())
@@ -82,6 +89,7 @@ async def test_a_rolling_restart_under_load_loses_no_check(fleet: Fleet) -> None
                 fleet[name].start()
                 await fleet[name].serves(members=3)
             await asyncio.sleep(SEEN_S)
+            await wait_until(lambda: load.asked > 10 * PER_S)
     assert not load.failures
     assert not load.wrong
     assert load.answered == load.asked > 10 * PER_S
