@@ -53,6 +53,7 @@ class Keys:
         self._tokens = tokens
         self._file = file
         self._content = b""
+        self._rejected: bytes | None = None  # the last content that was invalid, so that it is not parsed again
         self._problem = ""
         if file is not None:
             self._content = read_key_file(file.path)
@@ -101,11 +102,14 @@ class Keys:
         """Use the file's keys if they have changed. If it is invalid, keep the present ones and log why, once."""
         try:
             content = await asyncio.to_thread(read_key_file, file.path)
+            if content == self._rejected:
+                return
             if content != self._content:
+                self._rejected = content
                 self._replace_named(await asyncio.to_thread(self._parse, file, content))
                 self._content = content
                 log.info("the key file was reloaded", file=str(file.path), keys=len(self._named))
-            self._problem = ""
+            self._rejected, self._problem = None, ""
         except Misconfigured as error:
             if self._problem != str(error):
                 self._problem = str(error)

@@ -6,6 +6,7 @@ import asyncio
 import codecs
 import random
 from hashlib import sha256
+from unittest.mock import patch
 
 import pytest
 from click.testing import CliRunner
@@ -129,6 +130,18 @@ async def test_an_invalid_edit_keeps_the_previous_keys_until_it_is_fixed(path):
         await wait_until(lambda: keys.known(f"Bearer {SECRET}") is None)
         following.cancel()
         await asyncio.wait([following])
+
+
+async def test_an_invalid_file_is_parsed_once_and_reported_each_time_it_returns(path):
+    path.write_text(FILE)
+    file = KeyFileSettings(path)
+    keys, broken = Keys(file=file), FILE.replace("check", "chek")
+    with patch("ringward.api.auth.keys.parse_keys", wraps=parse_keys) as parse:
+        for text in (broken, broken, FILE, broken):
+            path.write_text(text)
+            await keys._reload(file)
+            assert keys.is_file_invalid is (text == broken)
+    assert parse.call_count == 2
 
 
 def test_commands_create_rotate_and_revoke_keys(path):
