@@ -8,7 +8,7 @@ that relations hold directly. Memory holds the equations and one window, however
 from __future__ import annotations
 
 from collections.abc import AsyncGenerator
-from functools import partial
+from functools import cached_property, partial
 from typing import NamedTuple
 
 from ringward.engine.check.check import check
@@ -110,9 +110,8 @@ class _Lookup:
         self._solver = Solver(equations)
         self._memory = memory
         self._has_subject_arrow = equations.has_subject_arrow
-        self._has_exceptions = (
-            equations.has_exclusion or equations.has_subject_arrow
-        )  # else data only adds to an answer
+        # Without either, data can only add to an answer, so if strangers are allowed, everybody is.
+        self._has_exceptions = equations.has_exclusion or equations.has_subject_arrow
         self.has_wildcard = not request.subject_relation and request.subject_type in plan.schema.wildcard_types
 
     @classmethod
@@ -185,8 +184,9 @@ class _Lookup:
         candidates = set(extent.possible.ids)
         if lists_denied:
             candidates |= extent.certain.ids
-        if self._has_subject_arrow if lists_denied else extent.possible.is_complement:
-            listing, named = self._known_subjects()
+        needs_all_known = self._has_subject_arrow if lists_denied else extent.possible.is_complement
+        if needs_all_known:
+            listing, named = self._known_subjects
             (known,) = await self._list_ids([listing], beyond, about)
             ends += [] if known.through is None else [known.through]
             candidates.update(known.ids, *holding.values(), named)
@@ -207,6 +207,7 @@ class _Lookup:
         (answer,) = await check(self._reader, self._plan, self._snapshot, alone, memory=self._memory)
         return answer
 
+    @cached_property
     def _known_subjects(self) -> tuple[Listing, set[str]]:
         """The stored subjects that may differ from strangers, and those of the context."""
         request, schema = self._request, self._plan.schema
