@@ -42,6 +42,7 @@ class Evaluation:
         (question,) = request.questions
         self.plan = plan
         self.subject: SubjectRef = question.subject
+        self._target = RelationTarget(self.subject.type, self.subject.relation)
         self.request = request
         self.overlay: Overlay = overlay_of(request.context, plan.schema)
         self.tally = Tally()
@@ -55,8 +56,7 @@ class Evaluation:
 
     async def answer(self) -> CheckAnswer:
         """The answer to the request's own question. Walks it, so that the members nearest to it are decided too."""
-        target = RelationTarget(self.subject.type, self.subject.relation)
-        await self.plan.prepare([target], fits_schema=self.overlay.fits_schema)
+        await self.plan.prepare([self._target], fits_schema=self.overlay.fits_schema)
         (question,) = self.request.questions
         return answer_of(await walk_question(self._facts, question, self.request.depth, decided=self._decided))
 
@@ -86,9 +86,8 @@ class Evaluation:
 
         That is what a check reads for the member, so after a check it is known.
         """
-        target = RelationTarget(self.subject.type, self.subject.relation)
-        await self.plan.prepare([target], fits_schema=self.overlay.fits_schema)
-        plans = self.plan.members_for(target, fits_schema=self.overlay.fits_schema)
+        await self.plan.prepare([self._target], fits_schema=self.overlay.fits_schema)
+        plans = self.plan.members_for(self._target, fits_schema=self.overlay.fits_schema)
         found = [plans.get((entity.type, name)) for entity, name in members]
         facts = iter(
             await self._read([(one[0], plan.wanted) for one, plan in zip(members, found, strict=True) if plan])
@@ -97,8 +96,7 @@ class Evaluation:
 
     def is_covered(self, name: str, member: tuple[EntityRef, str]) -> bool:
         """Whether the ``facts`` of a member also tell another one of its entity. A plan leaves out useless operands."""
-        target = RelationTarget(self.subject.type, self.subject.relation)
-        plans = self.plan.members_for(target, fits_schema=self.overlay.fits_schema)
+        plans = self.plan.members_for(self._target, fits_schema=self.overlay.fits_schema)
         plan = plans.get((member[0].type, member[1]))
         return (member[0].type, name) not in plans or (plan is not None and name in plan.covers)
 

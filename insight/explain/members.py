@@ -247,11 +247,11 @@ class Members:
                     MemberOf((EntityRef(end.type, end.id), name), link)
                     for end, link in self._subjects(entity, relation, definition, facts.subjects)
                 ]
-                return Leaf(f"{relation}.{name}", rewrite, AnyOf(ends))
+                return Leaf(text_of(rewrite), rewrite, AnyOf(ends))
             case SubjectArrow():
                 return Leaf(text_of(rewrite), rewrite, self._of_subject(rewrite))
             case RuleCall(rule, arguments):
-                return Leaf(f"{rule}({', '.join(arguments)})", rewrite, self._rule(rule, arguments, entity, facts))
+                return Leaf(text_of(rewrite), rewrite, self._rule(rule, arguments, entity, facts))
 
     def _of_subject(self, arrow: SubjectArrow) -> Formula:
         subject = self.evaluation.subject
