@@ -165,7 +165,10 @@ class ChangeFeed(Protocol):
         """
 
     async def wait_for_commit(self, tenant: str, since: Snapshot) -> None:
-        """Wait until ``commits_since`` may return a transaction. May return too early, never too late."""
+        """Wait until ``commits_since`` may return a transaction. May return too early, never too late.
+
+        May raise what ``commits_since`` would raise, also for a deletion of the tenant that overlaps with the call.
+        """
 
 
 # --- times ---

@@ -257,9 +257,15 @@ async def test_waiting_for_what_has_come_ends_at_once(store: Storage) -> None:
 async def test_the_end_of_a_tenant_wakes_who_waits_for_it(store: Storage) -> None:
     await store.create_tenant("gone", "")
     start = await head_of(store, "gone")
+
+    async def follow() -> None:
+        with pytest.raises(SnapshotExpired, match="was deleted"):  # noqa: PT012 - the wait raises if it looks late
+            await store.wait_for_commit("gone", start)
+            await store.commits_since("gone", start, 1)
+
     async with asyncio.timeout(TIMEOUT_S), asyncio.TaskGroup() as group:
-        group.create_task(store.wait_for_commit("gone", start))
-        await asyncio.sleep(0)
+        group.create_task(follow())
+        assert await store.commits_since("gone", start, 1) == []
         await store.delete_tenant("gone")
 
 
