@@ -9,6 +9,7 @@ from collections.abc import Iterator
 
 import pytest
 from hypothesis import settings
+from hypothesis.internal.conjecture import providers
 
 from tests.support.postgres import Databases
 
@@ -16,6 +17,9 @@ from tests.support.postgres import Databases
 settings.register_profile("steady", deadline=None, derandomize=True)
 settings.register_profile("random", deadline=None)
 settings.load_profile("steady")
+# Hypothesis also draws literals from whichever of our modules are imported, so examples would depend on which tests the
+# worker ran before. No setting turns that off.
+providers.is_local_module_file = lambda _path: False
 
 # Tests start Python hundreds of times, and without cached bytecode each start compiles every library again.
 os.environ.pop("PYTHONDONTWRITEBYTECODE", None)
