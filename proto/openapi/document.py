@@ -11,6 +11,7 @@ from google.protobuf.descriptor import FieldDescriptor, MethodDescriptor, Servic
 from google.protobuf.descriptor_pb2 import FileDescriptorSet
 from google.protobuf.descriptor_pool import DescriptorPool
 
+from ringward.proto.openapi import authzen
 from ringward.proto.openapi.comments import comments_of
 from ringward.proto.openapi.examples import EXAMPLES
 from ringward.proto.openapi.schemas import Schema, field_schema, reference, schemas_of
@@ -29,6 +30,7 @@ May this subject do this to that entity? Write a schema, write relationships, an
 - The same services are served over gRPC, as package `base.v1`; Ringward's additions as `ringward.v1`."""
 
 _JSON = "application/json"
+_HEALTH_TAG = {"name": "Health", "description": "The node."}
 _SWITCHED_OFF = ("Watch", "Decisions")
 """What a node may serve or not, by its settings."""
 
@@ -107,8 +109,8 @@ def document_of(files: FileDescriptorSet) -> dict[str, Any] | None:
         },
         "servers": [{"url": "/"}],
         "security": [{}, {"token": []}],
-        "tags": [*(_tag(service, comments) for service in bound), {"name": "Health", "description": "The node."}],
-        "paths": {**_paths(rpcs, comments), "/healthz": {"get": _health()}},
+        "tags": [*(_tag(service, comments) for service in bound), authzen.TAG, _HEALTH_TAG],
+        "paths": {**_paths(rpcs, comments), **authzen.authzen_paths(), "/healthz": {"get": _health()}},
         "components": _components(rpcs, comments),
     }
 
@@ -223,8 +225,8 @@ def _components(rpcs: Sequence[MethodDescriptor], comments: Mapping[str, str]) -
         left_out=lambda field: field.full_name in in_paths,
     )
     return {
-        "schemas": {**schemas, "Error": _ERROR},
-        "responses": {told.name: _refused(status, told) for status, told in _REFUSALS.items()},
+        "schemas": {**schemas, "Error": _ERROR, **authzen.SCHEMAS},
+        "responses": {told.name: _refused(status, told) for status, told in _REFUSALS.items()} | authzen.RESPONSES,
         "securitySchemes": {
             "token": {
                 "type": "http",

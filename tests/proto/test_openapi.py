@@ -11,6 +11,7 @@ import pytest
 from google.protobuf.descriptor_pb2 import FileDescriptorSet
 
 import ringward.proto
+from ringward.api.rest.authzen.routes import PATHS as AUTHZEN_PATHS
 from ringward.proto.openapi.document import document_of
 from ringward.proto.openapi.examples import EXAMPLES
 from ringward.proto.served import SERVICE_FILES
@@ -32,8 +33,9 @@ def references(part: Any) -> Iterator[str]:
             yield from references(inner)
 
 
-def test_every_rpc_is_an_operation_and_health_too() -> None:
-    assert len(OPERATIONS) == len(RPCS) + 1
+def test_every_rpc_is_an_operation_and_so_are_authzen_and_health() -> None:
+    assert {"/{tenant}" + path for path in AUTHZEN_PATHS} <= set(DOCUMENT["paths"])
+    assert len(OPERATIONS) == len(RPCS) + len(AUTHZEN_PATHS) + len(("discovery", "health"))
     assert len({operation["operationId"] for operation in OPERATIONS}) == len(OPERATIONS)
     assert {operation["tags"][0] for operation in OPERATIONS} == {tag["name"] for tag in DOCUMENT["tags"]}
 
@@ -48,7 +50,7 @@ def test_every_operation_and_every_type_is_explained() -> None:
 
 def test_every_request_has_an_example() -> None:
     with_body = [operation for operation in OPERATIONS if "requestBody" in operation]
-    assert len(with_body) == 40
+    assert len(with_body) == 45
     assert [
         op["operationId"] for op in with_body if "example" not in op["requestBody"]["content"]["application/json"]
     ] == []
@@ -107,6 +109,8 @@ def test_the_value_of_an_attribute_is_one_of_the_eight_kinds() -> None:
 def test_every_operation_says_how_it_may_fail(operation: dict[str, Any]) -> None:
     if operation["operationId"] == "health":
         assert set(operation["responses"]) == {"200", "503"}
+    elif operation["operationId"] == "authzenConfiguration":
+        assert set(operation["responses"]) == {"200", "400"}
     else:
         can_be_off = {"501"} if operation["operationId"] in {"watch", "insightDecisions"} else set()
         usual = {"200", "400", "401", "404", "429", "500", "503", "504"}

@@ -80,6 +80,24 @@ async def test_every_rpc_that_is_served_answers_its_example(rest: Rest) -> None:
             assert_every_field_is_there(RPCS[name], message)
 
 
+async def test_authzen_answers_the_examples_of_the_document(rest: Rest) -> None:
+    for name in ("base.v1.Schema.Write", "base.v1.Data.Write"):
+        await answer_to_example(rest, RPCS[name])
+    answers = {}
+    for path, item in (await rest.call("GET", "/openapi.json")).body["paths"].items():
+        if "/access/v1/" in path:
+            example = item["post"]["requestBody"]["content"]["application/json"]["example"]
+            async with rest.session.post(rest.url + path.format(tenant="t1"), json=example) as response:
+                answers[path.partition("/access/v1/")[2]] = await response.json()
+    assert answers == {
+        "evaluation": {"decision": True},
+        "evaluations": {"evaluations": [{"decision": True}, {"decision": False}]},
+        "search/subject": {"results": [{"type": "user", "id": "ana"}, {"type": "user", "id": "eva"}]},
+        "search/resource": {"results": [{"type": "document", "id": name} for name in ("handbook", "plan")]},
+        "search/action": {"results": [{"name": "view"}]},
+    }
+
+
 async def test_explain_refuses_a_misspelt_field(rest: Rest) -> None:
     body = {"permission": "view", "witout": []}
     async with rest.session.post(f"{rest.url}/v1/tenants/t1/permissions/explain", json=body) as response:
