@@ -67,8 +67,9 @@ async def test_a_check_is_answered_through_the_balancer_by_all_nodes(running: di
 
 async def test_rest_is_answered_through_the_balancer_to_those_who_show_a_token(running: dict[str, Container]) -> None:
     address = f"http://{running['balancer'].address}:3476/v1/tenants/list"
-    with pytest.raises(urllib.error.HTTPError, match="401"):
+    with pytest.raises(urllib.error.HTTPError, match="401") as refused:
         await asyncio.to_thread(told, address, {})
+    refused.value.close()  # it holds the connection
     answer = await asyncio.to_thread(told, address, {"Authorization": f"Bearer {example()['PRESHARED_KEYS']}"})
     assert [tenant["id"] for tenant in answer["tenants"]] == ["t1"]
 
