@@ -126,6 +126,25 @@ async def test_explain_shows_the_end_and_still_sees_the_past(client, clock):
     assert (await client.call("Insight.Explain", request)).can == base.CHECK_RESULT_ALLOWED
 
 
+async def test_replay_answers_as_of_the_record_even_after_the_end(client, clock):
+    token = await apply(client, timed(ANN, end=10))
+    clock.set(10)
+    assert not await client.can(VIEW)
+    asked = {"entity": "doc:1", "permission": "view", "subject": "user:ann"}
+    request = insight_pb2.ReplayRequest(tenant_id="t1", decisions=[{**asked, "snap_token": token}, asked])
+    then, now = (await client.call("Insight.Replay", request)).decisions
+    assert (then.can, then.at_present, now.can) == (base.CHECK_RESULT_ALLOWED, False, base.CHECK_RESULT_DENIED)
+
+
+async def test_bundles_clear_ends_and_cancel_starts(client, clock):
+    await apply(client, timed(ANN, end=10), timed(BEN, start=10))
+    bundle = {"name": "settle", "operations": [{"relationships_write": [ANN], "relationships_delete": [BEN]}]}
+    await client.call("Bundle.Write", pb.BundleWriteRequest(tenant_id="t1", bundles=[bundle]))
+    await client.call("Data.RunBundle", pb.BundleRunRequest(tenant_id="t1", name="settle"))
+    clock.set(10)
+    assert [await client.can(f"doc:1#view@user:{name}") for name in ("ann", "ben")] == [True, False]
+
+
 async def test_invalid_times_name_the_relationship(client):
     early = timed(ANN)
     early.ends_at.seconds = -1
