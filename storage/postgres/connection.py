@@ -26,7 +26,7 @@ import asyncpg
 import structlog
 
 from ringward.model.errors import Misconfigured, OutcomeUnknown
-from ringward.storage.postgres.errors import LOST_CONNECTION
+from ringward.storage.postgres.errors import is_lost_connection
 from ringward.storage.postgres.settings import PostgresSettings, place_of
 
 log = structlog.get_logger(__name__)
@@ -212,7 +212,7 @@ async def commit(connection: PooledConnection, *, patience_s: float) -> None:
         raise outcome_unknown("the database did not acknowledge the commit in time")
     connection.commit = None
     error = sent.exception()
-    if isinstance(error, asyncpg.PostgresError) and not isinstance(error, LOST_CONNECTION):
+    if isinstance(error, asyncpg.PostgresError) and not is_lost_connection(error):
         raise error
     if error is not None:
         raise outcome_unknown(CONNECTION_LOST) from error

@@ -19,7 +19,7 @@ DRIVER_ERRORS = (
 )
 """What using a connection can raise that is not ours."""
 
-LOST_CONNECTION = (
+_LOST_CONNECTION = (
     asyncpg.PostgresConnectionError,
     asyncpg.ConnectionDoesNotExistError,
     asyncpg.AdminShutdownError,
@@ -28,7 +28,6 @@ LOST_CONNECTION = (
     asyncpg.InternalClientError,  # raised if the server ends the session between two statements
     ConnectionError,
 )
-"""What a statement raises on a connection whose other end is gone; another connection may do."""
 
 _REFUSALS: tuple[tuple[type[BaseException], str], ...] = (
     (asyncpg.CharacterNotInRepertoireError, "text with a NUL character cannot be stored"),
@@ -78,6 +77,13 @@ _OUTAGES: tuple[tuple[type[BaseException], str], ...] = (
     (asyncpg.InternalClientError, "broke the connection"),
     (OSError, "cannot be reached"),
 )
+
+
+def is_lost_connection(error: BaseException | None) -> bool:
+    """Whether a statement failed because the other end of its connection is gone; another connection may do."""
+    if type(error) is asyncpg.InterfaceError:  # the driver has no type for an end that it noticed earlier
+        return "connection is closed" in str(error)
+    return isinstance(error, _LOST_CONNECTION)
 
 
 def translated(error: BaseException, *, place: str, code: ErrorCode) -> AuthzError:

@@ -23,7 +23,7 @@ import structlog
 
 from ringward.model.errors import ErrorCode, LimitExceeded, OutcomeUnknown, StorageFailed, Unavailable
 from ringward.storage.postgres.connection import PooledConnection, commit
-from ringward.storage.postgres.errors import DRIVER_ERRORS, LOST_CONNECTION, translated
+from ringward.storage.postgres.errors import DRIVER_ERRORS, is_lost_connection, translated
 from ringward.storage.postgres.idle_connections import IdleConnections
 from ringward.storage.postgres.settings import PostgresSettings
 
@@ -120,7 +120,7 @@ class Pool:
         try:
             return await self._fetch_once(statement, arguments)
         except Unavailable as error:
-            if not isinstance(error.__cause__, LOST_CONNECTION):
+            if not is_lost_connection(error.__cause__):
                 raise
         return await self._fetch_once(statement, arguments)
 
@@ -238,6 +238,8 @@ class Pool:
         Raises our error for one of the driver's; any other is for the caller to raise again.
         """
         connection.refuses_writes |= isinstance(error, asyncpg.ReadOnlySQLTransactionError)
+        if is_lost_connection(error):
+            self._connections.drop_idle()  # they may be dead too, and show it only when a retry uses them
         cleaning = self._start_cleaning(connection)
         if isinstance(error, asyncio.CancelledError | OutcomeUnknown):
             return

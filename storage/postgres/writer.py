@@ -48,7 +48,7 @@ from ringward.storage.postgres.changes import (
     planner_settings,
 )
 from ringward.storage.postgres.connection import CONNECTION_LOST, PooledConnection, outcome_unknown
-from ringward.storage.postgres.errors import LOST_CONNECTION
+from ringward.storage.postgres.errors import is_lost_connection
 from ringward.storage.postgres.history import author_statement
 from ringward.storage.postgres.horizon import HORIZON
 from ringward.storage.postgres.locks import NO_LOCKS, Locks, lock_statement, locks_on_keys, locks_on_tenant
@@ -281,7 +281,7 @@ class PostgresWriter:
                 self._has_met_full_disk |= isinstance(error.__cause__, asyncpg.DiskFullError)
                 if _is_conflict(error):
                     conflicts += 1
-                elif isinstance(error.__cause__, LOST_CONNECTION) and not losses:
+                elif is_lost_connection(error.__cause__) and not losses:
                     losses += 1
                     continue
                 else:

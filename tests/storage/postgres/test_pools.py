@@ -11,6 +11,7 @@ import asyncpg
 import pytest
 
 from ringward.model.errors import AuthzError, ErrorCode, InvalidRequest, LimitExceeded, StorageFailed, Unavailable
+from ringward.storage.postgres.errors import is_lost_connection
 from ringward.storage.postgres.idle_connections import IdleConnections
 from ringward.storage.postgres.pools import Pool
 from ringward.storage.postgres.settings import PostgresSettings
@@ -290,6 +291,26 @@ async def test_a_connection_killed_by_the_operator_costs_a_reader_nothing(pool: 
     await until_sleeping(pool, pid)
     await pool.fetch("SELECT pg_terminate_backend($1)", pid)
     assert (await reading)[0][0] != pid
+
+
+async def test_a_read_is_not_retried_on_an_idle_connection_that_may_be_dead_too(pool: Pool) -> None:
+    async with pool.transaction() as first, pool.transaction() as second:
+        pids = [first.get_server_pid(), second.get_server_pid()]
+    dies_when_used = "SELECT pg_backend_pid() = ANY ($1) AND pg_terminate_backend(pg_backend_pid()), pg_backend_pid()"
+    ((_, pid),) = await pool.fetch(dies_when_used, pids)
+    assert pid not in pids
+
+
+async def test_a_connection_that_ends_between_two_statements_counts_as_lost(pool: Pool) -> None:
+    async def write() -> None:
+        async with pool.transaction() as connection:
+            await pool.fetch("SELECT pg_terminate_backend($1)", connection.get_server_pid())
+            await wait_until(connection.is_closed)
+            await connection.execute("SELECT 1")
+
+    with pytest.raises(Unavailable) as failed:
+        await write()
+    assert is_lost_connection(failed.value.__cause__)
 
 
 async def test_a_transaction_whose_connection_is_killed_fails_and_is_not_tried_again(pool: Pool) -> None:
