@@ -103,9 +103,10 @@ async def test_who_still_sends_when_its_old_connection_ends_can_read_the_last_an
         while (await wire.take()).kind != Kind.PING:  # which follows GOAWAY
             pass
         may_answer.set()
-        for _number in range(50):
+        until_s = time.monotonic() + SOON_S  # the server reads on for half a second, however slow this test is
+        while time.monotonic() < until_s:
             await wire.send(http2.frame(Kind.PING, 0, 0, bytes(8)))
-            await asyncio.sleep(0.001)
+            await asyncio.sleep(0.002)
         assert (await wire.answer(1)).body[5:] == b"the last"
 
 

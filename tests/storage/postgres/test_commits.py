@@ -4,7 +4,8 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterator
-from contextlib import asynccontextmanager, suppress
+from contextlib import asynccontextmanager
+from functools import partial
 
 import asyncpg
 import pytest
@@ -30,22 +31,27 @@ def server() -> Iterator[PostgresServer]:
         yield running
 
 
+async def a_commit_waits(server: PostgresServer, raw: asyncpg.Connection) -> bool:
+    """Try a commit, and end its wait for the standby if it has one."""
+    probe = await asyncpg.connect(server.uri())
+    committing = asyncio.create_task(probe.execute("SELECT pg_logical_emit_message(true, '', '')"))
+    has_waited = False
+    while not has_waited and not committing.done():
+        has_waited = await raw.fetchval(
+            f"SELECT pg_cancel_backend(pid) {_WAITING} AND pid = $1", probe.get_server_pid()
+        )
+    await committing
+    await probe.close()
+    return bool(has_waited)
+
+
 @asynccontextmanager
-async def standby_away(raw: asyncpg.Connection) -> AsyncIterator[None]:
+async def standby_away(server: PostgresServer, raw: asyncpg.Connection) -> AsyncIterator[None]:
     """While the context lasts commits wait for a standby that is not there."""
-    warnings: list[str] = []
-    raw.add_log_listener(lambda _, message: warnings.append(str(message)))
     await raw.execute("ALTER SYSTEM SET synchronous_standby_names = 'away'")
     await raw.execute("SELECT pg_reload_conf()")
-
-    async def commits_wait() -> bool:
-        """A commit that is cancelled while it waits for the standby warns of it; one that was only slow does not."""
-        with suppress(TimeoutError):
-            await raw.execute("SELECT pg_logical_emit_message(true, '', '')", timeout=0.05)
-        return any("synchronous replication" in warning for warning in warnings)
-
-    await eventually(commits_wait)
     try:
+        await eventually(partial(a_commit_waits, server, raw))
         yield
     finally:
         await raw.execute("ALTER SYSTEM RESET synchronous_standby_names")
@@ -98,10 +104,10 @@ _WRITES: dict[str, Callable[[PostgresStorage], Awaitable[object]]] = {
 
 @pytest.mark.parametrize("kind", _WRITES)
 async def test_a_commit_that_is_not_acknowledged_in_time_is_neither_cancelled_nor_called_a_success(
-    store: PostgresStorage, raw: asyncpg.Connection, kind: str
+    server: PostgresServer, store: PostgresStorage, raw: asyncpg.Connection, kind: str
 ) -> None:
     await store.write_bundles("t1", [Bundle("b", (), ())])
-    async with standby_away(raw):
+    async with standby_away(server, raw):
         with pytest.raises(OutcomeUnknown, match="may or may not"):
             await _WRITES[kind](store)
         await commits_wait(raw, 1)
@@ -109,9 +115,9 @@ async def test_a_commit_that_is_not_acknowledged_in_time_is_neither_cancelled_no
 
 
 async def test_what_was_not_acknowledged_is_seen_by_nobody_until_the_standby_has_it(
-    store: PostgresStorage, raw: asyncpg.Connection
+    server: PostgresServer, store: PostgresStorage, raw: asyncpg.Connection
 ) -> None:
-    async with standby_away(raw):
+    async with standby_away(server, raw):
         with pytest.raises(OutcomeUnknown):
             await store.write("t1", _GRANT)
         assert await stored(raw) == []
@@ -126,7 +132,7 @@ async def test_a_commit_whose_wait_an_administrator_ends_is_no_success(
 ) -> None:
     """The server answers a cancelled wait with a warning and a successful COMMIT."""
     patient = await PostgresStorage.open(PostgresSettings(server.uri(), statement_timeout_s=5.0))
-    async with standby_away(raw):
+    async with standby_away(server, raw):
         writing = asyncio.create_task(patient.write("t1", _GRANT))
         await commits_wait(raw, 1)
         await raw.execute(f"SELECT pg_{way}_backend(pid) {_WAITING}")
@@ -136,8 +142,10 @@ async def test_a_commit_whose_wait_an_administrator_ends_is_no_success(
     await patient.close()
 
 
-async def test_a_caller_who_leaves_does_not_cancel_the_commit(store: PostgresStorage, raw: asyncpg.Connection) -> None:
-    async with standby_away(raw):
+async def test_a_caller_who_leaves_does_not_cancel_the_commit(
+    server: PostgresServer, store: PostgresStorage, raw: asyncpg.Connection
+) -> None:
+    async with standby_away(server, raw):
         writing = asyncio.create_task(store.write("t1", _GRANT))
         await commits_wait(raw, 1)
         writing.cancel()
@@ -148,10 +156,10 @@ async def test_a_caller_who_leaves_does_not_cancel_the_commit(store: PostgresSto
 
 
 async def test_while_commits_wait_heads_are_read_and_further_writes_end_before_they_begin(
-    store: PostgresStorage, raw: asyncpg.Connection
+    server: PostgresServer, store: PostgresStorage, raw: asyncpg.Connection
 ) -> None:
     """Else each write would leave a connection behind that waits, until the server has none left."""
-    async with standby_away(raw):
+    async with standby_away(server, raw):
         async with asyncio.TaskGroup() as group:
             writes = [
                 group.create_task(_outcome(store.write(f"t{number}", _GRANT)))  # of tenants that share no lock
@@ -172,7 +180,7 @@ async def test_while_commits_wait_heads_are_read_and_further_writes_end_before_t
 
 async def test_closing_a_store_does_not_wait_for_the_standby(server: PostgresServer, raw: asyncpg.Connection) -> None:
     store = await PostgresStorage.open(PostgresSettings(server.uri(), statement_timeout_s=2.0))
-    async with standby_away(raw):
+    async with standby_away(server, raw):
         with pytest.raises(OutcomeUnknown):
             await store.write("t1", _GRANT)
         async with asyncio.timeout(TIMEOUT_S):
