@@ -338,10 +338,15 @@ _UNLIMITED_MS = 2**31 - 1  # Source: gRPC, grpc/impl/channel_arg_names.h
 _LEAST_PING_PAUSE_S = 5.0
 """Clients that ping more often are cut off. Peers ping each ten seconds, and would be cut off by the default."""
 
+_MOST_PENDING_CALLS = 3_000
+"""Not yet taken by Python. By default gRPC cancels some at random above 1 000, fewer than a connection may send."""
+
 
 def _server_options(bounds: Bounds) -> list[tuple[str, int]]:
     return [
         ("grpc.max_concurrent_streams", bounds.calls_per_connection),
+        ("grpc.server.max_pending_requests", _MOST_PENDING_CALLS),
+        ("grpc.server.max_pending_requests_hard_limit", _MOST_PENDING_CALLS),
         ("grpc.max_metadata_size", bounds.metadata_bytes),
         ("grpc.absolute_max_metadata_size", bounds.metadata_bytes),
         ("grpc.keepalive_time_ms", round(bounds.ping_s * 1000)),

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import gc
+import time
 import weakref
 from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import asynccontextmanager
@@ -258,6 +259,18 @@ async def stays(count: Callable[[], int]) -> bool:
     before = count()
     await asyncio.sleep(0.1)
     return before == count() > 0
+
+
+async def test_a_burst_that_arrives_while_the_node_is_busy_loses_no_call(transport: GrpcTransport) -> None:
+    async def answer(_: Message) -> Message:
+        return pb.TenantListResponse()
+
+    numbers = range(1, 1400, 2)
+    async with serving(transport, answer) as host, connected(host.address) as one, connected(host.address) as other:
+        for wire in (one, other):
+            await wire.send(http2.opened(), *(http2.call(number, LIST, b"") for number in numbers))
+        time.sleep(0.5)  # noqa: ASYNC251 - the node shares this loop
+        assert {(await wire.answer(number)).code for wire in (one, other) for number in numbers} == {0}
 
 
 async def test_a_connection_has_so_many_calls_at_once(transport: GrpcTransport) -> None:
