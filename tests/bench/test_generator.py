@@ -5,9 +5,8 @@ from __future__ import annotations
 import asyncio
 import os
 import signal
-from collections.abc import AsyncIterator, Sequence
+from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
-from statistics import quantiles
 
 import pytest
 
@@ -32,25 +31,20 @@ async def generating(
         yield generator, serving
 
 
-def percentile_ms(times_s: Sequence[float], percentile: int) -> float:
-    return quantiles(times_s, n=100, method="inclusive")[percentile - 1] * 1e3
-
-
 def children() -> set[int]:
     """Processes below ours."""
     return set(family(os.getpid())) - {os.getpid()}
 
 
 @pytest.mark.extended
-async def test_a_server_that_stalls_shows_in_p99_though_only_for_a_moment() -> None:
-    async with generating(server=StubServer(stall=(1.0, 0.2))) as (generator, _):
-        await generator.warm_up(Schedule(2.0, rate_per_s=200, arrivals="constant"), 0.3)
+async def test_requests_are_sent_while_the_server_stalls_and_their_wait_is_latency() -> None:
+    """The percentiles of a stall are tested on virtual time, in ``test_load.py``."""
+    async with generating(server=StubServer(held_until=40)) as (generator, _):
+        await generator.warm_up(Schedule(0.5, rate_per_s=200, arrivals="constant"), 0.0)
         result = await generator.measure()
-    assert result.completed == result.sent == 400
+    assert result.completed == result.sent == 100
     assert result.errors == {}
-    assert percentile_ms(result.latencies_s, 50) < 30
-    assert 150 < percentile_ms(result.latencies_s, 99) < 260  # 40 of the 400 came while it stood still
-    assert percentile_ms(result.delays_s, 99) < 50
+    assert max(result.latencies_s) >= 39 / 200  # the first waited until the fortieth was due
 
 
 @pytest.mark.extended
@@ -110,7 +104,7 @@ async def test_wrong_answers_do_not_count_as_completed() -> None:
 
 async def test_when_there_is_nothing_left_to_ask_that_is_said() -> None:
     async with generating(StubSource(most=5)) as (generator, _):
-        await generator.warm_up(SHORT, 0.0)
+        await generator.warm_up(Schedule(600.0, callers=4), 0.0)
         with pytest.raises(GeneratorFailed, match="no operations left"):
             await generator.measure()
 

@@ -113,13 +113,18 @@ async def test_a_paged_read_overtaken_by_the_horizon_is_refused_not_cut_short(st
 
 
 async def test_collecting_beside_reads_and_writes_disturbs_neither(store: Storage) -> None:
+    async def at_head(name: str) -> list[str]:
+        while True:
+            with suppress(SnapshotExpired):  # without any retention, a collection can pass a head before it is used
+                return await tuples_at(store, await head_of(store), tenant=name)
+
     async def write(name: str) -> None:
         for i in range(20):
             snapshot = await store.write(name, [Changeset(tuples(f"doc:1#viewer@user:{i}"))])
             await store.delete(name, TupleFilter(subject_ids=[str(i - 1)]), None)
             with suppress(SnapshotExpired):
                 assert f"doc:1#viewer@user:{i}" in await tuples_at(store, snapshot, tenant=name)
-            assert await tuples_at(store, await head_of(store), tenant=name) == [f"doc:1#viewer@user:{i}"]
+            assert await at_head(name) == [f"doc:1#viewer@user:{i}"]
 
     async def collect() -> None:
         for _ in range(20):

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import asyncio
 import itertools
-import time
 from collections.abc import AsyncIterator, Iterator, Mapping, Sequence
 from contextlib import AbstractAsyncContextManager, asynccontextmanager
 from dataclasses import dataclass, field
@@ -29,17 +28,17 @@ BROKEN = b"broken"
 class StubServer(grpc.GenericRpcHandler):
     """Answers over gRPC. answer: to all requests but BROKEN. is_broken: all fail. seen: all requests in order.
 
-    stall: when it stops answering and for how long, in seconds since the first request.
+    held_until: no request is answered before so many have arrived.
     """
 
-    def __init__(self, *, answer: bytes = RIGHT, stall: tuple[float, float] | None = None) -> None:
+    def __init__(self, *, answer: bytes = RIGHT, held_until: int = 0) -> None:
         self.answer = answer
         self.is_broken = False
         self.seen: list[bytes] = []
         self.is_called = asyncio.Event()
         self.address = ""
-        self._stall = stall
-        self._first_s = 0.0
+        self._held_until = held_until
+        self._may_answer = asyncio.Event()
 
     @asynccontextmanager
     async def serving(self) -> AsyncIterator[StubServer]:
@@ -59,12 +58,9 @@ class StubServer(grpc.GenericRpcHandler):
     async def _check(self, body: bytes, context: grpc.aio.ServicerContext[bytes, bytes]) -> bytes:
         self.seen.append(body)
         self.is_called.set()
-        self._first_s = self._first_s or time.monotonic()
-        if self._stall is not None:
-            begins_s, lasts_s = self._stall
-            into_s = time.monotonic() - self._first_s - begins_s
-            if 0 <= into_s < lasts_s:
-                await asyncio.sleep(lasts_s - into_s)
+        if len(self.seen) >= self._held_until:
+            self._may_answer.set()
+        await self._may_answer.wait()
         if self.is_broken or body == BROKEN:
             await context.abort(grpc.StatusCode.RESOURCE_EXHAUSTED, "no")
         return self.answer
