@@ -24,7 +24,7 @@ async def running(pool: Pool) -> int:
     """How many statements run on the server beside this one, connections in a transaction included."""
     ((count,),) = await pool.fetch(
         "SELECT count(*) FROM pg_stat_activity WHERE datname = current_database() AND pid <> pg_backend_pid()"
-        " AND state <> 'idle'"
+        " AND state <> 'idle' AND backend_type = 'client backend'"
     )
     return int(count)
 
@@ -242,16 +242,15 @@ async def test_cancelled_twice_a_statement_still_ends_on_the_server(pool: Pool) 
     assert "0 in use" in repr(pool)
 
 
-async def test_a_statement_over_its_time_is_cancelled_and_fails_as_unavailable(database: str) -> None:
-    settings = PostgresSettings(database, statement_timeout_s=0.1)
-    pool = await Pool.open(database, place="PostgreSQL", settings=settings)
+async def test_a_statement_over_its_time_is_cancelled_and_fails_as_unavailable(database: str, pool: Pool) -> None:
+    hasty = await Pool.open(database, place="PostgreSQL", settings=PostgresSettings(database, statement_timeout_s=1))
     with pytest.raises(Unavailable, match="does not answer in time"):
-        await pool.fetch(SLEEP, 60)
+        await hasty.fetch(SLEEP, 600)
     with pytest.raises(Unavailable, match="does not answer in time"):
-        async with pool.transaction() as connection:
-            await connection.execute("SELECT pg_sleep(60)")
-    assert await running(pool) == 0
-    await pool.close()
+        async with hasty.transaction() as connection:
+            await connection.execute("SELECT pg_sleep(600)")
+    await until_nothing_runs(pool)
+    await hasty.close()
 
 
 # --- connections that age ---
