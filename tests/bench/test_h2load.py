@@ -22,7 +22,7 @@ requests: 207 total, 210 started, {done} done, {succeeded} succeeded, {failed} f
 status codes: 204 2xx, 0 3xx, 0 4xx, 2 5xx
 traffic: 305.56KB (312895) total, 122.81KB (125754) headers (space savings 98.37%), 0.5KB ({data}) data
 """
-SHORT = Schedule(0.3, callers=8)
+SHORT = Schedule(1.0, callers=8)  # long enough for some answers on a machine that stalls
 
 
 def h2load_for(server: StubServer, folder: Path) -> H2load:
