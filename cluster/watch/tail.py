@@ -195,6 +195,8 @@ class ChangeCursor(Generic[T]):
             async with asyncio.timeout(patience_s):
                 await self._tail.news()
         except TimeoutError:
+            if self._number < self._tail.end:  # it came in the same turn of the loop, and the position is past it
+                return True
             if self._tail.position.covers(self.at):
                 self.at = self._tail.position
             return False

@@ -92,6 +92,18 @@ async def test_all_followers_get_every_commit_which_is_read_once(storage: Counti
     assert (len(tails), tails.followers) == (0, 0)
 
 
+async def test_a_commit_that_arrives_as_the_wait_times_out_is_not_skipped(
+    storage: CountingStorage, tails: Tails[int]
+) -> None:
+    async with tails.following("t1", None) as cursor:
+        writing = asyncio.ensure_future(write(storage, times=20))
+        found = []
+        while cursor.at != Snapshot.at_commit(20):
+            found.append(await cursor.next(0))  # so that a wait times out in every turn of the loop
+        await writing
+    assert [number for number in found if number is not None] == list(range(1, 21))
+
+
 async def test_a_follower_begins_at_the_head_of_its_call(storage: CountingStorage, tails: Tails[int]) -> None:
     await write(storage, times=3)
     async with tails.following("t1", None) as first:
