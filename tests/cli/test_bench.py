@@ -69,7 +69,7 @@ def test_a_run_to_its_end_measures_a_real_node_and_leaves_a_report_and_nothing_e
             assert (sample.errors, sample.dropped) == ({}, 0)
             (server,) = sample.processes
             assert server.name == "server"
-            assert 0 < server.cpu_s < 1.5  # within the sample, without the start
+            assert 0.02 < server.cpu_s < 1.5  # it has done something, within half a second
             assert server.peak_bytes > 20_000_000
     assert run.systems[0].version
     assert run.command.startswith("ringward bench") or run.command.endswith("--duration=0.4")
