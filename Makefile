@@ -19,7 +19,7 @@ INSTALL = { $(UV) pip install --quiet --python $(BIN)/python --no-deps --require
 	|| $(BIN)/python -m pip install --quiet --disable-pip-version-check --no-deps --require-hashes -r $(1); }
 PACKAGE = $(BIN)/python -m pip install --quiet --disable-pip-version-check --no-deps --no-build-isolation -e .
 
-.PHONY: help setup run cluster servers extended-programs ready ready-all test test-all bench check fmt proto console lock clean
+.PHONY: help setup run cluster servers extended-programs rust-tests ready ready-all test test-all bench check fmt proto console lock clean
 
 help: ## list the tasks
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "  make %-8s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
@@ -65,7 +65,11 @@ ready: setup servers
 extended-programs:
 	@.ci/install-extended
 
-ready-all: setup extended-programs
+# Built here, the tests in Rust take no cores from the other tests.
+rust-tests:
+	@if command -v cargo >/dev/null; then cd native && cargo test --locked --quiet --lib --no-run; fi
+
+ready-all: setup extended-programs rust-tests
 	@:
 
 # Tests wait for servers much of their time, so two cores carry four of the quick ones at once, or three of all.

@@ -47,8 +47,14 @@ def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
     """Put the longest tests first, or the other workers would be idle while the last of them runs.
 
     Workers steal from the end of a queue, so this also keeps the tests that share a control plane with one worker.
+    The very first are those that run alone, which then wait for no long test to end.
     """
-    items.sort(key=lambda item: (item.path.parent.name != "kubernetes", item.path.name != "test_rehearsal.py"))
+
+    def rank(item: pytest.Item) -> tuple[bool, ...]:
+        is_alone = item.get_closest_marker("alone") is not None
+        return not is_alone, item.path.parent.name != "kubernetes", item.path.name != "test_rehearsal.py"
+
+    items.sort(key=rank)
 
 
 @pytest.fixture(scope="session")

@@ -13,6 +13,7 @@ from ringward.node.node import open_node
 from ringward.node.settings import DatabaseSettings, GrpcTransport, NodeSettings
 from ringward.proto.base.v1 import service_pb2 as pb
 from tests.support.client import TENANT, Client, check_request
+from tests.support.patience import PATIENCE_S
 
 pytestmark = pytest.mark.both_transports
 
@@ -20,7 +21,6 @@ SCHEMA = "entity user {} entity doc { relation viewer @user permission view = vi
 ROUNDS = 25
 CONNECTIONS = 4
 CHECKS = 4  # on each connection after each write, beside those of the load
-TIMEOUT_S = 60.0
 
 
 @pytest.fixture
@@ -53,7 +53,7 @@ async def test_no_check_after_a_write_is_stale(clients: list[Client], rounds) ->
         request.tuple_filter.entity.ids.append(row.entity.id)
         await writer.call("Data.Delete", request)
 
-    async with asyncio.timeout(TIMEOUT_S), asyncio.TaskGroup() as group:
+    async with asyncio.timeout(PATIENCE_S), asyncio.TaskGroup() as group:
         loads = [group.create_task(load(client)) for client in clients for _ in range(4)]
         for number in rounds(ROUNDS):
             is_viewer = number % 2 == 0

@@ -23,6 +23,7 @@ from ringward.storage.postgres.settings import PostgresSettings
 from tests.api.conftest import SCHEMA
 from tests.api.test_insight import explain
 from tests.support.client import Client, tuple_message
+from tests.support.patience import PATIENCE_S
 
 REASON = "Büro 移転: 100% 🙂"
 SETTINGS = NodeSettings(
@@ -115,7 +116,7 @@ async def test_every_write_records_its_caller_request_and_reason(channel):
 
 async def post(node, path, body, reason=""):
     def send():
-        with closing(HTTPConnection(node.rest_url.removeprefix("http://"), timeout=60)) as connection:
+        with closing(HTTPConnection(node.rest_url.removeprefix("http://"), timeout=PATIENCE_S)) as connection:
             headers = {"authorization": "Bearer auditor", CHANGE_REASON: reason}
             connection.request("POST", f"/v1/tenants/t1/{path}", json.dumps(body), headers)
             response = connection.getresponse()
@@ -175,7 +176,7 @@ async def test_explain_names_the_author_after_garbage_collection():
         token = await client.write("doc:1#owner@user:ann", "doc:1#owner@user:ben")
         await revoke(client, "doc:1#owner@user:ben")
         await client.write("doc:2#owner@user:ann")
-        async with asyncio.timeout(60):
+        async with asyncio.timeout(PATIENCE_S):
             while await client.can("doc:1#view@user:ben", snap_token=token):  # noqa: ASYNC110
                 await asyncio.sleep(0.01)
         (evidence,) = (await explain(client, "doc:1#view@user:ann")).evidence
@@ -188,6 +189,6 @@ async def test_a_node_removes_history_after_its_retention():
     async with open_node(settings) as node, grpc.aio.insecure_channel(node.grpc_address) as channel:
         client = client_of(channel)
         await client.write_schema(SCHEMA)
-        async with asyncio.timeout(60):
+        async with asyncio.timeout(PATIENCE_S):
             while await history(client):  # noqa: ASYNC110
                 await asyncio.sleep(0.05)

@@ -9,9 +9,10 @@ from collections.abc import Iterator, Mapping
 from contextlib import contextmanager
 from pathlib import Path
 
+from tests.support.patience import PATIENCE_S
+
 ROOT = Path(__file__).parents[2]
 RINGWARD = "from ringward.cli.main import main; main()"
-TIMEOUT_S = 60
 
 
 @contextmanager
@@ -38,7 +39,7 @@ def started(
 def finished(*arguments: str, home: Path) -> subprocess.CompletedProcess[str]:
     """The program after it ended by itself."""
     with started(*arguments, home=home) as process:
-        stdout, stderr = process.communicate(timeout=TIMEOUT_S)
+        stdout, stderr = process.communicate(timeout=PATIENCE_S)
     return subprocess.CompletedProcess(arguments, process.returncode, stdout, stderr)
 
 

@@ -17,8 +17,8 @@ from ringward.bench.results import BenchRun, ProcessUse, ResultRow, Sample, from
 from ringward.cli.main import main
 from ringward.version import install_command
 from tests.cli.program import RINGWARD, ROOT, finished, read_until, started
+from tests.support.patience import PATIENCE_S
 
-PATIENCE_S = 120
 SMALL = ("bench", "--tuples=300", "--system=ringward", "--warm-up=0.1")
 SLOW_FONTS = f"import threading; timer = threading.Timer; threading.Timer = lambda _, call: timer(0, call); {RINGWARD}"
 """The program where matplotlib warns at once that it still looks for fonts, as it does after 5 s on a slow machine."""

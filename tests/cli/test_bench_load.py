@@ -11,6 +11,7 @@ from ringward.bench.workloads.drive import DriveData
 from ringward.cli.main import main
 from tests.cli.program import finished, node, read_until, started
 from tests.support.certificates import Files
+from tests.support.patience import PATIENCE_S
 
 KEY = "open-sesame-hush-hush"
 SMALL = ("--tuples=3000", "--duration=0.5", "--warm-up=0.1", "--rate=100")
@@ -55,7 +56,7 @@ def test_interrupt_deletes_the_tenant(access, tmp_path):
     with started("bench", "load", *access, *SMALL, "--duration=3", "--tenant=cut", home=tmp_path) as process:
         read_until(process, "cached (")
         process.send_signal(signal.SIGINT)
-        process.communicate(timeout=60)
+        process.communicate(timeout=PATIENCE_S)
     assert process.returncode == 130
     assert is_gone("cut", access)
 

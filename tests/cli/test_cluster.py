@@ -19,8 +19,9 @@ import pytest
 from click.testing import CliRunner, Result
 
 from ringward.cli.main import main
-from tests.cli.program import RINGWARD, ROOT, TIMEOUT_S, finished, read_until, started
+from tests.cli.program import RINGWARD, ROOT, finished, read_until, started
 from tests.support.client import Client
+from tests.support.patience import PATIENCE_S
 from tests.support.postgres import Databases
 from tests.support.processes import free_ports
 
@@ -67,7 +68,8 @@ class Nodes:
 
     def settle(self) -> None:
         """Return once each sees all."""
-        for _ in range(TIMEOUT_S * 5):
+        end_s = time.monotonic() + PATIENCE_S
+        while time.monotonic() < end_s:
             seen = self.known("status")
             if len(seen) == 3 and all(len(node.get("members", ())) == 3 for node in seen):
                 return
@@ -288,7 +290,7 @@ async def _call_while_draining(nodes: Nodes, drained: Running) -> Answers:
                 group.create_task(go_on())
             said = await asyncio.to_thread(finished, *nodes.command("drain", drained.peer), home=nodes.home)
             assert f"{drained.peer} leaves the cluster" in said.stdout, said.stderr
-            await asyncio.to_thread(drained.process.wait, TIMEOUT_S)
+            await asyncio.to_thread(drained.process.wait, PATIENCE_S)
             answers.before = answers.after
             await asyncio.sleep(0.5)
             is_over.set()
@@ -301,7 +303,7 @@ def test_a_node_may_be_asked_to_drain_itself(database: str, tmp_path: Path) -> N
         nodes.settle()
         asked = nodes.running[0]
         assert json.loads(nodes.told("drain", asked.peer, "--output=json")) == {"draining": asked.peer}
-        assert asked.process.wait(TIMEOUT_S) == 0
+        assert asked.process.wait(PATIENCE_S) == 0
 
 
 @pytest.mark.extended
@@ -310,7 +312,7 @@ def test_the_program_needs_no_terminal_to_print_whole_lines(shared: Nodes) -> No
     command = [sys.executable, "-c", RINGWARD, "cluster", "status", f"--address={shared.running[0].peer}"]
     environment = {"PYTHONPATH": str(ROOT), "HOME": str(shared.home), "COLUMNS": "40"}
     environment["RINGWARD_DISTRIBUTED_CLUSTER_KEY"] = KEY
-    result = subprocess.run(command, env=environment, capture_output=True, text=True, check=True, timeout=TIMEOUT_S)
+    result = subprocess.run(command, env=environment, capture_output=True, text=True, check=True, timeout=PATIENCE_S)
     heading, *rows = result.stdout.split("\n\n")[0].splitlines()
     assert heading.endswith("ENGINE LOST")
     assert len(rows) == 3

@@ -14,7 +14,8 @@ import pytest
 
 from ringward.config.sources import from_file
 from ringward.text.located_yaml import YamlMap, YamlNode, read_yaml
-from tests.cli.program import TIMEOUT_S, finished, read_until, started
+from tests.cli.program import finished, read_until, started
+from tests.support.patience import PATIENCE_S
 
 CONFIGURATIONS = Path(__file__).parent / "contract_files"
 SCENARIOS = Path(__file__).parents[1] / "scenarios"
@@ -67,7 +68,7 @@ def test_a_node_runs_with_the_configuration_of_a_single_node(tmp_path: Path) -> 
     with started("serve", "-c", str(CONFIGURATIONS / "single_node.yaml"), home=tmp_path) as process:
         event = json.loads(read_until(process, "node started", from_stderr=True))
         process.send_signal(signal.SIGTERM)
-        process.communicate(timeout=TIMEOUT_S)
+        process.communicate(timeout=PATIENCE_S)
     assert process.returncode == 0
     assert event["data"].startswith("memory")
 

@@ -17,7 +17,8 @@ from pathlib import Path
 
 import pytest
 
-from tests.cli.program import RINGWARD, ROOT, TIMEOUT_S, finished, read_until, started
+from tests.cli.program import RINGWARD, ROOT, finished, read_until, started
+from tests.support.patience import PATIENCE_S
 from tests.support.postgres import PostgresServer, postgres_server
 from tests.support.processes import free_ports
 from tests.support.root import as_root, command_of_root
@@ -69,7 +70,7 @@ def test_while_it_waits_for_a_database_that_says_nothing(tmp_path: Path) -> None
         uri = f"postgres://nobody@127.0.0.1:{mute.getsockname()[1]}/none?sslmode=disable"
         at = ("--database-engine=postgres", f"--database-uri={uri}", "--database-connect-timeout=1h")
         with started("serve", *LISTENERS, *at, home=tmp_path) as process:
-            mute.settimeout(TIMEOUT_S)
+            mute.settimeout(PATIENCE_S)
             connection, _ = mute.accept()
             with connection:
                 process.send_signal(signal.SIGTERM)
@@ -97,7 +98,7 @@ def test_in_the_midst_of_a_migration(server: PostgresServer, database: str, tmp_
     with started(*over(server, database), home=tmp_path) as process:
         read_until(process, "gRPC")
         process.send_signal(signal.SIGTERM)
-        assert process.wait(TIMEOUT_S) == 0
+        assert process.wait(PATIENCE_S) == 0
 
 
 @pytest.mark.extended
@@ -114,7 +115,7 @@ def test_killed_in_the_midst_of_a_migration(server: PostgresServer, database: st
     with started(*over(server, database), home=tmp_path) as process:
         read_until(process, "gRPC")
         process.send_signal(signal.SIGTERM)
-        assert process.wait(TIMEOUT_S) == 0
+        assert process.wait(PATIENCE_S) == 0
 
 
 @pytest.mark.extended
@@ -252,7 +253,7 @@ def test_a_data_folder_that_may_not_be_written_is_one_line_and_exit_code_1() -> 
         as_nobody = ("setpriv", "--reuid=10001", "--regid=10001", "--clear-groups") if os.geteuid() == 0 else ()
         words = (sys.executable, "-c", RINGWARD, "serve", *LISTENERS, f"--database-uri={home}/data/x.db")
         with running([*as_nobody, *words], home) as process:
-            _, stderr = process.communicate(timeout=TIMEOUT_S)
+            _, stderr = process.communicate(timeout=PATIENCE_S)
     finally:
         shutil.rmtree(home)
     assert process.returncode == 1
@@ -304,7 +305,7 @@ def serving(home: Path, *, stdout: int, stderr: int) -> Iterator[tuple[subproces
 
 def soon(claim: Callable[[], bool]) -> None:
     """Return once the claim is true; fails if it does not become so."""
-    end_s = time.monotonic() + TIMEOUT_S
+    end_s = time.monotonic() + PATIENCE_S
     while not claim():
         assert time.monotonic() < end_s, "it never became true"
         time.sleep(0.05)

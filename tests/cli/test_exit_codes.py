@@ -9,7 +9,8 @@ from pathlib import Path
 
 import pytest
 
-from tests.cli.program import RINGWARD, ROOT, TIMEOUT_S, started
+from tests.cli.program import RINGWARD, ROOT, started
+from tests.support.patience import PATIENCE_S
 
 SAMPLE = ROOT / "examples" / "drive.yaml"
 COMMANDS = [("version",), ("--help",), ("ast", str(SAMPLE)), ("validate", str(SAMPLE))]
@@ -25,7 +26,7 @@ def ended(words: tuple[str, ...], *, stdout: int) -> tuple[int, str]:
         stdout=stdout,
         stderr=subprocess.PIPE,
         text=True,
-        timeout=TIMEOUT_S,
+        timeout=PATIENCE_S,
         check=False,
     )
     return done.returncode, done.stderr
@@ -59,5 +60,5 @@ def test_for_ctrl_c_it_ends_as_shells_expect(tmp_path: Path) -> None:
         "documents._read_standard_input = lambda: signal.raise_signal(signal.SIGINT); "
     )
     with started("ast", "-", home=tmp_path, code=interrupted + RINGWARD) as process:
-        stdout, stderr = process.communicate(timeout=TIMEOUT_S)
+        stdout, stderr = process.communicate(timeout=PATIENCE_S)
     assert (process.returncode, stdout, stderr) == (130, "", "\n")

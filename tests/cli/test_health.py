@@ -15,6 +15,7 @@ import trustme
 
 from tests.cli.program import finished, node, read_until, started
 from tests.support.certificates import Files, issue
+from tests.support.patience import PATIENCE_S
 from tests.support.processes import free_ports
 
 ASKED = """
@@ -190,5 +191,5 @@ def test_it_loads_nothing_that_it_can_do_without(address: str, tmp_path: Path) -
 def asked(home: Path, *options: str, **variables: str) -> subprocess.CompletedProcess[str]:
     """What it says where a node has such variables."""
     with started("health", *options, home=home, environment=variables) as process:
-        stdout, stderr = process.communicate(timeout=60)
+        stdout, stderr = process.communicate(timeout=PATIENCE_S)
     return subprocess.CompletedProcess([sys.executable], process.returncode, stdout, stderr)

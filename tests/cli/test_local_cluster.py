@@ -21,9 +21,8 @@ from ringward.demo.layout import USUAL_PORTS
 from ringward.demo.processes import Programs, run_to_end, running
 from ringward.model.errors import Misconfigured, Unavailable
 from tests.cli.program import ROOT, read_until, started
+from tests.support.patience import PATIENCE_S
 from tests.support.processes import free_port
-
-PATIENCE_S = 180
 
 
 @pytest.fixture

@@ -15,7 +15,8 @@ import pytest
 from click.testing import CliRunner, Result
 
 from ringward.cli.main import main
-from tests.cli.program import RINGWARD, ROOT, TIMEOUT_S, finished, started
+from tests.cli.program import RINGWARD, ROOT, finished, started
+from tests.support.patience import PATIENCE_S
 from tests.support.postgres import PostgresServer, postgres_server
 from tests.support.processes import free_port
 
@@ -81,7 +82,7 @@ def test_wait_ends_once_somebody_else_has_migrated(uri: str, tmp_path: Path) -> 
         with pytest.raises(subprocess.TimeoutExpired):
             waiting.wait(timeout=3)
         assert run("migrate", "up", f"--database-uri={uri}").exit_code == 0
-        assert waiting.communicate(timeout=TIMEOUT_S) == ("all migrations are applied\n", "")
+        assert waiting.communicate(timeout=PATIENCE_S) == ("all migrations are applied\n", "")
         assert waiting.returncode == 0
 
 
@@ -160,7 +161,7 @@ def test_on_a_terminal_it_asks_before_data_is_removed(uri: str, tmp_path: Path, 
             stdin=theirs,
             capture_output=True,
             text=True,
-            timeout=TIMEOUT_S,
+            timeout=PATIENCE_S,
             check=False,
             cwd=tmp_path,
             env={"PATH": os.environ["PATH"], "HOME": str(tmp_path), "PYTHONPATH": str(ROOT)},

@@ -13,7 +13,8 @@ from ringward.cli.quickstart import _run
 from ringward.node.settings import NodeSettings
 from ringward.text.documents import read_document
 from ringward.validation.reader import read_validation_file
-from tests.cli.program import ROOT, TIMEOUT_S, finished, read_until, started
+from tests.cli.program import ROOT, finished, read_until, started
+from tests.support.patience import PATIENCE_S
 
 
 def test_once_it_answers_the_sample_and_stops(tmp_path: Path) -> None:
@@ -46,6 +47,6 @@ def test_it_serves_on_until_told_to_stop_on_a_free_port_if_need_be(tmp_path: Pat
         for process in (first, second):
             read_until(process, "serving until Ctrl-C")
             process.send_signal(signal.SIGINT)
-        outputs = [process.communicate(timeout=TIMEOUT_S) for process in (first, second)]
+        outputs = [process.communicate(timeout=PATIENCE_S) for process in (first, second)]
 
     assert [first.returncode, second.returncode] == [0, 0], outputs

@@ -13,7 +13,8 @@ import uvloop
 
 from ringward.cli.running import open_many_files, run_until_signal
 from ringward.model.errors import StorageFailed, Unavailable
-from tests.cli.program import TIMEOUT_S, read_until, started
+from tests.cli.program import read_until, started
+from tests.support.patience import PATIENCE_S
 
 STUBBORN = """
 import asyncio
@@ -36,7 +37,7 @@ def test_one_signal_ends_in_order(tmp_path: Path, number: signal.Signals) -> Non
         read_until(process, "ready")
         process.send_signal(number)
         read_until(process, "done")
-        assert process.wait(TIMEOUT_S) == 0
+        assert process.wait(PATIENCE_S) == 0
 
 
 def test_a_second_signal_ends_at_once(tmp_path: Path) -> None:
@@ -45,7 +46,7 @@ def test_a_second_signal_ends_at_once(tmp_path: Path) -> None:
         process.send_signal(signal.SIGINT)
         read_until(process, "stopping")
         process.send_signal(signal.SIGINT)
-        assert process.wait(TIMEOUT_S) == -signal.SIGINT
+        assert process.wait(PATIENCE_S) == -signal.SIGINT
 
 
 @pytest.mark.parametrize(

@@ -11,8 +11,9 @@ from pathlib import Path
 import trustme
 
 from ringward.cli.serve import reachable
-from tests.cli.program import TIMEOUT_S, finished, read_until, started
+from tests.cli.program import finished, read_until, started
 from tests.support.certificates import Files, issue
+from tests.support.patience import PATIENCE_S
 
 
 def test_it_says_what_runs_and_where_and_stops_on_sigterm(tmp_path: Path) -> None:
@@ -22,12 +23,12 @@ def test_it_says_what_runs_and_where_and_stops_on_sigterm(tmp_path: Path) -> Non
         data = read_until(process, "data").split()[1]
         url = read_until(process, "HTTP").split()[1]
         assert "grpcurl -plaintext" in read_until(process, "try")
-        with socket.create_connection(("127.0.0.1", int(address.rpartition(":")[2])), timeout=TIMEOUT_S):
+        with socket.create_connection(("127.0.0.1", int(address.rpartition(":")[2])), timeout=PATIENCE_S):
             pass
-        with urllib.request.urlopen(f"{url.removesuffix('/v1')}/healthz", timeout=TIMEOUT_S) as health:
+        with urllib.request.urlopen(f"{url.removesuffix('/v1')}/healthz", timeout=PATIENCE_S) as health:
             assert json.load(health) == {"status": "SERVING"}
         process.send_signal(signal.SIGTERM)
-        _, stderr = process.communicate(timeout=TIMEOUT_S)
+        _, stderr = process.communicate(timeout=PATIENCE_S)
 
     assert process.returncode == 0
     assert data == f"{tmp_path}/.local/share/ringward/ringward.db"
@@ -42,7 +43,7 @@ def test_with_json_each_line_is_an_event(tmp_path: Path) -> None:
         openness = json.loads(read_until(process, "no authentication", from_stderr=True))
         event = json.loads(read_until(process, "node started", from_stderr=True))
         process.send_signal(signal.SIGINT)
-        stdout, _ = process.communicate(timeout=TIMEOUT_S)
+        stdout, _ = process.communicate(timeout=PATIENCE_S)
 
     assert process.returncode == 0
     assert warning["level"] == openness["level"] == "warning"
@@ -61,7 +62,7 @@ def test_it_says_how_the_door_is_closed(tmp_path: Path) -> None:
         assert "(encrypted, callers show a token)" in read_until(process, "gRPC")
         assert "grpcurl -cacert ca.pem -H 'authorization: Bearer TOKEN'" in read_until(process, "try")
         process.send_signal(signal.SIGTERM)
-        stdout, stderr = process.communicate(timeout=TIMEOUT_S)
+        stdout, stderr = process.communicate(timeout=PATIENCE_S)
 
     assert process.returncode == 0
     assert "hush" not in stdout + stderr
@@ -118,7 +119,7 @@ def test_it_says_where_metrics_and_profiles_are(tmp_path: Path) -> None:
         metrics = read_until(process, "metrics").split()[1]
         profiles = read_until(process, "profiles").split()[1]
         for url in (metrics, f"{metrics.removesuffix('/metrics')}/readyz", profiles):
-            with urllib.request.urlopen(url, timeout=TIMEOUT_S) as answer:
+            with urllib.request.urlopen(url, timeout=PATIENCE_S) as answer:
                 assert answer.status == 200
 
 

@@ -14,9 +14,10 @@ import pytest
 from google.protobuf.json_format import ParseDict
 
 from ringward.proto.base.v1 import service_pb2 as pb
-from tests.cli.program import TIMEOUT_S, finished, node, read_until
+from tests.cli.program import finished, node, read_until
 from tests.support.client import Client
 from tests.support.eventually import wait_until
+from tests.support.patience import PATIENCE_S
 
 SCHEMA = "entity user {}\nentity doc { relation owner @user }"
 QUESTION = "doc:1#owner@user:ann"
@@ -101,7 +102,7 @@ def test_sighup_does_not_end_a_node_without_a_log(tmp_path: Path) -> None:
     with node(tmp_path) as (process, _):
         process.send_signal(signal.SIGHUP)
         process.terminate()
-        assert process.wait(TIMEOUT_S) == 0
+        assert process.wait(PATIENCE_S) == 0
 
 
 @pytest.mark.extended

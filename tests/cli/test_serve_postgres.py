@@ -15,8 +15,9 @@ import pytest
 
 from ringward.proto.base.v1 import base_pb2 as base
 from ringward.proto.base.v1 import service_pb2 as pb
-from tests.cli.program import TIMEOUT_S, finished, read_until, started
+from tests.cli.program import finished, read_until, started
 from tests.support.client import TENANT, Client
+from tests.support.patience import PATIENCE_S
 from tests.support.pgbouncer import pooled
 from tests.support.postgres import PostgresServer, postgres_server
 
@@ -77,7 +78,7 @@ async def test_what_was_acknowledged_is_there_after_kill_and_restart(uri: str, t
             await client.write_schema(SCHEMA)
             token = await client.write(*(f"doc:{number}#viewer@user:ann" for number in range(100)))
         running.process.send_signal(signal.SIGKILL)
-        running.process.communicate(timeout=TIMEOUT_S)
+        running.process.communicate(timeout=PATIENCE_S)
 
     with node(uri, tmp_path) as running:
         async with client_of(running) as client:
@@ -93,7 +94,7 @@ async def test_what_was_acknowledged_is_there_after_kill_and_restart(uri: str, t
             async with session.post(f"{running.rest}/tenants/{TENANT}/permissions/check", json=question) as response:
                 assert (await response.json())["can"] == "CHECK_RESULT_ALLOWED"
         running.process.send_signal(signal.SIGTERM)
-        stdout, stderr = running.process.communicate(timeout=TIMEOUT_S)
+        stdout, stderr = running.process.communicate(timeout=PATIENCE_S)
     assert running.process.returncode == 0
     assert "hush" not in stdout + stderr
     assert "Traceback" not in stderr

@@ -10,7 +10,8 @@ from pathlib import Path
 from threading import Thread
 from typing import IO, NamedTuple
 
-from tests.cli.program import TIMEOUT_S, read_until, started
+from tests.cli.program import read_until, started
+from tests.support.patience import PATIENCE_S
 
 _ARGUMENTS = (
     "--server-host=127.0.0.1",
@@ -40,7 +41,7 @@ def running_node(*arguments: str, home: Path, environment: Mapping[str, str] | N
             yield Addresses(grpc=event["grpc"], rest=event["http"])
         finally:
             process.send_signal(signal.SIGTERM)
-            code = process.wait(TIMEOUT_S)
+            code = process.wait(PATIENCE_S)
             reader.join()
         assert code == 0
 

@@ -16,9 +16,9 @@ import trustme
 
 from tests.clients.environments import HERE, node_client, python_client
 from tests.clients.running_node import Addresses, running_node
+from tests.support.patience import PATIENCE_S
 
 ROOT = HERE.parents[1]
-TIMEOUT_S = 120
 KEY = "a-preshared-key"
 
 
@@ -100,4 +100,4 @@ def _run(*command: str, node: Reached, **more: str) -> subprocess.CompletedProce
         "CA_FILE": node.ca_file,
         **more,
     }
-    return subprocess.run(command, env=environment, capture_output=True, text=True, timeout=TIMEOUT_S, check=False)
+    return subprocess.run(command, env=environment, capture_output=True, text=True, timeout=PATIENCE_S, check=False)

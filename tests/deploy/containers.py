@@ -20,6 +20,7 @@ from pathlib import Path
 
 from tests.cli.program import RINGWARD, ROOT
 from tests.deploy.compose_file import NODES, Service, example, services
+from tests.support.patience import PATIENCE_S
 from tests.support.postgres import PROGRAMS, give_to_plain_user, plain_user
 from tests.support.root import as_root, command_of_root
 
@@ -58,7 +59,8 @@ class Container:
     def is_healthy(self) -> bool:
         """What its health command says, within its namespace."""
         words = self._inside(*self._program(self._service.health_command))
-        return subprocess.run(words, capture_output=True, check=False, timeout=30, cwd=self._folder).returncode == 0
+        done = subprocess.run(words, capture_output=True, check=False, timeout=PATIENCE_S, cwd=self._folder)
+        return done.returncode == 0
 
     def stop(self, number: signal.Signals = signal.SIGTERM) -> int:
         """Signal it, wait until it has ended: its exit code."""

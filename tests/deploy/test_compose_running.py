@@ -17,11 +17,11 @@ from tests.deploy.compose_file import NODES, example
 from tests.deploy.containers import Container, containers
 from tests.support.client import Client
 from tests.support.eventually import eventually
+from tests.support.patience import PATIENCE_S
 
 pytestmark = pytest.mark.extended  # needs root and Prometheus
 
 SCHEMA = "entity user {}\nentity doc {\n relation viewer @user\n permission view = viewer\n}"
-PATIENCE_S = 120.0
 
 
 @pytest.fixture(scope="module")
@@ -113,7 +113,7 @@ async def test_a_node_that_is_stopped_by_the_engine_costs_no_call(running: dict[
 
 def requests_of(node: Container) -> int:
     """How many checks it says it has been asked."""
-    with urllib.request.urlopen(f"http://{node.address}:9464/metrics", timeout=10) as answer:
+    with urllib.request.urlopen(f"http://{node.address}:9464/metrics", timeout=PATIENCE_S) as answer:
         lines = answer.read().decode().splitlines()
     return sum(
         int(float(line.rpartition(" ")[2]))
@@ -125,5 +125,5 @@ def requests_of(node: Container) -> int:
 def told(address: str, headers: dict[str, str]) -> Any:
     """The JSON an address gives: asked with a body for REST, without for Prometheus."""
     body = b"{}" if headers or "/v1/tenants" in address else None
-    with urllib.request.urlopen(urllib.request.Request(address, body, headers), timeout=10) as answer:
+    with urllib.request.urlopen(urllib.request.Request(address, body, headers), timeout=PATIENCE_S) as answer:
         return json.load(answer)

@@ -16,11 +16,11 @@ from pathlib import Path
 import pytest
 
 from tests.cli.program import ROOT
+from tests.support.patience import PATIENCE_S
 from tests.support.root import command_of_root
 
 pytestmark = pytest.mark.extended  # needs root
 
-PATIENCE_S = 60.0
 SETTINGS = {
     "RINGWARD_DATABASE_ENGINE": "memory",
     "RINGWARD_SERVER_HOST": "127.0.0.1",

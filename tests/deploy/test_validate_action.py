@@ -15,6 +15,7 @@ import yaml
 
 from ringward.version import installed_version
 from tests.cli.program import ROOT
+from tests.support.patience import PATIENCE_S
 from tests.support.workflow_commands import commands_in
 
 ACTION = ROOT / ".github" / "actions" / "validate"
@@ -68,7 +69,13 @@ def validated(folder: Path, files: str) -> Ended:
         "GITHUB_STEP_SUMMARY": str(summary),
     }
     result = subprocess.run(
-        [ACTION / "validate"], cwd=folder, env=environment, capture_output=True, text=True, check=False, timeout=120
+        [ACTION / "validate"],
+        cwd=folder,
+        env=environment,
+        capture_output=True,
+        text=True,
+        check=False,
+        timeout=PATIENCE_S,
     )
     pairs = dict(line.split("=", 1) for line in output.read_text(encoding="utf-8").splitlines())
     return Ended(result.returncode, commands_in(result.stdout), pairs, summary.read_text(encoding="utf-8"))
@@ -184,7 +191,9 @@ def test_the_program_of_the_same_commit_is_installed(tmp_path: Path) -> None:
     }
     subprocess.run([ACTION / "install"], env=environment, check=True, timeout=600)
     program = Path(path.read_text(encoding="utf-8").strip()) / "ringward"
-    told = subprocess.run([program, "--version"], cwd=tmp_path, check=True, capture_output=True, text=True, timeout=60)
+    told = subprocess.run(
+        [program, "--version"], cwd=tmp_path, check=True, capture_output=True, text=True, timeout=PATIENCE_S
+    )
     assert told.stdout == f"v{installed_version()}\n"
 
 

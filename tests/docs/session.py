@@ -13,8 +13,9 @@ from contextlib import ExitStack, suppress
 from pathlib import Path
 
 from ringward.bench.processes import free_port
-from tests.cli.program import ROOT, TIMEOUT_S, read_until
+from tests.cli.program import ROOT, read_until
 from tests.docs.steps import Command, File, matches
+from tests.support.patience import PATIENCE_S
 
 _PORT = re.compile(r"(localhost:|127\.0\.0\.1:|-port[ =])(\d+)")
 _DEFAULT_PORTS = {"GRPC": "3478", "HTTP": "3476", "METRICS": "9464", "DISTRIBUTED": "5000", "PROFILER": "6060"}
@@ -61,7 +62,7 @@ class Session(ExitStack):
         script = f"trap 'env -0 > \"$HOME/.variables\"' EXIT\n{self._with_free_ports(command.script)}"
         with self._start(script) as process:
             try:
-                output, _ = process.communicate(timeout=TIMEOUT_S)
+                output, _ = process.communicate(timeout=PATIENCE_S)
             finally:
                 _kill(process)
         variables = (self._folder / ".variables").read_text("utf-8").split("\0")[:-1]

@@ -7,7 +7,8 @@ from contextlib import ExitStack, closing
 
 import pytest
 
-from tests.cli.program import ROOT, TIMEOUT_S, finished, node, read_until, started
+from tests.cli.program import ROOT, finished, node, read_until, started
+from tests.support.patience import PATIENCE_S
 from tests.support.permify import PermifyStore
 from tests.support.processes import free_port
 
@@ -37,7 +38,7 @@ def commands_of_page(places):
 
 def interrupt(process):
     process.send_signal(signal.SIGINT)
-    output = "".join(process.communicate(timeout=TIMEOUT_S))
+    output = "".join(process.communicate(timeout=PATIENCE_S))
     assert process.returncode == 0, output
     return output
 

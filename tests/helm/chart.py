@@ -13,6 +13,8 @@ from typing import Any
 
 import yaml
 
+from tests.support.patience import PATIENCE_S
+
 ROOT = Path(__file__).parents[2]
 CHART = ROOT / "helm" / "ringward"
 VALUE_FILES = tuple(sorted(path.stem for path in (CHART / "values").glob("*.yaml")))
@@ -41,7 +43,12 @@ def tools() -> Path:
 def helm(*arguments: str | Path) -> str:
     """What Helm prints. Raises Refused with what it complains of."""
     done = subprocess.run(
-        [tools() / "bin" / "helm", *arguments], capture_output=True, text=True, timeout=60, check=False, cwd=ROOT
+        [tools() / "bin" / "helm", *arguments],
+        capture_output=True,
+        text=True,
+        timeout=PATIENCE_S,
+        check=False,
+        cwd=ROOT,
     )
     if done.returncode:
         raise Refused(done.stderr)
@@ -115,7 +122,7 @@ def _rendered(files: Sequence[str], chart: Path, values: str) -> Rendered:
         input=values,
         capture_output=True,
         text=True,
-        timeout=60,
+        timeout=PATIENCE_S,
         check=False,
     )
     if done.returncode:

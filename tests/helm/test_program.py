@@ -8,9 +8,10 @@ from typing import Any
 
 import pytest
 
-from tests.cli.program import TIMEOUT_S, started
+from tests.cli.program import started
 from tests.helm.chart import VALUE_FILES, Rendered, rendered
 from tests.helm.nodes import arguments_of, variables_of, written
+from tests.support.patience import PATIENCE_S
 
 pytestmark = pytest.mark.extended
 
@@ -63,7 +64,7 @@ def shown(release: Rendered, node: dict[str, Any], home: Path) -> tuple[int, str
     arguments = arguments_of(node, written(release, home))
     assert arguments[0] == "serve"
     with started("config", *arguments[1:], home=home, environment=variables_of(node)) as process:
-        stdout, stderr = process.communicate(timeout=TIMEOUT_S)
+        stdout, stderr = process.communicate(timeout=PATIENCE_S)
     return process.returncode, stdout, stderr
 
 

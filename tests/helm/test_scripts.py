@@ -16,9 +16,9 @@ import pytest
 import trustme
 import yaml
 
-from tests.cli.program import TIMEOUT_S
 from tests.helm.chart import CHART, rendered
 from tests.support.certificates import issue
+from tests.support.patience import PATIENCE_S
 from tests.support.processes import free_port
 
 pytestmark = pytest.mark.extended
@@ -83,7 +83,7 @@ def zone_of(machine: str, port: int, account: Path) -> subprocess.CompletedProce
         env=environment,
         capture_output=True,
         text=True,
-        timeout=TIMEOUT_S,
+        timeout=PATIENCE_S,
         check=False,
     )
 
@@ -138,7 +138,7 @@ def test_a_server_of_another_ca_is_not_told_the_token(account: tuple[ApiServer, 
         },
         capture_output=True,
         text=True,
-        timeout=TIMEOUT_S,
+        timeout=PATIENCE_S,
         check=False,
     )
     assert done.returncode == 1
@@ -153,7 +153,7 @@ def ask(url: str, **environment: str) -> subprocess.CompletedProcess[str]:
         env={"PATH": os.environ["PATH"], **environment},
         capture_output=True,
         text=True,
-        timeout=TIMEOUT_S,
+        timeout=PATIENCE_S,
         check=False,
     )
 

@@ -72,6 +72,7 @@ def gateway(release: Release) -> str:
     return f"{cluster.api.call('GET', '/api/v1/namespaces/gateways/pods/traefik')['status']['podIP']}:8000"
 
 
+@pytest.mark.alone  # up to fourteen nodes and the control plane
 def test_three_zones_serve_through_a_gateway_and_survive_the_loss_of_one(release: Release, gateway: str) -> None:
     postgres = release.cluster.postgres
     postgres.execute((CHART / "README.md").read_text().partition("```sql\n")[2].partition("```")[0], release.namespace)

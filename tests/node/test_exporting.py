@@ -33,6 +33,7 @@ from tests.cli.program import ROOT
 from tests.support.client import Client, check_request
 from tests.support.collector import Collector, Manner, values_of
 from tests.support.eventually import eventually
+from tests.support.patience import PATIENCE_S
 
 SCHEMA = """
 entity user {}
@@ -47,8 +48,6 @@ entity doc {
 """
 QUESTION = "doc:1#view@user:ann"
 TRACE, PARENT = "4bf92f3577b34da6a3ce929d0e0e4736", "00f067aa0ba902b7"
-STOPS_WITHIN_S = 5.0
-SOON_S = 2.0  # for an answer on a very busy machine
 both_wires = pytest.mark.parametrize("protocol", ["http", "grpc"])
 both_transports = pytest.mark.parametrize("transport", [GrpcTransport.NATIVE, GrpcTransport.GRPCIO])
 
@@ -326,9 +325,7 @@ def _short_retries(monkeypatch: pytest.MonkeyPatch) -> None:
 async def ensure_answers(client: Client, seconds: float) -> None:
     until_s = time.monotonic() + seconds
     while time.monotonic() < until_s:
-        began_s = time.monotonic()
         assert await client.can(QUESTION)
-        assert time.monotonic() - began_s < SOON_S
         await asyncio.sleep(0.01)
 
 
@@ -346,7 +343,7 @@ def everything(settings: NodeSettings, collector: Collector, protocol: str) -> N
 @both_wires
 @pytest.mark.parametrize("manner", [None, Manner.SILENT, Manner.REFUSING, Manner.BUSY, Manner.GARBAGE])
 @pytest.mark.usefixtures("_short_retries")
-async def test_nobody_waits_for_a_collector_that_fails(
+async def test_a_collector_that_fails_costs_one_warning_and_no_answer(
     settings: NodeSettings, collector: Collector, protocol: str, manner: Manner | None
 ) -> None:
     told = everything(settings, collector, protocol)
@@ -362,11 +359,21 @@ async def test_nobody_waits_for_a_collector_that_fails(
                 return any(line["event"] == "telemetry cannot be sent" and line["signal"] == "traces" for line in lines)
 
             await eventually(has_warned)
-            stopped_at_s = time.monotonic()
-        assert time.monotonic() - stopped_at_s < STOPS_WITHIN_S
     warned = [line["signal"] for line in lines if line["event"] == "telemetry cannot be sent"]
     assert len(warned) == len(set(warned)), "one warning for each signal, whatever it is sent"
     assert not [line for line in lines if line["log_level"] == "error"]
+
+
+@both_wires
+@pytest.mark.parametrize("manner", [Manner.SILENT, Manner.BUSY])
+async def test_neither_calls_nor_the_stop_wait_for_an_export(
+    settings: NodeSettings, collector: Collector, protocol: str, manner: Manner, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setenv("OTEL_EXPORTER_OTLP_TIMEOUT", "3600")
+    monkeypatch.setenv("OTEL_BSP_SCHEDULE_DELAY", "50")
+    collector.manner = manner
+    async with asyncio.timeout(PATIENCE_S), filled(everything(settings, collector, protocol)) as (_, client):
+        await ensure_answers(client, 0.5)
 
 
 @both_wires

@@ -18,12 +18,12 @@ from tests.observability.promql import OF_TARGETS
 from tests.observability.queries import without_variables
 from tests.observability.watched_cluster import unusual_calls, watched_cluster
 from tests.support.eventually import eventually
+from tests.support.patience import PATIENCE_S
 from tests.support.prometheus import JOB, PrometheusServer, prometheus_server
 
 Series: TypeAlias = list[tuple[dict[str, str], float]]
 
 _LOOKS_FOR_S = 10.0  # a window of rates, and some
-_PATIENCE_S = 120.0
 _SETTLED_S = 2.0  # after which the scrapes of a moment have been stored
 
 
@@ -87,7 +87,7 @@ async def _is_missed(prometheus: PrometheusServer, instance: str) -> None:
         seen = await asyncio.to_thread(prometheus.value, "max(sum by (instance) (ringward_cluster_members))")
         return gone is not None and seen == 2
 
-    await eventually(it_is, patience_s=_PATIENCE_S)
+    await eventually(it_is, patience_s=PATIENCE_S)
     await asyncio.sleep(2 + _SETTLED_S)  # rules are evaluated each second
 
 
@@ -100,7 +100,7 @@ async def _view_while_scraped(prometheus: PrometheusServer, *, nodes: int) -> Vi
         at_s = time.time() - _SETTLED_S
         return len(await asyncio.to_thread(prometheus.series, "min_over_time(up[4s]) == 1", at_s)) == nodes
 
-    await eventually(were_scraped, patience_s=_PATIENCE_S)
+    await eventually(were_scraped, patience_s=PATIENCE_S)
     return await asyncio.to_thread(_view, prometheus, at_s)
 
 
@@ -117,7 +117,7 @@ def _view(prometheus: PrometheusServer, at_s: float) -> View:
 
 
 def _told_by(instance: str) -> str:
-    with urllib.request.urlopen(f"http://{instance}/metrics", timeout=10) as answer:
+    with urllib.request.urlopen(f"http://{instance}/metrics", timeout=PATIENCE_S) as answer:
         return str(answer.read(), "utf-8")
 
 

@@ -17,6 +17,7 @@ from ringward.model.errors import LimitExceeded
 from ringward_client import AsyncClient, Attribute, Client, Commit, Relationship, Tls, Unavailable, operations
 from tests.cli.program import ROOT
 from tests.sdk.conftest import Awaited
+from tests.support.patience import PATIENCE_S
 
 QUESTION = ("user:ann", "view", "document:plan")
 
@@ -139,7 +140,7 @@ async def test_a_call_has_a_deadline(new_relay, connect):
 async def test_calls_are_spread_over_nodes_and_survive_the_loss_of_one(new_relay, connect):
     first, second = new_relay(), new_relay()
     authz = connect(f"ipv4:{first.address},{second.address}")
-    async with asyncio.timeout(60):
+    async with asyncio.timeout(PATIENCE_S):
         while min(len(first.calls), len(second.calls)) < 3:
             await authz.check(*QUESTION)
     first.server.stop(10).wait()

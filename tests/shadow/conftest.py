@@ -12,7 +12,8 @@ from typing import Any
 import pytest
 
 from tests.cli.calling import SCHEMA, Run, _no_contexts, address, run
-from tests.cli.program import TIMEOUT_S, node, read_until, started
+from tests.cli.program import node, read_until, started
+from tests.support.patience import PATIENCE_S
 
 __all__ = ("_no_contexts", "address", "run")
 
@@ -37,7 +38,7 @@ class Shadow:
     def stop(self, *, code: int = 0) -> dict[str, Any]:
         """Interrupt it; the last summary."""
         self.process.send_signal(signal.SIGINT)
-        output, errors = self.process.communicate(timeout=TIMEOUT_S)
+        output, errors = self.process.communicate(timeout=PATIENCE_S)
         assert self.process.returncode == code, output + errors
         self.lines = [json.loads(line) for line in output.splitlines()]
         return self.lines[-1]["summary"]

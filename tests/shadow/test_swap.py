@@ -19,10 +19,11 @@ from ringward.proto.base.v1 import service_pb2 as pb
 from ringward.shadow.known_differences import NO_LONGER_FITS, TOKEN_REFUSED
 from ringward.transfer.writing import BatchWriter
 from tests.cli.calling import SCHEMA, Run
-from tests.cli.program import TIMEOUT_S, node, read_until, started
+from tests.cli.program import node, read_until, started
 from tests.shadow.conftest import fill
 from tests.shadow.permify import permify
 from tests.shadow.test_shadow import Start, Tenants
+from tests.support.patience import PATIENCE_S
 
 ANN = "document:plan#view@user:ann"
 
@@ -143,7 +144,7 @@ def test_revokes_reach_permify_for_any_id(
         tenants(address)("data", "write", "log:1#banned@user:ann")
         read_until(process, "log:1")
         process.send_signal(signal.SIGINT)
-        assert process.wait(TIMEOUT_S) == 1
+        assert process.wait(PATIENCE_S) == 1
         read_until(process, "refuses log:1#banned@user:ann", from_stderr=True)
 
 

@@ -15,10 +15,10 @@ from pathlib import Path
 from typing import Any
 
 from tests.support.certificates import Files
+from tests.support.patience import PATIENCE_S
 from tests.support.processes import OwnProcess, free_ports
 
 _CACHE = Path(os.environ.get("XDG_CACHE_HOME") or Path.home() / ".cache") / "ringward"
-_START_S = 30.0
 
 
 class ConsulMissing(Exception):
@@ -59,7 +59,7 @@ class OwnConsul(OwnProcess):
         """Start, and wait until it has a leader and knows itself."""
         super().start()
         self.wait_until_listening(self.port)
-        ends_at_s = time.monotonic() + _START_S
+        ends_at_s = time.monotonic() + PATIENCE_S
         while not self._is_ready():
             if time.monotonic() > ends_at_s:
                 raise RuntimeError("Consul does not get ready")

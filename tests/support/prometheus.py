@@ -14,10 +14,10 @@ from typing import Any
 
 import yaml
 
+from tests.support.patience import PATIENCE_S
 from tests.support.processes import OwnProcess, free_ports
 
 JOB = "ringward"
-_TIMEOUT_S = 60
 
 
 def promtool(*arguments: str | Path, text: str | None = None) -> str:
@@ -25,7 +25,7 @@ def promtool(*arguments: str | Path, text: str | None = None) -> str:
     tool = shutil.which("promtool")
     assert tool is not None, "there is no promtool here: make test-all installs it"
     command = [tool, *map(str, arguments)]
-    done = subprocess.run(command, input=text, capture_output=True, text=True, timeout=_TIMEOUT_S, check=False)
+    done = subprocess.run(command, input=text, capture_output=True, text=True, timeout=PATIENCE_S, check=False)
     assert done.returncode == 0, done.stdout + done.stderr
     return done.stdout
 
@@ -51,7 +51,7 @@ class PrometheusServer:
     def asked(self, path: str, **parameters: str) -> Any:
         """The data it answers by its HTTP API."""
         address = f"http://127.0.0.1:{self._port}/api/v1/{path}?{urllib.parse.urlencode(parameters)}"
-        with urllib.request.urlopen(address, timeout=_TIMEOUT_S) as answer:
+        with urllib.request.urlopen(address, timeout=PATIENCE_S) as answer:
             return json.load(answer)["data"]
 
     def series(self, expression: str, at_s: float | None = None) -> list[tuple[dict[str, str], float]]:

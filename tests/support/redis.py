@@ -10,6 +10,7 @@ from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager
 from pathlib import Path
 
+from tests.support.patience import PATIENCE_S
 from tests.support.processes import OwnProcess, free_port, free_ports
 
 _GATHER_S = 30.0
@@ -39,7 +40,7 @@ class OwnRedis(OwnProcess):
     def command(self, *words: str) -> str:
         """What Redis says to a command given by hand."""
         given = [_program("redis-cli"), "-p", str(self.port), *words]
-        return subprocess.run(given, capture_output=True, text=True, check=True, timeout=10).stdout.strip()
+        return subprocess.run(given, capture_output=True, text=True, check=True, timeout=PATIENCE_S).stdout.strip()
 
 
 @contextmanager

@@ -10,6 +10,7 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
 
+from tests.support.patience import PATIENCE_S
 from tests.support.processes import OwnProcess, free_port
 
 
@@ -53,7 +54,7 @@ class OwnAgent(OwnProcess):
         given = [serf_program(), word, f"-rpc-addr=127.0.0.1:{self.rpc_port}", *words]
         if self._auth:
             given.insert(2, f"-rpc-auth={self._auth}")
-        return subprocess.run(given, capture_output=True, text=True, check=True, timeout=20).stdout.strip()
+        return subprocess.run(given, capture_output=True, text=True, check=True, timeout=PATIENCE_S).stdout.strip()
 
     def tags(self) -> dict[str, str]:
         """Those of this agent, as it tells itself."""

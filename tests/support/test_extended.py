@@ -6,7 +6,8 @@ import sys
 
 import pytest
 
-from tests.cli.program import ROOT, TIMEOUT_S
+from tests.cli.program import ROOT
+from tests.support.patience import PATIENCE_S
 
 TESTS = """
 import subprocess, pytest
@@ -58,7 +59,7 @@ def run(tmp_path):
         plugins = ["--disable-plugin-autoload", "-p", "xdist.plugin", "-p", "tests.support.extended"]
         command = [sys.executable, "-m", "pytest", "-v", *plugins, *options]
         return subprocess.run(
-            command, cwd=tmp_path, env=environment, capture_output=True, text=True, check=False, timeout=TIMEOUT_S
+            command, cwd=tmp_path, env=environment, capture_output=True, text=True, check=False, timeout=PATIENCE_S
         ).stdout
 
     return run

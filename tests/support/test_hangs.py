@@ -5,7 +5,8 @@ import sys
 
 import pytest
 
-from tests.cli.program import ROOT, TIMEOUT_S
+from tests.cli.program import ROOT
+from tests.support.patience import PATIENCE_S
 
 INTERRUPTS_A_CHILD = """
 import signal, subprocess
@@ -32,7 +33,7 @@ def run_in_background(source, folder):
     (folder / "test_it.py").write_text(source)
     plugins = ["--disable-plugin-autoload", "-p", "pytest_timeout", "-p", "tests.support.hangs"]
     command = ["sh", "-c", '"$@" & wait', "-", sys.executable, "-m", "pytest", *plugins, "--timeout=300", folder]
-    return subprocess.run(command, cwd=ROOT, capture_output=True, text=True, check=True, timeout=TIMEOUT_S).stdout
+    return subprocess.run(command, cwd=ROOT, capture_output=True, text=True, check=True, timeout=PATIENCE_S).stdout
 
 
 @pytest.mark.extended

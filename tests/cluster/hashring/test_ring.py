@@ -27,6 +27,7 @@ from tests.cluster.hashring.rings import (
     owner_of_key_by_definition,
     ring_on,
 )
+from tests.support.patience import PATIENCE_S
 
 SIZES = [3, 4, 7, 10, 30, 100]
 POSITIONS = [6767959357737183604, 7560002147292413988, 6308944828343680899]
@@ -104,7 +105,7 @@ def test_owners_do_not_depend_on_the_seed_of_a_process() -> None:
             env=os.environ | {"PYTHONHASHSEED": seed, "PYTHONPATH": os.getcwd()},
             capture_output=True,
             check=True,
-            timeout=60,
+            timeout=PATIENCE_S,
         ).stdout
         for seed in ("1", "2")
     }

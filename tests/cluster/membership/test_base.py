@@ -12,6 +12,7 @@ from ringward.cluster.membership.dns import DnsMembership
 from ringward.cluster.membership.serf import SerfMembership
 from ringward.cluster.membership.static import StaticMembership
 from ringward.model.errors import Misconfigured
+from tests.support.patience import PATIENCE_S
 
 
 @pytest.mark.parametrize(
@@ -55,5 +56,7 @@ def test_drivers_load_only_for_the_engine_that_needs_them() -> None:
         "import sys; from ringward.cluster.membership import backends; backends.membership_of('static://a:5000');"
         "print(sorted({'consul', 'dns', 'msgpack', 'redis'} & sys.modules.keys()))"
     )
-    told = subprocess.run([sys.executable, "-c", program], capture_output=True, text=True, check=True, timeout=60)
+    told = subprocess.run(
+        [sys.executable, "-c", program], capture_output=True, text=True, check=True, timeout=PATIENCE_S
+    )
     assert told.stdout.strip() == "[]"

@@ -14,7 +14,8 @@ from functools import partial
 from pathlib import Path
 from threading import Thread
 
-_PATIENCE_S = 60
+from tests.support.patience import PATIENCE_S
+
 _TURNS_TO_ACCEPT = 10  # of the event loop, until the handler of an accepted connection has started
 
 
@@ -39,7 +40,7 @@ class Cables:
         try:
             yield
         finally:
-            asyncio.run_coroutine_threadsafe(self._close(), self._loop).result(_PATIENCE_S)
+            asyncio.run_coroutine_threadsafe(self._close(), self._loop).result(PATIENCE_S)
             self._loop.call_soon_threadsafe(self._loop.stop)
             thread.join()
             self._loop.close()
@@ -47,7 +48,7 @@ class Cables:
     def lay(self, name: str, port: int) -> int:
         """The port at which others reach a node that listens at another one."""
         start = asyncio.start_server(partial(self._connected, name, port), "127.0.0.1", 0)
-        server = asyncio.run_coroutine_threadsafe(start, self._loop).result(_PATIENCE_S)
+        server = asyncio.run_coroutine_threadsafe(start, self._loop).result(PATIENCE_S)
         self._servers.append(server)
         return int(server.sockets[0].getsockname()[1])
 
@@ -55,7 +56,7 @@ class Cables:
         """From now on nothing flows between nodes of different sides, and all that does between others."""
         ends = [(one, other) for one in sides for other in sides if one is not other]
         cut = frozenset((here, there) for one, other in ends for here in one for there in other)
-        asyncio.run_coroutine_threadsafe(self._set(cut), self._loop).result(_PATIENCE_S)
+        asyncio.run_coroutine_threadsafe(self._set(cut), self._loop).result(PATIENCE_S)
 
     def mend(self) -> None:
         """From now on everything flows, which it does at the beginning."""

@@ -15,6 +15,7 @@ from tests.integration.postgres.load import Account, ensure_kept, failure_of, lo
 from tests.integration.postgres.serving import is_serving, serving, until_not_serving, until_serving
 from tests.support.client import Client
 from tests.support.disk import SmallDisk, small_disk
+from tests.support.patience import PATIENCE_S
 from tests.support.postgres import PostgresServer, postgres_server
 
 pytestmark = pytest.mark.extended  # needs root
@@ -73,7 +74,7 @@ async def test_with_no_room_for_its_log_the_server_falls_and_started_again_it_ha
         async with load_on(client) as account:
             await some_done(account)
             disk.fill()
-            async with asyncio.timeout(60), asyncio.TaskGroup() as group:
+            async with asyncio.timeout(PATIENCE_S), asyncio.TaskGroup() as group:
                 group.create_task(use_up_log(log_on_disk))
                 while log_on_disk.is_running:  # it rises again as long as it finds room
                     assert await written_until_refused(client, account) in _LOST

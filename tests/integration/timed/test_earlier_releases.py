@@ -16,6 +16,7 @@ from ringward.storage.sqlite import SqliteStorage
 from tests.cli.program import started
 from tests.integration.timed.grants import ANN, BAN, BEN, SCHEMA, grant
 from tests.storage.test_upgrades import old_node
+from tests.support.patience import PATIENCE_S
 from tests.support.releases import FIRST_RELEASE, PREVIOUS_RELEASE, program_of
 
 VIEW = "doc:1#view@user:ann"
@@ -32,7 +33,7 @@ def refusal(release, home, engine, uri):
     with started(
         "serve", *options, f"--database-engine={engine}", f"--database-uri={uri}", home=home, code=release
     ) as process:
-        output = process.communicate(timeout=90)
+        output = process.communicate(timeout=PATIENCE_S)
         assert process.returncode
         return " ".join("".join(filter(None, output)).split())
 

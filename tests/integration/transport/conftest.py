@@ -13,6 +13,7 @@ import pytest
 from tests.api.conftest import SCHEMA
 from tests.cli.program import read_until, started
 from tests.support.client import Client
+from tests.support.patience import PATIENCE_S
 
 MOST_GROWTH_MB = 100.0
 
@@ -44,7 +45,7 @@ def node(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Victim]:
     with started("serve", *options, "--database-engine=memory", "--log-level=error", home=home) as process:
         yield Victim(process, read_until(process, "gRPC").split()[1])
         process.terminate()
-        _, errors = process.communicate(timeout=30)
+        _, errors = process.communicate(timeout=PATIENCE_S)
         assert errors.replace("stopping; once more to end at once", "").strip() == ""
 
 

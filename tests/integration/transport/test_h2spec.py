@@ -11,6 +11,7 @@ from xml.etree import ElementTree
 import pytest
 
 from tests.integration.transport.conftest import Victim
+from tests.support.patience import PATIENCE_S
 
 CACHE = Path(os.environ.get("XDG_CACHE_HOME") or Path.home() / ".cache") / "ringward"
 CASES = 146
@@ -32,7 +33,7 @@ def test_the_conformance_suite_passes_but_for_what_is_explained(victim: Victim, 
     report = tmp_path / "report.xml"
     options = ["--strict", "--timeout=1", "--path=/grpc.health.v1.Health/Check", f"--junit-report={report}"]
     subprocess.run(
-        [program(), f"--host={host}", f"--port={port}", *options], check=False, capture_output=True, timeout=60
+        [program(), f"--host={host}", f"--port={port}", *options], check=False, capture_output=True, timeout=PATIENCE_S
     )
     cases = list(ElementTree.parse(report).iter("testcase"))
     failed = {

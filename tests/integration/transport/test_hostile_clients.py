@@ -21,6 +21,7 @@ from tests.integration.transport.conftest import MOST_GROWTH_MB, Victim
 from tests.support import http2
 from tests.support.certificates import Files, issue
 from tests.support.http2 import END_HEADERS, Kind, Wire, connected
+from tests.support.patience import PATIENCE_S
 
 LIST = "/base.v1.Tenancy/List"
 WELL_BEGUN = http2.opened() + http2.head(1, http2.request(LIST))
@@ -220,7 +221,7 @@ async def pour_without_end(victim: Victim, before_mb: float) -> None:
 
 async def forgotten(victim: Victim, before_mb: float) -> None:
     """Return once the memory of clients that have gone is given back."""
-    async with asyncio.timeout(60):
+    async with asyncio.timeout(PATIENCE_S):
         while victim.memory_mb - before_mb > MOST_GROWTH_MB / 2:  # noqa: ASYNC110 - another process's
             await asyncio.sleep(0.05)
 

@@ -26,6 +26,7 @@ from tests.support.catalogue import Exported, documented, documented_values, exp
 from tests.support.certificates import Files, issue
 from tests.support.client import TENANT, Client
 from tests.support.eventually import eventually
+from tests.support.patience import PATIENCE_S
 from tests.support.processes import free_ports
 from tests.support.redis import redis_server
 
@@ -37,7 +38,6 @@ entity doc {
   permission view = parent.viewer
 }
 """
-TIMEOUT_S = 60.0
 UNLIKELY = "xq7"  # part of every id the test uses, and of nothing else
 
 
@@ -127,7 +127,7 @@ async def two_with_everything(database: str, folder: Path, stack: ExitStack) -> 
 @pytest.mark.extended
 async def test_a_node_with_everything_exports_exactly_what_is_documented(database: str, tmp_path: Path) -> None:
     with ExitStack() as stack:
-        async with asyncio.timeout(TIMEOUT_S), two_with_everything(database, tmp_path, stack) as node:
+        async with asyncio.timeout(PATIENCE_S), two_with_everything(database, tmp_path, stack) as node:
             found = await seen(node)
     assert found.names == documented().keys()
     assert found.metrics == set(documented().values())

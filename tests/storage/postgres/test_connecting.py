@@ -10,6 +10,7 @@ import pytest
 from ringward.model.errors import Misconfigured, StorageFailed, Unavailable
 from ringward.storage.postgres.readiness import is_migrated, open_connection, wait_for_server
 from ringward.storage.postgres.settings import PostgresSettings, place_of
+from tests.support.patience import PATIENCE_S
 from tests.support.pgbouncer import pooled
 from tests.support.postgres import Databases, PostgresServer
 
@@ -154,5 +155,5 @@ def test_a_node_that_has_nothing_to_migrate_does_not_load_what_migrates(own_serv
         "print({'alembic', 'sqlalchemy'} & sys.modules.keys() or 'neither')\n"
     )
     command = [sys.executable, "-c", start, own_server.uri()]
-    done = subprocess.run(command, capture_output=True, text=True, check=True, timeout=60)
+    done = subprocess.run(command, capture_output=True, text=True, check=True, timeout=PATIENCE_S)
     assert done.stdout.strip() == "neither"

@@ -25,6 +25,7 @@ from ringward.storage.reads import AttributeFilter, TupleFilter
 from tests.conformance.examples import attributes, head_of, tuples
 from tests.conformance.history import State
 from tests.conformance.test_change_feed import changes_since, commits_of, texts
+from tests.support.patience import PATIENCE_S
 
 TIMEOUT_S = 10.0
 _NEVER_S = 1000.0
@@ -150,7 +151,7 @@ async def test_replaying_the_feed_gives_the_state_whatever_is_written_at_once_on
                 return found
             await asyncio.sleep(0)
 
-    async with asyncio.timeout(60), asyncio.TaskGroup() as followers:
+    async with asyncio.timeout(PATIENCE_S), asyncio.TaskGroup() as followers:
         following = [followers.create_task(follow(node, most)) for node, most in ((store, 1), (other, 7), (other, 100))]
         async with asyncio.TaskGroup() as writers:
             for name in range(8):

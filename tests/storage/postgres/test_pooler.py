@@ -14,6 +14,7 @@ from ringward.storage.postgres.store import PostgresStorage
 from ringward.storage.reads import EntityRead, PageRequest, TupleFilter, Wanted
 from tests.conformance.examples import head_of, tuples, tuples_at
 from tests.support.eventually import eventually
+from tests.support.patience import PATIENCE_S
 from tests.support.pgbouncer import pooled
 from tests.support.postgres import Databases
 
@@ -46,7 +47,7 @@ async def test_everything_works_with_more_callers_than_connections_of_the_server
         page = await store.read_tuples(name, await head_of(store, name), TupleFilter(), PageRequest(3))
         assert len(page.items) == 3
 
-    async with asyncio.timeout(60), asyncio.TaskGroup() as group:
+    async with asyncio.timeout(PATIENCE_S), asyncio.TaskGroup() as group:
         for n in range(12):
             group.create_task(work(f"t{n}"))
 

@@ -24,6 +24,7 @@ from ringward.storage.postgres.writer import PostgresWriter
 from ringward.storage.reads import TupleFilter
 from tests.conformance.examples import head_of, tuples, tuples_at
 from tests.support.eventually import eventually
+from tests.support.patience import PATIENCE_S
 from tests.support.postgres import HOLD_COMMITS
 
 TIMEOUT_S = 10.0
@@ -121,7 +122,7 @@ async def test_many_writers_of_many_keys_at_once_neither_deadlock_nor_lose_anyth
             part = rows[i * 3 :] if name % 2 else rows[::-1][i * 3 :]
             await store.write("t1", [Changeset(part, (), part[:5]), Changeset(part[:3])])
 
-    async with asyncio.timeout(60), asyncio.TaskGroup() as group:
+    async with asyncio.timeout(PATIENCE_S), asyncio.TaskGroup() as group:
         for name in range(8):
             group.create_task(write(name))
     await store.write("t1", [Changeset(rows)])

@@ -27,7 +27,8 @@ from ringward.transfer.backup.state import client_for
 from ringward.transfer.import_log import ImportLog
 from ringward.transfer.writing import BatchWriter
 from tests.cli.calling import Run
-from tests.cli.program import TIMEOUT_S, started
+from tests.cli.program import started
+from tests.support.patience import PATIENCE_S
 from tests.support.releases import PREVIOUS_RELEASE, program_of
 from tests.transfer.backup.nodes import NEW, OLD, ROWS, command, create, delete, fill, rows_of, serving, write_bundle
 
@@ -214,7 +215,7 @@ def test_the_previous_release_is_a_source_and_a_target(source: NodeClient, targe
         pinned = fill(old)
         words = ("export", str(file), "--address", old.address, "--tenant", "acme")
         with started(*words, home=tmp_path, code=release) as process:
-            assert process.wait(TIMEOUT_S) == 0
+            assert process.wait(PATIENCE_S) == 0
         command(source, "import", file)
         assert (rows_of(source), read_versions(source)[0].version) == (ROWS, pinned)
         assert "cannot compare its name" in command(source, "compare", file, code=2).stderr

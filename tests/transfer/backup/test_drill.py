@@ -11,7 +11,8 @@ from pathlib import Path
 import pytest
 
 from ringward.bench.postgres_server import postgres_server, programs_folder
-from tests.cli.program import ROOT, TIMEOUT_S
+from tests.cli.program import ROOT
+from tests.support.patience import PATIENCE_S
 from tests.transfer.backup.nodes import command, fill, on_postgres, serving
 
 
@@ -28,7 +29,7 @@ def test_the_drill_passes_a_whole_backup_and_finds_a_lost_row(database: str, tmp
             env={"PATH": path, "HOME": str(tmp_path), **variables},
             capture_output=True,
             text=True,
-            timeout=TIMEOUT_S,
+            timeout=PATIENCE_S,
             check=False,
         )
         assert result.returncode == code, result.stdout + result.stderr

@@ -16,7 +16,8 @@ import pytest
 
 from ringward.client.data_text import parse_stored
 from tests.cli.calling import Run
-from tests.cli.program import TIMEOUT_S, read_until, started
+from tests.cli.program import read_until, started
+from tests.support.patience import PATIENCE_S
 from tests.support.permify import PermifyStore
 from tests.support.postgres import postgres_server, replica_of
 from tests.transfer.permify.conftest import DEFINITIONS
@@ -41,7 +42,7 @@ def importing(uri: str, address: str, home: Path, *options: str) -> Iterator[sub
 def ended(process: subprocess.Popen[str], number: int = signal.SIGINT) -> tuple[int, str]:
     """The exit code and the output of a program that gets a signal."""
     process.send_signal(number)
-    stdout, stderr = process.communicate(timeout=TIMEOUT_S)
+    stdout, stderr = process.communicate(timeout=PATIENCE_S)
     return process.returncode, stdout + stderr
 
 
