@@ -26,7 +26,8 @@ class OwnDns(OwnProcess):
         self._records.touch()
         self.port = free_port()
         settings = (
-            *("--keep-in-foreground", "--no-resolv", "--no-hosts", "--bind-interfaces", "--listen-address=127.0.0.1"),
+            "--no-daemon",  # else it forks for each TCP connection, and a child keeps the port from the next server
+            *("--no-resolv", "--no-hosts", "--bind-interfaces", "--listen-address=127.0.0.1"),
             *(
                 f"--port={self.port}",
                 "--local=/test/",
