@@ -18,6 +18,7 @@ from ringward.node.node import open_node
 from ringward.node.settings import NodeSettings
 from tests.api.conftest import SCHEMA
 from tests.support.client import Client, check_request, context
+from tests.support.patience import PATIENCE_S
 
 KB = 1000
 IDLE = "<RequestBudget 0 received, 0 parsed, 0 waiting>"
@@ -82,8 +83,9 @@ async def test_waiting_is_bounded(monkeypatch):
 
 @pytest.mark.extended
 @pytest.mark.parametrize("way", ["grpc", "rest"])
-async def test_a_burst_of_large_contexts_is_answered_within_the_budget(way):
+async def test_a_burst_of_large_contexts_is_answered_within_the_budget(way, monkeypatch):
     """Without the budget, all are parsed at once: about 5 MB."""
+    monkeypatch.setattr(request_memory, "_MAX_WAIT_S", PATIENCE_S)  # tracing makes each request slow
     budget = 3 * 2**20 if way == "rest" else 2**20
     rows = [f"doc:d{number}#viewer@user:u{number}" for number in range(500)]
     request = check_request("doc:d7#view@user:u7", context=context(*rows))
@@ -95,7 +97,7 @@ async def test_a_burst_of_large_contexts_is_answered_within_the_budget(way):
         grpc.aio.insecure_channel(node.grpc_address) as channel,
         aiohttp.ClientSession() as http,
     ):
-        client = Client(channel, timeout_s=100)
+        client = Client(channel, timeout_s=PATIENCE_S)
         await client.write_schema(SCHEMA)
 
         async def ask():

@@ -119,7 +119,7 @@ async def two_with_everything(database: str, folder: Path, stack: ExitStack) -> 
         async def has_met() -> bool:
             return "ringward_ring_members 2.0" in await scraped(node)
 
-        await eventually(has_met, patience_s=20.0)
+        await eventually(has_met)
         await asks(node, ca.cert_pem.bytes())
         yield node
 
