@@ -7,6 +7,7 @@ import itertools
 import json
 import random
 import ssl
+import time
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing, contextmanager, suppress
@@ -25,6 +26,7 @@ entity document {
 }
 """
 _DOCUMENTS, _FOLDERS = 200, 5
+_LIST_AGE_S = 0.25
 
 
 class CallFailed(Exception):
@@ -60,6 +62,7 @@ class Load:
         self._tls = ssl.create_default_context(cafile=release.cluster.folder / "ca.crt") if is_encrypted else None
         if self._tls:
             self._tls.check_hostname = False  # pods are called by address
+        self._listed_at_s, self._pods = 0.0, list[Object]()
         self.right = 0
         self.wrong: list[str] = []
         self.failed: list[str] = []
@@ -117,9 +120,15 @@ class Load:
         else:
             self.wrong.append(f"document:{document} view user:{user} should be {is_allowed}")
 
+    def _ready_pods(self) -> list[Object]:
+        """Listing them costs far more than a call, so a list is reused for a moment."""
+        if (now_s := time.monotonic()) > self._listed_at_s + _LIST_AGE_S:
+            self._listed_at_s, self._pods = now_s, self._release.ready_pods(*self._selector)
+        return self._pods
+
     def _post(self, path: str, body: Object) -> Object:
         try:
-            if not (pods := self._release.ready_pods(*self._selector)):
+            if not (pods := self._ready_pods()):
                 raise CallFailed("no pod is ready")
             return post(f"{random.choice(pods)['status']['podIP']}:3476", path, body, tls=self._tls)
         except CallFailed as failure:
