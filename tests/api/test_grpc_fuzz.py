@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import asyncio
 import logging
-import os
 from collections.abc import AsyncIterator
 from contextlib import suppress
 from dataclasses import replace
@@ -31,7 +30,7 @@ BUGS = {grpc.StatusCode.INTERNAL, grpc.StatusCode.UNKNOWN, grpc.StatusCode.DATA_
 KEY = "a-key-that-fits-the-lock"
 KEPT = "kept-by-all"  # a tenant whose name nothing random hits upon
 ROWS = ("doc:1#parent@folder:1", "folder:1#viewer@group:1#member", "group:1#member@user:1")
-EXAMPLES = int(os.environ.get("FUZZ_EXAMPLES", "25"))
+EXAMPLES = 25
 STREAM_S = 0.3  # a watch that was well asked for does not end by itself
 
 bounded = settings(

@@ -1,7 +1,7 @@
 """A pytest plugin that keeps the quick tests of ``make test`` apart from the extended ones of ``make test-all``.
 
-``--quick`` leaves out the tests marked ``extended`` and gives property tests a share of their examples. With or without
-it, a test that lacks the marker fails when it starts a program that only ``make test-all`` installs.
+``--quick`` leaves out the tests marked ``extended`` and gives property tests a tenth of their examples; ``--examples``
+sets another factor. A test that lacks the marker fails when it starts a program that only ``make test-all`` installs.
 """
 
 from __future__ import annotations
@@ -24,13 +24,14 @@ PROGRAMS = frozenset(
 )
 """Programs that only extended tests may start."""
 
-_SHARE_OF_EXAMPLES = 0.1
+_QUICK_FACTOR = 0.1
 _MIN_EXAMPLES = 5
 _SETTINGS = "_hypothesis_internal_use_settings"  # profiles do not override @settings, and there is no public way
 _LEFT_OUT = pytest.StashKey[int]()
 
 _unmarked: list[pytest.Item] = []  # the running test, if it is not extended
 _quick: list[bool] = []
+_factor = [1.0]
 
 
 def is_quick() -> bool:
@@ -46,33 +47,34 @@ def require_marker(what: str) -> None:
 
 def pytest_addoption(parser: pytest.Parser) -> None:
     parser.addoption("--quick", action="store_true", help="leave out extended tests; run fewer examples of properties")
+    parser.addoption("--examples", type=float, metavar="FACTOR", help="multiply the examples of properties by this")
 
 
 def pytest_configure(config: pytest.Config) -> None:
     _quick[:] = [config.getoption("quick")]
+    _factor[:] = [config.getoption("examples") or (_QUICK_FACTOR if is_quick() else 1.0)]
 
 
 @pytest.hookimpl(trylast=True)  # after -k and -m, so that only tests that were asked for count as left out
 def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]) -> None:
-    if not is_quick():
-        return
-    left_out = [item for item in items if _is_extended(item)]
-    items[:] = [item for item in items if not _is_extended(item)]
-    config.hook.pytest_deselected(items=left_out)
-    config.stash[_LEFT_OUT] = getattr(config, "workeroutput", {})["left_out"] = len(left_out)
+    if is_quick():
+        left_out = [item for item in items if _is_extended(item)]
+        items[:] = [item for item in items if not _is_extended(item)]
+        config.hook.pytest_deselected(items=left_out)
+        config.stash[_LEFT_OUT] = getattr(config, "workeroutput", {})["left_out"] = len(left_out)
     for holder, name in {place for item in items if (place := _place_of_settings(item))}:
         setattr(holder, name, scaled(getattr(holder, name)))
 
 
 def scaled(full: settings) -> settings:
     """The settings of a property for this run. Only tests that call ``run_state_machine_as_test`` need to ask."""
-    return settings(full, max_examples=_share(full.max_examples))
+    return settings(full, max_examples=_scaled_count(full.max_examples))
 
 
 @pytest.fixture(scope="session")
 def rounds() -> Callable[[int], range]:
-    """``range`` for a test that repeats its steps to provoke a race: a quick run has fewer of them."""
-    return lambda full: range(_share(full))
+    """``range`` for a test that repeats its steps to provoke a race: their number is scaled like that of examples."""
+    return lambda full: range(_scaled_count(full))
 
 
 @pytest.hookimpl(optionalhook=True)
@@ -125,8 +127,8 @@ def _guarded_programs(tmp_path_factory: pytest.TempPathFactory) -> Iterator[None
         yield
 
 
-def _share(full: int) -> int:
-    return min(full, max(_MIN_EXAMPLES, round(full * _SHARE_OF_EXAMPLES))) if is_quick() else full
+def _scaled_count(full: int) -> int:
+    return max(min(full, _MIN_EXAMPLES), round(full * _factor[0]))
 
 
 def _is_extended(item: pytest.Item) -> bool:

@@ -83,3 +83,10 @@ def test_a_quick_run_has_fewer_examples_and_says_what_it_left_out(run, tmp_path)
     assert "3 passed" in last
     assert len((tmp_path / "examples").read_text()) == 2 * 5
     assert 5 <= len((tmp_path / "histories").read_text()) < 50
+
+
+@pytest.mark.extended
+@pytest.mark.parametrize(("factor", "examples"), [(0.4, 20), (2, 100)])
+def test_a_factor_scales_the_examples_and_leaves_out_no_test(run, tmp_path, factor, examples):
+    assert "4 passed" in run(f"--examples={factor}", "-k", "not unmarked")
+    assert len((tmp_path / "examples").read_text()) == 2 * examples

@@ -7,7 +7,6 @@ them. The node has the schema and the data of the examples.
 from __future__ import annotations
 
 import asyncio
-import os
 import threading
 from collections.abc import Iterator
 from contextlib import contextmanager
@@ -32,7 +31,7 @@ from ringward.proto.openapi.examples import EXAMPLES
 from tests.api.rest.serving import TIMEOUT_S
 from tests.support.extended import is_quick
 
-EXAMPLES_EACH = int(os.environ.get("FUZZ_EXAMPLES", "10"))
+EXAMPLES_EACH = 20
 CHECKS = (not_a_server_error, status_code_conformance, content_type_conformance, response_schema_conformance)
 
 document = schemathesis.openapi.from_path(_DOCUMENT)
