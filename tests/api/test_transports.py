@@ -437,6 +437,14 @@ async def test_a_call_that_failed_is_freed_without_the_garbage_collector() -> No
 # --- the end ---
 
 
+async def is_refused(address: str) -> bool:
+    try:
+        async with connected(address):
+            return False
+    except ConnectionError as error:
+        return isinstance(error, ConnectionRefusedError)
+
+
 async def test_a_server_that_stops_ends_what_is_running_and_takes_nothing_new(transport: GrpcTransport) -> None:
     begun, may_answer = asyncio.Event(), asyncio.Event()
 
@@ -452,9 +460,7 @@ async def test_a_server_that_stops_ends_what_is_running_and_takes_nothing_new(tr
         await begun.wait()
         stopping = asyncio.ensure_future(host.stop(TIMEOUT_S))
         assert 0 in await idle.until_closed()
-        with pytest.raises(ConnectionRefusedError):
-            async with connected(host.address):
-                pass
+        await eventually(lambda: is_refused(host.address))  # grpcio may close its port just after its connections
         await channel.wait_for_state_change(grpc.ChannelConnectivity.READY)  # until it hears, it may still be answered
         with pytest.raises(grpc.aio.AioRpcError) as refused:
             await ask(channel, LIST, pb.TenantListRequest())
