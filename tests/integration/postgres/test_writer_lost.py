@@ -186,7 +186,7 @@ async def test_answers_go_on_while_the_writer_is_lost(
         async def is_exact() -> bool:
             return (await client.answer("Permission.Check", cached(0))).age_s is None
 
-        await eventually(is_exact)
+        await eventually(is_exact, patience_s=5.0)
         exact_at = monotonic()
         for number in range(20):
             await client.write(f"doc:{number}#viewer@user:after")

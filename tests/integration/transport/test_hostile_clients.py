@@ -35,7 +35,7 @@ frames = settings(
 )
 
 
-async def hung_up(wire: Wire, patience_s: float = 30) -> bool:
+async def hung_up(wire: Wire, patience_s: float = 15) -> bool:
     """Whether the server closes, all that it still says read and thrown away."""
     with suppress(TimeoutError):
         async with asyncio.timeout(patience_s):
