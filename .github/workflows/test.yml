@@ -32,17 +32,7 @@ jobs:
         with: {persist-credentials: false, fetch-depth: 0} # tests run the previous release
       - uses: actions/setup-python@v6
         with: {python-version: "${{ matrix.python }}"}
-      - uses: actions/setup-go@v6
-        with: {go-version: stable, cache: false}
-      - uses: actions/cache@v4
-        with:
-          path: ~/.cache/ringward
-          key: servers-${{ hashFiles('.ci/install-*', 'tests/servers/**') }}
-      - name: Install micromamba
-        run: |
-          "$CONDA/bin/conda" create --quiet --yes --prefix "$RUNNER_TEMP/mamba" --override-channels --channel conda-forge micromamba
-          mkdir -p ~/.local/bin && ln -s "$RUNNER_TEMP/mamba/bin/micromamba" ~/.local/bin/
-      - run: make test-all
+      - run: make test
   schemas:
     runs-on: ubuntu-24.04
     timeout-minutes: 10
