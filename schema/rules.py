@@ -21,7 +21,7 @@ from ringward.model.errors import ErrorCode, InvalidSchema, RuleFailed
 from ringward.schema.cel_chains import shorten_chains
 from ringward.schema.cel_tree import context_keys, tree_of, unwrapped
 from ringward.schema.rule_cost import LARGEST_INPUT, MAX_WORK, Estimate, RuleExpression, size_of_text
-from ringward.schema.time_zones import INVALID_TIME_ZONE, invalid_time_zone
+from ringward.schema.rule_errors import failure_reason
 from ringward.schema.tokens import code_replaced, without_block_comments
 
 MAX_BODY_CHARACTERS = 16_384
@@ -34,7 +34,6 @@ MIN_INPUT_SIZE = 1
 """A rule that cannot take inputs of even this size is refused with its schema."""
 
 _TOO_DEEP = "Exceeded max recursion depth"
-_FAILED = "failed to evaluate expression: "
 
 
 @dataclass(frozen=True, slots=True)
@@ -101,7 +100,8 @@ class Rule:
         """True if the rule holds for the arguments, one per parameter, and the request's context data.
 
         data: JSON-shaped, numbers as floats. Raises RuleFailed where CEL does (a missing key of the data, division by
-        zero, overflow, mixed arithmetic), and for values the rule could need more than MAX_WORK steps for.
+        zero, overflow, mixed arithmetic), and for values the rule could need more than MAX_WORK steps for. Its text
+        names the rule, and never quotes an argument.
         """
         variables: dict[str, Any] = {}  # what the body does not mention is not converted for it either
         for name in self._inputs:
@@ -111,20 +111,24 @@ class Rule:
         if self._reads_context:
             keys = self.context_keys
             variables["context"] = {"data": data if keys is None else {key: data[key] for key in keys if key in data}}
-        self._require_bounded(variables)
+        try:
+            self._require_bounded(variables)
+        except RuleFailed as error:
+            raise self._failure(str(error)) from None
         for name, alias in self._aliases.items():
             if name in variables:
                 variables[alias] = variables.pop(name)
         try:
             result = self._expression.eval(data=variables).value()
         except (RuntimeError, MemoryError, TypeError, ValueError) as error:
-            raise RuleFailed(_FAILED + _plain(str(error))) from error
+            result = error
         if isinstance(result, bool):
             return result
-        reason = _plain(str(result))
-        if reason == INVALID_TIME_ZONE:
-            reason = invalid_time_zone(self._workload.tree, variables)
-        raise RuleFailed(_FAILED + reason)
+        tree = self._workload.tree
+        raise self._failure(failure_reason(_plain(str(result)), tree, data, reads_attributes=bool(self._inputs)))
+
+    def _failure(self, reason: str) -> RuleFailed:
+        return RuleFailed(f"failed to evaluate expression: rule {self.name!r}: {reason}")
 
     def _require_bounded(self, variables: Mapping[str, Any]) -> None:
         size = sum([weigh(value) for value in variables.values()])
@@ -134,7 +138,7 @@ class Rule:
             known = {name: Estimate.of(value) for name, value in variables.items()}
             if self._workload.bound(known) <= MAX_WORK:
                 return
-        raise RuleFailed(f"{_FAILED}inputs too large: rule {self.name!r} could need more than {MAX_WORK} steps")
+        raise RuleFailed(f"inputs too large: it could need more than {MAX_WORK} steps")
 
 
 def weigh(value: object, depth: int = 0) -> int:
@@ -149,18 +153,18 @@ def weigh(value: object, depth: int = 0) -> int:
         case None | bool() | float() | int():
             return 1
         case dict() | list() | Mapping() if depth == MAX_VALUE_DEPTH:
-            raise RuleFailed(f"{_FAILED}values nest deeper than {MAX_VALUE_DEPTH} levels")
+            raise RuleFailed(f"values nest deeper than {MAX_VALUE_DEPTH} levels")
         case dict() | Mapping():
             return 1 + sum([_weigh_text(key) + weigh(item, depth + 1) for key, item in value.items()])
         case list():
             return 1 + sum([weigh(item, depth + 1) for item in value])
         case _:
-            raise RuleFailed(f"{_FAILED}expected a JSON value, got {type(value).__name__}")
+            raise RuleFailed(f"expected a JSON value, got {type(value).__name__}")
 
 
 def _weigh_text(text: str) -> int:
     if "\0" in text or not (text.isascii() or _is_encodable(text)):
-        raise RuleFailed(f"{_FAILED}text holds a NUL or is not valid Unicode: {text[:64]!r}")
+        raise RuleFailed("a text holds a NUL or is not valid Unicode")
     return size_of_text(text)
 
 

@@ -26,8 +26,8 @@ _MOST_QUOTED = 64
 def invalid_time_zone(tree: Node, variables: Mapping[str, Any]) -> str:
     """The library's words, with the zone they are about, and what to do if the machine has no zones at all.
 
-    tree: of the expression that failed; variables: what it was given. A zone that the expression puts together itself
-    is not named.
+    tree: of the expression that failed; variables: those whose values may be named. A zone that the expression puts
+    together itself is not named.
     """
     unknown = (zone for zone in _zones_in(tree, variables) if not _is_known(zone))
     zone = next(unknown, None)

@@ -161,7 +161,7 @@ def test_a_parameter_cannot_be_called_context() -> None:
 @pytest.mark.parametrize(
     ("body", "message"),
     [
-        ("context.data.y == 1", 'Key not found in map : "y"'),
+        ("context.data.y == 1", "context.data has no key 'y'"),
         ("context.data.x + 1 > 2", "No matching overloads found : _+_(double, int64)"),
         ("n / 0 == 1", "divide by zero"),
         ("n % 0 == 1", "modulus by zero"),
@@ -184,18 +184,41 @@ def test_what_cel_cannot_evaluate_fails_the_rule(body: str, message: str) -> Non
 
 
 @pytest.mark.parametrize(
-    "zone", ["'Nowhere/Atall'", "s", "context.data.zone", "context.data['zone']", "context.data.places.home"]
+    ("body", "reason"),
+    [
+        ("context.data[s] == 1", "Key not found in map"),
+        ("{1: 1}[n] == 1", "Key not found in map"),
+        ("'a'.matches(s)", "invalid regular expression"),
+        ("timestamp(0).getHours(s) == 1", "Invalid timezone"),
+        ("[1][n] == 1", "Index error"),
+        ("n / 0 == 1", "divide by zero"),
+        ("n < context.data.name", "No matching overloads found : _<_(int64, string)"),
+        ("context.data.limits.daily > n", "context.data has no key 'limits.daily'"),
+    ],
+)
+def test_errors_name_the_rule_and_no_attribute_value(body, reason):
+    text = failure(lambda: evaluate(body, {"s": "(secret", "n": 7741}, {"name": "x", "limits": {}}))
+    assert text == f"failed to evaluate expression: rule 'r': {reason}"
+
+
+def test_an_error_does_not_show_whether_an_attribute_equals_a_key_of_the_rule():
+    body = "has(context.data.eu) || context.data[s] == 1"
+    assert len({failure(lambda value=value: evaluate(body, {"s": value}, {})) for value in ("eu", "us")}) == 1
+
+
+@pytest.mark.parametrize(
+    "zone", ["'Nowhere/Atall'", "context.data.zone", "context.data['zone']", "context.data.places.home"]
 )
 def test_a_time_zone_that_is_none_is_named(zone: str) -> None:
     given = {"zone": "Nowhere/Atall", "places": {"home": "Nowhere/Atall"}}
     body = f"timestamp(0).getHours('UTC') == 0 && timestamp(0).getDate({zone}) == 1"
     text = failure(lambda: evaluate(body, {"s": "Nowhere/Atall"}, given))
-    assert text == "failed to evaluate expression: Invalid timezone 'Nowhere/Atall'"
+    assert text == "failed to evaluate expression: rule 'r': Invalid timezone 'Nowhere/Atall'"
 
 
 def test_a_time_zone_that_the_rule_puts_together_is_none_all_the_same() -> None:
     text = failure(lambda: evaluate("timestamp(0).getHours('No' + 'where') == 1"))
-    assert text == "failed to evaluate expression: Invalid timezone"
+    assert text == "failed to evaluate expression: rule 'r': Invalid timezone"
 
 
 def test_without_time_zones_on_the_machine_a_rule_says_what_to_install() -> None:
@@ -211,7 +234,7 @@ def test_without_time_zones_on_the_machine_a_rule_says_what_to_install() -> None
         [sys.executable, "-c", program], env=environment, cwd=ROOT, capture_output=True, text=True, check=True
     )
     missing = "Invalid timezone 'Europe/Berlin': the node has no time zone data, install tzdata there"
-    assert told.stdout.splitlines() == ["True", f"failed to evaluate expression: {missing}"]
+    assert told.stdout.splitlines() == ["True", f"failed to evaluate expression: rule 'r': {missing}"]
 
 
 def test_a_missing_argument_fails_the_rule() -> None:
