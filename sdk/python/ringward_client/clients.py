@@ -3,18 +3,17 @@
 from __future__ import annotations
 
 import copy
-import sys
-from collections.abc import AsyncGenerator, Callable, Generator
+from collections.abc import AsyncGenerator, Callable, Coroutine, Generator
 from dataclasses import dataclass, field
 from functools import wraps
 from os import PathLike
 from pathlib import Path
-from typing import Concatenate, ParamSpec, Self, TypeVar
+from typing import Any, Concatenate, ParamSpec, Self, TypeVar
 
 from . import operations
 from .connection import DEFAULT_ADDRESS, DEFAULT_TENANT, DEPTH, AsyncConnection, Channels, Connection, NodeAccess
 from .operations import Scope
-from .pending import Pending, discards_result
+from .pending import Pending, PendingMethod
 from .steps import Items, Steps
 
 P = ParamSpec("P")
@@ -96,13 +95,10 @@ def _iterating(
 
 
 def _awaited(operation: Callable[Concatenate[Scope, P], Steps[T]]) -> Callable[Concatenate[_Base, P], Pending[T]]:
-    @wraps(operation)
-    def method(self: _Base, /, *args: P.args, **kwargs: P.kwargs) -> Pending[T]:
-        if discards_result(sys._getframe(1)):
-            raise TypeError("a call of AsyncClient would have no effect: 'await' is missing")
-        return Pending(self._async.run(operation(self._scope, *args, **kwargs)))
+    def method(self: _Base, /, *args: P.args, **kwargs: P.kwargs) -> Coroutine[Any, Any, T]:
+        return self._async.run(operation(self._scope, *args, **kwargs))
 
-    return method
+    return PendingMethod(method, operation)
 
 
 def _async_iterating(

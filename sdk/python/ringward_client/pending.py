@@ -2,9 +2,11 @@
 
 from __future__ import annotations
 
-from collections.abc import Coroutine, Generator
+import sys
+from collections.abc import Callable, Coroutine, Generator
+from functools import update_wrapper
 from opcode import opmap
-from types import FrameType
+from types import FrameType, MethodType
 from typing import Any, NoReturn, TypeVar
 
 T = TypeVar("T")
@@ -45,7 +47,29 @@ class Pending(Coroutine[Any, Any, T]):
     __hash__ = object.__hash__
 
 
-def discards_result(frame: FrameType) -> bool:
+class PendingMethod:
+    """Wraps a method that returns a coroutine, so that it returns a ``Pending``. operation: gives its name and text.
+
+    Frameworks await only what ``inspect`` takes for a coroutine function, and drop the result of anything else. It
+    takes an object for one if that has the attributes of one; Python 3.11 has no ``markcoroutinefunction``.
+    """
+
+    def __init__(self, method: Callable[..., Coroutine[Any, Any, Any]], operation: Callable[..., Any]) -> None:
+        self._method = method
+        update_wrapper(self, operation)
+        self.__code__, self.__defaults__, self.__kwdefaults__ = _coroutine_function.__code__, None, None
+
+    def __get__(self, client: object, owner: type | None = None) -> Any:
+        return self if client is None else MethodType(self, client)
+
+    def __call__(self, *args: Any, **kwargs: Any) -> Pending[Any]:
+        """Begin a call. Raises TypeError if its result is dropped."""
+        if _discards_result(sys._getframe(1)):  # noqa: SLF001 - the only way to the caller's frame
+            raise TypeError("a call of AsyncClient would have no effect: 'await' is missing")
+        return Pending(self._method(*args, **kwargs))
+
+
+def _discards_result(frame: FrameType) -> bool:
     """Return whether the frame's next instruction drops the result of its current call.
 
     That is ``authz.require(...)`` as a statement, whose result is never used and so cannot raise by itself.
@@ -54,3 +78,7 @@ def discards_result(frame: FrameType) -> bool:
     while index < len(code) and code[index] == _CACHE:
         index += 2
     return index < len(code) and code[index] == _POP_TOP
+
+
+async def _coroutine_function(*args: Any, **kwargs: Any) -> None:
+    """Lends its code object to ``PendingMethod``."""
