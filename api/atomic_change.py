@@ -1,25 +1,28 @@
-"""Reads the filters of Changes.Apply, and rejects those that are too broad or use names that the schema lacks.
+"""Reads the filters of the Changes service, and rejects those that are too broad or use names that the schema lacks.
 
 A misspelt filter would match nothing: its delete would revoke nothing, and its ``must_not_exist`` would always hold.
 """
 
 from __future__ import annotations
 
+import asyncio
 from collections.abc import Collection, Iterable, Mapping
 
 from ringward.api.convert import (
     attribute_filter_from_proto,
-    period_from_proto,
+    relationship_from_proto,
     tuple_filter_from_proto,
     tuple_from_proto,
 )
 from ringward.model.errors import ErrorCode, InvalidRequest, NotFound
 from ringward.model.periods import ALWAYS, Period
-from ringward.model.tuples import RelationTuple
+from ringward.model.tuples import WILDCARD, RelationTuple
 from ringward.proto.ringward.v1 import changes_pb2 as pb
 from ringward.schema.compiled import CompiledSchema
+from ringward.schema.compiler import compile_schema
 from ringward.schema.source import did_you_mean
 from ringward.storage.atomic import Precondition, filter_text
+from ringward.storage.base import SchemaStore, schema_versions
 from ringward.storage.reads import AttributeFilter, DataFilter, TupleFilter
 
 
@@ -29,10 +32,11 @@ def precondition_from_proto(message: pb.Precondition) -> Precondition:
     return Precondition(filter_from_proto(message.must_exist if must_exist else message.must_not_exist), must_exist)
 
 
-def filter_from_proto(message: pb.DataFilter) -> DataFilter:
+def filter_from_proto(message: pb.DataFilter, *, needs_id: bool = True) -> DataFilter:
     """Return the filter. Raises InvalidRequest (VALIDATION) unless it names entities or subjects by type and id.
 
-    Such a filter cannot match a whole tenant, and a store finds its rows through an index.
+    Such a filter cannot match a whole tenant, and a store finds its rows through an index. Without ``needs_id`` it only
+    has to restrict something.
     """
     if message.HasField("tuple"):
         return tuple_from_proto(message.tuple)
@@ -45,7 +49,9 @@ def filter_from_proto(message: pb.DataFilter) -> DataFilter:
         sides = [(where.entity_type, where.entity_ids)]
     if any("" in ids for _, ids in sides):
         raise InvalidRequest(f"filter {filter_text(where)!r} has an empty id", ErrorCode.VALIDATION)
-    if not any(kind and ids for kind, ids in sides):
+    if not needs_id and where.is_empty:
+        raise InvalidRequest("a delete needs a filter that restricts something", ErrorCode.VALIDATION)
+    if needs_id and not any(kind and ids for kind, ids in sides):
         raise InvalidRequest(
             f"filter {filter_text(where)!r} is too broad: give the type and id of an entity or of a subject",
             ErrorCode.VALIDATION,
@@ -59,12 +65,7 @@ def periods_from_proto(writes: Iterable[pb.RelationshipWrite]) -> Mapping[Relati
     Raises InvalidRequest (VALIDATION), naming the relationship, for invalid times or two different ones.
     """
     periods: dict[RelationTuple, Period] = {}
-    for write in writes:
-        row = tuple_from_proto(write.tuple)
-        try:
-            period = period_from_proto(write)
-        except InvalidRequest as error:
-            raise InvalidRequest(f"relationship {row}: {error}", ErrorCode.VALIDATION) from error
+    for row, period in map(relationship_from_proto, writes):
         if periods.setdefault(row, period) != period:
             raise InvalidRequest(f"relationship {row} is given twice, with different times", ErrorCode.VALIDATION)
     return {row: period for row, period in periods.items() if period != ALWAYS}
@@ -103,3 +104,53 @@ def admit_filter(schema: CompiledSchema, where: DataFilter) -> None:
         subjects = [schema.entities[where.subject_type]] if where.subject_type else schema.entities.values()
         members = {name for entity in subjects for name in (*entity.relations, *entity.permissions)}
         require("subject relation", where.subject_relation, members, ErrorCode.RELATION_DEFINITION_NOT_FOUND)
+
+
+async def ensure_can_match(
+    schemas: SchemaStore, tenant: str, schema: CompiledSchema, filters: Iterable[DataFilter]
+) -> None:
+    """Raise NotFound for a filter that matches nothing that a schema, or any other version of the tenant, admits."""
+    faults = [(where, fault) for where in filters if (fault := _mismatch(schema, where))]
+    if not faults:
+        return
+    async for record in schema_versions(schemas, tenant):
+        if any(all(name in record.text for name in _names_in(where)) for where, _ in faults):  # spares compiling
+            older = await asyncio.to_thread(compile_schema, record.text)
+            if not (faults := [(where, fault) for where, fault in faults if _mismatch(older, where)]):
+                return
+    raise faults[0][1]
+
+
+def _names_in(where: DataFilter) -> Iterable[str]:
+    if isinstance(where, AttributeFilter):
+        return where.entity_type, *where.names
+    return where.entity_type, where.relation, where.subject_type, where.subject_relation
+
+
+def _mismatch(schema: CompiledSchema, where: DataFilter) -> NotFound | None:
+    try:
+        admit_filter(schema, where)
+        _admit_subject(schema, where)
+    except NotFound as error:
+        return error
+    return None
+
+
+def _admit_subject(schema: CompiledSchema, where: DataFilter) -> None:
+    """Raise NotFound, naming the filter, if it names a relation and subjects that this relation cannot hold."""
+    if isinstance(where, AttributeFilter) or not (where.relation and where.subject_type):
+        return
+    targets = [
+        target
+        for entity in schema.entities.values()
+        if where.entity_type in ("", entity.name) and where.relation in entity.relations
+        for target in entity.targets_with_wildcards(where.relation)
+    ]
+    is_exact = isinstance(where, RelationTuple)
+    ids = (where.subject_id,) if isinstance(where, RelationTuple) else where.subject_ids or (WILDCARD,)
+    types = {where.subject_type, *([f"{where.subject_type}:{WILDCARD}"] if WILDCARD in ids else [])}
+    relations = {target.relation for target in targets if target.type in types}
+    if not (where.subject_relation in relations if is_exact or where.subject_relation else relations):
+        taken = ", ".join(dict.fromkeys("#".join(filter(None, target)) for target in targets))
+        message = f"filter {filter_text(where)!r} cannot match: the relation takes {taken}"
+        raise NotFound(message, ErrorCode.SUBJECT_TYPE_NOT_FOUND)

@@ -19,7 +19,7 @@ from ringward.model.attributes import Attribute, AttributeKind, AttributeValue
 from ringward.model.check import NO_CONTEXT, Context, Verdict
 from ringward.model.errors import ErrorCode, InvalidRequest
 from ringward.model.expand import Branch, Combination, Expansion, Subjects, Value, Values
-from ringward.model.periods import ALWAYS, Period
+from ringward.model.periods import ALWAYS, Period, Relationship
 from ringward.model.tuples import EntityRef, RelationTuple, SubjectRef
 from ringward.proto.base.v1 import base_pb2 as pb
 from ringward.storage.base import Bundle, BundleOperation
@@ -176,7 +176,10 @@ def time_to_proto(time: datetime) -> Timestamp:
 
 
 class _Timed(Protocol):
-    """A message with the times of a relationship."""
+    """A message with a relationship and its times."""
+
+    @property
+    def tuple(self) -> pb.Tuple: ...
 
     @property
     def starts_at(self) -> Timestamp: ...
@@ -192,6 +195,15 @@ def period_from_proto(message: _Timed) -> Period:
     start = time_from_proto(message.starts_at) if message.HasField("starts_at") else None
     end = time_from_proto(message.ends_at) if message.HasField("ends_at") else None
     return Period.between(start, end) if start or end else ALWAYS
+
+
+def relationship_from_proto(message: _Timed) -> Relationship:
+    """The relationship of a message. Raises InvalidRequest (VALIDATION), naming it, for invalid times."""
+    key = tuple_from_proto(message.tuple)
+    try:
+        return Relationship(key, period_from_proto(message))
+    except InvalidRequest as error:
+        raise InvalidRequest(f"relationship {key}: {error}", ErrorCode.VALIDATION) from error
 
 
 def period_to_proto(period: Period) -> tuple[Timestamp | None, Timestamp | None]:

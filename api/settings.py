@@ -83,6 +83,7 @@ class OidcSettings:
 
     roles_claim: if set, a token has only the roles that this claim lists, each after ``role_prefix``. tenants_claim: if
     set, a token may use only the tenants that this claim lists. key_file: named keys that are accepted beside tokens.
+    enforces_expiry: tokens must have ``exp``, and streams end with them.
     """
 
     issuer: str
@@ -101,6 +102,7 @@ class OidcSettings:
     tenants_claim: str = ""
     role_prefix: str = "ringward:"
     key_file: KeyFileSettings | None = None
+    enforces_expiry: bool = False
 
 
 AuthSettings = PresharedSettings | OidcSettings

@@ -17,7 +17,7 @@ from google.protobuf.message import Message
 
 from ringward.api.headers import staleness_headers
 from ringward.model.caller import current_caller
-from ringward.model.errors import LimitExceeded
+from ringward.model.errors import LimitExceeded, Unauthenticated
 from ringward.transport.calls import Metadata
 
 STALL_TIMEOUT_S = 30.0
@@ -51,13 +51,17 @@ class ResponseStream(Protocol):
 async def pour(responses: Responses, stream: ResponseStream) -> None:
     """Send all responses. Raises what the handler raises, and LimitExceeded if the client stalls.
 
-    Raises Unauthenticated instead of sending a response if the caller's key has been revoked.
+    Raises Unauthenticated instead of sending a response if the caller's key or token no longer holds.
     """
     caller = current_caller()
     stall_timeout_s = STALL_TIMEOUT_S
     is_open = False
     async for response in responses:
-        caller.require_valid()
+        try:
+            caller.require_valid()
+        except Unauthenticated as error:
+            await responses.athrow(error)  # the handler may add where to resume
+            raise
         if isinstance(response, StreamOpened):
             stall_timeout_s = response.stall_timeout_s
             is_open = True

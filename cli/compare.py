@@ -18,7 +18,7 @@ from ringward.client.cel_text import NotPrintable
 from ringward.client.connection import NodeClient
 from ringward.client.data_text import DataItem
 from ringward.model.errors import InvalidRequest
-from ringward.model.periods import TimedTuple
+from ringward.model.periods import Relationship
 from ringward.storage.base import Tenant
 from ringward.text.text_file import TextFile
 from ringward.transfer.backup.catalog import list_tenant_ids
@@ -170,8 +170,7 @@ def _only_in(first: Mapping[str, object], second: Mapping[str, object], label: s
 
 
 def _row_text(item: DataItem) -> str:
-    value = str(item) if isinstance(item, TimedTuple) else encode_row(item)
-    return value if isinstance(value, str) else json.dumps(value, ensure_ascii=False)
+    return str(item) if isinstance(item, Relationship) else json.dumps(encode_row(item), ensure_ascii=False)
 
 
 def _described(tenant: Tenant | None) -> str:

@@ -11,7 +11,7 @@ import click
 from click.core import ParameterSource
 
 from ringward.api.convert_schema import schema_to_proto
-from ringward.cli.arguments import DOCUMENT_PATH
+from ringward.cli.arguments import DOCUMENT_PATH, TextForm
 from ringward.cli.client.command import FAILED, ClientCommand
 from ringward.cli.import_report import rejected_path, report_rows
 from ringward.cli.progress import progress_shown
@@ -29,6 +29,7 @@ from ringward.schema.compiled import CompiledSchema
 from ringward.schema.compiler import compile_schema
 from ringward.text.documents import STANDARD_INPUT, UnusableFile
 from ringward.text.text_file import TextFile
+from ringward.transfer.backup.catalog import read_latest_version
 from ringward.transfer.backup.export_file import ExportFile, is_export
 from ringward.transfer.backup.folder import read_folder
 from ringward.transfer.backup.restoring import can_resume, remove_example_tenant, restore_definitions
@@ -37,13 +38,27 @@ from ringward.transfer.file_source import FileSource
 from ringward.transfer.import_log import ImportLog
 from ringward.transfer.importing import import_rows
 from ringward.transfer.opening import open_source
+from ringward.transfer.orphans import report_orphans
 from ringward.transfer.reading import ReadOptions
 from ringward.transfer.source import RowRules, Source
+from ringward.transfer.time_columns import parse_zone
 from ringward.transfer.writing import BatchWriter, NoWriter
 
 REJECTED = 1
 
-_FILE_OPTIONS = ("row", "columns", "delimiter", "encoding", "ignore_column", "skip_unmatched", "literal_ids")
+_FILE_OPTIONS = (
+    "row",
+    "columns",
+    "delimiter",
+    "encoding",
+    "ignore_column",
+    "skip_unmatched",
+    "literal_ids",
+    "start_column",
+    "end_column",
+    "end_inclusive",
+    "time_zone",
+)
 _NEARLY_AN_ADDRESS = re.compile(r"postgres(ql)?:", re.IGNORECASE)  # no message quotes it: it may hold a password
 
 _EPILOG = """\b
@@ -67,9 +82,19 @@ Run again after a break, it goes on where it was. Exit code: 0 all is imported, 
 @click.option("--delimiter", default="", metavar="SIGN", help="Between cells; else found out.")
 @click.option("--encoding", default="", help="Of the file, such as cp1252; else UTF-8 or what its first bytes say.")
 @click.option("--ignore-column", multiple=True, metavar="NAME", help="Leave out this column. May be given often.")
+@click.option("--start-column", default="", metavar="NAME", help="The column that says when a relationship starts.")
+@click.option("--end-column", default="", metavar="NAME", help="The column that says when it ends.")
+@click.option("--end-inclusive", is_flag=True, help="An end that is a date alone includes that day.")
+@click.option(
+    "--time-zone", type=TextForm(parse_zone, "zone"), help="Of times without one: Europe/Berlin, UTC, +01:00."
+)
 @click.option("--skip-unmatched", is_flag=True, help="Skip rows that match no template instead of rejecting them.")
 @click.option("--literal-ids", is_flag=True, help="Store ids such as * and 1.2E+11 instead of rejecting them.")
-@click.option("--schema", type=click.Choice(["write", "keep"]), help="If the file has another schema than the tenant.")
+@click.option(
+    "--schema",
+    type=click.Choice(["write", "keep", "force"]),
+    help="If the file has another schema than the tenant; force writes it even if stored rows stop counting.",
+)
 @click.option("--rejected", type=click.Path(path_type=Path), metavar="FILE", help="For rejected rows.")
 @click.option("--calls", type=click.IntRange(1, 64), default=4, show_default=True, help="How many at once.")
 @click.option("--from-start", is_flag=True, help="Do not go on where an earlier run was broken off.")
@@ -82,8 +107,8 @@ def import_file(
     """Import relationships and attributes from a file into a tenant, or all that a Permify has from its database.
 
     FILE is CSV, TSV, JSON, a validation file, a store of SpiceDB or OpenFGA, or what `ringward export` wrote; `-` is
-    standard input. Rows that cannot be stored go to FILE.rejected.csv, each with its line and the reason. What is there
-    already stays as it is.
+    standard input. Rows that cannot be stored go to FILE.rejected.csv, each with its line and the reason. An import
+    only adds: it never shortens or removes a relationship.
 
     From Permify's database come all tenants, or the one that --tenant names, with schemas and bundles.
     """
@@ -186,6 +211,10 @@ def _read_options(given: Mapping[str, Any]) -> ReadOptions:
         ignored_columns=given["ignore_column"],
         skip_unmatched=given["skip_unmatched"],
         literal_ids=given["literal_ids"],
+        start_column=given["start_column"],
+        end_column=given["end_column"],
+        end_inclusive=given["end_inclusive"],
+        time_zone=given["time_zone"],
     )
 
 
@@ -204,7 +233,8 @@ class _Target:
     def prepare(self, source: Source, choice: str | None, *, is_dry_run: bool) -> None:
         """Write the schemas of the source. Ends the command if there is no schema, or a choice to make.
 
-        choice: ``write`` or ``keep``, for a source whose schema is not the tenant's.
+        choice: ``write``, ``force`` or ``keep``, for a source whose schema is not the tenant's. Raises as
+        ``report_orphans``.
         """
         stored = read_schema(self._node)
         try:
@@ -216,6 +246,8 @@ class _Target:
             if print_definition(schema_to_proto(latest)) != text:
                 if stored.entity_definitions and choice is None:
                     give_up("the file has another schema than the tenant: choose --schema write or keep", code=FAILED)
+                if replaced := read_latest_version(self._node):
+                    report_orphans(self._node, _compiled(replaced.text), latest, may_refuse=choice == "write")
                 self._write_schemas([] if is_dry_run else schemas)
                 self.schema = latest
         if not (self.schema or stored.entity_definitions):

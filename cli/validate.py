@@ -132,7 +132,7 @@ def admit_data(file: ValidationFile) -> None:
     """
     schema = compile_schema(file.schema)
     problems = []
-    for relationship in file.relationships:
+    for relationship, _ in file.relationships:
         try:
             admit_tuple(schema, relationship)
         except (InvalidRequest, NotFound) as error:
@@ -150,7 +150,7 @@ def _traps_in(file: ValidationFile) -> Iterator[str]:
     schema = compile_schema(file.schema)
     yield from schema_warnings(schema)
     contextual = (row for scenario in file.scenarios for case in scenario.cases for row in case.context.tuples)
-    for row in dict.fromkeys((*file.relationships, *contextual)):
+    for row in dict.fromkeys((*(key for key, _ in file.relationships), *contextual)):
         if is_undeclared_wildcard(schema, row):
             yield f"{file.places[row]}: {plain_id_warning(row)}" if row in file.places else plain_id_warning(row)
 

@@ -1,4 +1,4 @@
-"""Builds the request of Changes.Apply from patterns and items, as commands and validation files give them."""
+"""Builds the requests of the Changes service from patterns and items, as commands and validation files give them."""
 
 from __future__ import annotations
 
@@ -8,11 +8,13 @@ from dataclasses import dataclass
 from ringward.api.convert import attribute_to_proto, period_to_proto, tuple_to_proto
 from ringward.client.data_text import DataItem, DataPattern
 from ringward.model.attributes import Attribute
-from ringward.model.periods import ALWAYS, TimedTuple
+from ringward.model.periods import Relationship
 from ringward.model.tuples import RelationTuple
 from ringward.proto.ringward.v1 import changes_pb2 as pb
 
 APPLY = "/ringward.v1.Changes/Apply"
+ADD = "/ringward.v1.Changes/Add"
+DELETE = "/ringward.v1.Changes/Delete"
 
 
 @dataclass(frozen=True, slots=True)
@@ -51,16 +53,30 @@ def apply_request(tenant: str, change: PatternChange) -> pb.ApplyRequest:
     )
 
 
-def _write_of(item: RelationTuple | TimedTuple) -> pb.RelationshipWrite:
-    relationship, period = item if isinstance(item, TimedTuple) else (item, ALWAYS)
-    starts_at, ends_at = period_to_proto(period)
-    return pb.RelationshipWrite(tuple=tuple_to_proto(relationship), starts_at=starts_at, ends_at=ends_at)
+def add_request(tenant: str, items: Sequence[DataItem]) -> pb.AddRequest:
+    """Return the request that writes items, and shortens no stored relationship."""
+    written = apply_request(tenant, PatternChange(write=items))
+    return pb.AddRequest(tenant_id=tenant, relationships=written.relationships, attributes=written.attributes)
+
+
+def delete_request(tenant: str, patterns: Sequence[DataPattern]) -> pb.DeleteRequest:
+    """Return the request that deletes what ``data read`` prints for the patterns."""
+    return pb.DeleteRequest(tenant_id=tenant, filters=[where for each in patterns for where in _wide_filters(each)])
+
+
+def _write_of(item: Relationship) -> pb.RelationshipWrite:
+    starts_at, ends_at = period_to_proto(item.period)
+    return pb.RelationshipWrite(tuple=tuple_to_proto(item.key), starts_at=starts_at, ends_at=ends_at)
 
 
 def _filters(pattern: DataPattern) -> list[pb.DataFilter]:
     """Return the filters of a pattern, that for relationships first. A whole relationship selects only itself."""
     if pattern.is_relationship:
         return [pb.DataFilter(tuple=tuple_to_proto(RelationTuple.parse(str(pattern))))]
+    return _wide_filters(pattern)
+
+
+def _wide_filters(pattern: DataPattern) -> list[pb.DataFilter]:
     filters = []
     if (tuples := pattern.tuple_filter) is not None:
         filters.append(pb.DataFilter(tuple_filter=tuples))

@@ -2,36 +2,41 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
+from dataclasses import astuple, dataclass
 
 from ringward.model.attributes import Attribute
 from ringward.model.errors import InvalidRequest
-from ringward.model.periods import TimedTuple, parse_relationship
+from ringward.model.identifiers import id_fault, name_fault
+from ringward.model.periods import Relationship, parse_relationship
 from ringward.model.tuples import RelationTuple
 from ringward.proto.base.v1 import base_pb2 as pb
 
+DataItem = Relationship | Attribute
+"""What commands and files write and read."""
+
 Stored = RelationTuple | Attribute
-
-DataItem = Stored | TimedTuple
-"""What commands and files write and read: relationships may have times."""
+"""An item without its times, which is enough to validate or delete it."""
 
 
-SHAPE = "TYPE[:ID][#RELATION][@TYPE[:ID][#RELATION]] or TYPE[:ID]$ATTRIBUTE"
-
-
-def parse_stored(text: str) -> Stored:
-    """Read ``type:id#relation@type:id`` or ``type:id$name|kind:value``. Raises InvalidRequest, quoting the text."""
-    return Attribute.parse(text) if "$" in text.partition("#")[0] else RelationTuple.parse(text)
+SHAPE = "TYPE[:ID][#[RELATION][@TYPE[:ID][#RELATION]]] or TYPE[:ID]$ATTRIBUTE"
 
 
 def parse_item(text: str) -> DataItem:
-    """As ``parse_stored``; ``from TIME`` and ``until TIME`` may follow a relationship."""
+    """Read ``type:id#relation@type:id [from TIME] [until TIME]`` or ``type:id$name|kind:value``.
+
+    Raises InvalidRequest, quoting the text.
+    """
     return Attribute.parse(text) if "$" in text.partition("#")[0] else parse_relationship(text)
+
+
+def parse_stored(text: str) -> Stored:
+    """As ``parse_item``, where times have no place: in a context, or in a deletion."""
+    return Attribute.parse(text) if "$" in text.partition("#")[0] else RelationTuple.parse(text)
 
 
 def without_times(item: DataItem) -> Stored:
     """The relationship or attribute of an item."""
-    return item.relationship if isinstance(item, TimedTuple) else item
+    return item.key if isinstance(item, Relationship) else item
 
 
 @dataclass(frozen=True, slots=True)
@@ -51,7 +56,18 @@ class DataPattern:
 
     @classmethod
     def parse(cls, text: str) -> DataPattern:
-        """Read a pattern. Raises InvalidRequest, quoting the text, for any other shape."""
+        """Read a pattern. Raises InvalidRequest, quoting the text, for another shape or invalid names and ids."""
+        pattern = cls._split(text)
+        entity_type, entity_id, relation, subject_type, subject_id, *others = astuple(pattern)
+        names, ids = (entity_type, relation, subject_type, *others), (entity_id, subject_id)
+        for fault in (*map(name_fault, filter(None, names)), *map(id_fault, filter(None, ids))):
+            if fault:
+                hint = f"; for a subject write {text.strip().replace('@', '#@', 1)}" if "@" in entity_type else ""
+                raise InvalidRequest(f"{text!r} cannot match: {fault}{hint}")
+        return pattern
+
+    @classmethod
+    def _split(cls, text: str) -> DataPattern:
         owner, hash_sign, rest = text.strip().partition("#")
         if not hash_sign:
             owner, dollar, attribute = owner.partition("$")

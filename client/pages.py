@@ -8,10 +8,10 @@ from typing import TypeVar
 
 import grpc
 
-from ringward.api.convert import attribute_from_proto, period_from_proto, tuple_from_proto
+from ringward.api.convert import attribute_from_proto, relationship_from_proto, tuple_from_proto
 from ringward.client.connection import CallFailed, NodeClient
-from ringward.client.data_text import DataItem, DataPattern, Stored
-from ringward.model.periods import with_period
+from ringward.client.data_text import DataItem, DataPattern
+from ringward.model.periods import Relationship
 from ringward.proto.base.v1 import base_pb2
 from ringward.proto.base.v1 import service_pb2 as pb
 from ringward.proto.ringward.v1 import backup_pb2, insight_pb2
@@ -75,47 +75,40 @@ def schema_versions(node: NodeClient) -> list[str]:
         return []
 
 
-def read_data(
-    node: NodeClient, pattern: DataPattern, *, snap_token: str = "", page_size: int = PAGE_SIZE
-) -> Iterator[Stored]:
-    """Relationships, then attributes that match, each in the order they were written. Raises CallFailed.
-
-    Without a snap token each page shows the data of its own moment.
-    """
-    if tuples := pattern.tuple_filter:
-        asked = pb.RelationshipReadRequest(
-            tenant_id=node.tenant,
-            metadata=pb.RelationshipReadRequestMetadata(snap_token=snap_token),
-            filter=tuples,
-            page_size=page_size,
-        )
-        for page in pages(node, "/base.v1.Data/ReadRelationships", asked, pb.RelationshipReadResponse):
-            yield from map(tuple_from_proto, page.tuples)
-    yield from _read_attributes(node, pattern, snap_token, page_size)
-
-
 def read_items(
     node: NodeClient, pattern: DataPattern, *, snap_token: str = "", page_size: int = PAGE_SIZE
 ) -> Iterator[DataItem]:
-    """As ``read_data``, with the times of relationships and with those that have not started, if the node has any."""
+    """Relationships that hold, pending ones, then attributes, each in the order they were written. Raises CallFailed.
+
+    Without a snap token, pages may show the data of different moments.
+    """
     if tuples := pattern.tuple_filter:
         asked = ReadRelationshipsRequest(
             tenant_id=node.tenant, snap_token=snap_token, filter=tuples, page_size=page_size
         )
         try:
             for page in pages(node, "/ringward.v1.Relationships/Read", asked, ReadRelationshipsResponse):
-                yield from (
-                    with_period(tuple_from_proto(one.tuple), period_from_proto(one)) for one in page.relationships
-                )
+                yield from map(relationship_from_proto, page.relationships)
         except CallFailed as error:
             if error.code is not grpc.StatusCode.UNIMPLEMENTED or asked.continuous_token:
                 raise
-            yield from read_data(node, pattern, snap_token=snap_token, page_size=page_size)
-            return
+            yield from _read_tuples(node, tuples, snap_token, page_size)
     yield from _read_attributes(node, pattern, snap_token, page_size)
 
 
-def _read_attributes(node: NodeClient, pattern: DataPattern, snap_token: str, page_size: int) -> Iterator[Stored]:
+def _read_tuples(node: NodeClient, where: base_pb2.TupleFilter, snap_token: str, page_size: int) -> Iterator[DataItem]:
+    """Read from a node that knows no times."""
+    asked = pb.RelationshipReadRequest(
+        tenant_id=node.tenant,
+        metadata=pb.RelationshipReadRequestMetadata(snap_token=snap_token),
+        filter=where,
+        page_size=page_size,
+    )
+    for page in pages(node, "/base.v1.Data/ReadRelationships", asked, pb.RelationshipReadResponse):
+        yield from (Relationship(tuple_from_proto(row)) for row in page.tuples)
+
+
+def _read_attributes(node: NodeClient, pattern: DataPattern, snap_token: str, page_size: int) -> Iterator[DataItem]:
     if attributes := pattern.attribute_filter:
         wanted = pb.AttributeReadRequest(
             tenant_id=node.tenant,

@@ -6,8 +6,8 @@ from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 
 from ringward.client.connection import NodeClient
-from ringward.client.data_text import DataPattern, Stored
-from ringward.client.pages import read_data
+from ringward.client.data_text import DataPattern, Stored, without_times
+from ringward.client.pages import read_items
 from ringward.client.schema_text import SchemaPart, declares_wildcard, parts_of
 from ringward.model.tuples import RelationTuple
 from ringward.proto.base.v1 import base_pb2 as pb
@@ -69,7 +69,7 @@ def orphans_of(node: NodeClient, before: pb.SchemaDefinition, after: pb.SchemaDe
     for what, lost in _lost(before, after):
         found: list[Stored] = []
         count = 0
-        for item in read_data(node, lost):
+        for item in map(without_times, read_items(node, lost)):
             if isinstance(item, RelationTuple) and lost.subject_type and item.subject_relation != lost.subject_relation:
                 continue  # a filter without a relation finds usersets, too
             if lost.subject_type and not lost.subject_id and _is_wildcard_in(item, before, after):

@@ -197,6 +197,7 @@ def node_settings(configuration: Configuration) -> NodeSettings:
         staleness=StalenessBound(
             configuration.seconds("service.max_staleness"), configuration.seconds("service.max_outage_staleness")
         ),
+        advances_tokens=configuration.text("service.snap_tokens") == "at-least-as-new",
         telemetry=_telemetry_settings(configuration),
         operations=_operations_settings(configuration),
         profiler=_profiler_settings(configuration),
@@ -380,6 +381,7 @@ def _oidc_settings(configuration: Configuration) -> OidcSettings:
         roles_claim=configuration.text("authn.oidc.roles_claim"),
         tenants_claim=configuration.text("authn.oidc.tenants_claim"),
         role_prefix=configuration.text("authn.oidc.role_prefix"),
+        enforces_expiry=configuration.is_on("authn.oidc.enforce_expiry"),
         key_file=_key_file(configuration),
     )
 

@@ -189,6 +189,12 @@ SETTINGS: tuple[Setting, ...] = (
     ),
     Setting("authn.oidc.tenants_claim", "Claim that lists a token's tenants, such as org_id; empty allows all."),
     Setting("authn.oidc.role_prefix", "What precedes the name of a role in its claim.", default="ringward:"),
+    Setting(
+        "authn.oidc.enforce_expiry",
+        "Refuse tokens without exp, and end streams when their token expires.",
+        ValueKind.SWITCH,
+        "false",
+    ),
     Setting("authn.oidc.refresh_interval", "How often the issuer's keys are fetched.", ValueKind.DURATION, "15m0s"),
     Setting(
         "authn.oidc.backoff_interval",
@@ -381,6 +387,12 @@ SETTINGS: tuple[Setting, ...] = (
         "The default is lowered to fit the memory the node may use.",
         ValueKind.SIZE,
         "512MiB",
+    ),
+    Setting(
+        "service.snap_tokens",
+        "What a snap token of a check or lookup means: exact, the data of its write; at-least-as-new, the newest data.",
+        default="exact",
+        choices=("exact", "at-least-as-new"),
     ),
     Setting(
         "service.max_staleness",

@@ -39,7 +39,7 @@ from ringward.model.errors import AuthzError, InvalidRequest
 from ringward.model.tuples import EntityRef, RelationTuple, SubjectRef
 from ringward.proto.base.v1 import base_pb2
 from ringward.proto.ringward.v1 import insight_pb2 as pb
-from ringward.storage.base import HistoryStore
+from ringward.storage.base import Storage
 
 _USUAL_DEPTH = 100  # of a recorded check that does not tell how deep it was allowed to go
 
@@ -99,13 +99,13 @@ class InsightService:
         explainer: Explainer,
         replayer: Replayer,
         decision_streams: DecisionStreams,
-        history: HistoryStore,
+        storage: Storage,
     ) -> None:
         self._invoker = invoker
         self._explainer = explainer
         self._replayer = replayer
         self._decision_streams = decision_streams
-        self._history = history
+        self._storage = storage
 
     @takes(_explain_request)
     @answered_again
@@ -115,11 +115,11 @@ class InsightService:
 
     def decisions(self, request: pb.DecisionsRequest) -> Responses:
         """See ``DecisionStreams.answers``."""
-        return self._decision_streams.answers(request)
+        return self._decision_streams.answers(request, self._storage)
 
     async def history(self, request: pb.HistoryRequest) -> pb.HistoryResponse:
         """See ``history_page``."""
-        return await history_page(self._history, request)
+        return await history_page(self._storage, request)
 
     @takes(_replay_request)
     @answered_again

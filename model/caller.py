@@ -82,10 +82,11 @@ ALL_TENANTS = TenantScope(["*"])
 class Caller:
     """Who makes a call. name: shown in the decision log and the history; never a secret, and empty on an open node.
 
-    is_revoked: set when the key is removed or its rights change, which ends its open streams.
+    is_revoked: set when its key is removed or its rights change. verify: raises Unauthenticated once its token no
+    longer holds. Both end its open streams.
     """
 
-    __slots__ = ("_name", "is_revoked", "roles", "tenants")
+    __slots__ = ("_name", "is_revoked", "roles", "tenants", "verify")
 
     def __init__(
         self, name: str | Callable[[], str], *, roles: frozenset[Role], tenants: TenantScope = ALL_TENANTS
@@ -94,6 +95,7 @@ class Caller:
         self.roles = roles
         self.tenants = tenants
         self.is_revoked = False
+        self.verify: Callable[[], None] | None = None
 
     def __repr__(self) -> str:
         return f"<Caller {self.name!r} {','.join(sorted(self.roles))}>"
@@ -118,7 +120,9 @@ class Caller:
             raise PermissionDenied(f"the caller {self.name!r} has no role in the tenant {tenant!r}")
 
     def require_valid(self) -> None:
-        """Raise Unauthenticated (INVALID_KEY) if the key was revoked after the call began."""
+        """Raise Unauthenticated if the key or token has lost its validity after the call began."""
+        if self.verify is not None:
+            self.verify()
         if self.is_revoked:
             raise Unauthenticated(f"the key {self.name!r} was revoked or changed", ErrorCode.INVALID_KEY)
 

@@ -1,4 +1,4 @@
-"""The period in which a relationship holds, and the text form ``doc:1#viewer@user:ann from TIME until TIME``."""
+"""Relationships with their times, and the text form ``doc:1#viewer@user:ann from TIME until TIME``."""
 
 from __future__ import annotations
 
@@ -36,6 +36,18 @@ class Period(NamedTuple):
         """Whether a Unix time lies in the period."""
         return (self.starts_at is None or self.starts_at <= time) and (self.ends_at is None or time < self.ends_at)
 
+    def has_ended(self, time: float) -> bool:
+        """Whether the period lies before a Unix time."""
+        return self.ends_at is not None and self.ends_at <= time
+
+    def union(self, other: Period) -> Period | None:
+        """The period that holds whenever either does; None if there is a gap between them."""
+        starts = [bound for bound in (self.starts_at, other.starts_at) if bound is not None]
+        ends = [bound for bound in (self.ends_at, other.ends_at) if bound is not None]
+        if starts and ends and max(starts) > min(ends):
+            return None
+        return Period(min(starts) if len(starts) == 2 else None, max(ends) if len(ends) == 2 else None)
+
     def next_transition(self, time: float) -> int | None:
         """The first start or end after a Unix time; None if there is none."""
         return next((bound for bound in self if bound is not None and bound > time), None)
@@ -49,32 +61,30 @@ class Period(NamedTuple):
 ALWAYS = Period()
 
 
-class TimedTuple(NamedTuple):
-    """A relationship that holds only in a period."""
+class Relationship(NamedTuple):
+    """A relationship with its times: what commands, files and feeds read and write.
 
-    relationship: RelationTuple
-    period: Period
+    key: identifies it, and is all that a check needs to know of one that holds.
+    """
+
+    key: RelationTuple
+    period: Period = ALWAYS
 
     def __str__(self) -> str:
         """The text form."""
-        return f"{self.relationship} {self.period}"
+        return str(self.key) if self.period == ALWAYS else f"{self.key} {self.period}"
 
 
-def with_period(relationship: RelationTuple, period: Period) -> RelationTuple | TimedTuple:
-    """Return the relationship itself if the period is ``ALWAYS``."""
-    return relationship if period == ALWAYS else TimedTuple(relationship, period)
-
-
-def parse_relationship(text: str) -> RelationTuple | TimedTuple:
+def parse_relationship(text: str) -> Relationship:
     """Read a relationship, which ``from TIME`` and ``until TIME`` may follow. Raises InvalidRequest."""
     keyword = _FIRST_KEYWORD.search(text)
     if keyword is None:
-        return RelationTuple.parse(text)
+        return Relationship(RelationTuple.parse(text))
     times = _TIMES.fullmatch(" " + " ".join(text[keyword.start() :].split()))
     if times is None:
         raise InvalidRequest(f"expected RELATIONSHIP [from TIME] [until TIME], got {text!r}", ErrorCode.VALIDATION)
     start, end = (None if part is None else parse_time(part) for part in times.groups())
-    return TimedTuple(RelationTuple.parse(text[: keyword.start()]), Period.between(start, end))
+    return Relationship(RelationTuple.parse(text[: keyword.start()]), Period.between(start, end))
 
 
 def parse_time(text: str) -> datetime:

@@ -37,7 +37,9 @@ class CheckStack:
         heads = HeadTracker(storage, replica=replica_of(storage, settings.database))
         indexes = Indexes(storage, heads, settings.index_bytes)
         catalog = SchemaCatalog(storage, settings.schema_cache_entries)
-        resolver = SnapshotResolver(heads, catalog, mark=storage.mark, is_in_memory=indexes.find)
+        resolver = SnapshotResolver(
+            heads, catalog, mark=storage.mark, is_in_memory=indexes.find, advances_tokens=settings.advances_tokens
+        )
         cache = AnswerCache(max_bytes=settings.answer_cache_bytes, max_entries=settings.answer_cache_entries)
         evaluator = EvaluatingChecker(TracedReads(storage) if is_traced else storage, indexes, cache)
         single_flight = SingleFlightChecker(evaluator)

@@ -19,13 +19,13 @@ from ringward.api.observation import CallIds, CallObserver, Observation
 from ringward.api.rest.host import RestHost
 from ringward.api.rpc.backup import BackupService
 from ringward.api.rpc.bundle import BundleListService, BundleService
-from ringward.api.rpc.data import DataService
+from ringward.api.rpc.data import ChangesService, DataService
 from ringward.api.rpc.inspect import InspectService
 from ringward.api.rpc.permission import LookupService, PermissionService
 from ringward.api.rpc.relationships import RelationshipService
 from ringward.api.rpc.schema import SchemaService
 from ringward.api.rpc.tenancy import TenancyService
-from ringward.api.rpc.watch import WatchService, response_of
+from ringward.api.rpc.watch import CommitMessages, WatchService, messages_of
 from ringward.api.services import Services
 from ringward.api.tls import ListenerTls
 from ringward.api.traces import CallTraces
@@ -46,7 +46,6 @@ from ringward.node.operating import measurements_of, measuring, operations_serve
 from ringward.node.settings import NodeSettings
 from ringward.node.stores import opened_storage, storage_place, warning_about
 from ringward.node.transports import Transports
-from ringward.proto.base.v1.service_pb2 import WatchResponse
 from ringward.storage.base import Storage
 from ringward.telemetry.logs import LogTap
 
@@ -247,10 +246,10 @@ async def _listening(hosts: Sequence[GrpcHost | RestHost], health: Health, grace
                 stopping.create_task(host.stop(grace_s))
 
 
-def _tails(settings: NodeSettings, storage: Storage) -> Tails[WatchResponse]:
+def _tails(settings: NodeSettings, storage: Storage) -> Tails[CommitMessages]:
     return Tails(
         storage,
-        partial(response_of, mark=storage.mark),
+        partial(messages_of, mark=storage.mark),
         kept_commits=settings.database.watch_buffer_size,
         refresh_s=settings.watch.heartbeat_interval_s,
     )
@@ -260,7 +259,7 @@ def _services(
     settings: NodeSettings,
     storage: Storage,
     invoker: Invoker,
-    tails: Tails[WatchResponse],
+    tails: Tails[CommitMessages],
     *,
     inspect: InspectService,
     decisions: DecisionLog = NO_DECISION_LOG,
@@ -272,7 +271,7 @@ def _services(
             "Lookup": LookupService(invoker),
             "Schema": SchemaService(storage, invoker),
             "Data": data,
-            "Changes": data,
+            "Changes": ChangesService(data),
             "Relationships": RelationshipService(storage, invoker),
             "Bundle": BundleService(storage),
             "Bundles": BundleListService(storage),
@@ -280,6 +279,7 @@ def _services(
             "Inspect": inspect,
             "Tenancy": TenancyService(storage, invoker),
             "Watch": WatchService(tails, settings.watch, storage.mark),
+            "Feed": WatchService(tails, settings.watch, storage.mark, is_feed=True),
             "Insight": InsightService(
                 invoker,
                 Explainer(storage, invoker),

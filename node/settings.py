@@ -121,6 +121,7 @@ class NodeSettings:
     calls that do not say it; exact unless told otherwise. telemetry: what is sent to collectors. operations: where
     metrics and health are served, profiler: where profiles are; None means nowhere. decisions: how checks are
     recorded; None means not at all. index_bytes: the memory budget of the tenant index; 0 turns it off.
+    advances_tokens: checks and lookups with a snap token are answered at the newest state.
     """
 
     host: str = ""
@@ -149,3 +150,4 @@ class NodeSettings:
     operations: OperationsSettings | None = None
     profiler: ProfilerSettings | None = None
     decisions: DecisionLogSettings | None = None
+    advances_tokens: bool = False

@@ -19,7 +19,7 @@ from google.protobuf.descriptor_pb2 import DescriptorProto, FileDescriptorProto,
 from google.rpc import error_details_pb2, status_pb2
 
 from ringward.proto.base.v1 import base_pb2, service_pb2
-from ringward.proto.ringward.v1 import changes_pb2, insight_pb2, lookup_pb2
+from ringward.proto.ringward.v1 import changes_pb2, feed_pb2, insight_pb2, lookup_pb2
 
 TARGET = Path(__file__).resolve().parents[1] / "sdk" / "python" / "ringward_client" / "contract.binpb"
 
@@ -29,7 +29,7 @@ _METHODS: list[tuple[Any, str, str]] = [
     (service_pb2, "Permission", "LookupEntity"),
     (service_pb2, "Schema", "Write"),
     (service_pb2, "Data", "Write"),
-    (service_pb2, "Watch", "Watch"),
+    (feed_pb2, "Feed", "Watch"),
     (changes_pb2, "Changes", "Apply"),
     (insight_pb2, "Insight", "Explain"),
     (lookup_pb2, "Lookup", "Subjects"),

@@ -7,6 +7,7 @@ from ringward.proto.ringward.v1 import (
     backup_pb2,
     bundles_pb2,
     changes_pb2,
+    feed_pb2,
     insight_pb2,
     inspect_pb2,
     lookup_pb2,
@@ -20,6 +21,7 @@ SERVICE_FILES = (
     bundles_pb2.DESCRIPTOR,
     backup_pb2.DESCRIPTOR,
     changes_pb2.DESCRIPTOR,
+    feed_pb2.DESCRIPTOR,
     relationships_pb2.DESCRIPTOR,
     inspect_pb2.DESCRIPTOR,
 )

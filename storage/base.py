@@ -13,7 +13,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import AsyncIterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from datetime import UTC, datetime
 from enum import Enum
@@ -22,7 +22,7 @@ from typing import NamedTuple, Protocol
 from ringward.model.attributes import Attribute, EntityAttribute
 from ringward.model.errors import Conflict, ErrorCode, NotFound, SnapshotExpired
 from ringward.model.history import UNKNOWN_AUTHOR, Author, HistoryEntry, HistoryFilter
-from ringward.model.periods import Period, TimedTuple
+from ringward.model.periods import Period, Relationship
 from ringward.model.snapshot import Snapshot
 from ringward.model.tuples import RelationTuple
 from ringward.storage.atomic import Precondition
@@ -39,6 +39,8 @@ class Changeset:
     Writing an existing tuple and deleting a missing item change nothing. Writing an attribute replaces its value; if
     one attribute is written twice, the last value wins. periods: the times of some of the written tuples. Writing or
     deleting a tuple replaces the times it had; one that does not hold at the time of the transaction is deleted.
+    additions: if given, all of ``tuples_written`` with times that are joined with the stored ones, in place of
+    ``periods``; see ``schedule.with_additions``.
     """
 
     tuples_written: Sequence[RelationTuple] = ()
@@ -46,6 +48,7 @@ class Changeset:
     tuples_deleted: Sequence[RelationTuple] = ()
     attributes_deleted: Sequence[EntityAttribute] = ()
     periods: Mapping[RelationTuple, Period] = field(default_factory=dict)
+    additions: Sequence[Relationship] = ()
 
 
 @dataclass(frozen=True, slots=True)
@@ -58,6 +61,13 @@ class AtomicChange:
     preconditions: Sequence[Precondition] = ()
     deletes: Sequence[DataFilter] = ()
     writes: Changeset = field(default_factory=Changeset)
+
+
+class AppliedChange(NamedTuple):
+    """The result of an atomic change. deleted: how many items its filters removed, pending relationships included."""
+
+    snapshot: Snapshot
+    deleted: int
 
 
 class RequiredSchema(NamedTuple):
@@ -108,7 +118,7 @@ class DataWriter(Protocol):
         *,
         schema: RequiredSchema | None = None,
         author: Author = UNKNOWN_AUTHOR,
-    ) -> Snapshot:
+    ) -> AppliedChange:
         """Apply a change in one transaction. No other write of the tenant comes between its preconditions and its end.
 
         Raises FailedPrecondition for the first precondition that does not hold, and as ``write``.
@@ -130,28 +140,34 @@ class Head:
 
 
 class ChangeKind(Enum):
-    """Whether a tuple or attribute was created or deleted."""
+    """Whether a tuple or attribute was created or deleted, or a relationship was stored that starts later."""
 
     CREATE = "create"
     DELETE = "delete"
+    SCHEDULE = "schedule"
 
 
 class Change(NamedTuple):
-    """One created or deleted item. A replaced value is a DELETE of the old and a CREATE of the new attribute."""
+    """One created or deleted item. A replaced value is a DELETE of the old and a CREATE of the new attribute.
+
+    item: a ``Relationship`` only in ``Commit.with_times``.
+    """
 
     operation: ChangeKind
-    item: RelationTuple | Attribute
+    item: RelationTuple | Relationship | Attribute
 
 
 class Commit(NamedTuple):
     """The changes of one transaction: tuples, then attributes, each in the order they were written.
 
     snapshot: includes this transaction and every earlier one of the feed, so the feed can be resumed from it. changes:
-    empty if the transaction changed nothing.
+    empty if the transaction changed nothing. with_times: the same with the times of created tuples, followed by the
+    relationships of which only times or a pending start changed; None if no times changed.
     """
 
     snapshot: Snapshot
     changes: Sequence[Change]
+    with_times: Sequence[Change] | None = None
 
 
 class ChangeFeed(Protocol):
@@ -199,7 +215,8 @@ class TimeReader(Protocol):
     async def schema_version_at(self, tenant: str, time: datetime) -> str:
         """Return the version that was the latest at a time; empty if there was none.
 
-        Fractions of a second count, except for versions that were restored or written by an earlier release.
+        Fractions of a second count, except for versions that were restored with their times or written by an earlier
+        release.
         """
 
     async def stored_since(
@@ -248,7 +265,7 @@ class ScheduleStore(VersionReader, Protocol):
 
     async def read_pending(
         self, tenant: str, snapshot: Snapshot, where: TupleFilter, page: PageRequest
-    ) -> Page[TimedTuple]:
+    ) -> Page[Relationship]:
         """Return the relationships whose start the snapshot does not show, in order of writing."""
 
 
@@ -283,7 +300,7 @@ class SchemaStore(Protocol):
     async def restore_schemas(
         self, tenant: str, records: Sequence[SchemaRecord], *, author: Author = UNKNOWN_AUTHOR
     ) -> None:
-        """Append the versions that the tenant lacks, in order and in one transaction. Times are whole seconds.
+        """Append the versions that the tenant lacks, in order and in one transaction.
 
         Raises Conflict (UNIQUE_CONSTRAINT) if an id exists with another text.
         """
@@ -293,6 +310,16 @@ class SchemaStore(Protocol):
 
     async def list_schemas(self, tenant: str, page: PageRequest) -> Page[SchemaRecord]:
         """Return versions, newest first. Raises InvalidRequest (INVALID_CONTINUOUS_TOKEN) for a malformed token."""
+
+
+async def schema_versions(store: SchemaStore, tenant: str) -> AsyncIterator[SchemaRecord]:
+    """Yield all versions of a tenant, newest first."""
+    token: str | None = ""
+    while token is not None:
+        page = await store.list_schemas(tenant, PageRequest(50, token))
+        for record in page.items:
+            yield record
+        token = page.next_token or None
 
 
 @dataclass(frozen=True, slots=True)
@@ -323,7 +350,7 @@ class TenantStore(Protocol):
         """
 
     async def delete_tenant(self, tenant_id: str, *, author: Author = UNKNOWN_AUTHOR) -> None:
-        """Delete a tenant and all its data. Raises NotFound (NOT_FOUND) if it is not registered."""
+        """Delete a tenant and all its data. Raises NotFound (NOT_FOUND) if it is neither registered nor has any."""
 
     async def list_tenants(self, page: PageRequest) -> Page[Tenant]:
         """Return tenants in order of id. Raises InvalidRequest (INVALID_CONTINUOUS_TOKEN) for a malformed token."""
@@ -380,7 +407,10 @@ class HistoryStore(Protocol):
         """
 
     async def remove_history(self, retention_s: float) -> int:
-        """Remove the entries of all tenants that are older than so many seconds; return how many there were."""
+        """Remove the entries of all tenants that are older than so many seconds; return how many there were.
+
+        The deletions of tenants are kept.
+        """
 
 
 # --- the store as a whole ---

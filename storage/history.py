@@ -23,6 +23,9 @@ from ringward.storage.tokens import bad_token, lower_bound_of, token_of
 
 ROWS_PER_REMOVAL = 1000
 
+IS_REMOVABLE = f"NOT (kind = {ItemKind.TENANT:d} AND is_deletion)"
+"""SQL for the rows that the retention applies to. A tenant's deletion must outlast its records in the decision log."""
+
 _MAX_SCANNED_ROWS = 100_000  # for one page and index
 _SCANNED_ROWS_PER_ENTRY = 400  # so that a small page costs little
 _EPOCH = datetime(1970, 1, 1, tzinfo=UTC)

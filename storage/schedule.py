@@ -12,7 +12,8 @@ from dataclasses import replace
 from itertools import islice
 from typing import Any, NamedTuple
 
-from ringward.model.periods import ALWAYS, Period, TimedTuple
+from ringward.model.errors import FailedPrecondition
+from ringward.model.periods import ALWAYS, Period, Relationship
 from ringward.model.tuples import RelationTuple
 from ringward.storage.base import Changeset
 from ringward.storage.tables import TUPLES, Index, Table
@@ -63,14 +64,30 @@ class ScheduleChange(NamedTuple):
     added: Sequence[ScheduleRow]
 
 
-def timed_tuple_of(values: Iterable[Any]) -> TimedTuple:
+def relationship_of(values: Iterable[Any]) -> Relationship:
     """Return the relationship and its period, for the values of ``SCHEDULE.columns``."""
-    return TimedTuple(*ScheduleRow.of(values)[:2])
+    return Relationship(*ScheduleRow.of(values)[:2])
 
 
 def has_periods(changesets: Iterable[Changeset]) -> bool:
     """Whether a write gives times to any relationship."""
-    return any(changes.periods for changes in changesets)
+    return any(changes.periods or changes.additions for changes in changesets)
+
+
+def with_additions(changes: Changeset, stored: Iterable[Relationship], time: float) -> Changeset:
+    """Return the write that joins the times of the additions with the stored ones. What has ended counts for nothing.
+
+    Raises FailedPrecondition for a relationship that would have two periods.
+    """
+    periods = {key: period for key, period in stored if not period.has_ended(time)}
+    added = [each for each in changes.additions if not each.period.has_ended(time)]
+    for key, period in sorted(added, key=lambda each: each.period.starts_at or 0):
+        joined = period.union(periods.get(key, period))
+        if joined is None:
+            raise FailedPrecondition(f"{key} cannot hold both {periods[key]} and {period}: it has only one period")
+        periods[key] = joined
+    written = tuple(dict.fromkeys(key for key, _ in added))
+    return replace(changes, tuples_written=written, periods={key: periods[key] for key in written}, additions=())
 
 
 def transitions_of(due: Iterable[ScheduleRow]) -> Sequence[Changeset]:

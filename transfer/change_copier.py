@@ -4,19 +4,21 @@ from __future__ import annotations
 
 import logging
 import re
+import time
 from collections.abc import Sequence
 
 import grpc
 
-from ringward.api.convert import attribute_from_proto, tuple_from_proto
 from ringward.client.connection import CallFailed, NodeClient
-from ringward.client.data_text import DataPattern, Stored
-from ringward.client.pages import read_data, schema_versions
+from ringward.client.data_text import DataItem, DataPattern, Stored, without_times
+from ringward.client.feed import item_of, stores_times
+from ringward.client.pages import read_items, schema_versions
 from ringward.client.retries import RetryingCaller
+from ringward.model.attributes import Attribute
+from ringward.model.periods import Relationship
 from ringward.model.tuples import RelationTuple
-from ringward.proto.base.v1 import base_pb2
-from ringward.proto.base.v1 import service_pb2 as pb
-from ringward.transfer.writing import BatchWriter, write_request
+from ringward.proto.ringward.v1.feed_pb2 import FeedChange, FeedCommit
+from ringward.transfer.writing import BatchWriter, delete_by_pattern, write_items
 
 _log = logging.getLogger(__name__)
 
@@ -28,17 +30,21 @@ _DELETIONS_AT_ONCE = 1000
 class ChangeCopier:
     """Copies transactions in order. refused: how many items the target has refused.
 
+    A target that knows no times gets a relationship when it starts, and loses it when it ends, but only while the copy
+    runs. waiting: the relationships whose start or end it still has to get.
     Raises CallFailed at once unless the target is reachable, accepts the key and has a schema for the tenant.
     """
 
     def __init__(self, source: NodeClient, target: NodeClient) -> None:
         self.refused = 0
+        self.waiting: dict[RelationTuple, Relationship] = {}
         self._source = source
         self._target = target
         self._caller = RetryingCaller(target)
         try:
             self._versions = schema_versions(target)
             self._is_ringward = target.is_ringward()
+            self._keeps_times = stores_times(target)
         except CallFailed as error:
             hint = "for a key or TLS, give --to the name of a saved connection (ringward context)"
             raise CallFailed(f"cannot copy to {target.address}: {error}; {hint}", error.code) from error
@@ -46,19 +52,30 @@ class ChangeCopier:
             message = f"cannot copy to {target.address}: tenant {target.tenant!r} has no schema there"
             raise CallFailed(message, grpc.StatusCode.NOT_FOUND)
 
-    def copy(self, transaction: base_pb2.DataChanges) -> None:
+    def copy(self, transaction: FeedCommit) -> None:
         """Delete, then write, what the transaction changed. Copying a transaction twice is harmless.
 
         Raises CallFailed if the target keeps failing for about a minute.
         """
-        last: dict[object, tuple[Stored, bool]] = {}  # an attribute with a new value is deleted and written in one
-        for change in transaction.data_changes:
-            item = item_of(change)
-            key = item if isinstance(item, RelationTuple) else item.key
-            last[key] = item, change.operation == base_pb2.DataChange.OPERATION_CREATE
+        changes = ((item_of(change), change.operation) for change in transaction.data_changes)
+        last = {item.key: (item, operation) for item, operation in changes}  # a new value is deleted and written
+        deleted: list[Stored] = []
+        written: list[DataItem] = []
+        for item, operation in last.values():
+            if isinstance(item, Relationship):
+                self.waiting.pop(item.key, None)
+            if operation == FeedChange.OPERATION_DELETE:
+                deleted.append(without_times(item))
+            elif self._keeps_times:
+                written.append(item)
+            elif operation == FeedChange.OPERATION_SCHEDULE and isinstance(item, Relationship):
+                deleted.append(item.key)  # it may have held until now
+                self._wait_for(item)
+            else:
+                written.append(self._without_times(item))
         try:
-            self._delete([item for item, is_written in last.values() if not is_written], transaction.snap_token)
-            self._write([item for item, is_written in last.values() if is_written])
+            self._delete(deleted, transaction.snap_token)
+            self._write(written)
         except CallFailed as error:
             raise CallFailed(f"cannot copy to {self._target.address}: {error}", error.code) from error
 
@@ -80,18 +97,18 @@ class ChangeCopier:
         """
         if isinstance(item, RelationTuple):
             pattern = DataPattern(*item)
-            usersets = list(read_data(self._source, pattern, snap_token=snap_token))
+            found = read_items(self._source, pattern, snap_token=snap_token)
+            usersets: list[DataItem] = [
+                Relationship(each.key)
+                for each in found
+                if isinstance(each, Relationship) and each.key != item and each.period.holds_at(time.time())
+            ]
         else:
             pattern, usersets = DataPattern(item.entity_type, item.entity_id, attribute=item.name), []
-        request = pb.DataDeleteRequest(
-            tenant_id=self._target.tenant,
-            tuple_filter=pattern.tuple_filter or base_pb2.TupleFilter(),
-            attribute_filter=pattern.attribute_filter or base_pb2.AttributeFilter(),
-        )
-        self._caller.call("/base.v1.Data/Delete", request, pb.DataDeleteResponse)
+        delete_by_pattern(self._caller, self._target.tenant, pattern)
         self._write(usersets)
 
-    def _write(self, items: Sequence[Stored]) -> None:
+    def _write(self, items: Sequence[DataItem]) -> None:
         """Write under the latest schema, or else under an older version, which the application may have pinned."""
         if not items or not (refusal := self._try_write(items, "")):
             return
@@ -102,21 +119,24 @@ class ChangeCopier:
             self.refused += 1
             _log.warning(f"{self._target.address} refuses {items[0]}: {refusal}")
 
-    def _try_write(self, items: Sequence[Stored], version: str) -> str:
+    def _try_write(self, items: Sequence[DataItem], version: str) -> str:
         """Return why the target refuses the items; empty if they were written."""
-        request = write_request(self._target.tenant, items)
-        request.metadata.schema_version = version
         try:
-            self._caller.call("/base.v1.Data/Write", request, pb.DataWriteResponse)
+            write_items(self._caller, self._target.tenant, items, version)
         except CallFailed as error:
             if error.code not in _REFUSALS:
                 raise
             return str(error)
         return ""
 
+    def _without_times(self, item: DataItem) -> DataItem:
+        """Return an item that holds as a target without times can store it."""
+        if isinstance(item, Attribute):
+            return item
+        if item.period.ends_at is not None:
+            self._wait_for(item)
+        return Relationship(item.key)
 
-def item_of(change: base_pb2.DataChange) -> Stored:
-    """The relationship or attribute that a change writes or deletes."""
-    if change.WhichOneof("type") == "tuple":
-        return tuple_from_proto(change.tuple)
-    return attribute_from_proto(change.attribute)
+    def _wait_for(self, item: Relationship) -> None:
+        self.waiting[item.key] = item
+        _log.warning(f"{self._target.address} cannot keep the times of {item}: they apply only while this copy runs")

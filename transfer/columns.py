@@ -15,6 +15,7 @@ from operator import itemgetter
 from ringward.client.data_text import DataItem, parse_item
 from ringward.model.attributes import Attribute, AttributeKind, AttributeValue
 from ringward.model.errors import InvalidRequest
+from ringward.model.periods import Relationship
 from ringward.model.suggestions import closest_name
 from ringward.model.tuples import ELLIPSIS_RELATION, EntityRef, RelationTuple, SubjectRef
 
@@ -62,7 +63,7 @@ def column_name(cell: str) -> str:
 
 def template_of(text: str, columns: Sequence[str], kind_of: KindOf) -> RowTemplate:
     """The template of a text. Raises InvalidRequest for another shape, and for a column that is not there."""
-    places = {name: _place_of(name, columns) for name in _REFERENCE.findall(text)}
+    places = {name: place_of(name, columns) for name in _REFERENCE.findall(text)}
     marked = _marked(text, places)
     required = marked
     if marked.count("#") == 2 and re.search(r"#\{[^{}]*relation\}$", text, re.IGNORECASE):
@@ -106,8 +107,8 @@ def references_in(templates: Sequence[str]) -> Sequence[str]:
     return [name for text in templates for name in _REFERENCE.findall(text)]
 
 
-def _place_of(name: str, columns: Sequence[str]) -> int:
-    """Where a column is, by its name or by its number from 1."""
+def place_of(name: str, columns: Sequence[str]) -> int:
+    """Where a column is, by its name or by its number from 1. Raises InvalidRequest."""
     names = [column_name(column) for column in columns]
     if column_name(name) in names:
         return names.index(column_name(name))
@@ -138,7 +139,7 @@ def _maker(marked: str, text: str, kind_of: KindOf) -> Callable[[Cells], DataIte
     if not (owner and at_sign and relation_text and subject_text):
         raise InvalidRequest(f"expected {SHAPE}, got {text!r}")
     entity, relation, subject = _entity(owner), _part(relation_text), _subject(subject_text)
-    return lambda cells: RelationTuple(*entity(cells), relation(cells), *subject(cells))
+    return lambda cells: Relationship(RelationTuple(*entity(cells), relation(cells), *subject(cells)))
 
 
 def _attribute_maker(marked: str, text: str, kind_of: KindOf) -> Callable[[Cells], DataItem]:

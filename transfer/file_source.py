@@ -4,18 +4,17 @@ from __future__ import annotations
 
 import math
 import re
-import time
 import unicodedata
 from collections.abc import Iterator, Sequence
 
 from ringward.client.data_text import DataItem
 from ringward.model.errors import InvalidRequest
-from ringward.model.periods import TimedTuple
+from ringward.model.periods import Relationship
 from ringward.model.tuples import RelationTuple
 from ringward.schema.compiled import CompiledSchema
 from ringward.transfer.foreign.names import RowNames
 from ringward.transfer.reading import FileReader, ReadContext
-from ringward.transfer.source import Rejected, Row, Source
+from ringward.transfer.source import Rejected, Row, Source, has_ended
 
 _SUSPECT_ID = re.compile(
     r"(?P<wildcard>\*)|(?P<shortened>\d([.,]\d+)?[eE]\+\d+)|(?P<point>-?\d+[.,]0+)"
@@ -85,13 +84,13 @@ class FileSource(FileReader):
         return row if items == row.items else Row(row.position, items, row.cells, row.line)
 
     def _checked(self, item: DataItem | Rejected, line: int | str) -> DataItem | Rejected:
-        if isinstance(item, RelationTuple):
-            return self._checked_relationship(item, line)
-        if isinstance(item, TimedTuple):
-            if item.period.ends_at is not None and item.period.ends_at <= time.time():
-                self.warnings.add("a relationship has ended, so writing it only deletes it", line, str(item))
-            checked = self._checked_relationship(item.relationship, line)
-            return checked if isinstance(checked, Rejected) else item._replace(relationship=checked)
+        if isinstance(item, Relationship):
+            if has_ended(item):
+                self.warnings.add("a relationship has ended, and is skipped", line, str(item))
+            key = self._checked_relationship(item.key, line)
+            if isinstance(key, Rejected):
+                return key
+            return item if key is item.key else Relationship(key, item.period)
         if isinstance(item, Rejected):
             return item
         value = item.value.value

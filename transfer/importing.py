@@ -1,10 +1,12 @@
 """Imports the rows of a source: reads and checks them in order, and writes them concurrently.
 
-Each row has exactly one outcome: it is written, rejected with a reason, or skipped on request.
+Each row has exactly one outcome: it is written, rejected with a reason, or skipped on request or because it has
+ended. Writes only add, so the order of relationships makes no difference.
 """
 
 from __future__ import annotations
 
+import time
 from collections import deque
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from concurrent.futures import Future, ThreadPoolExecutor
@@ -12,11 +14,10 @@ from dataclasses import dataclass, field
 from itertools import groupby
 from typing import Protocol
 
-from ringward.client.data_text import DataItem, without_times
+from ringward.client.data_text import DataItem
 from ringward.model.attributes import Attribute
-from ringward.model.periods import TimedTuple
 from ringward.transfer.import_log import ImportProgress
-from ringward.transfer.source import Row, RowRules, Source
+from ringward.transfer.source import Row, RowRules, Source, has_ended
 
 BATCH_SIZE = 1000
 """Items in one write, which is what nodes accept unless set otherwise."""
@@ -59,7 +60,6 @@ class _Batch:
     rows: list[Row] = field(default_factory=list)
     rejected: list[tuple[Row, str]] = field(default_factory=list)
     has_attributes: bool = False
-    has_times: bool = False
 
 
 def import_rows(
@@ -85,12 +85,8 @@ def import_rows(
 
     with ThreadPoolExecutor(calls) as pool:
         last_attributes: Future[Mapping[DataItem, str]] | None = None
-        has_times = False
         try:
             for batch in _batches(source, rules, log.progress.position):
-                has_times = has_times or batch.has_times
-                while has_times and pending:  # of several rows for one relationship, the last gives its times
-                    settle_first()
                 after = last_attributes if batch.has_attributes else None
                 pending.append((batch, pool.submit(_write_batch, writer, batch, after)))
                 if batch.has_attributes:
@@ -122,9 +118,10 @@ def _write_batch(writer: Writer, batch: _Batch, after: Future[Mapping[DataItem, 
     if after is not None:
         after.exception()
     refused: dict[DataItem, str] = {}
-    items = batch.items
+    now = time.time()  # of two periods with a gap, the earlier is written and the later refused
+    items = sorted(batch.items, key=lambda item: max(now, _start_of(item)))
     while items:
-        latest = {item.key if isinstance(item, Attribute) else without_times(item): item for item in items}
+        latest = {item.key if isinstance(item, Attribute) else item: item for item in items}
         newly_refused = writer.write(list(latest.values()))
         refused |= newly_refused
         unset = {item.key for item in newly_refused if isinstance(item, Attribute)}  # these get their previous value
@@ -132,21 +129,24 @@ def _write_batch(writer: Writer, batch: _Batch, after: Future[Mapping[DataItem, 
     return refused
 
 
+def _start_of(item: DataItem) -> int:
+    return 0 if isinstance(item, Attribute) else item.period.starts_at or 0
+
+
 def _batches(source: Source, rules: RowRules, after: int) -> Iterator[_Batch]:
     batch = _Batch()
     fault_of = rules.fault_of
     for row in source.rows(after):
         batch.read += 1
-        if not row.items:
-            batch.skipped += 1
-        elif any(map(fault_of, row.items)):  # all or nothing: the faulty item may restrict the others
+        if any(map(fault_of, row.items)):  # all or nothing: the faulty item may restrict the others
             batch.rejected += [(row, fault) for fault in map(fault_of, row.items) if fault]
+        elif all(map(has_ended, row.items)):
+            batch.skipped += 1
         else:
             for item in row.items:
                 batch.items.append(item)  # type: ignore[arg-type]  # what is Rejected has a fault
                 batch.rows.append(row)
                 batch.has_attributes = batch.has_attributes or isinstance(item, Attribute)
-                batch.has_times = batch.has_times or isinstance(item, TimedTuple)
         batch.end = row.position
         if max(len(batch.items), len(batch.rejected)) > BATCH_SIZE - max(len(row.items), 1):
             yield batch

@@ -10,6 +10,7 @@ from typing import Any
 from ringward.client.data_text import DataItem, parse_item
 from ringward.model.attributes import AttributeKind
 from ringward.model.errors import InvalidRequest
+from ringward.text.documents import UnusableFile
 from ringward.text.text_file import NO_TEXT, TextFile, is_text
 from ringward.transfer.columns import column_name, references_in
 from ringward.transfer.json_values import json_texts
@@ -47,7 +48,8 @@ class JsonMapper:
 
     def __init__(self, context: ReadContext) -> None:
         self._context = context
-        self._named = references_in(context.options.templates)
+        options = context.options
+        self._named = [*references_in(options.templates), *filter(None, (options.start_column, options.end_column))]
         self._decode = json.JSONDecoder(object_pairs_hook=_unique_keys).decode
         self._mapper_for = lru_cache(_MAX_SHAPES)(self._new_mapper)
 
@@ -81,11 +83,13 @@ class JsonMapper:
             if not is_text("".join(cells)):
                 return [Rejected(NO_TEXT)]
             return self._mapper_for(tuple(columns)).items(cells + [""] * len(self._named), line)
+        except UnusableFile:
+            raise
         except InvalidRequest as error:
             return [Rejected(str(error))]
 
     def _new_mapper(self, keys: tuple[str, ...]) -> RowMapper:
-        """Columns that the templates name and the object lacks are empty."""
+        """Columns that the options name and the object lacks are empty."""
         present = set(map(column_name, keys))
         return RowMapper([*keys, *(name for name in self._named if column_name(name) not in present)], self._context)
 
@@ -111,7 +115,7 @@ def _flatten(value: Mapping[str, Any], columns: list[str], cells: list[str]) -> 
     Raises InvalidRequest for a deletion from a change feed.
     """
     if "operation" in value:
-        if value["operation"] != "OPERATION_CREATE":
+        if value["operation"] not in ("OPERATION_CREATE", "OPERATION_SCHEDULE"):
             raise InvalidRequest("is a deletion, which cannot be imported")
         value = {key: item for key, item in value.items() if key not in ("operation", "snap_token")}
     for key, item in value.items():

@@ -9,7 +9,6 @@ from itertools import chain
 from pathlib import Path
 
 from ringward.client.data_text import DataItem
-from ringward.model.periods import ALWAYS, with_period
 from ringward.text.documents import SourceDocument, UnusableFile
 from ringward.text.located_yaml import YamlMap, YamlNode, YamlScalar
 from ringward.text.text_file import NO_TEXT, TextFile, is_text
@@ -84,8 +83,7 @@ class ScenarioFile(FileReader):
 
     def rows(self, after: int) -> Iterator[Row]:
         """As Source says."""
-        timed = (with_period(row, self._file.periods.get(row, ALWAYS)) for row in self._file.relationships)
-        stored: Iterable[DataItem] = chain(timed, self._file.attributes)
+        stored: Iterable[DataItem] = chain(self._file.relationships, self._file.attributes)
         for position, item in enumerate(stored, 1):
             self._read = position
             if position > after:

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass, field
+from datetime import tzinfo
 
 from ringward.text.text_file import TextFile
 from ringward.transfer.columns import KindOf
@@ -23,6 +24,10 @@ class ReadOptions:
     ignored_columns: Sequence[str] = ()
     skip_unmatched: bool = False
     literal_ids: bool = False
+    start_column: str = ""
+    end_column: str = ""
+    end_inclusive: bool = False
+    time_zone: tzinfo | None = None
 
 
 class InputWarnings:

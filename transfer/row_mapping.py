@@ -1,7 +1,8 @@
 """Maps the cells of a row to relationships and attributes, and accounts for the cells that no template uses.
 
-An unused cell rejects its row if the column's name says that it restricts access. Any other gives a warning.
-Columns with the usual names of a start or an end give their times to the row's relationships.
+Columns that the options name, or that have the usual names of a start or an end, give their times to the row's
+relationships. An unused cell rejects its row if the column's name says that it restricts access. One that holds a date
+stops the import, since no list of names can know every limit. Any other gives a warning.
 """
 
 from __future__ import annotations
@@ -11,11 +12,12 @@ from collections.abc import Sequence
 
 from ringward.client.data_text import DataItem
 from ringward.model.errors import InvalidRequest
-from ringward.model.periods import ALWAYS, Period, TimedTuple, parse_time
-from ringward.model.tuples import RelationTuple
-from ringward.transfer.columns import Cells, column_name, template_of, templates_for
+from ringward.model.periods import ALWAYS, Period, Relationship
+from ringward.text.documents import UnusableFile
+from ringward.transfer.columns import Cells, column_name, place_of, template_of, templates_for
 from ringward.transfer.reading import ReadContext
 from ringward.transfer.source import Rejected
+from ringward.transfer.time_columns import holds_date, is_day, read_time, records_past_event
 
 _UNSET = frozenset({"null", "{}", "[]"})
 _NEVER = _UNSET | {"false", "f", "no", "n", "0", "never", "infinity", str(2**63 - 1)}  # the last: a live row's xid
@@ -59,10 +61,14 @@ class RowMapper:
         checked = [place for place, name in enumerate(names) if name not in ignored]
         self._used = [place for place in checked if place in used]
         self._unused = [place for place in checked if place not in used]
+        self._words = [_words(column) for column in columns]
+        named = [place_of(name, columns) if name else None for name in (options.start_column, options.end_column)]
+        unnamed = [place for place in self._unused if place not in named]
         self._bounds = [
-            next((place for place in self._unused if name.fullmatch(_words(columns[place]))), None)
-            for name in (_START, _END)
+            next((place for place in unnamed if usual.fullmatch(self._words[place])), None) if at is None else at
+            for at, usual in zip(named, (_START, _END), strict=True)
         ]
+        self._may_limit = {place for place in self._unused if not records_past_event(self._words[place])}
         self._repeated = {place: first for place in self._unused if (first := names.index(names[place])) in used}
         self._restrictions = [_restriction(column) for column in columns]
         self._ignoring = [
@@ -71,10 +77,13 @@ class RowMapper:
         ]
 
     def items(self, cells: Cells, line: int) -> Sequence[DataItem | Rejected]:
-        """Return the items of a row. The result is empty only if the user asked to skip such rows."""
+        """Return the items of a row. The result is empty only if the user asked to skip such rows.
+
+        Raises UnusableFile for a date in a column that is neither mapped nor ignored.
+        """
         try:
             items = [item for template in self.templates if (item := template(cells)) is not None]
-            period = self._period(cells) if items and self._bounds != [None, None] else ALWAYS
+            period = self._period(cells, line) if items and self._bounds != [None, None] else ALWAYS
         except InvalidRequest as error:
             return [Rejected(str(error))]
         if not items:
@@ -85,24 +94,28 @@ class RowMapper:
         if period == ALWAYS:
             return items
         return [
-            TimedTuple(item, period)
-            if isinstance(item, RelationTuple)
+            Relationship(item.key, period)
+            if isinstance(item, Relationship) and item.period == ALWAYS
             else Rejected(f"{item} cannot be limited {period}")
             for item in items
         ]
 
-    def _period(self, cells: Cells) -> Period:
+    def _period(self, cells: Cells, line: int) -> Period:
         """Return the times of a row. Raises InvalidRequest."""
+        options = self._context.options
         times = []
-        for place in self._bounds:
+        for place, is_end in zip(self._bounds, (False, True), strict=True):
             cell = "" if place is None or cells[place].lower() in _NEVER else cells[place]
             try:
-                times.append(parse_time(cell) if cell else None)
+                includes_day = is_end and options.end_inclusive
+                times.append(read_time(cell, options.time_zone, includes_day=includes_day) if cell else None)
             except InvalidRequest as error:
                 column = self._columns[place or 0]
                 raise InvalidRequest(
                     f"has a time limit in {column}: {error}; --ignore-column {column!r} drops it"
                 ) from error
+            if is_end and is_day(cell) and not options.end_inclusive:
+                self._context.warnings.add("access ends when its end date begins; --end-inclusive adds that day", line)
         return Period.between(*times)
 
     def _unused_in(self, cells: Cells) -> Sequence[int]:
@@ -117,6 +130,11 @@ class RowMapper:
             return "" if cell == cells[self._repeated[place]] else f"column {column!r} has two different values"
         restriction = self._restrictions[place]
         if restriction is None:
+            if place in self._may_limit and holds_date(cell, self._words[place]):
+                raise UnusableFile(
+                    f"line {line}: column {column!r} holds dates, such as {cell[:100]!r}, which may limit access; pass"
+                    f" --end-column {column!r}, --start-column {column!r} or --ignore-column {column!r}"
+                )
             self._context.warnings.add(self._ignoring[place], line)
             return ""
         meaning, harmless = restriction

@@ -2,13 +2,14 @@
 
 from __future__ import annotations
 
+import time
 from collections.abc import Iterator, Sequence
 from typing import NamedTuple, Protocol
 
 from ringward.client.data_text import DataItem
 from ringward.model.errors import AuthzError
 from ringward.model.identifiers import id_fault, name_fault
-from ringward.model.periods import TimedTuple
+from ringward.model.periods import Relationship
 from ringward.model.tuples import WILDCARD, RelationTuple
 from ringward.schema.admission import admit_attribute, admit_tuple
 from ringward.schema.compiled import CompiledSchema
@@ -66,10 +67,8 @@ class RowRules:
 
     def fault_of(self, item: DataItem | Rejected) -> str:
         """Why it cannot be stored; empty if it can."""
-        if isinstance(item, RelationTuple):
-            return self._fault_of_relationship(item)
-        if isinstance(item, TimedTuple):
-            return self._fault_of_relationship(item.relationship)
+        if isinstance(item, Relationship):
+            return self._fault_of_relationship(item.key)
         if isinstance(item, Rejected):
             return item.reason
         if fault := name_fault(item.entity_type) or id_fault(item.entity_id):
@@ -108,6 +107,11 @@ class RowRules:
         except AuthzError as error:
             return str(error)
         return ""
+
+
+def has_ended(item: DataItem | Rejected) -> bool:
+    """Whether an item is a relationship that has ended, by this machine's clock."""
+    return isinstance(item, Relationship) and item.period.has_ended(time.time())
 
 
 def shape_of(item: RelationTuple) -> RelationTuple:

@@ -9,8 +9,7 @@ from time import time
 from ringward.client.data_text import DataItem, without_times
 from ringward.model.attributes import Attribute
 from ringward.model.check import Context
-from ringward.model.periods import TimedTuple
-from ringward.model.tuples import RelationTuple
+from ringward.model.periods import Relationship
 from ringward.schema.compiler import compile_schema
 from ringward.text.documents import SourceDocument, UnusableFile
 from ringward.text.field_reader import Field, FieldReader
@@ -58,10 +57,10 @@ class _StoreReader:
     def read(self, root: Field) -> ValidationFile:
         items = self._items(self._store)
         places = {without_times(item): place for item, place in items.items()}
-        relationships = tuple(item for item in places if isinstance(item, RelationTuple))
+        relationships = tuple(item for item in items if isinstance(item, Relationship))
         names = RowNames(self._schema, self._context.renamed, self._context.warnings.add)
         sections = self._fields.entries(root)
-        subject_types = sorted({row.subject_type for row in relationships if not row.subject_relation})
+        subject_types = sorted({key.subject_type for key, _ in relationships if not key.subject_relation})
         scenarios = [
             *SpiceDbAssertions(self._fields, names).scenarios(sections, subject_types=subject_types),
             *OpenFgaAssertions(self._fields, names).scenarios(sections.get("tests"), tuples_of=self._test_context),
@@ -74,17 +73,14 @@ class _StoreReader:
             attributes=tuple(item for item in places if isinstance(item, Attribute)),
             scenarios=tuple(scenarios),
             places=places,
-            periods=dict(item for item in items if isinstance(item, TimedTuple)),
             warnings=(*self._context.warnings, *self._fields.warnings),
         )
 
     def _test_context(self, keys: YamlMap) -> Context:
         store = open_store(self._document, keys, replace(self._context, files=[]))  # tests may share a tuple file
         items = self._items(store) if store else {}
-        holding = (
-            without_times(item) for item in items if not isinstance(item, TimedTuple) or item.period.holds_at(time())
-        )
-        return Context(tuples=tuple(item for item in holding if isinstance(item, RelationTuple)))
+        holding = (item.key for item in items if isinstance(item, Relationship) and item.period.holds_at(time()))
+        return Context(tuples=tuple(holding))
 
     def _items(self, store: Source) -> dict[DataItem, str]:
         """Return the valid items of a store, each with its place. The others become problems."""

@@ -3,18 +3,17 @@
 from __future__ import annotations
 
 from collections import defaultdict
-from collections.abc import Callable, Iterable, Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 
 import grpc
 
 from ringward.api.convert import attribute_to_proto
-from ringward.client.change_request import APPLY, PatternChange, apply_request
+from ringward.client.change_request import ADD, APPLY, PatternChange, add_request, apply_request
 from ringward.client.connection import CallFailed, NodeClient
-from ringward.client.data_text import DataItem, Stored
+from ringward.client.data_text import DataItem, DataPattern, Stored
 from ringward.client.retries import RetryingCaller
 from ringward.model.attributes import Attribute
-from ringward.model.periods import TimedTuple
-from ringward.model.tuples import RelationTuple
+from ringward.model.periods import ALWAYS, Relationship
 from ringward.proto.base.v1 import base_pb2
 from ringward.proto.base.v1 import service_pb2 as pb
 from ringward.proto.ringward.v1.changes_pb2 import ApplyResponse
@@ -34,7 +33,7 @@ DELETION_BUNDLE = "ringward_import_deletions"
 
 
 class BatchWriter:
-    """Writes relationships and attributes. Its methods may be called from several threads.
+    """Adds relationships and attributes, and deletes them. Its methods may be called from several threads.
 
     version_for: returns the schema version to write an item under, empty for the latest; see ``HistoryRules``.
     """
@@ -45,7 +44,7 @@ class BatchWriter:
         self._caller = RetryingCaller(node)
 
     def write(self, items: Sequence[DataItem]) -> Mapping[DataItem, str]:
-        """Write the items, and return those that the node refuses, each with its reason.
+        """Add the items, and return those that the node refuses, each with its reason.
 
         Writing what is there changes nothing, so a call without an answer is made again. Raises CallFailed if no
         attempt is answered, and for refusals that are about the caller.
@@ -60,7 +59,7 @@ class BatchWriter:
 
     def _write(self, items: Sequence[DataItem], version: str) -> Mapping[DataItem, str]:
         try:
-            write_items(self._caller, self._tenant, items, version)
+            write_items(self._caller, self._tenant, items, version, only_adds=True)
         except CallFailed as error:
             if error.code not in _REFUSALS or error.reason == _NO_SCHEMA:
                 raise
@@ -119,29 +118,41 @@ class NoWriter:
         """Nothing is to be stopped."""
 
 
-def write_items(caller: NodeClient | RetryingCaller, tenant: str, items: Sequence[DataItem], version: str = "") -> str:
-    """Write items in one transaction; return its snap token. Only times need more than base.v1. Raises CallFailed."""
-    stored = [item for item in items if not isinstance(item, TimedTuple)]
-    if len(stored) < len(items):
-        change = apply_request(tenant, PatternChange(write=items))
+def write_items(
+    caller: NodeClient | RetryingCaller,
+    tenant: str,
+    items: Sequence[DataItem],
+    version: str = "",
+    *,
+    only_adds: bool = False,
+) -> str:
+    """Write items in one transaction; return its snap token. Only times need more than base.v1. Raises CallFailed.
+
+    only_adds: times are joined with the stored ones instead of replacing them.
+    """
+    if any(isinstance(item, Relationship) and item.period != ALWAYS for item in items):
+        change = add_request(tenant, items) if only_adds else apply_request(tenant, PatternChange(write=items))
         change.schema_version = version
-        return caller.call(APPLY, change, ApplyResponse).snap_token
-    request = write_request(tenant, stored)
-    request.metadata.schema_version = version
-    return caller.call("/base.v1.Data/Write", request, pb.DataWriteResponse).snap_token
-
-
-def write_request(tenant: str, stored: Iterable[Stored]) -> pb.DataWriteRequest:
-    """The request that writes relationships and attributes under the latest schema."""
-    request = pb.DataWriteRequest(tenant_id=tenant, metadata=pb.DataWriteRequestMetadata())
-    for item in stored:
-        if not isinstance(item, RelationTuple):
+        return caller.call(ADD if only_adds else APPLY, change, ApplyResponse).snap_token
+    request = pb.DataWriteRequest(tenant_id=tenant, metadata=pb.DataWriteRequestMetadata(schema_version=version))
+    for item in items:
+        if isinstance(item, Attribute):
             request.attributes.append(attribute_to_proto(item))
             continue
         message = request.tuples.add()  # a third of the time that `tuple_to_proto` takes, for imports of millions
         entity, subject = message.entity, message.subject
-        entity.type, entity.id, message.relation, subject.type, subject.id, subject.relation = item
-    return request
+        entity.type, entity.id, message.relation, subject.type, subject.id, subject.relation = item.key
+    return caller.call("/base.v1.Data/Write", request, pb.DataWriteResponse).snap_token
+
+
+def delete_by_pattern(caller: NodeClient | RetryingCaller, tenant: str, pattern: DataPattern) -> str:
+    """Delete with base.v1, which does not tell how much; return the snap token. Raises CallFailed."""
+    request = pb.DataDeleteRequest(
+        tenant_id=tenant,
+        tuple_filter=pattern.tuple_filter or base_pb2.TupleFilter(),
+        attribute_filter=pattern.attribute_filter or base_pb2.AttributeFilter(),
+    )
+    return caller.call("/base.v1.Data/Delete", request, pb.DataDeleteResponse).snap_token
 
 
 def _deletion_of(items: Sequence[Stored]) -> base_pb2.Operation:

@@ -15,9 +15,9 @@ from dataclasses import dataclass
 from itertools import chain
 from typing import NamedTuple, assert_never
 
-from ringward.client.data_text import without_times
+from ringward.client.data_text import DataItem
 from ringward.model.attributes import Attribute
-from ringward.model.tuples import RelationTuple
+from ringward.model.periods import Relationship
 from ringward.schema.compiled import CompiledSchema, EntityDefinition, RelationTarget
 from ringward.validation.file import (
     Case,
@@ -124,8 +124,8 @@ def _share(names: Sequence[str], exercised: Collection[str]) -> Share:
 
 
 def _relationships(file: ValidationFile, schema: CompiledSchema) -> Iterator[str]:
-    written = (item for item in _written(file) if isinstance(item, RelationTuple))
-    for item in chain(file.relationships, written, *(case.context.tuples for case in _cases(file))):
+    stored = (item.key for item in chain(file.relationships, _written(file)) if isinstance(item, Relationship))
+    for item in chain(stored, *(case.context.tuples for case in _cases(file))):
         entity = schema.entities.get(item.entity_type)
         kind = str(item.subject) if entity and entity.is_wildcard(item.relation, item.subject) else item.subject_type
         yield _relationship(item.entity_type, item.relation, RelationTarget(kind, item.subject_relation))
@@ -137,11 +137,11 @@ def _attributes(file: ValidationFile) -> Iterator[str]:
         yield _member(item.entity_type, item.name)
 
 
-def _written(file: ValidationFile) -> Iterator[RelationTuple | Attribute]:
+def _written(file: ValidationFile) -> Iterator[DataItem]:
     for scenario in file.scenarios:
         for case in scenario.changes:
             if case.expected is ChangeResult.APPLIED:
-                yield from map(without_times, case.change.write)
+                yield from case.change.write
 
 
 def _assertions(scenario: Scenario) -> Iterator[str]:

@@ -20,7 +20,7 @@ from ringward.client.change_request import PatternChange
 from ringward.model.attributes import Attribute
 from ringward.model.check import Context
 from ringward.model.errors import InvalidRequest
-from ringward.model.periods import Period
+from ringward.model.periods import Relationship
 from ringward.model.tuples import EntityRef, RelationTuple, SubjectRef
 
 
@@ -128,13 +128,11 @@ class ValidationFile:
     """A whole file; the schema is its text, wherever that was kept.
 
     places: where each relationship and attribute stands first, as ``file:line``. warnings: what was passed over.
-    periods: the times of the relationships that have any.
     """
 
     schema: str
-    relationships: tuple[RelationTuple, ...]
+    relationships: tuple[Relationship, ...]
     attributes: tuple[Attribute, ...]
     scenarios: tuple[Scenario, ...]
     places: Mapping[RelationTuple | Attribute, str] = field(default_factory=dict, compare=False)
     warnings: tuple[str, ...] = ()
-    periods: Mapping[RelationTuple, Period] = field(default_factory=dict)

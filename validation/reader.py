@@ -7,12 +7,12 @@ from collections.abc import Callable, Mapping
 from typing import TypeVar
 
 from ringward.client.change_request import PatternChange
-from ringward.client.data_text import DataPattern, Stored, parse_stored
+from ringward.client.data_text import DataItem, DataPattern, parse_stored
 from ringward.model.attributes import Attribute
 from ringward.model.check import NO_CONTEXT, Context
 from ringward.model.errors import InvalidRequest
 from ringward.model.identifiers import id_fault, name_fault
-from ringward.model.periods import ALWAYS, Period, TimedTuple, parse_relationship, parse_time
+from ringward.model.periods import ALWAYS, Period, Relationship, parse_relationship, parse_time
 from ringward.model.tuples import EntityRef, RelationTuple, SubjectRef
 from ringward.text.documents import SourceDocument, UnusableFile, is_web_address, read_beside, read_document
 from ringward.text.field_reader import Field, FieldReader
@@ -40,7 +40,7 @@ _KEY = re.compile(rf"^(?:{'|'.join(_SECTIONS)})[ \t]*:", re.MULTILINE)  # of a v
 _DEFINITION = re.compile(r"^[ \t]*(?:entity|rule)[ \t]+\w+[ \t]*[({]", re.MULTILINE)
 
 T = TypeVar("T")
-D = TypeVar("D", RelationTuple, Attribute)
+D = TypeVar("D", RelationTuple, Relationship, Attribute)
 
 
 def read_validation_file(document: SourceDocument) -> ValidationFile:
@@ -103,7 +103,6 @@ class _ValidationFileReader:
             attributes=self._parsed_items(sections.get("attributes"), _parse_attribute),
             scenarios=tuple(self._scenario(field) for field in self._fields.items(sections.get("scenarios"))),
             places=self._places,
-            periods={row: period for row, period in self._periods.items() if period != ALWAYS},
             warnings=tuple(self._fields.warnings),
         )
         if self._fields.problems:
@@ -125,18 +124,19 @@ class _ValidationFileReader:
         for item in self._fields.items(field):
             value = self._fields.parsed(item, parse)
             if value is not None:
-                self._places.setdefault(value, self._fields.place_of(item))
+                self._places.setdefault(
+                    value.key if isinstance(value, Relationship) else value, self._fields.place_of(item)
+                )
                 values.append(value)
         return tuple(values)
 
-    def _timed_relationship(self, text: str) -> RelationTuple:
-        """Return the relationship and note its times. Raises InvalidRequest."""
-        item = parse_relationship(text)
-        plain_text, period = (str(item.relationship), item.period) if isinstance(item, TimedTuple) else (text, ALWAYS)
-        relationship = _parse_relationship(plain_text)
-        if self._periods.setdefault(relationship, period) != period:
-            raise InvalidRequest(f"{relationship} is given twice, with different times")
-        return relationship
+    def _timed_relationship(self, text: str) -> Relationship:
+        """Raises InvalidRequest, also for a relationship that came before with other times."""
+        key, period = parse_relationship(text)
+        _parse_relationship(text if period == ALWAYS else str(key))
+        if self._periods.setdefault(key, period) != period:
+            raise InvalidRequest(f"{key} is given twice, with different times")
+        return Relationship(key, period)
 
     def _scenario(self, field: Field) -> Scenario:
         kinds: dict[str, Callable[[Field], Case | None]] = {
@@ -161,7 +161,7 @@ class _ValidationFileReader:
 
         problems = len(self._fields.problems)
         require, forbid, delete = (listed(key, DataPattern.parse) for key in ("require", "forbid", "delete"))
-        change = PatternChange(require, forbid, delete, listed("write", _parse_stored))
+        change = PatternChange(require, forbid, delete, listed("write", _parse_written))
         if change.is_empty and len(self._fields.problems) == problems:
             self._fields.complain(field, "a change needs require, forbid, delete or write")
         expected = self._fields.parsed(sections["expect"], _parse_change_result) if "expect" in sections else None
@@ -261,8 +261,10 @@ def _parse_attribute(text: str) -> Attribute:
     return attribute
 
 
-def _parse_stored(text: str) -> Stored:
-    return _parse_attribute(text) if isinstance(parse_stored(text), Attribute) else _parse_relationship(text)
+def _parse_written(text: str) -> DataItem:
+    if isinstance(parse_stored(text), Attribute):
+        return _parse_attribute(text)
+    return Relationship(_parse_relationship(text))
 
 
 def _parse_change_result(text: str) -> ChangeResult:

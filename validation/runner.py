@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import time
 from collections.abc import Callable, Iterator
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 from enum import Enum
 from functools import partial
 from typing import assert_never
@@ -15,7 +15,6 @@ from ringward.api.convert import attribute_to_proto, context_to_proto, tuple_to_
 from ringward.client.change_request import APPLY, apply_request
 from ringward.model.check import NO_CONTEXT, Context
 from ringward.model.errors import AuthzError, FailedPrecondition
-from ringward.model.periods import ALWAYS
 from ringward.model.tuples import EntityRef, SubjectRef
 from ringward.proto.base.v1 import base_pb2, service_pb2
 from ringward.proto.ringward.v1.lookup_pb2 import LookupSubjectsResponse
@@ -131,7 +130,7 @@ async def load(server: ServiceClient, file: ValidationFile) -> None:
     for tenant, at in times.items():
         client = _TenantClient(server, tenant)
         await client.answer(WRITE_SCHEMA, schema_request(file))
-        for request in data_requests(_as_of(file, time.time() if at is None else at)):
+        for request in data_requests(file, time.time() if at is None else at):
             await client.answer(WRITE_DATA, request)
 
 
@@ -152,13 +151,6 @@ async def settle(server: ServiceClient, assertion: Assertion) -> AssertionResult
 def _tenant_of(number: int, scenario: Scenario) -> str:
     """A scenario that changes data or sets the time gets a copy of the file's data, in a tenant of its own."""
     return f"scenario-{number}" if scenario.changes or scenario.at is not None else TENANT
-
-
-def _as_of(file: ValidationFile, at: float) -> ValidationFile:
-    """The file with only the relationships that hold at a Unix time."""
-    return replace(
-        file, relationships=tuple(row for row in file.relationships if file.periods.get(row, ALWAYS).holds_at(at))
-    )
 
 
 @dataclass(frozen=True, slots=True)
@@ -224,9 +216,9 @@ def schema_request(file: ValidationFile) -> service_pb2.SchemaWriteRequest:
     return service_pb2.SchemaWriteRequest(tenant_id=TENANT, schema=file.schema)
 
 
-def data_requests(file: ValidationFile) -> Iterator[service_pb2.DataWriteRequest]:
-    """Write the file's data in pieces as large as a server takes; none if there is no data."""
-    tuples = [tuple_to_proto(item) for item in file.relationships]
+def data_requests(file: ValidationFile, at: float) -> Iterator[service_pb2.DataWriteRequest]:
+    """Write the data that holds at a Unix time, in pieces as large as a server takes; none if there is no data."""
+    tuples = [tuple_to_proto(key) for key, period in file.relationships if period.holds_at(at)]
     attributes = [attribute_to_proto(item) for item in file.attributes]
     for start in range(0, len(tuples), _MOST_PER_WRITE):
         yield _data_request(tuples=tuples[start : start + _MOST_PER_WRITE])

@@ -5,9 +5,11 @@ A cached token needs no signature check. Invalid tokens are never cached: they c
 
 from __future__ import annotations
 
+import math
 import time
 from collections.abc import AsyncIterator, Callable
 from contextlib import asynccontextmanager
+from functools import partial
 
 from ringward.api.auth.authenticator import bearer_token, digest_of
 from ringward.api.auth.issuer import IssuerKeys, found_issuer
@@ -31,6 +33,7 @@ class OidcTokens:
         self._rights = TokenRights(settings.roles_claim, settings.tenants_claim, settings.role_prefix, insight_scope)
         self._ring = ring
         self._methods = settings.methods
+        self._enforces_expiry = settings.enforces_expiry
         self._rules = ClaimRules(settings.issuer, settings.audience, settings.clock_skew_s, settings.client_ids)
         self._now_s = now_s
         self._good = GoodTokens()
@@ -61,13 +64,24 @@ class OidcTokens:
         keys = self._ring.keys
         payload = _verified(jws, keys, key_id, method)
         expires_s = self._rules.check(payload, self._now_s())
+        if self._enforces_expiry and expires_s == math.inf:
+            raise _invalid("the token has no claim exp, which authn.oidc.enforce_expiry requires")
         caller = self._rights.caller(claims_of(payload))
+        caller.verify = partial(self._ensure_still_valid, keys, (key_id, method), expires_s)
         self._good.remember(digest, keys, expires_s, caller)
         return caller
 
     async def keep_current(self) -> None:
         """Fetch the issuer's keys, until cancelled."""
         await self._ring.refresh_forever()
+
+    def _ensure_still_valid(self, keys: IssuerKeys, name: tuple[str, str], expires_s: float) -> None:
+        """Raise Unauthenticated if a stream must end. keys: those that verified its token. name: of the signing key."""
+        present = self._ring.keys
+        if present is not keys and present.by_id_and_method.get(name) != keys.by_id_and_method[name]:
+            raise _invalid("the issuer has withdrawn the key that signed the token")
+        if self._enforces_expiry and self._now_s() >= expires_s:
+            raise _invalid("the token has expired")
 
     def _read(self, token: str) -> tuple[Jws, str, str]:
         """The token taken apart, and the key and the method it names; nothing is known to be true yet."""

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import asyncio
-from datetime import datetime
+from datetime import UTC, datetime
 
 from google.protobuf.timestamp_pb2 import Timestamp
 
@@ -12,6 +12,7 @@ from ringward.api.rpc.author import current_author
 from ringward.api.rpc.pages import page_request, permitted_tenants
 from ringward.api.rpc.tenancy import tenant_to_proto
 from ringward.cluster.invoker.invoker import Invoker
+from ringward.model.caller import Role, current_caller
 from ringward.model.errors import ErrorCode, InvalidRequest
 from ringward.model.snapshot import encode_snap_token
 from ringward.proto.ringward.v1 import backup_pb2 as pb
@@ -65,16 +66,21 @@ class BackupService:
         )
 
     async def write_schemas(self, request: pb.BackupWriteSchemasRequest) -> pb.BackupWriteSchemasResponse:
-        """Append versions with their texts unchanged. Raises InvalidSchema, and as ``SchemaStore.restore_schemas``."""
-        records = [
-            SchemaRecord(each.version, each.schema, _creation_time(each.created_at).replace(microsecond=0))
-            for each in request.versions
-        ]
-        for text in dict.fromkeys(record.text for record in records):
+        """Append versions with their texts unchanged. Raises InvalidSchema, and as ``SchemaStore.restore_schemas``.
+
+        A version's time decides which schema explains the past, so the given times count only for an admin.
+        """
+        times = [_creation_time(each.created_at).replace(microsecond=0) for each in request.versions]
+        for text in dict.fromkeys(each.schema for each in request.versions):
             await asyncio.to_thread(compile_schema, text)
+        if is_dated_now := Role.ADMIN not in current_caller().roles:
+            times = [datetime.now(UTC)] * len(times)
+        records = [
+            SchemaRecord(each.version, each.schema, time) for each, time in zip(request.versions, times, strict=True)
+        ]
         async with self._invoker.writing(request.tenant_id):
             await self._storage.restore_schemas(request.tenant_id, records, author=current_author())
-        return pb.BackupWriteSchemasResponse()
+        return pb.BackupWriteSchemasResponse(times_replaced=is_dated_now)
 
 
 def _creation_time(timestamp: Timestamp) -> datetime:

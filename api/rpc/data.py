@@ -5,11 +5,13 @@ from __future__ import annotations
 from collections.abc import Awaitable, Callable, Iterable, Sequence
 from contextlib import suppress
 from dataclasses import replace
+from typing import TypeVar
 
 from cachetools import FIFOCache
 
 from ringward.api.atomic_change import (
     admit_filter,
+    ensure_can_match,
     filter_from_proto,
     periods_from_proto,
     precondition_from_proto,
@@ -20,6 +22,7 @@ from ringward.api.convert import (
     attribute_filter_from_proto,
     attribute_from_proto,
     attribute_to_proto,
+    relationship_from_proto,
     tuple_filter_from_proto,
     tuple_from_proto,
     tuple_to_proto,
@@ -32,6 +35,7 @@ from ringward.cluster.invoker.invoker import Invoker
 from ringward.cluster.invoker.snapshot_resolver import latest_version
 from ringward.model.attributes import Attribute, EntityAttribute
 from ringward.model.errors import ErrorCode, InvalidRequest, NotFound
+from ringward.model.periods import ALWAYS
 from ringward.model.snapshot import Snapshot, encode_snap_token
 from ringward.proto.base.v1 import base_pb2 as pb
 from ringward.proto.base.v1.service_pb2 import (
@@ -50,12 +54,15 @@ from ringward.proto.base.v1.service_pb2 import (
     RelationshipWriteRequest,
     RelationshipWriteResponse,
 )
-from ringward.proto.ringward.v1.changes_pb2 import ApplyRequest, ApplyResponse
+from ringward.proto.ringward.v1.changes_pb2 import AddRequest, ApplyRequest, ApplyResponse, DeleteRequest
 from ringward.schema.admission import admit_attribute, admit_tuple
 from ringward.schema.compiled import CompiledSchema
 from ringward.storage.base import AtomicChange, Changeset, RequiredSchema, Storage
 from ringward.storage.reads import AttributeFilter, TupleFilter
 
+T = TypeVar("T")
+
+_MAX_FILTERS = 10_000
 _MAX_REMEMBERED_VERSIONS = 10_000  # one for each tenant, about 300 bytes
 
 
@@ -158,15 +165,46 @@ class DataService:
         written = len(change.writes.tuples_written) + len(change.writes.attributes_written)
         self._bound(written + sum(map(size_of, filters)), "tuples, attributes and ids of filters")
 
-        async def commit(schema: CompiledSchema, required: RequiredSchema) -> str:
+        async def commit(schema: CompiledSchema, required: RequiredSchema) -> ApplyResponse:
             for where in filters:
                 admit_filter(schema, where)
+            await ensure_can_match(self._storage, tenant, schema, change.deletes)
             _admitted(schema, [change.writes])
-            async with self._invoker.writing(tenant):
-                snapshot = await self._storage.apply(tenant, change, schema=required, author=current_author())
-            return self._token_of(snapshot)
+            return await self._apply(tenant, change, required)
 
-        return ApplyResponse(snap_token=await self._under_schema(tenant, request.schema_version, commit))
+        return await self._under_schema(tenant, request.schema_version, commit)
+
+    async def add(self, request: AddRequest) -> ApplyResponse:
+        """Write without shortening any relationship. Raises as ``write`` and ``schedule.with_additions``."""
+        changes = replace(
+            self._changeset((write.tuple for write in request.relationships), request.attributes),
+            additions=[*map(relationship_from_proto, request.relationships)],
+        )
+        if all(each.period == ALWAYS for each in changes.additions):  # a plain write shuts out no earlier release
+            changes = replace(changes, additions=())
+        self._bound(len(request.relationships) + len(changes.attributes_written))
+
+        def commit(schema: CompiledSchema, required: RequiredSchema) -> Awaitable[str]:
+            return self._commit(request.tenant_id, _admitted(schema, [changes]), required)
+
+        return ApplyResponse(
+            snap_token=await self._under_schema(request.tenant_id, request.schema_version, commit), deleted=0
+        )
+
+    async def delete_matching(self, request: DeleteRequest) -> ApplyResponse:
+        """Delete by filters of any breadth, in one transaction. Raises NotFound for one that cannot match."""
+        if not 0 < len(request.filters) <= _MAX_FILTERS:
+            message = f"expected 1 to {_MAX_FILTERS} filters, got {len(request.filters)}"
+            raise InvalidRequest(message, ErrorCode.VALIDATION)
+        tenant = request.tenant_id
+        filters = [filter_from_proto(message, needs_id=False) for message in request.filters]
+        await ensure_can_match(self._storage, tenant, (await self._invoker.plan(tenant, "")).schema, filters)
+        return await self._apply(tenant, AtomicChange(deletes=filters), None)
+
+    async def _apply(self, tenant: str, change: AtomicChange, schema: RequiredSchema | None) -> ApplyResponse:
+        async with self._invoker.writing(tenant):
+            snapshot, deleted = await self._storage.apply(tenant, change, schema=schema, author=current_author())
+        return ApplyResponse(snap_token=self._token_of(snapshot), deleted=deleted)
 
     async def _write(
         self, tenant: str, version: str, tuple_messages: Iterable[pb.Tuple], attribute_messages: Iterable[pb.Attribute]
@@ -188,8 +226,8 @@ class DataService:
         return Changeset(tuples, attributes)
 
     async def _under_schema(
-        self, tenant: str, version: str, commit: Callable[[CompiledSchema, RequiredSchema], Awaitable[str]]
-    ) -> str:
+        self, tenant: str, version: str, commit: Callable[[CompiledSchema, RequiredSchema], Awaitable[T]]
+    ) -> T:
         """Call ``commit`` to admit and write changes under a schema version, by default the latest; return its result.
 
         The first attempt reads no head: it assumes that the schema is unchanged, and the transaction verifies that. A
@@ -247,3 +285,10 @@ def _admitted(schema: CompiledSchema, changesets: Sequence[Changeset]) -> Sequen
         for attribute in changes.attributes_written:
             admit_attribute(schema, attribute)
     return changesets
+
+
+class ChangesService:
+    """The methods of ``DataService`` that serve ``ringward.v1.Changes``; both services have a Delete."""
+
+    def __init__(self, data: DataService) -> None:
+        self.apply, self.add, self.delete = data.apply, data.add, data.delete_matching

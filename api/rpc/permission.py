@@ -25,7 +25,7 @@ from ringward.cluster.invoker.invoker import Invoker, Lookup
 from ringward.cluster.invoker.results import CheckResults
 from ringward.model.check import CheckRequest, PermissionsRequest, Question
 from ringward.model.current_call import set_wants_reasons
-from ringward.model.errors import AuthzError
+from ringward.model.errors import AuthzError, ErrorCode, InvalidRequest
 from ringward.model.expand import ExpandRequest
 from ringward.model.lookup import EntitiesRequest, PageOf, SubjectsRequest
 from ringward.proto.base.v1.service_pb2 import (
@@ -234,11 +234,18 @@ class LookupService:
     @takes(_subjects_request)
     @answered_again
     async def subjects(self, request: PageOf[SubjectsRequest]) -> LookupSubjectsResponse:
-        """A page of the subjects who may act on the entity, or of those who may not if all others may."""
+        """A page of the subjects who may act on the entity, or of those who may not if all others may.
+
+        Raises InvalidRequest (INVALID_CONTINUOUS_TOKEN) if the page would differ from those before it in ``everyone``.
+        """
         size = min(request.size, MOST_ITEMS)
 
         async def page_at(wanted: SubjectsRequest) -> LookupSubjectsResponse:
             found, lookup = await self._invoker.subject_list(wanted, about=size + 1)
+            is_replaced = wanted.beyond and not wanted.snap_token
+            if is_replaced and found.is_everyone != await self._invoker.allowed_everyone(request.of):
+                message = "a start or an end has changed whether everyone is allowed; begin the list anew"
+                raise InvalidRequest(message, ErrorCode.INVALID_CONTINUOUS_TOKEN)
             page = await page_of(lookup, size)
             return LookupSubjectsResponse(
                 everyone=found.is_everyone,

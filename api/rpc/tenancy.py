@@ -34,7 +34,7 @@ class TenancyService:
         return pb.TenantCreateResponse(tenant=tenant_to_proto(tenant))
 
     async def delete(self, request: pb.TenantDeleteRequest) -> pb.TenantDeleteResponse:
-        """Remove a tenant and everything stored under it. Raises NotFound if it is not registered."""
+        """Remove a tenant and everything stored under it. Raises NotFound if it is unregistered and empty."""
         try:
             async with self._invoker.writing(request.id):
                 await self._tenants.delete_tenant(request.id, author=current_author())

@@ -1,43 +1,59 @@
-"""Handles the Watch service: streams the changes of a tenant, one message per transaction."""
+"""Handles the Watch and Feed services: streams the changes of a tenant, one message per transaction."""
 
 from __future__ import annotations
 
 import asyncio
 import random
-from collections.abc import AsyncGenerator
+from collections.abc import AsyncGenerator, Sequence
+from typing import Any, NamedTuple, TypeVar
 
-from ringward.api.convert import attribute_to_proto, tuple_to_proto
+from ringward.api.convert import attribute_to_proto, period_to_proto, tuple_to_proto
 from ringward.api.settings import WatchSettings
 from ringward.api.streams import StreamOpened, StreamStalled
 from ringward.cluster.watch.tails import Tails
-from ringward.model.errors import InvalidRequest, LimitExceeded, NotServed, Unavailable
+from ringward.model.errors import InvalidRequest, LimitExceeded, NotServed, Unauthenticated, Unavailable
+from ringward.model.periods import Relationship
 from ringward.model.snapshot import Snapshot, decode_snap_token, encode_snap_token, is_of_store
 from ringward.model.tuples import RelationTuple
-from ringward.proto.base.v1 import base_pb2 as base
 from ringward.proto.base.v1.service_pb2 import WatchRequest, WatchResponse
+from ringward.proto.ringward.v1.feed_pb2 import FeedResponse
 from ringward.storage.base import Change, ChangeKind, Commit
 
+M = TypeVar("M", WatchResponse, FeedResponse)
+
 _CHANGES_PER_TURN = 100  # about a millisecond
-_OPERATIONS = {
-    ChangeKind.CREATE: base.DataChange.OPERATION_CREATE,
-    ChangeKind.DELETE: base.DataChange.OPERATION_DELETE,
-}
+_OPERATIONS = {kind: f"OPERATION_{kind.name}" for kind in ChangeKind}
+
+
+class CommitMessages(NamedTuple):
+    """A commit as each service sends it. feed: None if no times changed; the other then has its wire form."""
+
+    watch: WatchResponse
+    feed: FeedResponse | None = None
+
+    def for_feed(self) -> FeedResponse:
+        """The message of the Feed service."""
+        return self.feed or FeedResponse.FromString(self.watch.SerializeToString())
 
 
 class WatchService:
-    """Serves every stream from the tails of this node. mark: see ``Storage.mark``."""
+    """Serves every stream from the tails of this node. mark: see ``Storage.mark``. is_feed: it sends times too."""
 
-    def __init__(self, tails: Tails[WatchResponse], settings: WatchSettings, mark: int) -> None:
+    def __init__(
+        self, tails: Tails[CommitMessages], settings: WatchSettings, mark: int, *, is_feed: bool = False
+    ) -> None:
         self._tails = tails
         self._settings = settings
         self._mark = mark
+        self._is_feed = is_feed
 
-    async def watch(self, request: WatchRequest) -> AsyncGenerator[WatchResponse | StreamOpened]:
+    async def watch(self, request: WatchRequest) -> AsyncGenerator[WatchResponse | FeedResponse | StreamOpened]:
         """What is committed after the token, or from now on; without end.
 
         Raises NotServed where watching is switched off, InvalidRequest for a bad token, SnapshotExpired for one behind
-        the horizon. When the node stops or the stream has lasted long enough (Unavailable), or the client stalls
-        (LimitExceeded), the error names the token to go on from: that of the last message the transport has taken.
+        the horizon. When the node stops or the stream has lasted long enough (Unavailable), the client stalls
+        (LimitExceeded) or its key no longer holds (Unauthenticated), the error names the token to go on from: that of
+        the last message the transport has taken.
         """
         settings = self._settings
         if not settings.enabled:
@@ -51,14 +67,14 @@ class WatchService:
                 yield StreamOpened(settings.stall_timeout_s)
                 while (left_s := ends_at_s - now_s()) > 0:
                     patience_s = min(settings.heartbeat_interval_s, left_s)
-                    response = await cursor.next(patience_s) or heartbeat_at(cursor.at, self._mark)
-                    yield response
-                    token = response.changes.snap_token
+                    commit = await cursor.next(patience_s) or await messages_of(Commit(cursor.at, ()), mark=self._mark)
+                    yield commit.for_feed() if self._is_feed else commit.watch
+                    token = commit.watch.changes.snap_token
                 raise Unavailable("the stream has lasted as long as a connection may")
             except StreamStalled as error:
                 raise LimitExceeded(f"{error}; {_remedy(token)}") from error
-            except Unavailable as error:
-                raise Unavailable(f"{error}; {_remedy(token)}", error.code) from error
+            except (Unavailable, Unauthenticated) as error:
+                raise type(error)(f"{error}; {_remedy(token)}", error.code) from error
 
     def _start_of(self, token: str) -> Snapshot:
         if not is_of_store(token, self._mark, accepts_short=True):
@@ -66,27 +82,31 @@ class WatchService:
         return decode_snap_token(token)
 
 
-def heartbeat_at(snapshot: Snapshot, mark: int) -> WatchResponse:
-    """The message that brings a token and no changes. mark: see ``Storage.mark``."""
-    return WatchResponse(changes=base.DataChanges(snap_token=encode_snap_token(snapshot, mark)))
+async def messages_of(commit: Commit, *, mark: int) -> CommitMessages:
+    """The messages of a commit, made in turns: a commit can be of any size. mark: see ``Storage.mark``."""
+    token = encode_snap_token(commit.snapshot, mark)
+    watch = await _filled(WatchResponse(), token, commit.changes)
+    feed = None if commit.with_times is None else await _filled(FeedResponse(), token, commit.with_times)
+    return CommitMessages(watch, feed)
 
 
-async def response_of(commit: Commit, *, mark: int) -> WatchResponse:
-    """The message of a commit, made in turns: a commit can be of any size. mark: see ``Storage.mark``."""
-    response = heartbeat_at(commit.snapshot, mark)
-    for start in range(0, len(commit.changes), _CHANGES_PER_TURN):
-        if start:
+async def _filled(response: M, token: str, changes: Sequence[Change]) -> M:
+    response.changes.snap_token = token
+    for number, change in enumerate(changes, 1):
+        response.changes.data_changes.add(**_fields_of(change))
+        if number % _CHANGES_PER_TURN == 0:
             await asyncio.sleep(0)
-        turn = commit.changes[start : start + _CHANGES_PER_TURN]
-        response.changes.data_changes.extend([_change_to_proto(change) for change in turn])
     return response
 
 
-def _change_to_proto(change: Change) -> base.DataChange:
-    operation = _OPERATIONS[change.operation]
-    if isinstance(change.item, RelationTuple):
-        return base.DataChange(operation=operation, tuple=tuple_to_proto(change.item))
-    return base.DataChange(operation=operation, attribute=attribute_to_proto(change.item))
+def _fields_of(change: Change) -> dict[str, Any]:
+    operation, item = _OPERATIONS[change.operation], change.item
+    if isinstance(item, RelationTuple):
+        return {"operation": operation, "tuple": tuple_to_proto(item)}
+    if isinstance(item, Relationship):
+        starts_at, ends_at = period_to_proto(item.period)
+        return {"operation": operation, "tuple": tuple_to_proto(item.key), "starts_at": starts_at, "ends_at": ends_at}
+    return {"operation": operation, "attribute": attribute_to_proto(item)}
 
 
 def _remedy(token: str) -> str:

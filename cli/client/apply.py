@@ -56,7 +56,7 @@ def apply(
     if change.is_empty:
         raise click.UsageError("nothing to apply; give --require, --forbid, --delete or --write")
     try:
-        token = node.call(APPLY, apply_request(node.tenant, change), ApplyResponse).snap_token
+        response = node.call(APPLY, apply_request(node.tenant, change), ApplyResponse)
     except InvalidRequest as error:
         raise click.UsageError(str(error)) from error
     except CallFailed as error:
@@ -65,4 +65,9 @@ def apply(
         give_up(str(error), code=_PRECONDITION_FAILED)
     for warning in written_warnings(node, written):
         warn(warning)
-    print_one({"snap_token": token}, f"applied, snap token {token}", output)
+    token, counts = (
+        response.snap_token,
+        {"deleted": response.deleted} if delete and response.HasField("deleted") else {},
+    )
+    deleted = f"deleted: {response.deleted}, " if counts else ""
+    print_one({"snap_token": token, **counts}, f"applied, {deleted}snap token {token}", output)

@@ -3,8 +3,6 @@
 from __future__ import annotations
 
 import signal
-import sys
-import time
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from datetime import UTC, datetime, timedelta
 from itertools import chain
@@ -21,16 +19,19 @@ from ringward.cli.client.command import FAILED, ClientCommand, connected_to
 from ringward.cli.client.output import output_option, print_each, print_one
 from ringward.cli.client.warnings import written_warnings
 from ringward.cli.terminal import confirm, give_up, say_line, warn
+from ringward.client.change_request import DELETE, delete_request
 from ringward.client.connection import CallFailed, NodeClient
 from ringward.client.data_text import DataItem, DataPattern, parse_item, without_times
+from ringward.client.feed import follow, item_of
 from ringward.client.pages import current_snap_token, read_items
+from ringward.model.attributes import Attribute
 from ringward.model.errors import InvalidRequest
-from ringward.model.periods import ALWAYS, Period, TimedTuple, time_at
+from ringward.model.periods import ALWAYS, Period, Relationship, time_at
 from ringward.model.tuples import RelationTuple
-from ringward.proto.base.v1 import base_pb2
-from ringward.proto.base.v1 import service_pb2 as pb
-from ringward.transfer.change_copier import ChangeCopier, item_of
-from ringward.transfer.writing import write_items
+from ringward.proto.ringward.v1.changes_pb2 import ApplyResponse
+from ringward.proto.ringward.v1.feed_pb2 import FeedChange, FeedCommit
+from ringward.transfer.change_copier import ChangeCopier
+from ringward.transfer.writing import delete_by_pattern, write_items
 
 _EPILOG = """\b
 Examples:
@@ -46,10 +47,8 @@ For files of any size: ringward import."""
 
 _PATTERN = TextForm(DataPattern.parse, "pattern")
 _REFUSED = 1
-_RECONNECT_S = 1.0
-_MOST_ATTEMPTS = 60
-_WORTH_ANOTHER_TRY = (grpc.StatusCode.UNAVAILABLE, grpc.StatusCode.RESOURCE_EXHAUSTED)
-_SIGNS = {base_pb2.DataChange.OPERATION_CREATE: "+", base_pb2.DataChange.OPERATION_DELETE: "-"}
+_PATTERNS_PER_CALL = 5000  # each is up to two filters
+_SIGNS = {FeedChange.OPERATION_CREATE: "+", FeedChange.OPERATION_DELETE: "-", FeedChange.OPERATION_SCHEDULE: "~"}
 
 
 @click.group(epilog=_EPILOG, short_help="Write, read, delete and watch relationships and attributes.")
@@ -114,6 +113,7 @@ def delete(node: NodeClient, patterns: Sequence[DataPattern], dry_run: bool, yes
     """Delete the relationships and attributes that match a pattern; see `ringward data read --help`.
 
     `document:plan` deletes all that is stored of the entity itself, and no relationships in which it is the subject.
+    Prints how many rows were deleted. A pattern that no version of the schema lets match is refused.
     """
     if dry_run:
         _print_stored(chain.from_iterable(read_items(node, pattern) for pattern in patterns), output)
@@ -123,15 +123,18 @@ def delete(node: NodeClient, patterns: Sequence[DataPattern], dry_run: bool, yes
             _require_no_userset(node, pattern)
     if wide := [str(pattern) for pattern in patterns if not (pattern.is_relationship or pattern.is_attribute)]:
         confirm(f"Everything that matches {', '.join(wide)} is deleted; --dry-run shows it.", is_confirmed=yes)
-    token = ""
-    for pattern in patterns:
-        request = pb.DataDeleteRequest(
-            tenant_id=node.tenant,
-            tuple_filter=pattern.tuple_filter or base_pb2.TupleFilter(),
-            attribute_filter=pattern.attribute_filter or base_pb2.AttributeFilter(),
-        )
-        token = node.call("/base.v1.Data/Delete", request, pb.DataDeleteResponse).snap_token
-    print_one({"snap_token": token}, f"deleted, snap token {token}", output)
+    try:
+        parts = (patterns[start : start + _PATTERNS_PER_CALL] for start in range(0, len(patterns), _PATTERNS_PER_CALL))
+        responses = [node.call(DELETE, delete_request(node.tenant, part), ApplyResponse) for part in parts]
+    except CallFailed as error:
+        if error.code is not grpc.StatusCode.UNIMPLEMENTED:
+            raise
+        *_, token = [delete_by_pattern(node, node.tenant, pattern) for pattern in patterns]
+        warn(f"{node.address} does not tell how many rows it deleted")
+        print_one({"snap_token": token}, f"deleted, snap token {token}", output)
+        return
+    token, count = responses[-1].snap_token, sum(response.deleted for response in responses)
+    print_one({"snap_token": token, "deleted": count}, f"deleted: {count}, snap token {token}", output)
 
 
 @data.command(cls=ClientCommand, writes=True, short_help="Print changes as they are committed.")
@@ -141,15 +144,20 @@ def delete(node: NodeClient, patterns: Sequence[DataPattern], dry_run: bool, yes
 def watch(node: NodeClient, snap_token: str, other: str | None, output: str) -> None:
     """Print each relationship and attribute that is written (+) or deleted (-), until Ctrl-C.
 
+    A relationship is printed with its times, and with ~ if it starts later. Its start and its end are changes too.
+
     If the connection breaks, it is made again, and no change is missed. The node needs `service.watch.enabled`. JSON is
     always one value on each line.
     """
 
-    def show(transaction: base_pb2.DataChanges) -> None:
+    def show(transaction: FeedCommit) -> None:
         print_each(
             transaction.data_changes,
             text=lambda change: f"{_SIGNS.get(change.operation, '?')} {item_of(change)}",
-            value=lambda change: {**to_object(change), "snap_token": transaction.snap_token},
+            value=lambda change: {
+                **{name: value for name, value in to_object(change).items() if value is not None},
+                "snap_token": transaction.snap_token,
+            },
             output="text" if output == "text" else "jsonl",
         )
 
@@ -158,7 +166,7 @@ def watch(node: NodeClient, snap_token: str, other: str | None, output: str) -> 
     if other:
         _copy(node, other, snap_token=snap_token, show=show)
         return
-    for transaction in _transactions(node, snap_token):
+    for transaction in follow(node, snap_token):
         show(transaction)
 
 
@@ -174,10 +182,10 @@ def _period_of(start: datetime | None, end: datetime | None, duration: timedelta
         raise click.UsageError(str(error)) from error
 
 
-def _timed(item: DataItem, period: Period) -> TimedTuple:
-    if not isinstance(item, RelationTuple):
+def _timed(item: DataItem, period: Period) -> Relationship:
+    if not isinstance(item, Relationship) or item.period != ALWAYS:
         raise click.UsageError(f"--from, --until and --for are for relationships without times, got {str(item)!r}")
-    return TimedTuple(item, period)
+    return Relationship(item.key, period)
 
 
 def _print_stored(found: Iterable[DataItem], output: str) -> None:
@@ -186,11 +194,11 @@ def _print_stored(found: Iterable[DataItem], output: str) -> None:
 
 def _value_of(item: DataItem) -> dict[str, Any]:
     """The contract's JSON form; a relationship may also have ``starts_at`` and ``ends_at``."""
-    if isinstance(item, TimedTuple):
-        bounds = item.period._asdict().items()
-        times = {name: f"{time_at(bound):%Y-%m-%dT%H:%M:%SZ}" for name, bound in bounds if bound is not None}
-        return {**_value_of(item.relationship), **times}
-    return to_object(tuple_to_proto(item) if isinstance(item, RelationTuple) else attribute_to_proto(item))
+    if isinstance(item, Attribute):
+        return to_object(attribute_to_proto(item))
+    bounds = item.period._asdict().items()
+    times = {name: f"{time_at(bound):%Y-%m-%dT%H:%M:%SZ}" for name, bound in bounds if bound is not None}
+    return {**to_object(tuple_to_proto(item.key)), **times}
 
 
 def _require_no_userset(node: NodeClient, pattern: DataPattern) -> None:
@@ -202,7 +210,7 @@ def _require_no_userset(node: NodeClient, pattern: DataPattern) -> None:
             )
 
 
-def _copy(node: NodeClient, other: str, *, snap_token: str, show: Callable[[base_pb2.DataChanges], None]) -> None:
+def _copy(node: NodeClient, other: str, *, snap_token: str, show: Callable[[FeedCommit], None]) -> None:
     """Copy each transaction to the other node, then show it. At the end, print from where to go on."""
     signal.signal(signal.SIGTERM, signal.default_int_handler)
     with connected_to(other, reason=node.access.reason) as target:
@@ -211,32 +219,21 @@ def _copy(node: NodeClient, other: str, *, snap_token: str, show: Callable[[base
         snap_token = snap_token or current_snap_token(node)
         try:
             say_line(f"copying changes to {target.address}", is_error=True)
-            for transaction in _transactions(node, snap_token):
+            for transaction in follow(node, snap_token):
                 copier.copy(transaction)
                 snap_token = transaction.snap_token
                 show(transaction)
         except KeyboardInterrupt:
-            if not copier.refused:
-                raise
-            give_up(f"{target.address} refused {copier.refused} changes, so the two differ", code=_REFUSED)
+            if differences := list(_differences(copier, target.address)):
+                give_up(*differences, code=_REFUSED)
+            raise
         finally:
             if snap_token:
                 say_line(f"to go on from here: --since {snap_token}", is_error=True)
 
 
-def _transactions(node: NodeClient, snap_token: str) -> Iterator[base_pb2.DataChanges]:
-    """The changes of each transaction; a stream that breaks is taken up where it broke."""
-    failures = 0
-    while True:
-        request = pb.WatchRequest(tenant_id=node.tenant, snap_token=snap_token)
-        try:
-            for response in node.stream("/base.v1.Watch/Watch", request, pb.WatchResponse):
-                yield response.changes
-                snap_token, failures = response.changes.snap_token, 0
-        except CallFailed as error:
-            failures += 1
-            if not snap_token or error.code not in _WORTH_ANOTHER_TRY or failures > _MOST_ATTEMPTS:
-                raise
-            if failures == 1 and sys.stderr is not None:
-                say_line(f"{error}; trying again", style="dim", is_error=True)
-            time.sleep(_RECONNECT_S)
+def _differences(copier: ChangeCopier, address: str) -> Iterator[str]:
+    if copier.refused:
+        yield f"{address} refused {copier.refused} changes, so the two differ"
+    for item in copier.waiting.values():
+        yield f"{address} will miss a start or an end unless the copy goes on: {item}"

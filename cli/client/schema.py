@@ -14,16 +14,21 @@ from ringward.cli.client.command import FAILED, ClientCommand
 from ringward.cli.client.output import output_option, print_each, print_one
 from ringward.cli.client.warnings import stored_warnings
 from ringward.cli.terminal import give_up, say, warn
-from ringward.client.connection import NodeClient
+from ringward.client.cel_text import NotPrintable
+from ringward.client.connection import CallFailed, NodeClient
 from ringward.client.pages import pages, read_schema, read_version
+from ringward.client.retries import TRANSIENT
 from ringward.client.schema_diff import Orphans, SchemaChange, changes_between, orphans_of
 from ringward.client.schema_text import print_definition
 from ringward.model.errors import InvalidSchema, LimitExceeded
 from ringward.proto.base.v1 import base_pb2
 from ringward.proto.base.v1 import service_pb2 as pb
+from ringward.schema.compiled import CompiledSchema
 from ringward.schema.compiler import compile_schema
 from ringward.schema.warnings import schema_warnings
 from ringward.text.documents import UnusableFile, read_document
+from ringward.transfer.backup.catalog import read_latest_version, write_version
+from ringward.transfer.orphans import find_orphans
 from ringward.validation.reader import schema_of
 
 ORPHANS = 1
@@ -32,6 +37,7 @@ _EPILOG = """\b
 Examples:
   ringward schema write schema.perm --dry-run     what would change, and which data would be left behind
   ringward schema write schema.perm
+  ringward schema write schema.perm --skip-unchanged --fail-on-orphans     in a deployment script
   ringward schema read > schema.perm
   ringward schema list
   ringward schema diff schema.perm"""
@@ -45,19 +51,34 @@ def schema() -> None:
 @schema.command(cls=ClientCommand, writes=True, short_help="Store a schema as the new latest version.")
 @click.argument("source", type=DOCUMENT_PATH, metavar="FILE|URL")
 @click.option("--dry-run", is_flag=True, help="Store nothing; print what `schema diff` prints.")
+@click.option(
+    "--fail-on-orphans", is_flag=True, help="Store nothing, and exit with 1, if stored data would stop counting."
+)
+@click.option(
+    "--skip-unchanged", is_flag=True, help="Store nothing if the latest version has this text; print that one."
+)
 @output_option
-def write(node: NodeClient, source: str, dry_run: bool, output: str) -> None:
+def write(
+    node: NodeClient, source: str, *, dry_run: bool, fail_on_orphans: bool, skip_unchanged: bool, output: str
+) -> None:
     """Store the schema in a file, or in a validation file, as the tenant's latest version, and print the version.
 
-    `-` is standard input. Stored data that the new version does not admit stays where it is, and counts for nothing.
+    `-` is standard input. Stored data that the new version does not admit stays where it is and counts for nothing;
+    a warning names it.
     """
     text = schema_text_in(source)
-    _print_warnings(node, text)
+    compiled = _compile_and_warn(node, text)
     if dry_run:
         _compare(node, read_schema(node), definition_in(source, text), output)
         return
-    request = pb.SchemaWriteRequest(tenant_id=node.tenant, schema=text)
-    version = node.call("/base.v1.Schema/Write", request, pb.SchemaWriteResponse).schema_version
+    latest = read_latest_version(node) if skip_unchanged else None
+    if latest and compiled and latest.text == compiled.text:
+        say("the text is that of the latest version; nothing is stored", is_error=True)
+        version = latest.version
+    else:
+        if compiled:  # else the node reports the fault
+            _report_orphans(node, compiled, must_fit=fail_on_orphans)
+        version = write_version(node, text).version
     print_one({"schema_version": version}, version, output)
 
 
@@ -101,17 +122,34 @@ def diff(node: NodeClient, source: str, version: str, output: str) -> None:
     Exit code: 0 all stored data fits, 1 some would be orphaned, 2 the schema is not valid or the node does not answer.
     """
     text = schema_text_in(source)
-    _print_warnings(node, text)
+    _compile_and_warn(node, text)
     _compare(node, read_schema(node, version), definition_in(source, text), output)
 
 
-def _print_warnings(node: NodeClient, text: str) -> None:
+def _compile_and_warn(node: NodeClient, text: str) -> CompiledSchema | None:
     try:
         compiled = compile_schema(text)
     except (InvalidSchema, LimitExceeded):
-        return  # the command reports it
+        return None  # the command reports it
     for warning in chain(schema_warnings(compiled), stored_warnings(node, compiled)):
         warn(warning)
+    return compiled
+
+
+def _report_orphans(node: NodeClient, compiled: CompiledSchema, *, must_fit: bool) -> None:
+    """Name the stored data that a new version orphans. must_fit: end the command unless there is none."""
+    try:
+        latest = read_latest_version(node)
+        found = find_orphans(node, compile_schema(latest.text), compiled) if latest else ()
+        orphans = [f"orphaned: {each}" for each in found]
+    except (CallFailed, NotPrintable, InvalidSchema) as error:  # such as a key that may not read
+        if isinstance(error, CallFailed) and (must_fit or error.code in TRANSIENT):
+            raise
+        orphans = [f"stored data that stops counting cannot be named: {error}"]
+    if orphans and must_fit:
+        give_up(*orphans, "the schema was not stored", code=ORPHANS)
+    for line in orphans:
+        warn(line)
 
 
 def _compare(

@@ -19,7 +19,7 @@ Examples:
   ringward tenant list --output json
   ringward tenant delete acme
 
-Schemas and data can be written without creating their tenant. Only created ones are listed and can be deleted."""
+Schemas and data can be written without creating their tenant. Only created ones are listed."""
 
 
 @click.group(epilog=_EPILOG, short_help="Create, delete and list tenants.")

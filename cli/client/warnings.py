@@ -9,9 +9,10 @@ from itertools import islice
 import grpc
 
 from ringward.client.connection import CallFailed, NodeClient
-from ringward.client.data_text import DataItem, DataPattern, Stored, without_times
-from ringward.client.pages import PAGE_SIZE, read_data, read_schema
+from ringward.client.data_text import DataItem, DataPattern
+from ringward.client.pages import PAGE_SIZE, read_items, read_schema
 from ringward.client.schema_text import declares_wildcard
+from ringward.model.periods import Relationship
 from ringward.model.tuples import WILDCARD, RelationTuple
 from ringward.schema.compiled import CompiledSchema
 from ringward.schema.warnings import is_undeclared_wildcard, plain_id_warning
@@ -19,7 +20,7 @@ from ringward.schema.warnings import is_undeclared_wildcard, plain_id_warning
 
 def written_warnings(node: NodeClient, items: Iterable[DataItem]) -> Iterator[str]:
     """A warning for each relation in which the items have a ``*`` that the latest schema takes as a plain id."""
-    if rows := _one_per_relation(map(without_times, items)):
+    if rows := _one_per_relation(items):
         with suppress(CallFailed):  # the items are written already
             schema = read_schema(node)
             yield from (plain_id_warning(row) for row in rows if not declares_wildcard(schema, row))
@@ -30,7 +31,7 @@ def stored_warnings(node: NodeClient, schema: CompiledSchema) -> Iterator[str]:
     targets = (one for entity in schema.entities.values() for targets in entity.relations.values() for one in targets)
     kinds = {target.type for target in targets if not target.relation} | schema.wildcard_types
     with _as_far_as_permitted():
-        found = (read_data(node, DataPattern(subject_type=kind, subject_id=WILDCARD)) for kind in sorted(kinds))
+        found = (read_items(node, DataPattern(subject_type=kind, subject_id=WILDCARD)) for kind in sorted(kinds))
         rows = _one_per_relation(row for stored in found for row in islice(stored, 10 * PAGE_SIZE))
         if not rows:
             return
@@ -45,8 +46,8 @@ def stored_warnings(node: NodeClient, schema: CompiledSchema) -> Iterator[str]:
                 yield f"stored relationships such as {row} stand for every {row.subject_type} under this schema"
 
 
-def _one_per_relation(items: Iterable[Stored]) -> list[RelationTuple]:
-    rows = (item for item in items if isinstance(item, RelationTuple) and item.looks_like_wildcard)
+def _one_per_relation(items: Iterable[DataItem]) -> list[RelationTuple]:
+    rows = (item.key for item in items if isinstance(item, Relationship) and item.key.looks_like_wildcard)
     return list({(row.entity_type, row.relation, row.subject_type): row for row in rows}.values())
 
 

@@ -17,7 +17,7 @@ from typing import Any, TypeVar
 from ringward.cluster.invoker.cache import AnswerCache, scope_of
 from ringward.cluster.invoker.results import Checker, CheckResults, Pending, completed
 from ringward.cluster.invoker.routed_checker import RoutedChecker
-from ringward.cluster.invoker.snapshot_resolver import Location, ResolvedRequest, SnapshotResolver
+from ringward.cluster.invoker.snapshot_resolver import Location, ResolvedRequest, SnapshotResolver, TokenUse
 from ringward.cluster.invoker.stages import EvaluatingChecker, RequestMemory
 from ringward.engine.expand import expand
 from ringward.engine.lookup.entities import lookup_entities
@@ -204,24 +204,37 @@ class Invoker:
 
         Raises as ``engine.lookup.entities``.
         """
-        resolved = await self._resolver.resolve(request.tenant, request.snap_token, request.schema_version)
+        resolved = await self._resolve_page(request)
         memory = self.memory(resolved, request)
         ids = lookup_entities(memory, resolved.plan, resolved.snapshot, request, about=about, memory=memory)
         return self._lookup(resolved, ids)
 
     async def subjects(self, request: SubjectsRequest, *, about: int) -> Lookup:
         """Ids of subjects, as in ``entities``. Raises as ``engine.lookup.subjects``."""
-        resolved = await self._resolver.resolve(request.tenant, request.snap_token, request.schema_version)
+        resolved = await self._resolve_page(request)
         memory = self.memory(resolved, request)
         ids = lookup_subjects(memory, resolved.plan, resolved.snapshot, request, about=about, memory=memory)
         return self._lookup(resolved, ids)
 
     async def subject_list(self, request: SubjectsRequest, *, about: int) -> tuple[SubjectList, Lookup]:
         """The allowed subjects or the exceptions, and the lookup of their ids. Raises as ``subjects``."""
-        resolved = await self._resolver.resolve(request.tenant, request.snap_token, request.schema_version)
+        resolved = await self._resolve_page(request)
         memory = self.memory(resolved, request)
         found = await lookup_subject_list(memory, resolved.plan, resolved.snapshot, request, about=about, memory=memory)
         return found, self._lookup(resolved, found.ids)
+
+    async def allowed_everyone(self, request: SubjectsRequest) -> bool | None:
+        """``SubjectList.is_everyone`` as it was at the request's snap token; None if that state is gone."""
+        with suppress(SnapshotExpired):
+            resolved = await self.resolve(request.tenant, request.snap_token, request.schema_version)
+            memory = self.memory(resolved, request)
+            found = await lookup_subject_list(memory, resolved.plan, resolved.snapshot, request, about=1, memory=memory)
+            return found.is_everyone
+        return None
+
+    async def _resolve_page(self, request: EntitiesRequest | SubjectsRequest) -> ResolvedRequest:
+        use = TokenUse.FURTHER_PAGE if request.beyond else TokenUse.QUESTION
+        return await self._resolver.resolve(request.tenant, request.snap_token, request.schema_version, use=use)
 
     def memory(self, resolved: ResolvedRequest, request: R) -> RequestMemory:
         """The facts and cached sub-checks for evaluating a request on this node."""
@@ -254,7 +267,7 @@ class Invoker:
     async def resolve(self, tenant: str, snap_token: str, schema_version: str) -> ResolvedRequest:
         """See ``SnapshotResolver.resolve``; a token shows the past. Raises InvalidRequest for one of another store."""
         self._ensure_ours(snap_token)
-        return await self._resolver.resolve(tenant, snap_token, schema_version, is_past=True)
+        return await self._resolver.resolve(tenant, snap_token, schema_version, use=TokenUse.PAST)
 
     async def locator(self, tenant: str) -> Callable[[str], Location]:
         """See ``SnapshotResolver.locator``."""

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from dataclasses import dataclass
+from enum import Enum, auto
 from functools import lru_cache
 from math import inf
 
@@ -18,6 +19,14 @@ _MAX_CACHED_TOKEN = 200  # characters
 
 Location = tuple[Snapshot, TenantHead | None, int | None]
 """The snapshot, tenant and step of a ``ResolvedRequest``."""
+
+
+class TokenUse(Enum):
+    """What a request means by its snap token."""
+
+    QUESTION = auto()  # its data, or the newest if the node advances tokens
+    FURTHER_PAGE = auto()  # its data, unless a relationship has started or ended since
+    PAST = auto()  # its data, whatever has happened since
 
 
 @dataclass(slots=True)
@@ -41,17 +50,25 @@ class ResolvedRequest:
 class SnapshotResolver:
     """Resolves snap tokens and schema versions. mark: see ``Storage.mark``. is_in_memory: whether a tenant is loaded.
 
+    advances_tokens: a token means "at least as new", so a head that covers it takes its place.
     requests: how many needed a head. reused, reused_in_outage: how many of these accepted an older one.
     """
 
     def __init__(
-        self, heads: HeadTracker, catalog: SchemaCatalog, *, mark: int, is_in_memory: Callable[[TenantHead], object]
+        self,
+        heads: HeadTracker,
+        catalog: SchemaCatalog,
+        *,
+        mark: int,
+        is_in_memory: Callable[[TenantHead], object],
+        advances_tokens: bool = False,
     ) -> None:
         self.heads = heads
         self.mark = mark
         self.requests = self.reused = self.reused_in_outage = 0
         self._catalog = catalog
         self._is_in_memory = is_in_memory
+        self._advances_tokens = advances_tokens
 
     def resolve_now(self, name: str, snap_token: str, schema_version: str, arrived: float) -> ResolvedRequest | None:
         """The result of ``resolve`` if it needs no read. Raises as ``resolve``."""
@@ -64,29 +81,34 @@ class SnapshotResolver:
         if plan is None or (snap_token and not is_fresh):
             return None
         token = self.parse_token(snap_token)[0] if snap_token else None
+        if token is not None and self._advances_tokens and self._head_covers(tenant, token, is_fresh=True):
+            token = None
         if token is not None:
             _ensure_current(tenant, token)
         snapshot, known, step = self._locate(tenant, token, is_fresh=is_fresh)
         return ResolvedRequest(version, plan, snapshot, known, step)
 
     async def resolve(
-        self, name: str, snap_token: str, schema_version: str, *, is_past: bool = False
+        self, name: str, snap_token: str, schema_version: str, *, use: TokenUse = TokenUse.QUESTION
     ) -> ResolvedRequest:
         """The snapshot of the token, or head if it is empty; the plan of the version, or of the latest.
 
-        is_past: the caller asks what was, so later starts and ends don't matter. Raises InvalidRequest for a malformed
-        token, SnapshotExpired, SnapshotOutdated, NotFound (SCHEMA_NOT_FOUND), and as ``VersionReader.read_head``.
+        Raises InvalidRequest for a malformed token, SnapshotExpired, SnapshotOutdated, NotFound (SCHEMA_NOT_FOUND), and
+        as ``VersionReader.read_head``.
         """
         token = self.parse_token(snap_token)[0] if snap_token else None
+        is_past, advances = use is TokenUse.PAST, use is TokenUse.QUESTION and self._advances_tokens
         try:
             tenant, is_fresh = await self._tenant(name, has_token=token is not None)
         except Unavailable:
-            if token is None or not schema_version:
+            if token is None or not schema_version or advances:
                 raise
             self._spare_writer()  # the request needs no head, and a replica may answer it
             if not is_past and await self.heads.has_times(name, token):
                 raise
             return ResolvedRequest(schema_version, await self.plan(name, schema_version), token)
+        if token is not None and advances and self._head_covers(tenant, token, is_fresh=is_fresh):
+            token = None
         if token is not None and not is_past:
             if is_fresh:
                 _ensure_current(tenant, token)
@@ -156,6 +178,11 @@ class SnapshotResolver:
     async def _read(self, name: str) -> TenantHead:
         (tenant,) = await self.heads.read([name])
         return await self.heads.without_due(tenant)
+
+    def _head_covers(self, tenant: TenantHead, token: Snapshot, *, is_fresh: bool) -> bool:
+        """Whether a request without a token would be answered at a state that includes this one."""
+        reading = tenant.reading if is_fresh or self._is_in_memory(tenant) else self.heads.shown_by_replica(tenant)
+        return reading.head.snapshot.covers(token)
 
     def _locate(self, tenant: TenantHead, token: Snapshot | None, *, is_fresh: bool) -> Location:
         head, tenant.used_at = tenant.reading.head, tenant.reading.read_at

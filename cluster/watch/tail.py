@@ -110,7 +110,8 @@ class Tail(Generic[T]):
             commits = await self._storage.commits_since(self.tenant, self.position, _COMMITS_AT_ONCE)
             if commits:
                 for commit in commits:
-                    self._keep(Entry(commit.snapshot, await self._make(commit), len(commit.changes)))
+                    changes = len(commit.changes) + len(commit.with_times or ())
+                    self._keep(Entry(commit.snapshot, await self._make(commit), changes))
                 ahead = self.position
                 continue
             self.position = ahead

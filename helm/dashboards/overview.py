@@ -12,7 +12,7 @@ _TURNED_AWAY = (
     'ringward_requests_total{<nodes>, rpc=~"$rpc", code!~"OK|INTERNAL|UNAVAILABLE|DEADLINE_EXCEEDED|UNKNOWN|DATA_LOSS"}'
 )
 # Who watches stays for hours, which says nothing of how fast anything is.
-_TIMES = 'ringward_request_duration_seconds_bucket{<nodes>, rpc=~"$rpc", rpc!="base.v1.Watch/Watch"}'
+_TIMES = 'ringward_request_duration_seconds_bucket{<nodes>, rpc=~"$rpc", rpc!~".+/Watch"}'
 _CHECKS = 'ringward_request_duration_seconds_bucket{<nodes>, rpc=~"base.v1.Permission/Check|access/v1/evaluation"}'
 
 

@@ -5,13 +5,16 @@ from __future__ import annotations
 import asyncio
 from collections.abc import AsyncGenerator, AsyncIterator
 from contextlib import aclosing, asynccontextmanager
+from dataclasses import replace
 
 from ringward.api.convert import VERDICTS, time_from_proto
 from ringward.api.streams import STALL_TIMEOUT_S, StreamOpened
+from ringward.insight.decision_log.deleted_tenants import tenant_after_deletion
 from ringward.insight.decision_log.search import DecisionSearch
 from ringward.model.decision_log import DecisionQuery
 from ringward.model.errors import NotServed, Unavailable
 from ringward.proto.ringward.v1.insight_pb2 import DecisionsRequest, DecisionsResponse
+from ringward.storage.base import Storage
 
 _HEARTBEAT_S = 30.0  # below the time after which balancers close a silent stream
 
@@ -32,21 +35,26 @@ class DecisionStreams:
         finally:
             self._is_ending = True
 
-    async def answers(self, request: DecisionsRequest) -> AsyncGenerator[DecisionsResponse | StreamOpened]:
+    async def answers(
+        self, request: DecisionsRequest, storage: Storage
+    ) -> AsyncGenerator[DecisionsResponse | StreamOpened]:
         """The records that are asked for, and then new ones if the request follows. An empty response is a heartbeat.
 
+        storage: says whether the tenant was deleted before.
         Raises NotServed without a log, InvalidRequest for a time that is none, Unavailable and StorageFailed.
         """
         if self._log is None:
             raise NotServed(self._obstacle)
         query = _query(request)
+        if tenant := await tenant_after_deletion(storage, query.tenant):
+            query = replace(query, since=max(query.since or tenant.deleted_at, tenant.deleted_at))
         now_s = asyncio.get_running_loop().time
         if query.follows:
             yield StreamOpened(STALL_TIMEOUT_S)
         async with aclosing(self._log.search(query)) as found:
             heard_s = now_s()
             async for decision in found:
-                if decision is not None:
+                if decision is not None and (tenant is None or await tenant.owns(decision)):
                     yield DecisionsResponse(decision=decision)
                 elif self._is_ending:
                     raise Unavailable("the node is stopping")

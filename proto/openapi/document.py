@@ -204,7 +204,7 @@ def _answer(rpc: MethodDescriptor, comments: Mapping[str, str]) -> dict[str, Any
 def _refusals(rpc: MethodDescriptor) -> dict[str, Schema]:
     """The refusals of an RPC, by status."""
     left_out = set()
-    if rpc.containing_service.name != "Changes":
+    if rpc.name not in ("Apply", "Add"):
         left_out.add(409)
     if rpc.name not in _SWITCHED_OFF:
         left_out.add(501)

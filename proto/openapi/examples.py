@@ -121,6 +121,10 @@ EXAMPLES: Mapping[str, Any] = {
         "deletes": [{"tuple_filter": {"entity": {"type": "document", "ids": ["plan"]}, "relation": "owner"}}],
         "relationships": [{"tuple": _tuple("document:plan#owner@user:max")}],
     },
+    "ringward.v1.Changes.Add": {
+        "relationships": [{"tuple": _tuple("document:draft#owner@user:max"), "ends_at": "2099-01-01T00:00:00Z"}],
+    },
+    "ringward.v1.Changes.Delete": {"filters": [{"tuple_filter": {"entity": {"type": "document", "ids": ["draft"]}}}]},
     "ringward.v1.Lookup.Subjects": {
         "metadata": _WALK,
         "entity": _entity("document:handbook"),
@@ -152,6 +156,7 @@ EXAMPLES: Mapping[str, Any] = {
     },
     "ringward.v1.Insight.History": {"entity": "document:plan", "page_size": 50},
     "base.v1.Watch.Watch": {},
+    "ringward.v1.Feed.Watch": {},
     "base.v1.Bundle.Write": {
         "bundles": [
             {

@@ -154,14 +154,15 @@ async def tenant_ids_page(pool: Pool, page: PageRequest) -> Page[str]:
 async def remove_tenant(writer: PostgresWriter, tenant_id: str, *, author: Author) -> None:
     """Remove a tenant with all its rows, history included, in a transaction that moves the head.
 
-    Raises NotFound (NOT_FOUND) if it is not registered.
+    Raises NotFound (NOT_FOUND) if it is not registered and has no rows.
     """
 
     async def work(connection: asyncpg.Connection) -> None:
-        if await connection.fetchval("DELETE FROM ringward.tenants WHERE id = $1 RETURNING id", tenant_id) is None:
-            raise NotFound(f"there is no tenant {tenant_id!r}", ErrorCode.NOT_FOUND)
+        statuses = {await connection.execute("DELETE FROM ringward.tenants WHERE id = $1", tenant_id)}
         for table in _TENANT_TABLES:
-            await connection.execute(f"DELETE FROM ringward.{table} WHERE tenant = $1", tenant_id)  # noqa: S608 - names are constants
+            statuses.add(await connection.execute(f"DELETE FROM ringward.{table} WHERE tenant = $1", tenant_id))  # noqa: S608 - names are constants
+        if statuses == {"DELETE 0"}:
+            raise NotFound(f"there is no tenant {tenant_id!r}", ErrorCode.NOT_FOUND)
         await connection.execute("INSERT INTO ringward.deletions_of_tenants (tenant) VALUES ($1)", tenant_id)
 
     await writer.commit(tenant_id, locks_on_tenant(tenant_id), work, author=author)

@@ -18,7 +18,7 @@ from ringward.storage.changes import last_values
 from ringward.storage.encoding import encode_value
 from ringward.storage.postgres.snapshots import LIVE
 from ringward.storage.reads import DataFilter
-from ringward.storage.schedule import SCHEDULE
+from ringward.storage.schedule import PENDING, SCHEDULE
 from ringward.storage.tables import TUPLES, restriction_of, table_of
 
 T = TypeVar("T")
@@ -84,6 +84,9 @@ USE_INDEXES = "SET LOCAL enable_seqscan = off; SET LOCAL jit = off;"  # a disabl
 PLAN_FOR_FILTERS = f"{USE_INDEXES} SET LOCAL plan_cache_mode = force_custom_plan;"
 """SQL to run before statements with filters. A plan cached while the table was small might scan the whole tenant."""
 
+COUNT_DELETED = "SELECT count(*) FROM changed WHERE is_item"
+"""SQL for how many items the statement ``changed`` has deleted by filter."""
+
 _ROWS_PER_STATEMENT = 1000  # what the event loop encodes in about a millisecond
 
 
@@ -91,16 +94,24 @@ class ChangeStatement(NamedTuple):
     """A statement that changes rows of the tenant ``$1``.
 
     template: SQL that changes nothing unless the condition put in place of ``{guard}`` holds. arguments: from ``$2``.
+    is_counted: it returns the column that ``COUNT_DELETED`` reads.
     """
 
     template: str
     arguments: Sequence[object]
+    is_counted: bool = False
 
 
-async def execute_changes(connection: asyncpg.Connection, tenant: str, changes: Iterable[ChangeStatement]) -> None:
-    """Run statements in order."""
-    for template, arguments in changes:
-        await connection.execute(template.format(guard="true"), tenant, *arguments)
+async def execute_changes(connection: asyncpg.Connection, tenant: str, changes: Iterable[ChangeStatement]) -> int:
+    """Run statements in order; return how many items they deleted by filter."""
+    deleted = 0
+    for template, arguments, is_counted in changes:
+        statement = template.format(guard="true")
+        if is_counted:
+            deleted += await connection.fetchval(f"WITH changed AS ({statement}) {COUNT_DELETED}", tenant, *arguments)
+        else:
+            await connection.execute(statement, tenant, *arguments)
+    return deleted
 
 
 def planner_settings(changesets: Sequence[Changeset]) -> str:
@@ -131,8 +142,9 @@ def expiry_statement(
 ) -> ChangeStatement:
     """Return the statement that deletes what matches a filter except ``kept``, before the transaction creates rows.
 
-    of_times: it deletes from the schedule instead.
+    of_times: it deletes from the schedule instead, where only a pending row is an item without a tuple.
     """
+    is_item = f"state = '{PENDING}'" if of_times else "true"
     table, more = (SCHEDULE, ", due_at = NULL") if of_times else (table_of(where), "")
     condition, arguments = _matching(where)
     if kept:
@@ -141,8 +153,9 @@ def expiry_statement(
         arguments += zip(*kept, strict=True)
     return ChangeStatement(
         f"UPDATE ringward.{table.name} SET expired = pg_current_xact_id(){more}"  # noqa: S608 - names are constants
-        f" WHERE {condition} AND {{guard}}",
+        f" WHERE {condition} AND {{guard}} RETURNING {is_item} AS is_item",
         arguments,
+        is_counted=True,
     )
 
 

@@ -35,6 +35,7 @@ from ringward.storage.postgres.heads import HeadReader
 from ringward.storage.postgres.horizon import HORIZON
 from ringward.storage.postgres.pools import Pool
 from ringward.storage.postgres.snapshots import LIVE, ensure_readable, raised, snapshot_of, wire_of
+from ringward.storage.schedule import ScheduleRow
 
 _AHEAD = f"""
 SELECT pg_current_snapshot() AS view, (SELECT snapshot FROM {HORIZON}) AS horizon,
@@ -46,22 +47,31 @@ SELECT pg_current_snapshot() AS view, (SELECT snapshot FROM {HORIZON}) AS horizo
             AND NOT pg_visible_in_snapshot(id, $2::pg_snapshot)
         ORDER BY id LIMIT $3) AS numbers
 """  # noqa: S608 - a constant
-_DELETED_TUPLE, _CREATED_TUPLE, _DELETED_ATTRIBUTE, _CREATED_ATTRIBUTE = range(4)
+_DELETED_TUPLE, _CREATED_TUPLE, _DELETED_ATTRIBUTE, _CREATED_ATTRIBUTE, _OLD_TIMES, _NEW_TIMES = range(6)
+_NO_TIMES = "NULL::bigint, NULL::bigint, NULL::text"
 _CHANGES = f"""
 DECLARE changes NO SCROLL CURSOR FOR
 SELECT expired AS number, {_DELETED_TUPLE} AS sort, id,
-    entity_type, entity_id, relation, subject_type, subject_id, subject_relation, NULL::smallint
+    entity_type, entity_id, relation, subject_type, subject_id, subject_relation, NULL::smallint, {_NO_TIMES}
 FROM ringward.tuples WHERE tenant = $1 AND expired = ANY ($2::xid8[]) AND expired < '{LIVE}'
 UNION ALL
 SELECT created, {_CREATED_TUPLE}, id,
-    entity_type, entity_id, relation, subject_type, subject_id, subject_relation, NULL
+    entity_type, entity_id, relation, subject_type, subject_id, subject_relation, NULL, {_NO_TIMES}
 FROM ringward.tuples WHERE tenant = $1 AND created = ANY ($2::xid8[])
 UNION ALL
-SELECT expired, {_DELETED_ATTRIBUTE}, id, entity_type, entity_id, name, value, NULL, NULL, kind
+SELECT expired, {_DELETED_ATTRIBUTE}, id, entity_type, entity_id, name, value, NULL, NULL, kind, {_NO_TIMES}
 FROM ringward.attributes WHERE tenant = $1 AND expired = ANY ($2::xid8[]) AND expired < '{LIVE}'
 UNION ALL
-SELECT created, {_CREATED_ATTRIBUTE}, id, entity_type, entity_id, name, value, NULL, NULL, kind
+SELECT created, {_CREATED_ATTRIBUTE}, id, entity_type, entity_id, name, value, NULL, NULL, kind, {_NO_TIMES}
 FROM ringward.attributes WHERE tenant = $1 AND created = ANY ($2::xid8[])
+UNION ALL
+SELECT expired, {_OLD_TIMES}, id,
+    entity_type, entity_id, relation, subject_type, subject_id, subject_relation, NULL, starts_at, ends_at, state
+FROM ringward.schedule WHERE tenant = $1 AND expired = ANY ($2::xid8[]) AND expired < '{LIVE}'
+UNION ALL
+SELECT created, {_NEW_TIMES}, id,
+    entity_type, entity_id, relation, subject_type, subject_id, subject_relation, NULL, starts_at, ends_at, state
+FROM ringward.schedule WHERE tenant = $1 AND created = ANY ($2::xid8[])
 ORDER BY number, sort, id
 """  # noqa: S608 - names are constants
 _ROWS_PER_PART = 500  # what the event loop decodes in about a millisecond
@@ -156,7 +166,7 @@ async def _read_commits(connection: asyncpg.Connection, tenant: str, since: Snap
     for number in ahead.numbers:
         if number < behind:
             since = _with_all_up_to(number + ahead.id_offset, since, ahead.view)
-            commits.append(Commit(since, changes[number].in_order()))
+            commits.append(changes[number].commit(since))
     return commits
 
 
@@ -168,10 +178,12 @@ def _with_all_up_to(number: int, since: Snapshot, view: Snapshot) -> Snapshot:
     return Snapshot(min(in_progress, default=xmax), xmax, in_progress)
 
 
-def _change(sort: int, columns: Sequence[Any]) -> tuple[ChangeKind, RelationTuple | Attribute]:
+def _change(sort: int, columns: Sequence[Any]) -> tuple[ChangeKind, RelationTuple | Attribute | ScheduleRow]:
     """Return the change in a row of _CHANGES. The driver types its columns as Any."""
-    operation = ChangeKind.DELETE if sort in (_DELETED_TUPLE, _DELETED_ATTRIBUTE) else ChangeKind.CREATE
-    *names, kind = columns
+    operation = ChangeKind.DELETE if sort in (_DELETED_TUPLE, _DELETED_ATTRIBUTE, _OLD_TIMES) else ChangeKind.CREATE
+    names, kind, times = columns[:6], columns[6], columns[7:]
+    if sort in (_OLD_TIMES, _NEW_TIMES):
+        return operation, ScheduleRow.of((*names, *times))
     if sort in (_DELETED_TUPLE, _CREATED_TUPLE):
         return operation, RelationTuple(*names)
     return operation, attribute_of((*names[:3], kind, names[3]))

@@ -8,7 +8,7 @@ from datetime import timedelta
 from typing import Any
 
 from ringward.model.history import UNKNOWN_AUTHOR, Author
-from ringward.storage.history import ROWS_PER_REMOVAL
+from ringward.storage.history import IS_REMOVABLE, ROWS_PER_REMOVAL
 from ringward.storage.postgres.pools import Pool
 
 # Steps from each tenant's oldest row to the next tenant's, so that no index by time alone is needed.
@@ -24,12 +24,12 @@ SELECT tenant FROM oldest WHERE changed_at < now() - $1::interval
 """
 _TRY_LOCK = "SELECT pg_try_advisory_xact_lock(x'72776764'::int, 2)"  # beside the lock of garbage collection
 # Skips what the deletion of a tenant has locked, so that the two cannot deadlock.
-_REMOVE = """
+_REMOVE = f"""
 DELETE FROM ringward.history WHERE ctid = ANY (ARRAY(
-    SELECT ctid FROM ringward.history WHERE tenant = $1 AND changed_at < now() - $2::interval
+    SELECT ctid FROM ringward.history WHERE tenant = $1 AND changed_at < now() - $2::interval AND {IS_REMOVABLE}
     ORDER BY changed_at LIMIT $3 FOR UPDATE SKIP LOCKED
 ))
-"""
+"""  # noqa: S608 - a constant
 
 
 def author_statement(author: Author) -> str:

@@ -6,7 +6,7 @@ from collections.abc import Iterator, Mapping, Sequence
 
 import asyncpg
 
-from ringward.model.periods import Period
+from ringward.model.periods import ALWAYS, Period, Relationship
 from ringward.model.snapshot import Snapshot
 from ringward.model.tuples import RelationTuple
 from ringward.storage.atomic import Deletion
@@ -24,8 +24,8 @@ from ringward.storage.schedule import (
     ScheduleRow,
     TransitionsDue,
     periods_after,
+    relationship_of,
     schedule_change,
-    timed_tuple_of,
 )
 from ringward.storage.tables import TUPLES
 
@@ -42,15 +42,17 @@ _KEYS = ", ".join(f"${number}::text[]" for number in range(3, 9))
 # The statements have the shapes that changes.py explains. $2 is the tenant, as in statements at a snapshot.
 _FIND = f"""
 SELECT found.* FROM unnest({_KEYS}) AS given ({_KEY}) CROSS JOIN LATERAL (
-    SELECT {{columns}} FROM ringward.schedule
+    SELECT {{columns}} FROM ringward.{{table}}
     WHERE tenant = $2 AND {" AND ".join(f"{column} = given.{column}" for column in TUPLES.columns)} AND {{version}}
     LIMIT 1
 ) AS found
 """  # noqa: S608 - names are constants
-_VISIBLE = _FIND.format(columns=_COLUMNS, version=visible("{at}"))
-_LIVE = _FIND.format(columns=_COLUMNS, version="expired = $1")
+_VISIBLE = _FIND.format(table="schedule", columns=_COLUMNS, version=visible("{at}"))
+_LIVE = _FIND.format(table="schedule", columns=_COLUMNS, version="expired = $1")
+_LIVE_TUPLES = _FIND.format(table="tuples", columns=_KEY, version="expired = $1")
 _EXPIRE = f"""
-INSERT INTO ringward.schedule OVERRIDING SYSTEM VALUE {_FIND.format(columns="*", version="expired = $1")}
+INSERT INTO ringward.schedule OVERRIDING SYSTEM VALUE
+{_FIND.format(table="schedule", columns="*", version="expired = $1")}
 ON CONFLICT (tenant, id) DO UPDATE SET expired = pg_current_xact_id(), due_at = NULL
 """
 _INSERT = f"""
@@ -84,6 +86,15 @@ async def read_due(connection: asyncpg.Connection, tenant: str) -> Sequence[Sche
     return [ScheduleRow.of(row) for row in await connection.fetch(_DUE_ROWS, tenant)]
 
 
+async def read_stored(connection: asyncpg.Connection, tenant: str, keys: Sequence[RelationTuple]) -> list[Relationship]:
+    """Return those of the relationships that hold or are pending."""
+    periods: dict[RelationTuple, Period] = {}
+    for columns in _by_column(keys):
+        periods |= {RelationTuple(*row): ALWAYS for row in await connection.fetch(_LIVE_TUPLES, LIVE, tenant, *columns)}
+        periods.update(map(relationship_of, await connection.fetch(_LIVE, LIVE, tenant, *columns)))
+    return [*map(Relationship._make, periods.items())]
+
+
 async def update_schedule(
     connection: asyncpg.Connection,
     tenant: str,
@@ -91,10 +102,14 @@ async def update_schedule(
     deletions: Sequence[Deletion],
     changesets: Sequence[Changeset],
     time: float,
-) -> None:
-    """Replace the times of the relationships that a write names or matches. time: of the transaction."""
+) -> int:
+    """Replace the times of the relationships that a write names or matches. time: of the transaction.
+
+    Returns how many pending relationships the filters removed.
+    """
     of_tuples = [each for each in deletions if not isinstance(each.where, AttributeFilter)]
-    await execute_changes(connection, tenant, (expiry_statement(*each, of_times=True) for each in of_tuples))
+    expiries = (expiry_statement(*each, of_times=True) for each in of_tuples)
+    cancelled = await execute_changes(connection, tenant, expiries)
     periods = periods_after(changesets)
     stored: list[ScheduleRow] = []
     for keys in _by_column([row for row in periods if is_searchable(*row)]):
@@ -104,6 +119,7 @@ async def update_schedule(
         await connection.execute(_EXPIRE, LIVE, tenant, *keys)
     for values in _by_column([row.values for row in added]):
         await connection.execute(_INSERT, tenant, *values)
+    return cancelled
 
 
 class PostgresScheduleReader:
@@ -129,7 +145,7 @@ class PostgresScheduleReader:
         periods: dict[RelationTuple, Period] = {}
         if tuples and await self.has_times(tenant, snapshot):
             for keys in _by_column([row for row in tuples if is_searchable(*row)]):
-                periods.update(map(timed_tuple_of, await self._reads.fetch(snapshot, _VISIBLE, tenant, *keys)))
+                periods.update(map(relationship_of, await self._reads.fetch(snapshot, _VISIBLE, tenant, *keys)))
         return periods
 
 

@@ -15,11 +15,12 @@ from ringward.model.attributes import Attribute
 from ringward.model.current_call import is_writer_lost
 from ringward.model.errors import ErrorCode, StorageFailed, Unavailable
 from ringward.model.history import UNKNOWN_AUTHOR, Author, HistoryEntry, HistoryFilter
-from ringward.model.periods import Period, TimedTuple
+from ringward.model.periods import Period, Relationship
 from ringward.model.snapshot import Snapshot
 from ringward.model.tuples import EntityRef, RelationTuple
 from ringward.model.xid import XidSequence, time_of_xid
 from ringward.storage.base import (
+    AppliedChange,
     AtomicChange,
     Bundle,
     Changeset,
@@ -64,7 +65,7 @@ from ringward.storage.reads import (
     PageRequest,
     TupleFilter,
 )
-from ringward.storage.schedule import PENDING, SCHEDULE, timed_tuple_of
+from ringward.storage.schedule import PENDING, SCHEDULE, relationship_of
 from ringward.storage.tables import ATTRIBUTES, TUPLES, restriction_of
 from ringward.storage.versions import StoreHead, StoreUpdate, Versions
 
@@ -217,7 +218,7 @@ class PostgresStorage:
         *,
         schema: RequiredSchema | None = None,
         author: Author = UNKNOWN_AUTHOR,
-    ) -> Snapshot:
+    ) -> AppliedChange:
         """See DataWriter. Raises as ``write``."""
         return await self._writer.apply(tenant, change, schema=schema, author=author)
 
@@ -243,11 +244,11 @@ class PostgresStorage:
 
     async def read_pending(
         self, tenant: str, snapshot: Snapshot, where: TupleFilter, page: PageRequest
-    ) -> Page[TimedTuple]:
+    ) -> Page[Relationship]:
         """See ScheduleStore."""
         restriction = {**restriction_of(where), "state": (PENDING,)}
         selection = pages.PostgresSelection(SCHEDULE, tenant, snapshot, restriction)
-        return await pages.read_page(self._reads, selection=selection, page=page, make=timed_tuple_of)
+        return await pages.read_page(self._reads, selection=selection, page=page, make=relationship_of)
 
     # --- the change feed ---
 

@@ -14,7 +14,7 @@ import asyncpg
 
 from ringward.model.snapshot import Snapshot
 from ringward.storage.base import RequiredSchema
-from ringward.storage.postgres.changes import ChangeStatement
+from ringward.storage.postgres.changes import COUNT_DELETED, ChangeStatement
 from ringward.storage.postgres.head_query import NEXT_DUE
 from ringward.storage.postgres.horizon import HORIZON
 from ringward.storage.postgres.readiness import ensure_counter
@@ -28,7 +28,7 @@ WITH state AS (
     INSERT INTO ringward.transactions (tenant)
     SELECT $1::text FROM state WHERE newest < pg_snapshot_xmax(taken) AND {has_schema} RETURNING id, created_at
 ){change}
-SELECT id, created_at, taken, newest, (SELECT id_offset FROM {horizon}), {next_due} IS NOT NULL
+SELECT id, created_at, taken, newest, (SELECT id_offset FROM {horizon}), {next_due} IS NOT NULL, ({deleted})
 FROM state LEFT JOIN recorded ON true
 """
 _IS_LATEST = "${} = (SELECT version FROM ringward.schemas WHERE tenant = $1 ORDER BY sequence DESC LIMIT 1)"
@@ -38,7 +38,8 @@ _EXISTS = "EXISTS (SELECT FROM ringward.schemas WHERE tenant = $1 AND version = 
 class TransactionRecord(NamedTuple):
     """A row of ``ringward.transactions``, and the snapshot that includes it, with the id offset added.
 
-    has_times: the tenant had timed relationships when the transaction held its locks.
+    has_times: the tenant had timed relationships when the transaction held its locks. deleted: how many items its
+    filters have removed.
     """
 
     tenant: str
@@ -46,6 +47,7 @@ class TransactionRecord(NamedTuple):
     created_at: datetime
     snapshot: Snapshot
     has_times: bool = False
+    deleted: int = 0
 
 
 async def record_transaction(
@@ -59,26 +61,28 @@ async def record_transaction(
 
     Raises as ``ensure_counter``, and NotFound (SCHEMA_NOT_FOUND) if the tenant lacks the required schema.
     """
-    template, arguments = change or ("", ())
+    template, arguments, is_counted = change or ChangeStatement("", ())
     has_schema = "true"
     if schema is not None:
         arguments = (*arguments, schema.version)
         has_schema = _IS_LATEST if schema.must_be_latest else _EXISTS
-    statement = _statement(template, has_schema, 1 + len(arguments))
-    ((xid, created_at, taken, newest, id_offset, has_times),) = await connection.fetch(statement, tenant, *arguments)
+    statement = _statement(template, has_schema, 1 + len(arguments), COUNT_DELETED if is_counted else "0")
+    (row,) = await connection.fetch(statement, tenant, *arguments)
+    xid, created_at, taken, newest, id_offset, has_times, deleted = row
     if xid is None:
         ensure_counter(next_id=snapshot_of(taken).xmax, newest_id=newest)
         assert schema is not None, "there is no other precondition"
         raise schema.not_found(tenant)
     snapshot = trimmed(snapshot_with(snapshot_of(taken), xid), xid)
-    return TransactionRecord(tenant, xid, created_at, raised(snapshot, id_offset), has_times)
+    return TransactionRecord(tenant, xid, created_at, raised(snapshot, id_offset), has_times, deleted)
 
 
 @lru_cache(256)
-def _statement(template: str, has_schema: str, last_parameter: int) -> str:
+def _statement(template: str, has_schema: str, last_parameter: int, deleted: str) -> str:
     change = template.format(guard="EXISTS (SELECT FROM recorded)")
     return _RECORD.format(
         horizon=HORIZON,
+        deleted=deleted,
         next_due=NEXT_DUE.format("$1"),
         has_schema=has_schema.format(last_parameter),
         change=change and f", changed AS ({change})",

@@ -37,7 +37,7 @@ from ringward.model.errors import AuthzError, ErrorCode, LimitExceeded, OutcomeU
 from ringward.model.history import SCHEDULE_AUTHOR, UNKNOWN_AUTHOR, Author
 from ringward.model.snapshot import Snapshot
 from ringward.storage.atomic import Deletion, deletions_of
-from ringward.storage.base import AtomicChange, Changeset, RequiredSchema
+from ringward.storage.base import AppliedChange, AtomicChange, Changeset, RequiredSchema
 from ringward.storage.changes import ensure_no_nul
 from ringward.storage.postgres.changes import (
     PLAN_FOR_FILTERS,
@@ -53,7 +53,14 @@ from ringward.storage.postgres.history import author_statement
 from ringward.storage.postgres.horizon import HORIZON
 from ringward.storage.postgres.locks import NO_LOCKS, Locks, lock_statement, locks_on_keys, locks_on_tenant
 from ringward.storage.postgres.pools import Pool
-from ringward.storage.postgres.schedule import FENCE, WITH_TIMES, ensure_none_due, read_due, update_schedule
+from ringward.storage.postgres.schedule import (
+    FENCE,
+    WITH_TIMES,
+    ensure_none_due,
+    read_due,
+    read_stored,
+    update_schedule,
+)
 from ringward.storage.postgres.settings import PostgresSettings
 from ringward.storage.postgres.transaction_record import TransactionRecord, record_transaction
 from ringward.storage.reads import AttributeFilter, TupleFilter
@@ -64,6 +71,7 @@ from ringward.storage.schedule import (
     effective_at,
     has_periods,
     transitions_of,
+    with_additions,
 )
 
 T = TypeVar("T")
@@ -125,11 +133,12 @@ class PostgresWriter:
     ) -> Snapshot:
         """See DataWriter. Raises as ``commit``, and InvalidRequest (VALIDATION) for names that cannot be stored."""
         ensure_no_nul(changesets)
-        return await self._commit_recorded(
+        record = await self._commit_recorded(
             locks_on_keys(tenant, changesets),
             lambda connection: _apply(connection, tenant, changesets=changesets, schema=schema),
             setup=author_statement(author) + planner_settings(changesets),
         )
+        return record.snapshot
 
     async def delete(
         self,
@@ -141,11 +150,12 @@ class PostgresWriter:
     ) -> Snapshot:
         """See DataWriter. Raises as ``commit``."""
         deletions = [Deletion(where) for where in (tuples, attributes) if where is not None]
-        return await self._commit_recorded(
+        record = await self._commit_recorded(
             locks_on_tenant(tenant),
             lambda connection: _apply(connection, tenant, deletions=deletions),
             setup=author_statement(author),
         )
+        return record.snapshot
 
     async def apply(
         self,
@@ -154,14 +164,14 @@ class PostgresWriter:
         *,
         schema: RequiredSchema | None = None,
         author: Author = UNKNOWN_AUTHOR,
-    ) -> Snapshot:
+    ) -> AppliedChange:
         """See DataWriter. Raises as ``write``.
 
         A filter may match rows that do not exist yet, so the whole tenant is locked. Every other writer holds that
         lock too, at least shared. Preconditions are tested before the transaction gets its id: a failure uses none.
         """
         if not (change.preconditions or change.deletes):
-            return await self.write(tenant, [change.writes], schema=schema, author=author)
+            return AppliedChange(await self.write(tenant, [change.writes], schema=schema, author=author), 0)
         ensure_no_nul([change.writes])
 
         async def work(connection: asyncpg.Connection) -> TransactionRecord:
@@ -175,7 +185,8 @@ class PostgresWriter:
         setup = author_statement(author) + PLAN_FOR_FILTERS
         while True:
             with suppress(TransitionsDue):
-                return await self._commit_recorded(locks_on_tenant(tenant), work, setup=setup)
+                record = await self._commit_recorded(locks_on_tenant(tenant), work, setup=setup)
+                return AppliedChange(record.snapshot, record.deleted)
             await self.apply_due(tenant)
 
     async def apply_due(self, tenant: str) -> None:
@@ -208,7 +219,7 @@ class PostgresWriter:
             await work(connection)
             return record
 
-        return await self._commit_recorded(locks, record_and_work, setup=author_statement(author))
+        return (await self._commit_recorded(locks, record_and_work, setup=author_statement(author))).snapshot
 
     async def run(self, work: Work[T], locks: Locks = NO_LOCKS, *, author: Author = UNKNOWN_AUTHOR) -> T:
         """Run ``work`` in a transaction, and return its result once it is durable; for data outside snapshots.
@@ -231,10 +242,10 @@ class PostgresWriter:
         async with self._transaction(locks, setup) as connection:
             return await work(connection)
 
-    async def _commit_recorded(self, locks: Locks, work: Work[TransactionRecord], *, setup: str) -> Snapshot:
+    async def _commit_recorded(self, locks: Locks, work: Work[TransactionRecord], *, setup: str) -> TransactionRecord:
         record = await self._with_retries(lambda: self._attempt_recorded(locks, work, setup=setup))
         self._announce(record.tenant)
-        return record.snapshot
+        return record
 
     async def _attempt_recorded(self, locks: Locks, work: Work[TransactionRecord], *, setup: str) -> TransactionRecord:
         record: TransactionRecord | None = None
@@ -342,17 +353,24 @@ async def _apply(
     if is_timed := has_periods(changesets):  # which tuples to write depends on the time in the record
         await connection.execute(WITH_TIMES + FENCE)
         record = await record_transaction(connection, tenant, schema=schema)
-        changes = chain(expiries, changeset_statements(effective_at(changesets, record.created_at.timestamp())))
+        time = record.created_at.timestamp()
+        changesets = [
+            with_additions(each, await read_stored(connection, tenant, each.tuples_written), time)
+            if each.additions
+            else each
+            for each in changesets
+        ]
+        changes = chain(expiries, changeset_statements(effective_at(changesets, time)))
     else:
         changes = chain(expiries, changeset_statements(changesets))
         record = await record_transaction(connection, tenant, change=next(changes, None), schema=schema)
         if record.has_times:
             await connection.execute(WITH_TIMES)
-    await execute_changes(connection, tenant, changes)
+    deleted = record.deleted + await execute_changes(connection, tenant, changes)
     if is_timed or record.has_times:
         time = record.created_at.timestamp()
-        await update_schedule(connection, tenant, deletions=deletions, changesets=changesets, time=time)
-    return record
+        deleted += await update_schedule(connection, tenant, deletions=deletions, changesets=changesets, time=time)
+    return record._replace(deleted=deleted)
 
 
 async def _try_disk(connection: asyncpg.Connection) -> None:

@@ -164,12 +164,13 @@ async def tenant_ids_page(reader: Reader, page: PageRequest) -> Page[str]:
 def remove_tenant(connection: sqlite3.Connection, tenant_id: str, *, number: int) -> None:
     """Remove a tenant with all its rows, history included, as commit ``number``.
 
-    Raises NotFound (NOT_FOUND) if it is not registered.
+    Raises NotFound (NOT_FOUND) if it is not registered and has no rows.
     """
-    if not connection.execute("DELETE FROM tenants WHERE id = ?", (tenant_id,)).rowcount:
-        raise NotFound(f"there is no tenant {tenant_id!r}", ErrorCode.NOT_FOUND)
+    removed = connection.execute("DELETE FROM tenants WHERE id = ?", (tenant_id,)).rowcount
     for table in _TENANT_TABLES:
-        connection.execute(f"DELETE FROM {table} WHERE tenant = ?", (tenant_id,))  # noqa: S608 - names are constants
+        removed += connection.execute(f"DELETE FROM {table} WHERE tenant = ?", (tenant_id,)).rowcount  # noqa: S608 - names are constants
+    if not removed:
+        raise NotFound(f"there is no tenant {tenant_id!r}", ErrorCode.NOT_FOUND)
     connection.execute("INSERT INTO deletions_of_tenants VALUES (?, ?)", (number, tenant_id))
 
 

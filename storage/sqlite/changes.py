@@ -7,19 +7,28 @@ from __future__ import annotations
 
 import json
 import sqlite3
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from itertools import count
 from typing import NamedTuple
 
 from ringward.model.attributes import Attribute, EntityAttribute
 from ringward.model.errors import ErrorCode, LimitExceeded
+from ringward.model.periods import Relationship
 from ringward.model.tuples import RelationTuple
 from ringward.storage.atomic import Deletion, deletions_of
 from ringward.storage.base import AtomicChange, Changeset
 from ringward.storage.changes import ensure_no_nul, last_values
 from ringward.storage.encoding import encode_value
 from ringward.storage.reads import AttributeFilter, DataFilter
-from ringward.storage.schedule import SCHEDULE, NothingDue, TransitionsDue, effective_at, has_periods, transitions_of
+from ringward.storage.schedule import (
+    SCHEDULE,
+    NothingDue,
+    TransitionsDue,
+    effective_at,
+    has_periods,
+    transitions_of,
+    with_additions,
+)
 from ringward.storage.sqlite import schedule
 from ringward.storage.sqlite.layout import CREATED, LIVE, ROWS_PER_COMMIT
 from ringward.storage.sqlite.pages import condition_of, parameters_of
@@ -69,14 +78,26 @@ def apply_changesets(
     changesets: Sequence[Changeset],
     time: float,
     deletions: Sequence[Deletion] = (),
-) -> None:
-    """Delete by filter, then apply changesets in order, as commit ``number`` at a Unix time."""
+) -> int:
+    """Delete by filter, then apply changesets in order, as commit ``number`` at a Unix time.
+
+    Returns how many items the filters removed. Raises as ``with_additions``.
+    """
+    changesets = [
+        with_additions(each, _stored(connection, tenant, each.tuples_written), time) if each.additions else each
+        for each in changesets
+    ]
     is_timed = has_periods(changesets) or schedule.next_due(connection, tenant) is not None
     last_entry = schedule.last_history_row(connection) if is_timed else 0
+    deleted = 0
     for deletion in deletions:
-        _expire_matching(connection, table_of(deletion.where), tenant=tenant, number=number, deletion=deletion)
+        deleted += _expire_matching(
+            connection, table_of(deletion.where), tenant=tenant, number=number, deletion=deletion
+        )
         if is_timed and not isinstance(deletion.where, AttributeFilter):
             _expire_matching(connection, SCHEDULE, tenant=tenant, number=number, deletion=deletion)
+    if is_timed and deletions:
+        deleted += schedule.count_cancelled(connection, number)
     commit = _Commit(connection, tenant, number)
     for changes in effective_at(changesets, time):
         commit.write_tuples(changes.tuples_written)
@@ -86,6 +107,7 @@ def apply_changesets(
     if is_timed:
         schedule.update_schedule(connection, tenant=tenant, number=number, changesets=changesets, time=time)
         schedule.record_times(connection, tenant=tenant, number=number, after_row=last_entry)
+    return deleted
 
 
 def apply_transitions(connection: sqlite3.Connection, *, tenant: str, number: int, time: float) -> None:
@@ -95,18 +117,25 @@ def apply_transitions(connection: sqlite3.Connection, *, tenant: str, number: in
     apply_changesets(connection, tenant=tenant, number=number, changesets=transitions_of(due), time=time)
 
 
-def apply_change(
-    connection: sqlite3.Connection, *, tenant: str, number: int, change: AtomicChange, time: float
-) -> None:
-    """Apply an atomic change as commit ``number``. Raises FailedPrecondition, TransitionsDue."""
+def apply_change(connection: sqlite3.Connection, *, tenant: str, number: int, change: AtomicChange, time: float) -> int:
+    """Apply an atomic change, as ``apply_changesets`` does. Raises FailedPrecondition, TransitionsDue."""
     if change.preconditions and (due_at := schedule.next_due(connection, tenant)) is not None and due_at <= time:
         raise TransitionsDue
     for precondition in change.preconditions:
         precondition.ensure(exists=_has_match(connection, tenant, precondition.where))
     deletions = list(deletions_of(change.deletes, change.writes.tuples_written))
-    apply_changesets(
+    return apply_changesets(
         connection, tenant=tenant, number=number, changesets=[change.writes], time=time, deletions=deletions
     )
+
+
+def _stored(connection: sqlite3.Connection, tenant: str, keys: Iterable[RelationTuple]) -> Iterator[Relationship]:
+    """Yield those of the relationships that hold or are pending."""
+    for key in keys:
+        if (period := schedule.live_period(connection, tenant, key)) is not None:
+            yield Relationship(key, period)
+        elif connection.execute(_FIND_TUPLE.format("tuples"), (*key, tenant)).fetchall():
+            yield Relationship(key)
 
 
 def _has_match(connection: sqlite3.Connection, tenant: str, where: DataFilter) -> bool:
@@ -117,7 +146,7 @@ def _has_match(connection: sqlite3.Connection, tenant: str, where: DataFilter) -
 
 def _expire_matching(
     connection: sqlite3.Connection, table: Table, *, tenant: str, number: int, deletion: Deletion
-) -> None:
+) -> int:
     source, condition, parameters = _matching(table, tenant, deletion.where)
     find = _FIND_TUPLE.format(table.name)
     if kept := [row_id for row in deletion.kept for (row_id,) in connection.execute(find, (*row, tenant))]:
@@ -125,7 +154,7 @@ def _expire_matching(
         parameters.append(json.dumps(kept))
     more = ", due_at = NULL" if table is SCHEDULE else ""
     statement = f"UPDATE {source} SET expired = ?{more} WHERE {condition}"  # noqa: S608 - names are constants
-    connection.execute(statement, (number, *parameters))
+    return connection.execute(statement, (number, *parameters)).rowcount
 
 
 def _matching(table: Table, tenant: str, where: DataFilter) -> tuple[str, str, list[str]]:

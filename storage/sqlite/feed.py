@@ -20,6 +20,7 @@ from ringward.model.tuples import RelationTuple
 from ringward.storage.base import ChangeKind, Commit
 from ringward.storage.changes import CommitChanges
 from ringward.storage.encoding import attribute_of
+from ringward.storage.schedule import SCHEDULE, ScheduleRow
 from ringward.storage.sqlite.layout import LIVE, ROWS_PER_COMMIT
 from ringward.storage.sqlite.reader import STATEMENT_COST, Execute, Reader, Row, Timeline, run_in_turns
 from ringward.storage.tables import ATTRIBUTES, TUPLES, Table
@@ -61,10 +62,10 @@ class SqliteChangeReader:
         def steps_of(execute: Execute) -> Iterator[int]:
             for number in numbers:
                 changes = CommitChanges()
-                for rows in (_TUPLES, _ATTRIBUTES):
+                for rows in (_TUPLES, _ATTRIBUTES, _SCHEDULE):
                     for kind in (ChangeKind.DELETE, ChangeKind.CREATE):
                         yield from rows.read(execute, kind, number, partial(changes.add, kind))
-                commits.append(Commit(Snapshot.at_commit(number), changes.in_order()))
+                commits.append(changes.commit(Snapshot.at_commit(number)))
 
         if numbers:
             await run_in_turns(self._reader, self._timeline, first, steps_of)
@@ -142,6 +143,7 @@ def _changed_rows(table: Table, make: Callable[[Row], Item]) -> _ChangedRows[Ite
 
 _TUPLES = _changed_rows(TUPLES, RelationTuple._make)
 _ATTRIBUTES = _changed_rows(ATTRIBUTES, attribute_of)
+_SCHEDULE = _changed_rows(SCHEDULE, ScheduleRow.of)
 
 
 class SqliteCommitNotifier:

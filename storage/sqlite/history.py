@@ -9,18 +9,19 @@ from datetime import datetime
 from typing import Any, TypeVar
 
 from ringward.model.history import Author
-from ringward.storage.history import ROWS_PER_REMOVAL, microseconds_of, time_of
+from ringward.storage.history import IS_REMOVABLE, ROWS_PER_REMOVAL, microseconds_of, time_of
 from ringward.storage.sqlite.reader import Reader
 from ringward.storage.sqlite.writer import SqliteWriter
 
 T = TypeVar("T")
 
 _NEXT_TENANT = "SELECT tenant, changed_at FROM history WHERE tenant > ? ORDER BY tenant, changed_at LIMIT 1"
-_REMOVE = """
+_REMOVE = f"""
 DELETE FROM history WHERE rowid IN (
-    SELECT rowid FROM history INDEXED BY history_by_time WHERE tenant = ? AND changed_at < ? ORDER BY changed_at LIMIT ?
+    SELECT rowid FROM history INDEXED BY history_by_time WHERE tenant = ? AND changed_at < ? AND {IS_REMOVABLE}
+    ORDER BY changed_at LIMIT ?
 )
-"""
+"""  # noqa: S608 - a constant
 
 
 def as_author(

@@ -19,8 +19,8 @@ from ringward.storage.schedule import (
     ScheduleRow,
     encode_period,
     periods_after,
+    relationship_of,
     schedule_change,
-    timed_tuple_of,
 )
 from ringward.storage.sqlite.layout import CREATED, LIVE, ROWS_PER_COMMIT, TIMED_LAYOUT_VERSION
 from ringward.storage.sqlite.reader import STATEMENT_COST, Execute, Reader, Timeline, run_in_turns
@@ -70,6 +70,17 @@ def next_due(connection: sqlite3.Connection, tenant: str) -> int | None:
 def read_due(connection: sqlite3.Connection, tenant: str, time: float) -> Sequence[ScheduleRow]:
     """Return the earliest rows whose transitions are due, as many as one commit applies."""
     return [*map(ScheduleRow.of, connection.execute(_DUE_ROWS, (tenant, floor(time), TRANSITIONS_PER_COMMIT)))]
+
+
+def live_period(connection: sqlite3.Connection, tenant: str, key: RelationTuple) -> Period | None:
+    """Return the times of a relationship; None if it has none."""
+    rows = connection.execute(_LIVE_ROW, (tenant, *key)).fetchall()
+    return ScheduleRow.of(rows[0]).period if rows else None
+
+
+def count_cancelled(connection: sqlite3.Connection, number: int) -> int:
+    """Return how many pending relationships commit ``number`` has removed so far."""
+    return sum(ScheduleRow.of(row).state == PENDING for row in connection.execute(_EXPIRED_ROWS, (number,)))
 
 
 def update_schedule(
@@ -142,7 +153,7 @@ class SqliteScheduleReader:
 
         def steps_of(execute: Execute) -> Iterator[int]:
             for key in tuples if has_times else ():
-                periods.update(map(timed_tuple_of, execute(_VISIBLE_ROW, (tenant, *key, number, number)).fetchall()))
+                periods.update(map(relationship_of, execute(_VISIBLE_ROW, (tenant, *key, number, number)).fetchall()))
                 yield STATEMENT_COST
 
         has_times = self.has_times(tenant)

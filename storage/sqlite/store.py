@@ -14,11 +14,12 @@ from typing import Any, Self, TypeVar
 
 from ringward.model.attributes import Attribute
 from ringward.model.history import SCHEDULE_AUTHOR, UNKNOWN_AUTHOR, Author, HistoryEntry, HistoryFilter
-from ringward.model.periods import Period, TimedTuple
+from ringward.model.periods import Period, Relationship
 from ringward.model.snapshot import Snapshot
 from ringward.model.tuples import EntityRef, RelationTuple
 from ringward.model.xid import XidSequence, time_of_xid
 from ringward.storage.base import (
+    AppliedChange,
     AtomicChange,
     Bundle,
     Changeset,
@@ -34,7 +35,7 @@ from ringward.storage.base import (
 from ringward.storage.encoding import attribute_of
 from ringward.storage.history import read_history
 from ringward.storage.reads import AttributeFilter, EntityRead, Facts, IdRange, Listing, Page, PageRequest, TupleFilter
-from ringward.storage.schedule import PENDING, SCHEDULE, NothingDue, TransitionsDue, timed_tuple_of
+from ringward.storage.schedule import PENDING, SCHEDULE, NothingDue, TransitionsDue, relationship_of
 from ringward.storage.sqlite import catalog, changes, pages
 from ringward.storage.sqlite.connection import FileOwnership, SqliteConnections, open_file, open_memory
 from ringward.storage.sqlite.entities import SqliteEntityReader
@@ -215,7 +216,7 @@ class SqliteStorage:
     ) -> Snapshot:
         """See DataWriter."""
         change = AtomicChange(deletes=[where for where in (tuples, attributes) if where is not None])
-        return await self.apply(tenant, change, author=author)
+        return (await self.apply(tenant, change, author=author)).snapshot
 
     async def apply(
         self,
@@ -224,18 +225,20 @@ class SqliteStorage:
         *,
         schema: RequiredSchema | None = None,
         author: Author = UNKNOWN_AUTHOR,
-    ) -> Snapshot:
+    ) -> AppliedChange:
         """See DataWriter. Raises as ``write``."""
         changes.ensure_storable([change.writes])
+        deleted = 0
 
         def work(connection: Connection, number: int) -> None:
+            nonlocal deleted
             if schema is not None:
                 catalog.ensure_schema(connection, tenant, schema)
-            changes.apply_change(connection, tenant=tenant, number=number, change=change, time=self._clock())
+            deleted = changes.apply_change(connection, tenant=tenant, number=number, change=change, time=self._clock())
 
         while True:
             with suppress(TransitionsDue):
-                return await self._commit(tenant, work, author)
+                return AppliedChange(await self._commit(tenant, work, author), deleted)
             await self.apply_due(tenant)
 
     # --- starts and ends ---
@@ -269,11 +272,13 @@ class SqliteStorage:
 
     async def read_pending(
         self, tenant: str, snapshot: Snapshot, where: TupleFilter, page: PageRequest
-    ) -> Page[TimedTuple]:
+    ) -> Page[Relationship]:
         """See ScheduleStore."""
         restriction = {**restriction_of(where), "state": (PENDING,)}
         selection = pages.SqliteSelection(SCHEDULE, tenant, self._timeline.number_of(snapshot), restriction)
-        found = await pages.read_page(self._reader, self._timeline, selection=selection, page=page, make=timed_tuple_of)
+        found = await pages.read_page(
+            self._reader, self._timeline, selection=selection, page=page, make=relationship_of
+        )
         await self._feed.ensure_kept(tenant, snapshot)
         return found
 

@@ -251,3 +251,19 @@ async def test_a_durable_table_has_the_record_before_the_answer(databases: Datab
     finally:
         await connection.close()
         databases.remove(name)
+
+
+@pytest.mark.parametrize("is_registered", [True, False])
+async def test_the_next_owner_of_a_tenant_id_reads_no_records_of_the_former(channel, is_registered):
+    client = Client(channel)
+    await client.can("doc:former#view@user:ann")
+    await client.call("Tenancy.Delete", service_pb2.TenantDeleteRequest(id="t1"))
+    with pytest.raises(grpc.aio.AioRpcError):  # the former owner's application still runs
+        await client.can("doc:former#view@user:ann")
+    if is_registered:
+        await client.call("Tenancy.Create", service_pb2.TenantCreateRequest(id="t1", name="next"))
+    await client.write_schema(SCHEMA)
+    await client.can("doc:next#view@user:ben")
+    await logged(channel, 1, entity="doc:next")
+    for wanted in ({}, {"limit": 10}, {"since": {"seconds": 1}}):
+        assert [each.entity for each in await records(channel, **wanted)] == ["doc:next"]

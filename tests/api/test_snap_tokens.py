@@ -126,3 +126,47 @@ async def test_a_list_goes_on_only_at_its_very_state(client: Client) -> None:
     with pytest.raises(grpc.aio.AioRpcError) as refusal:
         await client.call("Permission.LookupEntity", request)
     assert "another database" in explanation(refusal.value)
+
+
+@pytest.fixture
+async def advancing(node_settings, any_store):
+    settings = replace(node_settings, database=any_store, advances_tokens=True)
+    async with open_node(settings) as node, grpc.aio.insecure_channel(node.grpc_address) as channel:
+        client = Client(channel)
+        await client.write_schema(SCHEMA)
+        yield client
+
+
+async def test_a_token_that_means_at_least_as_new_sees_later_revocations(advancing):
+    granted = await advancing.write("doc:a#owner@user:ann")
+    for _ in range(4):  # also from the cache, and replayed
+        assert await replaced(advancing, granted) == (True, False)
+    await advancing.write("doc:a#blocked@user:ann")
+    assert await replaced(advancing, granted) == (False, False)
+    answer = await advancing.answer("Permission.Check", check_request(ANN, snap_token=granted), max_staleness="60")
+    assert (answer.message.can, answer.age_s) == (base.CHECK_RESULT_DENIED, None)
+    fields = {"entity": {"type": "doc", "id": "a"}, "subject": {"type": "user", "id": "ann"}}
+    asked = pb.PermissionSubjectPermissionRequest(
+        tenant_id=TENANT, metadata={"snap_token": granted, "depth": 20}, **fields
+    )
+    asked.context.data.update({"limit": 1})
+    assert (await advancing.call("Permission.SubjectPermission", asked)).results["view"] == base.CHECK_RESULT_DENIED
+    read = pb.RelationshipReadRequest(tenant_id=TENANT, metadata={"snap_token": granted}, filter={})
+    assert [row.relation for row in (await advancing.call("Data.ReadRelationships", read)).tuples] == ["owner"]
+
+
+async def test_at_least_as_new_begins_a_list_at_the_head_and_keeps_its_snapshot(advancing):
+    granted = await advancing.write(*(f"doc:{name}#owner@user:ann" for name in "abc"))
+    await advancing.write("doc:a#blocked@user:ann")
+    request = pb.PermissionLookupEntityRequest(
+        tenant_id=TENANT,
+        metadata={"depth": 20, "snap_token": granted},
+        entity_type="doc",
+        permission="view",
+        subject={"type": "user", "id": "ann"},
+        page_size=1,
+    )
+    first = await advancing.call("Permission.LookupEntity", request)
+    await advancing.write("doc:c#blocked@user:ann")
+    request.continuous_token = first.continuous_token
+    assert [*first.entity_ids, *(await advancing.call("Permission.LookupEntity", request)).entity_ids] == ["b", "c"]

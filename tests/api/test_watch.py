@@ -11,7 +11,7 @@ from typing import Any
 import grpc
 import pytest
 
-from ringward.api.rpc.watch import response_of
+from ringward.api.rpc.watch import messages_of
 from ringward.api.settings import WatchSettings
 from ringward.model.snapshot import Snapshot, decode_snap_token, encode_snap_token
 from ringward.model.tuples import RelationTuple
@@ -154,11 +154,11 @@ async def test_a_tenant_never_written_to_is_watched_like_any_other(channel: grpc
 async def test_a_message_of_many_changes_is_made_in_turns() -> None:
     rows = [RelationTuple("doc", str(i), "viewer", "user", "1") for i in range(1000)]
     commit = Commit(Snapshot.at_commit(7), [Change(ChangeKind.CREATE, row) for row in rows])
-    making, turns = asyncio.ensure_future(response_of(commit, mark=1)), 0
+    making, turns = asyncio.ensure_future(messages_of(commit, mark=1)), 0
     while not making.done():
         turns += 1
         await asyncio.sleep(0)
-    response = making.result()
+    response = making.result().watch
     assert [change.tuple.entity.id for change in response.changes.data_changes] == [str(i) for i in range(1000)]
     assert turns >= 5
 

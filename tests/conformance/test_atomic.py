@@ -41,7 +41,8 @@ async def test_tuple_written_again_is_not_in_feed_or_history(store: Storage, whe
     admin, member, billing = tuples("org:1#admin@user:ann", "org:1#member@user:ann", "org:1#billing@user:ann")
     before = await store.write("t1", [Changeset([admin, member])])
     change = AtomicChange(deletes=[where, member], writes=Changeset([member, billing]))
-    after = await store.apply("t1", change, author=Author("ops", "r1", "demoted"))
+    after, deleted = await store.apply("t1", change, author=Author("ops", "r1", "demoted"))
+    assert deleted == 1
 
     assert await tuples_at(store, after) == [str(member), str(billing)]
     assert await tuples_at(store, before) == [str(admin), str(member)]
@@ -76,7 +77,8 @@ async def test_exact_tuple_does_not_match_a_userset(store: Storage) -> None:
     await store.write("t1", [Changeset([userset], attributes("doc:1$a|integer:1", "doc:1$b|integer:2"))])
     deletes = [plain, AttributeFilter("doc", ["1"])]
     change = AtomicChange([Precondition(plain, False)], deletes, Changeset((), attributes("doc:1$b|integer:3")))
-    after = await store.apply("t1", change)
+    after, deleted = await store.apply("t1", change)
+    assert deleted == 2
     assert await tuples_at(store, after) == [str(userset)]
     assert await attributes_at(store, after) == ["doc:1$b|integer:3"]
 
@@ -122,7 +124,7 @@ async def test_concurrent_history_equals_the_model_in_commit_order(store: Storag
                 return await store.write("t1", [plain])
         precondition = Precondition(source, True) if number % 5 == 3 else Precondition(PARENT, False)
         calls[marker] = AtomicChange([precondition], [PARENT], Changeset([marker, target]))
-        return await store.apply("t1", calls[marker])
+        return (await store.apply("t1", calls[marker])).snapshot
 
     async def caller() -> None:
         nonlocal failed
@@ -137,7 +139,7 @@ async def test_concurrent_history_equals_the_model_in_commit_order(store: Storag
 
     model, since, committed = State(dict.fromkeys(markers[::5])), start, 0
     while commits := await store.commits_since("t1", since, count):
-        for since, changes in commits:
+        for since, changes, _ in commits:
             (change,) = (calls[item] for _, item in changes if item in calls)
             assert model.failed_precondition(change) is None
             model.apply_atomic(change)

@@ -98,7 +98,7 @@ class Histories(RuleBasedStateMachine):
                 self.run(self.store.apply(tenant, change))
             return
         state.apply_atomic(change)
-        self.changed(self.run(self.store.apply(tenant, change)))
+        self.changed(self.run(self.store.apply(tenant, change)).snapshot)
 
     @rule(tenant=tenants)
     def recreate_tenant(self, tenant: str) -> None:
@@ -148,7 +148,7 @@ class Histories(RuleBasedStateMachine):
                 self.run(self.store.commits_since(tenant, since, most))
             return
         while commits := self.run(self.store.commits_since(tenant, since, most)):
-            for since, changes in commits:
+            for since, changes, _ in commits:
                 for change in changes:
                     state.replay(change)
                 there = self.history.at(tenant, since)

@@ -169,3 +169,12 @@ async def test_a_deleted_tenant_leaves_only_the_record_of_its_life(store):
     await store.write("t", [Changeset(tuples("doc:2#viewer@user:1"))])
     assert await changes(store) == ["+doc:2#viewer@user:1", "+t", "-t", "+t"]
     assert len(await entries(store, "u")) == 2
+
+
+async def test_the_deletion_of_a_tenant_outlasts_the_retention(store):
+    await store.write_schema("t", "text")
+    await store.delete_tenant("t")
+    await store.create_tenant("t", "name")
+    await store.remove_history(0)
+    page = await store.read_history("t", HistoryFilter(), PageRequest(10))
+    assert [(entry.kind, entry.is_deletion) for entry in page.items] == [(ItemKind.TENANT, True)]

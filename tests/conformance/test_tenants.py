@@ -106,12 +106,13 @@ async def test_a_deleted_tenant_can_be_registered_anew_and_starts_empty(store: S
     assert await tuples_at(store, snapshot) == ["doc:1#viewer@user:1", "doc:2#viewer@user:1"]
 
 
-async def test_only_a_registered_tenant_can_be_deleted(store: Storage) -> None:
-    snapshot = await store.write("wild", [Changeset(tuples("doc:1#viewer@user:1"))])
+async def test_an_unregistered_tenant_can_be_deleted_unless_it_is_empty(store: Storage) -> None:
+    await store.write("wild", [Changeset(tuples("doc:1#viewer@user:1"))])
+    await store.delete_tenant("wild")
+    assert await tuples_at(store, (await store.head("wild")).snapshot, tenant="wild") == []
     with pytest.raises(NotFound) as caught:
         await store.delete_tenant("wild")
     assert caught.value.code == ErrorCode.NOT_FOUND
-    assert await tuples_at(store, snapshot, tenant="wild") == ["doc:1#viewer@user:1"]
 
 
 @pytest.mark.parametrize("token", ["%", "abc", "/w=="])

@@ -50,7 +50,7 @@ def test_every_operation_and_every_type_is_explained() -> None:
 
 def test_every_request_has_an_example() -> None:
     with_body = [operation for operation in OPERATIONS if "requestBody" in operation]
-    assert len(with_body) == 45
+    assert len(with_body) == 48
     assert [
         op["operationId"] for op in with_body if "example" not in op["requestBody"]["content"]["application/json"]
     ] == []
@@ -112,9 +112,9 @@ def test_every_operation_says_how_it_may_fail(operation: dict[str, Any]) -> None
     elif operation["operationId"] == "authzenConfiguration":
         assert set(operation["responses"]) == {"200", "400"}
     else:
-        can_be_off = {"501"} if operation["operationId"] in {"watch", "insightDecisions"} else set()
+        can_be_off = {"501"} if operation["operationId"] in {"watch", "feedWatch", "insightDecisions"} else set()
         usual = {"200", "400", "401", "404", "429", "500", "503", "504"}
-        has_preconditions = {"409"} if operation["operationId"] == "changesApply" else set()
+        has_preconditions = {"409"} if operation["operationId"] in {"changesApply", "changesAdd"} else set()
         assert set(operation["responses"]) == usual | can_be_off | {"403"} | has_preconditions
 
 

@@ -172,3 +172,18 @@ def test_another_tenant_has_other_data(ringward_client, ringward_schema):
 
 async def test_the_benchmark_measures_both_clients(ringward_address):
     assert list(await measure(ringward_address, rounds=1, calls=20)) == ["Client", "AsyncClient"]
+
+
+async def test_an_excluded_user_is_in_no_spelling_among_the_subjects(authz):
+    name = uuid4()
+    public = Relationship("document:1", "viewer", Everyone("user"))
+    await authz.write(public, "document:1#blocked@user:7", f"document:1#blocked@user:{name}", "document:2#owner@user:7")
+    subjects = await authz.lookup_subjects("user", "view", "document:1")
+    assert [each in subjects for each in ("7", 7, "user:7", name)] == [False] * 4
+    assert [each in subjects for each in ("8", 8, "google:7")] == [True] * 3
+    with pytest.raises(TypeError, match="got None"):
+        assert None not in subjects
+    owners = await authz.lookup_subjects("user", "view", "document:2")
+    assert [each in owners for each in ("7", 7, "user:8")] == [True, True, False]
+    with pytest.raises(InvalidReference, match="without its type"):
+        assert "user:7" not in owners

@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from ringward.client.data_text import Stored, parse_stored
+from ringward.client.data_text import DataItem, parse_item
 from ringward.model.attributes import Attribute
 from ringward.model.tuples import RelationTuple
 from ringward.transfer.import_log import ImportLog
@@ -32,7 +32,7 @@ class Rows:
     def rows(self, after: int) -> Iterator[Row]:
         for number in range(after + 1, self.count + 1):
             text = f"document:{number}#owner@user:a"
-            yield Row(number, [Rejected("seventh") if number % 7 == 0 else parse_stored(text)], ["=" + text])
+            yield Row(number, [Rejected("seventh") if number % 7 == 0 else parse_item(text)], ["=" + text])
             if number == self.ends:
                 raise KeyboardInterrupt
 
@@ -41,21 +41,21 @@ class Store:
     """Keeps what is written. refused: ids; broken: from which id on it fails."""
 
     def __init__(self, *, refused: Sequence[int] = (), broken: int | None = None) -> None:
-        self.items: dict[object, Stored] = {}
+        self.items: dict[object, DataItem] = {}
         self.refused = refused
         self.broken = broken
 
-    def write(self, items: Sequence[Stored]) -> Mapping[Stored, str]:
-        if self.broken is not None and any(int(item[1]) >= self.broken for item in items):  # type: ignore[call-overload]
+    def write(self, items: Sequence[DataItem]) -> Mapping[DataItem, str]:
+        if self.broken is not None and any(int(item.key.entity_id) >= self.broken for item in items):
             raise ConnectionError
-        self.items |= {item.key if isinstance(item, Attribute) else item: item for item in items}
-        return {item: "no" for item in items if int(item[1]) in self.refused}  # type: ignore[call-overload]
+        self.items |= {item.key: item for item in items}
+        return {item: "no" for item in items if int(item.key.entity_id) in self.refused}
 
     def stop(self) -> None:
         pass
 
     def ids(self) -> set[int]:
-        return {int(item.entity_id) for item in self.items.values() if isinstance(item, RelationTuple)}
+        return {int(key.entity_id) for key in self.items if isinstance(key, RelationTuple)}
 
 
 @pytest.fixture(autouse=True)
@@ -114,7 +114,7 @@ def test_the_last_value_of_an_attribute_counts(tmp_path: Path) -> None:
     class Values(Rows):
         def rows(self, after: int) -> Iterator[Row]:
             for number in range(after + 1, self.count + 1):
-                yield Row(number, [parse_stored(f"document:{number % 700}$size|integer:{number}")], [])
+                yield Row(number, [parse_item(f"document:{number % 700}$size|integer:{number}")], [])
 
     store = Store()
     run(Values(10_000), store, tmp_path)

@@ -7,6 +7,7 @@ import pytest
 from ringward.cli.validate import admit_data
 from ringward.model.attributes import Attribute
 from ringward.model.errors import InvalidSchema
+from ringward.model.periods import Relationship
 from ringward.model.tuples import RelationTuple
 from ringward.text.documents import UnusableFile
 from ringward.validation.file import ValidationFile
@@ -19,7 +20,7 @@ def file_of(*relationships: str, attributes: tuple[str, ...] = (), schema: str =
     values = tuple(Attribute.parse(text) for text in attributes)
     items: list[RelationTuple | Attribute] = [*tuples, *values]
     places = {item: f"f.yaml:{line}" for line, item in enumerate(items, 1)}
-    return ValidationFile(schema, tuples, values, (), places)
+    return ValidationFile(schema, tuple(map(Relationship, tuples)), values, (), places)
 
 
 def test_data_that_fits_passes() -> None:

@@ -28,7 +28,7 @@ def problems_of(text: str) -> list[str]:
 
 def test_the_sample_can_be_read() -> None:
     file = read_validation_file(read_document(str(Path(__file__).parents[2] / "examples" / "drive.yaml")))
-    assert RelationTuple.parse("folder:plans#editor@group:sales#member") in file.relationships
+    assert RelationTuple.parse("folder:plans#editor@group:sales#member") in dict(file.relationships)
     assert Attribute.parse("document:handbook$public|boolean:true") in file.attributes
     assert sum(len(case.assertions) for scenario in file.scenarios for case in scenario.cases) >= 15
 
@@ -147,7 +147,7 @@ def test_a_subject_reference_is_a_type_or_a_userset(reference: str) -> None:
 @pytest.mark.parametrize("user", ["auth0|5f7c8e", "a/b", "x=y", "uid=ann,ou=people", "ann@example.com", "urn:isbn:1"])
 def test_ids_may_be_those_of_identity_providers(user: str) -> None:
     file = read(f"{SCHEMA}relationships: ['doc:1#owner@user:{user}']\nattributes: ['user:{user}$open|boolean:t']\n")
-    assert file.relationships[0].subject_id == file.attributes[0].entity_id == user
+    assert file.relationships[0].key.subject_id == file.attributes[0].entity_id == user
 
 
 def test_a_text_with_a_name_or_an_id_that_no_server_takes_is_quoted_with_its_line() -> None:

@@ -9,6 +9,7 @@ from google.protobuf.message import Message
 
 from ringward.model.attributes import Attribute
 from ringward.model.errors import NotFound
+from ringward.model.periods import Relationship
 from ringward.model.tuples import RelationTuple
 from ringward.proto.base.v1 import base_pb2, service_pb2
 from ringward.text.documents import SourceDocument
@@ -59,7 +60,7 @@ async def test_schema_comes_first_and_data_follows_in_pieces_a_server_takes() ->
     server = ScriptedServer(ok)
     tuples = tuple(RelationTuple("doc", str(number), "viewer", "user", "1") for number in range(2500))
     attributes = (Attribute.parse("doc:1$open|boolean:true"),)
-    await load(server, ValidationFile("entity user {}", tuples, attributes, ()))
+    await load(server, ValidationFile("entity user {}", tuple(map(Relationship, tuples)), attributes, ()))
 
     assert [method for method, _ in server.requests] == [WRITE_SCHEMA, *[WRITE_DATA] * 4]
     writes = [request for _, request in server.requests if isinstance(request, service_pb2.DataWriteRequest)]

@@ -86,7 +86,7 @@ def read_versions(node: NodeClient) -> list[SchemaRecord]:
     with if_implemented():
         request = backup.BackupListSchemasRequest(tenant_id=node.tenant)
         return [
-            SchemaRecord(each.version, each.schema, time_from_proto(each.created_at))
+            _record_of(each)
             for page in pages(node, "/ringward.v1.Backup/ListSchemas", request, backup.BackupListSchemasResponse)
             for each in page.versions
         ][::-1]
@@ -101,6 +101,15 @@ def read_versions(node: NodeClient) -> list[SchemaRecord]:
     ][::-1]
 
 
+def read_latest_version(node: NodeClient) -> SchemaRecord | None:
+    """The latest of ``read_versions``; None if the tenant has no schema."""
+    with if_implemented():
+        request = backup.BackupListSchemasRequest(tenant_id=node.tenant, page_size=1)
+        page = node.call("/ringward.v1.Backup/ListSchemas", request, backup.BackupListSchemasResponse)
+        return next(map(_record_of, page.versions), None)
+    return next(reversed(read_versions(node)), None)
+
+
 def restore_versions(node: NodeClient, records: Sequence[SchemaRecord]) -> list[SchemaRecord]:
     """Append schema versions, oldest first, to the node's tenant; return them with the ids that they have there.
 
@@ -109,8 +118,12 @@ def restore_versions(node: NodeClient, records: Sequence[SchemaRecord]) -> list[
     Backup service stores each as a new version, with a warning.
     """
     with if_implemented():
-        for request in _write_requests(node.tenant, records):
+        responses = [
             RetryingCaller(node).call("/ringward.v1.Backup/WriteSchemas", request, backup.BackupWriteSchemasResponse)
+            for request in _write_requests(node.tenant, records)
+        ]
+        if any(response.times_replaced for response in responses):
+            _log.warning(f"tenant {node.tenant!r}: schema versions got the present time; only admin may keep theirs")
         return list(records)
     _log.warning(
         f"tenant {node.tenant!r}: {node.address} cannot keep the ids and times of schema versions; "
@@ -130,6 +143,10 @@ def parse_time(text: str) -> datetime:
     """Read a time as Schema.List prints it, ``2024-01-15 09:30:00 +0000 UTC``. Raises ValueError."""
     day, time, offset, *_ = text.split()
     return datetime.fromisoformat(f"{day}T{time}{offset}").astimezone(UTC)
+
+
+def _record_of(message: backup.SchemaVersion) -> SchemaRecord:
+    return SchemaRecord(message.version, message.schema, time_from_proto(message.created_at))
 
 
 def _write_requests(tenant: str, records: Sequence[SchemaRecord]) -> Iterator[backup.BackupWriteSchemasRequest]:

@@ -25,7 +25,7 @@ from ringward.api.convert import value_to_any
 from ringward.client.data_text import DataItem
 from ringward.model.attributes import Attribute, AttributeKind, AttributeValue
 from ringward.model.errors import InvalidRequest
-from ringward.model.periods import TimedTuple, parse_relationship
+from ringward.model.periods import ALWAYS, Relationship, parse_relationship
 from ringward.model.tuples import EntityRef, RelationTuple
 from ringward.proto.base.v1.base_pb2 import DataBundle
 from ringward.storage.base import SchemaRecord, Tenant
@@ -78,23 +78,16 @@ def write_export(state: TenantState, emit: Emit, run: ExportRun | None = None) -
     counts = {"relationships": 0, "attributes": 0, "timed": 0}
     for item in state.read_rows():
         emit_value(encode_row(item))
-        kind = (
-            "timed"
-            if isinstance(item, TimedTuple)
-            else "attributes"
-            if isinstance(item, Attribute)
-            else "relationships"
-        )
-        counts[kind] += 1
+        counts[
+            "attributes" if isinstance(item, Attribute) else "relationships" if item.period == ALWAYS else "timed"
+        ] += 1
     emit(_trailer(digest.hexdigest(), **counts) + "\n")
 
 
 def encode_row(item: DataItem) -> object:
     """The JSON value of a row. Unlike the text form of an attribute, it is unambiguous."""
-    if isinstance(item, TimedTuple):
-        return {"timed": str(item)}
-    if isinstance(item, RelationTuple):
-        return str(item)
+    if isinstance(item, Relationship):
+        return str(item) if item.period == ALWAYS else {"timed": str(item)}
     entity = f"{item.entity_type}:{item.entity_id}"
     return {"entity": entity, "attribute": item.name, "kind": item.value.kind.keyword, "value": item.value.value}
 
@@ -204,7 +197,7 @@ def _trailer(checksum: str, *, relationships: int, attributes: int, timed: int) 
 
 def _decode_row(value: Any) -> DataItem:
     if isinstance(value, str):
-        return RelationTuple.parse(value)
+        return Relationship(RelationTuple.parse(value))
     if "timed" in value:
         return parse_relationship(value["timed"])
     kind = AttributeKind.parse(value["kind"])

@@ -10,6 +10,7 @@ from ringward.client.connection import NodeClient
 from ringward.client.retries import RetryingCaller
 from ringward.model.errors import InvalidRequest
 from ringward.proto.base.v1 import service_pb2 as pb
+from ringward.schema.compiler import compile_schema
 from ringward.storage.base import SchemaRecord
 from ringward.text.documents import UnusableFile
 from ringward.text.text_file import TextFile
@@ -18,6 +19,7 @@ from ringward.transfer.backup.export_file import ExportFile
 from ringward.transfer.backup.folder import ExportFolder
 from ringward.transfer.backup.history import HistoryRules, is_same_schema
 from ringward.transfer.backup.state import Gap, TenantState, client_for, read_state
+from ringward.transfer.orphans import report_orphans
 
 _log = logging.getLogger(__name__)
 
@@ -27,8 +29,9 @@ _EXAMPLE_ID, _EXAMPLE_NAME = "t1", "example tenant"  # of every new database
 def restore_definitions(node: NodeClient, state: TenantState, *, choice: str | None, is_dry_run: bool) -> HistoryRules:
     """Restore all but the rows into the node's tenant, and return the rules for the rows.
 
-    choice: ``write`` or ``keep``, for a tenant with another schema. Raises UnusableFile, before anything is written, if
-    that choice is needed or a version id has another schema there. Raises CallFailed.
+    choice: ``write``, ``force`` or ``keep``, for a tenant with another schema. Raises UnusableFile, before anything is
+    written, if that choice is needed, a version id has another schema there, or ``write`` would orphan rows of a tenant
+    whose history the file does not continue. Raises CallFailed.
     """
     target = _read_target(node)
     if choice == "keep" or not state.versions:
@@ -36,9 +39,13 @@ def restore_definitions(node: NodeClient, state: TenantState, *, choice: str | N
             raise UnusableFile(f"tenant {node.tenant!r} has no schema; `ringward schema write` gives it one")
         versions = target.versions[-1:]
     else:
-        missing = _missing_versions(state, target, may_replace=choice == "write")
-        versions = [*target.versions, *(missing if is_dry_run else restore_versions(node, missing))]
+        missing = _missing_versions(state, target, may_replace=choice is not None)
         latest = state.versions[-1].text
+        if target.versions and not is_same_schema(target.versions[-1].text, latest):
+            is_continued = any(record.version == target.versions[-1].version for record in state.versions)
+            stored, schema = compile_schema(target.versions[-1].text), compile_schema(latest)
+            report_orphans(node, stored, schema, may_refuse=choice == "write" and not is_continued)
+        versions = [*target.versions, *(missing if is_dry_run else restore_versions(node, missing))]
         if not (is_dry_run or is_same_schema(versions[-1].text, latest)):  # its id is that of an older version here
             versions.append(write_version(node, latest))
     if target.versions:

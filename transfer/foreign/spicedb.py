@@ -9,7 +9,7 @@ import re
 
 from ringward.client.data_text import DataItem, parse_item
 from ringward.model.errors import InvalidRequest
-from ringward.model.periods import Period, TimedTuple, parse_time
+from ringward.model.periods import Period, Relationship, parse_time
 from ringward.model.tuples import RelationTuple
 from ringward.transfer.foreign.translation import (
     NO_CONDITIONS,
@@ -55,7 +55,7 @@ def read_spicedb_relationship(text: str) -> DataItem | Rejected:
         return Rejected(f"is limited by {limited[1]}, which relationships cannot be here")
     try:
         if expiring:
-            return TimedTuple(RelationTuple.parse(expiring[1]), Period.between(None, parse_time(expiring[2])))
+            return Relationship(RelationTuple.parse(expiring[1]), Period.between(None, parse_time(expiring[2])))
         return parse_item(text)
     except InvalidRequest as error:
         return Rejected(str(error))

@@ -26,6 +26,7 @@ from ringward.storage.base import SchemaRecord
 from ringward.text.documents import UnusableFile
 from ringward.transfer.backup.catalog import if_implemented, read_versions, restore_versions, write_version
 from ringward.transfer.backup.history import is_same_schema
+from ringward.transfer.orphans import report_orphans
 from ringward.transfer.permify.database import PermifySnapshot
 from ringward.transfer.writing import DELETION_BUNDLE
 
@@ -73,8 +74,8 @@ def is_usable_id(tenant: str) -> bool:
 def find_schemas(node: NodeClient, snapshot: PermifySnapshot, choice: str | None) -> SchemaUpdate | None:
     """What has to be done for the node's tenant to have the latest schema of Permify's; None if neither has any.
 
-    choice: ``write`` or ``keep``, for a tenant that has a schema of its own here. Raises UnusableFile if that choice is
-    to be made, and for a latest version that does not compile.
+    choice: ``write``, ``force`` or ``keep``, for a tenant that has a schema of its own here. Raises UnusableFile if
+    that choice is to be made, if ``write`` would orphan rows, and for a latest version that does not compile.
     """
     tenant = node.tenant
     stored = read_versions(node)
@@ -88,6 +89,8 @@ def find_schemas(node: NodeClient, snapshot: PermifySnapshot, choice: str | None
     known = _find(stored[-1].text, theirs) if stored else -1
     if known < 0 and stored and choice is None:
         raise UnusableFile("it has another schema here than in Permify: choose --schema write or keep")
+    if stored and known != len(theirs) - 1:
+        report_orphans(node, compile_schema(stored[-1].text), latest, may_refuse=known < 0 and choice == "write")
     ids = {record.version for record in stored}
     missing, problems = [], []
     wanted = [record for record in theirs if record.version not in ids]

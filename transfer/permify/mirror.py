@@ -19,8 +19,8 @@ from urllib.parse import quote
 
 from ringward.client.cel_text import NotPrintable
 from ringward.client.connection import NodeClient
-from ringward.client.data_text import DataItem, DataPattern, Stored, without_times
-from ringward.client.pages import current_snap_token, read_data
+from ringward.client.data_text import DataItem, DataPattern, without_times
+from ringward.client.pages import current_snap_token, read_items
 from ringward.model.attributes import Attribute
 from ringward.schema.compiled import CompiledSchema
 from ringward.text.documents import UnusableFile
@@ -53,7 +53,7 @@ _PAGE_SIZE = 5000
 class MirrorOptions:
     """How tenants are brought over.
 
-    tenant: the only one; empty for all. schema: ``write`` or ``keep``, for tenants that have another one; None to ask.
+    tenant: the only one; empty for all. schema: as ``--schema``, for tenants that have another one; None to ask.
     rejected: the file for rejected rows; None for one in this folder. calls: how many at once.
     reconciles: remove the differences that the final comparison finds.
     """
@@ -259,7 +259,9 @@ class TenantMirror:
         if self._rules is None:
             return
         form = RowRules(None)  # what has another was never stored
-        deleted = (item for item in deleted_items(snapshot, self.tenant, since) if not form.fault_of(item))
+        deleted = (
+            without_times(item) for item in deleted_items(snapshot, self.tenant, since) if not form.fault_of(item)
+        )
         while batch := list(islice(deleted, BATCH_SIZE)):
             BatchWriter(self._node).delete(batch)
             self.deleted += len(batch)
@@ -275,7 +277,7 @@ class TenantMirror:
             return
         writer: Writer = NoWriter() if self._options.is_dry_run else BatchWriter(self._node, self._rules.version_for)
         is_from_start = not (self.log.progress.position or self._former)
-        if is_from_start and next(read_data(self._node, DataPattern(), page_size=1), None) is None:
+        if is_from_start and next(read_items(self._node, DataPattern(), page_size=1), None) is None:
             self._filled_from = snapshot
         if self._former:
             writer = _LateWriter(writer, self._former)
@@ -363,11 +365,11 @@ class TenantMirror:
         """Compare Permify's rows, except the rejected ones, with all that the node has."""
         token = current_snap_token(self._node)
 
-        def admitted() -> Iterator[Stored]:
+        def admitted() -> Iterator[DataItem]:
             items = live_items(snapshot, self.tenant)
             return (item for item in items if not (isinstance(item, Rejected) or rules.fault_of(item)))
 
-        return compare(admitted, lambda: read_data(self._node, DataPattern(), snap_token=token, page_size=_PAGE_SIZE))
+        return compare(admitted, lambda: read_items(self._node, DataPattern(), snap_token=token, page_size=_PAGE_SIZE))
 
 
 class _ChangeLog:

@@ -11,8 +11,9 @@ from typing import Any
 from google.protobuf import any_pb2, json_format
 
 from ringward.api.convert import value_from_any
-from ringward.client.data_text import Stored
+from ringward.client.data_text import DataItem
 from ringward.model.attributes import Attribute, AttributeKind, AttributeValue
+from ringward.model.periods import Relationship
 from ringward.model.tuples import ELLIPSIS_RELATION, RelationTuple
 from ringward.schema.compiled import CompiledSchema, RelationTarget
 from ringward.transfer.permify.database import ATTRIBUTES, RELATIONSHIPS, PermifySnapshot, PermifyTable
@@ -60,30 +61,30 @@ class PermifyRows:
         if after < _FIRST_ATTRIBUTE:
             for record in self._read(RELATIONSHIPS, after):
                 item = relationship_of(record)
-                yield Row(record[0], (item,), item)
+                yield Row(record[0], (item,), item.key)
         if after < COPIED:
             for record in self._read(ATTRIBUTES, max(after - _FIRST_ATTRIBUTE, 0)):
                 yield Row(_FIRST_ATTRIBUTE + record[0], (attribute_of(record),), _cells(record))
 
 
-def deleted_items(snapshot: PermifySnapshot, tenant: str, since: str) -> Iterator[Stored]:
+def deleted_items(snapshot: PermifySnapshot, tenant: str, since: str) -> Iterator[DataItem]:
     """What was deleted after an earlier moment. The values of attributes are any."""
     yield from map(relationship_of, snapshot.deleted(RELATIONSHIPS, tenant, since))
     for _, entity_type, entity_id, name, _ in snapshot.deleted(ATTRIBUTES, tenant, since):
         yield Attribute(entity_type, entity_id, name, _ANY_VALUE)
 
 
-def live_items(snapshot: PermifySnapshot, tenant: str) -> Iterator[Stored | Rejected]:
+def live_items(snapshot: PermifySnapshot, tenant: str) -> Iterator[DataItem | Rejected]:
     """All relationships and attributes of a tenant."""
     return chain(
         map(relationship_of, snapshot.live(RELATIONSHIPS, tenant)), map(attribute_of, snapshot.live(ATTRIBUTES, tenant))
     )
 
 
-def relationship_of(record: Sequence[Any]) -> RelationTuple:
+def relationship_of(record: Sequence[Any]) -> Relationship:
     """The relationship in a record: an id, then the columns of its key."""
     item = RelationTuple._make(record[1:])
-    return item._replace(subject_relation="") if item.subject_relation == ELLIPSIS_RELATION else item
+    return Relationship(item._replace(subject_relation="") if item.subject_relation == ELLIPSIS_RELATION else item)
 
 
 def attribute_of(record: Sequence[Any]) -> Attribute | Rejected:

@@ -13,42 +13,42 @@ groups:
     rules:
       - record: namespace_job:ringward_requests_failed:ratio_rate5m
         expr: |
-          sum by (namespace, job) (rate(ringward_requests_total{rpc!~"grpc[.].+|base.v1.Watch/Watch|ringward.v1.Insight/Decisions", code=~"INTERNAL|UNAVAILABLE|DEADLINE_EXCEEDED|UNKNOWN|DATA_LOSS"}[5m]))
+          sum by (namespace, job) (rate(ringward_requests_total{rpc!~"grpc[.].+|base.v1.Watch/Watch|ringward.v1.Feed/Watch|ringward.v1.Insight/Decisions", code=~"INTERNAL|UNAVAILABLE|DEADLINE_EXCEEDED|UNKNOWN|DATA_LOSS"}[5m]))
           /
-          sum by (namespace, job) (rate(ringward_requests_total{rpc!~"grpc[.].+|base.v1.Watch/Watch|ringward.v1.Insight/Decisions"}[5m]))
+          sum by (namespace, job) (rate(ringward_requests_total{rpc!~"grpc[.].+|base.v1.Watch/Watch|ringward.v1.Feed/Watch|ringward.v1.Insight/Decisions"}[5m]))
       - record: namespace_job:ringward_requests_failed:ratio_rate30m
         expr: |
-          sum by (namespace, job) (rate(ringward_requests_total{rpc!~"grpc[.].+|base.v1.Watch/Watch|ringward.v1.Insight/Decisions", code=~"INTERNAL|UNAVAILABLE|DEADLINE_EXCEEDED|UNKNOWN|DATA_LOSS"}[30m]))
+          sum by (namespace, job) (rate(ringward_requests_total{rpc!~"grpc[.].+|base.v1.Watch/Watch|ringward.v1.Feed/Watch|ringward.v1.Insight/Decisions", code=~"INTERNAL|UNAVAILABLE|DEADLINE_EXCEEDED|UNKNOWN|DATA_LOSS"}[30m]))
           /
-          sum by (namespace, job) (rate(ringward_requests_total{rpc!~"grpc[.].+|base.v1.Watch/Watch|ringward.v1.Insight/Decisions"}[30m]))
+          sum by (namespace, job) (rate(ringward_requests_total{rpc!~"grpc[.].+|base.v1.Watch/Watch|ringward.v1.Feed/Watch|ringward.v1.Insight/Decisions"}[30m]))
       - record: namespace_job:ringward_requests_failed:ratio_rate1h
         expr: |
-          sum by (namespace, job) (rate(ringward_requests_total{rpc!~"grpc[.].+|base.v1.Watch/Watch|ringward.v1.Insight/Decisions", code=~"INTERNAL|UNAVAILABLE|DEADLINE_EXCEEDED|UNKNOWN|DATA_LOSS"}[1h]))
+          sum by (namespace, job) (rate(ringward_requests_total{rpc!~"grpc[.].+|base.v1.Watch/Watch|ringward.v1.Feed/Watch|ringward.v1.Insight/Decisions", code=~"INTERNAL|UNAVAILABLE|DEADLINE_EXCEEDED|UNKNOWN|DATA_LOSS"}[1h]))
           /
-          sum by (namespace, job) (rate(ringward_requests_total{rpc!~"grpc[.].+|base.v1.Watch/Watch|ringward.v1.Insight/Decisions"}[1h]))
+          sum by (namespace, job) (rate(ringward_requests_total{rpc!~"grpc[.].+|base.v1.Watch/Watch|ringward.v1.Feed/Watch|ringward.v1.Insight/Decisions"}[1h]))
       - record: namespace_job:ringward_requests_failed:ratio_rate2h
         expr: |
-          sum by (namespace, job) (rate(ringward_requests_total{rpc!~"grpc[.].+|base.v1.Watch/Watch|ringward.v1.Insight/Decisions", code=~"INTERNAL|UNAVAILABLE|DEADLINE_EXCEEDED|UNKNOWN|DATA_LOSS"}[2h]))
+          sum by (namespace, job) (rate(ringward_requests_total{rpc!~"grpc[.].+|base.v1.Watch/Watch|ringward.v1.Feed/Watch|ringward.v1.Insight/Decisions", code=~"INTERNAL|UNAVAILABLE|DEADLINE_EXCEEDED|UNKNOWN|DATA_LOSS"}[2h]))
           /
-          sum by (namespace, job) (rate(ringward_requests_total{rpc!~"grpc[.].+|base.v1.Watch/Watch|ringward.v1.Insight/Decisions"}[2h]))
+          sum by (namespace, job) (rate(ringward_requests_total{rpc!~"grpc[.].+|base.v1.Watch/Watch|ringward.v1.Feed/Watch|ringward.v1.Insight/Decisions"}[2h]))
       - record: namespace_job:ringward_requests_failed:ratio_rate6h
         expr: |
-          sum by (namespace, job) (rate(ringward_requests_total{rpc!~"grpc[.].+|base.v1.Watch/Watch|ringward.v1.Insight/Decisions", code=~"INTERNAL|UNAVAILABLE|DEADLINE_EXCEEDED|UNKNOWN|DATA_LOSS"}[6h]))
+          sum by (namespace, job) (rate(ringward_requests_total{rpc!~"grpc[.].+|base.v1.Watch/Watch|ringward.v1.Feed/Watch|ringward.v1.Insight/Decisions", code=~"INTERNAL|UNAVAILABLE|DEADLINE_EXCEEDED|UNKNOWN|DATA_LOSS"}[6h]))
           /
-          sum by (namespace, job) (rate(ringward_requests_total{rpc!~"grpc[.].+|base.v1.Watch/Watch|ringward.v1.Insight/Decisions"}[6h]))
+          sum by (namespace, job) (rate(ringward_requests_total{rpc!~"grpc[.].+|base.v1.Watch/Watch|ringward.v1.Feed/Watch|ringward.v1.Insight/Decisions"}[6h]))
       - record: namespace_job:ringward_requests_failed:ratio_rate1d
         expr: |
-          sum by (namespace, job) (rate(ringward_requests_total{rpc!~"grpc[.].+|base.v1.Watch/Watch|ringward.v1.Insight/Decisions", code=~"INTERNAL|UNAVAILABLE|DEADLINE_EXCEEDED|UNKNOWN|DATA_LOSS"}[1d]))
+          sum by (namespace, job) (rate(ringward_requests_total{rpc!~"grpc[.].+|base.v1.Watch/Watch|ringward.v1.Feed/Watch|ringward.v1.Insight/Decisions", code=~"INTERNAL|UNAVAILABLE|DEADLINE_EXCEEDED|UNKNOWN|DATA_LOSS"}[1d]))
           /
-          sum by (namespace, job) (rate(ringward_requests_total{rpc!~"grpc[.].+|base.v1.Watch/Watch|ringward.v1.Insight/Decisions"}[1d]))
+          sum by (namespace, job) (rate(ringward_requests_total{rpc!~"grpc[.].+|base.v1.Watch/Watch|ringward.v1.Feed/Watch|ringward.v1.Insight/Decisions"}[1d]))
       - record: namespace_job:ringward_requests_failed:ratio_rate3d
         expr: |
-          sum by (namespace, job) (rate(ringward_requests_total{rpc!~"grpc[.].+|base.v1.Watch/Watch|ringward.v1.Insight/Decisions", code=~"INTERNAL|UNAVAILABLE|DEADLINE_EXCEEDED|UNKNOWN|DATA_LOSS"}[3d]))
+          sum by (namespace, job) (rate(ringward_requests_total{rpc!~"grpc[.].+|base.v1.Watch/Watch|ringward.v1.Feed/Watch|ringward.v1.Insight/Decisions", code=~"INTERNAL|UNAVAILABLE|DEADLINE_EXCEEDED|UNKNOWN|DATA_LOSS"}[3d]))
           /
-          sum by (namespace, job) (rate(ringward_requests_total{rpc!~"grpc[.].+|base.v1.Watch/Watch|ringward.v1.Insight/Decisions"}[3d]))
+          sum by (namespace, job) (rate(ringward_requests_total{rpc!~"grpc[.].+|base.v1.Watch/Watch|ringward.v1.Feed/Watch|ringward.v1.Insight/Decisions"}[3d]))
       - record: namespace_job:ringward_requests_failed:increase1h
         expr: |
-          sum by (namespace, job) (increase(ringward_requests_total{rpc!~"grpc[.].+|base.v1.Watch/Watch|ringward.v1.Insight/Decisions", code=~"INTERNAL|UNAVAILABLE|DEADLINE_EXCEEDED|UNKNOWN|DATA_LOSS"}[1h]))
+          sum by (namespace, job) (increase(ringward_requests_total{rpc!~"grpc[.].+|base.v1.Watch/Watch|ringward.v1.Feed/Watch|ringward.v1.Insight/Decisions", code=~"INTERNAL|UNAVAILABLE|DEADLINE_EXCEEDED|UNKNOWN|DATA_LOSS"}[1h]))
 
       # A burn rate of 14.4 spends 2 % of the month's budget in an hour, 6 spends 5 % in six hours. A few failures don't page.
       - alert: RingwardErrorBudgetFast

@@ -93,5 +93,7 @@ class BackupWriteSchemasRequest(_message.Message):
     def __init__(self, tenant_id: _Optional[str] = ..., versions: _Optional[_Iterable[_Union[SchemaVersion, _Mapping[str, object]]]] = ...) -> None: ...
 
 class BackupWriteSchemasResponse(_message.Message):
-    __slots__ = ()
-    def __init__(self) -> None: ...
+    __slots__ = ("times_replaced",)
+    TIMES_REPLACED_FIELD_NUMBER: _ClassVar[int]
+    times_replaced: bool
+    def __init__(self, times_replaced: _Optional[bool] = ...) -> None: ...

@@ -26,11 +26,33 @@ class ApplyRequest(_message.Message):
     attributes: _containers.RepeatedCompositeFieldContainer[_base_pb2.Attribute]
     def __init__(self, tenant_id: _Optional[str] = ..., schema_version: _Optional[str] = ..., preconditions: _Optional[_Iterable[_Union[Precondition, _Mapping[str, object]]]] = ..., deletes: _Optional[_Iterable[_Union[DataFilter, _Mapping[str, object]]]] = ..., relationships: _Optional[_Iterable[_Union[RelationshipWrite, _Mapping[str, object]]]] = ..., attributes: _Optional[_Iterable[_Union[_base_pb2.Attribute, _Mapping[str, object]]]] = ...) -> None: ...
 
+class AddRequest(_message.Message):
+    __slots__ = ("tenant_id", "schema_version", "relationships", "attributes")
+    TENANT_ID_FIELD_NUMBER: _ClassVar[int]
+    SCHEMA_VERSION_FIELD_NUMBER: _ClassVar[int]
+    RELATIONSHIPS_FIELD_NUMBER: _ClassVar[int]
+    ATTRIBUTES_FIELD_NUMBER: _ClassVar[int]
+    tenant_id: str
+    schema_version: str
+    relationships: _containers.RepeatedCompositeFieldContainer[RelationshipWrite]
+    attributes: _containers.RepeatedCompositeFieldContainer[_base_pb2.Attribute]
+    def __init__(self, tenant_id: _Optional[str] = ..., schema_version: _Optional[str] = ..., relationships: _Optional[_Iterable[_Union[RelationshipWrite, _Mapping[str, object]]]] = ..., attributes: _Optional[_Iterable[_Union[_base_pb2.Attribute, _Mapping[str, object]]]] = ...) -> None: ...
+
+class DeleteRequest(_message.Message):
+    __slots__ = ("tenant_id", "filters")
+    TENANT_ID_FIELD_NUMBER: _ClassVar[int]
+    FILTERS_FIELD_NUMBER: _ClassVar[int]
+    tenant_id: str
+    filters: _containers.RepeatedCompositeFieldContainer[DataFilter]
+    def __init__(self, tenant_id: _Optional[str] = ..., filters: _Optional[_Iterable[_Union[DataFilter, _Mapping[str, object]]]] = ...) -> None: ...
+
 class ApplyResponse(_message.Message):
-    __slots__ = ("snap_token",)
+    __slots__ = ("snap_token", "deleted")
     SNAP_TOKEN_FIELD_NUMBER: _ClassVar[int]
+    DELETED_FIELD_NUMBER: _ClassVar[int]
     snap_token: str
-    def __init__(self, snap_token: _Optional[str] = ...) -> None: ...
+    deleted: int
+    def __init__(self, snap_token: _Optional[str] = ..., deleted: _Optional[int] = ...) -> None: ...
 
 class Precondition(_message.Message):
     __slots__ = ("must_exist", "must_not_exist")

@@ -2,7 +2,7 @@
 
 from .clients import AsyncClient, Client, Tls
 from .errors import CallFailed, Denied, InvalidReference, PreconditionFailed, TooMany, Unavailable
-from .values import Attribute, Commit, Everyone, Explanation, Match, Relationship, Subjects, SubjectSet
+from .values import Attribute, Commit, Everyone, Explanation, Match, Relationship, SnapToken, Subjects, SubjectSet
 
 __all__ = [
     "AsyncClient",
@@ -17,6 +17,7 @@ __all__ = [
     "Match",
     "PreconditionFailed",
     "Relationship",
+    "SnapToken",
     "SubjectSet",
     "Subjects",
     "Tls",

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Iterable, Mapping
+from dataclasses import replace
 from datetime import UTC, date, datetime, timedelta
 from typing import Any
 from uuid import UUID
@@ -49,17 +50,19 @@ def fact_fields(facts: Iterable[Fact]) -> tuple[list[Fields], list[Fields]]:
     return relationships, [_attribute_fields(item) for item in items if isinstance(item, Attribute)]
 
 
-def filter_fields(selection: Selection) -> Fields:
-    """Return a ``DataFilter``. An empty text is refused: on the wire it would match everything."""
+def filters_of(selection: Selection) -> list[Fields]:
+    """Return each ``DataFilter``, that for relationships first. An empty text is refused: it would match everything."""
     if not isinstance(selection, Match):
-        return {"tuple": _write_fields(selection)["tuple"]}
+        return [{"tuple": _write_fields(selection)["tuple"]}]
     entity = _side(selection.entity)
+    is_entity_alone = selection.relation is None and selection.subject is None
     if selection.attribute is None:
         relation = "" if selection.relation is None else _named(selection.relation)
-        return {"tuple_filter": {"entity": entity, "relation": relation, "subject": _side(selection.subject)}}
-    if selection.relation is not None or selection.subject is not None:
+        tuples = {"tuple_filter": {"entity": entity, "relation": relation, "subject": _side(selection.subject)}}
+        return [tuples, {"attribute_filter": {"entity": entity}}] if is_entity_alone else [tuples]
+    if not is_entity_alone:
         raise InvalidReference(f"an attribute has no relation or subject, got {selection}")
-    return {"attribute_filter": {"entity": entity, "attributes": [_named(selection.attribute)]}}
+    return [{"attribute_filter": {"entity": entity, "attributes": [_named(selection.attribute)]}}]
 
 
 def context_of(data: Mapping[str, object] | None, facts: Iterable[Fact]) -> Any:
@@ -91,6 +94,13 @@ def fact_of(holder: Any) -> Relationship | Attribute:
     if row.subject.relation:
         subject = SubjectSet(owner, row.subject.relation)
     return Relationship(f"{row.entity.type}:{row.entity.id}", row.relation, subject)
+
+
+def changed_fact_of(change: Any) -> Any:
+    """Return the value in a ``FeedChange``; a relationship has its times."""
+    names = [name for name in ("starts_at", "ends_at") if change.HasField(name)]
+    times: Fields = {name: datetime.fromtimestamp(getattr(change, name).seconds, UTC) for name in names}
+    return replace(fact_of(change), **times)
 
 
 def _named(name: str) -> str:

@@ -14,16 +14,18 @@ from .contract import message
 from .encoding import Fields
 from .errors import CallFailed, Denied, TooMany, Unavailable
 from .steps import Call, Items, Pause, Receive, Steps, retried, turn_page
-from .values import Commit, Explanation, Fact, Selection, Subject, Subjects
+from .values import Commit, Explanation, Fact, Selection, SnapToken, Subject, Subjects
 
 log = logging.getLogger("ringward_client")
 
 T = TypeVar("T")
 
 _ALLOWED = 1  # CHECK_RESULT_ALLOWED
-_CREATE, _DELETE = 1, 2  # DataChange.Operation
+_OPERATIONS = (1, 2, 3)  # of FeedChange: create, delete, schedule
+_FEED, _WATCH = "/ringward.v1.Feed/Watch", "/base.v1.Watch/Watch"  # the messages of the first extend the second's
 _BULK_ITEMS = 100  # the contract's limit
 _PAGE_SIZE = 1000
+_LIST_ATTEMPTS = 5
 _PAUSES_S = (0.05, 0.2, 0.5, 1.0)
 
 
@@ -129,14 +131,14 @@ def lookup_subjects(
         **_shared(scope, **options),
     )
     call = Call("/ringward.v1.Lookup/Subjects", request, message("ringward.v1.LookupSubjectsResponse"), scope.timeout_s)
-    ids: list[str] = []
-    excluded: list[str] = []
-    while True:
-        page = yield from retried(call, _read_policy)
-        ids += page.subject_ids
-        excluded += page.excluded_ids
-        if not turn_page(call, page, address=scope.address):
-            return Subjects(frozenset(ids), page.everyone, frozenset(excluded))
+    for _ in range(_LIST_ATTEMPTS):
+        request.continuous_token = ""
+        if pages := (yield from _subject_pages(scope, call)):
+            ids = frozenset(each for page in pages for each in page.subject_ids)
+            excluded = frozenset(each for page in pages for each in page.excluded_ids)
+            return Subjects(ids, pages[0].everyone, excluded, type=subject_type)
+    text = f"the subjects with {permission} on {entity} changed during each of {_LIST_ATTEMPTS} attempts to list them"
+    raise Unavailable(text, grpc.StatusCode.ABORTED)
 
 
 def explain(
@@ -150,13 +152,16 @@ def explain(
     return Explanation(answer.can == _ALLOWED, answer.sentence, answer.text, evidence)
 
 
-def write(scope: Scope, *facts: Fact, reason: str = "") -> Steps[str]:
+def write(scope: Scope, *facts: Fact, reason: str = "") -> Steps[SnapToken]:
     """Write relationships and attributes in one transaction; return its snap token."""
     return apply(scope, write=facts, reason=reason)
 
 
-def delete(scope: Scope, *selections: Selection, reason: str = "") -> Steps[str]:
-    """Delete relationships, and everything that a ``Match`` selects, in one transaction; return its snap token."""
+def delete(scope: Scope, *selections: Selection, reason: str = "") -> Steps[SnapToken]:
+    """Delete relationships, and everything that a ``Match`` selects, in one transaction; return its snap token.
+
+    The token's attribute ``deleted`` says how many rows were removed.
+    """
     return apply(scope, delete=selections, reason=reason)
 
 
@@ -168,24 +173,31 @@ def apply(
     delete: Iterable[Selection] = (),
     write: Iterable[Fact] = (),
     reason: str = "",
-) -> Steps[str]:
+) -> Steps[SnapToken]:
     """Test the preconditions, delete, then write, in one transaction; return its snap token.
 
     Raises PreconditionFailed. reason: recorded in the history.
     """
-    conditions = {"must_exist": encoding.listed(must_exist), "must_not_exist": encoding.listed(must_not_exist)}
+    required = [{"must_exist": encoding.filters_of(each)[0]} for each in encoding.listed(must_exist)]
+    forbidden = [
+        {"must_not_exist": where} for each in encoding.listed(must_not_exist) for where in encoding.filters_of(each)
+    ]
     relationships, attributes = encoding.fact_fields(write)
     call = _call(
         scope,
         "/ringward.v1.Changes/Apply",
         "ringward.v1.Apply",
         tenant_id=scope.tenant,
-        preconditions=[{kind: encoding.filter_fields(each)} for kind, items in conditions.items() for each in items],
-        deletes=[encoding.filter_fields(each) for each in encoding.listed(delete)],
+        preconditions=required + forbidden,
+        deletes=[where for each in encoding.listed(delete) for where in encoding.filters_of(each)],
         relationships=relationships,
         attributes=attributes,
     )
-    return str((yield from retried(call._replace(reason=reason), _write_policy)).snap_token)
+    response = yield from retried(call._replace(reason=reason), _write_policy)
+    token = SnapToken(response.snap_token)
+    if response.HasField("deleted") or not call.request.deletes:
+        token.deleted = response.deleted
+    return token
 
 
 def write_schema(scope: Scope, schema: str, *, reason: str = "") -> Steps[str]:
@@ -200,29 +212,54 @@ def watch(scope: Scope, snap_token: str = "") -> Items[Commit]:
     Reconnects without end. Raises Unavailable only while it has no token to resume from.
     """
     snap_token = snap_token or (yield from _present_token(scope))
-    failures = 0
+    failures, method = 0, _FEED
     while True:
-        step = Receive(
-            _call(scope, "/base.v1.Watch/Watch", "base.v1.Watch", tenant_id=scope.tenant, snap_token=snap_token)
-        )
+        request = message("base.v1.WatchRequest")(tenant_id=scope.tenant, snap_token=snap_token)
+        step = Receive(Call(method, request, message("ringward.v1.FeedResponse"), scope.timeout_s))
         try:
             while response := (yield step):
                 snap_token, failures = response.changes.snap_token, 0
-                if changes := response.changes.data_changes:
-                    written, deleted = (
-                        tuple(encoding.fact_of(each) for each in changes if each.operation == operation)
-                        for operation in (_CREATE, _DELETE)
-                    )
-                    yield [Commit(snap_token, written, deleted)]
+                if response.changes.data_changes:
+                    yield [_commit_of(response.changes)]
             raise Unavailable(f"{scope.address} ended the stream", grpc.StatusCode.UNAVAILABLE)
         except Unavailable as error:
             if not snap_token or error.code is grpc.StatusCode.CANCELLED:  # cancelled: the client was closed
                 raise
             log.log(logging.WARNING if failures else logging.INFO, "resuming a watch: %s", error)
+            method = _FEED
+        except CallFailed as error:
+            if method == _WATCH or error.code is not grpc.StatusCode.UNIMPLEMENTED or error.reason:
+                raise
+            log.warning("%s reports no times of relationships; upgrade it if it stores any", scope.address)
+            method = _WATCH
+            continue
         finally:
             step.cancel()
         yield Pause(_jittered(_PAUSES_S[min(failures, len(_PAUSES_S) - 1)]))
         failures += 1
+
+
+def _commit_of(commit: Any) -> Commit:
+    written, deleted, pending = (
+        tuple(encoding.changed_fact_of(each) for each in commit.data_changes if each.operation == operation)
+        for operation in _OPERATIONS
+    )
+    return Commit(commit.snap_token, written, deleted, pending)
+
+
+def _subject_pages(scope: Scope, call: Call) -> Steps[list[Any]]:
+    """Return all pages; none if the list must begin anew. Nodes of an earlier release return pages that disagree."""
+    pages: list[Any] = []
+    while not pages or turn_page(call, pages[-1], address=scope.address):
+        try:
+            pages.append((yield from retried(call, _read_policy)))
+        except CallFailed as error:
+            if not pages or error.reason != "ERROR_CODE_INVALID_CONTINUOUS_TOKEN":
+                raise
+            return []
+        if pages[-1].everyone != pages[0].everyone:
+            return []
+    return pages
 
 
 def _present_token(scope: Scope) -> Steps[str]:

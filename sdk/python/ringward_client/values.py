@@ -7,8 +7,9 @@ An entity or a subject is the text ``type:id``. Such a text always names one ent
 from __future__ import annotations
 
 from collections.abc import Sequence
-from dataclasses import KW_ONLY, dataclass
+from dataclasses import KW_ONLY, dataclass, field
 from datetime import datetime, timedelta
+from uuid import UUID
 
 from .errors import InvalidReference
 
@@ -75,6 +76,7 @@ class Attribute:
 class Match:
     """Selects stored relationships, or with ``attribute`` an entity's attribute. An absent part matches everything.
 
+    An entity alone also selects its attributes, except in ``must_exist``.
     The entity or the subject must be given with its id; the other may be a type alone.
     """
 
@@ -91,14 +93,27 @@ Selection = str | Relationship | Match
 
 @dataclass(frozen=True, slots=True)
 class Subjects:
-    """The ids that have a permission; or, with ``everyone``, all subjects of the type except ``excluded``."""
+    """The ids that have a permission; or, with ``everyone``, all subjects of the type except ``excluded``.
+
+    ``in`` takes an id as a text, an int or a UUID. ``user:7`` may be an id too, so it is never taken for the user 7:
+    it is false if either is excluded, and raises InvalidReference if only ``7`` is in ``ids``.
+    """
 
     ids: frozenset[str]
     everyone: bool = False
     excluded: frozenset[str] = frozenset()
+    type: str = field(default="", compare=False, kw_only=True)
 
-    def __contains__(self, subject_id: str) -> bool:
-        return subject_id not in self.excluded if self.everyone else subject_id in self.ids
+    def __contains__(self, subject_id: object) -> bool:
+        if isinstance(subject_id, bool) or not isinstance(subject_id, str | int | UUID):
+            raise TypeError(f"expected an id as a text, an int or a UUID, got {subject_id!r}")
+        text = subject_id if isinstance(subject_id, str) else str(subject_id)
+        bare = text.removeprefix(f"{self.type or text.partition(':')[0]}:")
+        if self.everyone:
+            return self.excluded.isdisjoint((text, bare))
+        if bare in self.ids and text not in self.ids:
+            raise InvalidReference(f"expected an id without its type, such as {bare!r}, got {text!r}")
+        return text in self.ids
 
     def __bool__(self) -> bool:
         return self.everyone or bool(self.ids)
@@ -119,8 +134,18 @@ class Explanation:
 
 @dataclass(frozen=True, slots=True)
 class Commit:
-    """What one transaction changed. Pass ``snap_token`` to ``watch`` to continue after it."""
+    """What one transaction changed. Pass ``snap_token`` to ``watch`` to continue after it.
+
+    written: what holds now, with its times. pending: relationships that were stored and start later.
+    """
 
     snap_token: str
     written: tuple[Relationship | Attribute, ...]
     deleted: tuple[Relationship | Attribute, ...]
+    pending: tuple[Relationship, ...] = ()
+
+
+class SnapToken(str):
+    """The snap token of a change. deleted: how many rows its deletions removed; None if the node does not tell."""
+
+    deleted: int | None = None

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import time
 from contextlib import asynccontextmanager, suppress
 
 import aiohttp
@@ -286,3 +287,17 @@ async def test_keys_are_rotated_without_a_restart_and_revoking_ends_streams(tmp_
         while not pb.WatchResponse.FromString(await kept_stream.read()).changes.data_changes:
             pass
         kept_stream.cancel()
+
+
+async def test_only_an_admin_sets_the_time_of_a_schema_version(tmp_path):
+    async with serving(tmp_path) as served:
+        began_s = int(time.time())
+        for role in (Role.ADMIN, Role.WRITE_SCHEMA):
+            version = {"version": role, "schema": SCHEMA, "created_at": {"seconds": 1000}}
+            request = backup_pb2.BackupWriteSchemasRequest(tenant_id="t1", versions=[version])
+            response = await served.client(secret(f"only-{role}")).call("Backup.WriteSchemas", request)
+            assert response.times_replaced == (role is not Role.ADMIN)
+        listed = await served.client().call("Backup.ListSchemas", backup_pb2.BackupListSchemasRequest(tenant_id="t1"))
+        times = {each.version: each.created_at.seconds for each in listed.versions}
+        assert times["admin"] == 1000
+        assert times["write-schema"] >= began_s

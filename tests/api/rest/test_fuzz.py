@@ -37,7 +37,9 @@ CHECKS = (not_a_server_error, status_code_conformance, content_type_conformance,
 document = schemathesis.openapi.from_path(_DOCUMENT)
 document.config.phases.coverage.unexpected_methods = set()  # 501, as the contract has it
 document.config.phases.coverage.enabled = not is_quick()  # boundary values: slow to find, and found during collection
-answering = document.exclude(operation_id=["watch", "insightDecisions"])  # may go on until the client leaves
+answering = document.exclude(
+    operation_id=["watch", "feedWatch", "insightDecisions"]
+)  # may go on until the client leaves
 bounded = settings(max_examples=EXAMPLES_EACH, deadline=None, suppress_health_check=list(HealthCheck), database=None)
 
 

@@ -6,6 +6,8 @@ import json
 
 import pytest
 
+from tests.cli.calling import SCHEMA
+
 ANN, BOB = "document:1#owner@user:ann", "document:1#owner@user:bob"
 PUBLIC = "document:1$public|boolean:true"
 
@@ -31,6 +33,7 @@ def test_entity_alone_covers_attributes(ringward):
 
 
 def test_whole_relationship_does_not_match_a_userset(ringward):
+    ringward("schema", "write", "-", stdin=SCHEMA.replace("@team#member", "@team @team#member"))
     ringward("data", "write", "document:1#owner@team:a#member")
     ringward("data", "apply", "--forbid", "document:1#owner@team:a", "--delete", "document:1#owner@team:a")
     assert stored(ringward) == ["document:1#owner@team:a#member"]
@@ -42,7 +45,8 @@ def test_whole_relationship_does_not_match_a_userset(ringward):
         ((), "nothing to apply"),
         (("--delete", ""), "expected TYPE"),
         (("--delete", "document"), "filter 'document' is too broad"),
-        (("--delete", "document:1#owner@user:ann#a:b"), "expected type:id#relation"),
+        (("--delete", "document:1#owner@user:ann#a:b"), "'a:b' is not a name"),
+        (("--delete", "document:1#owner@team:a"), "the relation takes user, team#member"),
         (("--forbid", "document:1#onwer"), "unknown relation 'onwer'; did you mean 'owner'"),
         (("--delete", "document:1", "--write", "-"), "standard input is empty"),
         (("--delete", "document:1", "--write", "document:1#owner@document:2"), "not @document"),

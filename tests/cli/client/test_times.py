@@ -90,7 +90,7 @@ def test_import_reads_columns_with_times(ringward, tmp_path):
     path = tmp_path / "rows.csv"
     path.write_text(
         "relationship,Valid From,expiresAt\n"
-        f"{ANN},,NULL\n{ANN},,2099-01-01 01:00:00+01\n{EVE},,never\n{BOB},{START},{END}\n"
+        f"{ANN},NULL,{START}\n{ANN},,2099-01-01 01:00:00+01\n{EVE},,never\n{BOB},{START},{END}\n"
         "document:1#owner@user:past,,2001-01-01T00:00:00Z\ndocument:1#owner@user:vague,,2099-01-01\n"
     )
     assert "has ended" in ringward("import", str(path), code=1).stderr

@@ -370,3 +370,28 @@ def test_so_it_does_while_the_writer_comes_and_goes(steps: list[Step], reads_s: 
         await play_steps(store, steps)
 
     story(play)
+
+
+def test_in_an_outage_an_advanced_token_gets_no_state_from_before_itself() -> None:
+    async def play(store: Store) -> None:
+        replica = Replica(store)
+        tracker = HeadTracker(store, replica=replica, clock=asyncio.get_running_loop().time)
+        resolver = SnapshotResolver(tracker, CATALOG, mark=0, is_in_memory=lambda _: False, advances_tokens=True)
+
+        async def answered_at(commit: int, bound_s: float = 60.0) -> int:
+            with CallStaleness(StalenessBound(0.0, bound_s)):
+                known = await resolver.resolve(TENANT, encode_snap_token(Snapshot.at_commit(commit)), "v1")
+            return known.snapshot.xmax - 1
+
+        for head in range(3):
+            assert await answered_at(0) == head
+            store.write()
+            await asyncio.sleep(1.0)
+        store.is_lost = True
+        assert [await answered_at(commit) for commit in (0, 3)] == [2, 3]
+        replica.view = Snapshot.at_commit(1)
+        assert [await answered_at(commit) for commit in (0, 2)] == [1, 2]
+        with pytest.raises(Unavailable):
+            await answered_at(0, bound_s=0.0)
+
+    story(play)

@@ -9,7 +9,7 @@ import grpc
 import pytest
 
 from ringward.client.change_request import PatternChange, apply_request
-from ringward.client.data_text import DataPattern, parse_stored
+from ringward.client.data_text import DataPattern, parse_item
 from ringward.proto.base.v1 import service_pb2 as pb
 from tests.integration.cluster.fleet import ClusterNode, fleet_of
 from tests.integration.cluster.load import SCHEMA, client_of
@@ -40,7 +40,7 @@ async def clients(databases, tmp_path):
 async def applied(client, *, require=(), forbid=(), delete=(), write=()):
     """Return the snap token, or None if a precondition failed."""
     patterns = ([DataPattern.parse(text) for text in texts] for texts in (require, forbid, delete))
-    request = apply_request("t1", PatternChange(*patterns, [parse_stored(text) for text in write]))
+    request = apply_request("t1", PatternChange(*patterns, [parse_item(text) for text in write]))
     try:
         return (await client.call("Changes.Apply", request)).snap_token
     except grpc.aio.AioRpcError as error:

@@ -1,6 +1,7 @@
 """The calls of a node write, read, watch and explain timed relationships."""
 
 from datetime import UTC, datetime
+from functools import partial
 
 import grpc
 import pytest
@@ -13,26 +14,31 @@ from ringward.proto.base.v1 import base_pb2 as base
 from ringward.proto.base.v1 import service_pb2 as pb
 from ringward.proto.ringward.v1 import changes_pb2, insight_pb2, relationships_pb2
 from ringward.storage.postgres.settings import PostgresSettings
+from ringward.storage.sqlite import SqliteStorage
+from ringward_client import AsyncClient, Subjects, operations
+from ringward_client.steps import turn_page
 from tests.integration.timed.grants import ANN, BEN, SCHEMA, period
 from tests.support.client import Client, check_request, explanation, tuple_message
-from tests.support.database_clock import postgres_clock
 
 VIEW = "doc:1#view@user:ann"
 
 
 @pytest.fixture
-def clock(databases):
-    with postgres_clock(databases) as made:
-        yield made
-
-
-@pytest.fixture
-async def channel(clock):
-    database = DatabaseSettings(DatabaseEngine.POSTGRES, postgres=PostgresSettings(clock.uri))
+async def node(clock, monkeypatch):
+    database = DatabaseSettings()
+    if clock.uri:
+        database = DatabaseSettings(DatabaseEngine.POSTGRES, postgres=PostgresSettings(clock.uri))
+    monkeypatch.setattr(SqliteStorage, "open", partial(SqliteStorage.open, clock=clock))
     settings = NodeSettings(
         host="127.0.0.1", grpc_port=0, database=database, watch=WatchSettings(enabled=True), grace_s=0.1
     )
-    async with open_node(settings) as node, grpc.aio.insecure_channel(node.grpc_address) as opened:
+    async with open_node(settings) as opened:
+        yield opened
+
+
+@pytest.fixture
+async def channel(node):
+    async with grpc.aio.insecure_channel(node.grpc_address) as opened:
         yield opened
 
 
@@ -159,3 +165,42 @@ async def test_invalid_times_name_the_relationship(client):
         assert ANN in explanation(refused.value)
         assert problem in explanation(refused.value)
     assert not await client.can("doc:1#view@user:ben")
+
+
+PUBLIC_SCHEMA = SCHEMA.replace("viewer @user", "viewer @user @user:*")
+
+
+@pytest.mark.parametrize("times", [{"start": 10}, {"end": 10}])
+async def test_a_page_that_would_change_everyone_is_refused(client, clock, times):
+    await client.write_schema(PUBLIC_SCHEMA)
+    rows = [f"doc:1#{row}" for row in ("viewer@user:b", "viewer@user:d", "banned@user:a", "banned@user:c")]
+    await apply(client, timed("doc:1#viewer@user:*", **times), timed("doc:2#viewer@user:a", end=5), *map(timed, rows))
+    request = pb.PermissionLookupSubjectRequest(
+        tenant_id="t1",
+        metadata={"depth": 20},
+        entity={"type": "doc", "id": "1"},
+        permission="view",
+        subject_reference={"type": "user"},
+        page_size=1,
+    )
+    first = await client.call("Lookup.Subjects", request)
+    request.continuous_token = first.continuous_token
+    clock.set(5)
+    assert (await client.call("Lookup.Subjects", request)).everyone == first.everyone
+    clock.set(10)
+    with pytest.raises(grpc.aio.AioRpcError, match="INVALID_CONTINUOUS_TOKEN"):
+        await client.call("Lookup.Subjects", request)
+
+
+async def test_the_client_begins_a_refused_list_anew(client, node, clock, monkeypatch):
+    def after_a_page(*arguments, **options):
+        clock.set(10)
+        return turn_page(*arguments, **options)
+
+    await client.write_schema(PUBLIC_SCHEMA)
+    rows = [f"doc:1#{row}" for row in ("viewer@user:b", "viewer@user:d", "banned@user:a", "banned@user:c")]
+    await apply(client, timed("doc:1#viewer@user:*", start=10), *map(timed, rows))
+    monkeypatch.setattr(operations, "_PAGE_SIZE", 1)
+    monkeypatch.setattr(operations, "turn_page", after_a_page)
+    async with AsyncClient(node.grpc_address, timeout=60) as authz:
+        assert await authz.lookup_subjects("user", "view", "doc:1") == Subjects(frozenset(), True, frozenset("ac"))

@@ -1,13 +1,14 @@
 """Both stores keep, replace, apply and collect the times of relationships."""
 
 import asyncio
+import random
 from math import inf
 
 import pytest
 
 from ringward.model.errors import FailedPrecondition
 from ringward.model.history import SCHEDULE_AUTHOR
-from ringward.model.periods import ALWAYS
+from ringward.model.periods import ALWAYS, Relationship
 from ringward.model.snapshot import decode_snap_token
 from ringward.model.tuples import RelationTuple
 from ringward.storage.atomic import Precondition
@@ -126,3 +127,62 @@ async def test_many_ends_take_several_transactions_and_are_collected(store, cloc
     clock.set(20)
     assert (await store.collect_garbage(0)).tuples_removed == len(rows)
     assert not await store.has_times("t1", await head_of(store))
+
+
+def added(text, start=None, end=None):
+    (row,) = tuples(text)
+    return Changeset([row], additions=[Relationship(row, period(start, end))])
+
+
+@pytest.mark.parametrize(
+    ("stored", "given", "expected"),
+    [
+        ((None, None), (None, 20), ({ANN: ALWAYS}, {})),
+        ((None, None), (10, 20), ({ANN: ALWAYS}, {})),
+        ((None, 30), (None, 20), ({ANN: period(end=30)}, {})),
+        ((None, 30), (None, -5), ({ANN: period(end=30)}, {})),
+        ((None, 30), (30, 40), ({ANN: period(end=40)}, {})),
+        ((10, 30), (None, 20), ({ANN: period(end=30)}, {})),
+        ((10, 30), (20, None), ({}, {ANN: period(10)})),
+        ((None, 1), (10, 20), ({}, {ANN: period(10, 20)})),  # has ended, but the end is not applied yet
+    ],
+)
+async def test_an_addition_never_shortens_a_relationship(store, clock, stored, given, expected):
+    await grant(store, ANN, start=stored[0], end=stored[1])
+    clock.set(2)
+    await store.write("t1", [added(ANN, *given)])
+    assert await state(store) == expected
+
+
+async def test_an_addition_with_a_gap_is_refused(store):
+    await grant(store, ANN, end=10)
+    with pytest.raises(FailedPrecondition, match="only one period"):
+        await store.write("t1", [added(ANN, 11, 20)])
+    assert await state(store) == ({ANN: period(end=10)}, {})
+
+
+async def test_a_deletion_counts_pending_relationships_once(store):
+    await grant(store, ANN, end=10)
+    await grant(store, BEN, start=10)
+    assert (await store.apply("t1", AtomicChange(deletes=[DOC, DOC]))).deleted == 2
+    assert (await store.apply("t1", AtomicChange(deletes=[DOC]))).deleted == 0
+
+
+async def test_the_feed_with_times_keeps_a_copy_equal(store, clock):
+    chance, copy = random.Random(1), {}
+    since = (await store.head("t1")).snapshot
+    for now in range(1, 150):
+        clock.set(now)
+        await store.apply_due("t1")
+        text, start = chance.choice((ANN, BEN)), chance.choice((None, now + 1, now + 3))
+        if chance.random() < 0.15:
+            await store.apply("t1", AtomicChange(deletes=chance.choice(([DOC], tuples(text)))))
+        elif chance.random() < 0.7:
+            await grant(store, text, start=start, end=chance.choice((None, (start or now) + 1, now + 6)))
+        for commit in await store.commits_since("t1", since, 10):
+            since = commit.snapshot
+            for operation, item in commit.with_times or commit.changes:
+                key, times = item if isinstance(item, Relationship) else (item, ALWAYS)
+                copy[str(key)] = operation, times
+        kinds = (ChangeKind.CREATE, ChangeKind.SCHEDULE)
+        assert await state(store) == tuple({key: p for key, (op, p) in copy.items() if op is kind} for kind in kinds)

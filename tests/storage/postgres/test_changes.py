@@ -120,7 +120,7 @@ async def test_keys_that_go_are_found_one_by_one_through_an_index(
         await connection.execute("ANALYZE ringward.tuples")
     columns = tuple(zip(*_MANY[:500], strict=True))
     alone = [template.format(guard="true") for template in (changes._EXPIRE_TUPLES, changes._FORGET_TUPLES)]
-    for statement in (*alone, transaction_record._statement(changes._EXPIRE_TUPLES, "true", 7)):
+    for statement in (*alone, transaction_record._statement(changes._EXPIRE_TUPLES, "true", 7, "0")):
         async with connection.transaction():
             await connection.execute(changes.planner_settings([Changeset((), (), _MANY)]))
             plan = "\n".join(row[0] for row in await connection.fetch(f"EXPLAIN {statement}", "t1", *columns))

@@ -14,7 +14,10 @@ from tests.transfer.backup.nodes import clear, on_postgres, serving
 @pytest.fixture(scope="module")
 def nodes(tmp_path_factory: pytest.TempPathFactory, databases: Databases) -> Iterator[dict[str, NodeClient]]:
     home, name = tmp_path_factory.mktemp("nodes"), databases.new()
-    with serving(home) as embedded, serving(home, *on_postgres(databases.server.uri(name))) as postgres:
+    with (
+        serving(home, "--database-engine=memory", "--service-watch-enabled") as embedded,
+        serving(home, *on_postgres(databases.server.uri(name)), "--service-watch-enabled") as postgres,
+    ):
         yield {"embedded": embedded, "postgres": postgres}
     databases.remove(name)
 

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 from contextlib import contextmanager
-from datetime import UTC, datetime
 from pathlib import Path
 
 from click.testing import CliRunner, Result
@@ -13,8 +12,7 @@ from ringward.cli.main import main
 from ringward.client.connection import NodeAccess, NodeClient, connected
 from ringward.proto.base.v1 import base_pb2
 from ringward.proto.base.v1 import service_pb2 as pb
-from ringward.storage.base import Tenant
-from ringward.transfer.backup.catalog import list_tenant_ids, restore_tenant, write_version
+from ringward.transfer.backup.catalog import list_tenant_ids, write_version
 from tests.cli.program import RINGWARD, read_until, started
 
 OLD = """entity user {}
@@ -54,7 +52,6 @@ def command(node: NodeClient, *words: str | Path, code: int = 0) -> Result:
 
 def clear(node: NodeClient) -> NodeClient:
     for tenant in list_tenant_ids(node)[0]:
-        restore_tenant(node, Tenant(tenant, "", datetime.now(UTC)))  # only a registered tenant can be deleted
         delete(node, tenant)
     return node
 

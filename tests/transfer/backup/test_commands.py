@@ -105,7 +105,8 @@ def test_a_newer_schema_is_replaced_only_on_request(source: NodeClient, export: 
     assert "choose --schema write or keep" in command(source, "import", export, code=2).stderr
     command(source, "import", export, "--schema", "keep")
     assert read_versions(source) == before
-    command(source, "import", export, "--schema", "write")
+    assert "doc#banned" in command(source, "import", export, "--schema", "write", code=2).stderr
+    command(source, "import", export, "--schema", "force")
     assert [record.text for record in read_versions(source)[3:]] == [before[1].text]
 
 

@@ -12,15 +12,16 @@ from hypothesis import strategies as st
 
 from ringward.client.connection import NodeClient
 from ringward.client.data_text import DataPattern, Stored
-from ringward.client.pages import read_data
+from ringward.client.pages import read_items
 from ringward.model.attributes import INT32_MAX, INT32_MIN, Attribute, AttributeKind, AttributeValue
+from ringward.model.periods import Relationship
 from ringward.model.tuples import RelationTuple
 from ringward.proto.base.v1 import service_pb2 as pb
 from ringward.proto.ringward.v1.backup_pb2 import BackupListSchemasRequest, BackupListSchemasResponse
 from ringward.proto.ringward.v1.bundles_pb2 import BundleListRequest, BundleListResponse
 from ringward.transfer.backup.catalog import if_schema_exists, write_version
 from ringward.transfer.backup.state import client_for
-from ringward.transfer.writing import write_request
+from ringward.transfer.writing import write_items
 from tests.transfer.backup.nodes import clear, command, create, write_bundle
 
 REGISTRABLE = ("t1", "acme", "Acme", "a@b.c:d+e")
@@ -74,7 +75,7 @@ def observe(node: NodeClient) -> list[object]:
     for name in TENANTS:
         texts = BackupListSchemasRequest(tenant_id=name)
         seen += [
-            sorted(map(repr, read_data(client_for(node, name), DataPattern()))),
+            sorted(map(repr, read_items(client_for(node, name), DataPattern()))),
             node.call("/ringward.v1.Bundles/List", BundleListRequest(tenant_id=name), BundleListResponse),
             node.call("/ringward.v1.Backup/ListSchemas", texts, BackupListSchemasResponse),
         ]
@@ -99,7 +100,7 @@ def test_export_then_import_is_the_identity(
             create(client, tenant, history["name"])
         for schema, rows in history["versions"]:
             write_version(client, schema)
-            client.call("/base.v1.Data/Write", write_request(tenant, rows), pb.DataWriteResponse)
+            write_items(client, tenant, [Relationship(row) if isinstance(row, RelationTuple) else row for row in rows])
         for name in history["bundles"]:
             write_bundle(client, name)
 
