@@ -61,6 +61,8 @@ class BatchWriter:
         try:
             write_items(self._caller, self._tenant, items, version, only_adds=True)
         except CallFailed as error:
+            if error.code is grpc.StatusCode.UNIMPLEMENTED:
+                raise CallFailed(f"importing times needs a newer node: {error}", error.code) from error
             if error.code not in _REFUSALS or error.reason == _NO_SCHEMA:
                 raise
             if len(items) == 1:
