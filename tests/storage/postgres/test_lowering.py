@@ -102,7 +102,8 @@ async def test_data_recent_history_and_snap_tokens_are_kept(target: PostgresServ
     assert await repair_of(target).run(ignored) == await repair_of(target).examine()
 
     async with opened(target.uri("app")) as store:
-        assert await head_of(store) == snapshots[-1]
+        head = await head_of(store)  # the source may have had transactions of other databases in progress
+        assert (head.xmax, head.covers(snapshots[-1])) == (snapshots[-1].xmax, True)
         assert await tuples_at(store, snapshots[2]) == [BEN, EVE]
         assert await tuples_at(store, snapshots[1]) == [ANN, BEN]
         with pytest.raises(SnapshotExpired):
