@@ -1,10 +1,12 @@
 """Serves one Check or BulkCheck call without a task, on any transport.
 
     begin: observe, admit, parse ──▸ wait in a batch ──▸ submit ──▸ reply
+                                                           ├─ of another node ──▸ send ──▸ its answer ──▸ reply
                                                            └─ needs I/O ──▸ a task awaits the results ──▸ reply
 
 Every step runs in the call's own ``Context``. A call that must wait before it is parsed (for authentication, the
 cluster's rate limit or a large body) has a task from the start, and enters the same batches through ``CheckHandler``.
+The checks that peers forward take the same steps, from the batch on (``rpc/peer_calls.py``).
 """
 
 from __future__ import annotations
@@ -14,17 +16,20 @@ from abc import ABC, abstractmethod
 from collections.abc import Awaitable
 from contextvars import Context
 from dataclasses import dataclass
+from functools import partial
+from time import perf_counter
 
 from ringward.api.admission import AdmissionControl
-from ringward.api.batches import Batch
+from ringward.api.batches import NOTED_WAIT_S, Batch
 from ringward.api.check_handler import CheckHandler
 from ringward.api.headers import reason_headers, staleness_bound_of, staleness_headers, want_reason
 from ringward.api.observation import CallHead, CallRecord, GroupRecord, RpcRecords
 from ringward.api.traces import describe
-from ringward.cluster.invoker.results import CheckResults
+from ringward.cluster.invoker.results import CheckResults, SentCheck
+from ringward.cluster.invoker.routed_checker import Forward
 from ringward.model.caller import Caller, set_caller
 from ringward.model.check import CheckRequest
-from ringward.model.current_call import EXACT, CallStaleness, StalenessBound, time_limited
+from ringward.model.current_call import EXACT, CallStaleness, StalenessBound, note_origin, time_limited
 from ringward.model.errors import AuthzError, Unavailable
 from ringward.telemetry.spans import current_span
 from ringward.transport.calls import Metadata
@@ -41,9 +46,107 @@ class CheckRoute:
 
 
 class BatchedCall(ABC):
-    """A call of an ``AdmissionControl.known_caller``; a ``BatchMember``. A subclass connects it to its transport."""
+    """A parsed check, from its batch to its reply; a ``BatchMember``."""
 
-    __slots__ = ("_batch", "_caller", "_context", "_head", "_is_open", "_record", "_request", "_route", "_task")
+    __slots__ = ("_batch", "_began_s", "_context", "_handler", "_is_open", "_request", "_sent", "_task")
+
+    _began_s: float
+    _context: Context
+    _request: CheckRequest
+
+    def run(self, arrived: float) -> None:
+        """See ``BatchMember``."""
+        if perf_counter() - self._began_s >= NOTED_WAIT_S:
+            self._note_wait()
+        self._context.run(self._submit, arrived)
+
+    @abstractmethod
+    def _reply(self, results: CheckResults, arrived: float | None) -> None:
+        """Send the response and end the call. arrived: None if the results took I/O. Raises AuthzError."""
+
+    @abstractmethod
+    def _fail(self, error: Exception) -> None:
+        """Send an error and end the call, unless it has ended."""
+
+    def _time_left_s(self) -> float | None:
+        """Seconds until the deadline, at which the transport cancels the call; None without one."""
+        return None
+
+    def _received_message(self) -> bytes | None:
+        """The request as serialized protobuf, if it came as that."""
+        return None
+
+    def _open(self, handler: CheckHandler) -> None:
+        self._handler, self._is_open = handler, True
+        self._batch: Batch | None = None
+        self._sent: SentCheck | None = None
+        self._task: asyncio.Task[None] | None = None
+
+    def _stop(self) -> None:
+        """Stop whatever the call waits for."""
+        if self._batch is not None and self in self._batch.members:
+            self._batch.discard(self)
+            self._note_wait()
+        if self._sent is not None:
+            self._sent.cancel()
+            self._sent = None
+        if self._task is not None:
+            # Deferred until the task has started, so that the coroutine it awaits is started and cleaned up too.
+            self._task.get_loop().call_soon(self._task.cancel)
+
+    def _note_wait(self) -> None:
+        assert self._batch is not None
+        self._context.run(self._batch.note_wait, self._began_s)
+
+    def _submit(self, arrived: float) -> None:
+        try:
+            results = self._handler.submit(self._request, arrived, self._began_s)
+            if isinstance(results, CheckResults):
+                self._reply(results, arrived)
+            elif isinstance(results, Forward):
+                is_unchanged = results.request is self._request and self._handler.is_forwarded_as_it_is(self._request)
+                on_end = partial(self._context.run, self._continue, results)
+                self._sent = results.send(
+                    on_end, self._time_left_s(), self._received_message() if is_unchanged else None
+                )
+            else:
+                self._task = asyncio.get_running_loop().create_task(self._reply_later(results))
+        except Exception as error:
+            self._fail(error)
+
+    def _continue(self, forward: Forward) -> None:
+        """Reply with the owner's results, or answer here."""
+        sent, self._sent, handler = self._sent, None, self._handler
+        assert sent is not None
+        try:
+            outcome = sent.results() or handler.pipeline.finish(forward.request, forward.here)
+            results = handler.recorded(self._request, outcome, self._began_s)
+            if isinstance(results, CheckResults):
+                self._reply(results, None)
+            else:
+                self._task = asyncio.get_running_loop().create_task(self._reply_later(results))
+        except Exception as error:
+            self._fail(error)
+
+    async def _reply_later(self, pending: Awaitable[CheckResults]) -> None:
+        try:
+            with time_limited(self._time_left_s()):
+                results = await pending
+            if self._is_open:
+                self._reply(results, None)
+        except Exception as error:
+            self._fail(error)
+        except asyncio.CancelledError:
+            self._fail(Unavailable("the call was broken off by the node"))
+            raise
+        finally:
+            self._task = None
+
+
+class ClientCheck(BatchedCall):
+    """A call of an ``AdmissionControl.known_caller``. A subclass connects it to its transport."""
+
+    __slots__ = ("_caller", "_head", "_record", "_route")
 
     def begin(self, route: CheckRoute, head: CallHead, caller: Caller) -> None:
         """Observe, admit and parse the call, and join a batch."""
@@ -56,24 +159,18 @@ class BatchedCall(ABC):
         self, route: CheckRoute, head: CallHead, *, caller: Caller, group: GroupRecord, batch: Batch
     ) -> None:
         """Continue a valid call that was observed and admitted with a group, in the batch of that group."""
-        self._route, self._head, self._caller, self._batch = route, head, caller, batch
+        self._route, self._head, self._caller = route, head, caller
         self._context = Context()
         self._record = self._context.run(route.records.split, group, head)
         self._context.run(self._prepare)
+        self._batch = batch
         batch.members[self] = (self._request.tenant,)
-
-    def run(self, arrived: float) -> None:
-        """See ``BatchMember``."""
-        self._context.run(self._submit, arrived)
 
     def cancel(self, error: AuthzError | None = None) -> None:
         """End the call now, unless it has ended. error: sent to the client, if given."""
         if not self._is_open:
             return
-        self._batch.discard(self)
-        if self._task is not None:
-            # Deferred until the task has started, so that the coroutine it awaits is started and cleaned up too.
-            self._task.get_loop().call_soon(self._task.cancel)
+        self._stop()
         if error is None:
             self._context.run(self._end, "CANCELLED")
         else:
@@ -82,10 +179,6 @@ class BatchedCall(ABC):
     @abstractmethod
     def _read(self) -> CheckRequest:
         """Parse and validate the request. Raises AuthzError."""
-
-    @abstractmethod
-    def _time_left_s(self) -> float | None:
-        """Seconds until the deadline, at which the transport calls ``cancel``; None without one."""
 
     @abstractmethod
     def _send(self, response: bytes, headers: Metadata) -> None:
@@ -99,7 +192,7 @@ class BatchedCall(ABC):
     def _release(self) -> None:
         """Remove the ended call from its transport."""
 
-    def _remember(self, response: bytes, results: CheckResults, arrived: float) -> None:  # noqa: B027 - optional
+    def _remember(self, response: bytes, results: CheckResults, arrived: float) -> None:
         """Keep a response that came from the cache without I/O and has no headers, if the transport replays them."""
 
     def _begin(self) -> None:
@@ -121,46 +214,22 @@ class BatchedCall(ABC):
 
     def _prepare(self) -> StalenessBound:
         """Read the headers and the request of an admitted call."""
-        self._is_open = True
-        self._task: asyncio.Task[None] | None = None
+        self._open(self._route.handler)
+        self._began_s = self._record.began_s
         set_caller(self._caller)
         want_reason(self._head)
         bound = staleness_bound_of(self._head, self._route.admission.staleness)
         if bound != EXACT:
             CallStaleness(bound).set_current()
         self._request = self._read()
+        note_origin(self._request.tenant, self._caller.name)
         self._caller.require_tenant(self._request.tenant)
         if (span := current_span()) is not None:
             describe(span, self._request)
         return bound
 
-    def _submit(self, arrived: float) -> None:
-        try:
-            results = self._route.handler.submit(self._request, arrived, self._record.began_s)
-            if isinstance(results, CheckResults):
-                self._reply(results, arrived)
-            else:
-                self._task = asyncio.get_running_loop().create_task(self._reply_later(results))
-        except Exception as error:
-            self._fail(error)
-
-    async def _reply_later(self, pending: Awaitable[CheckResults]) -> None:
-        try:
-            with time_limited(self._time_left_s()):
-                results = await pending
-            if self._is_open:
-                self._reply(results, None)
-        except Exception as error:
-            self._fail(error)
-        except asyncio.CancelledError:
-            self._fail(Unavailable("the call was broken off by the node"))
-            raise
-        finally:
-            self._task = None
-
     def _reply(self, results: CheckResults, arrived: float | None) -> None:
-        """arrived: None if the results took I/O."""
-        response = self._route.handler.encode(results)
+        response = self._handler.encode(results)
         headers = staleness_headers()
         if results.reasons:
             headers = (*headers, *reason_headers(self._head))

@@ -16,17 +16,22 @@ import asyncio
 from collections.abc import Collection, Sequence
 from contextlib import suppress
 from contextvars import Context
+from math import inf
 from time import perf_counter
 from typing import Protocol
 
 import structlog
 
-from ringward.model.current_call import EXACT, CallStaleness, StalenessBound, staleness_bound
+from ringward.model.current_call import EXACT, CallStaleness, StalenessBound, current_call, staleness_bound
+from ringward.model.turns import note_checks
 from ringward.telemetry.spans import Span, current_span, set_span
 
 log = structlog.get_logger(__name__)
 
 _SLICE_S = 0.001  # of work before other tasks get a turn
+
+NOTED_WAIT_S = 0.02
+"""Shorter waits in a batch are not worth counting for the log of slow calls."""
 
 _Lane = tuple[StalenessBound, str]
 """A bound and a tenant, whose batches run one after the other."""
@@ -57,12 +62,21 @@ class Batch:
     members: in order of arrival, each with its tenants. span: of a traced member, whose trace shows the read.
     """
 
-    __slots__ = ("_reader", "members", "span")
+    __slots__ = ("_read_from_s", "_read_until_s", "_reader", "members", "span")
 
     def __init__(self) -> None:
         self.members: dict[BatchMember, Sequence[str]] = {}
         self.span: Span | None = None
         self._reader: asyncio.Task[None] | None = None
+        self._read_from_s = self._read_until_s = inf
+
+    def note_wait(self, since_s: float) -> None:
+        """Count for the current call that it has waited in this batch until now. since_s: by ``perf_counter``."""
+        now_s = perf_counter()
+        if now_s - since_s >= NOTED_WAIT_S and (call := current_call()) is not None:
+            head_s = max(0.0, min(now_s, self._read_until_s) - self._read_from_s)
+            call.add_wait("head", head_s)
+            call.add_wait("queue", now_s - since_s - head_s)
 
     def discard(self, member: BatchMember) -> None:
         """Remove a member that may still wait. Removing the last one cancels the head read."""
@@ -75,8 +89,10 @@ class Batch:
         if not members:
             return
         arrived = heads.now()
+        self._read_from_s = perf_counter()
         await self._refresh(heads, bound)
-        yield_at_s = perf_counter() + _SLICE_S
+        self._read_until_s = perf_counter()
+        yield_at_s = self._read_until_s + _SLICE_S
         while members:  # a member may replace itself with its single calls
             for member in tuple(members):
                 if perf_counter() > yield_at_s:
@@ -117,6 +133,7 @@ class CheckBatches:
         batch = self._gathering.get(lane)
         if batch is None:
             batch = self._gathering[lane] = Batch()
+            note_checks()
             if lane not in self._running:
                 self._start(lane)
         batch.members[member] = tenants
@@ -126,12 +143,13 @@ class CheckBatches:
 
     async def wait(self, tenant: str) -> float:
         """Wait in a batch, for a call that has a task. Returns ``arrived``, see ``BatchMember``."""
-        member = _WaitingTask()
+        member, since_s = _WaitingTask(), perf_counter()
         batch = self.join(member, (tenant,), staleness_bound())
         try:
             return await member.arrived
         finally:
             batch.discard(member)
+            batch.note_wait(since_s)
 
     def _start(self, lane: _Lane) -> None:
         self._running[lane] = asyncio.get_running_loop().create_task(self._run(lane), context=Context())

@@ -13,7 +13,8 @@ from ringward.api.batches import CheckBatches
 from ringward.api.convert import RESULTS
 from ringward.api.headers import note_reason
 from ringward.api.observation import CallHead
-from ringward.cluster.invoker.results import CheckResults
+from ringward.cluster.invoker.results import CheckResults, Pending
+from ringward.cluster.invoker.routed_checker import Forward
 from ringward.model.caller import Caller
 from ringward.model.check import CheckRequest, Verdict
 from ringward.model.current_call import set_wants_reasons
@@ -30,8 +31,11 @@ _ALLOWED, _DENIED = Verdict.ALLOWED, Verdict.DENIED  # members of an enum are sl
 class CheckPipeline(Protocol):
     """The part of ``Invoker`` that answers checks."""
 
-    def submit(self, request: CheckRequest, arrived: float) -> CheckResults | Awaitable[CheckResults]:
-        """Answer at once, or return a coroutine if that takes I/O. Raises AuthzError."""
+    def submit(self, request: CheckRequest, arrived: float) -> CheckResults | Forward | Awaitable[CheckResults]:
+        """Answer at once, name another node, or return a coroutine if that takes I/O. Raises AuthzError."""
+
+    def finish(self, request: CheckRequest, pending: Pending) -> Awaitable[CheckResults]:
+        """Wait for the rest of a check. Raises AuthzError."""
 
     def revision(self, tenant: str, arrived: float) -> object | None:
         """An object that is replaced whenever an answer may change; None if no head was read after ``arrived``."""
@@ -86,24 +90,42 @@ class CheckHandler:
     async def __call__(self, request: CheckRequest) -> Message:
         """Wait in a batch, then answer. Raises AuthzError."""
         began_s = perf_counter()
-        results = self.submit(request, await self.batches.wait(request.tenant), began_s)
-        if not isinstance(results, CheckResults):
-            results = await results
+        results = await self.results(request, await self.batches.wait(request.tenant), began_s)
         return self.response_type.FromString(self.encode(results))
 
-    def submit(self, request: CheckRequest, arrived: float, began_s: float) -> CheckResults | Awaitable[CheckResults]:
-        """``CheckPipeline.submit`` with the decision log. began_s: when the call began, by ``perf_counter``."""
-        recorder = self.recorder
-        if recorder is None:
+    async def results(self, request: CheckRequest, arrived: float, began_s: float) -> CheckResults:
+        """``submit`` for a call that has a task."""
+        results = self.submit(request, arrived, began_s)
+        if isinstance(results, Forward):
+            results = self.recorded(request, self.pipeline.finish(results.request, results), began_s)
+        return results if isinstance(results, CheckResults) else await results
+
+    def submit(
+        self, request: CheckRequest, arrived: float, began_s: float
+    ) -> CheckResults | Forward | Awaitable[CheckResults]:
+        """``CheckPipeline.submit`` with the decision log, but for a ``Forward``. began_s: by ``perf_counter``."""
+        if self.recorder is None:
             return self.pipeline.submit(request, arrived)
         set_wants_reasons(True)
         try:
             results = self.pipeline.submit(request, arrived)
         except AuthzError as error:
             return self._record_later(request, error, began_s)
-        if isinstance(results, CheckResults) and recorder.try_record(self.method, request, results, began_s):
+        return results if isinstance(results, Forward) else self.recorded(request, results, began_s)
+
+    def recorded(
+        self, request: CheckRequest, results: CheckResults | Awaitable[CheckResults], began_s: float
+    ) -> CheckResults | Awaitable[CheckResults]:
+        """The results once they are in the decision log, if there is one."""
+        if self.recorder is None or (
+            isinstance(results, CheckResults) and self.recorder.try_record(self.method, request, results, began_s)
+        ):
             return results
         return self._record_later(request, results, began_s)
+
+    def is_forwarded_as_it_is(self, request: CheckRequest) -> bool:
+        """Whether a request travels to its owner as a message of this RPC; see ``PeerChecker.send``."""
+        return (len(request.questions) > 1) is (self.response_type is PermissionBulkCheckResponse)
 
     def encode(self, results: CheckResults) -> bytes:
         """The serialized response. Raises the error that kept the question from being decided."""

@@ -10,10 +10,13 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Callable, Sequence
+from contextvars import Context
+from time import perf_counter
 from typing import TYPE_CHECKING
 
 from ringward.api.auth.roles import authorize
-from ringward.api.batched_call import BatchedCall, CheckRoute
+from ringward.api.batched_call import CheckRoute, ClientCheck
+from ringward.api.batches import NOTED_WAIT_S
 from ringward.api.errors import fail_call
 from ringward.api.headers import MAX_STALENESS, REASON, asks_for_reason, staleness_bound_of
 from ringward.api.observation import CallRecord
@@ -22,7 +25,7 @@ from ringward.api.services import MOST_BYTES_REMEMBERED, REMEMBERED, ParsedReque
 from ringward.cluster.invoker.results import CheckResults
 from ringward.model.caller import Caller
 from ringward.model.check import CheckRequest
-from ringward.model.current_call import EXACT, StalenessBound
+from ringward.model.current_call import EXACT, CurrentCall, StalenessBound, note_origin, set_call
 from ringward.model.errors import InvalidRequest, PermissionDenied
 from ringward.transport.calls import Metadata
 from ringward.transport.native_calls import NativeCall
@@ -93,7 +96,7 @@ class GrpcChecks:
         return True
 
 
-class _GrpcCheck(BatchedCall):
+class _GrpcCheck(ClientCheck):
     """A ``TasklessCall`` of the transport."""
 
     __slots__ = ("_checks", "_message", "native")
@@ -110,6 +113,9 @@ class _GrpcCheck(BatchedCall):
 
     def _time_left_s(self) -> float | None:
         return self.native.time_left_s()
+
+    def _received_message(self) -> bytes:
+        return self._message
 
     def _send(self, response: bytes, headers: Metadata) -> None:
         if headers:
@@ -188,5 +194,15 @@ class _RepeatedChecks:
                     requests.append(request)
         if requests:
             route.admission.calls.give_back(len(requests))
-            self._record.answered(len(requests))
+            if perf_counter() - self._record.began_s < NOTED_WAIT_S:
+                self._record.answered(len(requests))
+            else:
+                Context().run(self._end_late, requests)
             pipeline.count_replayed(requests)
+
+    def _end_late(self, requests: Sequence[CheckRequest]) -> None:
+        """The first of the calls stands for all in the log of slow calls."""
+        set_call(CurrentCall(None, None))
+        note_origin(requests[0].tenant, self._caller.name)
+        self._batch.note_wait(self._record.began_s)
+        self._record.answered(len(requests))

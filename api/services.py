@@ -24,6 +24,7 @@ from ringward.api.streams import Responses, ResponseStream, pour
 from ringward.api.traces import describe
 from ringward.api.validation import check_fields
 from ringward.model.caller import current_caller
+from ringward.model.current_call import note_origin
 from ringward.model.errors import InvalidRequest
 from ringward.proto.served import SERVICE_FILES
 from ringward.telemetry.spans import current_span
@@ -172,8 +173,10 @@ def _accept(request: ParsedRequest) -> Any:
     """Return the handler's argument. Raises PermissionDenied if the caller may not use the request's tenant."""
     if (span := current_span()) is not None:
         describe(span, request.argument)
+    caller = current_caller()
+    note_origin(request.tenant or "", caller.name)
     if request.tenant is not None:
-        current_caller().require_tenant(request.tenant)
+        caller.require_tenant(request.tenant)
     return request.argument
 
 

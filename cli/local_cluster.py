@@ -14,7 +14,7 @@ from pathlib import Path
 import click
 import grpc.aio
 
-from ringward.cli.cluster_report import members_table
+from ringward.cli.cluster_report import members_table, status_tables
 from ringward.cli.running import run_until_signal
 from ringward.cli.sample import demonstrate, read_sample
 from ringward.cli.terminal import give_up, say
@@ -80,9 +80,11 @@ async def _run_cluster(file: ValidationFile, programs: Programs, layout: Layout,
         address = f"127.0.0.1:{layout.grpc}"
         async with grpc.aio.insecure_channel(address) as channel:
             await demonstrate(GrpcClient(channel), file, address=address)
-        members = f"ringward cluster members -c {layout.file_of(layout.nodes[0])}"
-        say(f"\n$ {members}", style="bold")
-        members_table(await _described(layout, layout.nodes[0])).print()
+        found, options = await _described(layout, layout.nodes[0]), f"-c {layout.file_of(layout.nodes[0])}"
+        say(f"\n$ ringward cluster members {options}", style="bold")
+        members_table(found).print()
+        say(f"\n$ ringward cluster status {options}", style="bold")
+        status_tables(found)[0].print()
         if not once:
             _tell(layout, nodes)
             await _tell_who_ends(nodes)

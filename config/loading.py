@@ -194,6 +194,7 @@ def node_settings(configuration: Configuration) -> NodeSettings:
         http_tls=_tls_settings(configuration, "server.http.tls"),
         cluster=_cluster_settings(configuration),
         drain_s=configuration.seconds("server.drain_delay"),
+        slow_call_s=configuration.seconds("logger.slow_calls"),
         staleness=StalenessBound(
             configuration.seconds("service.max_staleness"), configuration.seconds("service.max_outage_staleness")
         ),
@@ -421,6 +422,8 @@ def _cluster_settings(configuration: Configuration) -> ClusterSettings | None:
         weight=configuration.integer("distributed.weight"),
         release=installed_version(),
         is_zonal=configuration.text("distributed.scope") == "zone",
+        forwards_all=configuration.text("distributed.forward") == "all",
+        warm_up_s=configuration.seconds("distributed.warm_up"),
         key=access.key,
         tls=access.tls,
         server_name=access.server_name,

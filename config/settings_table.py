@@ -161,6 +161,12 @@ SETTINGS: tuple[Setting, ...] = (
         "Format of log lines: text (the default) or json.",
         choices=("", "text", "json"),
     ),
+    Setting(
+        "logger.slow_calls",
+        "Log calls that take this long, and where their time went; 0s means none.",
+        ValueKind.DURATION,
+        "1s",
+    ),
     Setting("logger.enabled", "Also send logs to a collector.", ValueKind.SWITCH, "false"),
     Setting("logger.exporter", f"How logs are sent: {_OTLP_EXPORTERS}.", default="otlp"),
     Setting("logger.endpoint", "Address of the log collector."),
@@ -556,6 +562,18 @@ SETTINGS: tuple[Setting, ...] = (
         "Which nodes share the keys: all of the cluster, or those of each zone.",
         default="cluster",
         choices=("cluster", "zone"),
+    ),
+    Setting(
+        "distributed.forward",
+        "Which checks go to their owner: all, or only those that cost more to answer here than to forward.",
+        default="all",
+        choices=("all", "costly"),
+    ),
+    Setting(
+        "distributed.warm_up",
+        "How long a starting node may load the busy tenants that it will own before it serves; 0s for not at all.",
+        ValueKind.DURATION,
+        "1m0s",
     ),
     Setting(
         "distributed.cluster_key",

@@ -6,7 +6,6 @@ its own path becomes an empty leaf, so cyclic data ends; a tree too large for a 
 
 from __future__ import annotations
 
-import asyncio
 from collections.abc import Awaitable, Callable, Sequence
 from functools import partial
 
@@ -16,6 +15,7 @@ from ringward.model.errors import LimitExceeded
 from ringward.model.expand import Branch, Combination, ExpandRequest, Expansion, Subjects, Value, Values
 from ringward.model.snapshot import Snapshot
 from ringward.model.tuples import EntityRef, EntityRelation, SubjectRef
+from ringward.model.turns import give_way
 from ringward.schema.compiled import (
     Arrow,
     CompiledSchema,
@@ -80,7 +80,7 @@ class _Expander:
         entity, name = EntityRef(*place[:2]), place[2]
         self._count(depth)
         if self._nodes % NODES_PER_TURN == 0:
-            await asyncio.sleep(0)
+            await give_way()
         definition = self._schema.entities.get(entity.type)
         if definition is None or place in path or not definition.has_member(name):
             return Expansion(entity, name, Subjects(()))

@@ -1,18 +1,19 @@
 """Carries what belongs to the call that is being served, beside its request.
 
-That is its id, the time it may take, how old its answer may be and how old it is, and whether the reasons of its answer
-are wanted. Context variables carry it, so that it reaches everything that runs for the call. Requests can't, as calls
-share them.
+That is its id, where its time goes, the time it may take, how old its answer may be and how old it is, and whether the
+reasons of its answer are wanted. Context variables carry it, so that it reaches everything that runs for the call.
+Requests can't, as calls share them.
 """
 
 from __future__ import annotations
 
 import asyncio
 import secrets
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
 from contextvars import ContextVar
 from itertools import count
-from typing import NamedTuple, Protocol, Self
+from time import perf_counter
+from typing import Literal, NamedTuple, Protocol, Self
 
 REQUEST_ID = "x-request-id"
 """The name of the header, and of the gRPC metadata."""
@@ -40,16 +41,21 @@ class CallHeaders(Protocol):
         """The value of a header or of gRPC metadata. name: in lower case."""
 
 
+Phase = Literal["queue", "head", "peer", "store", "lock"]
+"""What a call waits for: its turn, a head read, another node, other work of the store, or a lock there."""
+
+
 class CurrentCall:
     """The call that is being served. new_id: makes an id if the client gave none.
 
-    traceparent, tracestate: set for calls of a peer that traces them, otherwise empty.
+    traceparent, tracestate: set for calls of a peer that traces them, otherwise empty. tenant, caller: once they are
+    known.
     """
 
-    __slots__ = ("_headers", "_id", "_new_id")
-
-    traceparent: str = ""
-    tracestate: str = ""
+    traceparent = tracestate = tenant = caller = ""
+    phase: Phase | None = None
+    _since_s = 0.0
+    _waited_s: dict[Phase, float] | None = None
 
     def __init__(self, headers: CallHeaders | None, new_id: Callable[[], str] | None) -> None:
         self._headers = headers
@@ -78,6 +84,25 @@ class CurrentCall:
             self._id = self.given_id or self._new_id()
         return self._id
 
+    def wait_for(self, phase: Phase | None) -> Phase | None:
+        """Count the time from now on for a phase, or for none. Returns the phase before."""
+        before, now_s = self.phase, perf_counter()
+        if before is not None:
+            self.add_wait(before, now_s - self._since_s)
+        self.phase, self._since_s = phase, now_s
+        return before
+
+    def add_wait(self, phase: Phase, waited_s: float) -> None:
+        """Count a wait that is over."""
+        if self._waited_s is None:
+            self._waited_s = {}
+        self._waited_s[phase] = self._waited_s.get(phase, 0.0) + waited_s
+
+    def waits_s(self) -> Mapping[Phase, float]:
+        """How long the call has waited so far."""
+        self.wait_for(self.phase)
+        return self._waited_s or {}
+
 
 def usable_id(given: str | None) -> str:
     """The id that a client gave; empty if there is none, or it is too long or not printable ASCII."""
@@ -85,8 +110,6 @@ def usable_id(given: str | None) -> str:
 
 
 class _CallFromPeer(CurrentCall):
-    __slots__ = ("traceparent", "tracestate")
-
     def __init__(self, request_id: str, traceparent: str, tracestate: str) -> None:
         self._headers = None
         self._new_id = None
@@ -102,6 +125,32 @@ current_call: Callable[[], CurrentCall | None] = _call.get
 
 set_call = _call.set
 """Set the current call in this context."""
+
+
+def note_origin(tenant: str, caller: str) -> None:
+    """Note whose call the current one is."""
+    if (call := _call.get()) is not None:
+        call.tenant, call.caller = tenant, caller
+
+
+class waiting_for:  # noqa: N801 - used like a function
+    """A context whose time the current call counts for a phase. "store" within another phase is part of that."""
+
+    __slots__ = ("_before", "_call", "_phase")
+
+    def __init__(self, phase: Phase) -> None:
+        call = _call.get()
+        self._call = None if call is None or (call.phase and phase == "store") else call
+        self._phase = phase
+
+    def __enter__(self) -> None:
+        if self._call is not None:
+            self._before = self._call.wait_for(self._phase)
+
+    def __exit__(self, *_: object) -> None:
+        if self._call is not None:
+            self._call.wait_for(self._before)
+
 
 _deadline: ContextVar[float | None] = ContextVar("deadline", default=None)
 

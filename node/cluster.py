@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import asyncio
 import socket
-from collections.abc import AsyncIterator, Callable, Sequence
-from contextlib import aclosing, asynccontextmanager
+from collections.abc import AsyncIterator, Callable
+from contextlib import asynccontextmanager
 from dataclasses import replace
 from functools import partial
 from typing import TYPE_CHECKING
@@ -13,14 +13,14 @@ from typing import TYPE_CHECKING
 import structlog
 
 from ringward.api.addresses import wanted_address
-from ringward.api.batches import CheckBatches
 from ringward.api.health import NodeStatus
+from ringward.api.rpc.forwarding import Forwarder
+from ringward.api.rpc.peer_calls import PeerCalls
 from ringward.api.tls import ListenerTls
 from ringward.cluster.hashring.ring import Ring
-from ringward.cluster.invoker.results import NoAnswer, PeerChecker
+from ringward.cluster.invoker.results import NoAnswer
 from ringward.cluster.invoker.routed_checker import RoutedChecker
-from ringward.cluster.invoker.traced import TracedPeerChecker, answer_span
-from ringward.cluster.invoker.warm_up import WarmUp
+from ringward.cluster.invoker.warm_up import HotEntries, WarmUp
 from ringward.cluster.member import Member
 from ringward.cluster.membership.backends import membership_of
 from ringward.cluster.membership.base import Membership, PeerTls
@@ -28,13 +28,12 @@ from ringward.cluster.membership.member_tracker import MemberTracker
 from ringward.cluster.peers.admin import NodeCounts
 from ringward.cluster.peers.client import PeerClient
 from ringward.cluster.peers.handshake import ClusterKey, Handshake
-from ringward.cluster.peers.incoming import OwnPipeline
 from ringward.cluster.peers.node_info import PROTOCOLS, NodeInfo, NodeState
 from ringward.cluster.peers.peers import Peers
 from ringward.cluster.peers.service import PeerService
 from ringward.cluster.peers.settings import PeerSettings
 from ringward.cluster.service_url import joined_address
-from ringward.cluster.task_group import kept_running
+from ringward.cluster.task_group import all_results, kept_running
 from ringward.model.check import CheckRequest
 from ringward.model.errors import AuthzError
 from ringward.node.check_stack import CheckStack
@@ -55,6 +54,7 @@ _OUTSIDE = (
     ("2001:db8::1", socket.AF_INET6),
 )  # for documentation
 _MOST_TAKEN_OVER = 20_000  # hot questions, of all owners together
+_MOST_TENANTS = 2_000  # that are considered for a node that joins
 
 
 class Cluster:
@@ -94,17 +94,21 @@ class Cluster:
             on_leave=self.member_tracker.member_left,
             on_suspect=self.member_tracker.suspect,
         )
-        owners: PeerChecker = self.peers if tracer is None else TracedPeerChecker(self.peers)
-        self.checks = RoutedChecker(answering.local, owners, self.member_tracker, me.address, answering.heads)
-        answering.indexes.is_placed_here = partial(self.checks.placement.is_placed_here, me=me.address)
-        local = answering.invoker()
-        own = OwnPipeline(
-            join=CheckBatches(local).join,
-            submit=local.submit,
-            is_at_head=answering.heads.is_at_head,
-            count_received=self.checks.placement.count_received,
-            resume=None if tracer is None else partial(answer_span, tracer, me.address),
+        self.forwarder = Forwarder(self.peers, answering.heads)
+        self.checks = RoutedChecker(
+            answering.local,
+            self.forwarder,
+            self.member_tracker,
+            me.address,
+            heads=answering.heads,
+            indexes=answering.indexes,
+            forwards_all=settings.forwards_all,
         )
+        self._indexes = answering.indexes
+        self._indexes.is_placed_here = partial(self.checks.placement.is_placed_here, me=me.address)
+        self._indexes.fills_room = not settings.forwards_all
+        local, count_received = answering.invoker(), self.checks.placement.count_received
+        calls = PeerCalls(local, answering.heads, me=me.address, count_received=count_received, tracer=tracer)
         self.admin = NodeClusterAdmin(
             card=self._shown_card,
             counts=self.counts,
@@ -119,7 +123,7 @@ class Cluster:
         )
         self._cache = answering.cache
         self._service = PeerService(
-            own,
+            calls.new_call,
             handshake,
             PEER_SETTINGS,
             info=self._shown_card,
@@ -127,7 +131,7 @@ class Cluster:
             hot_entries=self._give,
             admin=self.admin,
         )
-        self.warm_up = WarmUp(answering.cache, local)
+        self.warm_up = WarmUp(answering.cache, answering.indexes, local)
         self._transport = transport
         self._listener = transport.listener(self._service.methods())
 
@@ -182,42 +186,47 @@ class Cluster:
         log.info("joined the cluster", address=self.address, members=len(self.member_tracker.members))
 
     async def _take_over(self) -> None:
-        """Fetch and evaluate the hottest questions that this node will own, within the time for warming up."""
+        """Load the busy tenants that this node will hold and evaluate its hottest questions, within the time limit."""
         others = [member.address for member in self.member_tracker.ring.members if member.address != self.address]
-        if not others:
+        if not others or not self._settings.warm_up_s:
             return
         try:
-            async with asyncio.timeout(self._settings.warm_up_s), asyncio.TaskGroup() as group:
-                for address in others:
-                    group.create_task(self._take_over_from(address, _MOST_TAKEN_OVER // len(others)))
+            async with asyncio.timeout(self._settings.warm_up_s):
+                found = await all_results(self._fetch(other, _MOST_TAKEN_OVER // len(others)) for other in others)
+                tenants = dict.fromkeys(name for each in found for name in each.tenants)
+                tenants |= dict.fromkeys(request.tenant for each in found for request in each.questions)
+                for name in tenants:
+                    self.checks.placement.count_received(name)
+                await self.warm_up.load(tenants)
+                log.info("tenants were loaded", wanted=len(tenants), complete=self._indexes.tenants["complete"])
+                for address, (_, questions) in zip(others, found, strict=True):
+                    await self.warm_up.take_over(questions)
+                    log.info("answers were taken over", peer=address, answers=len(questions))
         except TimeoutError:
-            log.warning("not all answers were taken over", waited_s=self._settings.warm_up_s)
+            log.warning("the warm-up was cut short", waited_s=self._settings.warm_up_s)
+        except AuthzError as error:
+            log.warning("the warm-up failed", reason=str(error))
 
-    async def _take_over_from(self, address: str, most: int) -> None:
-        taken = 0
+    async def _fetch(self, address: str, most: int) -> HotEntries:
         try:
-            async with aclosing(self._peer_client.fetch_hot_entries(address, self._card.member, most)) as parts:
-                async for part in parts:
-                    for request in part:
-                        self.checks.placement.count_received(request.tenant)
-                    await self.warm_up.take_over(part)
-                    taken += len(part)
-        except (NoAnswer, AuthzError) as error:
-            log.warning("no answers were taken over", peer=address, reason=str(error), answers=taken)
-        else:
-            log.info("answers were taken over", peer=address, answers=taken)
+            return await self._peer_client.fetch_hot_entries(address, self._card.member, most)
+        except NoAnswer as error:
+            log.warning("no answers were taken over", peer=address, reason=str(error))
+            return HotEntries([], [])
 
-    async def _give(self, newcomer: Member, most: int) -> Sequence[CheckRequest]:
-        ring, me = self.member_tracker.ring, self._card.member
+    async def _give(self, newcomer: Member, most: int) -> HotEntries:
+        ring, me, placement = self.member_tracker.ring, self._card.member, self.checks.placement
         if self._settings.is_zonal and newcomer.zone != me.zone:
-            return []
+            return HotEntries([], [])
         others = [member for member in ring.members if member.address != newcomer.address]
         after = await asyncio.to_thread(Ring.of, [*others, newcomer], known=ring)
 
         def is_needed(request: CheckRequest) -> bool:
-            return self.checks.placement.owner(request.tenant, request.questions[0], after) == newcomer.address
+            return placement.owner(request.tenant, request.questions[0], after) == newcomer.address
 
-        return await self.warm_up.hottest(is_needed, min(most, _MOST_TAKEN_OVER))
+        busy = self._indexes.busy[:_MOST_TENANTS]
+        tenants = [name for name in busy if placement.is_placed_on(name, newcomer.address, after)]
+        return HotEntries(tenants, await self.warm_up.hottest(is_needed, min(most, _MOST_TAKEN_OVER)))
 
     async def _forget_who_has_gone(self) -> None:
         ring = self.member_tracker.ring
@@ -237,7 +246,8 @@ class Cluster:
 
     def counts(self) -> NodeCounts:
         """What it has counted since it started."""
-        return NodeCounts(self._cache.counts, self.checks.counts, self.member_tracker.counts, self._service.answered)
+        routing = replace(self.checks.counts)
+        return NodeCounts(self._cache.counts, routing, self.member_tracker.counts, self._service.answered)
 
     def __repr__(self) -> str:
         return f"<Cluster as {self.address}, {self._state.value}, {self.member_tracker!r}>"

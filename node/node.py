@@ -20,13 +20,15 @@ from ringward.api.rest.host import RestHost
 from ringward.api.rpc.backup import BackupService
 from ringward.api.rpc.bundle import BundleListService, BundleService
 from ringward.api.rpc.data import ChangesService, DataService
+from ringward.api.rpc.forwarding import Forwarder
 from ringward.api.rpc.inspect import InspectService
 from ringward.api.rpc.permission import LookupService, PermissionService
 from ringward.api.rpc.relationships import RelationshipService
 from ringward.api.rpc.schema import SchemaService
 from ringward.api.rpc.tenancy import TenancyService
 from ringward.api.rpc.watch import CommitMessages, WatchService, messages_of
-from ringward.api.services import Services
+from ringward.api.services import Services, StreamEndpoint
+from ringward.api.slow_calls import SlowCalls
 from ringward.api.tls import ListenerTls
 from ringward.api.traces import CallTraces
 from ringward.cluster.invoker.invoker import Invoker
@@ -139,9 +141,12 @@ async def open_node(settings: NodeSettings, log_tap: LogTap | None = None) -> As
         )
         invoker = answering.invoker(cluster.checks if cluster else None)
         inspect = InspectService(storage, invoker, load=load.report, cluster=cluster.admin if cluster else None)
-        services = _services(settings, storage, invoker, tails, inspect=inspect, decisions=decisions)
+        forwarder = cluster.forwarder if cluster else None
+        services = _services(
+            settings, storage, invoker, tails, inspect=inspect, decisions=decisions, forwarder=forwarder
+        )
         admission = AdmissionControl(authenticator, settings.limits, cluster_limit, settings.staleness)
-        edge = ApiContext(services, health, admission, _observation(tracer, measured))
+        edge = ApiContext(services, health, admission, _observation(settings, services, tracer, measured))
         host = transports.clients(settings, edge, tls.get("grpc"))
         rest_host = _rest_host(settings, edge, tls.get("http"))
         hosts = (host, rest_host) if rest_host else (host,)
@@ -195,11 +200,16 @@ def _tls_of_listeners(settings: NodeSettings) -> Mapping[str, ListenerTls]:
     return {name: ListenerTls(tls) for name, tls in given.items() if tls}
 
 
-def _observation(tracer: Tracer | None, measured: Measurements | None) -> Observation:
+def _observation(
+    settings: NodeSettings, services: Services, tracer: Tracer | None, measured: Measurements | None
+) -> Observation:
     """Who looks on at calls: metrics last, so that they find the span of the call."""
     observers: list[CallObserver] = [CallIds()]
     if tracer is not None:
         observers.append(CallTraces(tracer))
+    if settings.slow_call_s:
+        streams = {name for name, endpoint in services.endpoints.items() if isinstance(endpoint, StreamEndpoint)}
+        observers.append(SlowCalls(settings.slow_call_s, streams))
     if measured is not None:
         observers.append(measured.calls)
     return Observation(*observers)
@@ -263,12 +273,13 @@ def _services(
     *,
     inspect: InspectService,
     decisions: DecisionLog = NO_DECISION_LOG,
+    forwarder: Forwarder | None = None,
 ) -> Services:
     data = DataService(storage, invoker, settings.database.max_data_per_write)
     return Services.of(
         {
-            "Permission": PermissionService(invoker, decisions.recorder),
-            "Lookup": LookupService(invoker),
+            "Permission": PermissionService(invoker, decisions.recorder, forwarder),
+            "Lookup": LookupService(invoker, forwarder),
             "Schema": SchemaService(storage, invoker),
             "Data": data,
             "Changes": ChangesService(data),

@@ -85,9 +85,10 @@ class ClusterSettings:
     ``Member``.
     is_zonal: share the keys with the nodes of the same zone only, each zone by itself. key: a secret that all nodes of
     the cluster know; without one, anybody who can connect to the port is let in. joining_s: how long a start waits to
-    hear of the others. warm_up_s: how long it may take over their answers after that. grace_s: how long peers'
-    questions may go on once the node is told to stop. tls: the peer port's encryption; its client_ca then signs the
-    certificates of all nodes. server_name: what the certificates of peers are made out to, if not to their addresses.
+    hear of the others. warm_up_s: how long it may load tenants and take over answers after that. grace_s: how long
+    peers' questions may go on once the node is told to stop. tls: the peer port's encryption; its client_ca then signs
+    the certificates of all nodes. server_name: what the certificates of peers are made out to, if not to their
+    addresses. forwards_all: checks go to their owners even if they are cheap to answer here.
     """
 
     engine: str = field(repr=False)
@@ -99,10 +100,11 @@ class ClusterSettings:
     is_zonal: bool = False
     key: str = field(default="", repr=False)
     joining_s: float = 10.0
-    warm_up_s: float = 5.0
+    warm_up_s: float = 60.0
     grace_s: float = 5.0
     tls: TlsSettings | None = None
     server_name: str = ""
+    forwards_all: bool = True
 
 
 @dataclass(frozen=True, slots=True)
@@ -121,7 +123,8 @@ class NodeSettings:
     calls that do not say it; exact unless told otherwise. telemetry: what is sent to collectors. operations: where
     metrics and health are served, profiler: where profiles are; None means nowhere. decisions: how checks are
     recorded; None means not at all. index_bytes: the memory budget of the tenant index; 0 turns it off.
-    advances_tokens: checks and lookups with a snap token are answered at the newest state.
+    advances_tokens: checks and lookups with a snap token are answered at the newest state. slow_call_s: calls that take
+    this long are logged; 0 for none.
     """
 
     host: str = ""
@@ -151,3 +154,4 @@ class NodeSettings:
     profiler: ProfilerSettings | None = None
     decisions: DecisionLogSettings | None = None
     advances_tokens: bool = False
+    slow_call_s: float = 1.0

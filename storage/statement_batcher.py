@@ -16,7 +16,7 @@ from collections.abc import Awaitable, Callable, Sequence
 from functools import partial
 from typing import Generic, TypeVar
 
-from ringward.model.current_call import is_writer_lost
+from ringward.model.current_call import is_writer_lost, waiting_for
 from ringward.model.errors import AuthzError
 
 K = TypeVar("K")
@@ -82,7 +82,8 @@ class StatementBatcher(Generic[Q, A]):
         waiter: _BatchWaiter[Q, A] = _BatchWaiter(questions)
         self._gathered.append(waiter)
         try:
-            outcome = await waiter.outcome
+            with waiting_for("store"):
+                outcome = await waiter.outcome
         except asyncio.CancelledError:
             self._leave(waiter)
             raise

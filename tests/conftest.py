@@ -11,6 +11,7 @@ import pytest
 from hypothesis import settings
 from hypothesis.internal.conjecture import providers
 
+from ringward.model import turns
 from tests.support.postgres import Databases
 
 # A busy machine is no failure, and the same commit gives the same result. --hypothesis-profile=random looks for more.
@@ -20,6 +21,9 @@ settings.load_profile("steady")
 # Hypothesis also draws literals from whichever of our modules are imported, so examples would depend on which tests the
 # worker ran before. No setting turns that off.
 providers.is_local_module_file = lambda _path: False
+
+# In this process long work yields one turn at each chance, so that the speed of the machine decides no interleaving.
+turns.SLICE_S, turns.QUIET_S = 0, -1
 
 # Tests start Python hundreds of times, and without cached bytecode each start compiles every library again.
 os.environ.pop("PYTHONDONTWRITEBYTECODE", None)

@@ -7,7 +7,7 @@ from collections.abc import Callable, Coroutine
 from functools import lru_cache
 from typing import Any
 
-from ringward.api.batched_call import BatchedCall, CheckRoute
+from ringward.api.batched_call import CheckRoute, ClientCheck
 from ringward.api.check_handler import CheckHandler
 from ringward.api.observation import CallRecord, EdgeTransport, Observation
 from ringward.api.request_memory import SMALL_REQUEST_BYTES
@@ -83,7 +83,7 @@ class RestChecks:
         return self._parse_cached(body, fields) if len(body) <= MOST_BYTES_REMEMBERED else self._parse(body, fields)
 
 
-class _RestCheck(BatchedCall):
+class _RestCheck(ClientCheck):
     __slots__ = ("_checks", "_deadline_s", "_exchange", "_timer")
 
     def __init__(self, checks: RestChecks, exchange: Exchange) -> None:

@@ -13,4 +13,5 @@ def current_author() -> Author:
     if call is None or call.headers is None:
         return UNKNOWN_AUTHOR
     caller = current_caller().name.replace("\0", "?").encode(errors="replace").decode()  # a token's claim is any text
-    return Author(caller, call.request_id, decode_reason(call.headers.header(CHANGE_REASON) or ""))
+    reason = call.headers.header(CHANGE_REASON)
+    return Author(caller, call.request_id, decode_reason(reason) if reason else "")

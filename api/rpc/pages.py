@@ -9,13 +9,13 @@ fit together whatever is written between them, and the node keeps no state for t
 
 from __future__ import annotations
 
-import asyncio
 from collections.abc import AsyncGenerator, Awaitable, Callable, Sequence
 from contextlib import aclosing
 from typing import NamedTuple, Protocol, TypeVar
 
 from ringward.cluster.invoker.invoker import Lookup
 from ringward.model.caller import current_caller
+from ringward.model.turns import give_way
 from ringward.storage.reads import Page, PageRequest
 from ringward.storage.tokens import bad_token, lower_bound_of, token_of
 
@@ -55,7 +55,7 @@ async def messages_of(items: Sequence[T], message_of: Callable[[T], M]) -> list[
     messages: list[M] = []
     for start in range(0, len(items), _ITEMS_PER_TURN):
         if start:
-            await asyncio.sleep(0)
+            await give_way()
         messages += map(message_of, items[start : start + _ITEMS_PER_TURN])
     return messages
 

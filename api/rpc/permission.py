@@ -6,8 +6,11 @@ from collections import Counter
 from collections.abc import AsyncGenerator, Awaitable, Callable
 from contextlib import aclosing
 from dataclasses import replace
+from functools import wraps
 from time import perf_counter
-from typing import TYPE_CHECKING, TypeVar
+from typing import TYPE_CHECKING, Any, TypeVar
+
+from google.protobuf.message import Message
 
 from ringward.api.batches import CheckBatches
 from ringward.api.check_handler import BulkCheckHandler, CheckHandler, CheckRecorder
@@ -19,6 +22,7 @@ from ringward.api.convert import (
     expansion_to_proto,
     subject_from_proto,
 )
+from ringward.api.rpc.forwarding import Forwarder, Read
 from ringward.api.rpc.pages import MOST_ITEMS, IdPage, cursor_of, page_of, tokens_of
 from ringward.api.services import answered_again, parsed_off_loop, takes
 from ringward.cluster.invoker.invoker import Invoker, Lookup
@@ -41,12 +45,15 @@ from ringward.proto.base.v1.service_pb2 import (
     PermissionSubjectPermissionRequest,
     PermissionSubjectPermissionResponse,
 )
+from ringward.proto.dispatch.v1 import dispatch_pb2 as dispatch
 from ringward.proto.ringward.v1.lookup_pb2 import LookupSubjectsResponse
 
 if TYPE_CHECKING:
     from ringward.proto.ringward.v1.insight_pb2 import ExplainRequest
 
 R = TypeVar("R", EntitiesRequest, SubjectsRequest)
+M = TypeVar("M", bound=Message)
+Handler = Callable[[Any, Any], Awaitable[M]]
 
 AnsweredChecks = tuple[CheckRequest, CheckResults]
 """Checks, and their results."""
@@ -137,11 +144,44 @@ def _subjects_request(request: PermissionLookupSubjectRequest) -> PageOf[Subject
     return PageOf(wanted, request.page_size or DEFAULT_PAGE_SIZE)
 
 
-class PermissionService:
+class _ForwardingService:
+    """forwarder: sends reads to a node that holds their tenant, in a cluster."""
+
+    def __init__(self, invoker: Invoker, forwarder: Forwarder | None = None) -> None:
+        self._invoker = invoker
+        self._forwarder = forwarder
+
+    async def response_of_holder(self, method: dispatch.Method, request: Read, response_type: type[M]) -> M | None:
+        """The response of another node; None if this one holds the tenant, or that one gives no answer."""
+        if self._forwarder is None:
+            return None
+        wanted = request.of if isinstance(request, PageOf) else request
+        about = wanted.subject if isinstance(wanted, EntitiesRequest) else wanted.entity
+        holder = self._invoker.holder_of(wanted.tenant, about, wanted.context)
+        return None if holder is None else await self._forwarder.read(holder, method, request, response_type)
+
+
+def _forwarded(method: dispatch.Method, response_type: type[M]) -> Callable[[Handler[M]], Handler[M]]:
+    """Runs a method of a service only if ``response_of_holder`` gives none."""
+
+    def decorate(handler: Handler[M]) -> Handler[M]:
+        @wraps(handler)
+        async def forwarded(service: _ForwardingService, request: Read) -> M:
+            response = await service.response_of_holder(method, request, response_type)
+            return await handler(service, request) if response is None else response
+
+        return forwarded
+
+    return decorate
+
+
+class PermissionService(_ForwardingService):
     """Answers through the invoker. recorder: of the decision log."""
 
-    def __init__(self, invoker: Invoker, recorder: CheckRecorder | None = None) -> None:
-        self._invoker = invoker
+    def __init__(
+        self, invoker: Invoker, recorder: CheckRecorder | None = None, forwarder: Forwarder | None = None
+    ) -> None:
+        super().__init__(invoker, forwarder)
         self._recorder = recorder
         batches = CheckBatches(invoker)
         self.check = CheckHandler(check_request_of, batches=batches, pipeline=invoker, recorder=recorder)
@@ -158,6 +198,7 @@ class PermissionService:
         return PermissionSubjectPermissionResponse(results=results)
 
     @takes(_expansion_request)
+    @_forwarded(dispatch.METHOD_EXPAND, PermissionExpandResponse)
     @answered_again
     async def expand(self, request: ExpandRequest) -> PermissionExpandResponse:
         """How a permission comes about, as a tree."""
@@ -165,6 +206,7 @@ class PermissionService:
         return PermissionExpandResponse(tree=expansion_to_proto(expansion))
 
     @takes(_entities_request)
+    @_forwarded(dispatch.METHOD_LOOKUP_ENTITY, PermissionLookupEntityResponse)
     @answered_again
     async def lookup_entity(self, request: PageOf[EntitiesRequest]) -> PermissionLookupEntityResponse:
         """A page of the entities the subject may act on."""
@@ -176,7 +218,30 @@ class PermissionService:
     ) -> AsyncGenerator[PermissionLookupEntityStreamResponse]:
         """The same one by one, each as soon as it is known whether another follows: the last has no token."""
         wanted, size = await parsed_off_loop(request, _entities_request, request.ByteSize())
+        while size:
+            page = PageOf(wanted, min(size, MOST_ITEMS))
+            part = await self.response_of_holder(dispatch.METHOD_LOOKUP_ENTITY_STREAM, page, dispatch.EntityStream)
+            if part is None:
+                break
+            for response in part.responses:
+                yield response
+            if not (part.responses and (token := part.responses[-1].continuous_token)):
+                return
+            wanted, size = replace(wanted, **cursor_of(token, request.metadata)._asdict()), size - len(part.responses)
+        if size:
+            async with aclosing(self._entity_stream(wanted, size)) as responses:
+                async for response in responses:
+                    yield response
 
+    @takes(_entities_request)
+    async def entity_stream_part(self, request: PageOf[EntitiesRequest]) -> dispatch.EntityStream:
+        """The responses of a stream in one message, for another node."""
+        async with aclosing(self._entity_stream(*request)) as responses:
+            return dispatch.EntityStream(responses=[response async for response in responses])
+
+    async def _entity_stream(
+        self, wanted: EntitiesRequest, size: int
+    ) -> AsyncGenerator[PermissionLookupEntityStreamResponse]:
         async def begun(request: EntitiesRequest) -> tuple[tuple[str, str] | None, AsyncGenerator[tuple[str, str]]]:
             found = tokens_of(await self._invoker.entities(request, about=size + 1), size)
             return await anext(found, None), found
@@ -189,6 +254,7 @@ class PermissionService:
                 yield PermissionLookupEntityStreamResponse(entity_id=entity_id, continuous_token=token)
 
     @takes(_subjects_request)
+    @_forwarded(dispatch.METHOD_LOOKUP_SUBJECT, PermissionLookupSubjectResponse)
     @answered_again
     async def lookup_subject(self, request: PageOf[SubjectsRequest]) -> PermissionLookupSubjectResponse:
         """A page of the subjects who may act on the entity."""
@@ -225,13 +291,11 @@ class PermissionService:
         return await self._invoker.at_least_as_new(request.of, page_at)
 
 
-class LookupService:
+class LookupService(_ForwardingService):
     """Answers the lookups that have exceptions."""
 
-    def __init__(self, invoker: Invoker) -> None:
-        self._invoker = invoker
-
     @takes(_subjects_request)
+    @_forwarded(dispatch.METHOD_SUBJECTS, LookupSubjectsResponse)
     @answered_again
     async def subjects(self, request: PageOf[SubjectsRequest]) -> LookupSubjectsResponse:
         """A page of the subjects who may act on the entity, or of those who may not if all others may.

@@ -26,7 +26,7 @@ from weakref import WeakValueDictionary
 
 from ringward.cluster.invoker.invalidation_log import InvalidationLog
 from ringward.cluster.invoker.outage import WriterOutage
-from ringward.model.current_call import EXACT, staleness_bound
+from ringward.model.current_call import EXACT, staleness_bound, waiting_for
 from ringward.model.errors import AuthzError, ErrorCode, LimitExceeded, OutcomeUnknown, Unavailable
 from ringward.model.snapshot import Snapshot
 from ringward.storage.statement_batcher import StatementBatcher
@@ -180,7 +180,7 @@ class HeadTracker:
 
     async def read(self, names: Sequence[str]) -> Sequence[TenantHead]:
         """The tenants, with heads that were read after this call. Raises as ``VersionReader.read_head``."""
-        with child_span("storage.head", SpanKind.CLIENT):
+        with child_span("storage.head", SpanKind.CLIENT), waiting_for("head"):
             tenants = await self._batcher.ask(names) or ()
         if staleness_bound() != EXACT:
             for tenant in tenants:

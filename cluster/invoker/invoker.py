@@ -16,14 +16,14 @@ from typing import Any, TypeVar
 
 from ringward.cluster.invoker.cache import AnswerCache, scope_of
 from ringward.cluster.invoker.results import Checker, CheckResults, Pending, completed
-from ringward.cluster.invoker.routed_checker import RoutedChecker
+from ringward.cluster.invoker.routed_checker import Forward, RoutedChecker
 from ringward.cluster.invoker.snapshot_resolver import Location, ResolvedRequest, SnapshotResolver, TokenUse
 from ringward.cluster.invoker.stages import EvaluatingChecker, RequestMemory
 from ringward.engine.expand import expand
 from ringward.engine.lookup.entities import lookup_entities
 from ringward.engine.lookup.subjects import SubjectList, lookup_subject_list, lookup_subjects
 from ringward.engine.plan import Plan
-from ringward.model.check import CheckRequest, PermissionsRequest, Question
+from ringward.model.check import CheckRequest, Context, PermissionsRequest, Question
 from ringward.model.current_call import (
     EXACT,
     CallStaleness,
@@ -35,6 +35,8 @@ from ringward.model.errors import ErrorCode, InvalidRequest, NotFound, SnapshotE
 from ringward.model.expand import ExpandRequest, Expansion
 from ringward.model.lookup import EntitiesRequest, SubjectsRequest
 from ringward.model.snapshot import Snapshot, encode_snap_token, is_of_permify, is_of_store
+from ringward.model.tuples import EntityRef, SubjectRef
+from ringward.model.turns import as_check, give_way
 
 T = TypeVar("T")
 R = TypeVar("R", CheckRequest, PermissionsRequest, ExpandRequest, EntitiesRequest, SubjectsRequest)
@@ -78,9 +80,12 @@ class Invoker:
         if wanted := [tenant for tenant in tenants if self._heads.accepted(tenant, inf) is None]:
             await (self._router.read_head(wanted) if self._router else self._heads.read_unless_lost(wanted))
 
-    def submit(self, request: CheckRequest, arrived: float) -> CheckResults | Coroutine[Any, Any, CheckResults]:
+    def submit(
+        self, request: CheckRequest, arrived: float
+    ) -> CheckResults | Forward | Coroutine[Any, Any, CheckResults]:
         """One answer per question, in order, all at one snapshot; or a coroutine for that, if it has to wait.
 
+        A check of another owner is returned as a ``Forward``, to be sent or given to ``finish``.
         Raises as ``SnapshotResolver.resolve`` and ``CheckRun.finish``.
         """
         if request.snap_token and not self._resolver.parse_token(request.snap_token)[1]:
@@ -92,14 +97,17 @@ class Invoker:
                 return self.submit(_without_token(request), arrived)
             at = None
         results = None if at is None else self._checker.check(request, at)
-        return results if isinstance(results, CheckResults) else self._finish(request, results)
+        return results if isinstance(results, (CheckResults, Forward)) else self.finish(request, results)
 
     async def check(self, request: CheckRequest) -> CheckResults:
         """As ``submit``, for a call that is in no batch."""
         results = self.submit(request, self.now())
+        if isinstance(results, Forward):
+            return await self.finish(results.request, results)
         return results if isinstance(results, CheckResults) else await results
 
-    async def _finish(self, request: CheckRequest, pending: Pending | None) -> CheckResults:
+    async def finish(self, request: CheckRequest, pending: Pending | None) -> CheckResults:
+        """The results of a check that has to wait. pending: its rest, if it is resolved."""
         begun = [pending] if pending else []  # the first attempt continues it; later ones start again
 
         async def attempt(wanted: CheckRequest) -> CheckResults:
@@ -113,7 +121,8 @@ class Invoker:
             at = await self._resolver.resolve(wanted.tenant, wanted.snap_token, wanted.schema_version)
             return await completed(checker.check(wanted, at))
 
-        return await self.with_retry(partial(self.at_least_as_new, request, attempt))
+        with as_check():
+            return await self.with_retry(partial(self.at_least_as_new, request, attempt))
 
     def revision(self, tenant: str, arrived: float) -> object | None:
         """An object that is replaced whenever an answer may change; None if no head was read after ``arrived``."""
@@ -180,7 +189,8 @@ class Invoker:
         Returned are the checks that this takes, too.
         The contract counts the questions themselves as no level of depth. Raises NotFound for an unknown type.
         """
-        return await self.at_least_as_new(request, self._permissions)
+        with as_check():
+            return await self.at_least_as_new(request, self._permissions)
 
     async def _permissions(self, request: PermissionsRequest) -> tuple[CheckRequest, CheckResults]:
         resolved = await self._resolver.resolve(request.tenant, request.snap_token, request.schema_version)
@@ -188,8 +198,15 @@ class Invoker:
         names = (*definition.permissions, *(definition.relations if request.with_relations else ()))
         questions = tuple(Question(request.entity, name, request.subject) for name in names)
         together = CheckRequest(request.tenant, questions, request.depth + 1, context=request.context)
+        if self._router and questions and (holder := self.holder_of(request.tenant, request.subject, request.context)):
+            pinned = replace(together, snap_token=request.snap_token, schema_version=resolved.schema_version)
+            return together, await Forward(self._router, holder, pinned, resolved)()
         self._count_unrouted(request.tenant)
         return together, await completed(self._local.check(together, resolved))
+
+    def holder_of(self, tenant: str, about: SubjectRef | EntityRef, context: Context) -> str | None:
+        """See ``RoutedChecker.holder_of``."""
+        return self._router.holder_of(tenant, about, context) if self._router else None
 
     async def expand(self, request: ExpandRequest) -> Expansion:
         """The tree of a permission. For errors see ``engine.expand`` and ``SnapshotResolver.resolve``."""
@@ -234,7 +251,9 @@ class Invoker:
 
     async def _resolve_page(self, request: EntitiesRequest | SubjectsRequest) -> ResolvedRequest:
         use = TokenUse.FURTHER_PAGE if request.beyond else TokenUse.QUESTION
-        return await self._resolver.resolve(request.tenant, request.snap_token, request.schema_version, use=use)
+        resolved = await self._resolver.resolve(request.tenant, request.snap_token, request.schema_version, use=use)
+        await give_way()  # lookups that have shared a head read would all begin in one turn
+        return resolved
 
     def memory(self, resolved: ResolvedRequest, request: R) -> RequestMemory:
         """The facts and cached sub-checks for evaluating a request on this node."""

@@ -29,7 +29,7 @@ _MAX_ZONE_SHARE = 0.65  # a larger zone may hold all slots of a tenant, or the o
 _MAX_CACHED_TENANTS = 50_000
 
 
-def routing_key(tenant: str, subject: SubjectRef) -> bytes:
+def routing_key(tenant: str, subject: SubjectRef | EntityRef) -> bytes:
     """The key that decides the owner of a question: the subject alone, so that its sub-checks have the same owner."""
     return "\0".join((tenant, *subject)).encode(errors="surrogatepass")
 
@@ -63,13 +63,22 @@ class Placement:
 
     def owner(self, tenant: str, question: Question, ring: Ring) -> str:
         """The address of the member of a ring that owns a question."""
-        slots = self._slots(ring, tenant, self._tenants.parts(tenant, SLOTS / len(ring)))
+        slots = self._present_slots(ring, tenant)
         subject = routing_key(tenant, question.subject)
         parts = self._subjects.parts(subject, ring.fair_share(_owner_of(subject, ring, slots)))
         return _owner_of(_part_key(subject, question.entity, parts), ring, slots)
 
+    def holder(self, tenant: str, about: SubjectRef | EntityRef, *, me: str) -> str | None:
+        """A node that a tenant is placed on, for a read about a subject or an entity; None if this node is one."""
+        if self.is_placed_here(tenant, me=me):
+            return None
+        ring = self._rings.ring
+        holder = _owner_of(routing_key(tenant, about), ring, self._present_slots(ring, tenant))
+        self.count_unrouted(tenant)
+        return holder
+
     def count_unrouted(self, tenant: str) -> None:
-        """Count a request that is answered where it arrives, such as a lookup, towards its tenant's share."""
+        """Count a request that has no owner, such as a lookup, towards its tenant's share."""
         self._tenants.count(tenant, SLOTS / len(self._rings.ring))
 
     def count_received(self, tenant: str) -> None:
@@ -78,9 +87,15 @@ class Placement:
 
     def is_placed_here(self, tenant: str, *, me: str) -> bool:
         """Whether this node owns questions of a tenant, by its own counts or by what peers have recently sent."""
-        ring = self._rings.ring
-        slots = self._slots(ring, tenant, self._tenants.parts(tenant, SLOTS / len(ring)))
-        return not slots or me in slots or self._received.recent(tenant) > 0
+        return self.is_placed_on(tenant, me, self._rings.ring) or self._received.recent(tenant) > 0
+
+    def is_placed_on(self, tenant: str, address: str, ring: Ring) -> bool:
+        """Whether a member of a ring owns questions of a tenant, by the counts of this node."""
+        slots = self._present_slots(ring, tenant)
+        return not slots or address in slots
+
+    def _present_slots(self, ring: Ring, tenant: str) -> Sequence[str]:
+        return self._slots(ring, tenant, self._tenants.parts(tenant, SLOTS / len(ring)))
 
     def _slots(self, ring: Ring, tenant: str, parts: int) -> Sequence[str]:
         """The owners of a tenant's slots; empty if it is on all members."""

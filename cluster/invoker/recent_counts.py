@@ -33,8 +33,8 @@ class RecentCounts(Generic[K]):
         if self._counted == self._window:
             self._previous, self._current, self._counted = self._current, {}, 0
         self._counted += 1
-        self._current[key] = self._current.get(key, 0) + 1
-        return self.recent(key)
+        count = self._current[key] = self._current.get(key, 0) + 1
+        return self.recent(key) if key in self._previous else count
 
     def recent(self, key: K) -> float:
         """How often a key occurred recently."""

@@ -19,7 +19,7 @@ class CheckResults(NamedTuple):
 
     reasons: what decided each answer, None where that is not known; empty if it was not wanted. cached: which answers
     were; empty for none. tally: what the evaluation of the others took on this node. decisions: the answers with what
-    they depend on; empty for those of a peer.
+    they depend on; empty for those of a peer. A peer tells the snapshot and version only with the reasons.
     """
 
     answers: Sequence[CheckAnswer]
@@ -59,15 +59,31 @@ OF_THE_REQUEST = (InvalidRequest, NotFound)
 """Errors that any node would raise. All others say that this node could not answer, and another one may."""
 
 
+class SentCheck(Protocol):
+    """A check that was sent to a peer."""
+
+    def results(self) -> CheckResults | None:
+        """The results of a check that has ended; None if this node must answer. Call it in the context of its call."""
+
+    def cancel(self) -> None:
+        """Tell the peer to stop, unless the check has ended."""
+
+
 class PeerChecker(Protocol):
     """The other nodes, each of which answers checks about the subjects it owns."""
 
-    def ask(
-        self, address: str, request: CheckRequest, *, timeout_s: float, head: StoreHead | None = None
-    ) -> Awaitable[CheckResults]:
-        """Have a peer answer. Raises NoAnswer, and the AuthzError the peer raised if that is about the request.
+    def send(
+        self,
+        address: str,
+        request: CheckRequest,
+        on_end: Callable[[], object],
+        *,
+        left_s: float | None,
+        head: StoreHead | None,
+        message: bytes | None = None,
+    ) -> SentCheck:
+        """Have a peer answer. on_end: called in a later turn of the event loop, unless the check is cancelled.
 
-        Such are InvalidRequest, NotFound and SnapshotExpired. NoAnswer stands for all errors that concern the peer
-        alone, and for no answer within ``timeout_s``. Cancelling tells the peer to stop.
-        head: one that was read after the client's call arrived, which may spare the peer its own read.
+        left_s: until the call's deadline. head: one that was read after the call arrived, which may spare the peer its
+        own read. message: the request as a Check, or as a BulkCheck if it has several questions, if that is at hand.
         """

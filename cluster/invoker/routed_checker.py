@@ -8,34 +8,33 @@ A node that cannot read the head still forwards checks, since their owners may r
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from dataclasses import dataclass
-from functools import partial
 from math import inf
 
 from ringward.cluster.invoker.head_tracker import HeadTracker
+from ringward.cluster.invoker.index.indexes import Indexes
 from ringward.cluster.invoker.placement import Placement, RingSource
 from ringward.cluster.invoker.recent_counts import RecentCounts
-from ringward.cluster.invoker.results import Checker, CheckResults, NoAnswer, PeerChecker, Pending, completed
+from ringward.cluster.invoker.results import (
+    OF_THE_REQUEST,
+    Checker,
+    CheckResults,
+    PeerChecker,
+    Pending,
+    SentCheck,
+    completed,
+)
 from ringward.cluster.invoker.snapshot_resolver import ResolvedRequest
 from ringward.cluster.invoker.stages import CACHE
-from ringward.model.check import NO_CONTEXT, CheckRequest, Verdict
-from ringward.model.current_call import (
-    CallStaleness,
-    answer_age_s,
-    note_staleness,
-    staleness_bound,
-    time_left_s,
-    wants_reasons,
-)
-from ringward.storage.versions import StoreHead
+from ringward.model.check import NO_CONTEXT, CheckRequest, Context
+from ringward.model.current_call import answer_age_s, time_left_s
+from ringward.model.tuples import EntityRef, SubjectRef
 from ringward.telemetry.spans import set_attribute
 
-PATIENCE_S = 1.0
-"""How long an owner may take before this node answers itself; half of the caller's time if that is less.
+CHEAP_STEPS = 100
+"""The steps of a search that take about as long as forwarding a check and answering it from the owner's cache."""
 
-Longer spares work when owners are slow under load, shorter spares callers waiting for an owner that hangs.
-"""
 _HOT_AT = 4
 """How often a question is recently passed on before it is answered and cached here. Fewer means more copies."""
 
@@ -44,12 +43,12 @@ _HEAD_TIMEOUT_S = 1.5  # longer than ``outage.PATIENCE_S``, which must expire fi
 _HEAD_RETRY_S = 10.0
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(slots=True)
 class RoutingCounts:
-    """What became of requests since the node started; each is in one of the first three.
+    """What became of checks since the node started; each is in one of the first three.
 
-    owned: this node is the owner. near: another one is, but the question is hot. passed_on: another one was
-    asked; unanswered: how many of these it gave no answer to, so that this node did.
+    owned: this node is the owner. near: another one is, but the question is hot or cheap. passed_on: another one was
+    asked; unanswered: how many of these it gave no answer to, so that this node did; bad requests aside.
     """
 
     owned: int = 0
@@ -63,23 +62,30 @@ class RoutedChecker:
 
     Questions asked together go together, to the owner of the first. Mostly they are about one subject, whose sub-checks
     are there. If they are about several, dividing them would take a request to each owner, and before that a snapshot
-    for all of them to answer at. me: the address of this node.
+    for all of them to answer at. me: the address of this node. forwards_all: also what is cheap to answer here.
     """
 
-    def __init__(self, local: Checker, owners: PeerChecker, rings: RingSource, me: str, heads: HeadTracker) -> None:
+    def __init__(
+        self,
+        local: Checker,
+        owners: PeerChecker,
+        rings: RingSource,
+        me: str,
+        *,
+        heads: HeadTracker,
+        indexes: Indexes,
+        forwards_all: bool = True,
+    ) -> None:
         self.placement = Placement(rings)
-        self._local = local
-        self._owners = owners
+        self.local = local
+        self.owners = owners
+        self.counts = RoutingCounts()
         self._me = me
-        self._passed_on_recently = RecentCounts[int]()
         self._heads = heads
+        self._indexes = indexes
+        self._forwards_all = forwards_all
+        self._passed_on_recently = RecentCounts[int]()
         self._head_failed_at = -inf
-        self._owned = self._near = self._passed_on = self._unanswered = 0
-
-    @property
-    def counts(self) -> RoutingCounts:
-        """The figures at this moment."""
-        return RoutingCounts(self._owned, self._near, self._passed_on, self._unanswered)
 
     @property
     def lacks_head(self) -> bool:
@@ -105,57 +111,52 @@ class RoutedChecker:
         """The owner's results for a request that is not resolved; None if this node must answer."""
         owner = self._owner_of(request)
         if owner == self._me:
-            self._owned += 1
+            self.counts.owned += 1
             return None
-        self._passed_on += 1
-        return await self._ask(owner, request, None)
+        results = await Forward(self, owner, request, None).ask()
+        self.counts.unanswered += results is None
+        return results
 
     def check(self, request: CheckRequest, at: ResolvedRequest) -> CheckResults | Pending:
-        """See ``Checker``."""
+        """See ``Checker``. What is pending at another node is a ``Forward``."""
         owner = self._owner_of(request)
         if owner == self._me:
-            self._owned += 1
-            return self._local.check(request, at)
-        if len(request.questions) == 1 and self._is_hot(request):
-            self._near += 1
-            results = self._local.check(request, at)
-            set_attribute(CACHE, "near")
-            return results
-        self._passed_on += 1
-        return partial(self._forward, owner, request, at)
+            self.counts.owned += 1
+            return self.local.check(request, at)
+        results: CheckResults | Pending | None = None if self._forwards_all else self._cheap_results(request, at)
+        if results is None:
+            if len(request.questions) > 1 or not self._is_hot(request):
+                return Forward(self, owner, request, at)
+            results = self.local.check(request, at)
+        self.counts.near += 1
+        set_attribute(CACHE, "near")
+        return results
+
+    def holder_of(self, tenant: str, about: SubjectRef | EntityRef, context: Context) -> str | None:
+        """The node for a read that no cache answers: one that holds its tenant; None if that is this one."""
+        known = self._heads.known(tenant)
+        if _is_large(context) or (known is not None and self._indexes.find(known) is not None):
+            return None
+        return self.placement.holder(tenant, about, me=self._me)
 
     def count_replayed(self, request: CheckRequest) -> None:
         """Count a request whose response was sent again without ``check``."""
         if self.placement.place(request.tenant, request.questions[0]) == self._me:
-            self._owned += 1
+            self.counts.owned += 1
         else:
-            self._near += 1
+            self.counts.near += 1
 
-    async def _forward(self, owner: str, request: CheckRequest, at: ResolvedRequest) -> CheckResults:
-        fresh_head = at.tenant.reading.head if at.tenant is not None and answer_age_s() is None else None
-        return await self._ask(owner, request, fresh_head) or await completed(self._local.check(request, at))
-
-    async def _ask(self, owner: str, request: CheckRequest, head: StoreHead | None) -> CheckResults | None:
-        """The owner's results; None if there are none, or they may miss a write that this node has acknowledged."""
-        since_write_s = self._heads.now() - self._heads.written_at(request.tenant)
-        try:
-            with CallStaleness(staleness_bound()) as staleness:
-                results = await self._owners.ask(owner, request, timeout_s=_patience_s(), head=head)
-        except NoAnswer:
-            self._unanswered += 1
+    def _cheap_results(self, request: CheckRequest, at: ResolvedRequest) -> CheckResults | None:
+        """The results, if this node holds the tenant and finds them within ``CHEAP_STEPS``."""
+        if at.tenant is None or self._indexes.find(at.tenant) is None:
             return None
-        if wants_reasons() and _lacks_reasons(results):  # the first release sends none
-            return None
-        if staleness.age_s is not None:
-            if staleness.age_s > since_write_s:
-                return None
-            note_staleness(staleness.age_s)
-        return results
+        at.max_steps = CHEAP_STEPS
+        results = self.local.check(request, at)
+        at.max_steps = None
+        return results if isinstance(results, CheckResults) else None
 
     def _owner_of(self, request: CheckRequest) -> str:
-        """A large context stays here, inside the request memory that admitted it; sending it costs more than a miss."""
-        context = request.context
-        if context is not NO_CONTEXT and len(context.tuples) + len(context.attributes) > _MAX_FORWARDED_CONTEXT:
+        if request.context is not NO_CONTEXT and _is_large(request.context):
             return self._me
         return self.placement.place(request.tenant, request.questions[0])
 
@@ -166,13 +167,47 @@ class RoutedChecker:
         return self._passed_on_recently.count(hashed) > _HOT_AT
 
 
-def _lacks_reasons(results: CheckResults) -> bool:
-    return any(
-        isinstance(answer.outcome, Verdict) and results.reason(number) is None
-        for number, answer in enumerate(results.answers)
-    )
+class Forward:
+    """A check for another node. It is a ``Pending``; a call without a task takes the steps ``send`` and ``here``."""
+
+    __slots__ = ("_at", "_owner", "_router", "request")
+
+    def __init__(self, router: RoutedChecker, owner: str, request: CheckRequest, at: ResolvedRequest | None) -> None:
+        self._router = router
+        self._owner = owner
+        self._at = at
+        self.request = request
+        router.counts.passed_on += 1
+
+    async def __call__(self) -> CheckResults:
+        """The owner's results, or else this node's."""
+        return await self.ask() or await self.here()
+
+    def send(self, on_end: Callable[[], object], left_s: float | None, message: bytes | None = None) -> SentCheck:
+        """See ``PeerChecker.send``."""
+        tenant = self._at.tenant if self._at else None
+        head = tenant.reading.head if tenant is not None and answer_age_s() is None else None
+        return self._router.owners.send(self._owner, self.request, on_end, left_s=left_s, head=head, message=message)
+
+    async def ask(self) -> CheckResults | None:
+        """The owner's results; None if there are none."""
+        has_ended = asyncio.Event()
+        sent = self.send(has_ended.set, time_left_s())
+        try:
+            await has_ended.wait()
+        except BaseException:
+            sent.cancel()
+            raise
+        return sent.results()
+
+    async def here(self) -> CheckResults:
+        """Answer on this node, since the owner has not."""
+        assert self._at is not None, "only a resolved request can be answered"
+        results = await completed(self._router.local.check(self.request, self._at))
+        self._router.counts.unanswered += not any(isinstance(each.outcome, OF_THE_REQUEST) for each in results.answers)
+        return results
 
 
-def _patience_s() -> float:
-    left_s = time_left_s()
-    return PATIENCE_S if left_s is None else min(PATIENCE_S, left_s / 2)
+def _is_large(context: Context) -> bool:
+    """A large context stays here, inside the request memory that admitted it; sending it costs more than a miss."""
+    return len(context.tuples) + len(context.attributes) > _MAX_FORWARDED_CONTEXT

@@ -36,6 +36,7 @@ class ResolvedRequest:
     tenant: None if the snapshot may be of another history, so that only the store can answer. step: of the tenant's
     invalidation log, whose data the snapshot shows; None for an older snapshot. scope: of its cache keys, if computed.
     owns_keys: its decisions may hold entity keys that no index shares, which then count as memory of the cache.
+    max_steps: see ``CheckRun.start``.
     """
 
     schema_version: str
@@ -45,6 +46,7 @@ class ResolvedRequest:
     step: int | None = None
     scope: str = ""
     owns_keys: bool = False
+    max_steps: int | None = None
 
 
 class SnapshotResolver:

@@ -121,7 +121,7 @@ class EvaluatingChecker:
         """See ``Checker``."""
         memory = self.memory(at, _scope_of(request, at))
         run = CheckRun(memory, at.plan, at.snapshot, request, memory, wants_reasons=wants_reasons())
-        decisions = run.start()
+        decisions = run.start(at.max_steps)
         if decisions is None:
             return partial(self._finish, run, at)
         self._count(run.tally)

@@ -48,11 +48,12 @@ class SubjectSpread:
         fair_share: the part of all requests, 0 to 1, that the subject's first owner should get.
         """
         share = self._counts.count(subject) / self._window
-        before = self._parts.get(subject, 1)
-        parts = _parts_of(share, self._largest_part * fair_share, before)
-        if parts != before:
+        before, largest = self._parts.get(subject, 1), self._largest_part * fair_share
+        if before == 1 and share <= largest:  # as for nearly all
+            return 1
+        if (parts := _parts_of(share, largest, before)) != before:
             self._divide(subject, parts)
-        return 1 if parts == 1 else self.parts(subject, fair_share)
+        return self.parts(subject, fair_share)
 
     def parts(self, subject: Hashable, fair_share: float) -> int:
         """Into how many parts the questions about a subject are divided now: a power of two."""

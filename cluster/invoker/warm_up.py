@@ -1,32 +1,42 @@
-"""Warms up a node that joins: it evaluates the hottest questions that it will own, which also loads their tenants."""
+"""Warms up a node that joins: it loads the busy tenants that it will hold, and evaluates its hottest questions."""
 
 from __future__ import annotations
 
-import asyncio
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterable, Sequence
 from contextlib import suppress
 from heapq import nlargest
 from operator import itemgetter
+from typing import NamedTuple
 
 from ringward.cluster.invoker.cache import AnswerCache, request_of
+from ringward.cluster.invoker.index.indexes import Indexes
 from ringward.cluster.invoker.invoker import Invoker
 from ringward.cluster.invoker.results import OF_THE_REQUEST
 from ringward.cluster.task_group import all_results
 from ringward.model.check import CheckRequest
+from ringward.model.turns import give_way
 
 _KEYS_PER_TURN = 100  # some 10 µs each
 _CHECKS_AT_ONCE = 50
 
 
+class HotEntries(NamedTuple):
+    """What a node that joins will be asked."""
+
+    tenants: list[str]
+    questions: list[CheckRequest]
+
+
 class WarmUp:
     """Gives and takes hot questions. invoker: answers on this node. given and taken: how many so far."""
 
-    def __init__(self, cache: AnswerCache, invoker: Invoker) -> None:
+    def __init__(self, cache: AnswerCache, indexes: Indexes, invoker: Invoker) -> None:
         self.given = self.taken = 0
         self._cache = cache
+        self._indexes = indexes
         self._invoker = invoker
 
-    async def hottest(self, is_wanted: Callable[[CheckRequest], bool], most: int) -> Sequence[CheckRequest]:
+    async def hottest(self, is_wanted: Callable[[CheckRequest], bool], most: int) -> list[CheckRequest]:
         """The wanted questions with the most cache hits, one in each request; of equals, the most recently used.
 
         Replayed responses are no hits. But only a hit is replayed, so they still rank above questions asked once.
@@ -37,10 +47,18 @@ class WarmUp:
             if entry and (request := request_of(key, entry.decision.levels)) and is_wanted(request):
                 found.append((entry.hits, request))
             if number % _KEYS_PER_TURN == 0:
-                await asyncio.sleep(0)
+                await give_way()
         hottest = [request for _, request in nlargest(most, found, key=itemgetter(0))]
         self.given += len(hottest)
         return hottest
+
+    async def load(self, tenants: Iterable[str]) -> None:
+        """Load tenants into the index, as far as they fit, and compile their schemas. Raises as the store."""
+        for name in tenants:
+            with suppress(*OF_THE_REQUEST):  # it may be deleted
+                if (tenant := (await self._invoker.resolve(name, "", "")).tenant) is not None:
+                    self._indexes.find(tenant)
+        await self._indexes.settled()
 
     async def take_over(self, requests: Sequence[CheckRequest]) -> None:
         """Evaluate and cache the questions of another node. Raises the errors of the store."""

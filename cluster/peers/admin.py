@@ -20,8 +20,7 @@ from ringward.cluster.peers.breaker import BreakerState
 from ringward.cluster.peers.client import PeerClient
 from ringward.cluster.peers.node_info import DESCRIBE, DRAIN, OWNER, NodeInfo, node_info_from_proto, node_info_to_proto
 from ringward.cluster.peers.peer import PeerState
-from ringward.cluster.peers.wire_answers import error_from_proto, error_to_proto
-from ringward.cluster.peers.wire_requests import question_from_proto, question_to_proto
+from ringward.cluster.peers.wire import error_from_proto, error_to_proto, question_from_proto, question_to_proto
 from ringward.model.check import Question
 from ringward.model.errors import AuthzError
 from ringward.proto.dispatch.v1 import dispatch_pb2 as pb

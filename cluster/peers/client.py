@@ -4,21 +4,23 @@ from __future__ import annotations
 
 import asyncio
 import secrets
-from collections.abc import AsyncGenerator, AsyncIterator, Mapping, Sequence
+from collections.abc import AsyncIterator, Mapping
 from contextlib import asynccontextmanager
 
 from google.protobuf.message import DecodeError
 from grpc import StatusCode
 
 from ringward.cluster.invoker.results import NoAnswer
+from ringward.cluster.invoker.warm_up import HotEntries
 from ringward.cluster.member import Member
 from ringward.cluster.peers.handshake import Handshake, HandshakeResult
-from ringward.cluster.peers.node_info import CARD, CONVERSE, WARM, NodeInfo, PeerRefused, node_info_from_proto
+from ringward.cluster.peers.node_info import CARD, FORWARD, WARM, NodeInfo, PeerRefused, node_info_from_proto
 from ringward.cluster.peers.settings import PeerSettings
-from ringward.cluster.peers.wire_answers import hot_question_from_proto
-from ringward.model.check import CheckRequest
+from ringward.cluster.peers.wire import hot_question_from_proto
 from ringward.proto.dispatch.v1 import dispatch_pb2 as pb
 from ringward.transport.calls import BidiStream, Client, ClientCall, StatusError
+
+_WARM_S = 5.0  # for a peer to choose and send its hottest questions
 
 
 class PeerClient:
@@ -37,8 +39,8 @@ class PeerClient:
 
     @asynccontextmanager
     async def open_stream(self, address: str) -> AsyncIterator[tuple[BidiStream, HandshakeResult]]:
-        """A stream of checks to a peer, for as long as the context lasts."""
-        async with self._call(address, CONVERSE) as (call, peer):
+        """A stream of calls to a peer, for as long as the context lasts."""
+        async with self._call(address, FORWARD) as (call, peer):
             yield call.stream(), peer
 
     async def fetch_node_info(self, address: str) -> NodeInfo:
@@ -58,16 +60,19 @@ class PeerClient:
         async with self._in_time(address, extra_s), self._call(address, method, message) as (call, _):
             return await _only_message(call, address)
 
-    async def fetch_hot_entries(self, address: str, me: Member, most: int) -> AsyncGenerator[Sequence[CheckRequest]]:
-        """The hottest questions of a peer that this node will own, in parts. Close the iterator."""
+    async def fetch_hot_entries(self, address: str, me: Member, most: int) -> HotEntries:
+        """The busy tenants and the hottest questions of a peer that this node will own."""
         wanted = pb.WarmRequest(address=me.address, zone=me.zone, weight=me.weight, most=most)
-        async with self._call(address, WARM, wanted.SerializeToString()) as (call, _):
+        found = HotEntries([], [])
+        async with self._in_time(address, _WARM_S), self._call(address, WARM, wanted.SerializeToString()) as (call, _):
             while (raw := await call.next()) is not None:
                 try:
-                    entries = list(filter(None, map(hot_question_from_proto, pb.WarmAnswers.FromString(raw).answers)))
+                    part = pb.WarmAnswers.FromString(raw)
+                    found.tenants.extend(part.tenants)
+                    found.questions.extend(filter(None, map(hot_question_from_proto, part.answers)))
                 except (DecodeError, ValueError) as error:
                     raise NoAnswer(f"{address} has sent answers that cannot be read") from error
-                yield entries
+        return found
 
     @asynccontextmanager
     async def _call(
@@ -111,6 +116,6 @@ def _failure(address: str, error: StatusError) -> NoAnswer:
         case StatusCode.UNAUTHENTICATED | StatusCode.FAILED_PRECONDITION:
             return PeerRefused(f"{address} refuses us: {error.text}")
         case StatusCode.UNIMPLEMENTED:
-            return PeerRefused(f"{address} is not the peer port of a node")
+            return PeerRefused(f"{address} is not the peer port of a node, or runs an older release")
         case _:
             return NoAnswer(f"{address} cannot be asked: {error.code.name}, {error.text}")

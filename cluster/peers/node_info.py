@@ -56,7 +56,7 @@ class PeerRefused(NoAnswer):
 
 
 SERVICE = pb.DESCRIPTOR.services_by_name["Peer"].full_name
-CONVERSE = f"/{SERVICE}/Converse"
+FORWARD = f"/{SERVICE}/Forward"
 CARD = f"/{SERVICE}/Card"
 WARM = f"/{SERVICE}/Warm"
 DESCRIBE = f"/{SERVICE}/Describe"

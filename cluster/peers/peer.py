@@ -1,13 +1,13 @@
-"""Sends checks to one peer over a stream, which is opened with the first check and again when it breaks or is old.
+"""Sends calls to one peer over a stream, which is opened with the first call and again when it breaks or is old.
 
-    idle ── a check ──▸ opening ──▸ open ── the peer leaves and ends the stream ──▸ idle
+    idle ── a call ───▸ opening ──▸ open ── the peer leaves and ends the stream ──▸ idle
                          ▴  │         │
-             a pause ────┘  └─────────┴── it fails, or the breaker opens: checks that wait get NoAnswer
+             a pause ────┘  └─────────┴── it fails, or the breaker opens: calls that wait end
 
-Checks are accepted while the stream is being opened, unless the attempt before has failed: then the breaker is open and
-refuses them. So only the first checks sent to a dead peer wait, at most until the first of them has timed out.
+Calls are accepted while the stream is being opened, unless the attempt before has failed: then the breaker is open and
+refuses them. So only the first calls sent to a dead peer wait, at most until the first of them has timed out.
 
-An old stream is replaced by a new one. Checks that were sent on the old one are still answered there.
+An old stream is replaced by a new one. Calls that were sent on the old one are still answered there.
 """
 
 from __future__ import annotations
@@ -20,22 +20,15 @@ from dataclasses import dataclass
 import structlog
 from google.protobuf.message import DecodeError
 
-from ringward.cluster.invoker.results import OF_THE_REQUEST, CheckResults, NoAnswer
+from ringward.cluster.invoker.results import NoAnswer
 from ringward.cluster.peers.breaker import Breaker, BreakerState
 from ringward.cluster.peers.client import PeerClient
 from ringward.cluster.peers.handshake import HandshakeResult
 from ringward.cluster.peers.node_info import PeerRefused
-from ringward.cluster.peers.settings import PeerSettings
-from ringward.cluster.peers.stream import PeerStream, TooLate
-from ringward.cluster.peers.wire_answers import outcome_from_proto
-from ringward.cluster.peers.wire_requests import ask_to_proto
-from ringward.model.check import CheckRequest
-from ringward.model.current_call import EXACT, current_call, note_staleness, staleness_bound, wants_reasons
-from ringward.model.errors import AuthzError, LimitExceeded
+from ringward.cluster.peers.settings import KEEP_ALIVE_S, PeerSettings
+from ringward.cluster.peers.stream import Ask, PeerStream
 from ringward.proto.dispatch.v1 import dispatch_pb2 as pb
-from ringward.storage.versions import StoreHead
 from ringward.telemetry.histogram import Histogram
-from ringward.telemetry.spans import current_span
 
 log = structlog.get_logger(__name__)
 
@@ -44,7 +37,7 @@ log = structlog.get_logger(__name__)
 class PeerState:
     """The state of a peer. protocol: the version spoken on the stream, 0 without one.
 
-    asked, answered, failed, given_up: counts of checks; those given up were cancelled by their callers. trouble:
+    asked, answered, failed, given_up: counts of calls; those given up were cancelled by their callers. trouble:
     why the stream has failed, empty while it is open.
     """
 
@@ -61,9 +54,9 @@ class PeerState:
 
 
 class Peer:
-    """Sends checks to the peer at one address while ``run`` is running.
+    """Sends calls to the peer at one address while ``run`` is running.
 
-    durations_s: how long checks have waited for their answers, or until they were given up.
+    durations_s: how long calls have waited for their answers, or until they were given up.
     """
 
     def __init__(
@@ -111,30 +104,28 @@ class Peer:
             given_up=self._given_up,
         )
 
-    async def ask(self, request: CheckRequest, *, timeout_s: float, head: StoreHead | None = None) -> CheckResults:
-        """See ``PeerChecker.ask``."""
-        stream = self._admitted()
+    def ask(self, ask: Ask) -> None:
+        """Send a call. Raises NoAnswer while the breaker is open, or if the call has no room."""
+        if not self._breaker.admit():
+            raise NoAnswer(f"{self._address} is not asked now: {self._trouble}")
+        if self._stream is None:
+            self._stream = self._new_stream()
+            self._is_wanted.set()
         try:
-            pending = stream.ask(_message_of(request, head), timeout_s)
-        except (NoAnswer, ValueError) as error:
+            self._stream.ask(ask)
+        except NoAnswer:
             self._breaker.left()
-            raise NoAnswer(f"{self._address} is not asked this: {error}") from error
+            raise
         self._asked += 1
-        asked_at_s = self._clock()
-        try:
-            outcome = await pending.outcome
-        except asyncio.CancelledError:
+
+    def give_up(self, ask: Ask) -> None:
+        """Tell the peer that nobody waits for a call any more, unless it has ended."""
+        if (stream := ask.stream) is not None:
+            stream.give_up(ask)
             self._given_up += 1
-            stream.give_up(pending)
+            self.durations_s.observe(self._clock() - ask.began_s)
             if self._counts(stream):
                 self._breaker.left()
-            raise
-        finally:
-            self.durations_s.observe(self._clock() - asked_at_s)
-        if isinstance(outcome, TooLate):
-            stream.give_up(pending)
-            raise self._timed_out(stream, timeout_s)
-        return self._accepted(stream, request, outcome)
 
     def announce_leave(self) -> None:
         """Tell the peer that this node leaves, if it is connected."""
@@ -142,7 +133,7 @@ class Peer:
             self._stream.announce_leave()
 
     def end(self) -> None:
-        """End checks that wait; ``run`` must have been cancelled."""
+        """End calls that wait; ``run`` must have been cancelled."""
         self._release(f"{self._address} is asked no longer")
 
     async def run(self) -> None:
@@ -167,61 +158,43 @@ class Peer:
                 return True
         return False
 
-    def _admitted(self) -> PeerStream:
-        """The stream for a check. Raises NoAnswer while the breaker is open."""
-        if not self._breaker.admit():
-            raise NoAnswer(f"{self._address} is not asked now: {self._trouble}")
-        if self._stream is None:
-            self._stream = PeerStream(self._settings, self._clock, self._peer_leaves)
-            self._is_wanted.set()
-        return self._stream
+    def _new_stream(self) -> PeerStream:
+        return PeerStream(self._settings, self._clock, on_end=self._call_ended, on_leave=self._peer_leaves)
 
-    def _accepted(self, stream: PeerStream, request: CheckRequest, outcome: pb.Answer | NoAnswer) -> CheckResults:
-        """The results if they are for the caller. Else raises as ``PeerChecker.ask``."""
-        if isinstance(outcome, NoAnswer):
-            self._failed += 1
-            raise outcome
-        results = _results_of(request, outcome)
-        failure = _failure(results)
-        if failure is not None and not isinstance(failure, OF_THE_REQUEST):
-            self._failed_to_answer(stream, failure)
-            raise NoAnswer(f"{self._address} could not answer: {failure}") from failure
-        self._answered += 1
-        if self._counts(stream):
-            self._breaker.answered()
-        if isinstance(results, AuthzError):
-            raise results
-        if outcome.HasField("staleness_s"):
-            note_staleness(outcome.staleness_s)
-        return results
+    def _call_ended(self, stream: PeerStream, ask: Ask) -> None:
+        self.durations_s.observe(self._clock() - ask.began_s)
+        if ask.failure and ask.cause != pb.AnswerDetails.CAUSE_REQUEST:
+            self._call_failed(stream, ask)
+        else:
+            self._answered += 1
+            if stream is self._stream:
+                self._breaker.answered()
+        try:
+            ask.on_end()
+        except Exception:  # a bug must not leave the other calls of the frame waiting
+            log.exception("a forwarded call failed")
 
-    def _failed_to_answer(self, stream: PeerStream, failure: AuthzError) -> None:
+    def _call_failed(self, stream: PeerStream, ask: Ask) -> None:
+        """A peer that is busy or about to leave still answers at once, so that does not count against it."""
         self._failed += 1
+        has_failed = ask.cause == pb.AnswerDetails.CAUSE_FAILURE and not stream.is_leaving
         if not self._counts(stream):
             return
-        if isinstance(failure, LimitExceeded) or stream.is_leaving:
-            # It is busy or about to leave, and still answers other checks: sending it more costs no time.
+        if not (has_failed or ask.is_late):
             self._breaker.left()
-        elif self._breaker.failed(silent_s=0.0):
-            self._break_off(f"{self._address} could not answer several times: {failure}")
-
-    def _timed_out(self, stream: PeerStream, timeout_s: float) -> NoAnswer:
-        self._failed += 1
-        reason = f"{self._address} has given no answer within {timeout_s:.3g} s"
-        if self._counts(stream) and self._breaker.failed(silent_s=stream.silent_s):
-            self._break_off(reason)
-        return NoAnswer(reason)
+        elif self._breaker.failed(silent_s=stream.silent_s):
+            self._break_off(f"{self._address} fails: {ask.failure}")
 
     def _counts(self, stream: PeerStream) -> bool:
-        """Whether the outcome of a check on this stream counts for the breaker: only while it is the present stream.
+        """Whether the outcome of a call on this stream counts for the breaker: only while it is the present stream.
 
-        Many checks time out at one moment. The first gives up the stream, and the others must not count as failures of
+        Many calls time out at one moment. The first gives up the stream, and the others must not count as failures of
         the next one.
         """
         return stream is self._stream
 
     def _break_off(self, reason: str) -> None:
-        """Give up the stream. Checks that wait are answered otherwise, and the peer stops working on them."""
+        """Give up the stream. Calls that wait are answered otherwise, and the peer stops working on them."""
         self._release(reason)
         if self._attempt is not None:
             self._attempt.cancel()
@@ -240,14 +213,13 @@ class Peer:
             self._on_suspect(self._address)
 
     def _release(self, reason: str) -> None:
-        if self._stream is not None:
-            self._stream.end(reason)
-            self._stream = None
-            self._protocol = 0
+        if (stream := self._stream) is not None:
+            self._stream, self._protocol = None, 0
+            stream.end(reason)
 
     async def _run_stream(self) -> None:
         """Open the stream, and run it until it ends."""
-        stream = self._stream or PeerStream(self._settings, self._clock, self._peer_leaves)
+        stream = self._stream or self._new_stream()
         self._stream = stream
         try:
             async with self._client.open_stream(self._address) as (frames, peer):
@@ -297,43 +269,7 @@ class Peer:
 
 
 async def _end_once_settled(stream: PeerStream, attempt: asyncio.Task[None]) -> None:
-    """End a replaced stream once all of its checks have an outcome."""
-    await stream.settled()
+    """End a replaced stream once all of its calls have ended."""
+    while stream.in_flight:  # noqa: ASYNC110 - an event would cost every call something
+        await asyncio.sleep(KEEP_ALIVE_S)
     attempt.cancel()
-
-
-def _message_of(request: CheckRequest, head: StoreHead | None) -> pb.Ask:
-    """The message of a request, with the ids for the peer's logs and traces, and how old the answer may be."""
-    message = ask_to_proto(request)
-    if head is not None:
-        message.head_history, message.head_position = head.history, head.position
-    if (call := current_call()) is not None:
-        message.request_id = call.request_id
-    if (span := current_span()) is not None:
-        message.traceparent = span.traceparent
-        message.tracestate = span.tracestate
-    bound = staleness_bound()
-    if bound != EXACT:
-        message.max_staleness_s, message.max_outage_staleness_s = bound
-    message.wants_reason = wants_reasons()
-    return message
-
-
-def _results_of(request: CheckRequest, answer: pb.Answer) -> CheckResults | AuthzError:
-    try:
-        results = outcome_from_proto(answer)
-    except ValueError as error:
-        return AuthzError(str(error))
-    if isinstance(results, CheckResults) and len(results.answers) != len(request.questions):
-        return AuthzError(f"{len(results.answers)} answers to {len(request.questions)} questions")
-    return results
-
-
-def _failure(results: CheckResults | AuthzError) -> AuthzError | None:
-    """The first error that is the peer's, not the request's; None if there is none."""
-    if isinstance(results, AuthzError):
-        return results
-    for answer in results.answers:
-        if isinstance(answer.outcome, AuthzError) and not isinstance(answer.outcome, OF_THE_REQUEST):
-            return answer.outcome
-    return None

@@ -1,4 +1,4 @@
-"""Sends checks to the other nodes of the cluster, over one stream to each."""
+"""Sends calls to the other nodes of the cluster, over one stream to each."""
 
 from __future__ import annotations
 
@@ -8,19 +8,17 @@ from collections.abc import AsyncIterator, Callable, Collection, Mapping
 from contextlib import asynccontextmanager
 from contextvars import Context
 
-from ringward.cluster.invoker.results import CheckResults, NoAnswer
+from ringward.cluster.invoker.results import NoAnswer
 from ringward.cluster.peers.client import PeerClient
 from ringward.cluster.peers.node_info import NodeInfo
 from ringward.cluster.peers.peer import Peer, PeerState
 from ringward.cluster.peers.settings import PeerSettings
 from ringward.cluster.task_group import task_group
-from ringward.model.check import CheckRequest
-from ringward.storage.versions import StoreHead
 from ringward.telemetry.histogram import Histogram
 
 
 class Peers:
-    """Fulfils ``PeerChecker``, while ``running``.
+    """The peers that calls are sent to, while ``running``.
 
     on_leave: called with the address of a peer that announces its leave. on_suspect: called with the address of a peer
     whose breaker has opened.
@@ -48,7 +46,7 @@ class Peers:
 
     @asynccontextmanager
     async def running(self) -> AsyncIterator[None]:
-        """Checks can be sent while the context lasts. At its end, all that wait for an answer get NoAnswer."""
+        """Calls can be sent while the context lasts. At its end, all that wait for an answer end without one."""
         async with task_group() as group:
             self._group = group
             try:
@@ -57,41 +55,36 @@ class Peers:
                 self._group = None
                 self.keep_only(())
 
-    async def ask(
-        self, address: str, request: CheckRequest, *, timeout_s: float, head: StoreHead | None = None
-    ) -> CheckResults:
-        """See ``PeerChecker``."""
-        return await self._peer(address).ask(request, timeout_s=timeout_s, head=head)
+    def at(self, address: str) -> Peer:
+        """The peer at an address. Raises NoAnswer unless ``running``."""
+        known = self._peers.get(address)
+        return known[0] if known else self._add(address)
 
     async def fetch_node_info(self, address: str) -> NodeInfo:
         """See ``PeerClient``."""
         return await self._client.fetch_node_info(address)
 
     def keep_only(self, addresses: Collection[str]) -> None:
-        """Close the streams to all other peers. Checks that wait for these get NoAnswer."""
+        """Close the streams to all other peers. Calls that wait for these end without an answer."""
         for address in self._peers.keys() - set(addresses):
             peer, running = self._peers.pop(address)
             running.cancel()
             peer.end()
 
     def announce_leave(self) -> None:
-        """Tell all peers that this node sends checks to that it leaves."""
+        """Tell all peers that this node sends calls to that it leaves."""
         for peer, _ in self._peers.values():
             peer.announce_leave()
 
     @property
     def states(self) -> tuple[PeerState, ...]:
-        """The state of each peer that checks were sent to, in order of address."""
+        """The state of each peer that calls were sent to, in order of address."""
         return tuple(self._peers[address][0].state for address in sorted(self._peers))
 
     @property
     def durations_s(self) -> Mapping[str, Histogram]:
-        """How long checks waited for each peer, by address."""
+        """How long calls waited for each peer, by address."""
         return {address: peer.durations_s for address, (peer, _) in self._peers.items()}
-
-    def _peer(self, address: str) -> Peer:
-        known = self._peers.get(address)
-        return known[0] if known else self._add(address)
 
     def _add(self, address: str) -> Peer:
         if self._group is None:
@@ -104,6 +97,6 @@ class Peers:
             on_leave=self._on_leave,
             on_suspect=self._on_suspect,
         )
-        # Not in the context of the first check: the stream serves many.
+        # Not in the context of the first call: the stream serves many.
         self._peers[address] = peer, self._group.create_task(peer.run(), context=Context())
         return peer

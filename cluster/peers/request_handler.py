@@ -1,8 +1,8 @@
-"""Answers the checks that a peer sends on one stream. This node answers them itself, and never asks another node.
+"""Takes the calls that a peer forwards on one stream, and sends their answers back in frames.
 
-Each check enters the pipeline through ``incoming.py``. A frame carries all answers that are ready when it is written.
-The peer writes a limited number of unacknowledged frames, so frames are acknowledged within ``WORD_WITHIN_S``, even if
-no answer is ready. While a peer does not read its answers, no more of its checks are read.
+A frame carries all answers that are ready when it is written, so a slow call holds up no other. The peer cancels what
+it waits for no longer, so calls have no timers here. While a peer does not read its answers, no more of its calls are
+read.
 """
 
 from __future__ import annotations
@@ -10,57 +10,51 @@ from __future__ import annotations
 import asyncio
 from collections import deque
 from collections.abc import Callable
-from functools import partial
 from time import perf_counter
-from typing import NamedTuple
+from typing import Protocol
 
-from ringward.cluster.invoker.results import CheckResults
-from ringward.cluster.peers.incoming import IncomingCheck, OwnPipeline
-from ringward.cluster.peers.settings import WORD_WITHIN_S, PeerSettings
-from ringward.cluster.peers.wire_answers import answer_to_proto
-from ringward.model.errors import AuthzError, LimitExceeded, Unavailable
+from ringward.cluster.peers.settings import KEEP_ALIVE_S, PeerSettings
+from ringward.model.turns import note_checks
 from ringward.proto.dispatch.v1 import dispatch_pb2 as pb
 from ringward.transport.calls import BidiStream
 
-_SLICE_S = 0.001  # of work on one frame; its other checks then join a batch, which gives other tasks a turn
+_SLICE_S = 0.003  # of work on one frame; its other checks then join a batch, which gives other tasks a turn
+
+Reply = Callable[[int, bytes, pb.AnswerDetails | None], None]
+"""Sends the answer to the call with an id."""
 
 
-class _Running(NamedTuple):
-    """A check that waits for the head or for I/O."""
+class ForwardedCall(Protocol):
+    """A call that this node answers itself for a peer; see ``api/rpc/peer_calls.py``."""
 
-    check: IncomingCheck
-    timer: asyncio.TimerHandle
+    def begin(self, request: bytes, options: pb.AskOptions | None, head: tuple[str, str] | None) -> None:
+        """Answer now or later. head: the history and position of ``Asks``; None to wait in a batch anyway."""
+
+    def cancel(self) -> None:
+        """End without an answer."""
 
 
-class _Ready(NamedTuple):
-    message: pb.Answer
-    size_bytes: int
+NewCall = Callable[[int, Reply], ForwardedCall]
 
 
 class PeerRequestHandler:
     """Answers one peer. frames: of its stream. on_leave: called when the peer announces its leave.
 
-    answered: how many checks were answered, also with an error, while the peer still waited.
+    answered: how many calls were answered or refused while the peer still waited.
     """
 
     def __init__(
-        self,
-        own: OwnPipeline,
-        frames: BidiStream,
-        settings: PeerSettings,
-        on_leave: Callable[[], None],
+        self, new_call: NewCall, frames: BidiStream, settings: PeerSettings, on_leave: Callable[[], None]
     ) -> None:
-        self._own = own
+        self._new_call = new_call
         self._frames = frames
         self._settings = settings
         self._on_leave = on_leave
         self._loop = asyncio.get_running_loop()
-        self._running: dict[int, _Running] = {}
-        self._ready: deque[_Ready] = deque()
-        self._frames_taken = 0
-        self._frames_acknowledged = 0
-        self._acknowledgement_timer: asyncio.TimerHandle | None = None
-        self._owes_acknowledgement = False
+        self._running: dict[int, ForwardedCall] = {}
+        self._ready: deque[tuple[int, bytes, pb.AnswerDetails | None, int]] = deque()  # with their size
+        self._keep_alive: asyncio.TimerHandle | None = None
+        self._owes_frame = False
         self._owes_leave = False
         self._is_leaving = False
         self._has_room = True
@@ -76,106 +70,82 @@ class PeerRequestHandler:
         """Answer until the peer ends the stream, or until this node has left. Raises DecodeError."""
         try:
             async with asyncio.TaskGroup() as group:
-                receiving = group.create_task(self._receive_all(group))
-                try:
-                    await self._is_over.wait()
-                finally:
-                    self._close()
+                receiving = group.create_task(self._frames.run(self._receive, self._has_room_again))
+                receiving.add_done_callback(lambda _: self._is_over.set())
+                await self._is_over.wait()
                 receiving.cancel()
         except ExceptionGroup as broken:
             raise broken.exceptions[0] from None
+        finally:
+            self._is_over.set()
+            while self._running:
+                self._running.popitem()[1].cancel()
 
     def announce_leave(self) -> None:
-        """Tell the peer that this node leaves. Its checks are still answered."""
-        self._owes_leave = True
+        """Tell the peer that this node leaves. Its calls are still answered."""
+        self._owes_frame = self._owes_leave = True
         self._write_soon()
 
     def leave(self) -> None:
-        """Answer the checks that have arrived, then end the stream."""
+        """Answer the calls that have arrived, then end the stream."""
         self._is_leaving = True
         self.announce_leave()
 
-    async def _receive_all(self, group: asyncio.TaskGroup) -> None:
-        try:
-            await self._frames.run(partial(self._receive, group), self._has_room_again)
-        finally:
-            self._close()
-
-    def _close(self) -> None:
-        """Cancel all checks, before the task group stops accepting their tasks."""
-        self._is_over.set()
-        for ask_id in tuple(self._running):
-            self._drop(ask_id)
-
-    def _receive(self, group: asyncio.TaskGroup, raw: bytes) -> None:
+    def _receive(self, raw: bytes) -> None:
         if self._is_over.is_set():
             return
-        frame = pb.Frame.FromString(raw)
-        self._frames_taken += 1
-        for ask_id in frame.cancellations:
-            self._drop(ask_id)
-        until_s, may_run = perf_counter() + _SLICE_S, True
-        for ask in frame.asks:
-            self._start(ask, group, may_run=may_run)
-            may_run = perf_counter() < until_s
+        note_checks()
+        frame, running = pb.Asks.FromString(raw), self._running
+        for ask_id in frame.cancellations[:]:
+            if (call := running.pop(ask_id, None)) is not None:  # else it was answered meanwhile
+                call.cancel()
+                self._write_soon()
+        options = {each.id: each for each in frame.options[:]}
+        head, until_s = (frame.head_history, frame.head_position), perf_counter() + _SLICE_S
+        for ask_id, request in enumerate(frame.requests[:], frame.first_id):
+            if self._is_leaving or len(running) + len(self._ready) >= self._settings.most_asks:
+                refusal = "it is leaving the cluster" if self._is_leaving else "it has too many calls in flight"
+                self._reply(ask_id, b"", pb.AnswerDetails(refusal=refusal))
+            else:
+                call = running[ask_id] = self._new_call(ask_id, self._reply)
+                call.begin(request, options.get(ask_id), head if perf_counter() < until_s else None)
         if frame.farewell:
             self._on_leave()
-        if self._acknowledgement_timer is None:
-            self._acknowledgement_timer = self._loop.call_later(WORD_WITHIN_S, self._acknowledge)
+        if running and self._keep_alive is None:
+            self._keep_alive = self._loop.call_later(KEEP_ALIVE_S, self._show_life)
 
-    def _start(self, ask: pb.Ask, group: asyncio.TaskGroup, *, may_run: bool) -> None:
-        if self._is_leaving:
-            self._put(ask.id, Unavailable("this node is leaving the cluster"))
-        elif len(self._running) + len(self._ready) >= self._settings.most_asks:
-            self._put(ask.id, LimitExceeded(f"{self._settings.most_asks} asks are in flight already"))
-        else:
-            check = IncomingCheck(ask, self._own, group, self._end)
-            check.begin(may_run=may_run)
-            if check.is_open:
-                timer = self._loop.call_later(ask.timeout_ms / 1000, self._drop, ask.id)
-                self._running[ask.id] = _Running(check, timer)
-
-    def _drop(self, ask_id: int) -> None:
-        """Cancel a check that the peer has given up, or whose time is over."""
-        if (running := self._running.pop(ask_id, None)) is not None:  # else it was answered meanwhile
-            running.timer.cancel()
-            running.check.cancel()
-            self._write_soon()
-
-    def _end(self, ask_id: int, outcome: CheckResults | AuthzError, age_s: float | None) -> None:
-        if (running := self._running.pop(ask_id, None)) is not None:
-            running.timer.cancel()
+    def _reply(self, ask_id: int, response: bytes, details: pb.AnswerDetails | None) -> None:
+        size_bytes = len(response) if details is None else len(response) + details.ByteSize()
+        if size_bytes > self._settings.most_message_bytes:
+            refusal = f"an answer of {size_bytes} bytes is too large to travel"
+            response, details, size_bytes = b"", pb.AnswerDetails(refusal=refusal), len(refusal)
+        self._running.pop(ask_id, None)
         self.answered += 1
-        self._put(ask_id, outcome, age_s)
-
-    def _put(self, ask_id: int, outcome: CheckResults | AuthzError, age_s: float | None = None) -> None:
-        """Add an answer to the next frame."""
-        try:
-            message = answer_to_proto(ask_id, outcome, age_s)
-            size_bytes = message.ByteSize()
-            if size_bytes > self._settings.most_message_bytes:
-                raise ValueError(f"an answer of {size_bytes} bytes is too large to travel")
-        except ValueError as error:
-            message = answer_to_proto(ask_id, Unavailable(str(error)))
-            size_bytes = message.ByteSize()
-        self._ready.append(_Ready(message, size_bytes))
+        self._ready.append((ask_id, response, details, size_bytes))
         if len(self._ready) >= self._settings.most_asks:
             self._is_held = True
             self._frames.pause()
-        self._write_soon()
+        if not self._is_writing_soon:
+            self._write_soon()
+
+    def _show_life(self) -> None:
+        self._keep_alive = None
+        if self._running:
+            self._owes_frame = True
+            self._write_soon()
+            self._keep_alive = self._loop.call_later(KEEP_ALIVE_S, self._show_life)
 
     def _write_soon(self) -> None:
-        """Write a turn of the event loop later, so that other answers go with it."""
         if not self._is_writing_soon:
             self._is_writing_soon = True
-            self._loop.call_soon(self._loop.call_soon, self._write)
+            self._loop.call_soon(self._write)
 
     def _write(self) -> None:
         self._is_writing_soon = False
         if self._is_over.is_set():
             return
-        while self._has_room and (frame := self._next_frame()) is not None:
-            self._has_room = self._frames.put(frame.SerializeToString())
+        while self._has_room and (self._ready or self._owes_frame):
+            self._has_room = self._frames.put(self._next_frame().SerializeToString())
         if self._is_held and len(self._ready) < self._settings.most_asks:
             self._is_held = False
             self._frames.resume()
@@ -186,25 +156,19 @@ class PeerRequestHandler:
         self._has_room = True
         self._write()
 
-    def _acknowledge(self) -> None:
-        self._acknowledgement_timer = None
-        self._owes_acknowledgement = self._frames_taken > self._frames_acknowledged
-        self._write_soon()
-
-    def _next_frame(self) -> pb.Frame | None:
-        """The next frame; None if there is nothing to send."""
-        if not (self._ready or self._owes_acknowledgement or self._owes_leave):
-            return None
-        frame = pb.Frame(taken=self._frames_taken, farewell=self._owes_leave)
-        self._frames_acknowledged = self._frames_taken
-        self._owes_acknowledgement = self._owes_leave = False
-        if self._acknowledgement_timer is not None:  # else it would acknowledge the next frame early, by itself
-            self._acknowledgement_timer.cancel()
-            self._acknowledgement_timer = None
-        room_bytes = self._settings.most_frame_bytes
-        while self._ready and len(frame.answers) < self._settings.most_asks_per_frame:
-            room_bytes -= self._ready[0].size_bytes
-            if room_bytes < 0 and frame.answers:
+    def _next_frame(self) -> pb.Answers:
+        frame, ready = pb.Answers(farewell=self._owes_leave), self._ready
+        self._owes_frame = self._owes_leave = False
+        ids, responses, room_bytes = frame.ids, frame.responses, self._settings.most_frame_bytes
+        for number in range(min(len(ready), self._settings.most_asks_per_frame)):
+            ask_id, response, details, size_bytes = ready[0]
+            room_bytes -= size_bytes
+            if room_bytes < 0 and number:
                 break
-            frame.answers.append(self._ready.popleft().message)
+            ready.popleft()
+            ids.append(ask_id)
+            responses.append(response)
+            if details is not None:
+                details.id = ask_id
+                frame.details.append(details)
         return frame

@@ -14,13 +14,13 @@ from cachetools import TTLCache
 from google.protobuf.message import DecodeError
 from grpc import StatusCode
 
+from ringward.cluster.invoker.warm_up import HotEntries
 from ringward.cluster.member import Member
 from ringward.cluster.peers.admin import ClusterAdmin, admin_methods
 from ringward.cluster.peers.handshake import Handshake, HandshakeResult, UsedProofs, WrongKey
-from ringward.cluster.peers.incoming import OwnPipeline
 from ringward.cluster.peers.node_info import (
     CARD,
-    CONVERSE,
+    FORWARD,
     SERVICE,
     WARM,
     NodeInfo,
@@ -28,10 +28,9 @@ from ringward.cluster.peers.node_info import (
     PeerRefused,
     node_info_to_proto,
 )
-from ringward.cluster.peers.request_handler import PeerRequestHandler
+from ringward.cluster.peers.request_handler import NewCall, PeerRequestHandler
 from ringward.cluster.peers.settings import PeerSettings
-from ringward.cluster.peers.wire_answers import hot_question_to_proto
-from ringward.model.check import CheckRequest
+from ringward.cluster.peers.wire import hot_question_to_proto
 from ringward.model.errors import AuthzError, InvalidRequest, LimitExceeded, NotFound
 from ringward.proto.dispatch.v1 import dispatch_pb2 as pb
 from ringward.transport.calls import SMALL_MESSAGE_BYTES, Call, Handle, Method, MethodKind, StatusError
@@ -40,10 +39,7 @@ from ringward.transport.health import CHECK_HEALTH, WATCH_HEALTH, HealthService
 
 log = structlog.get_logger(__name__)
 
-HotEntries = Callable[[Member, int], Awaitable[Sequence[CheckRequest]]]
-"""Returns the hottest questions that a joining node will own, up to a limit."""
-
-_BY_OWN_ADDRESS = frozenset({CONVERSE, WARM})  # by the other methods nodes and people learn the address
+_BY_OWN_ADDRESS = frozenset({FORWARD, WARM})  # by the other methods nodes and people learn the address
 _QUESTIONS_PER_MESSAGE = 100  # to a node that joins; some 10 kB
 _REMEMBERED_S = 60.0
 _MOST_REFUSED = 64  # callers with ever new addresses fill no log
@@ -59,21 +55,21 @@ class PeerService:
     """Answers the peers of a node.
 
     info: what the node says of itself now. on_leave: called with the address of a peer that is about to leave.
-    hot_entries: for nodes that join. admin: for ``ringward cluster``, if it is served.
+    hot_entries: for a node that joins, up to a number of questions. admin: for ``ringward cluster``, if it is served.
     """
 
     def __init__(
         self,
-        own: OwnPipeline,
+        new_call: NewCall,
         handshake: Handshake,
         settings: PeerSettings,
         *,
         info: Callable[[], NodeInfo],
         on_leave: Callable[[str], None],
-        hot_entries: HotEntries,
+        hot_entries: Callable[[Member, int], Awaitable[HotEntries]],
         admin: ClusterAdmin | None = None,
     ) -> None:
-        self._own = own
+        self._new_call = new_call
         self._handshake = handshake
         self._settings = settings
         self._info = info
@@ -96,7 +92,7 @@ class PeerService:
         self._health = HealthService(self._is_serving, (SERVICE,), ends_streams=True)
         unary = admin_methods(self._admin) if self._admin else {}
         return (
-            _method(CONVERSE, self._answer_stream, MethodKind.BIDI_STREAMING),
+            _method(FORWARD, self._answer_stream, MethodKind.BIDI_STREAMING),
             _method(CARD, self._send_info),
             _method(WARM, self._send_hot_entries),
             *(_method(name, partial(self._answer_unary, name, answer)) for name, answer in unary.items()),
@@ -121,9 +117,9 @@ class PeerService:
             handler.leave()
 
     async def _answer_stream(self, call: Call) -> None:
-        peer = await self._verify(call, CONVERSE)
+        peer = await self._verify(call, FORWARD)
         on_leave = partial(self._peer_leaves, peer.address)
-        handler = PeerRequestHandler(self._own, call.stream(), self._settings, on_leave)
+        handler = PeerRequestHandler(self._new_call, call.stream(), self._settings, on_leave)
         self._open.add(handler)
         if self._is_leaving:
             handler.leave()
@@ -143,7 +139,8 @@ class PeerService:
         await self._verify(call, WARM)
         request = pb.WarmRequest.FromString(call.take_message() or b"")
         joining = Member(request.address, request.zone, request.weight)
-        entries = await self._hot_entries(joining, request.most)
+        tenants, entries = await self._hot_entries(joining, request.most)
+        await call.send(pb.WarmAnswers(tenants=tenants).SerializeToString())
         for start in range(0, len(entries), _QUESTIONS_PER_MESSAGE):
             part = map(hot_question_to_proto, entries[start : start + _QUESTIONS_PER_MESSAGE])
             await call.send(pb.WarmAnswers(answers=part).SerializeToString())

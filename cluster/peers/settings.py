@@ -7,17 +7,8 @@ from dataclasses import dataclass, field
 from ringward.cluster.peers.breaker import BreakerSettings
 from ringward.transport.calls import Bounds
 
-FRAMES_AHEAD = 1
-"""How many frames the asking end writes beyond those it knows to have been taken up. Part of the protocol.
-
-What is asked meanwhile gathers for the next. With four ahead a frame carried 1.2 asks.
-"""
-WORD_WITHIN_S = 0.004
-"""How soon the answering end says that it has taken a frame up, if it has no answer by then. Part of the protocol.
-
-So long asks that are quick to answer may wait for one that is not. Sooner sends more frames that carry nothing else.
-"""
-
+KEEP_ALIVE_S = 0.05
+"""How often a node that owes answers sends a frame, so that a slow call is told from a node that stands still."""
 
 PING_S = 10.0
 """Finds a connection that is gone without a word, though nobody asks: a peer gives back what it asked this soon."""

@@ -1,80 +1,106 @@
-"""Sends checks to a peer in frames, and matches its answers with them.
+"""Sends calls to a peer in frames, and matches its answers with them.
 
-    ask ─▸ waiting ── the next frame ──▸ sent ── its answer ──▸ outcome
+    ask ─▸ waiting ── the next frame ──▸ sent ── its answer ──▸ on_end
 
-A frame takes along all checks that wait when it is written, and later ones go into the next. So an idle stream sends at
-once, and a busy one puts more into each frame, most of whose cost doesn't depend on its contents. At most
-``FRAMES_AHEAD`` frames are written that the peer has not acknowledged. Checks that are not sent yet are kept and
-counted here, so a peer that does not read costs no more memory than ``PeerSettings`` allows.
+A frame takes along all calls that wait when it is written, which is after the present turn of the event loop. So a
+batch sends one frame to each owner. Calls that are not sent yet are kept and counted here, so a peer that does not read
+costs no more memory than ``PeerSettings`` allows.
 
-Only ``run`` waits. Checks are added and given up synchronously, also before the stream is open. A frame is written one
-turn of the event loop after there is something to send, so that other checks of this turn go with it.
+A call has no task, future or timer: the stream has one timer, for the call that is due first. Only ``run`` waits. Calls
+are added and given up synchronously, also before the stream is open.
 """
 
 from __future__ import annotations
 
 import asyncio
 from collections.abc import Callable
-from itertools import islice
-from typing import NamedTuple
+from contextvars import Context
+from math import inf
+
+from google.protobuf.message import DecodeError
 
 from ringward.cluster.invoker.results import NoAnswer
-from ringward.cluster.peers.settings import FRAMES_AHEAD, PeerSettings
+from ringward.cluster.peers.settings import PeerSettings
 from ringward.proto.dispatch.v1 import dispatch_pb2 as pb
+from ringward.storage.versions import StoreHead
 from ringward.transport.calls import BidiStream
 
-
-class TooLate(NoAnswer):
-    """The time for a check ran out."""
+_TIMER_STEP_S = 0.002  # so that calls that are due one after the other don't cause a search each
 
 
-class PendingRequest:
-    """A check without an answer yet. ``outcome`` gets the answer, or the reason why there will be none."""
+class Ask:
+    """A call for a peer. request: a public message. head: one that was read after the call arrived.
 
-    __slots__ = ("_timer", "_until_s", "id", "outcome")
+    on_end: called once, unless the call is given up. Then ``failure`` says why there is no answer, or else ``response``
+    and ``details`` are the answer. is_patient: the timeout counts only while nothing is heard of the peer.
+    """
 
-    def __init__(self, ask_id: int, timeout_s: float, loop: asyncio.AbstractEventLoop) -> None:
-        self.id = ask_id
-        self.outcome: asyncio.Future[pb.Answer | NoAnswer] = loop.create_future()
-        self._until_s = loop.time() + timeout_s
-        self._timer = loop.call_at(self._until_s, self.end, TooLate())
+    __slots__ = (
+        *("request", "options", "head", "timeout_s", "is_patient", "on_end"),
+        *("response", "details", "failure", "is_late", "id", "began_s", "until_s", "stream"),
+    )
 
-    def end(self, outcome: pb.Answer | NoAnswer) -> None:
-        """Set the outcome, unless there is one."""
-        self._timer.cancel()
-        if not self.outcome.done():
-            self.outcome.set_result(outcome)
+    response: bytes
+    began_s: float
+    until_s: float
 
-    def left_ms(self, now_s: float) -> int:
-        """The time left until the timeout, by the clock of the event loop; at least 1."""
-        return min(max(1, round((self._until_s - now_s) * 1000)), _MOST_MS)
+    def __init__(
+        self,
+        request: bytes,
+        on_end: Callable[[], object],
+        *,
+        timeout_s: float,
+        options: pb.AskOptions | None = None,
+        head: StoreHead | None = None,
+        is_patient: bool = False,
+    ) -> None:
+        self.request = request
+        self.on_end = on_end
+        self.timeout_s = timeout_s
+        self.options = options
+        self.head = head
+        self.is_patient = is_patient
+        self.details: pb.AnswerDetails | None = None
+        self.failure = ""
+        self.is_late = False
+        self.id = 0
+        self.stream: PeerStream | None = None
 
-
-class _Waiting(NamedTuple):
-    """A check that is not sent yet. Its message is kept no longer than that."""
-
-    pending: PendingRequest
-    message: pb.Ask
-    size_bytes: int
+    @property
+    def cause(self) -> int:
+        """Of the peer's refusal, if it has told one."""
+        return pb.AnswerDetails.CAUSE_UNSPECIFIED if self.details is None else self.details.cause
 
 
 class PeerStream:
-    """A stream of checks to one peer. on_leave: called when the peer announces its leave."""
+    """A stream of calls to one peer. on_end: called with each call that has ended, also if it is late.
 
-    def __init__(self, settings: PeerSettings, clock: Callable[[], float], on_leave: Callable[[], None]) -> None:
+    on_leave: called when the peer announces its leave.
+    """
+
+    def __init__(
+        self,
+        settings: PeerSettings,
+        clock: Callable[[], float],
+        *,
+        on_end: Callable[[PeerStream, Ask], None],
+        on_leave: Callable[[], None],
+    ) -> None:
         self._settings = settings
         self._clock = clock
         self._loop = asyncio.get_running_loop()
+        self._context = Context()  # of the timer and the writing, which serve many calls
+        self._on_end = on_end
         self._on_leave = on_leave
-        self._waiting: dict[int, _Waiting] = {}
-        self._sent: dict[int, PendingRequest] = {}
+        self._waiting: dict[Ask, None] = {}
+        self._sent: dict[int, Ask] = {}
         self._waiting_bytes = 0
         self._cancellations: list[int] = []
         self._owes_leave = False
-        self._last_id = 0
-        self._frames_written = 0
-        self._frames_taken = 0
+        self._next_id = 1
         self._owed_since_s = clock()
+        self._timer: asyncio.TimerHandle | None = None
+        self._timer_at_s = inf
         self._frames: BidiStream | None = None
         self._has_room = True
         self._is_writing_soon = False
@@ -85,50 +111,42 @@ class PeerStream:
 
     @property
     def in_flight(self) -> int:
-        """How many checks have no outcome yet."""
+        """How many calls have not ended yet."""
         return len(self._waiting) + len(self._sent)
 
     @property
     def silent_s(self) -> float:
-        """Seconds since the last frame of the peer, or since the first of the checks in flight if that is later.
-
-        Meaningful only while a check is in flight.
-        """
+        """Seconds since the last frame of the peer, or since the first of the calls in flight if that is later."""
         return self._clock() - self._owed_since_s
 
-    def ask(self, message: pb.Ask, timeout_s: float) -> PendingRequest:
-        """Add a check to the next frame. Raises NoAnswer if it is too large, or if too many are in flight."""
-        size_bytes = message.ByteSize()
-        if size_bytes > self._settings.most_message_bytes:
-            raise NoAnswer(f"an ask of {size_bytes} bytes is too large to travel")
-        waiting_bytes = self._waiting_bytes + size_bytes
-        if self.in_flight >= self._settings.most_asks or waiting_bytes > self._settings.most_waiting_bytes:
-            raise NoAnswer(f"{self.in_flight} asks are in flight already")
-        if not self.in_flight:
-            self._owed_since_s = self._clock()
-        self._last_id += 1
-        message.id = self._last_id
-        pending = PendingRequest(message.id, timeout_s, self._loop)
-        self._waiting[message.id] = _Waiting(pending, message, size_bytes)
-        self._waiting_bytes = waiting_bytes
-        self._write_soon()
-        return pending
-
-    def give_up(self, pending: PendingRequest) -> None:
-        """Give up a check. The peer is told if it was sent."""
-        pending.end(NoAnswer("it was given up"))
-        if waiting := self._waiting.pop(pending.id, None):
-            self._waiting_bytes -= waiting.size_bytes
-        elif self._sent.pop(pending.id, None):
-            self._cancellations.append(pending.id)
+    def ask(self, ask: Ask) -> None:
+        """Add a call to the next frame. Raises NoAnswer if it is too large, or if too many are in flight."""
+        size_bytes, in_flight, settings = len(ask.request), len(self._waiting) + len(self._sent), self._settings
+        if size_bytes > settings.most_message_bytes:
+            raise NoAnswer(f"a request of {size_bytes} bytes is too large to travel")
+        if in_flight >= settings.most_asks or self._waiting_bytes + size_bytes > settings.most_waiting_bytes:
+            raise NoAnswer(f"{in_flight} calls are in flight already")
+        ask.stream, ask.began_s = self, self._clock()
+        ask.until_s = ask.began_s + ask.timeout_s
+        if not in_flight:
+            self._owed_since_s = ask.began_s
+        self._waiting[ask] = None
+        self._waiting_bytes += size_bytes
+        if ask.until_s < self._timer_at_s:
+            self._set_timer(ask.until_s)
+        if not self._is_writing_soon:
             self._write_soon()
 
-    async def settled(self) -> None:
-        """Return once all checks that are in flight now have an outcome."""
-        outcomes = [waiting.pending.outcome for waiting in self._waiting.values()]
-        outcomes += [pending.outcome for pending in self._sent.values()]
-        if outcomes:
-            await asyncio.wait(outcomes)
+    def give_up(self, ask: Ask) -> None:
+        """Remove a call that is in flight. The peer is told if it was sent."""
+        ask.stream = None
+        if ask.id:
+            del self._sent[ask.id]
+            self._cancellations.append(ask.id)
+            self._write_soon()
+        else:
+            del self._waiting[ask]
+            self._waiting_bytes -= len(ask.request)
 
     def announce_leave(self) -> None:
         """Tell the peer that this node leaves."""
@@ -136,12 +154,10 @@ class PeerStream:
         self._write_soon()
 
     def end(self, reason: str) -> None:
-        """End all checks without an answer."""
-        for pending in (*(waiting.pending for waiting in self._waiting.values()), *self._sent.values()):
-            pending.end(NoAnswer(reason))
-        self._waiting.clear()
-        self._sent.clear()
-        self._waiting_bytes = 0
+        """End all calls without an answer."""
+        self._set_timer(inf)
+        for ask in (*self._waiting, *self._sent.values()):
+            self._fail(ask, reason)
 
     async def run(self, frames: BidiStream) -> None:
         """Send and receive frames until the peer ends the stream. Raises StatusError if it breaks, DecodeError."""
@@ -152,59 +168,91 @@ class PeerStream:
         finally:
             self._frames = None
 
+    def _fail(self, ask: Ask, reason: str, *, is_late: bool = False) -> None:
+        if ask.stream is self:  # the end of another call may have ended it
+            self.give_up(ask)
+            ask.failure, ask.is_late = reason, is_late
+            self._on_end(self, ask)
+
+    def _set_timer(self, at_s: float) -> None:
+        if self._timer is not None:
+            self._timer.cancel()
+        self._timer, self._timer_at_s = None, at_s
+        if at_s < inf:
+            delay_s = max(_TIMER_STEP_S, at_s - self._clock())
+            self._timer = self._loop.call_later(delay_s, self._end_late_calls, context=self._context)
+
+    def _end_late_calls(self) -> None:
+        now_s, next_s = self._clock(), inf
+        self._set_timer(inf)
+        for ask in (*self._sent.values(), *self._waiting):
+            if ask.is_patient:
+                ask.until_s = max(ask.until_s, self._owed_since_s + ask.timeout_s)
+            if ask.until_s <= now_s:
+                self._fail(ask, f"no answer within {ask.timeout_s:.3g} s", is_late=True)
+            else:
+                next_s = min(next_s, ask.until_s)
+        if self.in_flight and next_s < self._timer_at_s:
+            self._set_timer(next_s)
+
     def _write_soon(self) -> None:
         if self._frames is not None and not self._is_writing_soon:
             self._is_writing_soon = True
-            self._loop.call_soon(self._loop.call_soon, self._write)
+            self._loop.call_soon(self._write, context=self._context)
 
     def _write(self) -> None:
         self._is_writing_soon = False
-        while self._frames and self._has_room and (frame := self._next_frame()) is not None:
-            self._has_room = self._frames.put(frame.SerializeToString())
+        while self._frames and self._has_room and (self._waiting or self._cancellations or self._owes_leave):
+            self._has_room = self._frames.put(self._next_frame().SerializeToString())
 
     def _has_room_again(self) -> None:
         self._has_room = True
         self._write()
 
-    def _next_frame(self) -> pb.Frame | None:
-        """The next frame; None if there is nothing to send, or if the peer has not acknowledged enough."""
-        if self._frames_written - self._frames_taken >= FRAMES_AHEAD:
-            return None
-        if not (self._waiting or self._cancellations or self._owes_leave):
-            return None
-        frame = pb.Frame(cancellations=self._cancellations, farewell=self._owes_leave)
-        self._cancellations.clear()
-        self._owes_leave = False
-        self._take_asks(frame)
-        self._frames_written += 1
+    def _next_frame(self) -> pb.Asks:
+        """A frame with the first calls that wait, as far as they fit and have the same head."""
+        frame = pb.Asks(first_id=self._next_id)
+        if self._cancellations or self._owes_leave:
+            frame.cancellations.extend(self._cancellations)
+            frame.farewell, self._owes_leave = self._owes_leave, False
+            self._cancellations.clear()
+        asks: list[Ask] = []
+        size_bytes, settings = 0, self._settings
+        for ask in self._waiting:
+            if asks and (
+                ask.head is not asks[0].head
+                or len(asks) == settings.most_asks_per_frame
+                or size_bytes + len(ask.request) > settings.most_frame_bytes
+            ):
+                break
+            asks.append(ask)
+            size_bytes += len(ask.request)
+        for ask in asks:
+            del self._waiting[ask]
+            ask.id, self._sent[self._next_id] = self._next_id, ask
+            self._next_id += 1
+            frame.requests.append(ask.request)
+            if ask.options is not None:
+                ask.options.id = ask.id
+                frame.options.append(ask.options)
+        self._waiting_bytes -= size_bytes
+        if asks and (head := asks[0].head) is not None:
+            frame.head_history, frame.head_position = head.history, head.position
         return frame
 
-    def _take_asks(self, frame: pb.Frame) -> None:
-        now_s = self._loop.time()
-        room_bytes = self._settings.most_frame_bytes
-        for pending, message, size_bytes in tuple(islice(self._waiting.values(), self._settings.most_asks_per_frame)):
-            room_bytes -= size_bytes
-            if room_bytes < 0 and frame.asks:
-                break
-            message.timeout_ms = pending.left_ms(now_s)
-            frame.asks.append(message)
-            del self._waiting[pending.id]
-            self._sent[pending.id] = pending
-            self._waiting_bytes -= size_bytes
-
     def _receive(self, raw: bytes) -> None:
-        frame = pb.Frame.FromString(raw)
+        frame = pb.Answers.FromString(raw)
+        ids, responses, sent = frame.ids[:], frame.responses[:], self._sent
+        if len(ids) != len(responses):
+            raise DecodeError(f"{len(responses)} responses for {len(ids)} calls")
         self._owed_since_s = self._clock()
-        if frame.taken != self._frames_taken:
-            self._frames_taken = frame.taken
-            self._write_soon()
-        for answer in frame.answers:
-            pending = self._sent.pop(answer.id, None)  # None if it was given up meanwhile
-            if pending is not None:
-                pending.end(answer)
         if frame.farewell:
             self.is_leaving = True
             self._on_leave()
-
-
-_MOST_MS = 2**31  # three weeks
+        for details in frame.details[:]:
+            if (ask := sent.get(details.id)) is not None:
+                ask.details, ask.failure = details, details.refusal
+        for ask_id, response in zip(ids, responses, strict=True):
+            if (ask := sent.pop(ask_id, None)) is not None:  # else it was given up meanwhile
+                ask.response, ask.stream = response, None
+                self._on_end(self, ask)

@@ -8,7 +8,6 @@ is in memory or cached, or on the other questions.
 
 from __future__ import annotations
 
-import asyncio
 from collections.abc import Mapping, Sequence
 from functools import lru_cache, partial
 from typing import cast
@@ -25,6 +24,7 @@ from ringward.model.check import NO_CONTEXT, CheckAnswer, CheckRequest, Question
 from ringward.model.errors import AuthzError, LimitExceeded
 from ringward.model.snapshot import Snapshot
 from ringward.model.tuples import EntityRef, SubjectRef
+from ringward.model.turns import give_way
 from ringward.schema.compiled import RelationTarget
 from ringward.telemetry.spans import child_span, current_span
 
@@ -34,6 +34,7 @@ STEPS_PER_TURN = 2_000
 MIN_CACHED_COST = 4
 """Entities from which on a sub-check costs more to evaluate than to cache."""
 
+_STEPS_PER_SLICE = 200  # after which the further questions of a request give way
 _MAX_ROUNDS = 24  # of reads for searches, each of which starts again
 _MAX_WALKED_SUB_CHECKS = 4  # of one question; for more, one walk of the question reads in larger batches
 _NO_RECORDS: Mapping[EntityKey, Record] = {}
@@ -51,7 +52,7 @@ async def check(
 ) -> tuple[CheckAnswer, ...]:
     """One answer per question, in order, all at the given snapshot and schema. Raises as ``CheckRun.finish``."""
     run = CheckRun(reader, plan, snapshot, request, memory)
-    return tuple(map(answer_of, run.start() or await run.finish()))
+    return tuple(map(answer_of, await run.finish()))
 
 
 def answer_of(result: Decision | AuthzError) -> CheckAnswer:
@@ -65,7 +66,7 @@ def _answer(outcome: Outcome, count: int) -> CheckAnswer:
 
 
 class CheckRun:
-    """The evaluation of one request: call ``start``, then ``finish`` if necessary. Implements ``SearchScope``."""
+    """The evaluation of one request: ``finish``, unless ``start`` decides it at once. Implements ``SearchScope``."""
 
     def __init__(
         self,
@@ -79,6 +80,7 @@ class CheckRun:
     ) -> None:
         context = request.context
         self.tally = Tally()
+        self.tally.rounds = 1
         self.overlay = overlay_of(context, plan.schema)
         self.contextual = _NO_RECORDS if context is NO_CONTEXT else contextual_records(context)
         self.wants_reasons = wants_reasons
@@ -95,10 +97,9 @@ class CheckRun:
         self._sub_checks: dict[_SubCheck, Decision] = {}
         self._undecided: dict[_SubCheck, int] = {}  # sub-checks of the last search, with their depth
 
-    def start(self) -> Sequence[Decision | AuthzError] | None:
-        """The result of each question, if memory decides all of them within one turn of the event loop."""
-        self.tally.rounds += 1
-        self._search_some()
+    def start(self, max_steps: int | None = None) -> Sequence[Decision | AuthzError] | None:
+        """The result of each question, if memory decides all within one turn of the event loop, or within max_steps."""
+        self._search_some(max_steps or STEPS_PER_TURN, max_steps or STEPS_PER_TURN)
         return None if None in self._results else cast("Sequence[Decision]", self._results)
 
     async def finish(self) -> Sequence[Decision | AuthzError]:
@@ -107,17 +108,17 @@ class CheckRun:
         Errors of the whole request are raised: SnapshotExpired, StorageFailed, Unavailable, LimitExceeded.
         """
         questions = self._request.questions
-        targets = {RelationTarget(question.subject.type, question.subject.relation) for question in questions}
+        targets = {RelationTarget(each.type, each.relation) for each in {question.subject for question in questions}}
         await self._plan.prepare(targets, fits_schema=self.overlay.fits_schema)
         for _ in range(_MAX_ROUNDS):
             while self._searched < len(questions):
-                await asyncio.sleep(0)
-                self._search_some()
+                await give_way()
+                self._search_some(_STEPS_PER_SLICE, STEPS_PER_TURN)
             if None not in self._results or not self._facts().pending:
                 break
             await self._facts().read_pending()
             self._searched = 0
-            self.start()
+            self.tally.rounds += 1
         return [result or await self._walk(question) for result, question in zip(self._results, questions, strict=True)]
 
     def fetched_record(self, subject: SubjectRef, union: Union, entity: EntityKey) -> Record | None:
@@ -148,28 +149,28 @@ class CheckRun:
             subject, union, entity = node
             self._memory.keep(subject, entity, union.name, decision)
 
-    def _search_some(self) -> None:
-        """Search the next undecided questions, for about one turn of the event loop."""
+    def _search_some(self, turn_steps: int, max_steps: int) -> None:
+        """Search the next undecided questions until turn_steps are taken. max_steps: for one question."""
         if current_span() is None:
-            self._search_turn()
+            self._search_turn(turn_steps, max_steps)
             return
         with child_span("engine.round") as span:
             assert span, "the call is traced"
             span.set_attribute("ringward.round", self.tally.rounds - 1)
-            span.set_attribute("ringward.nodes", self._search_turn())
+            span.set_attribute("ringward.nodes", self._search_turn(turn_steps, max_steps))
             span.set_attribute("ringward.entities", self._facts().pending)
 
-    def _search_turn(self) -> int:
+    def _search_turn(self, turn_steps: int, max_steps: int) -> int:
         questions, results, steps = self._request.questions, self._results, 0
-        while self._searched < len(questions) and steps < STEPS_PER_TURN:
+        while self._searched < len(questions) and steps < turn_steps:
             if results[self._searched] is None:
-                results[self._searched] = self._search(questions[self._searched])
-                steps += STEPS_PER_TURN - self.steps_left
+                results[self._searched] = self._search(questions[self._searched], max_steps)
+                steps += max_steps - self.steps_left
             self._searched += 1
         return steps
 
-    def _search(self, question: Question) -> Decision | None:
-        self.steps_left = STEPS_PER_TURN
+    def _search(self, question: Question, max_steps: int) -> Decision | None:
+        self.steps_left = max_steps
         self._undecided.clear()
         (entity_type, entity_id), subject = question.entity, question.subject
         union = self._plan.unions_for(subject).get((entity_type, question.permission))
@@ -183,9 +184,9 @@ class CheckRun:
 
     async def _walk(self, question: Question) -> Decision | AuthzError:
         """Walk the undecided sub-checks of a question, which other questions may share; else the question itself."""
-        await asyncio.sleep(0)
+        await give_way()
         walk = partial(walk_question, self._facts(), wants_reason=self.wants_reasons)
-        decision = self._search(question)
+        decision = self._search(question, STEPS_PER_TURN)
         undecided = list(self._undecided.items()) if len(self._undecided) <= _MAX_WALKED_SUB_CHECKS else []
         for (subject, union, entity), depth in undecided:
             if decision is not None:
@@ -196,7 +197,7 @@ class CheckRun:
                 break  # another branch may decide the question
             if isinstance(found, Decision):
                 self._keep((subject, union, entity), found)
-                decision = self._search(question)
+                decision = self._search(question, STEPS_PER_TURN)
         return decision or await walk(question, self._request.depth)
 
     def _facts(self) -> FactBatcher:

@@ -10,7 +10,6 @@ it may reach a node by a longer path only. If it then fails, an exhaustive walk,
 
 from __future__ import annotations
 
-import asyncio
 from collections.abc import Callable, Sequence
 from contextlib import closing, suppress
 
@@ -23,6 +22,7 @@ from ringward.engine.rewrites import RuleLeaf
 from ringward.model.check import Question
 from ringward.model.errors import AuthzError, DepthExhausted, LimitExceeded, NotFound
 from ringward.model.tuples import SubjectRef
+from ringward.model.turns import give_way
 from ringward.schema.compiled import RelationTarget
 from ringward.telemetry.spans import child_span
 
@@ -152,7 +152,7 @@ class Walk:
             tally.rounds += 1
             if visited >= next_turn:
                 next_turn = visited + NODES_PER_TURN
-                await asyncio.sleep(0)
+                await give_way()
             if self._revives:
                 self._revive()
             self._level += 1
@@ -196,7 +196,7 @@ class Walk:
             await self._evaluate(nodes[start : start + size])
             if all(root.outcome is not None for root in roots):
                 return
-            await asyncio.sleep(0)
+            await give_way()
             start += size
             size = min(2 * size, MOST_NODES_PER_READ)
 
@@ -214,7 +214,7 @@ class Walk:
         for number, node in enumerate(nodes, 1):
             evaluate(node)
             if number % NODES_PER_BATCH == 0 or rules.is_turn_over:
-                await asyncio.sleep(0)
+                await give_way()
 
     def _evaluate_if_known(self, node: SubCheck) -> None:
         if not self._is_open(node):

@@ -22,6 +22,7 @@ from ringward.model.errors import AuthzError, LimitExceeded
 from ringward.model.lookup import EntitiesRequest
 from ringward.model.snapshot import Snapshot
 from ringward.model.tuples import WILDCARD, EntityRef
+from ringward.model.turns import give_way
 from ringward.schema.compiled import RelationTarget
 from ringward.storage.reads import GraphReader, IdRange, Listing
 
@@ -53,7 +54,9 @@ async def lookup_entities(
     through: str | None = request.beyond
     while through is not None:
         ids, through = await windows.following(through, about)
+        await give_way()
         for part in _parts(sorted((ids.sure | ids.unsure) - hidden)):
+            await give_way()
             unsure = [found for found in part if found in ids.unsure]
             answers = await search.check(request.entity_type, request.permission, unsure)
             for found in part:
@@ -132,7 +135,10 @@ class _EntitySearch:
 
     async def _list_ids(self, listings: Sequence[Listing], beyond: str, about: int) -> Sequence[IdRange]:
         tenant = self._request.tenant
-        return await self._reader.list_ids(tenant, self._snapshot, listings, beyond=beyond, about=about)
+        await give_way()
+        ranges = await self._reader.list_ids(tenant, self._snapshot, listings, beyond=beyond, about=about)
+        await give_way()
+        return ranges
 
 
 def _parts(ids: Sequence[str]) -> Iterator[Sequence[str]]:

@@ -6,7 +6,6 @@ hold directly are the unknowns, listed later and window by window. Built in roun
 
 from __future__ import annotations
 
-import asyncio
 from collections.abc import Iterable, Mapping, Sequence, Set
 from dataclasses import dataclass, field
 from typing import NamedTuple
@@ -33,6 +32,7 @@ from ringward.engine.wildcards import Read, wildcard_reader
 from ringward.model.attributes import EntityAttribute
 from ringward.model.errors import AuthzError, LimitExceeded
 from ringward.model.tuples import EntityRef, EntityRelation, SubjectRef
+from ringward.model.turns import give_way
 from ringward.schema.compiled import RelationTarget
 from ringward.storage.reads import EntityRead, Facts
 
@@ -198,7 +198,7 @@ class _Builder:
                 known.learn(facts)
         for place, plan in part:
             if self._overlay.rules.is_turn_over:
-                await asyncio.sleep(0)
+                await give_way()
             equation = self._member(place, plan, self._known[EntityRef(*place[:2])].facts)
             if (place[0], place[2]) == self._target:  # group:1#member is within group:1#member, by definition
                 equation = CombinedSets(is_union=True, operands=(Extent.of((place[1],)), equation))

@@ -9,7 +9,6 @@ the same for one subject. Source: Van Gelder, The Alternating Fixpoint of Logic 
 
 from __future__ import annotations
 
-import asyncio
 from collections.abc import Iterator, Mapping, Sequence
 
 from ringward.engine.lookup.equations import (
@@ -26,6 +25,7 @@ from ringward.engine.lookup.equations import (
     intersection,
     union,
 )
+from ringward.model.turns import give_way
 from ringward.schema.components import components
 
 Holding = Mapping[DirectSubjects, frozenset[str]]
@@ -59,7 +59,7 @@ class Solver:
                 (place,) = component
                 found[place] = _Evaluation(self._equations, found, holding).extent(self._equations[place])
             if number % _EQUATIONS_PER_TURN == 0:
-                await asyncio.sleep(0)
+                await give_way()
         return found.get(wanted, NONE)
 
     async def _solve(self, component: Sequence[Place], evaluation: _Evaluation) -> None:
@@ -105,7 +105,7 @@ class _Evaluation:
                 waiting.update(dict.fromkeys(dependents[place]))
             evaluated += 1
             if evaluated % _EQUATIONS_PER_TURN == 0:
-                await asyncio.sleep(0)
+                await give_way()
         return growing
 
     def _side(

@@ -24,6 +24,7 @@ from ringward.engine.lookup.reverse_expand import (
     all_leaves,
     driving_leaves,
 )
+from ringward.model.turns import give_way
 from ringward.storage.reads import EntitiesHolding, IdRange, Listing
 
 _LEAST_WINDOW = 64
@@ -97,6 +98,7 @@ class Windows:
         short = [leaf for leaf in self._along if not listed[leaf].reaches(last)]
         open_leaves = [leaf for leaf in self._testing if leaf in short or leaf not in listed]
         listed |= await self._tested(open_leaves, candidates, beyond)
+        await give_way()
         return Window(self._evaluated(listed, candidates), through)
 
     def _evaluated(self, listed: Mapping[SetLeaf, _Listed], candidates: set[str]) -> KnownIds:

@@ -34,7 +34,8 @@ autoscaling:
   minReplicas: 3
   # Largest number of nodes. The database must allow this many times the connections of a node.
   maxReplicas: 9
-  # Target CPU use in percent of the request, averaged over all nodes.
+  # Target CPU use in percent of the request, averaged over all nodes. A target above one core, which a node hardly
+  # reaches, becomes 0.8 cores.
   cpuPercent: 70
   # Target number of calls in progress per node (`ringward_concurrency_in_use`); needs a metrics adapter. 0 turns this
   # metric off.
@@ -72,6 +73,9 @@ cluster:
   # Which nodes share a cache: all (cluster), or those of a zone (zone), which then never forward checks to another zone,
   # but cache them once per zone. Needs a zone.
   scope: cluster
+  # Which checks a node forwards to their owner: all, or only the costly ones
+  # ([when to choose which](../../docs/design/scaling.md#forwarding)).
+  forward: all
   # Address family that nodes use among each other: IPv4 or IPv6.
   ipFamily: IPv4
   # Secret that nodes show each other on the peer port. Strongly recommended.

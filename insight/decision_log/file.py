@@ -25,6 +25,7 @@ from google.protobuf.json_format import ParseError
 from ringward.insight.decision_log.search import LineFilter, as_decision
 from ringward.model.decision_log import DecisionQuery
 from ringward.model.errors import InvalidRequest, Misconfigured, StorageFailed
+from ringward.model.turns import give_way
 from ringward.proto.ringward.v1.insight_pb2 import Decision
 from ringward.telemetry.export_queue import NotTaken
 
@@ -126,7 +127,7 @@ class DecisionFile:
                     except ParseError:  # cut by a crash, or written by another program
                         log.warning("skipped a damaged line of the decision log", path=str(self._path))
                     if number % _PARSED_PER_TURN == 0:
-                        await asyncio.sleep(0)
+                        await give_way()
         except OSError as error:
             reason = (error.strerror or "").lower()
             raise StorageFailed(f"the decision log cannot be read: {reason}") from error

@@ -57,7 +57,7 @@ class DecisionTable:
         for number, record in enumerate(records, 1):
             rows.append(_stored(record))
             if number % _PER_TURN == 0:
-                await asyncio.sleep(0)
+                await asyncio.sleep(0)  # no ``give_way``: checks wait for a durable log
         try:
             await self._rows.add(rows)
         except AuthzError as error:

@@ -6,7 +6,6 @@ not enumerated: for them the result is an upper bound, taken from the direction 
 
 from __future__ import annotations
 
-import asyncio
 from collections.abc import Iterator, Sequence
 
 from ringward.engine.decisions import FAILED, Outcome
@@ -16,6 +15,7 @@ from ringward.insight.explain.evaluation import Evaluation
 from ringward.insight.explain.explanation import Effect, Proposal
 from ringward.insight.explain.members import Place
 from ringward.model.errors import LimitExceeded
+from ringward.model.turns import give_way
 
 _MAX_PROPOSALS = 5
 _FEW_PROPOSALS = 3  # in a short explanation
@@ -33,7 +33,7 @@ async def ranked_proposals(
     most = _MAX_PROPOSALS if shows_all else _FEW_PROPOSALS
     tiers: dict[tuple[int, bool], dict[Changes, Sequence[Influence]]] = {}
     for changes in candidates:
-        await asyncio.sleep(0)  # a candidate can take milliseconds, and the embedded store does not yield
+        await give_way()  # a candidate can take milliseconds, and the embedded store does not yield
         found, is_complete = await influences_of(changes, evaluation, list_ids)
         tiers.setdefault((breadth_of(changes, evaluation), not is_complete), {})[changes] = found
     proposals: list[Proposal] = []
@@ -73,7 +73,7 @@ async def _proposal(
 
 
 async def _outcomes(evaluation: Evaluation, places: Sequence[Place]) -> dict[Place, Outcome]:
-    await asyncio.sleep(0)
+    await give_way()
     try:
         return dict(zip(places, await evaluation.outcomes(places) if places else (), strict=True))
     except LimitExceeded:  # the explanation stands, and these effects are reported as uncertain

@@ -21,6 +21,7 @@ from typing import Self
 import asyncpg
 import structlog
 
+from ringward.model.current_call import waiting_for
 from ringward.model.errors import ErrorCode, LimitExceeded, OutcomeUnknown, StorageFailed, Unavailable
 from ringward.storage.postgres.connection import PooledConnection, commit
 from ringward.storage.postgres.errors import DRIVER_ERRORS, is_lost_connection, translated
@@ -117,34 +118,48 @@ class Pool:
         Raises Unavailable, StorageFailed (EXECUTION), LimitExceeded if too many are waiting, InvalidRequest
         (VALIDATION) for text the database cannot hold.
         """
-        try:
+        with waiting_for("store"):
+            try:
+                return await self._fetch_once(statement, arguments)
+            except Unavailable as error:
+                if not is_lost_connection(error.__cause__):
+                    raise
             return await self._fetch_once(statement, arguments)
-        except Unavailable as error:
-            if not is_lost_connection(error.__cause__):
-                raise
-        return await self._fetch_once(statement, arguments)
 
     @asynccontextmanager
     async def transaction(self, first: str = "") -> AsyncIterator[PooledConnection]:
         """Give a connection in a READ COMMITTED transaction, which is committed at the end of the block or undone by an
-        error. first: SQL without parameters that is sent together with BEGIN.
+        error. first: SQL without parameters that is sent together with BEGIN, and takes the locks.
 
         Raises as ``fetch``, with the code DATASTORE, and never runs again. What the driver raises inside the block
         becomes ours when it leaves the block; its cause is the driver's error. Raises OutcomeUnknown as ``commit``
         does. The connection's ``commit`` then tells when it is free again, also for a caller that is cancelled.
         """
-        async with self._connection(ErrorCode.DATASTORE) as connection:
-            await connection.execute(f"{self._begin};{first}")
-            yield connection
-            await commit(connection, patience_s=self._settings.statement_timeout_s)
+        with waiting_for("store"):
+            connection = await self._take(ErrorCode.DATASTORE)
+            try:
+                with waiting_for("lock" if first else "store"):
+                    await connection.execute(f"{self._begin};{first}")
+                yield connection
+                await commit(connection, patience_s=self._settings.statement_timeout_s)
+            except BaseException as error:
+                await self._recover(connection, error, ErrorCode.DATASTORE)
+                raise
+        self._give_back(connection)
 
     @asynccontextmanager
     async def read_transaction(self) -> AsyncIterator[PooledConnection]:
         """Give a connection whose statements all see one state, and may change nothing. Raises as ``fetch``."""
-        async with self._connection(ErrorCode.EXECUTION) as connection:
-            await connection.execute(self._begin_reading)
-            yield connection
-            await connection.execute("COMMIT")
+        with waiting_for("store"):
+            connection = await self._take(ErrorCode.EXECUTION)
+            try:
+                await connection.execute(self._begin_reading)
+                yield connection
+                await connection.execute("COMMIT")
+            except BaseException as error:
+                await self._recover(connection, error, ErrorCode.EXECUTION)
+                raise
+        self._give_back(connection)
 
     async def close(self) -> None:
         """Refuse new and waiting callers, let running ones finish, then close all connections. Idempotent.
@@ -201,7 +216,6 @@ class Pool:
         return f"Pool({self._place}, {connections.taken} in use, {connections.idle} idle, {self._waiting} waiting)"
 
     async def _fetch_once(self, statement: str, arguments: Sequence[object]) -> list[asyncpg.Record]:
-        """As ``_connection``, without the cost of a context manager, which every read would pay."""
         connection = await self._take(ErrorCode.EXECUTION)
         try:
             rows: list[asyncpg.Record] = await connection.fetch(statement, *arguments)
@@ -210,16 +224,6 @@ class Pool:
             raise
         self._give_back(connection)
         return rows
-
-    @asynccontextmanager
-    async def _connection(self, code: ErrorCode) -> AsyncIterator[PooledConnection]:
-        connection = await self._take(code)
-        try:
-            yield connection
-        except BaseException as error:
-            await self._recover(connection, error, code)
-            raise
-        self._give_back(connection)
 
     async def _take(self, code: ErrorCode) -> PooledConnection:
         await self._admit(code)

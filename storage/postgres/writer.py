@@ -33,6 +33,7 @@ from typing import TypeVar
 import asyncpg
 
 from ringward.model.backoff import Backoff
+from ringward.model.current_call import waiting_for
 from ringward.model.errors import AuthzError, ErrorCode, LimitExceeded, OutcomeUnknown, StorageFailed, Unavailable
 from ringward.model.history import SCHEDULE_AUTHOR, UNKNOWN_AUTHOR, Author
 from ringward.model.snapshot import Snapshot
@@ -331,8 +332,9 @@ class PostgresWriter:
             raise LimitExceeded(f"{self._waiting} writes are waiting already", retry_after_s=_RETRY_AFTER_S)
         self._waiting += 1
         try:
-            async with asyncio.timeout(self._patience_s):
-                await self._turns.acquire()
+            with waiting_for("queue"):
+                async with asyncio.timeout(self._patience_s):
+                    await self._turns.acquire()
         except TimeoutError as error:
             reason = f"the write was not begun: those before it took longer than {self._patience_s:g} s"
             raise Unavailable(reason, ErrorCode.DATASTORE) from error

@@ -2,13 +2,13 @@
 
 from __future__ import annotations
 
-import asyncio
 import sqlite3
 from collections.abc import Callable, Sequence
 from datetime import datetime
 from typing import Any, TypeVar
 
 from ringward.model.history import Author
+from ringward.model.turns import give_way
 from ringward.storage.history import IS_REMOVABLE, ROWS_PER_REMOVAL, microseconds_of, time_of
 from ringward.storage.sqlite.reader import Reader
 from ringward.storage.sqlite.writer import SqliteWriter
@@ -50,7 +50,7 @@ class SqliteHistoryTable:
 
     async def fetch(self, statement: str, arguments: Sequence[object]) -> Sequence[Sequence[Any]]:
         """See HistoryTable. Lets the event loop run first."""
-        await asyncio.sleep(0)
+        await give_way()
         plain = [microseconds_of(value) if isinstance(value, datetime) else value for value in arguments]
         return [(time_of(row[0]), *row[1:]) for row in self._reader.rows(statement.replace("$", "?"), plain)]
 
@@ -61,7 +61,7 @@ class SqliteHistoryTable:
             ((tenant, oldest_us),) = rows
             while oldest_us < before_us and (step := await self._remove_some(tenant, before_us)):
                 removed += step
-            await asyncio.sleep(0)
+            await give_way()
         return removed
 
     async def _remove_some(self, tenant: str, before_us: int) -> int:

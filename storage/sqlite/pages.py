@@ -7,7 +7,6 @@ the tenant once, and does not sort it again for each page. Both ways let the eve
 
 from __future__ import annotations
 
-import asyncio
 import json
 from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass
@@ -15,6 +14,7 @@ from heapq import nsmallest
 from operator import itemgetter
 from typing import TypeVar
 
+from ringward.model.turns import give_way
 from ringward.storage.reads import Page, PageRequest
 from ringward.storage.sqlite.layout import ROWS_PER_COMMIT
 from ringward.storage.sqlite.reader import Reader, Row, Timeline
@@ -64,7 +64,7 @@ async def rows_in_turns(turn: Callable[[Row | None, int], list[Row]], *, limit: 
         rows += part
         if len(part) < wanted:
             break
-        await asyncio.sleep(0)
+        await give_way()
     return rows
 
 
@@ -113,7 +113,7 @@ class _SqlitePager:
 
     async def _pause(self) -> None:
         self._timeline.ensure_readable(self._selection.number)
-        await asyncio.sleep(0)
+        await give_way()
 
     def _is_wide(self, index: Index, part: Restriction) -> bool:
         led = _leading(index, part)

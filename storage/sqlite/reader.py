@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import asyncio
 import sqlite3
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import suppress
@@ -11,6 +10,7 @@ from typing import Any, TypeVar
 
 from ringward.model.errors import AuthzError, ErrorCode, InvalidRequest, SnapshotExpired, Unavailable
 from ringward.model.snapshot import Snapshot
+from ringward.model.turns import give_way
 from ringward.storage.sqlite.connection import DRIVER_ERRORS, translated
 
 T = TypeVar("T")
@@ -188,7 +188,7 @@ async def run_in_turns(
 
     while not reader.together(turn):
         timeline.ensure_readable(number)
-        await asyncio.sleep(0)
+        await give_way()
     timeline.ensure_readable(number)
 
 

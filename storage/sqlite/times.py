@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import asyncio
 from collections.abc import Sequence
 from datetime import UTC, datetime, timedelta
 from functools import partial
@@ -10,6 +9,7 @@ from functools import partial
 from ringward.model.attributes import Attribute
 from ringward.model.snapshot import Snapshot
 from ringward.model.tuples import RelationTuple
+from ringward.model.turns import give_way
 from ringward.storage.base import StoredSince, state_expired
 from ringward.storage.sqlite.layout import CREATED, ROWS_PER_COMMIT
 from ringward.storage.sqlite.reader import Execute, Reader, Timeline
@@ -63,7 +63,7 @@ class SqliteTimeReader:
         found: list[StoredSince | None] = []
         for start in range(0, len(facts), _FACTS_PER_TURN):
             if start:
-                await asyncio.sleep(0)
+                await give_way()
             some = facts[start : start + _FACTS_PER_TURN]
             found += self._reader.together(partial(_times_of, tenant=tenant, number=number, facts=some))
         self._timeline.ensure_readable(number)

@@ -15,6 +15,7 @@ from math import inf
 from ringward.model.errors import InvalidRequest, SnapshotExpired
 from ringward.model.snapshot import Snapshot
 from ringward.model.tuples import EntityRef
+from ringward.model.turns import give_way
 from ringward.storage.encoding import attribute_version_of
 from ringward.storage.sqlite.feed import SqliteChangeReader
 from ringward.storage.sqlite.layout import CREATED, LIVE, ROWS_PER_COMMIT
@@ -94,7 +95,7 @@ class SqliteVersionReader:
             while after is not None and count < limit:
                 ((after, live),) = self._reader.rows(table.count, (_or_null(tenant), after))
                 count += int(live)
-                await asyncio.sleep(0)
+                await give_way()
         return min(count, limit)
 
     async def scan(self, tenant: str, snapshot: Snapshot) -> AsyncGenerator[Versions]:
@@ -110,7 +111,7 @@ class SqliteVersionReader:
                 if len(rows) < _ROWS_PER_STATEMENT:
                     break
                 after = [rows[-1][place] for place in (*table.key_places, -1)]
-                await asyncio.sleep(0)
+                await give_way()
 
     async def read(self, tenant: str, snapshot: Snapshot, entities: Sequence[EntityRef]) -> Sequence[Versions | None]:
         """See ``VersionReader.read_versions``."""

@@ -10,6 +10,7 @@ from contextlib import suppress
 from threading import BoundedSemaphore, Lock
 from typing import TypeVar
 
+from ringward.model.current_call import waiting_for
 from ringward.model.errors import ErrorCode, Unavailable
 from ringward.storage.sqlite.connection import DRIVER_ERRORS, translated
 
@@ -53,7 +54,8 @@ class SqliteWriter:
             raise Unavailable(f"{self._most_waiting} writes are waiting already", ErrorCode.DATASTORE)
         job = self._thread.submit(self._transact, work, publish)
         job.add_done_callback(lambda _: self._places.release())
-        return await asyncio.wrap_future(job)
+        with waiting_for("store"):
+            return await asyncio.wrap_future(job)
 
     def ensure_open(self) -> None:
         """Raise Unavailable once ``stop`` was called."""

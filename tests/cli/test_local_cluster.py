@@ -72,7 +72,9 @@ def test_make_cluster_shows_a_check_and_the_ring_and_leaves_nothing_behind(place
     )
     assert result.returncode == 0, result.stdout + result.stderr
     assert "user:cem edit document:budget?  denied" in result.stdout
-    ring = [line.split() for line in result.stdout.partition("SHARE  STATE\n")[2].splitlines()]
+    ring = [line.split() for line in result.stdout.partition("SHARE  STATE\n")[2].splitlines()[:3]]
+    status = [line.split() for line in result.stdout.partition("ENGINE LOST\n")[2].splitlines()]
+    assert sum(int(row[8]) for row in status) > 0, "checks were passed on"
     assert sorted(row[1] for row in ring) == ["east", "east", "west"]
     assert [row[-1] for row in ring] == ["serving"] * 3
     assert "serving until" not in result.stdout

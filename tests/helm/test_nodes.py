@@ -105,6 +105,38 @@ def test_the_autoscaler_looks_at_cpu_and_calls_and_owns_the_number_of_nodes() ->
     assert len(rendered(**DATABASE, autoscaling__enabled=True).one("HorizontalPodAutoscaler")["spec"]["metrics"]) == 1
 
 
+@pytest.mark.parametrize(
+    ("values", "cores"),
+    [
+        ({"size": "small"}, 0.175),
+        ({"size": "medium"}, 0.7),
+        ({"size": "large"}, 0.7),
+        ({"autoscaling__cpuPercent": 150}, 0.8),
+        ({"resources": {"requests": {"cpu": 2}}}, 0.8),
+        ({"resources": {"requests": {"cpu": "1500m"}}}, 0.8),
+        ({"resources": {"requests": {"cpu": 0.5}}}, 0.35),
+        ({"resources": {"limits": {"memory": "1Gi"}}}, 0.8),
+    ],
+)
+def test_the_autoscaler_adds_a_node_before_one_is_full(values, cores) -> None:
+    release = rendered(**DATABASE, autoscaling__enabled=True, **values)
+    target = release.one("HorizontalPodAutoscaler")["spec"]["metrics"][0]["resource"]["target"]
+    (container,) = release.one("Deployment")["spec"]["template"]["spec"]["containers"]
+    quantity = str(target.get("averageValue") or container["resources"]["requests"]["cpu"])
+    of = float(quantity.removesuffix("m")) / (1000 if quantity.endswith("m") else 1)
+    assert of * target.get("averageUtilization", 100) / 100 == pytest.approx(cores)
+
+
+def test_forwarding_reaches_the_configuration() -> None:
+    def config(**values):
+        return "".join(
+            text for each in rendered(**DATABASE, **values).all("ConfigMap") for text in each["data"].values()
+        )
+
+    assert "forward: costly" in config(cluster__forward="costly")
+    assert "forward:" not in config()
+
+
 @pytest.mark.parametrize("drain_s", [3, 15, 16, 60])
 def test_all_times_of_leaving_follow_from_one(drain_s: int) -> None:
     release = rendered("aurora", shutdown__drainSeconds=drain_s)

@@ -76,7 +76,7 @@ async def test_a_renewed_certificate_is_shown_to_peers_that_listen_and_to_those_
     handshake = Handshake(address, KEY, PROTOCOLS)
     card = NodeInfo(KEY.digest, PROTOCOLS, Member(handshake.address), NodeState.SERVING)
     service = PeerService(
-        FakeOwn().pipeline, handshake, QUICK, info=lambda: card, on_leave=lambda _: None, hot_entries=gives_nothing
+        FakeOwn().new_call, handshake, QUICK, info=lambda: card, on_leave=lambda _: None, hot_entries=gives_nothing
     )
     listener = peers.listener(service.methods())
     await listener.listen(address)

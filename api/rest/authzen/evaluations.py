@@ -80,13 +80,13 @@ class Evaluator:
         began_s = perf_counter()
         arrived = await self.single.batches.wait(request.tenant)
         if isinstance(request, CheckRequest):
-            return self.single.encode(await _results(self.single, request, arrived, began_s))
+            return self.single.encode(await self.single.results(request, arrived, began_s))
         decisions: list[bytes] = []
         for step in request.steps:
             if isinstance(step, AuthzError):
                 decisions.append(with_reason(DENIED, step))
             else:
-                results = await _results(self._bulk, step, arrived, began_s)
+                results = await self._bulk.results(step, arrived, began_s)
                 decisions += (_decision(answer.outcome) for answer in results.answers)
             if (decisions[-1] == _TRUE) is request.stops_at:
                 break
@@ -169,8 +169,3 @@ def _decision(outcome: Verdict | AuthzError) -> bytes:
     if isinstance(outcome, AuthzError):
         return with_reason(DENIED, outcome)
     return _TRUE if outcome is _ALLOWED else _FALSE
-
-
-async def _results(handler: CheckHandler, request: CheckRequest, arrived: float, began_s: float) -> CheckResults:
-    results = handler.submit(request, arrived, began_s)
-    return results if isinstance(results, CheckResults) else await results

@@ -10,7 +10,7 @@ from ringward.api.rest.exchange import ErrorResponse, Exchange, PathFields
 from ringward.api.rest.json_form import print_json
 from ringward.api.rest.request import encode_headers
 from ringward.model.caller import current_caller, is_tenant_pattern
-from ringward.model.current_call import REQUEST_ID
+from ringward.model.current_call import REQUEST_ID, note_origin
 from ringward.model.errors import AuthzError, InvalidRequest
 
 DEFAULT_TENANT = "t1"
@@ -57,7 +57,9 @@ def tenant_of(fields: PathFields) -> str:
 def require_access(exchange: Exchange) -> None:
     """Raise PermissionDenied unless the caller may use the tenant, and InvalidRequest unless the body is JSON."""
     fields = exchange.path_fields
-    current_caller().require_tenant(tenant_of(fields) if fields else DEFAULT_TENANT)
+    caller, tenant = current_caller(), tenant_of(fields) if fields else DEFAULT_TENANT
+    note_origin(tenant, caller.name)
+    caller.require_tenant(tenant)
     declared = exchange.request.headers.get("content-type", "")
     if declared != _JSON and declared.partition(";")[0].strip().lower() != _JSON:
         raise InvalidRequest(f"expected the content type {_JSON}, got {declared[:100]!r}")

@@ -21,6 +21,7 @@ from ringward.cluster.invoker.index.hot_entities import HotEntities
 from ringward.cluster.invoker.index.tenant_index import TenantIndex
 from ringward.model.errors import AuthzError
 from ringward.model.snapshot import Snapshot
+from ringward.model.turns import give_way
 from ringward.storage.versions import VersionReader, Versions
 
 log = structlog.get_logger(__name__)
@@ -31,8 +32,8 @@ IDLE_S = 60.0
 ROWS_PER_TURN = 100  # applied in less than a millisecond
 
 _COMPLETE_SHARE = 0.9  # of the budget; the rest is left for hot entities of other tenants
+_SPARE_SHARE = 0.8  # of that; a fuller index takes no tenant that is placed elsewhere
 _MIN_ROW_BYTES = 150  # a tenant that does not fit at this size is not tried
-_TURNS_FOR_CALLS = 6
 _RETRY_S = 1.0
 _NO_ROOM_PAUSE = 100  # times the duration of an attempt that found no room, so that attempts take 1 % of the time
 _RELOAD_S = 3_600.0  # for an index that is full of expired rows, once garbage collection has removed some
@@ -52,13 +53,15 @@ class LoadedTenant:
 class Indexes:
     """The indexes of a node within one memory budget. Tenants are loaded while ``run`` is running.
 
-    is_placed_here: whether a tenant should be loaded on this node. hot: entities of the other tenants.
+    is_placed_here: whether a tenant should be loaded on this node. fills_room: other tenants in use are loaded too, as
+    long as there is free room. hot: entities of the tenants that are not loaded.
     """
 
     def __init__(self, store: VersionReader, heads: HeadTracker, max_bytes: int) -> None:
         self.max_bytes = max_bytes
         self.hot = HotEntities()
         self.is_placed_here: Callable[[str], bool] = lambda _: True
+        self.fills_room = False
         self.loads = self.evictions = 0
         self._store = store
         self._heads = heads
@@ -93,6 +96,12 @@ class Indexes:
         """The tenants that are loaded or loading, with their ids."""
         return [(tenant.name, loaded) for tenant, loaded in self._loaded.items()]
 
+    @property
+    def busy(self) -> list[str]:
+        """The loaded tenants that are not idle, the most recently used first."""
+        idle_since = self._heads.now() - IDLE_S
+        return [one.name for one in sorted(self._loaded, key=lambda one: -one.used_at) if one.used_at > idle_since]
+
     def find(self, tenant: TenantHead) -> LoadedTenant | None:
         """The index of a tenant if it is at the tenant's head. Starts loading one that is missing."""
         loaded = self._loaded.get(tenant)
@@ -100,7 +109,9 @@ class Indexes:
             return loaded if loaded.horizon is not None and not loaded.backlog else None
         if self.max_bytes and tenant not in self._wanted and self._retry_at.get(tenant.name, 0) <= self._heads.now():
             self._retry_at[tenant.name] = self._heads.now() + _RETRY_S
-            if self.is_placed_here(tenant.name):
+            if self.is_placed_here(tenant.name) or (
+                self.fills_room and self._complete_bytes < self._max_complete_bytes * _SPARE_SHARE
+            ):
                 self._wanted.add(tenant)
                 self._queue.put_nowait(tenant)
         return None
@@ -127,7 +138,7 @@ class Indexes:
     async def _do_chores(self) -> None:
         while True:
             for _ in await self._chores.get():
-                await _give_way()
+                await give_way()
             self._chores.task_done()
 
     async def _try_to_load(self, tenant: TenantHead) -> None:
@@ -146,7 +157,7 @@ class Indexes:
     async def _load(self, tenant: TenantHead) -> bool:
         """Load a tenant; False if there is no room, or it was dropped meanwhile."""
         rows = await self._store.count_versions(tenant.name, self.max_bytes // _MIN_ROW_BYTES + 1)
-        if tenant.log.is_closed or not self._make_room(rows * _MIN_ROW_BYTES):
+        if tenant.log.is_closed or not self._make_room(rows * _MIN_ROW_BYTES, tenant):
             return False
         loaded = self._loaded[tenant] = LoadedTenant(TenantIndex(rows), self._heads.now())
         async with aclosing(self._store.scan_versions(tenant.name, tenant.reading.head.snapshot)) as pages:
@@ -154,10 +165,10 @@ class Indexes:
                 for part in _parts(page):
                     if not self._apply(tenant, loaded, part):
                         return False
-                    await _give_way()
+                    await give_way()
         await self._heads.read([tenant.name])  # drops the tenant if the pages may be of another history
         for _ in self._catch_up(tenant, loaded):
-            await _give_way()
+            await give_way()
         loaded.horizon = tenant.reading.head.horizon
         self.loads += tenant in self._loaded
         return tenant in self._loaded
@@ -195,17 +206,19 @@ class Indexes:
         before = loaded.index.size_bytes
         loaded.index.apply(versions)
         self._complete_bytes += loaded.index.size_bytes - before
-        if not self._make_room(0):
+        if not self._make_room(0, tenant):
             self.evictions += 1
             self._drop(tenant)
         self.shrink_hot()
         return tenant in self._loaded
 
-    def _make_room(self, size_bytes: int) -> bool:
-        """Evict idle tenants, least recently used first, if that makes enough room."""
+    def _make_room(self, size_bytes: int, wanted: TenantHead) -> bool:
+        """Evict idle tenants, least recently used first, if that makes enough room for one that is placed here."""
         missing = self._complete_bytes + size_bytes - self._max_complete_bytes
         if missing <= 0:
             return True
+        if not self.is_placed_here(wanted.name):
+            return False
         idle_since = self._heads.now() - IDLE_S
         idle = [one for one in self._loaded if one.used_at <= idle_since or not self.is_placed_here(one.name)]
         if sum(self._loaded[one].index.size_bytes for one in idle) < missing:
@@ -220,12 +233,6 @@ class Indexes:
         if (loaded := self._loaded.pop(tenant, None)) is not None:
             self._complete_bytes -= loaded.index.size_bytes
             self._chores.put_nowait(loaded.index.clear())
-
-
-async def _give_way() -> None:
-    """Yield several times: a call takes that many turns of the event loop for one round trip to the store."""
-    for _ in range(_TURNS_FOR_CALLS):
-        await asyncio.sleep(0)
 
 
 def _parts(versions: Versions) -> Iterator[Versions]:

@@ -6,7 +6,6 @@ request's snapshot.
 
 from __future__ import annotations
 
-import asyncio
 from bisect import bisect_right
 from collections.abc import Sequence
 from functools import partial
@@ -17,10 +16,11 @@ from ringward.cluster.invoker.snapshot_resolver import ResolvedRequest
 from ringward.engine.records import EntityKey, Peek, facts_from_record
 from ringward.model.snapshot import Snapshot
 from ringward.model.tuples import EntityRef
+from ringward.model.turns import give_way
 from ringward.storage.reads import EntityRead, Facts, IdRange, Listing, SubjectsHeld
 from ringward.storage.versions import IndexedStore
 
-_WORK_PER_TURN = 1_000  # in units of about a microsecond
+_WORK_PER_TURN = 300  # in units of about a microsecond
 _WORK_PER_READ = 5
 
 
@@ -59,7 +59,7 @@ class IndexReader:
             if (record := peek(f"{entity_type}:{entity_id}")) is not None:
                 found[number] = facts_from_record(record, subject, wanted)
             if self._is_turn_over(_WORK_PER_READ):
-                await asyncio.sleep(0)
+                await give_way()
                 peek = self.records()
         if len(found) < len(reads):
             await self._read_whole_entities(reads, found)
@@ -97,7 +97,7 @@ class IndexReader:
                     found[number] = facts_from_record(record, reads[number].subject, reads[number].wanted)
             self._indexes.shrink_hot()
             if self._is_turn_over(2 * _WORK_PER_READ):
-                await asyncio.sleep(0)
+                await give_way()
 
     async def _list(self, listing: IndexedListing, beyond: str, about: int) -> IdRange | None:
         """Merge the runs of a listing, keeping about the smallest keys; None if the index can't answer."""
@@ -115,7 +115,7 @@ class IndexReader:
                 smallest = sorted(keys)[: max(1, about)]
                 keys, last = set(smallest), smallest[-1]
             if self._is_turn_over(2 + len(part) // 8):
-                await asyncio.sleep(0)
+                await give_way()
                 if self._current_index() is not index:
                     return None
         return IdRange([key[len(prefix) :] for key in sorted(keys)], last and last[len(prefix) :])

@@ -82,6 +82,9 @@ distributed:
   {{- end }}
   port: {{ .Values.ports.peers }}
   scope: {{ .Values.cluster.scope }}
+  {{- if ne .Values.cluster.forward "all" }}
+  forward: {{ .Values.cluster.forward }}
+  {{- end }}
   {{- if eq .Values.zone.from "value" }}
   zone: {{ .Values.zone.value | quote }}
   {{- else if eq .Values.zone.from "node" }}

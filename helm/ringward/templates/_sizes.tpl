@@ -1,5 +1,6 @@
 {{/* What a size sets. Memory is requested in full. The cache is a share of the limit, so that it follows `resources`;
-without a limit that would be a share of the machine, so it is then fixed. */}}
+without a limit that would be a share of the machine, so it is then fixed. No size requests more than one core, since
+a node can hardly use more, and the autoscaler goes by the share of the request. */}}
 {{- define "ringward.sizes" -}}
 small:
   resources:
@@ -17,7 +18,7 @@ medium:
   connections: 20
 large:
   resources:
-    requests: {cpu: "2", memory: 4Gi}
+    requests: {cpu: "1", memory: 4Gi}
     limits: {memory: 4Gi}
   cache: {max_cost: 37%, number_of_counters: 1200000}
   cacheWithoutLimit: 1536MiB

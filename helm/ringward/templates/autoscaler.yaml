@@ -12,7 +12,15 @@ spec:
     - type: Resource
       resource:
         name: cpu
+        {{- $resources := .Values.resources | default (include "ringward.size" . | fromYaml).resources }}
+        {{- $cpu := dig "requests" "cpu" (dig "limits" "cpu" 0 $resources) $resources | toString }}
+        {{- $cores := hasSuffix "m" $cpu | ternary (divf (trimSuffix "m" $cpu) 1000) (float64 $cpu) }}
+        {{- /* A node can't reach a higher target, and a share of no request is unknown: neither would ever add a node. */}}
+        {{- if or (not $cores) (gt (mulf $cores .Values.autoscaling.cpuPercent) 100.0) }}
+        target: {type: AverageValue, averageValue: 800m}
+        {{- else }}
         target: {type: Utilization, averageUtilization: {{ .Values.autoscaling.cpuPercent }}}
+        {{- end }}
     {{- if .Values.autoscaling.callsInProgress }}
     - type: Pods
       pods:

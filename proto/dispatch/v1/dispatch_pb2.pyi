@@ -1,3 +1,4 @@
+from ringward.proto.base.v1 import service_pb2 as _service_pb2
 from ringward.proto.ringward.v1 import inspect_pb2 as _inspect_pb2
 from google.protobuf.internal import containers as _containers
 from google.protobuf.internal import enum_type_wrapper as _enum_type_wrapper
@@ -8,63 +9,124 @@ from typing import ClassVar as _ClassVar, Optional as _Optional, Union as _Union
 
 DESCRIPTOR: _descriptor.FileDescriptor
 
-class Frame(_message.Message):
-    __slots__ = ("asks", "cancellations", "answers", "taken", "farewell")
-    ASKS_FIELD_NUMBER: _ClassVar[int]
-    CANCELLATIONS_FIELD_NUMBER: _ClassVar[int]
-    ANSWERS_FIELD_NUMBER: _ClassVar[int]
-    TAKEN_FIELD_NUMBER: _ClassVar[int]
-    FAREWELL_FIELD_NUMBER: _ClassVar[int]
-    asks: _containers.RepeatedCompositeFieldContainer[Ask]
-    cancellations: _containers.RepeatedScalarFieldContainer[int]
-    answers: _containers.RepeatedCompositeFieldContainer[Answer]
-    taken: int
-    farewell: bool
-    def __init__(self, asks: _Optional[_Iterable[_Union[Ask, _Mapping[str, object]]]] = ..., cancellations: _Optional[_Iterable[int]] = ..., answers: _Optional[_Iterable[_Union[Answer, _Mapping[str, object]]]] = ..., taken: _Optional[int] = ..., farewell: _Optional[bool] = ...) -> None: ...
+class Method(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
+    __slots__ = ()
+    METHOD_CHECK: _ClassVar[Method]
+    METHOD_BULK_CHECK: _ClassVar[Method]
+    METHOD_EXPAND: _ClassVar[Method]
+    METHOD_LOOKUP_ENTITY: _ClassVar[Method]
+    METHOD_LOOKUP_ENTITY_STREAM: _ClassVar[Method]
+    METHOD_LOOKUP_SUBJECT: _ClassVar[Method]
+    METHOD_SUBJECTS: _ClassVar[Method]
+METHOD_CHECK: Method
+METHOD_BULK_CHECK: Method
+METHOD_EXPAND: Method
+METHOD_LOOKUP_ENTITY: Method
+METHOD_LOOKUP_ENTITY_STREAM: Method
+METHOD_LOOKUP_SUBJECT: Method
+METHOD_SUBJECTS: Method
 
-class Ask(_message.Message):
-    __slots__ = ("id", "request", "timeout_ms", "wants_evidence", "request_id", "traceparent", "tracestate", "max_staleness_s", "max_outage_staleness_s", "wants_reason", "head_history", "head_position")
+class Asks(_message.Message):
+    __slots__ = ("first_id", "requests", "options", "head_history", "head_position", "cancellations", "farewell")
+    FIRST_ID_FIELD_NUMBER: _ClassVar[int]
+    REQUESTS_FIELD_NUMBER: _ClassVar[int]
+    OPTIONS_FIELD_NUMBER: _ClassVar[int]
+    HEAD_HISTORY_FIELD_NUMBER: _ClassVar[int]
+    HEAD_POSITION_FIELD_NUMBER: _ClassVar[int]
+    CANCELLATIONS_FIELD_NUMBER: _ClassVar[int]
+    FAREWELL_FIELD_NUMBER: _ClassVar[int]
+    first_id: int
+    requests: _containers.RepeatedScalarFieldContainer[bytes]
+    options: _containers.RepeatedCompositeFieldContainer[AskOptions]
+    head_history: str
+    head_position: str
+    cancellations: _containers.RepeatedScalarFieldContainer[int]
+    farewell: bool
+    def __init__(self, first_id: _Optional[int] = ..., requests: _Optional[_Iterable[bytes]] = ..., options: _Optional[_Iterable[_Union[AskOptions, _Mapping[str, object]]]] = ..., head_history: _Optional[str] = ..., head_position: _Optional[str] = ..., cancellations: _Optional[_Iterable[int]] = ..., farewell: _Optional[bool] = ...) -> None: ...
+
+class AskOptions(_message.Message):
+    __slots__ = ("id", "method", "request_id", "traceparent", "tracestate", "max_staleness_s", "max_outage_staleness_s", "wants_reasons")
     ID_FIELD_NUMBER: _ClassVar[int]
-    REQUEST_FIELD_NUMBER: _ClassVar[int]
-    TIMEOUT_MS_FIELD_NUMBER: _ClassVar[int]
-    WANTS_EVIDENCE_FIELD_NUMBER: _ClassVar[int]
+    METHOD_FIELD_NUMBER: _ClassVar[int]
     REQUEST_ID_FIELD_NUMBER: _ClassVar[int]
     TRACEPARENT_FIELD_NUMBER: _ClassVar[int]
     TRACESTATE_FIELD_NUMBER: _ClassVar[int]
     MAX_STALENESS_S_FIELD_NUMBER: _ClassVar[int]
     MAX_OUTAGE_STALENESS_S_FIELD_NUMBER: _ClassVar[int]
-    WANTS_REASON_FIELD_NUMBER: _ClassVar[int]
-    HEAD_HISTORY_FIELD_NUMBER: _ClassVar[int]
-    HEAD_POSITION_FIELD_NUMBER: _ClassVar[int]
+    WANTS_REASONS_FIELD_NUMBER: _ClassVar[int]
     id: int
-    request: bytes
-    timeout_ms: int
-    wants_evidence: bool
+    method: Method
     request_id: str
     traceparent: str
     tracestate: str
     max_staleness_s: float
     max_outage_staleness_s: float
-    wants_reason: bool
-    head_history: str
-    head_position: str
-    def __init__(self, id: _Optional[int] = ..., request: _Optional[bytes] = ..., timeout_ms: _Optional[int] = ..., wants_evidence: _Optional[bool] = ..., request_id: _Optional[str] = ..., traceparent: _Optional[str] = ..., tracestate: _Optional[str] = ..., max_staleness_s: _Optional[float] = ..., max_outage_staleness_s: _Optional[float] = ..., wants_reason: _Optional[bool] = ..., head_history: _Optional[str] = ..., head_position: _Optional[str] = ...) -> None: ...
+    wants_reasons: bool
+    def __init__(self, id: _Optional[int] = ..., method: _Optional[_Union[Method, str]] = ..., request_id: _Optional[str] = ..., traceparent: _Optional[str] = ..., tracestate: _Optional[str] = ..., max_staleness_s: _Optional[float] = ..., max_outage_staleness_s: _Optional[float] = ..., wants_reasons: _Optional[bool] = ...) -> None: ...
 
-class Request(_message.Message):
-    __slots__ = ("tenant", "schema_version", "snap_token", "questions", "depth", "context")
-    TENANT_FIELD_NUMBER: _ClassVar[int]
+class Answers(_message.Message):
+    __slots__ = ("ids", "responses", "details", "farewell")
+    IDS_FIELD_NUMBER: _ClassVar[int]
+    RESPONSES_FIELD_NUMBER: _ClassVar[int]
+    DETAILS_FIELD_NUMBER: _ClassVar[int]
+    FAREWELL_FIELD_NUMBER: _ClassVar[int]
+    ids: _containers.RepeatedScalarFieldContainer[int]
+    responses: _containers.RepeatedScalarFieldContainer[bytes]
+    details: _containers.RepeatedCompositeFieldContainer[AnswerDetails]
+    farewell: bool
+    def __init__(self, ids: _Optional[_Iterable[int]] = ..., responses: _Optional[_Iterable[bytes]] = ..., details: _Optional[_Iterable[_Union[AnswerDetails, _Mapping[str, object]]]] = ..., farewell: _Optional[bool] = ...) -> None: ...
+
+class AnswerDetails(_message.Message):
+    __slots__ = ("id", "refusal", "cause", "staleness_s", "is_token_replaced", "snapshot", "schema_version", "reasons")
+    class Cause(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
+        __slots__ = ()
+        CAUSE_UNSPECIFIED: _ClassVar[AnswerDetails.Cause]
+        CAUSE_REQUEST: _ClassVar[AnswerDetails.Cause]
+        CAUSE_FAILURE: _ClassVar[AnswerDetails.Cause]
+    CAUSE_UNSPECIFIED: AnswerDetails.Cause
+    CAUSE_REQUEST: AnswerDetails.Cause
+    CAUSE_FAILURE: AnswerDetails.Cause
+    ID_FIELD_NUMBER: _ClassVar[int]
+    REFUSAL_FIELD_NUMBER: _ClassVar[int]
+    CAUSE_FIELD_NUMBER: _ClassVar[int]
+    STALENESS_S_FIELD_NUMBER: _ClassVar[int]
+    IS_TOKEN_REPLACED_FIELD_NUMBER: _ClassVar[int]
+    SNAPSHOT_FIELD_NUMBER: _ClassVar[int]
     SCHEMA_VERSION_FIELD_NUMBER: _ClassVar[int]
-    SNAP_TOKEN_FIELD_NUMBER: _ClassVar[int]
-    QUESTIONS_FIELD_NUMBER: _ClassVar[int]
-    DEPTH_FIELD_NUMBER: _ClassVar[int]
-    CONTEXT_FIELD_NUMBER: _ClassVar[int]
-    tenant: str
+    REASONS_FIELD_NUMBER: _ClassVar[int]
+    id: int
+    refusal: str
+    cause: AnswerDetails.Cause
+    staleness_s: float
+    is_token_replaced: bool
+    snapshot: Snapshot
     schema_version: str
-    snap_token: str
-    questions: _containers.RepeatedCompositeFieldContainer[Question]
-    depth: int
-    context: Context
-    def __init__(self, tenant: _Optional[str] = ..., schema_version: _Optional[str] = ..., snap_token: _Optional[str] = ..., questions: _Optional[_Iterable[_Union[Question, _Mapping[str, object]]]] = ..., depth: _Optional[int] = ..., context: _Optional[_Union[Context, _Mapping[str, object]]] = ...) -> None: ...
+    reasons: _containers.RepeatedCompositeFieldContainer[Reason]
+    def __init__(self, id: _Optional[int] = ..., refusal: _Optional[str] = ..., cause: _Optional[_Union[AnswerDetails.Cause, str]] = ..., staleness_s: _Optional[float] = ..., is_token_replaced: _Optional[bool] = ..., snapshot: _Optional[_Union[Snapshot, _Mapping[str, object]]] = ..., schema_version: _Optional[str] = ..., reasons: _Optional[_Iterable[_Union[Reason, _Mapping[str, object]]]] = ...) -> None: ...
+
+class Reason(_message.Message):
+    __slots__ = ("facts", "is_cached")
+    FACTS_FIELD_NUMBER: _ClassVar[int]
+    IS_CACHED_FIELD_NUMBER: _ClassVar[int]
+    facts: _containers.RepeatedScalarFieldContainer[str]
+    is_cached: bool
+    def __init__(self, facts: _Optional[_Iterable[str]] = ..., is_cached: _Optional[bool] = ...) -> None: ...
+
+class Snapshot(_message.Message):
+    __slots__ = ("xmin", "xmax", "in_progress")
+    XMIN_FIELD_NUMBER: _ClassVar[int]
+    XMAX_FIELD_NUMBER: _ClassVar[int]
+    IN_PROGRESS_FIELD_NUMBER: _ClassVar[int]
+    xmin: int
+    xmax: int
+    in_progress: _containers.RepeatedScalarFieldContainer[int]
+    def __init__(self, xmin: _Optional[int] = ..., xmax: _Optional[int] = ..., in_progress: _Optional[_Iterable[int]] = ...) -> None: ...
+
+class EntityStream(_message.Message):
+    __slots__ = ("responses",)
+    RESPONSES_FIELD_NUMBER: _ClassVar[int]
+    responses: _containers.RepeatedCompositeFieldContainer[_service_pb2.PermissionLookupEntityStreamResponse]
+    def __init__(self, responses: _Optional[_Iterable[_Union[_service_pb2.PermissionLookupEntityStreamResponse, _Mapping[str, object]]]] = ...) -> None: ...
 
 class Question(_message.Message):
     __slots__ = ("entity_type", "entity_id", "permission", "subject_type", "subject_id", "subject_relation", "arguments")
@@ -84,153 +146,15 @@ class Question(_message.Message):
     arguments: _containers.RepeatedScalarFieldContainer[str]
     def __init__(self, entity_type: _Optional[str] = ..., entity_id: _Optional[str] = ..., permission: _Optional[str] = ..., subject_type: _Optional[str] = ..., subject_id: _Optional[str] = ..., subject_relation: _Optional[str] = ..., arguments: _Optional[_Iterable[str]] = ...) -> None: ...
 
-class Context(_message.Message):
-    __slots__ = ("tuples", "attributes", "json")
-    TUPLES_FIELD_NUMBER: _ClassVar[int]
-    ATTRIBUTES_FIELD_NUMBER: _ClassVar[int]
-    JSON_FIELD_NUMBER: _ClassVar[int]
-    tuples: _containers.RepeatedCompositeFieldContainer[Tuple]
-    attributes: _containers.RepeatedCompositeFieldContainer[Attribute]
-    json: str
-    def __init__(self, tuples: _Optional[_Iterable[_Union[Tuple, _Mapping[str, object]]]] = ..., attributes: _Optional[_Iterable[_Union[Attribute, _Mapping[str, object]]]] = ..., json: _Optional[str] = ...) -> None: ...
-
-class Tuple(_message.Message):
-    __slots__ = ("entity_type", "entity_id", "relation", "subject_type", "subject_id", "subject_relation")
-    ENTITY_TYPE_FIELD_NUMBER: _ClassVar[int]
-    ENTITY_ID_FIELD_NUMBER: _ClassVar[int]
-    RELATION_FIELD_NUMBER: _ClassVar[int]
-    SUBJECT_TYPE_FIELD_NUMBER: _ClassVar[int]
-    SUBJECT_ID_FIELD_NUMBER: _ClassVar[int]
-    SUBJECT_RELATION_FIELD_NUMBER: _ClassVar[int]
-    entity_type: str
-    entity_id: str
-    relation: str
-    subject_type: str
-    subject_id: str
-    subject_relation: str
-    def __init__(self, entity_type: _Optional[str] = ..., entity_id: _Optional[str] = ..., relation: _Optional[str] = ..., subject_type: _Optional[str] = ..., subject_id: _Optional[str] = ..., subject_relation: _Optional[str] = ...) -> None: ...
-
-class Attribute(_message.Message):
-    __slots__ = ("entity_type", "entity_id", "name", "kind", "booleans", "strings", "integers", "doubles")
-    ENTITY_TYPE_FIELD_NUMBER: _ClassVar[int]
-    ENTITY_ID_FIELD_NUMBER: _ClassVar[int]
-    NAME_FIELD_NUMBER: _ClassVar[int]
-    KIND_FIELD_NUMBER: _ClassVar[int]
-    BOOLEANS_FIELD_NUMBER: _ClassVar[int]
-    STRINGS_FIELD_NUMBER: _ClassVar[int]
-    INTEGERS_FIELD_NUMBER: _ClassVar[int]
-    DOUBLES_FIELD_NUMBER: _ClassVar[int]
-    entity_type: str
-    entity_id: str
-    name: str
-    kind: int
-    booleans: _containers.RepeatedScalarFieldContainer[bool]
-    strings: _containers.RepeatedScalarFieldContainer[str]
-    integers: _containers.RepeatedScalarFieldContainer[int]
-    doubles: _containers.RepeatedScalarFieldContainer[float]
-    def __init__(self, entity_type: _Optional[str] = ..., entity_id: _Optional[str] = ..., name: _Optional[str] = ..., kind: _Optional[int] = ..., booleans: _Optional[_Iterable[bool]] = ..., strings: _Optional[_Iterable[str]] = ..., integers: _Optional[_Iterable[int]] = ..., doubles: _Optional[_Iterable[float]] = ...) -> None: ...
-
-class Answer(_message.Message):
-    __slots__ = ("id", "finding", "error", "staleness_s")
-    ID_FIELD_NUMBER: _ClassVar[int]
-    FINDING_FIELD_NUMBER: _ClassVar[int]
-    ERROR_FIELD_NUMBER: _ClassVar[int]
-    STALENESS_S_FIELD_NUMBER: _ClassVar[int]
-    id: int
-    finding: bytes
-    error: Error
-    staleness_s: float
-    def __init__(self, id: _Optional[int] = ..., finding: _Optional[bytes] = ..., error: _Optional[_Union[Error, _Mapping[str, object]]] = ..., staleness_s: _Optional[float] = ...) -> None: ...
-
-class Finding(_message.Message):
-    __slots__ = ("outcomes", "snapshot", "schema_version", "evidence", "ahead")
-    OUTCOMES_FIELD_NUMBER: _ClassVar[int]
-    SNAPSHOT_FIELD_NUMBER: _ClassVar[int]
-    SCHEMA_VERSION_FIELD_NUMBER: _ClassVar[int]
-    EVIDENCE_FIELD_NUMBER: _ClassVar[int]
-    AHEAD_FIELD_NUMBER: _ClassVar[int]
-    outcomes: _containers.RepeatedCompositeFieldContainer[Outcome]
-    snapshot: Snapshot
-    schema_version: str
-    evidence: Evidence
-    ahead: _containers.RepeatedCompositeFieldContainer[KeptAnswer]
-    def __init__(self, outcomes: _Optional[_Iterable[_Union[Outcome, _Mapping[str, object]]]] = ..., snapshot: _Optional[_Union[Snapshot, _Mapping[str, object]]] = ..., schema_version: _Optional[str] = ..., evidence: _Optional[_Union[Evidence, _Mapping[str, object]]] = ..., ahead: _Optional[_Iterable[_Union[KeptAnswer, _Mapping[str, object]]]] = ...) -> None: ...
-
-class Outcome(_message.Message):
-    __slots__ = ("verdict", "error", "check_count", "reason", "cached")
-    class Verdict(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
-        __slots__ = ()
-        VERDICT_UNSPECIFIED: _ClassVar[Outcome.Verdict]
-        VERDICT_ALLOWED: _ClassVar[Outcome.Verdict]
-        VERDICT_DENIED: _ClassVar[Outcome.Verdict]
-    VERDICT_UNSPECIFIED: Outcome.Verdict
-    VERDICT_ALLOWED: Outcome.Verdict
-    VERDICT_DENIED: Outcome.Verdict
-    VERDICT_FIELD_NUMBER: _ClassVar[int]
-    ERROR_FIELD_NUMBER: _ClassVar[int]
-    CHECK_COUNT_FIELD_NUMBER: _ClassVar[int]
-    REASON_FIELD_NUMBER: _ClassVar[int]
-    CACHED_FIELD_NUMBER: _ClassVar[int]
-    verdict: Outcome.Verdict
-    error: Error
-    check_count: int
-    reason: Reason
-    cached: bool
-    def __init__(self, verdict: _Optional[_Union[Outcome.Verdict, str]] = ..., error: _Optional[_Union[Error, _Mapping[str, object]]] = ..., check_count: _Optional[int] = ..., reason: _Optional[_Union[Reason, _Mapping[str, object]]] = ..., cached: _Optional[bool] = ...) -> None: ...
-
-class Reason(_message.Message):
-    __slots__ = ("facts",)
-    FACTS_FIELD_NUMBER: _ClassVar[int]
-    facts: _containers.RepeatedScalarFieldContainer[str]
-    def __init__(self, facts: _Optional[_Iterable[str]] = ...) -> None: ...
-
-class Snapshot(_message.Message):
-    __slots__ = ("xmin", "xmax", "in_progress")
-    XMIN_FIELD_NUMBER: _ClassVar[int]
-    XMAX_FIELD_NUMBER: _ClassVar[int]
-    IN_PROGRESS_FIELD_NUMBER: _ClassVar[int]
-    xmin: int
-    xmax: int
-    in_progress: _containers.RepeatedScalarFieldContainer[int]
-    def __init__(self, xmin: _Optional[int] = ..., xmax: _Optional[int] = ..., in_progress: _Optional[_Iterable[int]] = ...) -> None: ...
-
-class Evidence(_message.Message):
-    __slots__ = ("since", "until", "history", "keys")
-    SINCE_FIELD_NUMBER: _ClassVar[int]
-    UNTIL_FIELD_NUMBER: _ClassVar[int]
-    HISTORY_FIELD_NUMBER: _ClassVar[int]
-    KEYS_FIELD_NUMBER: _ClassVar[int]
-    since: Snapshot
-    until: Snapshot
-    history: str
-    keys: _containers.RepeatedScalarFieldContainer[int]
-    def __init__(self, since: _Optional[_Union[Snapshot, _Mapping[str, object]]] = ..., until: _Optional[_Union[Snapshot, _Mapping[str, object]]] = ..., history: _Optional[str] = ..., keys: _Optional[_Iterable[int]] = ...) -> None: ...
-
 class Error(_message.Message):
-    __slots__ = ("kind", "message", "code", "retry_after_s", "place")
+    __slots__ = ("kind", "message", "code")
     KIND_FIELD_NUMBER: _ClassVar[int]
     MESSAGE_FIELD_NUMBER: _ClassVar[int]
     CODE_FIELD_NUMBER: _ClassVar[int]
-    RETRY_AFTER_S_FIELD_NUMBER: _ClassVar[int]
-    PLACE_FIELD_NUMBER: _ClassVar[int]
     kind: str
     message: str
     code: int
-    retry_after_s: float
-    place: Place
-    def __init__(self, kind: _Optional[str] = ..., message: _Optional[str] = ..., code: _Optional[int] = ..., retry_after_s: _Optional[float] = ..., place: _Optional[_Union[Place, _Mapping[str, object]]] = ...) -> None: ...
-
-class Place(_message.Message):
-    __slots__ = ("line", "column", "source_line", "hint")
-    LINE_FIELD_NUMBER: _ClassVar[int]
-    COLUMN_FIELD_NUMBER: _ClassVar[int]
-    SOURCE_LINE_FIELD_NUMBER: _ClassVar[int]
-    HINT_FIELD_NUMBER: _ClassVar[int]
-    line: int
-    column: int
-    source_line: str
-    hint: str
-    def __init__(self, line: _Optional[int] = ..., column: _Optional[int] = ..., source_line: _Optional[str] = ..., hint: _Optional[str] = ...) -> None: ...
+    def __init__(self, kind: _Optional[str] = ..., message: _Optional[str] = ..., code: _Optional[int] = ...) -> None: ...
 
 class CardRequest(_message.Message):
     __slots__ = ()
@@ -279,22 +203,22 @@ class WarmRequest(_message.Message):
     def __init__(self, address: _Optional[str] = ..., zone: _Optional[str] = ..., weight: _Optional[int] = ..., most: _Optional[int] = ...) -> None: ...
 
 class WarmAnswers(_message.Message):
-    __slots__ = ("answers",)
+    __slots__ = ("answers", "tenants")
     ANSWERS_FIELD_NUMBER: _ClassVar[int]
+    TENANTS_FIELD_NUMBER: _ClassVar[int]
     answers: _containers.RepeatedCompositeFieldContainer[KeptAnswer]
-    def __init__(self, answers: _Optional[_Iterable[_Union[KeptAnswer, _Mapping[str, object]]]] = ...) -> None: ...
+    tenants: _containers.RepeatedScalarFieldContainer[str]
+    def __init__(self, answers: _Optional[_Iterable[_Union[KeptAnswer, _Mapping[str, object]]]] = ..., tenants: _Optional[_Iterable[str]] = ...) -> None: ...
 
 class KeptAnswer(_message.Message):
-    __slots__ = ("key", "depth", "outcome", "evidence")
+    __slots__ = ("key", "depth", "outcome")
     KEY_FIELD_NUMBER: _ClassVar[int]
     DEPTH_FIELD_NUMBER: _ClassVar[int]
     OUTCOME_FIELD_NUMBER: _ClassVar[int]
-    EVIDENCE_FIELD_NUMBER: _ClassVar[int]
     key: _containers.RepeatedScalarFieldContainer[str]
     depth: int
-    outcome: Outcome
-    evidence: Evidence
-    def __init__(self, key: _Optional[_Iterable[str]] = ..., depth: _Optional[int] = ..., outcome: _Optional[_Union[Outcome, _Mapping[str, object]]] = ..., evidence: _Optional[_Union[Evidence, _Mapping[str, object]]] = ...) -> None: ...
+    outcome: bytes
+    def __init__(self, key: _Optional[_Iterable[str]] = ..., depth: _Optional[int] = ..., outcome: _Optional[bytes] = ...) -> None: ...
 
 class DescribeRequest(_message.Message):
     __slots__ = ("with_others", "tenants")

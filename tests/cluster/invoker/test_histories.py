@@ -11,6 +11,7 @@ import asyncio
 import random
 from collections import Counter
 from collections.abc import Iterator, Sequence
+from contextlib import suppress
 from dataclasses import replace
 from functools import lru_cache, partial
 from itertools import count
@@ -27,7 +28,7 @@ from ringward.cluster.invoker import cache, invalidation_log, placement
 from ringward.cluster.invoker.index import indexes, reader, tenant_index, versioned_records
 from ringward.cluster.invoker.placement import Placement
 from ringward.cluster.invoker.results import CheckResults, NoAnswer
-from ringward.cluster.invoker.routed_checker import RoutedChecker
+from ringward.cluster.invoker.routed_checker import Forward, RoutedChecker
 from ringward.cluster.invoker.subject_spread import SubjectSpread
 from ringward.cluster.member import Member
 from ringward.cluster.task_group import kept_running
@@ -38,7 +39,7 @@ from ringward.engine.lookup.subjects import lookup_subjects
 from ringward.engine.plan import Plan
 from ringward.model.attributes import Attribute, AttributeKind, AttributeValue
 from ringward.model.check import NO_CONTEXT, CheckRequest, Question
-from ringward.model.errors import InvalidRequest, NotFound, SnapshotExpired
+from ringward.model.errors import AuthzError, InvalidRequest, NotFound, SnapshotExpired
 from ringward.model.lookup import EntitiesRequest, SubjectsRequest
 from ringward.model.snapshot import Snapshot, decode_snap_token, encode_snap_token
 from ringward.model.tuples import EntityRef, RelationTuple, SubjectRef
@@ -53,8 +54,7 @@ from tests.support.memory_reader import MemoryReader
 from tests.support.naive import NaiveEvaluator, outcome_of
 
 DEEP = 10_000
-NODES = 4
-HISTORIES_PER_CASE = 4
+HISTORIES_PER_CASE = 4  # three and six nodes, with either value of distributed.forward
 T = TypeVar("T")
 
 _ATTRIBUTES = tuple(
@@ -80,6 +80,7 @@ def thresholds_for_small_data() -> Iterator[None]:
     with pytest.MonkeyPatch.context() as patch:
         patch.setattr(placement, "SubjectSpread", partial(SubjectSpread, 100))
         patch.setattr("ringward.engine.overlay._TURN_S", inf)  # time must not decide the course of a history
+        patch.setattr("ringward.cluster.invoker.routed_checker.CHEAP_STEPS", 3)
         patch.setattr(engine, "MIN_CACHED_COST", 1)
         patch.setattr(indexes, "ROWS_PER_TURN", 3)
         patch.setattr(versioned_records, "MAX_NARROW", 1)
@@ -110,10 +111,32 @@ class Node:
         stack.catalog._by_text.update({text: _plan(text) for text in history.schemas})  # no threads, for the same
         self.me = address
         self.ring = _ring_of(frozenset({address}))
-        router = RoutedChecker(stack.local, history, self, address, stack.heads)
+        router = RoutedChecker(
+            stack.local,
+            history,
+            self,
+            address,
+            heads=stack.heads,
+            indexes=stack.indexes,
+            forwards_all=history.forwards_all,
+        )
         if chance.random() < 0.3:
             router.placement = PlacementByQuestion(self)
         self.local, self.routed = stack.invoker(), stack.invoker(router)
+
+
+class Sent:
+    """A forwarded check; any error makes the node that was called answer."""
+
+    def __init__(self, answer, on_end) -> None:
+        self._task = asyncio.create_task(answer)
+        self._task.add_done_callback(lambda task: task.cancelled() or (task.exception(), on_end()))
+        self.cancel = self._task.cancel
+
+    def results(self) -> CheckResults | None:
+        with suppress(NoAnswer, AuthzError):
+            return self._task.result()
+        return None
 
 
 class History:
@@ -133,7 +156,8 @@ class History:
         self.written: list[str] = []
         self.locked: set[Item] = set()
         self.acknowledged: list[Snapshot] = []
-        self.nodes = [Node(self, f"node-{number}:5000") for number in range(NODES)]
+        self.forwards_all = seed % 2 == 0
+        self.nodes = [Node(self, f"node-{number}:5000") for number in range(3 if seed % 4 < 2 else 6)]
 
     async def run(self) -> None:
         self._write_schema()
@@ -154,10 +178,10 @@ class History:
 
     # --- PeerChecker: what nodes do when a question is somebody else's ---
 
-    async def ask(
-        self, address: str, request: CheckRequest, *, timeout_s: float, head: StoreHead | None = None
-    ) -> CheckResults:
-        assert timeout_s > 0
+    def send(self, address, request, on_end, *, head, **_) -> Sent:
+        return Sent(self._answer(address, request, head), on_end)
+
+    async def _answer(self, address: str, request: CheckRequest, head: StoreHead | None) -> CheckResults:
         await self._pause()
         if self.chance.random() < 0.1:
             raise NoAnswer("gone")
@@ -228,7 +252,7 @@ class History:
 
     def _change_rings(self) -> None:
         """Nodes join and leave, and for a while not all believe the same."""
-        present = self.chance.sample(self.nodes, self.chance.randint(1, NODES))
+        present = self.chance.sample(self.nodes, self.chance.randint(1, len(self.nodes)))
         for node in self.nodes:
             if self.chance.random() < 0.7:
                 node.ring = _ring_of(frozenset(other.me for other in [*present, node]))
@@ -292,7 +316,10 @@ class History:
             await invoker.refresh(["t1"])
             await self._pause()
         answered = invoker.submit(request, arrived)
-        if not isinstance(answered, CheckResults):
+        if isinstance(answered, Forward):
+            answered = await invoker.finish(answered.request, answered)
+            self.seen["forwarded"] += 1
+        elif not isinstance(answered, CheckResults):
             answered = await answered
         elif not any(answered.cached):
             self.seen["old tokens from memory" if request.snap_token else "from memory"] += 1
@@ -379,6 +406,7 @@ def test_answers_are_exact_when_all_limits_are_tiny(runner: asyncio.Runner, case
         patch.setattr(tenant_index, "MIN_EXPIRED_ROWS", 1)
         patch.setattr(reader, "_WORK_PER_TURN", 1)
         patch.setattr(engine, "STEPS_PER_TURN", 5)
+        patch.setattr(engine, "_STEPS_PER_SLICE", 2)
         for one in range(seed, seed + HISTORIES_PER_CASE):
             runner.run(History(case, case.schema, one).run())
 
@@ -413,7 +441,15 @@ def test_answers_are_exact_while_grants_change(runner: asyncio.Runner) -> None:
         history = FolderHistory(seed)
         runner.run(history.run())
         seen += history.seen
-    for event in ("loads", "evictions", "hits", "from memory", "old tokens from memory", "replaced tokens"):
+    for event in (
+        "loads",
+        "evictions",
+        "hits",
+        "forwarded",
+        "from memory",
+        "old tokens from memory",
+        "replaced tokens",
+    ):
         assert seen[event] > 20, seen
 
 

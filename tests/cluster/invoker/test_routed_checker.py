@@ -2,98 +2,28 @@
 
 from __future__ import annotations
 
-import asyncio
 from collections.abc import AsyncIterator
-from typing import Any, cast
 
 import pytest
 
 from ringward.api.batches import CheckBatches
+from ringward.api.rpc import forwarding
 from ringward.cluster.hashring.ring import Ring
 from ringward.cluster.invoker import routed_checker
-from ringward.cluster.invoker.placement import routing_key
-from ringward.cluster.invoker.results import OF_THE_REQUEST, CheckResults, NoAnswer
-from ringward.cluster.invoker.routed_checker import RoutedChecker
+from ringward.cluster.invoker.results import NoAnswer
 from ringward.cluster.invoker.warm_up import WarmUp
 from ringward.cluster.member import Member
-from ringward.cluster.peers.incoming import IncomingCheck, OwnPipeline
-from ringward.cluster.peers.peer import _message_of
+from ringward.cluster.task_group import kept_running
 from ringward.model.check import CheckRequest, Context, PermissionsRequest, Question, Verdict
-from ringward.model.current_call import CallStaleness, StalenessBound, is_token_replaced, note_staleness, time_limited
-from ringward.model.errors import AuthzError, NotFound, Unavailable
+from ringward.model.current_call import CallStaleness, StalenessBound, is_token_replaced, time_limited
+from ringward.model.errors import NotFound, Unavailable
 from ringward.model.snapshot import encode_snap_token
 from ringward.model.tuples import EntityRef, RelationTuple, SubjectRef
-from ringward.node.check_stack import CheckStack
-from ringward.node.settings import NodeSettings
-from ringward.storage.base import Changeset, Storage
+from ringward.storage.base import Changeset
 from ringward.storage.sqlite import SqliteStorage
-from ringward.storage.versions import StoreHead, StoreUpdate
+from tests.support.two_stacks import ME, PEER, TwoStacks
 
 SCHEMA = "entity user {} entity doc { relation viewer @user  permission view = viewer }"
-ME, PEER = "me:5000", "peer:5000"
-
-
-class Heads:
-    """One node's connection to the store. trouble: "refuses" or "hangs", for head reads."""
-
-    def __init__(self, storage: SqliteStorage) -> None:
-        self.reads = 0
-        self.trouble = ""
-        self._storage = storage
-
-    def __getattr__(self, name: str) -> Any:
-        return getattr(self._storage, name)
-
-    async def read_head(self, *arguments: Any) -> StoreUpdate:
-        self.reads += 1
-        if self.trouble == "hangs":
-            await asyncio.Event().wait()
-        if self.trouble:
-            raise Unavailable("connection refused")
-        return await self._storage.read_head(*arguments)
-
-
-class Node:
-    """A node and its peer over one store, with a clock that barely moves. fails: what asking the peer raises."""
-
-    def __init__(self, storage: SqliteStorage) -> None:
-        self.ring = Ring.of([Member(ME), Member(PEER)])
-        self.now_s = 0.0
-        self.store, self.peer_store = Heads(storage), Heads(storage)
-        self.local = CheckStack.over(cast("Storage", self.store), NodeSettings())
-        self.peer = CheckStack.over(cast("Storage", self.peer_store), NodeSettings())
-        self.local.heads.now = self.peer.heads.now = self._now
-        self.routed = RoutedChecker(self.local.local, self, self, ME, self.local.heads)
-        self.invoker = self.local.invoker(self.routed)
-        self.asked: list[str] = []
-        self.timeouts_s: list[float] = []
-        self.fails: Exception | None = None
-
-    def _now(self) -> float:
-        self.now_s += 1e-6
-        return self.now_s
-
-    async def ask(
-        self, address: str, request: CheckRequest, *, timeout_s: float, head: StoreHead | None = None
-    ) -> CheckResults:
-        self.asked.append(address)
-        self.timeouts_s.append(timeout_s)
-        if self.fails is not None:
-            raise self.fails
-        peer, ends = self.peer.invoker(), asyncio.Queue[tuple[int, CheckResults | AuthzError, float | None]]()
-        own = OwnPipeline(CheckBatches(peer).join, peer.submit, self.peer.heads.is_at_head, lambda _: None)
-        async with asyncio.TaskGroup() as group:
-            IncomingCheck(_message_of(request, head), own, group, lambda *end: ends.put_nowait(end)).begin(may_run=True)
-            _, outcome, age_s = await ends.get()
-        if isinstance(outcome, AuthzError):
-            raise outcome if isinstance(outcome, OF_THE_REQUEST) else NoAnswer(str(outcome))
-        note_staleness(age_s)
-        return outcome
-
-    def user_of(self, owner: str) -> str:
-        """A user whose questions that node owns."""
-        users = (f"u{number}" for number in range(1000))
-        return next(user for user in users if self.ring.owner(routing_key("t1", SubjectRef("user", user))) == owner)
 
 
 def _question(user: str, doc: str) -> Question:
@@ -113,8 +43,9 @@ async def version(storage: SqliteStorage) -> str:
 
 
 @pytest.fixture
-def node(storage: SqliteStorage) -> Node:
-    return Node(storage)
+async def node(storage: SqliteStorage) -> AsyncIterator[TwoStacks]:
+    async with TwoStacks(storage).connected() as node:
+        yield node
 
 
 async def share(storage: SqliteStorage, user: str, doc: str = "plan") -> None:
@@ -125,30 +56,29 @@ async def unshare(storage: SqliteStorage, user: str, doc: str = "plan") -> None:
     await storage.write("t1", [Changeset(tuples_deleted=[RelationTuple("doc", doc, "viewer", "user", user)])])
 
 
-async def may_view(node: Node, *users: str, doc: str = "plan", version: str = "", token: str = "") -> list[bool]:
+async def may_view(node: TwoStacks, *users: str, doc: str = "plan", version: str = "", token: str = "") -> list[bool]:
     questions = tuple(_question(user, doc) for user in users)
     arrived = await CheckBatches(node.invoker).wait("t1")
-    results = node.invoker.submit(CheckRequest("t1", questions, 20, token, version), arrived)
-    answered = results if isinstance(results, CheckResults) else await results
+    answered = await node.permission.check.results(CheckRequest("t1", questions, 20, token, version), arrived, 0.0)
     return [answer.verdict() is Verdict.ALLOWED for answer in answered.answers]
 
 
 @pytest.mark.parametrize(("size", "asked"), [(1000, [PEER]), (1001, [])])
-async def test_a_large_context_is_not_forwarded(node: Node, version: str, size: int, asked: list[str]) -> None:
+async def test_a_large_context_is_not_forwarded(node: TwoStacks, version: str, size: int, asked: list[str]) -> None:
     user = node.user_of(PEER)
     context = Context(tuple(RelationTuple("doc", str(number), "viewer", "user", user) for number in range(size)))
     results = await node.invoker.check(CheckRequest("t1", (_question(user, "7"),), 20, "", version, context=context))
     assert (results.answers[0].verdict(), node.asked) == (Verdict.ALLOWED, asked)
 
 
-async def test_this_node_answers_what_it_owns(storage: SqliteStorage, node: Node, version: str) -> None:
+async def test_this_node_answers_what_it_owns(storage: SqliteStorage, node: TwoStacks, version: str) -> None:
     user = node.user_of(ME)
     await share(storage, user)
     assert await may_view(node, user, version=version) == [True]
     assert node.asked == []
 
 
-async def test_the_owner_is_asked_for_what_it_owns(storage: SqliteStorage, node: Node, version: str) -> None:
+async def test_the_owner_is_asked_for_what_it_owns(storage: SqliteStorage, node: TwoStacks, version: str) -> None:
     user = node.user_of(PEER)
     await share(storage, user)
     assert await may_view(node, user, version=version) == [True]
@@ -156,7 +86,7 @@ async def test_the_owner_is_asked_for_what_it_owns(storage: SqliteStorage, node:
     assert (node.local.cache.counts.asked, node.peer.cache.counts.asked) == (0, 1)
 
 
-async def test_all_questions_about_a_subject_have_one_owner(node: Node, version: str) -> None:
+async def test_all_questions_about_a_subject_have_one_owner(node: TwoStacks, version: str) -> None:
     for doc in "abc":
         await may_view(node, node.user_of(PEER), doc=doc, version=version)
         await may_view(node, node.user_of(ME), doc=doc, version=version)
@@ -164,7 +94,7 @@ async def test_all_questions_about_a_subject_have_one_owner(node: Node, version:
 
 
 async def test_questions_asked_together_go_to_the_owner_of_the_first(
-    storage: SqliteStorage, node: Node, version: str
+    storage: SqliteStorage, node: TwoStacks, version: str
 ) -> None:
     theirs, mine = node.user_of(PEER), node.user_of(ME)
     await share(storage, mine)
@@ -175,24 +105,24 @@ async def test_questions_asked_together_go_to_the_owner_of_the_first(
 
 
 async def test_without_an_answer_from_the_owner_this_node_answers(
-    storage: SqliteStorage, node: Node, version: str
+    storage: SqliteStorage, node: TwoStacks, version: str
 ) -> None:
     user = node.user_of(PEER)
     await share(storage, user)
     node.fails = NoAnswer("gone")
     assert await may_view(node, user, version=version) == [True]
-    assert node.local.cache.counts.asked == 1
+    assert (node.local.cache.counts.asked, node.routed.counts.unanswered) == (1, 1)
 
 
-async def test_an_error_about_the_request_reaches_the_caller(node: Node, version: str) -> None:
-    node.fails = NotFound("no such schema")
-    with pytest.raises(NotFound, match="no such schema"):
-        await may_view(node, node.user_of(PEER), version=version)
-    assert node.local.cache.counts.asked == 0
+async def test_an_error_about_the_request_reaches_the_caller(node: TwoStacks, version: str) -> None:
+    question = Question(EntityRef("doc", "plan"), "fly", SubjectRef("user", node.user_of(PEER)))
+    (answer,) = (await node.invoker.check(CheckRequest("t1", (question,), 20, "", version))).answers
+    assert isinstance(answer.outcome, NotFound)
+    assert (node.asked, node.routed.counts.unanswered, node.connection.state.failed) == ([PEER], 0, 0)
 
 
 @pytest.mark.usefixtures("version")
-async def test_a_hot_answer_is_kept_near_and_stays_exact(storage: SqliteStorage, node: Node) -> None:
+async def test_a_hot_answer_is_kept_near_and_stays_exact(storage: SqliteStorage, node: TwoStacks) -> None:
     user = node.user_of(PEER)
     await share(storage, user)
     assert [await may_view(node, user) for _ in range(20)] == [[True]] * 20
@@ -205,7 +135,7 @@ async def test_a_hot_answer_is_kept_near_and_stays_exact(storage: SqliteStorage,
 
 
 @pytest.mark.usefixtures("version")
-async def test_an_answer_near_is_not_used_under_a_newer_schema(storage: SqliteStorage, node: Node) -> None:
+async def test_an_answer_near_is_not_used_under_a_newer_schema(storage: SqliteStorage, node: TwoStacks) -> None:
     user = node.user_of(PEER)
     await share(storage, user)
     assert [await may_view(node, user) for _ in range(6)] == [[True]] * 6  # kept near by now
@@ -216,7 +146,7 @@ async def test_an_answer_near_is_not_used_under_a_newer_schema(storage: SqliteSt
 @pytest.mark.usefixtures("version")
 @pytest.mark.parametrize("trouble", ["refuses", "hangs"])
 async def test_a_node_that_cannot_read_the_head_asks_the_owner(
-    storage: SqliteStorage, node: Node, monkeypatch: pytest.MonkeyPatch, trouble: str
+    storage: SqliteStorage, node: TwoStacks, monkeypatch: pytest.MonkeyPatch, trouble: str
 ) -> None:
     user = node.user_of(PEER)
     await share(storage, user)
@@ -231,7 +161,7 @@ async def test_a_node_that_cannot_read_the_head_asks_the_owner(
 
 
 @pytest.mark.usefixtures("version")
-async def test_own_checks_fail_until_the_head_can_be_read_again(node: Node) -> None:
+async def test_own_checks_fail_until_the_head_can_be_read_again(node: TwoStacks) -> None:
     node.store.trouble = "refuses"
     with pytest.raises(Unavailable):
         await may_view(node, node.user_of(ME))
@@ -242,7 +172,7 @@ async def test_own_checks_fail_until_the_head_can_be_read_again(node: Node) -> N
 
 
 @pytest.mark.usefixtures("version")
-async def test_an_owner_at_the_same_head_reads_once_a_second(node: Node) -> None:
+async def test_an_owner_at_the_same_head_reads_once_a_second(node: TwoStacks) -> None:
     for doc in "abcde":
         await may_view(node, node.user_of(PEER), doc=doc)
     reads = node.peer_store.reads
@@ -254,7 +184,7 @@ async def test_an_owner_at_the_same_head_reads_once_a_second(node: Node) -> None
 
 
 @pytest.mark.usefixtures("version")
-async def test_an_owner_that_knows_the_tenant_at_an_older_head_reads(storage: SqliteStorage, node: Node) -> None:
+async def test_an_owner_that_knows_the_tenant_at_an_older_head_reads(storage: SqliteStorage, node: TwoStacks) -> None:
     user = node.user_of(PEER)
     assert await may_view(node, user) == [False]
     await share(storage, user)
@@ -266,7 +196,7 @@ async def test_an_owner_that_knows_the_tenant_at_an_older_head_reads(storage: Sq
 
 
 @pytest.mark.usefixtures("version")
-async def test_a_head_of_another_history_spares_no_read(node: Node) -> None:
+async def test_a_head_of_another_history_spares_no_read(node: TwoStacks) -> None:
     (tenant,) = await node.peer.heads.read(["t1"])
     head = tenant.reading.head
     assert node.peer.heads.is_at_head("t1", head.history, head.position)
@@ -274,7 +204,7 @@ async def test_a_head_of_another_history_spares_no_read(node: Node) -> None:
 
 
 @pytest.mark.usefixtures("version")
-async def test_a_stale_head_spares_no_read(storage: SqliteStorage, node: Node) -> None:
+async def test_a_stale_head_spares_no_read(storage: SqliteStorage, node: TwoStacks) -> None:
     user = node.user_of(PEER)
     with CallStaleness(StalenessBound(outage_s=60)):
         assert await may_view(node, user) == [False]
@@ -287,7 +217,7 @@ async def test_a_stale_head_spares_no_read(storage: SqliteStorage, node: Node) -
 @pytest.mark.parametrize("bound", [StalenessBound(outage_s=60), StalenessBound(usual_s=60)])
 @pytest.mark.parametrize("own_trouble", ["", "refuses"])
 async def test_an_owner_with_an_older_head_never_undoes_an_acknowledged_revocation(
-    storage: SqliteStorage, node: Node, bound: StalenessBound, own_trouble: str
+    storage: SqliteStorage, node: TwoStacks, bound: StalenessBound, own_trouble: str
 ) -> None:
     user = node.user_of(PEER)
     await share(storage, user)
@@ -302,7 +232,9 @@ async def test_an_owner_with_an_older_head_never_undoes_an_acknowledged_revocati
 
 
 @pytest.mark.usefixtures("version")
-async def test_a_node_without_a_head_refuses_an_answer_older_than_its_write(storage: SqliteStorage, node: Node) -> None:
+async def test_a_node_without_a_head_refuses_an_answer_older_than_its_write(
+    storage: SqliteStorage, node: TwoStacks
+) -> None:
     user = node.user_of(PEER)
     await share(storage, user)
     assert await may_view(node, user) == [True]
@@ -316,7 +248,7 @@ async def test_a_node_without_a_head_refuses_an_answer_older_than_its_write(stor
 
 @pytest.mark.usefixtures("version")
 async def test_the_client_is_told_of_a_token_that_only_the_owner_finds_expired(
-    storage: SqliteStorage, node: Node
+    storage: SqliteStorage, node: TwoStacks
 ) -> None:
     user = node.user_of(PEER)
     await share(storage, user)
@@ -329,7 +261,7 @@ async def test_the_client_is_told_of_a_token_that_only_the_owner_finds_expired(
 
 
 @pytest.mark.usefixtures("version")
-async def test_many_unrouted_requests_place_their_tenant_here(node: Node) -> None:
+async def test_many_unrouted_requests_place_their_tenant_here(node: TwoStacks) -> None:
     node.ring = Ring.of(Member(f"node-{number}:5000") for number in range(10))
     assert not node.routed.placement.is_placed_here("t1", me=ME)
     for _ in range(800):
@@ -340,22 +272,46 @@ async def test_many_unrouted_requests_place_their_tenant_here(node: Node) -> Non
 
 
 @pytest.mark.usefixtures("version")
-async def test_warm_up_caches_repeated_questions_and_then_recent_ones(node: Node) -> None:
+async def test_warm_up_caches_repeated_questions_and_then_recent_ones(node: TwoStacks) -> None:
     for doc in "aabcde":
         await may_view(node, node.user_of(ME), doc=doc)
-    hottest = await WarmUp(node.local.cache, node.invoker).hottest(lambda one: one.questions[0].entity.id != "e", 2)
+    hottest = await WarmUp(node.local.cache, node.local.indexes, node.invoker).hottest(
+        lambda one: one.questions[0].entity.id != "e", 2
+    )
     assert [one.questions[0].entity.id for one in hottest] == ["a", "d"]
-    await WarmUp(node.peer.cache, node.peer.invoker()).take_over(hottest)
+    await WarmUp(node.peer.cache, node.peer.indexes, node.peer.invoker()).take_over(hottest)
     questions = tuple(_question(node.user_of(ME), doc) for doc in "abd")
     assert (await node.peer.invoker().check(CheckRequest("t1", questions, 20))).cached == [True, False, True]
 
 
-async def test_the_owner_has_half_of_the_time_that_is_left(node: Node, version: str) -> None:
+async def test_the_owner_has_half_of_the_time_that_is_left(node: TwoStacks, version: str) -> None:
     user = node.user_of(PEER)
     await may_view(node, user, version=version)
     with time_limited(0.5):
         await may_view(node, user, version=version)
     with time_limited(1000.0):
         await may_view(node, user, version=version)
-    assert node.timeouts_s[0] == node.timeouts_s[2] == routed_checker.PATIENCE_S
-    assert 0 < node.timeouts_s[1] <= 0.25
+    unlimited_s, short_s, long_s = (timeout_s for _, timeout_s in node.sent)
+    assert unlimited_s == long_s == forwarding.PATIENCE_S
+    assert short_s <= 0.25
+
+
+async def test_with_costly_only_what_memory_decides_in_few_steps_stays_here(storage: SqliteStorage) -> None:
+    await storage.write_schema("t1", SCHEMA.replace("@user", "@user @doc#viewer"))
+    groups = [
+        RelationTuple("doc", "wide", "viewer", "doc", str(n), "viewer") for n in range(2 * routed_checker.CHEAP_STEPS)
+    ]
+    await storage.write("t1", [Changeset(groups)])
+    async with TwoStacks(storage, forwards_all=False).connected() as node:
+        user = node.user_of(PEER)
+        await share(storage, user, "7")
+        assert await may_view(node, user, doc="7") == [True]
+        assert len(node.asked) == 1, "the tenant is not loaded yet"
+        async with kept_running(node.local.indexes.run):
+            await node.local.indexes.settled()
+        assert [await may_view(node, user, doc=doc) for doc in "78"] == [[True], [False]]
+        assert (len(node.asked), node.routed.counts.near) == (1, 2)
+        assert await may_view(node, user, doc="wide") == [True]
+        assert len(node.asked) == 2
+        node.fails = NoAnswer("gone")
+        assert await may_view(node, user, doc="wide") == [True]

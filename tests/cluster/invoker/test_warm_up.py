@@ -1,11 +1,12 @@
 """A node that joins evaluates the hottest questions of another one."""
 
 from ringward.cluster.invoker.warm_up import WarmUp
-from tests.cluster.invoker.pipeline import MEMBERSHIP, Pipeline, request, write
+from ringward.cluster.task_group import kept_running
+from tests.cluster.invoker.pipeline import MEMBERSHIP, SCHEMA, Pipeline, request, write
 
 
 def warm_up(pipeline):
-    return WarmUp(pipeline.cache, pipeline.invoker)
+    return WarmUp(pipeline.cache, pipeline.indexes, pipeline.invoker)
 
 
 async def test_the_wanted_questions_with_most_hits_are_taken_over(storage, pipeline):
@@ -26,3 +27,26 @@ async def test_a_question_of_a_deleted_version_is_skipped(pipeline):
     taker = warm_up(pipeline)
     await taker.take_over([request("ann", schema_version="gone"), request("bob")])
     assert taker.taken == 1
+
+
+async def test_busy_tenants_are_in_memory_when_the_loading_returns(storage, pipeline):
+    await pipeline.load()
+    assert pipeline.indexes.busy == ["t1"]
+    newcomer = Pipeline(storage)
+    async with kept_running(newcomer.indexes.run):
+        await warm_up(newcomer).load(["deleted", "t1"])
+        assert newcomer.indexes.tenants == {"loading": 0, "complete": 1, "partial": 0}
+    pipeline.skipped_s = 3600
+    assert pipeline.indexes.busy == []
+
+
+async def test_a_tenant_placed_elsewhere_takes_free_room_and_evicts_nobody(storage, pipeline):
+    pipeline.indexes.is_placed_here = lambda _: False
+    assert await pipeline.load() is None
+    pipeline.indexes.fills_room, pipeline.skipped_s = True, 10
+    held = await pipeline.load()
+    await storage.write_schema("t2", SCHEMA)
+    await write(storage, *(f"doc:{n}#viewer@user:{n}" for n in range(200)), tenant="t2")
+    pipeline.indexes._max_complete_bytes = 200 * 150 + held.index.size_bytes // 2  # room for either
+    assert await pipeline.load("t2") is None
+    assert (pipeline.indexes.busy, pipeline.indexes.evictions) == (["t1"], 0)

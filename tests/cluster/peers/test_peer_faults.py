@@ -14,11 +14,9 @@ import grpc
 import pytest
 from structlog.testing import capture_logs
 
-from ringward.cluster.invoker.results import CheckResults, NoAnswer
+from ringward.cluster.invoker.results import NoAnswer
 from ringward.cluster.peers.breaker import BreakerState
 from ringward.cluster.peers.peers import Peers
-from ringward.cluster.peers.wire_requests import ask_to_proto
-from ringward.model.check import CheckRequest
 from ringward.proto.dispatch.v1 import dispatch_pb2 as pb
 from ringward.transport.calls import BidiStream
 from tests.cluster.peers.peer_process import peer_process
@@ -42,7 +40,7 @@ IMPATIENT = replace(QUICK, connecting_s=0.5)
 pytestmark = pytest.mark.usefixtures("carriers")
 
 
-async def outcome(asked: Awaitable[CheckResults]) -> CheckResults | NoAnswer:
+async def outcome(asked: Awaitable[bytes]) -> bytes | NoAnswer:
     try:
         return await asked
     except NoAnswer as none:
@@ -63,7 +61,7 @@ def state_of(peers: Peers) -> BreakerState:
 
 
 async def is_answered(peers: Peers, address: str) -> bool:
-    return isinstance(await outcome(ask(peers, address, timeout_s=PATIENCE_S)), CheckResults)
+    return isinstance(await outcome(ask(peers, address, timeout_s=PATIENCE_S)), bytes)
 
 
 async def assert_fails_fast(peers: Peers, address: str) -> None:
@@ -151,6 +149,15 @@ async def test_whoever_joins_late_is_let_go_with_the_first() -> None:
             await first
 
 
+async def test_a_patient_call_ends_when_the_peer_stands_still() -> None:
+    with peer_process() as there:
+        async with asking() as peers:
+            await ask(peers, there.address)
+            there.signal(signal.SIGSTOP)
+            with pytest.raises(NoAnswer, match=r"no answer within 0\.8 s"):
+                await ask(peers, there.address, timeout_s=PATIENCE_S, is_patient=True)
+
+
 async def test_a_peer_that_stood_still_before_it_was_first_asked() -> None:
     with peer_process() as there:
         there.signal(signal.SIGSTOP)
@@ -193,7 +200,6 @@ async def test_a_peer_that_stands_still_costs_little_memory() -> None:
                     assert conversation._waiting_bytes <= 5_000_000
                 assert conversation.in_flight == 0
                 assert conversation._waiting_bytes == 0
-            assert conversation._frames_written <= 5
 
 
 async def test_an_asking_peer_that_does_not_read_is_not_read_and_costs_others_nothing() -> None:
@@ -207,19 +213,19 @@ async def test_an_asking_peer_that_does_not_read_is_not_read_and_costs_others_no
         async with asyncio.TaskGroup() as group:
             group.create_task(stream.run(lambda _: stream.pause(), has_room.set))
             for sent in range(1_000_000):
-                asks = [wire_ask(request(entity_id="x"), sent * 64 + n, tenant="t" * 10_000) for n in range(64)]
+                frame = pb.Asks(first_id=sent * 64, requests=[request(entity_id="x" * 10_000)] * 64)
                 has_room.clear()
-                if not stream.put(pb.Frame(asks=asks).SerializeToString()):
+                if not stream.put(frame.SerializeToString()):
                     await has_room.wait()
 
     async def is_stuck() -> bool:
         before = sent
         await asyncio.sleep(0.2)
-        assert await ask(peers, there.address) == answered(request())
+        assert await ask(peers, there.address) == request()
         return sent == before
 
     async with (
-        serving(FakeOwn(), settings=settings) as there,
+        serving(FakeOwn(answer=bytes), settings=settings) as there,
         asking() as peers,
         calling("rude:1") as client,
         client.open_stream(there.address) as (rude_stream, _),
@@ -231,12 +237,6 @@ async def test_an_asking_peer_that_does_not_read_is_not_read_and_costs_others_no
         rude.cancel()
         with pytest.raises(asyncio.CancelledError):
             await rude
-
-
-def wire_ask(asked: CheckRequest, ask_id: int, tenant: str) -> pb.Ask:
-    message = ask_to_proto(replace(asked, tenant=tenant))
-    message.id, message.timeout_ms = ask_id, 60_000
-    return message
 
 
 @pytest.mark.parametrize(
@@ -270,7 +270,7 @@ async def test_a_frame_of_garbage_ends_that_stream_alone() -> None:
         await ask(peers, there.address)
 
 
-async def talk_nonsense(address: str) -> CheckResults:
+async def talk_nonsense(address: str) -> bytes:
     async with calling("mad:1") as client, client.open_stream(address) as (stream, _):
         stream.put(b"\xff\xff\xff")
         await stream.run(lambda _: None, lambda: None)

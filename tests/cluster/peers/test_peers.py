@@ -10,37 +10,18 @@ import grpc
 import pytest
 from structlog.testing import capture_logs
 
-from ringward.cluster.invoker.results import CheckResults, NoAnswer
+from ringward.cluster.invoker.results import NoAnswer
 from ringward.cluster.member import Member
 from ringward.cluster.peers.breaker import BreakerState
 from ringward.cluster.peers.handshake import ClusterKey, Handshake
 from ringward.cluster.peers.node_info import CARD, PROTOCOLS, NodeInfo, NodeState, PeerRefused, Protocols
 from ringward.cluster.peers.peers import Peers
 from ringward.cluster.peers.settings import PeerSettings
-from ringward.model.check import CheckAnswer, CheckRequest
 from ringward.model.current_call import (
-    EXACT,
-    CallStaleness,
     CurrentCall,
-    RequestIds,
-    StalenessBound,
     current_call,
-    note_staleness,
     set_call,
-    staleness_bound,
 )
-from ringward.model.errors import (
-    AuthzError,
-    InvalidRequest,
-    LimitExceeded,
-    NotFound,
-    RuleFailed,
-    SnapshotExpired,
-    Unavailable,
-)
-from ringward.telemetry.sampling import Sampled, Sampler, TraceParent
-from ringward.telemetry.spans import Span, use_span
-from ringward.telemetry.tracing import Sampling, Tracer
 from tests.cluster.peers.proxy import Proxy
 from tests.cluster.peers.two_nodes import (
     KEY,
@@ -59,6 +40,8 @@ from tests.support.eventually import eventually, wait_until
 from tests.support.processes import free_port
 
 pytestmark = pytest.mark.usefixtures("carriers")
+
+FAILURE = {"refusal": "its database is away", "cause": "CAUSE_FAILURE"}
 
 
 def state_of(peers: Peers) -> BreakerState:
@@ -87,89 +70,58 @@ async def test_each_gets_its_own_answer_when_thousands_ask_at_once_both_ways() -
 async def test_asks_that_come_together_share_frames() -> None:
     async with serving(FakeOwn()) as there, asking() as peers:
         await ask(peers, there.address)
-        conversation = peers._peers[there.address][0]._stream
-        assert conversation is not None
-        before = conversation._frames_written
+        frames, stream = [], peers.at(there.address)._stream
+        next_frame = stream._next_frame
+        stream._next_frame = lambda: frames.append(next_frame()) or frames[-1]
         async with asyncio.TaskGroup() as group:
             for n in range(100):
                 group.create_task(ask(peers, there.address, request(entity_id=str(n))))
-        assert conversation._frames_written - before <= 3
+        assert [len(frame.requests) for frame in frames] == [100]
 
 
-@pytest.mark.parametrize("error", [InvalidRequest("a"), NotFound("b"), SnapshotExpired("c"), RuleFailed("d")])
-async def test_an_error_that_speaks_of_the_request_is_raised(error: AuthzError) -> None:
-    async with serving(FakeOwn(error=error)) as there, asking() as peers:
-        with pytest.raises(type(error), match=str(error)):
-            await ask(peers, there.address)
-        assert (peers.states[0].answered, state_of(peers)) == (1, BreakerState.CLOSED)
-
-
-async def test_how_old_an_answer_may_be_goes_along_and_how_old_it_is_comes_back() -> None:
-    accepted = []
-
-    class Own(FakeOwn):
-        async def answer(self, request: CheckRequest) -> CheckResults:
-            accepted.append(bound := staleness_bound())
-            note_staleness(bound.usual_s / 2 or None)
-            return await super().answer(request)
-
-    async with serving(Own()) as there, asking() as peers:
-        ages = []
-        for bound in (StalenessBound(5.0, 60.0), EXACT):
-            with CallStaleness(bound) as staleness:
+async def test_a_refused_request_does_not_count_against_the_peer() -> None:
+    own = FakeOwn(refusal={"refusal": "no such permission", "cause": "CAUSE_REQUEST"})
+    async with serving(own) as there, asking() as peers:
+        for _ in range(3 * QUICK.breaker.strikes):
+            with pytest.raises(NoAnswer, match="no such permission"):
                 await ask(peers, there.address)
-            ages.append(staleness.age_s)
+        assert (peers.states[0].failed, state_of(peers)) == (0, BreakerState.CLOSED)
+
+
+async def test_a_patient_call_outlasts_its_timeout_while_the_peer_is_heard() -> None:
+    own = FakeOwn()
+    async with serving(own) as there, asking(settings=tolerating(silence_s=3600)) as peers:
         await ask(peers, there.address)
-    assert accepted == [(5.0, 60.0), EXACT, EXACT]
-    assert ages == [2.5, None]
+        patient = asyncio.ensure_future(ask(peers, there.address, request("wait"), 2.0, is_patient=True))
+        await is_late(peers, there.address, timeout_s=2.2)
+        own.may_answer.set()
+        assert await patient == answered(request("wait"))
 
 
-async def test_one_that_speaks_of_the_peer_is_no_answer() -> None:
-    async with serving(FakeOwn(error=Unavailable("its database is away"))) as there, asking() as peers:
-        with pytest.raises(NoAnswer, match="could not answer: its database is away"):
+async def test_a_failure_of_the_peer_is_counted() -> None:
+    async with serving(FakeOwn(refusal=FAILURE)) as there, asking() as peers:
+        with pytest.raises(NoAnswer, match="its database is away"):
             await ask(peers, there.address)
         assert peers.states[0].failed == 1
 
 
-async def test_so_is_one_of_a_single_question() -> None:
-    class Own(FakeOwn):
-        async def answer(self, request: CheckRequest) -> CheckResults:
-            sent = await super().answer(request)
-            return sent._replace(answers=(CheckAnswer(Unavailable("its database is away"), 1),))
-
-    async with serving(Own()) as there, asking() as peers:
-        with pytest.raises(NoAnswer, match="its database is away"):
-            await ask(peers, there.address)
-
-
-async def test_so_are_answers_to_other_questions() -> None:
-    class Own(FakeOwn):
-        async def answer(self, request: CheckRequest) -> CheckResults:
-            sent = await super().answer(request)
-            return sent._replace(answers=(*sent.answers, *sent.answers))
-
-    async with serving(Own()) as there, asking() as peers:
-        with pytest.raises(NoAnswer, match="2 answers to 1 questions"):
-            await ask(peers, there.address)
-
-
 async def test_a_peer_that_cannot_answer_again_and_again_is_left_alone() -> None:
-    own = FakeOwn(error=Unavailable("its database is away"))
+    own = FakeOwn(refusal=FAILURE)
     async with serving(own) as there, asking() as peers:
         for _ in range(QUICK.breaker.strikes):
-            with pytest.raises(NoAnswer, match="could not answer"):
+            with pytest.raises(NoAnswer, match="its database is away"):
                 await ask(peers, there.address)
-        with pytest.raises(NoAnswer, match=r"is not asked now: .* could not answer several times"):
+        with pytest.raises(NoAnswer, match=r"is not asked now: .* fails: its database is away"):
             await ask(peers, there.address)
-        own.error = None
+        own.refusal = None
         await eventually(lambda: is_answered(peers, there.address))
 
 
 async def test_a_peer_that_says_it_is_busy_is_asked_again() -> None:
-    own = FakeOwn(error=LimitExceeded("too many"))
+    own = FakeOwn(refusal={"refusal": "too many"})
     async with serving(own) as there, asking() as peers:
         for _ in range(3 * QUICK.breaker.strikes):
-            with pytest.raises(NoAnswer, match="could not answer: too many"):
+            with pytest.raises(NoAnswer, match="too many"):
                 await ask(peers, there.address)
         assert state_of(peers) is BreakerState.CLOSED
 
@@ -364,32 +316,6 @@ async def test_an_error_of_whoever_uses_the_peers_comes_out_as_it_is() -> None:
     with pytest.raises(ZeroDivisionError):
         async with asking():
             raise ZeroDivisionError
-
-
-async def test_what_logs_call_the_request_travels_and_does_not_stick_to_the_stream() -> None:
-    seen: list[CurrentCall | None] = []
-    own = FakeOwn(noticed=lambda _: seen.append(current_call()))
-    spans: list[Span] = []
-
-    class Named:
-        def header(self, name: str) -> str | None:
-            return "r1" if name == "x-request-id" else None
-
-    async def ask_for_a_traced_call(peers: Peers, address: str) -> None:
-        set_call(CurrentCall(Named(), RequestIds()))
-        tracer = Tracer(Sampling(Sampler.ALWAYS, 1.0, lambda: 0.0), {}, "1", lambda _: None)
-        parent = TraceParent(0xAB, 0xCD, is_sampled=True)
-        with use_span(tracer.begin("call", Sampled(parent), tracestate="vendor=a")) as span:
-            assert span
-            spans.append(span)
-            await ask(peers, address)
-
-    async with serving(own) as there, asking() as peers:
-        async with asyncio.TaskGroup() as group:
-            group.create_task(ask_for_a_traced_call(peers, there.address))
-        await ask(peers, there.address)
-    named = [(call.request_id, call.traceparent, call.tracestate) for call in seen if call]
-    assert named == [("r1", spans[0].traceparent, "vendor=a"), ("", "", "")]
 
 
 @pytest.mark.parametrize("state", NodeState)

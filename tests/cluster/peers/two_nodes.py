@@ -4,29 +4,29 @@ from __future__ import annotations
 
 import asyncio
 import hashlib
-from collections.abc import AsyncIterator, Callable, Collection, Sequence
+from collections.abc import AsyncIterator, Callable
 from contextlib import asynccontextmanager
 from dataclasses import dataclass, field
 from enum import Enum
+from functools import partial
+from typing import Any
 
 import grpc
 import trustme
 
-from ringward.api.batches import CheckBatches
-from ringward.cluster.invoker.results import CheckResults
+from ringward.cluster.invoker.results import NoAnswer
+from ringward.cluster.invoker.warm_up import HotEntries
 from ringward.cluster.member import Member
 from ringward.cluster.peers.breaker import BreakerSettings
 from ringward.cluster.peers.client import PeerClient
 from ringward.cluster.peers.handshake import ClusterKey, Handshake
-from ringward.cluster.peers.incoming import OwnPipeline
 from ringward.cluster.peers.node_info import PROTOCOLS, NodeInfo, NodeState, Protocols
 from ringward.cluster.peers.peers import Peers
+from ringward.cluster.peers.request_handler import Reply
 from ringward.cluster.peers.service import PeerService
 from ringward.cluster.peers.settings import PeerSettings
-from ringward.model.check import CheckAnswer, CheckRequest, Question, Verdict
-from ringward.model.errors import AuthzError
-from ringward.model.snapshot import Snapshot
-from ringward.model.tuples import EntityRef, SubjectRef
+from ringward.cluster.peers.stream import Ask
+from ringward.proto.dispatch.v1 import dispatch_pb2 as pb
 from ringward.transport.calls import Client, Listener, Transport
 from ringward.transport.grpcio import GrpcioClient, GrpcioTransport
 from ringward.transport.native import NativeTransport
@@ -75,71 +75,65 @@ PATIENCE_S = 10.0
 QUICK = PeerSettings(connecting_s=5.0, breaker=BreakerSettings(first_pause_s=0.02, most_pause_s=0.1))
 
 
-def request(permission: str = "view", entity_id: str = "1") -> CheckRequest:
-    """A question whose answer depends on what is asked, so that answers cannot be mixed up unseen."""
-    return CheckRequest("t1", (Question(EntityRef("doc", entity_id), permission, SubjectRef("user", "ann")),), 20)
+def request(permission: str = "view", entity_id: str = "1") -> bytes:
+    """Streams carry any bytes."""
+    return f"{permission} {entity_id}".encode()
 
 
-def answered(asked: CheckRequest) -> CheckResults:
-    """What ``FakeOwn`` answers."""
-    answers = tuple(CheckAnswer(_verdict(question), 1 + len(question.entity.id)) for question in asked.questions)
-    return CheckResults(answers, Snapshot.at_commit(len(asked.questions)), f"version of {asked.tenant}")
-
-
-def _verdict(question: Question) -> Verdict:
-    even = hashlib.sha256(repr(question).encode()).digest()[0] % 2 == 0
-    return Verdict.ALLOWED if even else Verdict.DENIED
+def answered(asked: bytes) -> bytes:
+    """What ``FakeOwn`` answers: it depends on the request, so that answers cannot be mixed up unseen."""
+    return hashlib.sha256(asked).digest()
 
 
 @dataclass
 class FakeOwn:
-    """Answers ``view`` at once, ``yield`` after a turn of the loop, ``wait`` when ``may_answer`` is set; or raises.
+    """Answers ``view`` at once, ``yield`` after a turn of the loop, ``wait`` when ``may_answer`` is set; or refuses.
 
-    began, ended: how many asks were begun, and how many of these are over. cancelled: how many of them by cancellation.
+    began, ended: how many calls were begun, and how many of these are over. cancelled: how many of them by
+    cancellation. heads: with which each call was begun.
     """
 
-    error: AuthzError | Exception | None = None
+    refusal: dict[str, Any] | None = None
     may_answer: asyncio.Event = field(default_factory=asyncio.Event)
+    answer: Callable[[bytes], bytes] = answered
     began: int = 0
     ended: int = 0
     cancelled: int = 0
-    noticed: Callable[[CheckRequest], None] = lambda _: None
+    heads: list[tuple[str, str] | None] = field(default_factory=list)
 
-    @property
-    def pipeline(self) -> OwnPipeline:
-        return OwnPipeline(
-            join=CheckBatches(self).join,
-            submit=lambda asked, _arrived: self.answer(asked),
-            is_at_head=lambda *_: False,
-            count_received=lambda _: None,
-        )
-
-    def now(self) -> float:
-        return 0.0
-
-    async def refresh(self, tenants: Collection[str]) -> None:
-        """There is no head to read."""
+    def new_call(self, call_id: int, reply: Reply) -> _FakeCall:
+        return _FakeCall(self, partial(reply, call_id))
 
     async def is_cancelled(self) -> bool:
         return self.cancelled > 0
 
-    async def answer(self, request: CheckRequest) -> CheckResults:
-        self.began += 1
-        self.noticed(request)
-        try:
-            if self.error is not None:
-                raise self.error
-            match request.questions[0].permission:
-                case "yield":
-                    await asyncio.sleep(0)
-                case "wait":
-                    await self.may_answer.wait()
-            return answered(request)
-        except asyncio.CancelledError:
-            self.cancelled += 1
-            raise
-        finally:
-            self.ended += 1
+
+class _FakeCall:
+    def __init__(self, own, reply):
+        self._own, self._reply = own, reply
+
+    def begin(self, asked, _options, head):
+        self._own.began += 1
+        self._own.heads.append(head)
+        if asked.startswith(b"view"):
+            self._end(asked)
+        else:
+            self._task = asyncio.create_task(self._end_later(asked))
+
+    def cancel(self):
+        self._task.cancel()
+        self._own.cancelled += 1
+        self._own.ended += 1
+
+    async def _end_later(self, asked):
+        if asked.startswith(b"wait"):
+            await self._own.may_answer.wait()
+        self._end(asked)
+
+    def _end(self, asked):
+        own = self._own
+        own.ended += 1
+        self._reply(own.answer(asked), own.refusal and pb.AnswerDetails(**own.refusal))
 
 
 @dataclass(frozen=True)
@@ -157,8 +151,8 @@ class Serving:
         await self.listener.close(grace_s)
 
 
-async def gives_nothing(newcomer: Member, most: int) -> Sequence[CheckRequest]:  # noqa: ARG001
-    return ()
+async def gives_nothing(newcomer: Member, most: int) -> HotEntries:  # noqa: ARG001
+    return HotEntries([], [])
 
 
 @asynccontextmanager
@@ -180,7 +174,7 @@ async def serving(
     card = NodeInfo(key.digest, protocols, Member(own_address, "north", 3, "1.2"), state)
     handshake = Handshake(own_address, key, protocols)
     service = PeerService(
-        own.pipeline, handshake, settings, info=lambda: card, on_leave=farewells.append, hot_entries=gives_nothing
+        own.new_call, handshake, settings, info=lambda: card, on_leave=farewells.append, hot_entries=gives_nothing
     )
     listener = CARRIERS.serving.transport.listener(service.methods(), settings.bounds)
     if tls:
@@ -246,6 +240,16 @@ def client_with(tls: Certificates | None, settings: PeerSettings) -> Client:
 
 
 async def ask(
-    peers: Peers, address: str, asked: CheckRequest | None = None, timeout_s: float = PATIENCE_S
-) -> CheckResults:
-    return await peers.ask(address, asked or request(), timeout_s=timeout_s)
+    peers: Peers, address: str, asked: bytes | None = None, timeout_s: float = PATIENCE_S, *, is_patient: bool = False
+) -> bytes:
+    """The response. Raises NoAnswer."""
+    has_ended, peer = asyncio.Event(), peers.at(address)
+    call = Ask(asked or request(), has_ended.set, timeout_s=timeout_s, is_patient=is_patient)
+    peer.ask(call)
+    try:
+        await has_ended.wait()
+    finally:
+        peer.give_up(call)
+    if call.failure:
+        raise NoAnswer(call.failure)
+    return call.response

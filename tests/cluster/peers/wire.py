@@ -5,28 +5,33 @@ from __future__ import annotations
 import asyncio
 from typing import Any
 
-from ringward.proto.dispatch.v1 import dispatch_pb2 as pb
 from ringward.transport.grpcio import AwaitedStream
 from tests.cluster.peers.two_nodes import PATIENCE_S
 
 
 class Wire(AwaitedStream):
-    """Says what the test has it say; ``may_write`` cleared, it takes nothing."""
+    """Says what the test has it say; ``may_write`` cleared, it takes nothing. reads, speaks: the types of frames."""
 
-    def __init__(self) -> None:
-        self.written: asyncio.Queue[pb.Frame] = asyncio.Queue()
+    def __init__(self, *, reads, speaks) -> None:
+        self.written: asyncio.Queue[Any] = asyncio.Queue()
         self.coming: asyncio.Queue[bytes | None] = asyncio.Queue()
         self.may_write = asyncio.Event()
         self.may_write.set()
+        self._reads, self._speaks = reads, speaks
         super().__init__(self.coming.get, self._keep)
 
     async def _keep(self, raw: bytes) -> None:
         await self.may_write.wait()
-        self.written.put_nowait(pb.Frame.FromString(raw))
+        self.written.put_nowait(self._reads.FromString(raw))
 
-    def says(self, *asks: pb.Ask, **frame: Any) -> None:
-        self.coming.put_nowait(pb.Frame(asks=asks, **frame).SerializeToString())
+    def says(self, **frame: Any) -> None:
+        self.coming.put_nowait(self._speaks(**frame).SerializeToString())
 
-    async def frame(self) -> pb.Frame:
+    async def frame(self) -> Any:
         async with asyncio.timeout(PATIENCE_S):
             return await self.written.get()
+
+
+async def turns(count: int = 20) -> None:
+    for _ in range(count):
+        await asyncio.sleep(0)

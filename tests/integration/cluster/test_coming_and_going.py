@@ -31,6 +31,8 @@ async def test_a_node_that_joins_has_taken_over_answers_before_it_serves(fleet: 
         taken = [event["answers"] for event in fleet["d"].events("answers were taken over")]
         assert len(taken) == 3
         assert sum(taken) > 0
+        (loaded,) = fleet["d"].events("tenants were loaded")
+        assert (loaded["wanted"], loaded["complete"]) == (1, 1)
         order = [event["event"] for event in fleet["d"].events()]
         assert order.index("answers were taken over") < order.index("joined the cluster") < order.index("node started")
         for name in "abc":

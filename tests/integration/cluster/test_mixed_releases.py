@@ -1,7 +1,8 @@
-"""A ring of current nodes and nodes of the previous release answers correctly in both directions."""
+"""A ring of current and older nodes answers correctly, though they do not forward to each other."""
 
 from __future__ import annotations
 
+import asyncio
 from collections.abc import AsyncIterator
 from pathlib import Path
 
@@ -12,10 +13,11 @@ import pytest_asyncio
 from ringward.proto.base.v1 import service_pb2 as pb
 from tests.integration.cluster.fleet import ClusterNode, Fleet, fleet_of
 from tests.integration.cluster.load import SCHEMA, client_of, load_on
+from tests.integration.cluster.test_coming_and_going import BALANCED
 from tests.integration.cluster.test_faults import addresses
 from tests.support.client import context
 from tests.support.postgres import Databases
-from tests.support.releases import PREVIOUS_RELEASE, program_of
+from tests.support.releases import LAST_RELEASE, PREVIOUS_RELEASE, program_of
 
 USERS = [f"user:m{number}" for number in range(60)]  # enough for each node to own some
 PAGES = "entity page { relation viewer @user  relation editor @user  permission view = %s }"
@@ -55,15 +57,15 @@ async def test_schema_changes_tokens_and_contexts_cross_releases(mixed: Fleet) -
         await ensure_viewers(mixed, "ao", page, USERS[:20], schema_version=version, snap_token=token)
         editors = context(*(f"{page}#editor@{user}" for user in USERS[40:]))
         await ensure_viewers(mixed, "ao", page, USERS[40:], context=editors)
-        for _ in range(2):  # the questions are hot by now, so the old node asks for evidence and gets none
+        for _ in range(2):  # the questions are hot by now
             await ensure_viewers(mixed, "ao", page, USERS[:40], schema_version=version)
     for name in "ao":
         (peer,) = (await mixed[name].report()).peers
-        assert peer.answered > 10 * (1 + peer.failed)
+        assert (peer.answered, "is not the peer port of a node" in peer.trouble) == (0, True)
 
 
 @pytest.mark.extended
-async def test_old_nodes_evaluate_wider_ids_but_refuse_them_in_requests(mixed: Fleet) -> None:
+async def test_old_nodes_read_wider_ids_but_refuse_them_in_requests(mixed: Fleet) -> None:
     users = [f"user:josé'{{{number}}}" for number in range(60)]
     async with client_of(mixed["a"].client_address) as new, client_of(mixed["o"].client_address) as old:
         await new.write_schema(SCHEMA + PAGES % "viewer not editor")
@@ -76,8 +78,6 @@ async def test_old_nodes_evaluate_wider_ids_but_refuse_them_in_requests(mixed: F
             "Data.ReadRelationships", pb.RelationshipReadRequest(tenant_id="t1", metadata={}, filter={})
         )
         assert read.tuples[0].entity.id == "é"
-    (peer,) = (await mixed["a"].report()).peers
-    assert peer.answered > peer.failed
 
 
 @pytest.mark.extended
@@ -94,8 +94,8 @@ async def test_old_nodes_fail_on_a_schema_with_wildcards(mixed: Fleet) -> None:
         await new.write("page:1#editor@user:*", *(f"page:1#viewer@{user}" for user in USERS))
         await ensure_viewers(mixed, "ao", "page:1", USERS)
         await new.write_schema(pages.replace("editor @user", "editor @user:*"))
-        outcomes = {await outcome(client, user) for client in (new, old) for user in USERS}
-        assert outcomes == {False, grpc.StatusCode.INVALID_ARGUMENT}  # as the new or the old node evaluates
+        outcomes = [{await outcome(client, user) for user in USERS} for client in (new, old)]
+        assert outcomes == [{False}, {grpc.StatusCode.INVALID_ARGUMENT}]
 
 
 @pytest.mark.extended  # starts both releases several times
@@ -115,3 +115,25 @@ async def test_nodes_of_both_releases_join_and_warm_up_under_writes(mixed: Fleet
         async with load_on(addresses(mixed, "pb"), beside=load):
             await load.goes_on(*"abop", more=150)
     load.ensure_exact()
+
+
+@pytest.mark.extended
+async def test_a_rolling_upgrade_from_the_last_release_fails_no_call(databases: Databases, tmp_path: Path) -> None:
+    database = databases.new()
+    options = (f"--database-uri={databases.server.uri(database)}", "--server-drain-delay=2s")
+    old = program_of(LAST_RELEASE, tmp_path / "release")
+    nodes = [ClusterNode(name, tmp_path, *options, program=old) for name in "opq"]
+    with fleet_of([*nodes, *(ClusterNode(name, tmp_path, *options) for name in "abc")]) as fleet:
+        await fleet.begins_anew("opq")
+        async with load_on({"all": "ipv4:" + ",".join(addresses(fleet, "opqabc").values())}, *BALANCED) as load:
+            for leaving, joining in zip("opq", "abc", strict=True):
+                await load.goes_on("all")
+                fleet[joining].start()
+                await fleet[joining].serves()
+                await load.goes_on("all", more=200)
+                assert await asyncio.to_thread(fleet[leaving].end) == 0
+            await load.goes_on("all", more=200)
+        load.ensure_exact()
+        assert sum([peer.answered for name in "abc" for peer in (await fleet[name].report()).peers]) > 0
+        assert not fleet.troubles()
+    databases.remove(database)

@@ -83,7 +83,7 @@ async def test_a_node_of_another_protocol_is_kept_out_and_asked_nothing(fleet: F
     card = NodeInfo(key.digest, newer, Member(address), NodeState.SERVING)
     own = FakeOwn()
     service = PeerService(
-        own.pipeline,
+        own.new_call,
         Handshake(address, key, newer),
         PeerSettings(),
         info=lambda: card,

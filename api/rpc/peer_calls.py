@@ -1,0 +1,204 @@
+"""Answers the calls that other nodes forward, through the batches and handlers that serve clients.
+
+The node that was called has admitted, validated and observed a call, and writes its decision log. This one never
+forwards it again. ``forwarding.py`` is the other end.
+
+A frame may name a head that the peer read after its calls arrived. If this node knows the tenant at the same head, its
+state shows every write acknowledged before these calls, so the answer is exact without another read.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Awaitable, Callable, Mapping
+from contextvars import Context
+from functools import lru_cache, partial
+from math import inf
+from typing import TYPE_CHECKING, Any
+
+import structlog
+from google.protobuf.message import Message
+
+from ringward.api.batched_call import BatchedCall
+from ringward.api.check_handler import CheckHandler
+from ringward.api.rpc.permission import LookupService, PermissionService
+from ringward.api.services import MOST_BYTES_REMEMBERED, REMEMBERED
+from ringward.cluster.invoker.head_tracker import HeadTracker
+from ringward.cluster.invoker.invoker import Invoker
+from ringward.cluster.invoker.results import OF_THE_REQUEST, CheckResults
+from ringward.cluster.peers.request_handler import Reply
+from ringward.model.current_call import (
+    EXACT,
+    CallStaleness,
+    CurrentCall,
+    StalenessBound,
+    answer_age_s,
+    is_token_replaced,
+    set_call,
+    set_wants_reasons,
+)
+from ringward.model.errors import AuthzError, LimitExceeded
+from ringward.model.lookup import PageOf
+from ringward.proto.base.v1 import service_pb2 as public
+from ringward.proto.dispatch.v1 import dispatch_pb2 as pb
+from ringward.telemetry.spans import Span, error_text, set_span
+
+if TYPE_CHECKING:
+    from ringward.telemetry.tracing import Tracer
+
+log = structlog.get_logger(__name__)
+
+
+class PeerCalls:
+    """What the calls of peers share. invoker: answers on this node. me: its address.
+
+    count_received: see ``Placement``. tracer: continues the traces of peers.
+    """
+
+    def __init__(
+        self,
+        invoker: Invoker,
+        heads: HeadTracker,
+        *,
+        me: str,
+        count_received: Callable[[str], None],
+        tracer: Tracer | None = None,
+    ) -> None:
+        permission, lookup = PermissionService(invoker), LookupService(invoker)
+        self.check = permission.check
+        self.methods: Mapping[int, tuple[type[Message], Any]] = {
+            pb.METHOD_CHECK: (public.PermissionCheckRequest, permission.check),
+            pb.METHOD_BULK_CHECK: (public.PermissionBulkCheckRequest, permission.bulk_check),
+            pb.METHOD_EXPAND: (public.PermissionExpandRequest, permission.expand),
+            pb.METHOD_LOOKUP_ENTITY: (public.PermissionLookupEntityRequest, permission.lookup_entity),
+            pb.METHOD_LOOKUP_ENTITY_STREAM: (public.PermissionLookupEntityRequest, permission.entity_stream_part),
+            pb.METHOD_LOOKUP_SUBJECT: (public.PermissionLookupSubjectRequest, permission.lookup_subject),
+            pb.METHOD_SUBJECTS: (public.PermissionLookupSubjectRequest, lookup.subjects),
+        }
+        self.is_at_head = heads.is_at_head
+        self.count_received = count_received
+        self.new_call = partial(_PeerCall, self)
+        self._me = me
+        self._tracer = tracer
+        self._parse_cached = lru_cache(REMEMBERED)(self._parse)
+
+    def read(self, method: int, raw: bytes) -> Any:
+        """What the handler of a method takes. Small checks are cached, as in ``RequestReader``."""
+        is_small_check = method == pb.METHOD_CHECK and len(raw) <= MOST_BYTES_REMEMBERED
+        return self._parse_cached(method, raw) if is_small_check else self._parse(method, raw)
+
+    def span_of(self, options: pb.AskOptions) -> Span | None:
+        """Start the span in which this node answers a traced call."""
+        if self._tracer is None or not options.traceparent:
+            return None
+        span = self._tracer.resume("peer.answer", options.traceparent, tracestate=options.tracestate)
+        if span is not None:
+            span.set_attribute("ringward.node", self._me)
+        return span
+
+    def _parse(self, method: int, raw: bytes) -> Any:
+        request_type, handler = self.methods[method]
+        return handler.form(request_type.FromString(raw))
+
+
+class _PeerCall(BatchedCall):
+    """Fulfils ``ForwardedCall``."""
+
+    __slots__ = ("_calls", "_id", "_send", "_span")
+
+    def __init__(self, calls: PeerCalls, call_id: int, send: Reply) -> None:
+        self._calls, self._id, self._send = calls, call_id, send
+        self._context, self._began_s = Context(), inf
+        self._span: Span | None = None
+        self._open(calls.check)
+
+    def begin(self, request: bytes, options: pb.AskOptions | None, head: tuple[str, str] | None) -> None:
+        self._context.run(self._begin, request, options, head)
+
+    def cancel(self) -> None:
+        self._is_open = False
+        self._stop()
+        if self._span is not None:
+            self._span.set_attribute("ringward.cancelled", True)
+            self._span.end()
+
+    def _begin(self, raw: bytes, options: pb.AskOptions | None, head: tuple[str, str] | None) -> None:
+        calls = self._calls
+        method, bound = (pb.METHOD_CHECK, EXACT) if options is None else (options.method, self._apply(options))
+        try:
+            handler, request = calls.methods[method][1], calls.read(method, raw)
+        except Exception:  # a method of a later release, or a context that is nested too deeply for a message
+            self._end(b"", pb.AnswerDetails(refusal="it cannot read the request"))
+            return
+        tenant = (request.of if isinstance(request, PageOf) else request).tenant
+        calls.count_received(tenant)
+        if not isinstance(handler, CheckHandler):
+            self._task = asyncio.get_running_loop().create_task(self._answer_read(handler, request))
+            return
+        self._handler, self._request = handler, request
+        if head is not None and calls.is_at_head(tenant, *head):
+            self._submit(-inf)  # the known head counts as read after the call arrived
+        else:
+            self._batch = handler.batches.join(self, (tenant,), bound)
+
+    def _apply(self, options: pb.AskOptions) -> StalenessBound:
+        """Make the options those of the current call."""
+        set_call(CurrentCall.from_peer(options.request_id, options.traceparent, options.tracestate))
+        self._span = self._calls.span_of(options)
+        set_span(self._span)
+        set_wants_reasons(options.wants_reasons)
+        bound = StalenessBound(options.max_staleness_s, options.max_outage_staleness_s)
+        if bound != EXACT:
+            CallStaleness(bound).set_current()
+        return bound
+
+    async def _answer_read(self, handler: Callable[[Any], Awaitable[Message]], request: object) -> None:
+        try:
+            response = await handler(request)
+            self._end(response.SerializeToString(), _details_of_state())
+        except Exception as error:
+            self._fail(error)
+        finally:
+            self._task = None
+
+    def _reply(self, results: CheckResults, _arrived: float | None) -> None:
+        for answer in results.answers:
+            answer.verdict()  # a bulk response has no room for the error of an item
+        details = _details_of_state()
+        if results.reasons:
+            details = details or pb.AnswerDetails()
+            details.schema_version, snapshot = results.schema_version, results.snapshot
+            details.snapshot.xmin, details.snapshot.xmax = snapshot.xmin, snapshot.xmax
+            details.snapshot.in_progress.extend(snapshot.in_progress)
+            for number, reason in enumerate(results.reasons):
+                details.reasons.add(facts=reason, is_cached=bool(results.cached and results.cached[number]))
+        self._end(self._handler.encode(results), details)
+
+    def _fail(self, error: Exception) -> None:
+        if not self._is_open:
+            return
+        if not isinstance(error, AuthzError):
+            log.exception("a forwarded call failed", exc_info=error)
+        refusal = error_text(error).encode(errors="replace").decode() or "an error"
+        details = pb.AnswerDetails(refusal=refusal)
+        if not isinstance(error, LimitExceeded):
+            details.cause = details.CAUSE_REQUEST if isinstance(error, OF_THE_REQUEST) else details.CAUSE_FAILURE
+        self._end(b"", details)
+
+    def _end(self, response: bytes, details: pb.AnswerDetails | None) -> None:
+        if not self._is_open:
+            return
+        self._is_open = False
+        if self._span is not None:
+            if details is not None and details.refusal:
+                self._span.set_error(details.refusal)
+            self._span.end()
+        self._send(self._id, response, details)
+
+
+def _details_of_state() -> pb.AnswerDetails | None:
+    """At which state the current call was answered; None for the one that was asked for."""
+    age_s = answer_age_s()
+    if age_s is None and not is_token_replaced():
+        return None
+    return pb.AnswerDetails(staleness_s=age_s, is_token_replaced=is_token_replaced())

@@ -1,0 +1,76 @@
+"""Converts the questions and errors of administration and warm-up to messages between nodes, and back."""
+
+from __future__ import annotations
+
+from ringward.model.check import CheckRequest, Question
+from ringward.model.errors import (
+    AuthzError,
+    ErrorCode,
+    FailedPrecondition,
+    InvalidRequest,
+    NotFound,
+    StorageFailed,
+    Unavailable,
+)
+from ringward.model.tuples import EntityRef, SubjectRef
+from ringward.proto.dispatch.v1 import dispatch_pb2 as pb
+
+_KINDS: dict[str, type[AuthzError]] = {
+    "FailedPrecondition": FailedPrecondition,
+    "InvalidRequest": InvalidRequest,
+    "NotFound": NotFound,
+    "StorageFailed": StorageFailed,
+}
+_CODES = {code.value: code for code in ErrorCode}
+_DENIED = b"\x08\x02"  # an outcome of earlier releases
+
+
+def question_to_proto(question: Question) -> pb.Question:
+    """The message of a question."""
+    entity, subject = question.entity, question.subject
+    return pb.Question(
+        entity_type=entity.type,
+        entity_id=entity.id,
+        permission=question.permission,
+        subject_type=subject.type,
+        subject_id=subject.id,
+        subject_relation=subject.relation,
+        arguments=question.arguments,
+    )
+
+
+def question_from_proto(question: pb.Question) -> Question:
+    """The question."""
+    return Question(
+        EntityRef(question.entity_type, question.entity_id),
+        question.permission,
+        SubjectRef(question.subject_type, question.subject_id, question.subject_relation),
+        tuple(question.arguments),
+    )
+
+
+def error_to_proto(error: AuthzError) -> pb.Error:
+    """The message of an error. Characters that are not valid Unicode are replaced."""
+    kind = next((name for name, known in _KINDS.items() if isinstance(error, known)), "Unavailable")
+    return pb.Error(kind=kind, message=str(error).encode(errors="replace").decode(), code=error.code or 0)
+
+
+def error_from_proto(message: pb.Error) -> AuthzError:
+    """The error. An unknown kind becomes Unavailable."""
+    return _KINDS.get(message.kind, Unavailable)(message.message, _CODES.get(message.code))
+
+
+def hot_question_to_proto(request: CheckRequest) -> pb.KeptAnswer:
+    """The message of a hot question."""
+    (question,) = request.questions
+    scope = (request.tenant, request.schema_version, "")
+    key = (*scope, *question.entity, question.permission, *question.subject, *question.arguments)
+    return pb.KeptAnswer(key=key, depth=request.depth, outcome=_DENIED)
+
+
+def hot_question_from_proto(message: pb.KeptAnswer) -> CheckRequest | None:
+    """The request for a hot question; None if it had a context. Raises ValueError for a key with too few parts."""
+    tenant, version, digest, entity_type, entity_id, permission, kind, subject_id, relation, *arguments = message.key
+    subject = SubjectRef(kind, subject_id, relation)
+    question = Question(EntityRef(entity_type, entity_id), permission, subject, tuple(arguments))
+    return None if digest else CheckRequest(tenant, (question,), message.depth, schema_version=version)

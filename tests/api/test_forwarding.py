@@ -1,0 +1,293 @@
+"""Forwarded checks and reads get the responses that the called node would give, with all that a call carries."""
+
+import asyncio
+import contextvars
+from dataclasses import replace
+from itertools import count
+
+import pytest
+from structlog.testing import capture_logs
+
+from ringward.api.batched_call import BatchedCall
+from ringward.api.rpc import permission
+from ringward.api.rpc.pages import cursor_of
+from ringward.api.rpc.permission import LookupService, PermissionService
+from ringward.cluster.hashring.ring import Ring
+from ringward.cluster.invoker.results import NoAnswer
+from ringward.cluster.member import Member
+from ringward.model.attributes import Attribute
+from ringward.model.check import CheckRequest, Context, PermissionsRequest, Verdict
+from ringward.model.current_call import (
+    CallStaleness,
+    CurrentCall,
+    StalenessBound,
+    current_call,
+    is_token_replaced,
+    set_call,
+    set_wants_reasons,
+)
+from ringward.model.errors import NotFound
+from ringward.model.expand import ExpandRequest
+from ringward.model.lookup import EntitiesRequest, PageOf, SubjectsRequest
+from ringward.model.snapshot import Snapshot, encode_snap_token
+from ringward.model.tuples import EntityRef, RelationTuple, SubjectRef
+from ringward.proto.base.v1 import service_pb2 as pb
+from ringward.storage.sqlite import SqliteStorage
+from tests.cluster.invoker.pipeline import GRANT, MEMBERSHIP, SCHEMA, question, request, write
+from tests.support.eventually import wait_until
+from tests.support.two_stacks import ME, PEER, TwoStacks
+
+ANN, DOC = SubjectRef("user", "ann"), EntityRef("doc", "1")
+CONTEXT = Context(
+    (RelationTuple.parse("doc:9#viewer@user:ann"),), (Attribute.parse("doc:9$level|integer:1"),), {"clearance": 2.0}
+)
+
+
+@pytest.fixture
+async def storage():
+    storage = await SqliteStorage.open(None)
+    await storage.write_schema("t1", SCHEMA)
+    await write(storage, GRANT, MEMBERSHIP, "doc:1#viewer@user:bob", "doc:1$level|integer:1")
+    await write(storage, *(f"doc:{n}#viewer@user:ann" for n in range(2, 7)))
+    yield storage
+    await storage.close()
+
+
+@pytest.fixture
+async def node(storage):
+    """A node on which the tenant is not placed."""
+    async with TwoStacks(storage).connected() as node:
+        for first in count():
+            node.ring = Ring.of([Member(ME), *(Member(f"{first}-{n}:5000") for n in range(4))])
+            if not node.routed.placement.is_placed_here("t1", me=ME):
+                break
+        await node.invoker.plan("t1", "")
+        yield node
+
+
+def is_idle(node):
+    """Whether the node has evaluated and read nothing itself."""
+    return node.local.evaluator.rounds.count == 0 and node.local.indexes.hot.size_bytes == 0
+
+
+class Check(BatchedCall):
+    """A call without a task. message: as if it had come over gRPC."""
+
+    def __init__(self, handler, asked, message=None):
+        self._context, self._request, self._began_s, self._message = contextvars.Context(), asked, 0.0, message
+        self.outcome = None
+        self._open(handler)
+        self._batch = handler.batches.join(self, ("t1",), StalenessBound())
+
+    def _received_message(self):
+        return self._message
+
+    def _reply(self, results, _arrived):
+        self.outcome = [answer.outcome for answer in results.answers]
+
+    def _fail(self, error):
+        self.outcome = error
+
+
+async def test_a_batch_is_forwarded_without_a_task_for_any_call(node):
+    await node.invoker.check(request("ann"))
+    loop, tasks = asyncio.get_running_loop(), []
+    loop.set_task_factory(lambda loop, work, **options: tasks.append(work) or asyncio.Task(work, loop=loop, **options))
+    try:
+        calls = [Check(node.permission.check, request(f"u{n}", member="doc:1#view")) for n in range(30)]
+        await wait_until(lambda: all(call.outcome for call in calls))
+    finally:
+        loop.set_task_factory(None)
+    assert [call.outcome for call in calls] == [[Verdict.DENIED]] * 30
+    assert len(tasks) < 10, [task.__qualname__ for task in tasks]
+    assert (len(node.sent), is_idle(node)) == (31, True)
+
+
+async def test_the_bytes_of_a_client_travel_as_they_are_if_the_method_fits(node):
+    item = {"entity": DOC._asdict(), "permission": "view", "subject": ANN._asdict()}
+    fields = {"tenant_id": "t1", "metadata": {"depth": 20}}
+    for handler, message, is_same in (
+        (node.permission.check, pb.PermissionCheckRequest(**fields, **item), True),
+        (node.permission.bulk_check, pb.PermissionBulkCheckRequest(**fields, items=[item] * 2), True),
+        (node.permission.bulk_check, pb.PermissionBulkCheckRequest(**fields, items=[item]), False),
+    ):
+        raw = message.SerializeToString()
+        call = Check(handler, handler.form(message), raw)
+        await wait_until(lambda call=call: call.outcome)
+        assert (set(call.outcome), node.sent[-1][0].request is raw) == ({Verdict.ALLOWED}, is_same)
+    assert is_idle(node)
+
+
+async def test_a_call_without_a_task_is_answered_here_if_the_owner_is_gone(node):
+    node.fails = NoAnswer("gone")
+    call = Check(node.permission.check, request("ann"))
+    await wait_until(lambda: call.outcome)
+    assert (call.outcome, node.routed.counts.unanswered) == ([Verdict.ALLOWED], 1)
+
+
+async def test_cancelling_a_call_stops_it_at_the_owner(node):
+    node.peer_store.trouble = "hangs"
+    call = Check(node.permission.check, request("ann"))
+    await wait_until(lambda: node.peer_store.reads)
+    call._stop()
+    await wait_until(lambda: node.peer.heads._batcher.is_idle)
+    assert (call.outcome, node.connection.state.given_up) == (None, 1)
+
+
+async def test_contexts_and_reasons_travel(node):
+    set_wants_reasons(True)
+    asked = CheckRequest("t1", (question("doc:9#open@user:ann"), question("doc:8#view@user:ann")), 20, context=CONTEXT)
+    forwarded, again = await node.invoker.check(asked), await node.invoker.check(asked)
+    assert is_idle(node)
+    own = await node.local.invoker().check(asked)
+    assert [each.outcome for each in forwarded.answers] == [Verdict.ALLOWED, Verdict.DENIED]
+    assert forwarded[:4] == own[:4]
+    assert (forwarded.cached, again.cached) == ([False, False], [True, True])
+
+
+async def test_the_error_of_one_item_is_found_here(node):
+    asked = CheckRequest("t1", (question("doc:1#view@user:ann"), question("doc:1#fly@user:ann")), 20)
+    allowed, unknown = (await node.invoker.check(asked)).answers
+    assert (allowed.outcome, type(unknown.outcome), len(node.sent)) == (Verdict.ALLOWED, NotFound, 1)
+
+
+@pytest.mark.parametrize("levels", [200, 100_000])
+async def test_a_context_that_no_message_holds_is_answered_here(node, levels):
+    data = {}
+    for _ in range(levels):
+        data = {"a": data}
+    assert (await node.invoker.check(request("ann", context=Context(data=data)))).answers[0].outcome is Verdict.ALLOWED
+    assert node.connection.state.breaker.value == "closed"
+
+
+@pytest.mark.parametrize(
+    "response", [b"\xff", b"", pb.PermissionBulkCheckResponse(results=[{"can": 1}]).SerializeToString()]
+)
+async def test_a_response_that_does_not_fit_is_not_used(node, monkeypatch, response):
+    monkeypatch.setattr(type(node.permission.bulk_check), "encode", lambda *_: response)
+    answers = (await node.invoker.check(request("eve", "ann"))).answers
+    assert [each.outcome for each in answers] == [Verdict.DENIED, Verdict.ALLOWED]
+
+
+async def test_the_age_of_a_stale_answer_comes_back(node):
+    await node.peer.heads.read(["t1"])
+    node.now_s += 3
+    with CallStaleness(StalenessBound(5.0)) as staleness:
+        await node.permission.expand(ExpandRequest("t1", DOC, "view"))
+    assert staleness.age_s == pytest.approx(3, abs=0.01)
+
+
+async def test_a_bug_of_the_owner_is_logged_there_with_the_request_id(node, monkeypatch):
+    seen = []
+
+    def fail(*_):
+        seen.append(current_call().request_id)
+        raise ZeroDivisionError("secret")
+
+    monkeypatch.setattr(node.peer.local, "check", fail)
+    set_call(CurrentCall(type("Headers", (), {"header": lambda *_: "r1"})(), None))
+    with capture_logs() as logs:
+        assert (await node.invoker.check(request("ann"))).answers[0].outcome is Verdict.ALLOWED
+    assert (seen, node.sent[0][0].failure) == (["r1"], "ZeroDivisionError")
+    assert "a forwarded call failed" in [entry["event"] for entry in logs]
+    assert current_call().waits_s()["peer"] > 0
+
+
+async def test_one_trace_shows_both_nodes(node):
+    with node.traces.call():
+        await node.invoker.check(request("ann"))
+    spans = {span.name: span for span in node.traces.ended}
+    assert spans["peer.answer"].parent.span_id == spans["peer.ask"].get_span_context().span_id
+    assert node.traces.notes("peer.answer") == {"ringward.node": PEER, "ringward.cache": "miss"}
+    notes = {"network.peer.address": node.asked[0], "ringward.questions": 1, "ringward.outcome": "answered"}
+    assert node.traces.notes("peer.ask") == notes
+
+
+async def test_spans_of_refused_and_cancelled_calls_end(node):
+    with node.traces.call():
+        await node.invoker.check(request("ann", member="doc:1#fly"))
+    refused = [span.status.description for span in node.traces.ended if span.name.startswith("peer.")]
+    assert ["fly" in each for each in refused] == [True, True]
+    node.traces.ended.clear()
+    node.peer_store.trouble, node.now_s, reads = "hangs", node.now_s + 5, node.peer_store.reads
+    with node.traces.call():
+        task = asyncio.create_task(node.invoker.check(request("ann")))
+        await wait_until(lambda: node.peer_store.reads > reads)
+        task.cancel()
+        await wait_until(lambda: {"peer.ask", "peer.answer"} <= set(node.traces.names))
+    assert node.traces.notes("peer.ask")["ringward.cancelled"]
+    assert node.traces.notes("peer.answer")["ringward.cancelled"]
+
+
+READS = [
+    ("expand", ExpandRequest("t1", DOC, "view")),
+    ("expand", ExpandRequest("t1", EntityRef("doc", "9"), "view", context=CONTEXT)),
+    ("subject_permission", PermissionsRequest("t1", DOC, ANN, 20, with_relations=True, context=CONTEXT)),
+    ("subject_permission", PermissionsRequest("t1", EntityRef("group", "g"), ANN, 20, with_relations=True)),
+    ("lookup_entity", PageOf(EntitiesRequest("t1", "doc", "open", ANN, 20, context=CONTEXT), 2)),
+    ("lookup_entity", PageOf(EntitiesRequest("t1", "doc", "view", ANN, 20, scope={"doc": {"2", "4", "8"}}), 1)),
+    ("lookup_entity", PageOf(EntitiesRequest("t1", "doc", "view", SubjectRef("group", "g", "member"), 20), 5)),
+    ("lookup_subject", PageOf(SubjectsRequest("t1", DOC, "view", "user"), 1)),
+    ("lookup_subject", PageOf(SubjectsRequest("t1", DOC, "view", "group", "member"), 5)),
+    ("subjects", PageOf(SubjectsRequest("t1", DOC, "view", "user"), 1)),
+]
+
+
+async def all_pages(services, name, asked):
+    handler, responses = next(getattr(each, name) for each in services if hasattr(each, name)), []
+    while True:
+        responses.append(await handler(asked))
+        if not (token := getattr(responses[-1], "continuous_token", "")):
+            return responses
+        asked = PageOf(replace(asked.of, **cursor_of(token, None)._asdict()), asked.size)
+
+
+@pytest.mark.parametrize("is_gone", [False, True])
+@pytest.mark.parametrize(("name", "asked"), READS)
+async def test_a_read_goes_to_a_node_that_holds_its_tenant(node, name, asked, is_gone):
+    node.fails = NoAnswer("gone") if is_gone else None
+    responses = await all_pages((node.permission, node.lookup), name, asked)
+    assert len(node.sent) == len(responses)
+    assert is_gone or (is_idle(node) and not any(ask.failure for ask, _ in node.sent))
+    alone = node.local.invoker()
+    assert responses == await all_pages((PermissionService(alone), LookupService(alone)), name, asked)
+
+
+@pytest.mark.parametrize(("name", "asked"), READS)
+async def test_a_read_stays_on_a_node_that_holds_its_tenant(node, name, asked):
+    node.ring = Ring.of([Member(ME), Member(PEER)])
+    assert await all_pages((node.permission, node.lookup), name, asked)
+    assert node.sent == []
+
+
+@pytest.mark.parametrize("size", [1, 4, 5, 100])
+@pytest.mark.parametrize("answered_parts", [0, 1, 100])
+async def test_a_stream_is_fetched_in_parts_and_goes_on_here_if_the_peer_fails(node, monkeypatch, size, answered_parts):
+    monkeypatch.setattr(permission, "MOST_ITEMS", 2)
+    asked = pb.PermissionLookupEntityRequest(
+        tenant_id="t1",
+        metadata={"depth": 20},
+        entity_type="doc",
+        permission="view",
+        subject=ANN._asdict(),
+        page_size=size,
+    )
+    responses = []
+    node.fails = None if answered_parts else NoAnswer("gone")
+    async for response in node.permission.lookup_entity_stream(asked):
+        responses.append(response)
+        node.fails = None if len(node.sent) < answered_parts else NoAnswer("gone")
+    assert answered_parts < 100 or is_idle(node)
+    assert len(responses) == min(size, 6)
+    assert responses == [each async for each in PermissionService(node.local.invoker()).lookup_entity_stream(asked)]
+
+
+async def test_a_read_tells_of_a_token_that_the_peer_has_replaced(node, storage):
+    foreign = encode_snap_token(Snapshot.at_commit(1), storage.mark + 1)
+    await node.permission.expand(ExpandRequest("t1", DOC, "view", snap_token=foreign))
+    assert (is_token_replaced(), is_idle(node)) == (True, True)
+
+
+async def test_a_bad_read_fails_as_on_one_node(node):
+    with pytest.raises(NotFound, match="fly"):
+        await node.permission.lookup_subject(PageOf(SubjectsRequest("t1", DOC, "fly", "user"), 5))

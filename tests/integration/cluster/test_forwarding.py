@@ -1,0 +1,129 @@
+"""Rings of three and six processes forward checks and reads, and stay exact when nodes die, pause and join."""
+
+import asyncio
+import json
+
+import aiohttp
+import asyncpg
+import pytest
+
+from ringward.cluster.hashring.ring import Ring
+from ringward.cluster.invoker.placement import _slot_owners
+from ringward.cluster.member import Member
+from ringward.proto.base.v1 import service_pb2 as pb
+from ringward.storage.postgres.locks import lock_statement, locks_on_tenant
+from tests.integration.cluster.fleet import ClusterNode, fleet_of
+from tests.integration.cluster.load import SCHEMA, client_of, load_on
+from tests.support.eventually import wait_until
+from tests.support.processes import free_port
+
+pytestmark = pytest.mark.extended
+
+
+def fleet_named(names, folder, database_uri, *options):
+    return fleet_of([ClusterNode(name, folder, f"--database-uri={database_uri}", *options) for name in names])
+
+
+@pytest.mark.parametrize("forward", ["all", "costly"])
+@pytest.mark.parametrize("names", ["abc", "abcdef"])
+async def test_answers_stay_exact_while_nodes_are_killed_paused_and_join(databases, tmp_path, names, forward):
+    database = databases.new()
+    options = (f"--distributed-forward={forward}", "--database-max-connections=6")
+    with fleet_named(names, tmp_path, databases.server.uri(database), *options) as fleet:
+        await fleet.begins_anew(names)
+        async with load_on({name: fleet[name].client_address for name in names}) as load:
+            await load.goes_on(*names)
+            fleet["c"].stop()
+            await load.goes_on("a", "b")
+            fleet["c"].start()
+            await fleet["c"].serves()
+            await load.goes_on(*names)
+            with fleet["b"].frozen():
+                await load.goes_on("a", "c")
+            await load.goes_on(*names)
+        load.ensure_exact(may_fail="bc")
+        routing = [(await fleet[name].report()).counts.routing for name in names]
+        assert sum(each.passed_on - each.unanswered if forward == "all" else each.near for each in routing) > 20
+        assert not fleet.troubles()
+    databases.remove(database)
+
+
+async def test_reads_reach_a_node_that_holds_the_tenant(database_uri, tmp_path):
+    with fleet_named("abcd", tmp_path, database_uri) as fleet:
+        await fleet.begins_anew("abcd")
+        holders = _slot_owners(Ring.of(Member(node.address) for node in fleet.nodes), "t1", 1)
+        outsider = next(node for node in fleet.nodes if node.address not in holders)
+        holder = next(node for node in fleet.nodes if node.address in holders)
+        doc, ann = {"entity": {"type": "doc", "id": "1"}}, {"subject": {"type": "user", "id": "ann"}}
+        common, deep = {"tenant_id": "t1", "permission": "view"}, {"metadata": {"depth": 20}}
+        subjects = pb.PermissionLookupSubjectRequest(**common, **doc, **deep, subject_reference={"type": "user"})
+        reads = {
+            "Permission.Expand": pb.PermissionExpandRequest(**common, **doc, metadata={}),
+            "Permission.LookupEntity": pb.PermissionLookupEntityRequest(**common, **ann, **deep, entity_type="doc"),
+            "Permission.LookupSubject": subjects,
+            "Lookup.Subjects": subjects,
+            "Permission.SubjectPermission": pb.PermissionSubjectPermissionRequest(tenant_id="t1", **doc, **ann, **deep),
+        }
+        async with client_of(outsider.client_address) as client, client_of(holder.client_address) as direct:
+            await client.write_schema(SCHEMA)
+            await client.write("doc:1#viewer@user:ann", "doc:2#viewer@user:ann")
+            for method, request in reads.items():
+                response = await client.call(method, request)
+                assert response.ByteSize()
+                assert response == await direct.call(method, request)
+        assert sum(peer.asked for peer in (await outsider.report()).peers) == len(reads)
+        assert not (await holder.report()).peers
+
+
+async def test_forwarded_checks_of_each_protocol_have_reasons_and_are_logged_once(database_uri, tmp_path):
+    port, users = free_port(), [f"r{number}" for number in range(30)]
+    logged = ("--decisions-enabled", "--decisions-sample-allowed=1")
+    rest = {"a": ("--http-enabled=true", f"--http-port={port}"), "b": ()}
+    nodes = [
+        ClusterNode(
+            name, tmp_path, f"--database-uri={database_uri}", *logged, f"--decisions-path={tmp_path / name}", *own
+        )
+        for name, own in rest.items()
+    ]
+    with fleet_of(nodes) as fleet:
+        await fleet.begins_anew("ab")
+        async with client_of(fleet["a"].client_address) as client, aiohttp.ClientSession() as session:
+            await client.write_schema(SCHEMA)
+            await client.write(*(f"doc:r#viewer@user:{user}" for user in users))
+            for user in users:
+                assert await client.can(f"doc:r#view@user:{user}")
+                doc, subject = {"type": "doc", "id": "r"}, {"type": "user", "id": user}
+                for path, body in (
+                    (
+                        "v1/tenants/t1/permissions/check",
+                        {"metadata": {"depth": 20}, "entity": doc, "permission": "view"},
+                    ),
+                    ("access/v1/evaluation", {"resource": doc, "action": {"name": "view"}}),
+                ):
+                    url, headers = f"http://127.0.0.1:{port}/{path}", {"ringward-reason": "true"}
+                    async with session.post(url, json={**body, "subject": subject}, headers=headers) as response:
+                        assert json.loads(response.headers["ringward-reason"]) == [f"doc:r#viewer@user:{user}"]
+        assert (await fleet["b"].report()).counts.answered_for_peers > 0
+        log = tmp_path / "a"
+        await wait_until(lambda: log.read_text().count("\n") == 3 * len(users))
+        records = [json.loads(line) for line in log.read_text().splitlines()]
+        assert all(record["evidence"] == [f"doc:r#viewer@{record['subject']}"] for record in records)
+        assert len({(record["snap_token"], record["schema_version"]) for record in records}) == 1
+        assert not (tmp_path / "b").read_text()
+
+
+async def test_a_write_that_waits_for_a_lock_is_logged(database_uri, tmp_path):
+    with fleet_named("a", tmp_path, database_uri, "--log-slow-calls=500ms") as fleet:
+        await fleet.begins_anew("a")
+        other = await asyncpg.connect(database_uri)
+        async with client_of(fleet["a"].client_address) as client:
+            await client.write_schema(SCHEMA, "slow")
+            await other.execute(f"BEGIN; {lock_statement(locks_on_tenant('slow'))}")
+            write = asyncio.create_task(client.write("doc:1#viewer@user:ann", tenant="slow"))
+            while not await other.fetchval("SELECT count(*) FROM pg_locks WHERE locktype = 'advisory' AND NOT granted"):  # noqa: ASYNC110 - the server knows
+                await asyncio.sleep(0.02)
+            await asyncio.sleep(0.6)
+            await other.close()
+            await write
+        line = await fleet["a"].tells("a call was slow", method="base.v1.Data/Write", tenant="slow", code="OK")
+        assert 0 < line["lock_ms"] <= line["took_ms"]

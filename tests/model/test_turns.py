@@ -1,0 +1,62 @@
+"""Long work runs one slice at a time, behind checks."""
+
+import asyncio
+
+import pytest
+
+from ringward.model import turns
+from ringward.model.turns import as_check, give_way
+
+
+@pytest.fixture(autouse=True)
+def recent_checks(monkeypatch):
+    monkeypatch.setattr(turns, "_slices", turns._Slices())
+    monkeypatch.setattr(turns, "QUIET_S", float("inf"))
+
+
+async def work(name, steps, done):
+    for _ in range(steps):
+        await give_way()
+        done.append(name)
+
+
+async def check(steps, done):
+    with as_check():
+        await work("c", steps, done)
+
+
+async def test_a_check_waits_for_one_slice_however_much_long_work_there_is():
+    done = []
+    await asyncio.gather(*(work("w", 3, done) for _ in range(20)), check(5, done))
+    assert done[: len(done) - done[::-1].index("c")].count("w") <= 1
+
+
+async def test_long_work_takes_turns_and_goes_on_beside_checks():
+    done = []
+    await asyncio.gather(work("a", 3, done), work("b", 3, done), check(200, done))
+    assert ([name for name in done if name != "c"], done[-1]) == (list("ababab"), "c")
+
+
+async def test_cancelled_work_holds_up_no_other():
+    done = []
+    first, second = asyncio.create_task(work("a", 5, done)), asyncio.create_task(work("b", 2, done))
+    await asyncio.sleep(0)
+    first.cancel()
+    await second
+    assert done == ["b", "b"]
+
+
+async def test_a_slice_is_not_interrupted(monkeypatch):
+    monkeypatch.setattr(turns, "SLICE_S", 3600)
+    await give_way()
+    done = []
+    asyncio.get_running_loop().call_soon(done.append, "other")
+    await work("a", 3, done)
+    assert done == ["a"] * 3
+
+
+async def test_without_checks_slices_follow_each_other_directly(monkeypatch):
+    monkeypatch.setattr(turns, "QUIET_S", -1)
+    done = []
+    await asyncio.gather(work("a", 3, done), check(4, done))
+    assert done[-1] == "c"
