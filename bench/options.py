@@ -36,3 +36,4 @@ class BenchOptions:
     arrivals: Arrivals = "poisson"
     generators: int = 2
     peaks: bool = True
+    scale_out: bool = False

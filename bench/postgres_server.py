@@ -31,7 +31,7 @@ _QUICK = {
     "fsync": "off",
     "synchronous_commit": "off",
     "full_page_writes": "off",
-    "max_connections": "200",
+    "max_connections": "600",
     "autovacuum": "off",
 }
 

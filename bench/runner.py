@@ -7,8 +7,8 @@ that an interrupted run has a report as well.
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Mapping, Sequence
-from contextlib import AsyncExitStack, ExitStack
+from collections.abc import AsyncIterator, Mapping, Sequence
+from contextlib import AsyncExitStack, ExitStack, asynccontextmanager
 from functools import cache
 from itertools import groupby
 from pathlib import Path
@@ -35,8 +35,10 @@ from ringward.bench.tenant_index import (
     warm_up_tenants,
 )
 from ringward.bench.workloads.workload import Workload
+from ringward.cluster.task_group import all_results
 
 _MOST_DIFFERENCES = 5  # shown for each workload
+_CALLERS_BESIDE = 4
 _Endpoints: TypeAlias = Mapping[BenchSystem, BenchEndpoint]
 _FAILURES = (RequestFailed, GeneratorFailed, H2loadFailed, MetricsUnavailable, IndexNotLoaded)
 
@@ -111,7 +113,7 @@ class Runner:
         return [
             system
             for system, running in self._running.items()
-            if any(each.needs <= running.features for each in workloads)
+            if any(each.needs <= running.features and each.nodes in (None, _nodes(system)) for each in workloads)
         ]
 
     async def _measure_group(self, workloads: Sequence[Workload]) -> None:
@@ -157,6 +159,12 @@ class Runner:
             if workload.index_share is not None:
                 for system, endpoint in endpoints.items():
                     await stack.enter_async_context(limited_index(self._running[system], endpoint, workload))
+            if workload.cached_answers is not None:  # for good, so such workloads come last
+                for system, endpoint in endpoints.items():
+                    restart = self._running[system].restart
+                    assert restart is not None
+                    await restart(None, workload.cached_answers)
+                    await warm_up_tenants(self._running[system], endpoint, workload)
             self._say(f"{workload}: comparing answers")
             if differences := await compare_answers(endpoints, workload):
                 self._problems += [f"{workload}: {difference}" for difference in differences[:_MOST_DIFFERENCES]]
@@ -173,7 +181,9 @@ class Runner:
                 where = f"{workload} on {_text(system)}"
                 self._say(f"{where}, {turn + 1} of {self._options.runs}")
                 try:
-                    sample = await self._sample(system, generators[system], schedule_of(workload, self._options, turn))
+                    schedule = schedule_of(workload, self._options, turn, nodes=_nodes(system))
+                    async with _load_beside(workload, endpoints[system]):
+                        sample = await self._sample(system, generators[system], schedule)
                 except _FAILURES as error:
                     self._problems.append(f"{where}: {error}")
                     del generators[system]
@@ -216,7 +226,7 @@ class Runner:
         )
 
     def _row(self, workload: Workload, system: BenchSystem) -> ResultRow:
-        schedule = schedule_of(workload, self._options)
+        schedule = schedule_of(workload, self._options, nodes=_nodes(system))
         return ResultRow(
             workload=workload.name,
             system=system.name,
@@ -247,16 +257,40 @@ class Runner:
         return folder
 
 
-def schedule_of(workload: Workload, options: BenchOptions, turn: int = 0) -> Schedule:
+def schedule_of(workload: Workload, options: BenchOptions, turn: int = 0, *, nodes: int = 1) -> Schedule:
     """How to send a workload, in one of the turns: in each, requests arrive at other times."""
     rate_per_s = None if workload.uses_h2load else options.rate or workload.rate_per_s
     if rate_per_s is not None:
         return Schedule(options.duration, rate_per_s=rate_per_s, arrivals=options.arrivals, seed=turn)
     requests = None if workload.uses_h2load else workload.requests
     most = None if workload.supply is None else max(1, int(workload.supply * 0.9) // options.runs)  # the rest warms up
-    return Schedule(
-        options.duration, callers=options.callers or workload.callers, requests=requests, most_requests=most
-    )
+    callers = options.callers or workload.callers_per_node * nodes or workload.callers
+    return Schedule(options.duration, callers=callers, requests=requests, most_requests=most)
+
+
+@asynccontextmanager
+async def _load_beside(workload: Workload, endpoint: BenchEndpoint) -> AsyncIterator[None]:
+    """Send the workload's other operations while the context lasts. Raises RequestFailed."""
+    if workload.beside is None:
+        yield
+        return
+    requests, is_over = map(endpoint.request, workload.beside.operations(0, 1)), False
+
+    async def keep_sending() -> None:
+        while not is_over:
+            await connection.call(next(requests))
+
+    async with endpoint.connect(1) as connection:
+        callers = [asyncio.create_task(keep_sending()) for _ in range(_CALLERS_BESIDE)]
+        try:
+            yield
+        finally:
+            is_over = True
+            await all_results(callers)
+
+
+def _nodes(system: BenchSystem) -> int:
+    return int(system.parameters.get("nodes", 1))
 
 
 async def compare_answers(endpoints: _Endpoints, workload: Workload) -> Sequence[str]:

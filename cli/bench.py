@@ -24,6 +24,7 @@ Examples:
   ringward bench --openfga ~/go/bin/openfga --check       with OpenFGA, and compare with the built-in targets
   ringward bench -s ringward-postgres-away -w sessions --baseline ../before/.venv/bin/ringward
   ringward bench -s ringward-postgres -w '* schema=*'     all request shapes, on three schemas
+  ringward bench --scale-out                              three and six nodes, with and without a ring
   ringward bench compare before/ after/
   ringward bench load --address node1:3478 --rate 2000    load a running cluster
 
@@ -85,6 +86,7 @@ def bench() -> None:
 @click.option(
     "--nodes", type=click.IntRange(1, 16), multiple=True, metavar="N", help="Sizes of ringward-cluster; default 1 2 3."
 )
+@click.option("--scale-out", is_flag=True, help="Compare one node with 3 and 6, with and without a ring.")
 @click.option(
     "--baseline",
     type=click.Path(exists=True, dir_okay=False, path_type=Path),
@@ -153,11 +155,13 @@ def run(*, output: Path, targets: Path | None, check: bool, is_list: bool, **giv
     By default Ringward is measured over a file and over PostgreSQL, with each peer whose program or address is given.
     """
     try:
+        from ringward.bench import scale_out  # noqa: PLC0415 - see above
         from ringward.bench.options import BenchOptions  # noqa: PLC0415 - see above
         from ringward.cli.bench_run import run_bench  # noqa: PLC0415 - see above
     except ModuleNotFoundError as error:
         _give_up_without(error)
-    options = BenchOptions(**{name: value for name, value in given.items() if value != ()})
+    defaults: dict[str, Any] = {"systems": scale_out.SYSTEMS, "nodes": scale_out.NODES} if given["scale_out"] else {}
+    options = BenchOptions(**defaults | {name: value for name, value in given.items() if value != ()})
     code = run_bench(options, output=output, targets_file=targets, is_check=check, is_list=is_list)
     raise click.exceptions.Exit(code)
 

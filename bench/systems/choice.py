@@ -1,7 +1,8 @@
 """Selects the systems that a run measures.
 
 ``ringward-postgres`` is one node over PostgreSQL. The database of systems named ``-away`` is some milliseconds away;
-those named ``-baseline`` run another build of the program.
+those named ``-baseline`` run another build of the program. ``ringward-no-ring`` is several nodes that don't know each
+other.
 """
 
 from __future__ import annotations
@@ -15,7 +16,15 @@ from ringward.bench.systems.ringward import RingwardSystem
 from ringward.bench.systems.system import BenchSystem
 from ringward.version import install_command
 
-RINGWARD = ("ringward", "ringward-postgres", "ringward-postgres-away", "ringward-cluster", "ringward-cluster-away")
+RINGWARD = (
+    "ringward",
+    "ringward-postgres",
+    "ringward-postgres-away",
+    "ringward-cluster",
+    "ringward-cluster-away",
+    "ringward-cluster-costly",
+    "ringward-no-ring",
+)
 PEERS = ("permify", "spicedb", "openfga")
 
 _SINGLE_NODES = RINGWARD[:3]
@@ -46,11 +55,12 @@ def _systems(name: str, options: BenchOptions) -> Sequence[BenchSystem]:
         RingwardSystem(
             has_postgres=kind != "ringward",
             cluster_size=nodes,
+            ring="none" if kind.endswith("-no-ring") else "costly" if kind.endswith("-costly") else "all",
             database_delay_ms=options.database_delay if kind.endswith("-away") else 0.0,
             baseline=options.baseline.absolute() if options.baseline and kind != name else None,
             options=(*transport, *options.serve_options),
         )
-        for nodes in (options.nodes if "cluster" in kind else (0,))
+        for nodes in ((0,) if kind in _SINGLE_NODES else options.nodes)
     ]
 
 

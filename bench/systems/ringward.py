@@ -10,6 +10,7 @@ from contextlib import AsyncExitStack, asynccontextmanager
 from dataclasses import dataclass, replace
 from importlib.metadata import version
 from pathlib import Path
+from typing import Literal
 
 from ringward.bench.node_metrics import MetricsUnavailable, read_metric
 from ringward.bench.operations import Dataset, Feature
@@ -31,6 +32,8 @@ _CLUSTER_KEY = "the key of a benchmark"
 _CLUSTER_START_S = 60.0
 _MAX_AGE = "--server-max-connection-age"
 _INDEX_SIZE = "--service-permission-index-max-size"
+_CACHED_ANSWERS = "--service-permission-cache-number-of-counters"
+_RINGS = {"all": "-cluster", "costly": "-cluster-costly", "none": "-no-ring"}
 _AMPLE_INDEX = f"{_INDEX_SIZE}=8GiB"  # holds all datasets of a run, also one of ten million tuples
 
 
@@ -38,8 +41,9 @@ _AMPLE_INDEX = f"{_INDEX_SIZE}=8GiB"  # holds all datasets of a run, also one of
 class RingwardSystem:
     """Ringward in one of the ways it can run.
 
-    cluster_size: the number of nodes that form a cluster; 0 for a single node. database_delay_ms: added to each round
-    trip to PostgreSQL. baseline: another build of the program, to run instead of this one. options: of ``serve``.
+    cluster_size: the number of nodes that form a cluster; 0 for a single node. ring: what they forward.
+    database_delay_ms: added to each round trip to PostgreSQL. baseline: another build of the program, to run instead of
+    this one. options: of ``serve``.
     """
 
     has_postgres: bool = False
@@ -47,11 +51,12 @@ class RingwardSystem:
     database_delay_ms: float = 0.0
     baseline: Path | None = None
     options: tuple[str, ...] = ()
+    ring: Literal["all", "costly", "none"] = "all"
 
     @property
     def name(self) -> str:
         """Such as ``ringward-postgres-away-baseline``."""
-        kind = "-cluster" if self.cluster_size else "-postgres" if self.has_postgres else ""
+        kind = _RINGS[self.ring] if self.cluster_size else "-postgres" if self.has_postgres else ""
         away, baseline = "-away" if self.database_delay_ms else "", "-baseline" if self.baseline else ""
         return f"ringward{kind}{away}{baseline}"
 
@@ -87,7 +92,7 @@ class RingwardSystem:
         ports = free_ports(4 * count)
         grpc, rest, metrics, peers = ([f"127.0.0.1:{port}" for port in ports[kind::4]] for kind in range(4))
 
-        async def restart(index_bytes: int | None) -> None:
+        async def restart(index_bytes: int | None, cached_answers: int | None = None) -> None:
             await nodes.aclose()
             for number in range(count):
                 port, rest_port, metrics_port, _ = ports[4 * number : 4 * number + 4]
@@ -98,10 +103,11 @@ class RingwardSystem:
                     *ageless,
                     *self.options,
                     *(() if index_bytes is None else (f"{_INDEX_SIZE}={max(1, index_bytes // 1024)}KiB",)),
+                    *(() if cached_answers is None else (f"{_CACHED_ANSWERS}={cached_answers}",)),
                 )
                 pid = await nodes.enter_async_context(self._node(folder, port, *options))
                 processes["server" if count == 1 else f"server-{number + 1}"] = pid
-            if self.cluster_size:
+            if self.cluster_size and self.ring != "none":
                 await _wait_for_cluster(metrics)
 
         async def load(dataset: Dataset) -> PermifyEndpoint:
@@ -158,12 +164,13 @@ class RingwardSystem:
             yield database.uri.replace(f":{target}/", f":{port}/")
 
     def _peer_options(self, peers: list[str], number: int) -> tuple[str, ...]:
-        if not self.cluster_size:
+        if not self.cluster_size or self.ring == "none":
             return ()
         return (
             *("--distributed-enabled", f"--distributed-address=static://{','.join(peers)}"),
             *(f"--distributed-port={peers[number].partition(':')[2]}", f"--distributed-advertise={peers[number]}"),
             f"--distributed-cluster-key={_CLUSTER_KEY}",
+            *(("--distributed-forward=costly",) if self.ring == "costly" else ()),
         )
 
     def _note(self) -> str:

@@ -54,6 +54,12 @@ class NotStarted(Exception):
     """A program failed to start. The message has the end of its output."""
 
 
+class Restart(Protocol):
+    """See ``RunningSystem``."""
+
+    async def __call__(self, index_bytes: int | None, /, cached_answers: int | None = None) -> None: ...  # noqa: D102
+
+
 @dataclass(frozen=True, slots=True)
 class RunningSystem:
     """A system that accepts requests.
@@ -61,7 +67,7 @@ class RunningSystem:
     note: its consistency, caches and other settings that matter for a comparison. load: stores a dataset in place of
     the one before; raises CallFailed. processes: ids of server and database, empty if they run elsewhere. measures:
     figures of its start. metrics: addresses of Ringward's metrics. restart: starts the nodes again at the same
-    addresses, with a budget in bytes for their index if one is given, and updates ``processes``.
+    addresses, with limits for their index and their cache if given, and updates ``processes``.
     """
 
     version: str
@@ -71,7 +77,7 @@ class RunningSystem:
     measures: Mapping[str, float] = field(default_factory=dict)
     metrics: Sequence[str] = ()
     features: frozenset[Feature] = frozenset()
-    restart: Callable[[int | None], Awaitable[None]] | None = None
+    restart: Restart | None = None
 
 
 class BenchSystem(Protocol):

@@ -7,7 +7,7 @@ from dataclasses import replace
 from fnmatch import fnmatchcase
 from typing import Any
 
-from ringward.bench.operations import RequestStyle
+from ringward.bench.operations import Dataset, RequestStyle
 from ringward.bench.options import BenchOptions
 from ringward.bench.results import Parameter
 from ringward.bench.workloads.applications import Application, DriveApplication, ProjectsApplication, RolesApplication
@@ -17,12 +17,13 @@ from ringward.bench.workloads.expiring import ExpiringData
 from ringward.bench.workloads.requests import LookupRequests, NewRequests, RepeatedChecks, SingleWrites
 from ringward.bench.workloads.sessions import Sessions
 from ringward.bench.workloads.shapes import ShapeChecks, ShapesData
-from ringward.bench.workloads.workload import OperationSource, Workload
+from ringward.bench.workloads.workload import OperationSource, Repeats, Workload
 
 PEAK = "cached-peak"
 
 _SESSIONS_SEED = 2  # data of its own: no answers are cached for it
 _BATCH = 500
+_WIDTH = 300  # groups that an expensive check visits
 
 
 def choose_workloads(options: BenchOptions) -> Sequence[Workload]:
@@ -43,6 +44,9 @@ def choose_workloads(options: BenchOptions) -> Sequence[Workload]:
 
 def all_workloads(options: BenchOptions) -> Iterator[Workload]:
     """All workloads in the sizes of the options. Those that write to a dataset come after the others on it."""
+    if options.scale_out:
+        yield from _scale_out_workloads(min(options.tuples))
+        return
     for size in options.tuples:
         yield from _drive_workloads(size)
     for size in options.tuples:
@@ -79,6 +83,23 @@ def cluster_workloads(size: int, names: Sequence[str]) -> Sequence[Workload]:
         ),
     )
     return [workload for workload in workloads if workload.name in names or not names]
+
+
+def _scale_out_workloads(size: int) -> Iterator[Workload]:
+    def scaled(name: str, data: Dataset, source: OperationSource, **others: Any) -> Workload:
+        return Workload(f"scale-{name}", {"tuples": size}, data, source, callers_per_node=16, **others)
+
+    drive, roles, wide = DriveApplication(size), RolesApplication(10_000), ShapesData(widths=(_WIDTH,))
+    yield scaled("new", drive, NewRequests(drive, part=1))
+    yield scaled(
+        "skewed", drive, Repeats(NewRequests(drive, part=2), size // 5, "zipf", size // 50), requests=size // 10
+    )
+    yield scaled("writes", drive, NewRequests(drive, part=3, writes=0.01))
+    yield replace(scaled("tenants", roles, NewRequests(roles, part=1)), parameters={"tenants": roles.tenants})
+    questions = size // 4  # of which a node's cache holds 40 %
+    expensive = Repeats(ShapeChecks(wide, "fan-out", _WIDTH), questions, "uniform", questions)
+    workload = scaled("expensive", wide, expensive, nodes=3, cached_answers=size // 10)
+    yield replace(workload, parameters={"width": _WIDTH, "questions": questions})
 
 
 def _request_shapes(data: Application) -> Iterator[Workload]:
@@ -133,6 +154,9 @@ def _drive_workloads(size: int) -> Iterator[Workload]:
     yield Workload("cached", {**tuples, "popularity": "zipf"}, data, DriveChecks(data, cached=1, popularity="zipf"))
     yield Workload("never-seen", tuples, data, DriveChecks(data))
     yield Workload("lookup-entities", tuples, data, DriveLookups(data))
+    for callers, lookups in ((0, None), (4, DriveLookups(data))):
+        checks = DriveChecks(data, cached=1)
+        yield Workload("beside-lookups", {**tuples, "lookups": callers}, data, checks, rate_per_s=200.0, beside=lookups)
     for part, writes in enumerate((0, 0.01, 0.1), 2):
         mixed = DriveChecks(data, part, cached=0.8, writes=writes)
         yield Workload("mixed", {**tuples, "writes": writes}, data, mixed, rate_per_s=1_000.0)

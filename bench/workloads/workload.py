@@ -5,7 +5,7 @@ from __future__ import annotations
 import random
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass
-from itertools import accumulate
+from itertools import accumulate, islice
 from typing import Literal, Protocol
 
 from ringward.bench.operations import Dataset, Feature, Operation, RequestStyle, TenantDataset
@@ -38,6 +38,8 @@ class Workload:
     duration. uses_h2load: h2load sends the first operation of ``warm_up``, again and again. supply: the number of
     operations, if a fast system could use them up. index_share: the part of the dataset that fits into a node's index.
     measures_loading: the loading of the index is measured instead of the operations. has_times: relationships end.
+    callers_per_node: there are so many callers for each node instead. nodes: only systems of this size run it.
+    cached_answers: how many fit into a node's cache. beside: what four more callers send meanwhile, unmeasured.
     """
 
     name: str
@@ -54,6 +56,10 @@ class Workload:
     index_share: float | None = None
     measures_loading: bool = False
     has_times: bool = False
+    callers_per_node: int = 0
+    nodes: int | None = None
+    cached_answers: int | None = None
+    beside: OperationSource | None = None
 
     @property
     def needs(self) -> frozenset[Feature]:
@@ -62,14 +68,37 @@ class Workload:
             "permify-api": self.style is not None or isinstance(self.dataset, TenantDataset),
             "rest": self.style is not None and self.style.transport == "http",
             "authzen": self.style is not None and self.style.is_authzen,
-            "restart": self.index_share is not None or self.measures_loading,
-            "index": self.measures_loading,
+            "restart": self.index_share is not None or self.measures_loading or self.cached_answers is not None,
+            "index": self.measures_loading or self.beside is not None,
             "times": self.has_times,
         }
         return frozenset(feature for feature, is_needed in needed.items() if is_needed)
 
     def __str__(self) -> str:
         return " ".join((self.name, *(f"{name}={value}" for name, value in self.parameters.items())))
+
+
+@dataclass(frozen=True, slots=True)
+class Repeats:
+    """The first ``count`` operations of a source, again and again. The first ``warmed`` are sent beforehand."""
+
+    source: OperationSource
+    count: int
+    popularity: Popularity
+    warmed: int
+
+    def warm_up(self) -> Iterator[Operation]:
+        """The most popular operations."""
+        return islice(self.source.operations(0, 1), self.warmed)
+
+    def operations(self, process: int, processes: int) -> Iterator[Operation]:  # noqa: ARG002
+        """Endless."""
+        repeated = list(islice(self.source.operations(0, 1), self.count))
+        return map(repeated.__getitem__, pick(len(repeated), self.popularity, random.Random(process)))
+
+    def sample(self) -> Iterator[Operation]:
+        """That of the source."""
+        return self.source.sample()
 
 
 def pick(count: int, popularity: Popularity, chance: random.Random) -> Iterator[int]:

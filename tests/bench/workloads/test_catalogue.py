@@ -35,7 +35,7 @@ def test_names_and_parameters_identify_workloads() -> None:
     assert len(set(map(str, ALL))) == len(ALL)
     assert {workload.name for workload in ALL} == {
         *("cached", "never-seen", "lookup-entities", "mixed", "cached-beside-writes", "bulk-write"),
-        *("sessions", "nesting", "wide-group", "fan-out"),
+        *("sessions", "nesting", "wide-group", "fan-out", "beside-lookups"),
     }
 
 
@@ -56,8 +56,8 @@ def test_a_workload_can_be_sent_to_another_process(workload: Workload) -> None:
 
 
 @for_each
-def test_only_the_mixed_workload_has_a_rate(workload: Workload) -> None:
-    assert workload.rate_per_s == (1_000 if workload.name == "mixed" else None)
+def test_only_workloads_about_latency_have_a_rate(workload: Workload) -> None:
+    assert workload.rate_per_s == {"mixed": 1_000, "beside-lookups": 200}.get(workload.name)
     assert (workload.callers, workload.requests) == ((4, 1_500) if workload.name == "sessions" else (32, None))
 
 

@@ -1,0 +1,51 @@
+"""The scale-out workloads, and the table that compares nodes with and without a ring."""
+
+from itertools import islice
+
+from ringward.bench import scale_out
+from ringward.bench.latency import encode_latencies
+from ringward.bench.options import BenchOptions
+from ringward.bench.results import ProcessUse, ResultRow, Sample
+from ringward.bench.runner import schedule_of
+from ringward.bench.systems.choice import choose_systems
+from ringward.bench.workloads.catalogue import choose_workloads
+
+OPTIONS = BenchOptions(scale_out=True, systems=scale_out.SYSTEMS, nodes=scale_out.NODES, tuples=(2_000,))
+
+
+def row(system, cpu_us, workload="scale-new", **parameters):
+    sample = Sample(1, 1, {}, 0, 1.0, encode_latencies([0.001]), 0.0, [ProcessUse("server", cpu_us / 1e6, 0)])
+    return ResultRow(workload, system, parameters, "closed", None, 16, 1, "", [sample])
+
+
+def test_efficiency_is_relative_to_one_node_and_to_as_many_without_a_ring():
+    rows = [
+        row("ringward-postgres", 100),
+        row("ringward-no-ring", 125, nodes=3),
+        row("ringward-cluster", 250, nodes=3),
+        row("ringward-cluster", 400, nodes=6),
+        row("ringward-cluster", 1, "new-check", nodes=3),
+    ]
+    assert [line[1:] for line in scale_out.scale_out_table(rows).rows] == [
+        ("ringward-no-ring", "3", "125", "0.80", "1.00"),
+        ("ringward-cluster", "3", "250", "0.40", "0.50"),
+        ("ringward-cluster", "6", "400", "0.25", "\N{EN DASH}"),
+    ]
+    assert scale_out.scale_out_table(rows[:1]) is None
+
+
+def test_only_rings_get_the_options_of_peers():
+    options = {(each.name, each.cluster_size): each._peer_options(["a:1"], 0) for each in choose_systems(OPTIONS)}
+    assert len(options) == 7
+    assert options["ringward-no-ring", 6] == ()
+    assert set(options["ringward-cluster-costly", 3]) - set(options["ringward-cluster", 3]) == {
+        "--distributed-forward=costly"
+    }
+
+
+def test_each_node_has_sixteen_callers_and_expensive_answers_overflow_one_cache_but_not_three():
+    *others, expensive = choose_workloads(OPTIONS)
+    assert [schedule_of(each, OPTIONS, nodes=6).callers for each in others] == [96] * 4
+    questions = {each.question for each in islice(expensive.source.operations(0, 1), 10_000)}
+    assert expensive.cached_answers < len(questions) < 3 * expensive.cached_answers
+    assert questions <= {each.question for each in expensive.source.warm_up()}
