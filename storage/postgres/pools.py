@@ -135,31 +135,19 @@ class Pool:
         becomes ours when it leaves the block; its cause is the driver's error. Raises OutcomeUnknown as ``commit``
         does. The connection's ``commit`` then tells when it is free again, also for a caller that is cancelled.
         """
-        with waiting_for("store"):
-            connection = await self._take(ErrorCode.DATASTORE)
-            try:
-                with waiting_for("lock" if first else "store"):
-                    await connection.execute(f"{self._begin};{first}")
-                yield connection
-                await commit(connection, patience_s=self._settings.statement_timeout_s)
-            except BaseException as error:
-                await self._recover(connection, error, ErrorCode.DATASTORE)
-                raise
-        self._give_back(connection)
+        async with self._connection(ErrorCode.DATASTORE) as connection:
+            with waiting_for("lock" if first else "store"):
+                await connection.execute(f"{self._begin};{first}")
+            yield connection
+            await commit(connection, patience_s=self._settings.statement_timeout_s)
 
     @asynccontextmanager
     async def read_transaction(self) -> AsyncIterator[PooledConnection]:
         """Give a connection whose statements all see one state, and may change nothing. Raises as ``fetch``."""
-        with waiting_for("store"):
-            connection = await self._take(ErrorCode.EXECUTION)
-            try:
-                await connection.execute(self._begin_reading)
-                yield connection
-                await connection.execute("COMMIT")
-            except BaseException as error:
-                await self._recover(connection, error, ErrorCode.EXECUTION)
-                raise
-        self._give_back(connection)
+        async with self._connection(ErrorCode.EXECUTION) as connection:
+            await connection.execute(self._begin_reading)
+            yield connection
+            await connection.execute("COMMIT")
 
     async def close(self) -> None:
         """Refuse new and waiting callers, let running ones finish, then close all connections. Idempotent.
@@ -216,6 +204,7 @@ class Pool:
         return f"Pool({self._place}, {connections.taken} in use, {connections.idle} idle, {self._waiting} waiting)"
 
     async def _fetch_once(self, statement: str, arguments: Sequence[object]) -> list[asyncpg.Record]:
+        """As ``_connection``, without the cost of a context manager, which every read would pay."""
         connection = await self._take(ErrorCode.EXECUTION)
         try:
             rows: list[asyncpg.Record] = await connection.fetch(statement, *arguments)
@@ -224,6 +213,17 @@ class Pool:
             raise
         self._give_back(connection)
         return rows
+
+    @asynccontextmanager
+    async def _connection(self, code: ErrorCode) -> AsyncIterator[PooledConnection]:
+        with waiting_for("store"):
+            connection = await self._take(code)
+            try:
+                yield connection
+            except BaseException as error:
+                await self._recover(connection, error, code)
+                raise
+        self._give_back(connection)
 
     async def _take(self, code: ErrorCode) -> PooledConnection:
         await self._admit(code)
