@@ -36,7 +36,7 @@ async def bytes_per_answer(tuples: int = TUPLES, checks: int = CHECKS) -> float:
     drive = DriveData(tuples)
     storage = await SqliteStorage.open(None)
     try:
-        await storage.write_schema(TENANT, drive.schema)
+        await storage.schemas.write(TENANT, drive.schema)
         await load(storage, drive.tuples())
         stack = await loaded_stack(storage)
         cache, invoker = stack.cache, stack.invoker()

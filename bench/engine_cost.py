@@ -52,7 +52,7 @@ async def measure(size: int, checks: int, folder: Path) -> None:
     print(f"{machine()}\n\n| what | figure |\n|--|--:|")
     storage = await SqliteStorage.open(folder / "bench.db")
     try:
-        await storage.write_schema(TENANT, compile_schema(DRIVE_SCHEMA).text)
+        await storage.schemas.write(TENANT, compile_schema(DRIVE_SCHEMA).text)
         workload = DriveData(size)
         rows = list(workload.tuples())
         started = time.perf_counter()

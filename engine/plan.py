@@ -210,7 +210,7 @@ class SchemaCatalog:
         key = (tenant, version)
         if plan := self.peek(tenant, version, incarnation):
             return plan
-        record = await self._store.read_schema(tenant, version)
+        record = await self._store.read(tenant, version)
         if record is None:
             self._plans.pop(key, None)
             raise NotFound(f"tenant {tenant!r} has no schema version {version!r}", ErrorCode.SCHEMA_NOT_FOUND)

@@ -18,7 +18,7 @@ _DELETIONS = {pb.HISTORY_OPERATION_WRITE: False, pb.HISTORY_OPERATION_DELETE: Tr
 async def history_page(store: HistoryStore, request: pb.HistoryRequest) -> pb.HistoryResponse:
     """Return a page of entries, newest first. Raises InvalidRequest for a malformed filter or token."""
     wanted = page_request(min(request.page_size, _MAX_PAGE_SIZE), request.continuous_token)
-    page = await store.read_history(request.tenant_id, _filter_of(request), wanted)
+    page = await store.read(request.tenant_id, _filter_of(request), wanted)
     return pb.HistoryResponse(entries=await messages_of(page.items, entry_to_proto), continuous_token=page.next_token)
 
 

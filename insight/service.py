@@ -119,7 +119,7 @@ class InsightService:
 
     async def history(self, request: pb.HistoryRequest) -> pb.HistoryResponse:
         """See ``history_page``."""
-        return await history_page(self._storage, request)
+        return await history_page(self._storage.history, request)
 
     @takes(_replay_request)
     @answered_again

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import base64
 import binascii
+import os
 from collections.abc import Callable
 from datetime import UTC, datetime
 
@@ -48,3 +49,8 @@ class XidSequence:
 
 def _no_xid(text: str) -> InvalidRequest:
     return InvalidRequest(f"expected an id of 20 characters 0-9a-v, got {text[:200]!r}", ErrorCode.INVALID_ARGUMENT)
+
+
+def new_xids(clock: Callable[[], float]) -> XidSequence:
+    """Return a sequence with a random origin and a random first counter. clock: Unix seconds."""
+    return XidSequence(clock, origin=os.urandom(5), first_counter=int.from_bytes(os.urandom(3), "big"))

@@ -36,7 +36,7 @@ class CheckStack:
         """New parts with empty caches. is_traced: record the reads of traced calls as spans."""
         heads = HeadTracker(storage, replica=replica_of(storage, settings.database))
         indexes = Indexes(storage, heads, settings.index_bytes)
-        catalog = SchemaCatalog(storage, settings.schema_cache_entries)
+        catalog = SchemaCatalog(storage.schemas, settings.schema_cache_entries)
         resolver = SnapshotResolver(
             heads, catalog, mark=storage.mark, is_in_memory=indexes.find, advances_tokens=settings.advances_tokens
         )

@@ -14,7 +14,7 @@ import structlog
 from ringward.cluster.task_group import all_results, kept_running
 from ringward.model.errors import AuthzError
 from ringward.node.settings import GarbageCollection
-from ringward.storage.base import ScheduleStore, Storage
+from ringward.storage.base import Storage
 
 log = structlog.get_logger(__name__)
 
@@ -75,7 +75,7 @@ async def remove_old_history(storage: Storage, retention_s: float) -> None:
     while True:
         await asyncio.sleep(min(max(retention_s, 1.0), _HISTORY_INTERVAL_S))
         try:
-            removed = await storage.remove_history(retention_s)
+            removed = await storage.history.remove(retention_s)
         except AuthzError as error:
             log.warning("removing old history failed", error=str(error))
         else:
@@ -83,7 +83,7 @@ async def remove_old_history(storage: Storage, retention_s: float) -> None:
                 log.info("old history removed", entries=removed)
 
 
-async def apply_transitions(storage: ScheduleStore) -> None:
+async def apply_transitions(storage: Storage) -> None:
     """Apply starts and ends at each second of the database's clock, until cancelled.
 
     Answers don't depend on this, since calls apply what is due. It is for Watch and the history of idle tenants.
@@ -92,7 +92,7 @@ async def apply_transitions(storage: ScheduleStore) -> None:
     while True:
         await asyncio.sleep(pause_s)
         try:
-            tenants, now = await storage.due_tenants()
+            tenants, now = await storage.schedule.due_tenants()
             for start in range(0, len(tenants), _TENANTS_AT_ONCE):
                 await all_results(map(storage.apply_due, tenants[start : start + _TENANTS_AT_ONCE]))
         except AuthzError as error:

@@ -212,13 +212,6 @@ class TimeReader(Protocol):
         Raises SnapshotExpired for one behind the horizon.
         """
 
-    async def schema_version_at(self, tenant: str, time: datetime) -> str:
-        """Return the version that was the latest at a time; empty if there was none.
-
-        Fractions of a second count, except for versions that were restored with their times or written by an earlier
-        release.
-        """
-
     async def stored_since(
         self, tenant: str, snapshot: Snapshot, facts: Sequence[RelationTuple | Attribute]
     ) -> Sequence[StoredSince | None]:
@@ -248,7 +241,7 @@ class DueTenants(NamedTuple):
     time: float
 
 
-class ScheduleStore(VersionReader, Protocol):
+class ScheduleStore(Protocol):
     """Keeps the times of relationships until their last start or end is applied.
 
     Deletes by filter also remove pending relationships. Preconditions see the starts and ends that are due. Methods
@@ -289,7 +282,7 @@ class SchemaRecord:
 class SchemaStore(Protocol):
     """Stores schema versions. A version never changes."""
 
-    async def write_schema(
+    async def write(
         self, tenant: str, text: str, *, replacing: str | None = None, author: Author = UNKNOWN_AUTHOR
     ) -> str:
         """Store a new version, which becomes the latest; return its id.
@@ -297,26 +290,31 @@ class SchemaStore(Protocol):
         Raises Conflict if ``replacing`` is given and is not the latest version.
         """
 
-    async def restore_schemas(
-        self, tenant: str, records: Sequence[SchemaRecord], *, author: Author = UNKNOWN_AUTHOR
-    ) -> None:
+    async def restore(self, tenant: str, records: Sequence[SchemaRecord], *, author: Author = UNKNOWN_AUTHOR) -> None:
         """Append the versions that the tenant lacks, in order and in one transaction.
 
         Raises Conflict (UNIQUE_CONSTRAINT) if an id exists with another text.
         """
 
-    async def read_schema(self, tenant: str, version: str) -> SchemaRecord | None:
+    async def read(self, tenant: str, version: str) -> SchemaRecord | None:
         """Return a version, or None if the tenant does not have it."""
 
-    async def list_schemas(self, tenant: str, page: PageRequest) -> Page[SchemaRecord]:
+    async def read_page(self, tenant: str, page: PageRequest) -> Page[SchemaRecord]:
         """Return versions, newest first. Raises InvalidRequest (INVALID_CONTINUOUS_TOKEN) for a malformed token."""
+
+    async def version_at(self, tenant: str, time: datetime) -> str:
+        """Return the version that was the latest at a time; empty if there was none.
+
+        Fractions of a second count, except for versions that were restored with their times or written by an earlier
+        release.
+        """
 
 
 async def schema_versions(store: SchemaStore, tenant: str) -> AsyncIterator[SchemaRecord]:
     """Yield all versions of a tenant, newest first."""
     token: str | None = ""
     while token is not None:
-        page = await store.list_schemas(tenant, PageRequest(50, token))
+        page = await store.read_page(tenant, PageRequest(50, token))
         for record in page.items:
             yield record
         token = page.next_token or None
@@ -334,25 +332,28 @@ class Tenant:
 class TenantStore(Protocol):
     """Stores the list of registered tenants. Unregistered tenants work as well."""
 
-    async def create_tenant(self, tenant_id: str, name: str, *, author: Author = UNKNOWN_AUTHOR) -> Tenant:
+    async def create(self, tenant_id: str, name: str, *, author: Author = UNKNOWN_AUTHOR) -> Tenant:
         """Register a tenant. Raises Conflict (UNIQUE_CONSTRAINT) if the id is taken."""
 
-    async def restore_tenant(self, tenant: Tenant, *, author: Author = UNKNOWN_AUTHOR) -> None:
+    async def restore(self, tenant: Tenant, *, author: Author = UNKNOWN_AUTHOR) -> None:
         """Register a tenant with its time, or replace the name and time of a registered one."""
 
-    async def read_tenant(self, tenant_id: str) -> Tenant | None:
+    async def read(self, tenant_id: str) -> Tenant | None:
         """Return a tenant, or None if it is not registered."""
 
-    async def list_tenant_ids(self, page: PageRequest) -> Page[str]:
-        """Return the ids of tenants that are registered or have a schema or a bundle, as ``list_tenants`` does.
+    async def read_ids(self, page: PageRequest) -> Page[str]:
+        """Return the ids of tenants that are registered or have a schema or a bundle, as ``read_page`` does.
 
         Nodes write data only under a schema, so this includes every tenant with data.
         """
 
-    async def delete_tenant(self, tenant_id: str, *, author: Author = UNKNOWN_AUTHOR) -> None:
-        """Delete a tenant and all its data. Raises NotFound (NOT_FOUND) if it is neither registered nor has any."""
+    async def delete(self, tenant_id: str, *, author: Author = UNKNOWN_AUTHOR) -> None:
+        """Delete a tenant and all its data. Raises NotFound (NOT_FOUND) if it is neither registered nor has any.
 
-    async def list_tenants(self, page: PageRequest) -> Page[Tenant]:
+        It is a commit, so the head moves. Snapshots from before it are refused for this tenant, in the feed too.
+        """
+
+    async def read_page(self, page: PageRequest) -> Page[Tenant]:
         """Return tenants in order of id. Raises InvalidRequest (INVALID_CONTINUOUS_TOKEN) for a malformed token."""
 
 
@@ -378,16 +379,16 @@ class Bundle:
 class BundleStore(Protocol):
     """Stores bundles by name."""
 
-    async def write_bundles(self, tenant: str, bundles: Sequence[Bundle], *, author: Author = UNKNOWN_AUTHOR) -> None:
+    async def write(self, tenant: str, bundles: Sequence[Bundle], *, author: Author = UNKNOWN_AUTHOR) -> None:
         """Store the bundles in one transaction, replacing those of the same name."""
 
-    async def read_bundle(self, tenant: str, name: str) -> Bundle | None:
+    async def read(self, tenant: str, name: str) -> Bundle | None:
         """Return the bundle, or None if there is none of that name."""
 
-    async def list_bundles(self, tenant: str, page: PageRequest) -> Page[Bundle]:
+    async def read_page(self, tenant: str, page: PageRequest) -> Page[Bundle]:
         """Return bundles in order of name. Raises InvalidRequest (INVALID_CONTINUOUS_TOKEN) for a malformed token."""
 
-    async def delete_bundle(self, tenant: str, name: str, *, author: Author = UNKNOWN_AUTHOR) -> bool:
+    async def delete(self, tenant: str, name: str, *, author: Author = UNKNOWN_AUTHOR) -> bool:
         """Delete the bundle; return False if there is none of that name."""
 
 
@@ -400,13 +401,13 @@ class HistoryStore(Protocol):
     Deleting a tenant removes its entries, except those of the kind TENANT.
     """
 
-    async def read_history(self, tenant: str, where: HistoryFilter, page: PageRequest) -> Page[HistoryEntry]:
+    async def read(self, tenant: str, where: HistoryFilter, page: PageRequest) -> Page[HistoryEntry]:
         """Return entries, newest first. The work for a page is limited, so any page may be short or empty.
 
         Raises InvalidRequest (INVALID_CONTINUOUS_TOKEN) for a malformed token.
         """
 
-    async def remove_history(self, retention_s: float) -> int:
+    async def remove(self, retention_s: float) -> int:
         """Remove the entries of all tenants that are older than so many seconds; return how many there were.
 
         The deletions of tenants are kept.
@@ -425,19 +426,16 @@ class CollectionReport:
     attributes_removed: int
 
 
-class Storage(
-    SnapshotReader,
-    ScheduleStore,
-    DataWriter,
-    ChangeFeed,
-    TimeReader,
-    SchemaStore,
-    TenantStore,
-    BundleStore,
-    HistoryStore,
-    Protocol,
-):
-    """An open store."""
+class Storage(SnapshotReader, VersionReader, DataWriter, Protocol):
+    """An open store. It reads and writes relationships and attributes itself, and has a part for everything else."""
+
+    schedule: ScheduleStore
+    feed: ChangeFeed
+    times: TimeReader
+    schemas: SchemaStore
+    tenants: TenantStore
+    bundles: BundleStore
+    history: HistoryStore
 
     @property
     def mark(self) -> int:

@@ -33,13 +33,13 @@ class BackupService:
     async def list_tenants(self, request: pb.BackupListTenantsRequest) -> pb.BackupListTenantsResponse:
         """A page of the caller's tenants that are registered or have anything stored."""
         wanted = page_request(request.page_size, request.continuous_token)
-        page = await permitted_tenants(self._storage.list_tenant_ids, wanted, id_of=str)
+        page = await permitted_tenants(self._storage.tenants.read_ids, wanted, id_of=str)
         return pb.BackupListTenantsResponse(tenant_ids=page.items, continuous_token=page.next_token)
 
     async def read_tenant(self, request: pb.BackupReadTenantRequest) -> pb.BackupReadTenantResponse:
         """The registration and the head of a tenant."""
         head = await self._storage.head(request.tenant_id)
-        tenant = await self._storage.read_tenant(request.tenant_id)
+        tenant = await self._storage.tenants.read(request.tenant_id)
         return pb.BackupReadTenantResponse(
             tenant=tenant_to_proto(tenant) if tenant else None,
             snap_token=encode_snap_token(head.snapshot, self._storage.mark),
@@ -48,7 +48,7 @@ class BackupService:
 
     async def write_tenant(self, request: pb.BackupWriteTenantRequest) -> pb.BackupWriteTenantResponse:
         """Register a tenant, or replace its name and time."""
-        await self._storage.restore_tenant(
+        await self._storage.tenants.restore(
             Tenant(request.tenant_id, request.name, _creation_time(request.created_at)), author=current_author()
         )
         return pb.BackupWriteTenantResponse()
@@ -56,7 +56,7 @@ class BackupService:
     async def list_schemas(self, request: pb.BackupListSchemasRequest) -> pb.BackupListSchemasResponse:
         """A page of versions, newest first; empty for a tenant without a schema."""
         wanted = page_request(min(request.page_size, _MAX_SCHEMAS_PER_PAGE), request.continuous_token)
-        page = await self._storage.list_schemas(request.tenant_id, wanted)
+        page = await self._storage.schemas.read_page(request.tenant_id, wanted)
         return pb.BackupListSchemasResponse(
             versions=[
                 pb.SchemaVersion(version=each.version, schema=each.text, created_at=time_to_proto(each.created_at))
@@ -66,7 +66,7 @@ class BackupService:
         )
 
     async def write_schemas(self, request: pb.BackupWriteSchemasRequest) -> pb.BackupWriteSchemasResponse:
-        """Append versions with their texts unchanged. Raises InvalidSchema, and as ``SchemaStore.restore_schemas``.
+        """Append versions with their texts unchanged. Raises InvalidSchema, and as ``SchemaStore.restore``.
 
         A version's time decides which schema explains the past, so the given times count only for an admin.
         """
@@ -79,7 +79,7 @@ class BackupService:
             SchemaRecord(each.version, each.schema, time) for each, time in zip(request.versions, times, strict=True)
         ]
         async with self._invoker.writing(request.tenant_id):
-            await self._storage.restore_schemas(request.tenant_id, records, author=current_author())
+            await self._storage.schemas.restore(request.tenant_id, records, author=current_author())
         return pb.BackupWriteSchemasResponse(times_replaced=is_dated_now)
 
 

@@ -31,7 +31,7 @@ class BundleService:
         names = [bundle.name for bundle in bundles]
         _ensure_distinct(names)
         if bundles:
-            await self._bundles.write_bundles(request.tenant_id, bundles, author=current_author())
+            await self._bundles.write(request.tenant_id, bundles, author=current_author())
         return pb.BundleWriteResponse(names=names)
 
     async def read(self, request: pb.BundleReadRequest) -> pb.BundleReadResponse:
@@ -41,7 +41,7 @@ class BundleService:
 
     async def delete(self, request: pb.BundleDeleteRequest) -> pb.BundleDeleteResponse:
         """Remove a bundle. Raises NotFound (BUNDLE_NOT_FOUND) if there is none of that name."""
-        if not await self._bundles.delete_bundle(request.tenant_id, request.name, author=current_author()):
+        if not await self._bundles.delete(request.tenant_id, request.name, author=current_author()):
             raise _unknown(request.name)
         return pb.BundleDeleteResponse(name=request.name)
 
@@ -55,7 +55,7 @@ class BundleListService:
     async def list(self, request: BundleListRequest) -> BundleListResponse:
         """A page of bundles by name."""
         page = page_request(request.page_size, request.continuous_token)
-        listed = await self._bundles.list_bundles(request.tenant_id, page)
+        listed = await self._bundles.read_page(request.tenant_id, page)
         return BundleListResponse(
             bundles=await messages_of(listed.items, bundle_to_proto), continuous_token=listed.next_token
         )
@@ -63,7 +63,7 @@ class BundleListService:
 
 async def find_bundle(bundles: BundleStore, tenant: str, name: str) -> Bundle:
     """The bundle of a name. Raises NotFound (BUNDLE_NOT_FOUND)."""
-    bundle = await bundles.read_bundle(tenant, name)
+    bundle = await bundles.read(tenant, name)
     if bundle is None:
         raise _unknown(name)
     return bundle

@@ -135,7 +135,7 @@ class DataService:
         max_data_per_write bounds the changes, deletions among them.
         """
         tenant = request.tenant_id
-        bundle = await find_bundle(self._storage, tenant, request.name)
+        bundle = await find_bundle(self._storage.bundles, tenant, request.name)
         self._bound(count_changes(bundle))
         changesets = changes_of(bundle, request.arguments)
 
@@ -168,7 +168,7 @@ class DataService:
         async def commit(schema: CompiledSchema, required: RequiredSchema) -> ApplyResponse:
             for where in filters:
                 admit_filter(schema, where)
-            await ensure_can_match(self._storage, tenant, schema, change.deletes)
+            await ensure_can_match(self._storage.schemas, tenant, schema, change.deletes)
             _admitted(schema, [change.writes])
             return await self._apply(tenant, change, required)
 
@@ -198,7 +198,7 @@ class DataService:
             raise InvalidRequest(message, ErrorCode.VALIDATION)
         tenant = request.tenant_id
         filters = [filter_from_proto(message, needs_id=False) for message in request.filters]
-        await ensure_can_match(self._storage, tenant, (await self._invoker.plan(tenant, "")).schema, filters)
+        await ensure_can_match(self._storage.schemas, tenant, (await self._invoker.plan(tenant, "")).schema, filters)
         return await self._apply(tenant, AtomicChange(deletes=filters), None)
 
     async def _apply(self, tenant: str, change: AtomicChange, schema: RequiredSchema | None) -> ApplyResponse:

@@ -33,12 +33,14 @@ class RelationshipService:
         found: list[pb.Relationship] = []
         if state == ACTIVE:
             page = await self._storage.read_tuples(tenant, snapshot, where, PageRequest(size, position))
-            periods = await self._storage.read_periods(tenant, snapshot, page.items)
+            periods = await self._storage.schedule.read_periods(tenant, snapshot, page.items)
             found += await messages_of(page.items, lambda row: _message_of(row, periods.get(row, ALWAYS)))
             state, position = ACTIVE if page.next_token else PENDING, page.next_token
         if state == PENDING:
             room = size - len(found)
-            pending = await self._storage.read_pending(tenant, snapshot, where, PageRequest(room or 1, position))
+            pending = await self._storage.schedule.read_pending(
+                tenant, snapshot, where, PageRequest(room or 1, position)
+            )
             if room or not pending.items:
                 found += await messages_of(pending.items, lambda row: _message_of(*row, is_pending=True))
                 if not (position := pending.next_token):

@@ -29,7 +29,7 @@ class SchemaService:
         """Store a schema as the new latest version. Raises InvalidSchema at the first fault."""
         text = (await asyncio.to_thread(compile_schema, request.schema)).text
         async with self._invoker.writing(request.tenant_id):
-            version = await self._storage.write_schema(request.tenant_id, text, author=current_author())
+            version = await self._storage.schemas.write(request.tenant_id, text, author=current_author())
         return pb.SchemaWriteResponse(schema_version=version)
 
     async def partial_write(self, request: pb.SchemaPartialWriteRequest) -> pb.SchemaPartialWriteResponse:
@@ -49,7 +49,7 @@ class SchemaService:
             text = await asyncio.to_thread(_merged, plan.schema.text, partials)
             try:
                 async with self._invoker.writing(tenant):
-                    version = await self._storage.write_schema(
+                    version = await self._storage.schemas.write(
                         tenant, text, replacing=None if base else latest, author=current_author()
                     )
             except Conflict:
@@ -65,7 +65,7 @@ class SchemaService:
         """A page of versions, newest first, and which one is the latest."""
         latest = await self._latest(request.tenant_id)
         page = page_request(request.page_size, request.continuous_token)
-        listed = await self._storage.list_schemas(request.tenant_id, page)
+        listed = await self._storage.schemas.read_page(request.tenant_id, page)
         return pb.SchemaListResponse(
             head=latest,
             schemas=[

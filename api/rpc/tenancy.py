@@ -30,14 +30,14 @@ class TenancyService:
                 f"tenant id {request.id!r} would be refused by all other calls; use letters, digits and _-@.:+",
                 ErrorCode.VALIDATION,
             )
-        tenant = await self._tenants.create_tenant(request.id, request.name, author=current_author())
+        tenant = await self._tenants.create(request.id, request.name, author=current_author())
         return pb.TenantCreateResponse(tenant=tenant_to_proto(tenant))
 
     async def delete(self, request: pb.TenantDeleteRequest) -> pb.TenantDeleteResponse:
         """Remove a tenant and everything stored under it. Raises NotFound if it is unregistered and empty."""
         try:
             async with self._invoker.writing(request.id):
-                await self._tenants.delete_tenant(request.id, author=current_author())
+                await self._tenants.delete(request.id, author=current_author())
         finally:  # the outcome may be unknown
             self._invoker.forget(request.id)
         return pb.TenantDeleteResponse(tenant_id=request.id)
@@ -45,7 +45,7 @@ class TenancyService:
     async def list(self, request: pb.TenantListRequest) -> pb.TenantListResponse:
         """A page of the caller's tenants, by id."""
         page = page_request(request.page_size, request.continuous_token)
-        listed = await permitted_tenants(self._tenants.list_tenants, page, id_of=lambda tenant: tenant.id)
+        listed = await permitted_tenants(self._tenants.read_page, page, id_of=lambda tenant: tenant.id)
         return pb.TenantListResponse(
             tenants=[tenant_to_proto(tenant) for tenant in listed.items], continuous_token=listed.next_token
         )

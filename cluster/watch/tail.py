@@ -104,10 +104,10 @@ class Tail(Generic[T]):
         self._wake()
 
     async def run(self) -> None:
-        """Read commits until cancelled. Raises as ``Storage.commits_since``."""
+        """Read commits until cancelled. Raises as ``Storage.feed.commits_since``."""
         ahead = self.position  # the tenant has no commit between the position and this snapshot
         while True:
-            commits = await self._storage.commits_since(self.tenant, self.position, _COMMITS_AT_ONCE)
+            commits = await self._storage.feed.commits_since(self.tenant, self.position, _COMMITS_AT_ONCE)
             if commits:
                 for commit in commits:
                     changes = len(commit.changes) + len(commit.with_times or ())
@@ -118,7 +118,7 @@ class Tail(Generic[T]):
             self.behind_since_s = None
             try:
                 async with asyncio.timeout(self._refresh_s):
-                    await self._storage.wait_for_commit(self.tenant, self.position)
+                    await self._storage.feed.wait_for_commit(self.tenant, self.position)
                 self.behind_since_s = asyncio.get_running_loop().time()
             except TimeoutError:
                 ahead = (await self._storage.head(self.tenant)).snapshot
@@ -164,7 +164,7 @@ class ChangeCursor(Generic[T]):
         """The next commit; None if there was none within the time, though ``at`` may have moved.
 
         If cancelled, it returns the same commit next time. Raises the error that ended the tail, and as
-        ``Storage.commits_since``.
+        ``Storage.feed.commits_since``.
         """
         while True:
             self._tail.ensure_running()
@@ -206,7 +206,7 @@ class ChangeCursor(Generic[T]):
     async def _read_from_store(self) -> T | None:
         """Read one commit from the store, so that slow readers hold little; at the head there is none."""
         ahead = (await self._storage.head(self._tail.tenant)).snapshot
-        commits = await self._storage.commits_since(self._tail.tenant, self.at, 1)
+        commits = await self._storage.feed.commits_since(self._tail.tenant, self.at, 1)
         if not commits:
             self.at = ahead
             return None

@@ -75,7 +75,7 @@ class Tails(Generic[T]):
         """
         head = (await self._storage.head(tenant)).snapshot
         if since is not None:
-            await self._storage.commits_since(tenant, since, 1)  # raises if the snapshot can't be used
+            await self._storage.feed.commits_since(tenant, since, 1)  # raises if the snapshot can't be used
         tail = self._tail_of(tenant, head)
         tail.followers += 1
         try:

@@ -34,7 +34,7 @@ class PresentTenant:
         if not decision.snap_token:
             return decision.time.ToDatetime(UTC) >= self.created_at
         version = decision.schema_version
-        if version not in self.versions and await self.storage.read_schema(self.id, version):  # written meanwhile
+        if version not in self.versions and await self.storage.schemas.read(self.id, version):  # written meanwhile
             self.versions.add(version)
         return version in self.versions
 
@@ -45,15 +45,15 @@ async def tenant_after_deletion(storage: Storage, tenant: str) -> PresentTenant 
     if deleted_at is None:
         return None
     second = timedelta(seconds=1)  # the time of a version is rounded down
-    versions = {record.version: record.created_at + second async for record in schema_versions(storage, tenant)}
-    registration = await storage.read_tenant(tenant)
+    versions = {record.version: record.created_at + second async for record in schema_versions(storage.schemas, tenant)}
+    registration = await storage.tenants.read(tenant)
     times = [*versions.values(), *([registration.created_at] if registration else [])]
     created_at = min(times, default=datetime.now(UTC))
     return PresentTenant(storage, tenant, deleted_at, created_at, set(versions))
 
 
 async def _last_deletion(storage: Storage, tenant: str) -> datetime | None:
-    page = await storage.read_history(tenant, _DELETIONS, PageRequest(1))
+    page = await storage.history.read(tenant, _DELETIONS, PageRequest(1))
     while page.next_token and not page.items:
-        page = await storage.read_history(tenant, _DELETIONS, PageRequest(1, page.next_token))
+        page = await storage.history.read(tenant, _DELETIONS, PageRequest(1, page.next_token))
     return page.items[0].time if page.items else None

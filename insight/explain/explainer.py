@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import replace
 from datetime import UTC, datetime, timedelta
-from typing import NamedTuple, Protocol
+from typing import NamedTuple
 
 from ringward.cluster.invoker.invoker import Invoker
 from ringward.engine.plan import Plan
@@ -20,19 +20,11 @@ from ringward.model.periods import time_at
 from ringward.model.snapshot import Snapshot, encode_snap_token
 from ringward.model.tuples import RelationTuple
 from ringward.schema.admission import admit_tuple
-from ringward.storage.base import HistoryStore, ScheduleStore, TimeReader
-from ringward.storage.reads import EntityRead, SnapshotReader, Wanted
+from ringward.storage.base import Storage
+from ringward.storage.reads import EntityRead, Wanted
 
 _CLOCK_SKEW = timedelta(seconds=5)  # by which the clock of a caller may be ahead
 _MAX_AUTHORS = 100  # of one explanation; each is a search of the history
-
-
-class Store(SnapshotReader, TimeReader, HistoryStore, ScheduleStore, Protocol):
-    """What explanations read."""
-
-    @property
-    def mark(self) -> int:
-        """See ``Storage.mark``."""
 
 
 class _Moment(NamedTuple):
@@ -48,7 +40,9 @@ class _Moment(NamedTuple):
 class Explainer:
     """Explains checks over one store."""
 
-    def __init__(self, store: Store, invoker: Invoker, now: Callable[[], datetime] = lambda: datetime.now(UTC)) -> None:
+    def __init__(
+        self, store: Storage, invoker: Invoker, now: Callable[[], datetime] = lambda: datetime.now(UTC)
+    ) -> None:
         self._store = store
         self._invoker = invoker
         self._now = now
@@ -87,14 +81,14 @@ class Explainer:
         resolved = await self._invoker.resolve(check.tenant, check.snap_token, check.schema_version)
         moment = _Moment(resolved.snapshot, resolved.schema_version, resolved.plan, now)
         if request.at is not None:
-            moment = moment._replace(snapshot=await self._store.snapshot_at(request.at), time=request.at)
+            moment = moment._replace(snapshot=await self._store.times.snapshot_at(request.at), time=request.at)
         elif check.snap_token:
-            moment = moment._replace(time=await self._store.time_of(resolved.snapshot))
+            moment = moment._replace(time=await self._store.times.time_of(resolved.snapshot))
         else:
             return moment
         if check.schema_version or moment.time is None:
             return moment
-        version = await self._store.schema_version_at(check.tenant, moment.time)
+        version = await self._store.schemas.version_at(check.tenant, moment.time)
         if not version and request.at is not None:
             message = f"tenant {check.tenant!r} had no schema at {request.at.isoformat()}"
             raise NotFound(message, ErrorCode.SCHEMA_NOT_FOUND)
@@ -122,17 +116,17 @@ class Explainer:
     async def _dated_facts(self, tenant: str, snapshot: Snapshot, explanation: Explanation) -> Mapping[Fact, Evidence]:
         """Return the stored facts of an explanation with their times and authors, as far as these are known."""
         facts = list(dict.fromkeys(one.fact for one in _evidence_in(explanation) if not one.is_contextual))
-        times = await self._store.stored_since(tenant, snapshot, facts) if facts else ()
+        times = await self._store.times.stored_since(tenant, snapshot, facts) if facts else ()
         dated: dict[Fact, Evidence] = {}
         for fact, since in zip(facts, times, strict=True):
             if since is None:
                 continue
-            if len(dated) < _MAX_AUTHORS and (entry := await entry_of_write(self._store, tenant, fact, since)):
+            if len(dated) < _MAX_AUTHORS and (entry := await entry_of_write(self._store.history, tenant, fact, since)):
                 dated[fact] = Evidence(fact, since=entry.time, author=entry.author)
             else:
                 dated[fact] = Evidence(fact, since=since.time, since_at_latest=since.is_at_latest)
         tuples = [fact for fact in dated if isinstance(fact, RelationTuple)]
-        for fact, period in (await self._store.read_periods(tenant, snapshot, tuples)).items():
+        for fact, period in (await self._store.schedule.read_periods(tenant, snapshot, tuples)).items():
             if period.ends_at is not None:
                 dated[fact] = dated[fact]._replace(until=time_at(period.ends_at))
         return dated
@@ -145,7 +139,7 @@ class Explainer:
         evaluation = Evaluation(self._store, moment.plan, moment.snapshot, request.check, request.without)
         is_past = request.at is not None or bool(request.check.snap_token)  # the node's clock is not the database's
         until = moment.time if is_past else None
-        return await revocations_of(self._store, evaluation, request, explanation, until=until)
+        return await revocations_of(self._store.history, evaluation, request, explanation, until=until)
 
 
 def _evidence_in(explanation: Explanation) -> Iterator[Evidence]:

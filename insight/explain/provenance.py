@@ -32,7 +32,7 @@ async def entry_of_write(store: HistoryStore, tenant: str, fact: Fact, since: St
         where = replace(where, subject_type=fact.subject_type, subject_id=fact.subject_id)
         searches = [where, replace(where, entity_id="")]
     for search in searches:
-        page = await store.read_history(tenant, search, _PAGE)
+        page = await store.read(tenant, search, _PAGE)
         found = next((entry for entry in page.items if entry.item == fact), None)
         if found or not page.next_token:
             return found
@@ -78,7 +78,7 @@ async def _recent_deletions(
         replace(deletions, subject_type=subject.type, subject_id=subject.id),
         *(replace(deletions, entity_type=entity.type, entity_id=entity.id) for entity in entities),
     ):
-        entries += (await store.read_history(tenant, where, _PAGE)).items
+        entries += (await store.read(tenant, where, _PAGE)).items
     newest: dict[RelationTuple, HistoryEntry] = {}
     for entry in sorted(entries, key=lambda entry: entry.time, reverse=True):
         if isinstance(entry.item, RelationTuple):

@@ -15,8 +15,8 @@ and a replica answers only what it has replayed.
 Garbage collection, the tables and their steps are one matter for all nodes of a database; advisory locks let one do the
 work at a time.
 
-A change passes ``store.py``, ``writer.py``, ``changes.py``, ``pools.py`` (who may use a connection) and
-``connection.py``. A read passes ``store.py``, then ``versions.py``, ``entities.py``, ``lists.py`` or ``pages.py``, then
+``store.py`` connects the parts. A change passes ``writer.py``, ``changes.py``, ``pools.py`` (who may use a connection)
+and ``connection.py``. A read passes ``versions.py``, ``entities.py``, ``lists.py`` or ``pages.py``, then
 ``reading.py`` and ``pools.py``. Errors of the driver become ours in ``errors.py``. Importing this package alone does
 not load the driver.
 """

@@ -7,9 +7,10 @@ from collections.abc import Sequence
 from datetime import timedelta
 from typing import Any
 
-from ringward.model.history import UNKNOWN_AUTHOR, Author
-from ringward.storage.history import IS_REMOVABLE, ROWS_PER_REMOVAL
+from ringward.model.history import UNKNOWN_AUTHOR, Author, HistoryEntry, HistoryFilter
+from ringward.storage.history import IS_REMOVABLE, ROWS_PER_REMOVAL, read_history
 from ringward.storage.postgres.pools import Pool
+from ringward.storage.reads import Page, PageRequest
 
 # Steps from each tenant's oldest row to the next tenant's, so that no index by time alone is needed.
 _TENANTS_WITH_OLD_ROWS = """
@@ -42,8 +43,8 @@ def author_statement(author: Author) -> str:
     return f"SET LOCAL ringward.author = '{json.dumps(author, ensure_ascii=False).encode(errors='replace').hex()}';"
 
 
-class PostgresHistoryTable:
-    """Implements ``HistoryTable`` on the writer. Raises as ``Pool.fetch`` and ``Pool.transaction``."""
+class PostgresHistory:
+    """Implements ``HistoryStore`` and ``HistoryTable`` on the writer. Raises as the methods of ``Pool``."""
 
     window_rows = 20_000  # about 10 ms of the server
     max_rows = 1000
@@ -59,8 +60,12 @@ class PostgresHistoryTable:
         """See HistoryTable."""
         return [tuple(row) for row in await self._pool.fetch(statement, *arguments)]
 
+    async def read(self, tenant: str, where: HistoryFilter, page: PageRequest) -> Page[HistoryEntry]:
+        """See HistoryStore."""
+        return await read_history(self, tenant, where, page)
+
     async def remove(self, retention_s: float) -> int:
-        """See ``HistoryStore.remove_history``. Stops when it finds another node at the same work."""
+        """See HistoryStore. Stops when it finds another node at the same work."""
         retention = timedelta(seconds=retention_s)
         removed = 0
         for (tenant,) in await self._pool.fetch(_TENANTS_WITH_OLD_ROWS, retention):

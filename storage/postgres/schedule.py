@@ -13,12 +13,14 @@ from ringward.storage.atomic import Deletion
 from ringward.storage.base import Changeset, DueTenants
 from ringward.storage.postgres.changes import USE_INDEXES, execute_changes, expiry_statement
 from ringward.storage.postgres.head_query import CLOCK, NEXT_DUE
+from ringward.storage.postgres.pages import PostgresSelection, read_page
 from ringward.storage.postgres.pools import Pool
 from ringward.storage.postgres.reading import SnapshotReads
 from ringward.storage.postgres.snapshot_query import is_searchable
 from ringward.storage.postgres.snapshots import LIVE, visible
-from ringward.storage.reads import AttributeFilter
+from ringward.storage.reads import AttributeFilter, Page, PageRequest, TupleFilter
 from ringward.storage.schedule import (
+    PENDING,
     SCHEDULE,
     TRANSITIONS_PER_COMMIT,
     ScheduleRow,
@@ -27,7 +29,7 @@ from ringward.storage.schedule import (
     relationship_of,
     schedule_change,
 )
-from ringward.storage.tables import TUPLES
+from ringward.storage.tables import TUPLES, restriction_of
 
 WITH_TIMES = f"SET LOCAL ringward.has_times = 'on'; {USE_INDEXES}"
 """SQL that a transaction runs before it reads or changes the schedule; see migration 5."""
@@ -122,8 +124,8 @@ async def update_schedule(
     return cancelled
 
 
-class PostgresScheduleReader:
-    """Reads the schedule. Raises as ``Pool.fetch`` and ``SnapshotReads.fetch``."""
+class PostgresSchedule:
+    """Implements ``ScheduleStore``. Raises as ``Pool.fetch`` and ``SnapshotReads.fetch``."""
 
     def __init__(self, writer: Pool, reads: SnapshotReads) -> None:
         self._writer = writer
@@ -147,6 +149,13 @@ class PostgresScheduleReader:
             for keys in _by_column([row for row in tuples if is_searchable(*row)]):
                 periods.update(map(relationship_of, await self._reads.fetch(snapshot, _VISIBLE, tenant, *keys)))
         return periods
+
+    async def read_pending(
+        self, tenant: str, snapshot: Snapshot, where: TupleFilter, page: PageRequest
+    ) -> Page[Relationship]:
+        """See ScheduleStore."""
+        selection = PostgresSelection(SCHEDULE, tenant, snapshot, {**restriction_of(where), "state": (PENDING,)})
+        return await read_page(self._reads, selection=selection, page=page, make=relationship_of)
 
 
 def _by_column(rows: Sequence[Sequence[object]]) -> Iterator[Sequence[Sequence[object]]]:

@@ -2,54 +2,44 @@
 
 from __future__ import annotations
 
-import os
 import time
-from collections.abc import AsyncGenerator, Callable, Coroutine, Mapping, Sequence
+from collections.abc import Callable, Mapping
 from contextlib import suppress
 from dataclasses import dataclass, replace
-from datetime import datetime
 from functools import partial
-from typing import Any, Self
+from typing import Self
 
 from ringward.model.attributes import Attribute
-from ringward.model.current_call import is_writer_lost
 from ringward.model.errors import ErrorCode, StorageFailed, Unavailable
-from ringward.model.history import UNKNOWN_AUTHOR, Author, HistoryEntry, HistoryFilter
-from ringward.model.periods import Period, Relationship
 from ringward.model.snapshot import Snapshot
-from ringward.model.tuples import EntityRef, RelationTuple
-from ringward.model.xid import XidSequence, time_of_xid
+from ringward.model.tuples import RelationTuple
 from ringward.storage.base import (
-    AppliedChange,
-    AtomicChange,
-    Bundle,
-    Changeset,
+    BundleStore,
+    ChangeFeed,
     CollectionReport,
-    Commit,
-    DueTenants,
-    Head,
-    RequiredSchema,
-    SchemaRecord,
-    StoredSince,
-    Tenant,
+    HistoryStore,
+    ScheduleStore,
+    SchemaStore,
+    TenantStore,
+    TimeReader,
 )
 from ringward.storage.encoding import attribute_of
-from ringward.storage.history import read_history
-from ringward.storage.postgres import catalog, pages
+from ringward.storage.postgres import pages
+from ringward.storage.postgres.catalog import PostgresBundles, PostgresSchemas, PostgresTenants
 from ringward.storage.postgres.collection import Collector
 from ringward.storage.postgres.commit_notifier import PostgresCommitNotifier
 from ringward.storage.postgres.decisions import PostgresDecisions
 from ringward.storage.postgres.entities import PostgresEntityReader
 from ringward.storage.postgres.feed import PostgresChangeReader
 from ringward.storage.postgres.heads import HeadReader
-from ringward.storage.postgres.history import PostgresHistoryTable
+from ringward.storage.postgres.history import PostgresHistory
 from ringward.storage.postgres.horizon import HORIZON
 from ringward.storage.postgres.lists import PostgresListReader
 from ringward.storage.postgres.pools import PoolCounts, Pools
 from ringward.storage.postgres.readiness import ensure_counter, ensure_ready, open_connection
 from ringward.storage.postgres.reading import SnapshotReads
 from ringward.storage.postgres.replica import ReplicaLag, ReplicaReader
-from ringward.storage.postgres.schedule import PostgresScheduleReader
+from ringward.storage.postgres.schedule import PostgresSchedule
 from ringward.storage.postgres.settings import PostgresSettings
 from ringward.storage.postgres.snapshots import raised
 from ringward.storage.postgres.times import PostgresTimeReader
@@ -57,17 +47,11 @@ from ringward.storage.postgres.versions import PostgresVersionReader
 from ringward.storage.postgres.writer import PostgresWriter
 from ringward.storage.reads import (
     AttributeFilter,
-    EntityRead,
-    Facts,
-    IdRange,
-    Listing,
     Page,
     PageRequest,
     TupleFilter,
 )
-from ringward.storage.schedule import PENDING, SCHEDULE, relationship_of
 from ringward.storage.tables import ATTRIBUTES, TUPLES, restriction_of
-from ringward.storage.versions import StoreHead, StoreUpdate, Versions
 
 _MARK = f"SELECT mark, id_offset FROM {HORIZON}"  # noqa: S608 - a constant
 _STATE = """
@@ -103,20 +87,28 @@ class PostgresStorage:
 
     def __init__(self, pools: Pools, settings: PostgresSettings, clock: Callable[[], float]) -> None:
         self._pools = pools
-        self._heads = HeadReader(pools.writer)
+        self._heads = heads = HeadReader(pools.writer)
         self._notifier = PostgresCommitNotifier(pools.writer, connect=partial(open_connection, settings))
-        self._feed = PostgresChangeReader(self._heads, pools.writer, self._notifier)
-        self._writer = PostgresWriter(pools.writer, settings, announce=self._notifier.announce)
-        self._collector = Collector(self._writer)
-        self._reads = SnapshotReads(pools, self._heads)
-        self._lag = ReplicaLag(self._heads, self._reads.replica) if self._reads.replica else None
-        self._entities = PostgresEntityReader(self._reads)
-        self._lists = PostgresListReader(self._reads)
-        self._row_versions = PostgresVersionReader(pools.writer, self._reads, self._heads)
-        self._times = PostgresTimeReader(pools.writer, self._reads)
-        self._schedule = PostgresScheduleReader(pools.writer, self._reads)
-        self._history = PostgresHistoryTable(pools.writer)
-        self._versions = XidSequence(clock, origin=os.urandom(5), first_counter=int.from_bytes(os.urandom(3), "big"))
+        self._writer = writer = PostgresWriter(pools.writer, settings, announce=self._notifier.announce)
+        self._collector = Collector(writer)
+        self._reads = reads = SnapshotReads(pools, heads)
+        self._lag = ReplicaLag(heads, reads.replica) if reads.replica else None
+        versions, schedule = PostgresVersionReader(pools.writer, reads, heads), PostgresSchedule(pools.writer, reads)
+
+        self.schedule: ScheduleStore = schedule
+        self.feed: ChangeFeed = PostgresChangeReader(heads, pools.writer, self._notifier)
+        self.times: TimeReader = PostgresTimeReader(pools.writer, reads)
+        self.schemas: SchemaStore = PostgresSchemas(pools, heads, writer, clock)
+        self.tenants: TenantStore = PostgresTenants(pools, heads, writer)
+        self.bundles: BundleStore = PostgresBundles(pools, heads, writer)
+        self.history: HistoryStore = PostgresHistory(pools.writer)
+        self.decisions = PostgresDecisions(pools.writer)
+
+        self.head, self.read_head = heads.read, heads.read_head
+        self.read, self.list_ids = PostgresEntityReader(reads).read, PostgresListReader(reads).list_ids
+        self.count_versions, self.scan_versions, self.read_versions = versions.count, versions.scan, versions.read
+        self.write, self.delete, self.apply = writer.write, writer.delete, writer.apply
+        self.apply_due, self.has_times = writer.apply_due, schedule.has_times
 
     @classmethod
     async def open(cls, settings: PostgresSettings, clock: Callable[[], float] = time.time) -> Self:
@@ -139,18 +131,6 @@ class PostgresStorage:
             raise
         return store
 
-    # --- reads at a snapshot ---
-
-    async def read(self, tenant: str, snapshot: Snapshot, reads: Sequence[EntityRead]) -> Sequence[Facts]:
-        """See SnapshotReader. Reads of several callers at one snapshot share a statement."""
-        return await self._entities.read(tenant, snapshot, reads)
-
-    async def list_ids(
-        self, tenant: str, snapshot: Snapshot, listings: Sequence[Listing], *, beyond: str, about: int
-    ) -> Sequence[IdRange]:
-        """See SnapshotReader."""
-        return await self._lists.list_ids(tenant, snapshot, listings, beyond=beyond, about=about)
-
     async def read_tuples(
         self, tenant: str, snapshot: Snapshot, where: TupleFilter, page: PageRequest
     ) -> Page[RelationTuple]:
@@ -165,226 +145,11 @@ class PostgresStorage:
         selection = pages.PostgresSelection(ATTRIBUTES, tenant, snapshot, restriction_of(where))
         return await pages.read_page(self._reads, selection=selection, page=page, make=attribute_of)
 
-    # --- row versions ---
-
-    def read_head(
-        self, previous: StoreHead | None, tenants: Mapping[str, Snapshot | None]
-    ) -> Coroutine[Any, Any, StoreUpdate]:
-        """See VersionReader."""
-        return self._heads.read_head(previous, tenants)
-
-    async def count_versions(self, tenant: str, limit: int) -> int:
-        """See VersionReader."""
-        return await self._row_versions.count(tenant, limit)
-
-    def scan_versions(self, tenant: str, snapshot: Snapshot) -> AsyncGenerator[Versions]:
-        """See VersionReader."""
-        return self._row_versions.scan(tenant, snapshot)
-
-    async def read_versions(
-        self, tenant: str, snapshot: Snapshot, entities: Sequence[EntityRef]
-    ) -> Sequence[Versions | None]:
-        """See VersionReader."""
-        return await self._row_versions.read(tenant, snapshot, entities)
-
-    # --- changes ---
-
-    async def write(
-        self,
-        tenant: str,
-        changesets: Sequence[Changeset],
-        *,
-        schema: RequiredSchema | None = None,
-        author: Author = UNKNOWN_AUTHOR,
-    ) -> Snapshot:
-        """See DataWriter. Raises InvalidRequest (VALIDATION) for names that cannot be stored."""
-        return await self._writer.write(tenant, changesets, schema=schema, author=author)
-
-    async def delete(
-        self,
-        tenant: str,
-        tuples: TupleFilter | None,
-        attributes: AttributeFilter | None,
-        *,
-        author: Author = UNKNOWN_AUTHOR,
-    ) -> Snapshot:
-        """See DataWriter."""
-        return await self._writer.delete(tenant, tuples, attributes, author=author)
-
-    async def apply(
-        self,
-        tenant: str,
-        change: AtomicChange,
-        *,
-        schema: RequiredSchema | None = None,
-        author: Author = UNKNOWN_AUTHOR,
-    ) -> AppliedChange:
-        """See DataWriter. Raises as ``write``."""
-        return await self._writer.apply(tenant, change, schema=schema, author=author)
-
-    # --- starts and ends ---
-
-    async def apply_due(self, tenant: str) -> None:
-        """See VersionReader."""
-        await self._writer.apply_due(tenant)
-
-    async def has_times(self, tenant: str, snapshot: Snapshot) -> bool:
-        """See VersionReader."""
-        return await self._schedule.has_times(tenant, snapshot)
-
-    async def due_tenants(self) -> DueTenants:
-        """See ScheduleStore."""
-        return await self._schedule.due_tenants()
-
-    async def read_periods(
-        self, tenant: str, snapshot: Snapshot, tuples: Sequence[RelationTuple]
-    ) -> Mapping[RelationTuple, Period]:
-        """See ScheduleStore."""
-        return await self._schedule.read_periods(tenant, snapshot, tuples)
-
-    async def read_pending(
-        self, tenant: str, snapshot: Snapshot, where: TupleFilter, page: PageRequest
-    ) -> Page[Relationship]:
-        """See ScheduleStore."""
-        restriction = {**restriction_of(where), "state": (PENDING,)}
-        selection = pages.PostgresSelection(SCHEDULE, tenant, snapshot, restriction)
-        return await pages.read_page(self._reads, selection=selection, page=page, make=relationship_of)
-
-    # --- the change feed ---
-
-    async def commits_since(self, tenant: str, since: Snapshot, most: int) -> Sequence[Commit]:
-        """See ChangeFeed. Snapshots from before a tenant was deleted are refused like those behind the horizon."""
-        return await self._feed.commits_since(tenant, since, most)
-
-    async def wait_for_commit(self, tenant: str, since: Snapshot) -> None:
-        """See ChangeFeed. Raises as ``commits_since`` when it is called, and Unavailable once the store is closed."""
-        await self._feed.wait_for_commit(tenant, since)
-
-    # --- times ---
-
-    async def snapshot_at(self, time: datetime) -> Snapshot:
-        """See TimeReader."""
-        return await self._times.snapshot_at(time)
-
-    async def time_of(self, snapshot: Snapshot) -> datetime | None:
-        """See TimeReader."""
-        return await self._times.time_of(snapshot)
-
-    async def schema_version_at(self, tenant: str, time: datetime) -> str:
-        """See TimeReader."""
-        return await catalog.version_at(self._pools.writer, tenant, time)
-
-    async def stored_since(
-        self, tenant: str, snapshot: Snapshot, facts: Sequence[RelationTuple | Attribute]
-    ) -> Sequence[StoredSince | None]:
-        """See TimeReader."""
-        return await self._times.stored_since(tenant, snapshot, facts)
-
-    # --- schemas, read from the writer: a replica may not have one that was acknowledged ---
-
-    async def write_schema(
-        self, tenant: str, text: str, *, replacing: str | None = None, author: Author = UNKNOWN_AUTHOR
-    ) -> str:
-        """See SchemaStore."""
-        await self._heads.ensure_usable()
-        version = self._versions.next()
-        record = SchemaRecord(version, text, time_of_xid(version))
-        await catalog.insert_schema(self._writer, tenant, record, replacing=replacing, author=author)
-        return version
-
-    async def restore_schemas(
-        self, tenant: str, records: Sequence[SchemaRecord], *, author: Author = UNKNOWN_AUTHOR
-    ) -> None:
-        """See SchemaStore."""
-        await self._heads.ensure_usable()
-        await catalog.append_schemas(self._writer, tenant, records, author=author)
-
-    async def read_schema(self, tenant: str, version: str) -> SchemaRecord | None:
-        """See SchemaStore. While the writer is lost the replica is read, which may lack the newest versions."""
-        if not is_writer_lost() or self.replica is None:
-            return await catalog.schema_of(self._pools.writer, tenant, version)
-        record = await catalog.schema_of(self._pools.reader, tenant, version)
-        if record is None:
-            raise Unavailable(f"schema version {version!r} is not on the replica, and the writer cannot be reached")
-        return record
-
-    async def list_schemas(self, tenant: str, page: PageRequest) -> Page[SchemaRecord]:
-        """See SchemaStore."""
-        return await catalog.schemas_page(self._pools.writer, tenant, page)
-
-    # --- tenants ---
-
-    async def create_tenant(self, tenant_id: str, name: str, *, author: Author = UNKNOWN_AUTHOR) -> Tenant:
-        """See TenantStore."""
-        await self._heads.ensure_usable()
-        return await catalog.insert_tenant(self._writer, tenant_id, name, author=author)
-
-    async def restore_tenant(self, tenant: Tenant, *, author: Author = UNKNOWN_AUTHOR) -> None:
-        """See TenantStore."""
-        await self._heads.ensure_usable()
-        await catalog.upsert_tenant(self._writer, tenant, author=author)
-
-    async def read_tenant(self, tenant_id: str) -> Tenant | None:
-        """See TenantStore."""
-        return await catalog.find_tenant(self._pools.writer, tenant_id)
-
-    async def list_tenant_ids(self, page: PageRequest) -> Page[str]:
-        """See TenantStore."""
-        return await catalog.tenant_ids_page(self._pools.writer, page)
-
-    async def delete_tenant(self, tenant_id: str, *, author: Author = UNKNOWN_AUTHOR) -> None:
-        """See TenantStore. It is a commit: the head moves, since what snapshots of the tenant show has changed.
-
-        For the feed the tenant begins anew with it: what came before is refused.
-        """
-        await self._heads.ensure_usable()
-        await catalog.remove_tenant(self._writer, tenant_id, author=author)
-
-    async def list_tenants(self, page: PageRequest) -> Page[Tenant]:
-        """See TenantStore."""
-        return await catalog.tenants_page(self._pools.writer, page)
-
-    # --- bundles ---
-
-    async def write_bundles(self, tenant: str, bundles_: Sequence[Bundle], *, author: Author = UNKNOWN_AUTHOR) -> None:
-        """See BundleStore."""
-        await self._heads.ensure_usable()
-        await catalog.upsert_bundles(self._writer, tenant, bundles_, author=author)
-
-    async def read_bundle(self, tenant: str, name: str) -> Bundle | None:
-        """See BundleStore."""
-        return await catalog.bundle_of(self._pools.writer, tenant, name)
-
-    async def list_bundles(self, tenant: str, page: PageRequest) -> Page[Bundle]:
-        """See BundleStore."""
-        return await catalog.bundles_page(self._pools.writer, tenant, page)
-
-    async def delete_bundle(self, tenant: str, name: str, *, author: Author = UNKNOWN_AUTHOR) -> bool:
-        """See BundleStore."""
-        await self._heads.ensure_usable()
-        return await catalog.remove_bundle(self._writer, tenant, name, author=author)
-
-    # --- the history ---
-
-    async def read_history(self, tenant: str, where: HistoryFilter, page: PageRequest) -> Page[HistoryEntry]:
-        """See HistoryStore."""
-        return await read_history(self._history, tenant, where, page)
-
-    async def remove_history(self, retention_s: float) -> int:
-        """See HistoryStore."""
-        return await self._history.remove(retention_s)
-
-    # --- the store as a whole ---
-
-    async def head(self, tenant: str) -> Head:
-        """See Storage. All callers that wait for a head share one statement."""
-        return await self._heads.read(tenant)
-
     async def collect_garbage(self, window_s: float) -> CollectionReport:
         """See Storage. If several nodes collect at once, one does the work."""
         await self._heads.ensure_usable()
         report = await self._collector.collect(window_s)
-        return replace(report, horizon=self._known(report.horizon))
+        return replace(report, horizon=raised(report.horizon, self._heads.id_offset))
 
     async def ping(self) -> None:
         """See Storage. The replica is not checked, since the writer can answer without it."""
@@ -395,11 +160,6 @@ class PostgresStorage:
             raise Unavailable("the database is read-only: a standby, or told to be", ErrorCode.DATASTORE)
         ensure_counter(next_id=rows[0]["next_id"], newest_id=rows[0]["newest_id"] or 0)
         await self._writer.ensure_disk()
-
-    @property
-    def decisions(self) -> PostgresDecisions:
-        """The rows of the decision log."""
-        return PostgresDecisions(self._pools.writer)
 
     @property
     def replica(self) -> ReplicaReader | None:
@@ -426,10 +186,6 @@ class PostgresStorage:
             await self._notifier.close()
         finally:
             await self._pools.close()
-
-    def _known(self, snapshot: Snapshot) -> Snapshot:
-        """Return the snapshot as callers know it, for one of stored transaction ids."""
-        return raised(snapshot, self._heads.id_offset)
 
     def __repr__(self) -> str:
         return f"PostgresStorage({self._pools!r}, {self._heads!r})"

@@ -7,7 +7,7 @@ committed later.
 
 Reads run on the event loop: each is a few microseconds of B-tree work, cheaper than a hop to a thread; long ones are
 cut into turns with an await between. Writes run one after another on the writer thread, which alone numbers commits.
-After COMMIT it publishes the new head in the ``Timeline``; until then no snapshot has a number that sees its rows.
+After COMMIT it publishes the new head in the ``CommitRange``; until then no snapshot has a number that sees its rows.
 
 Garbage collection first commits and publishes a higher horizon, then removes what no snapshot from the horizon on can
 see. A reader compares its snapshot with the horizon before it reads and once more after: rows it could see are removed
@@ -17,8 +17,8 @@ In memory both sides share one connection, so a lock makes a write transaction a
 other: a read may wait for the write in progress, about 10 µs per tuple written. A file has two connections and WAL,
 and neither waits.
 
-A change, from top to bottom: ``store.py`` → ``writer.py`` (the thread, the transaction) → ``changes.py`` (statements).
-A read: ``store.py`` → ``versions.py``, ``entities.py`` or ``pages.py`` → ``reader.py`` (the connection).
+A change, from top to bottom: ``commits.py`` → ``writer.py`` (the thread, the transaction) → ``changes.py``
+(statements). A read: ``versions.py``, ``entities.py`` or ``pages.py`` → ``reader.py`` (the connection).
 """
 
 from ringward.storage.sqlite.settings import SqliteSettings

@@ -32,7 +32,7 @@ from ringward.storage.schedule import (
 from ringward.storage.sqlite import schedule
 from ringward.storage.sqlite.layout import CREATED, LIVE, ROWS_PER_COMMIT
 from ringward.storage.sqlite.pages import condition_of, parameters_of
-from ringward.storage.sqlite.reader import Timeline
+from ringward.storage.sqlite.reader import CommitRange
 from ringward.storage.tables import Table, restriction_of, table_of
 
 # OR FAIL: any error undoes the whole transaction. Otherwise SQLite journals each statement that fires a trigger.
@@ -203,9 +203,9 @@ class _Commit:
         self._connection.executemany(expire, rows)
 
 
-def load_timeline(connection: sqlite3.Connection) -> Timeline:
+def load_commit_range(connection: sqlite3.Connection) -> CommitRange:
     """Return the newest commit and the horizon of an open database."""
-    return Timeline(head=_newest(connection), horizon=_horizon(connection))
+    return CommitRange(head=_newest(connection), horizon=_horizon(connection))
 
 
 def record_commit(connection: sqlite3.Connection, *, number: int, tenant: str, now_us: int) -> None:

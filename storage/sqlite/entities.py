@@ -14,7 +14,7 @@ from ringward.model.tuples import SubjectRef
 from ringward.storage.encoding import decode_value
 from ringward.storage.reads import EntityRead, Facts, Wanted
 from ringward.storage.sqlite.layout import CREATED
-from ringward.storage.sqlite.reader import STATEMENT_COST, Execute, Reader, Row, Timeline, run_in_turns
+from ringward.storage.sqlite.reader import STATEMENT_COST, CommitRange, Execute, Reader, Row, run_in_turns
 
 # Each row starts with its kind and the name of the relation or attribute.
 _MEMBERSHIP, _USERSET, _SUBJECT, _ATTRIBUTE = range(4)
@@ -75,29 +75,29 @@ NOTHING = Facts(frozenset(), {}, {}, {})
 class SqliteEntityReader:
     """Reads facts about entities. Caches the SQL for each selection of facts."""
 
-    def __init__(self, reader: Reader, timeline: Timeline) -> None:
+    def __init__(self, reader: Reader, commit_range: CommitRange) -> None:
         self._reader = reader
-        self._timeline = timeline
+        self._commit_range = commit_range
         self._prepared: dict[Wanted, Prepared] = {}
         self._whole: dict[Wanted, tuple[str, tuple[str, ...]]] = {}
 
     async def read(self, tenant: str, snapshot: Snapshot, reads: Sequence[EntityRead]) -> list[Facts]:
         """Return the facts for each read, in the same order. About 90 reads that find little need no await.
 
-        Raises what ``Timeline.number_of`` and ``Reader`` raise.
+        Raises what ``CommitRange.number_of`` and ``Reader`` raise.
         """
-        number = self._timeline.number_of(snapshot)
+        number = self._commit_range.number_of(snapshot)
         if 0 < len(reads) <= _FEW:
             found = [one for read in reads if (one := self._read_one(tenant, number, read)) is not None]
             if len(found) == len(reads):
-                self._timeline.ensure_readable(number)
+                self._commit_range.ensure_readable(number)
                 return found
         facts: list[Facts] = []
 
         def steps_of(execute: Execute) -> Iterator[int]:
             return self._steps(execute, tenant=tenant, number=number, reads=reads, facts=facts)
 
-        await run_in_turns(self._reader, self._timeline, number, steps_of)
+        await run_in_turns(self._reader, self._commit_range, number, steps_of)
         return facts
 
     def _read_one(self, tenant: str, number: int, read: EntityRead) -> Facts | None:

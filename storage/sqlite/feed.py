@@ -22,7 +22,7 @@ from ringward.storage.changes import CommitChanges
 from ringward.storage.encoding import attribute_of
 from ringward.storage.schedule import SCHEDULE, ScheduleRow
 from ringward.storage.sqlite.layout import LIVE, ROWS_PER_COMMIT
-from ringward.storage.sqlite.reader import STATEMENT_COST, Execute, Reader, Row, Timeline, run_in_turns
+from ringward.storage.sqlite.reader import STATEMENT_COST, CommitRange, Execute, Reader, Row, run_in_turns
 from ringward.storage.tables import ATTRIBUTES, TUPLES, Table
 
 Item = TypeVar("Item")
@@ -40,23 +40,28 @@ _ROWS_PER_STATEMENT = 500
 class SqliteChangeReader:
     """Finds the commits of a tenant, reads their changes, and checks that none are missing."""
 
-    def __init__(self, reader: Reader, timeline: Timeline) -> None:
+    def __init__(self, reader: Reader, commit_range: CommitRange, notifier: SqliteCommitNotifier) -> None:
         self._reader = reader
-        self._timeline = timeline
+        self._commit_range = commit_range
+        self._notifier = notifier
+
+    async def wait_for_commit(self, tenant: str, since: Snapshot) -> None:
+        """See ChangeFeed. Raises as ``commits_since`` when it is called, and Unavailable once the store is closed."""
+        await self._notifier.wait(tenant, partial(self.has_commit_since, tenant, since))
 
     def has_commit_since(self, tenant: str, since: Snapshot) -> bool:
         """Return whether ``commits_since`` would return a commit. Raises as it does."""
-        return bool(self.numbers_between(tenant, self._timeline.number_of(since), self._timeline.head, 1))
+        return bool(self.numbers_between(tenant, self._commit_range.number_of(since), self._commit_range.head, 1))
 
     async def commits_since(self, tenant: str, since: Snapshot, most: int) -> list[Commit]:
         """See ChangeFeed. Within a commit, deleted tuples come before created ones, each in the order of writing.
 
         The same holds for attributes, but a replaced value comes right before its successor. A tuple that one commit
-        deletes and writes again is both deleted and created. Raises what ``Timeline.number_of`` and ``Reader`` raise,
-        and SnapshotExpired for a snapshot from before the tenant was deleted.
+        deletes and writes again is both deleted and created. Raises what ``CommitRange.number_of`` and ``Reader``
+        raise, and SnapshotExpired for a snapshot from before the tenant was deleted.
         """
-        first = self._timeline.number_of(since)
-        numbers = self.numbers_between(tenant, first, self._timeline.head, most)
+        first = self._commit_range.number_of(since)
+        numbers = self.numbers_between(tenant, first, self._commit_range.head, most)
         commits: list[Commit] = []
 
         def steps_of(execute: Execute) -> Iterator[int]:
@@ -68,7 +73,7 @@ class SqliteChangeReader:
                 commits.append(changes.commit(Snapshot.at_commit(number)))
 
         if numbers:
-            await run_in_turns(self._reader, self._timeline, first, steps_of)
+            await run_in_turns(self._reader, self._commit_range, first, steps_of)
             self.ensure_complete(tenant, first)
         return commits
 
@@ -84,7 +89,7 @@ class SqliteChangeReader:
                 f"the snap token for commit {first} is too old: tenant {tenant!r} was deleted in commit {number}, and"
                 " its history with it"
             )
-        self._timeline.ensure_readable(first)  # last, since a deletion is forgotten once the horizon has passed it
+        self._commit_range.ensure_readable(first)  # last, since a deletion is forgotten once the horizon has passed it
 
     async def ensure_kept(self, tenant: str, snapshot: Snapshot) -> None:
         """Raise SnapshotExpired if the tenant was deleted after a snapshot, so that rows read at it are missing.
@@ -92,9 +97,9 @@ class SqliteChangeReader:
         The head has passed the deletion by then, so a caller that reads again at the head finds the present data.
         """
         number = snapshot.xmax - 1
-        if number >= self._timeline.deletion:
+        if number >= self._commit_range.deletion:
             return
-        while self._timeline.head < self.deletion_after(tenant, number):  # noqa: ASYNC110 - a thread's doing
+        while self._commit_range.head < self.deletion_after(tenant, number):  # noqa: ASYNC110 - a thread's doing
             await asyncio.sleep(0.001)  # it is published right after COMMIT
         self.ensure_complete(tenant, number)
 

@@ -1,19 +1,18 @@
-"""Names the author of a transaction for the history's triggers, and reads and removes rows of the history."""
+"""Reads and removes rows of the history."""
 
 from __future__ import annotations
 
-import sqlite3
 from collections.abc import Callable, Sequence
 from datetime import datetime
-from typing import Any, TypeVar
+from typing import Any
 
-from ringward.model.history import Author
+from ringward.model.history import HistoryEntry, HistoryFilter
 from ringward.model.turns import give_way
-from ringward.storage.history import IS_REMOVABLE, ROWS_PER_REMOVAL, microseconds_of, time_of
+from ringward.storage.history import IS_REMOVABLE, ROWS_PER_REMOVAL, microseconds_of, read_history, time_of
+from ringward.storage.reads import Page, PageRequest
+from ringward.storage.sqlite.layout import microseconds
 from ringward.storage.sqlite.reader import Reader
 from ringward.storage.sqlite.writer import SqliteWriter
-
-T = TypeVar("T")
 
 _NEXT_TENANT = "SELECT tenant, changed_at FROM history WHERE tenant > ? ORDER BY tenant, changed_at LIMIT 1"
 _REMOVE = f"""
@@ -24,23 +23,14 @@ DELETE FROM history WHERE rowid IN (
 """  # noqa: S608 - a constant
 
 
-def as_author(
-    connection: sqlite3.Connection, author: Author, now_us: int, work: Callable[[sqlite3.Connection], T]
-) -> T:
-    """Run ``work`` within a transaction, with its changes recorded under an author and a time."""
-    connection.execute("INSERT INTO author VALUES (?, ?, ?, ?)", (now_us, *author))
-    result = work(connection)
-    connection.execute("DELETE FROM author")
-    return result
-
-
-class SqliteHistoryTable:
-    """Implements ``HistoryTable``. Raises as ``Reader.rows`` and ``SqliteWriter.run``."""
+class SqliteHistory:
+    """Implements ``HistoryStore`` and ``HistoryTable``. Raises as ``Reader.rows`` and ``SqliteWriter.run``."""
 
     window_rows = 1000  # about a millisecond
     max_rows = 200
 
-    def __init__(self, reader: Reader, writer: SqliteWriter) -> None:
+    def __init__(self, reader: Reader, writer: SqliteWriter, clock: Callable[[], float]) -> None:
+        self._clock = clock
         self._reader = reader
         self._writer = writer
 
@@ -54,8 +44,13 @@ class SqliteHistoryTable:
         plain = [microseconds_of(value) if isinstance(value, datetime) else value for value in arguments]
         return [(time_of(row[0]), *row[1:]) for row in self._reader.rows(statement.replace("$", "?"), plain)]
 
-    async def remove(self, before_us: int) -> int:
-        """Remove the rows from before a time; return how many there were."""
+    async def read(self, tenant: str, where: HistoryFilter, page: PageRequest) -> Page[HistoryEntry]:
+        """See HistoryStore."""
+        return await read_history(self, tenant, where, page)
+
+    async def remove(self, retention_s: float) -> int:
+        """See HistoryStore."""
+        before_us = microseconds(self._clock() - retention_s)
         removed, tenant = 0, ""
         while rows := self._reader.rows(_NEXT_TENANT, (tenant,)):
             ((tenant, oldest_us),) = rows

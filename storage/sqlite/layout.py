@@ -243,3 +243,8 @@ def _verify(connection: sqlite3.Connection, place: str) -> None:
 def _pragma(connection: sqlite3.Connection, name: str) -> int:
     (value,) = connection.execute(f"PRAGMA {name}").fetchone()
     return int(value)
+
+
+def microseconds(seconds: float) -> int:
+    """Return a Unix time as the tables store it."""
+    return int(seconds * 1_000_000)

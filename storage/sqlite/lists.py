@@ -14,7 +14,7 @@ from ringward.storage.reads import (
     Listing,
 )
 from ringward.storage.sqlite.layout import CREATED
-from ringward.storage.sqlite.reader import STATEMENT_COST, Execute, Reader, Timeline, run_in_turns
+from ringward.storage.sqlite.reader import STATEMENT_COST, CommitRange, Execute, Reader, run_in_turns
 
 _TRUE_KIND, _TRUE_VALUE = encode_value(AttributeValue(AttributeKind.BOOLEAN, True))
 
@@ -85,22 +85,22 @@ _STATEMENTS = ListStatements(
 class SqliteListReader:
     """Reads lists of ids."""
 
-    def __init__(self, reader: Reader, timeline: Timeline) -> None:
+    def __init__(self, reader: Reader, commit_range: CommitRange) -> None:
         self._reader = reader
-        self._timeline = timeline
+        self._commit_range = commit_range
 
     async def list_ids(
         self, tenant: str, snapshot: Snapshot, listings: Sequence[Listing], *, beyond: str, about: int
     ) -> list[IdRange]:
-        """See SnapshotReader. Raises what ``Timeline.number_of`` and ``Reader`` raise."""
-        number = self._timeline.number_of(snapshot)
+        """See SnapshotReader. Raises what ``CommitRange.number_of`` and ``Reader`` raise."""
+        number = self._commit_range.number_of(snapshot)
         ranges: list[IdRange] = []
 
         def steps_of(execute: Execute) -> Iterator[int]:
             for listing in listings:
                 yield from _steps(execute, (tenant, number), listing, beyond=beyond, about=about, ranges=ranges)
 
-        await run_in_turns(self._reader, self._timeline, number, steps_of)
+        await run_in_turns(self._reader, self._commit_range, number, steps_of)
         return ranges
 
 

@@ -17,7 +17,7 @@ from typing import TypeVar
 from ringward.model.turns import give_way
 from ringward.storage.reads import Page, PageRequest
 from ringward.storage.sqlite.layout import ROWS_PER_COMMIT
-from ringward.storage.sqlite.reader import Reader, Row, Timeline
+from ringward.storage.sqlite.reader import CommitRange, Reader, Row
 from ringward.storage.tables import Index, Restriction, Table
 from ringward.storage.tokens import page_of, row_id_of
 
@@ -40,14 +40,19 @@ class SqliteSelection:
 
 
 async def read_page(
-    reader: Reader, timeline: Timeline, *, selection: SqliteSelection, page: PageRequest, make: Callable[[Row], T]
+    reader: Reader,
+    commit_range: CommitRange,
+    *,
+    selection: SqliteSelection,
+    page: PageRequest,
+    make: Callable[[Row], T],
 ) -> Page[T]:
     """Return one page of a selection. make: turns the columns of a row into an item.
 
     Raises InvalidRequest (INVALID_CONTINUOUS_TOKEN) for a malformed token, SnapshotExpired if the horizon passes the
     commit meanwhile, and what ``Reader`` raises.
     """
-    pager = _SqlitePager(reader, timeline, selection)
+    pager = _SqlitePager(reader, commit_range, selection)
     rows = await pager.rows(first=row_id_of(page.token), limit=page.size + 1)
     return page_of(rows, page.size, make=lambda row: make(row[1:]), start=itemgetter(0))
 
@@ -71,9 +76,9 @@ async def rows_in_turns(turn: Callable[[Row | None, int], list[Row]], *, limit: 
 class _SqlitePager:
     """Finds the rows of a selection. Each row starts with its id."""
 
-    def __init__(self, reader: Reader, timeline: Timeline, selection: SqliteSelection) -> None:
+    def __init__(self, reader: Reader, commit_range: CommitRange, selection: SqliteSelection) -> None:
         self._reader = reader
-        self._timeline = timeline
+        self._commit_range = commit_range
         self._selection = selection
         self._end = (selection.number + 1) * ROWS_PER_COMMIT  # rows from this id on were created later
 
@@ -106,13 +111,13 @@ class _SqlitePager:
             behind = self._window_end(first, window)
             found += self._window_rows(first, behind, limit - len(found))
             if behind == self._end or len(found) == limit:
-                self._timeline.ensure_readable(self._selection.number)
+                self._commit_range.ensure_readable(self._selection.number)
                 return found
             first = behind
             await self._pause()
 
     async def _pause(self) -> None:
-        self._timeline.ensure_readable(self._selection.number)
+        self._commit_range.ensure_readable(self._selection.number)
         await give_way()
 
     def _is_wide(self, index: Index, part: Restriction) -> bool:

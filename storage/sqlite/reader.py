@@ -19,7 +19,7 @@ Row = tuple[Any, ...]  # the driver types columns as Any
 Execute = Callable[[str, Sequence[object]], sqlite3.Cursor]
 
 
-class Timeline:
+class CommitRange:
     """The newest commit and the horizon of an open store, kept in memory, since one process owns the file.
 
     Only the writer thread publishes, after COMMIT; any thread may read. Each field is one int that never decreases and
@@ -96,7 +96,7 @@ class Timeline:
             )
 
     def __repr__(self) -> str:
-        return f"Timeline(horizon={self._horizon}, head={self._head})"
+        return f"CommitRange(horizon={self._horizon}, head={self._head})"
 
 
 class Reader:
@@ -172,7 +172,7 @@ _COST_PER_TURN = 1500  # about a millisecond
 
 
 async def run_in_turns(
-    reader: Reader, timeline: Timeline, number: int, steps_of: Callable[[Execute], Iterator[int]]
+    reader: Reader, commit_range: CommitRange, number: int, steps_of: Callable[[Execute], Iterator[int]]
 ) -> None:
     """Run steps to their end, in turns of about a millisecond, each within one read transaction.
 
@@ -187,9 +187,9 @@ async def run_in_turns(
         return _is_finished(steps)
 
     while not reader.together(turn):
-        timeline.ensure_readable(number)
+        commit_range.ensure_readable(number)
         await give_way()
-    timeline.ensure_readable(number)
+    commit_range.ensure_readable(number)
 
 
 def _is_finished(steps: Iterator[int]) -> bool:

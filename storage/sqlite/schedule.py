@@ -3,14 +3,16 @@
 from __future__ import annotations
 
 import sqlite3
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from itertools import count
 from math import floor
 
 from ringward.model.history import ItemKind
-from ringward.model.periods import Period
+from ringward.model.periods import Period, Relationship
+from ringward.model.snapshot import Snapshot
 from ringward.model.tuples import RelationTuple
-from ringward.storage.base import Changeset
+from ringward.storage.base import Changeset, DueTenants
+from ringward.storage.reads import Page, PageRequest, TupleFilter
 from ringward.storage.schedule import (
     ACTIVE,
     PENDING,
@@ -22,9 +24,11 @@ from ringward.storage.schedule import (
     relationship_of,
     schedule_change,
 )
+from ringward.storage.sqlite.feed import SqliteChangeReader
 from ringward.storage.sqlite.layout import CREATED, LIVE, ROWS_PER_COMMIT, TIMED_LAYOUT_VERSION
-from ringward.storage.sqlite.reader import STATEMENT_COST, Execute, Reader, Timeline, run_in_turns
-from ringward.storage.tables import TUPLES
+from ringward.storage.sqlite.pages import SqliteSelection, read_page
+from ringward.storage.sqlite.reader import STATEMENT_COST, CommitRange, Execute, Reader, run_in_turns
+from ringward.storage.tables import TUPLES, restriction_of
 
 NEXT_DUE = "SELECT min(due_at) FROM schedule INDEXED BY schedule_by_tenant_time WHERE tenant = ? AND due_at IS NOT NULL"
 TIMED_BY = f"""
@@ -130,25 +134,32 @@ def record_times(connection: sqlite3.Connection, *, tenant: str, number: int, af
             record(key, new.get(key), is_deletion=False)
 
 
-class SqliteScheduleReader:
-    """Reads the schedule. Raises as ``Reader.rows``."""
+class SqliteSchedule:
+    """Implements ``ScheduleStore``. Raises as ``Reader.rows``. clock: Unix seconds."""
 
-    def __init__(self, reader: Reader, timeline: Timeline) -> None:
+    def __init__(
+        self, reader: Reader, commit_range: CommitRange, feed: SqliteChangeReader, clock: Callable[[], float]
+    ) -> None:
         self._reader = reader
-        self._timeline = timeline
+        self._commit_range = commit_range
+        self._feed = feed
+        self._clock = clock
 
-    def due_tenants(self, time: float) -> Sequence[str]:
-        """Return the tenants with the earliest due transitions."""
-        return [tenant for (tenant,) in self._reader.rows(_DUE_TENANTS, (floor(time),))]
+    async def due_tenants(self) -> DueTenants:
+        """See ScheduleStore."""
+        time = self._clock()
+        return DueTenants([tenant for (tenant,) in self._reader.rows(_DUE_TENANTS, (floor(time),))], time)
 
-    def has_times(self, tenant: str) -> bool:
+    async def has_times(self, tenant: str, snapshot: Snapshot) -> bool:  # noqa: ARG002 - any snapshot
         """See VersionReader."""
         return bool(self._reader.rows("SELECT 1 FROM schedule WHERE tenant = ? LIMIT 1", (tenant,)))
 
     async def read_periods(
-        self, tenant: str, number: int, tuples: Sequence[RelationTuple]
+        self, tenant: str, snapshot: Snapshot, tuples: Sequence[RelationTuple]
     ) -> Mapping[RelationTuple, Period]:
         """See ScheduleStore."""
+        number = self._commit_range.number_of(snapshot)
+        has_times = await self.has_times(tenant, snapshot)
         periods: dict[RelationTuple, Period] = {}
 
         def steps_of(execute: Execute) -> Iterator[int]:
@@ -156,6 +167,16 @@ class SqliteScheduleReader:
                 periods.update(map(relationship_of, execute(_VISIBLE_ROW, (tenant, *key, number, number)).fetchall()))
                 yield STATEMENT_COST
 
-        has_times = self.has_times(tenant)
-        await run_in_turns(self._reader, self._timeline, number, steps_of)
+        await run_in_turns(self._reader, self._commit_range, number, steps_of)
+        await self._feed.ensure_kept(tenant, snapshot)
         return periods
+
+    async def read_pending(
+        self, tenant: str, snapshot: Snapshot, where: TupleFilter, page: PageRequest
+    ) -> Page[Relationship]:
+        """See ScheduleStore."""
+        restriction = {**restriction_of(where), "state": (PENDING,)}
+        selection = SqliteSelection(SCHEDULE, tenant, self._commit_range.number_of(snapshot), restriction)
+        found = await read_page(self._reader, self._commit_range, selection=selection, page=page, make=relationship_of)
+        await self._feed.ensure_kept(tenant, snapshot)
+        return found

@@ -11,8 +11,9 @@ from ringward.model.snapshot import Snapshot
 from ringward.model.tuples import RelationTuple
 from ringward.model.turns import give_way
 from ringward.storage.base import StoredSince, state_expired
+from ringward.storage.sqlite.feed import SqliteChangeReader
 from ringward.storage.sqlite.layout import CREATED, ROWS_PER_COMMIT
-from ringward.storage.sqlite.reader import Execute, Reader, Timeline
+from ringward.storage.sqlite.reader import CommitRange, Execute, Reader
 from ringward.storage.tables import TUPLES
 
 _EPOCH = datetime(1970, 1, 1, tzinfo=UTC)
@@ -30,14 +31,18 @@ _FACTS_PER_TURN = 50  # about a millisecond
 class SqliteTimeReader:
     """Reads the times of commits."""
 
-    def __init__(self, reader: Reader, timeline: Timeline) -> None:
+    def __init__(self, reader: Reader, commit_range: CommitRange, feed: SqliteChangeReader) -> None:
+        self._feed = feed
         self._reader = reader
-        self._timeline = timeline
+        self._commit_range = commit_range
 
-    def snapshot_at(self, time: datetime) -> Snapshot:
+    async def snapshot_at(self, time: datetime) -> Snapshot:
         """See TimeReader. Commits are searched by number, in which their times ascend while the clock is right."""
         time_us = (time - _EPOCH) // timedelta(microseconds=1)
-        low, high = self._timeline.horizon, self._timeline.head + 1  # the first is old enough, the last too young
+        low, high = (
+            self._commit_range.horizon,
+            self._commit_range.head + 1,
+        )  # the first is old enough, the last too young
         while high - low > 1:
             middle = (low + high) // 2
             ((number, created_at_us),) = self._reader.rows(_NEXT_COMMIT, (middle,))
@@ -45,28 +50,29 @@ class SqliteTimeReader:
                 low = number
             else:
                 high = middle
-        if low == self._timeline.horizon:
+        if low == self._commit_range.horizon:
             self._ensure_kept(low, time, time_us)
         return Snapshot.at_commit(low)
 
-    def time_of(self, snapshot: Snapshot) -> datetime | None:
-        """See TimeReader. Raises as ``Timeline.number_of``."""
-        number = self._timeline.number_of(snapshot)
+    async def time_of(self, snapshot: Snapshot) -> datetime | None:
+        """See TimeReader. Raises as ``CommitRange.number_of``."""
+        number = self._commit_range.number_of(snapshot)
         rows = self._reader.rows(_NEXT_COMMIT, (number,)) if number else ()
         return _time_of(rows[0][1]) if rows else None
 
     async def stored_since(
         self, tenant: str, snapshot: Snapshot, facts: Sequence[RelationTuple | Attribute]
     ) -> list[StoredSince | None]:
-        """See TimeReader. Raises as ``Timeline.number_of``."""
-        number = self._timeline.number_of(snapshot)
+        """See TimeReader. Raises as ``CommitRange.number_of``."""
+        number = self._commit_range.number_of(snapshot)
         found: list[StoredSince | None] = []
         for start in range(0, len(facts), _FACTS_PER_TURN):
             if start:
                 await give_way()
             some = facts[start : start + _FACTS_PER_TURN]
             found += self._reader.together(partial(_times_of, tenant=tenant, number=number, facts=some))
-        self._timeline.ensure_readable(number)
+        self._commit_range.ensure_readable(number)
+        await self._feed.ensure_kept(tenant, snapshot)
         return found
 
     def _ensure_kept(self, horizon: int, time: datetime, time_us: int) -> None:

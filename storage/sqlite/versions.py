@@ -1,6 +1,6 @@
 """Reads heads and row versions of the embedded store.
 
-The head comes from the timeline in memory. The file may be ahead of it, so every statement is bounded by the head.
+The head comes from the commit_range in memory. The file may be ahead of it, so every statement is bounded by the head.
 """
 
 from __future__ import annotations
@@ -19,7 +19,7 @@ from ringward.model.turns import give_way
 from ringward.storage.encoding import attribute_version_of
 from ringward.storage.sqlite.feed import SqliteChangeReader
 from ringward.storage.sqlite.layout import CREATED, LIVE, ROWS_PER_COMMIT
-from ringward.storage.sqlite.reader import STATEMENT_COST, Execute, Reader, Row, Timeline, run_in_turns
+from ringward.storage.sqlite.reader import STATEMENT_COST, CommitRange, Execute, Reader, Row, run_in_turns
 from ringward.storage.sqlite.schedule import NEXT_DUE, TIMED_BY
 from ringward.storage.tables import ATTRIBUTES, TUPLES, Table
 from ringward.storage.versions import MAX_CHANGED_ROWS, MAX_ENTITY_ROWS, StoreHead, StoreUpdate, TenantUpdate, Versions
@@ -70,11 +70,11 @@ class SqliteVersionReader:
     """Implements ``VersionReader``. Each opening begins a new history, since the file may have been replaced."""
 
     def __init__(
-        self, reader: Reader, timeline: Timeline, feed: SqliteChangeReader, clock: Callable[[], float]
+        self, reader: Reader, commit_range: CommitRange, feed: SqliteChangeReader, clock: Callable[[], float]
     ) -> None:
         self._clock = clock
         self._reader = reader
-        self._timeline = timeline
+        self._commit_range = commit_range
         self._feed = feed
         self._history = os.urandom(8).hex()
 
@@ -100,7 +100,7 @@ class SqliteVersionReader:
 
     async def scan(self, tenant: str, snapshot: Snapshot) -> AsyncGenerator[Versions]:
         """See ``VersionReader.scan_versions``."""
-        number = self._timeline.number_of(snapshot)
+        number = self._commit_range.number_of(snapshot)
         for table in _TABLES:
             after: list[object] = [*("" for _ in table.key_places), 0]
             while True:
@@ -115,7 +115,7 @@ class SqliteVersionReader:
 
     async def read(self, tenant: str, snapshot: Snapshot, entities: Sequence[EntityRef]) -> Sequence[Versions | None]:
         """See ``VersionReader.read_versions``."""
-        number = self._timeline.number_of(snapshot)
+        number = self._commit_range.number_of(snapshot)
         found: list[Versions | None] = []
 
         def steps_of(execute: Execute) -> Iterator[int]:
@@ -126,19 +126,19 @@ class SqliteVersionReader:
                 found.append(_versions(tuples, attributes) if count <= MAX_ENTITY_ROWS else None)
                 yield 2 * STATEMENT_COST + count
 
-        await run_in_turns(self._reader, self._timeline, number, steps_of)
+        await run_in_turns(self._reader, self._commit_range, number, steps_of)
         await self._ensure_complete(tenant, snapshot)
         return found
 
     async def _ensure_complete(self, tenant: str, snapshot: Snapshot) -> None:
         if _or_null(tenant) is not None:
             await self._feed.ensure_kept(tenant, snapshot)
-        self._timeline.ensure_readable(snapshot.xmax - 1)
+        self._commit_range.ensure_readable(snapshot.xmax - 1)
 
     async def _try_head(self, previous: StoreHead | None, tenants: Mapping[str, Snapshot | None]) -> StoreUpdate | None:
         """Return None if rows may have been removed, or times applied, by a commit that the head does not show."""
-        horizon = self._timeline.horizon
-        number, schema = self._timeline.state
+        horizon = self._commit_range.horizon
+        number, schema = self._commit_range.state
         position = f"{number}:{schema}:{horizon}"
         changed: Collection[str] | None
         if previous and previous.position == position:
@@ -155,7 +155,7 @@ class SqliteVersionReader:
             changes = None
             with suppress(SnapshotExpired, InvalidRequest):
                 if since and head.snapshot.covers(since):
-                    changes = await self._changes(tenant, self._timeline.number_of(since), number)
+                    changes = await self._changes(tenant, self._commit_range.number_of(since), number)
             ((due_at,),) = self._reader.rows(NEXT_DUE, (tenant,))
             ((timed_by,),) = self._reader.rows(TIMED_BY, (tenant,))  # second, so that it reveals a commit between
             deleted_by = self._feed.deletion_after(tenant, horizon)
@@ -163,14 +163,14 @@ class SqliteVersionReader:
                 return None
             version = versions[0][0] if versions else ""
             updates[tenant] = TenantUpdate(version, deleted_by, changes, due_at or inf, timed_by or 0)
-        return StoreUpdate(head, changed, updates, self._clock()) if horizon == self._timeline.horizon else None
+        return StoreUpdate(head, changed, updates, self._clock()) if horizon == self._commit_range.horizon else None
 
     def _changed_tenants(self, previous: StoreHead, number: int, schema: int) -> Collection[str] | None:
         first, first_schema, _ = map(int, previous.position.split(":"))
-        if first < self._timeline.horizon or number - first + schema - first_schema > _MAX_COMMITS_BETWEEN:
+        if first < self._commit_range.horizon or number - first + schema - first_schema > _MAX_COMMITS_BETWEEN:
             return None
         rows = self._reader.rows(_CHANGED_TENANTS, (first, number, first_schema, schema))
-        if schema != first_schema and self._timeline.deletion > number:  # it may have removed the new schemas
+        if schema != first_schema and self._commit_range.deletion > number:  # it may have removed the new schemas
             return None
         return {tenant for (tenant,) in rows}
 
@@ -195,7 +195,7 @@ class SqliteVersionReader:
                             break
                         after = rows[-1][-1]
 
-        await run_in_turns(self._reader, self._timeline, first, steps_of)
+        await run_in_turns(self._reader, self._commit_range, first, steps_of)
         return Versions(tuple(found[0]), tuple(found[1])) if sum(map(len, found)) <= MAX_CHANGED_ROWS else None
 
 

@@ -46,7 +46,7 @@ CONTEXT = Context(
 @pytest.fixture
 async def storage():
     storage = await SqliteStorage.open(None)
-    await storage.write_schema("t1", SCHEMA)
+    await storage.schemas.write("t1", SCHEMA)
     await write(storage, GRANT, MEMBERSHIP, "doc:1#viewer@user:bob", "doc:1$level|integer:1")
     await write(storage, *(f"doc:{n}#viewer@user:ann" for n in range(2, 7)))
     yield storage

@@ -20,7 +20,7 @@ from ringward.node.settings import GarbageCollection, GrpcTransport, NodeSetting
 from ringward.proto.base.v1 import base_pb2 as base
 from ringward.proto.base.v1 import service_pb2 as pb
 from ringward.storage.base import Change, ChangeKind, Commit
-from ringward.storage.sqlite import SqliteStorage
+from ringward.storage.sqlite.feed import SqliteChangeReader
 from tests.api.conftest import SCHEMA
 from tests.support.client import TENANT, Client, explanation, tuple_message
 
@@ -384,7 +384,7 @@ async def test_a_store_that_fails_ends_the_stream_without_its_words(
         raise RuntimeError("secret words")
 
     async with watching(channel) as watcher:
-        monkeypatch.setattr(SqliteStorage, "commits_since", fail)
+        monkeypatch.setattr(SqliteChangeReader, "commits_since", fail)
         await client.write("doc:a#viewer@user:1")
         ended = await watcher.end()
     assert (ended.code(), ended.details()) == (grpc.StatusCode.INTERNAL, "internal error")

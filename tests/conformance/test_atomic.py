@@ -46,9 +46,9 @@ async def test_tuple_written_again_is_not_in_feed_or_history(store: Storage, whe
 
     assert await tuples_at(store, after) == [str(member), str(billing)]
     assert await tuples_at(store, before) == [str(admin), str(member)]
-    (commit,) = await store.commits_since("t1", before, 10)
+    (commit,) = await store.feed.commits_since("t1", before, 10)
     assert sorted(commit.changes, key=str) == [(ChangeKind.CREATE, billing), (ChangeKind.DELETE, admin)]
-    entries = (await store.read_history("t1", HistoryFilter(), ALL)).items
+    entries = (await store.history.read("t1", HistoryFilter(), ALL)).items
     assert sorted(str(entry.item) for entry in entries if entry.author.reason == "demoted") == [
         str(admin),
         str(billing),
@@ -60,7 +60,7 @@ async def test_failed_precondition_commits_nothing(store: Storage) -> None:
     holds, fails = Precondition(PARENT, True), Precondition(AttributeFilter("doc", ["1"], ["locked"]), False)
     with pytest.raises(FailedPrecondition, match=r"doc:1\$locked must not exist"):
         await store.apply("t1", AtomicChange([holds, fails], [PARENT], Changeset([parent("b")])))
-    assert await store.commits_since("t1", before, 10) == []
+    assert await store.feed.commits_since("t1", before, 10) == []
     assert await tuples_at(store, await head_of(store)) == [str(parent("a"))]
 
 
@@ -138,7 +138,7 @@ async def test_concurrent_history_equals_the_model_in_commit_order(store: Storag
     await asyncio.gather(*(caller() for _ in range(6)))
 
     model, since, committed = State(dict.fromkeys(markers[::5])), start, 0
-    while commits := await store.commits_since("t1", since, count):
+    while commits := await store.feed.commits_since("t1", since, count):
         for since, changes, _ in commits:
             (change,) = (calls[item] for _, item in changes if item in calls)
             assert model.failed_precondition(change) is None

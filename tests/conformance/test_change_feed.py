@@ -22,7 +22,7 @@ TIMEOUT_S = 10.0
 async def commits_of(store: Storage, since: Snapshot, *, tenant: str = "t1", most: int = 1000) -> list[Commit]:
     """All commits after a snapshot, read in parts of ``most``."""
     found: list[Commit] = []
-    while part := await store.commits_since(tenant, since, most):
+    while part := await store.feed.commits_since(tenant, since, most):
         assert len(part) <= most
         found += part
         since = part[-1].snapshot
@@ -96,9 +96,9 @@ async def test_what_one_transaction_writes_and_deletes_is_never_told(store: Stor
 
 async def test_schemas_bundles_and_the_register_of_tenants_are_not_told(store: Storage) -> None:
     start = await head_of(store)
-    await store.write_schema("t1", "entity user {}")
-    await store.write_bundles("t1", [])
-    await store.create_tenant("t9", "")
+    await store.schemas.write("t1", "entity user {}")
+    await store.bundles.write("t1", [])
+    await store.tenants.create("t9", "")
     assert await changes_since(store, start) == []
 
 
@@ -135,11 +135,11 @@ async def test_the_feed_goes_on_from_every_snapshot_in_parts_of_any_size(store: 
 
 async def test_a_tenant_never_written_to_has_a_feed_like_any_other(store: Storage) -> None:
     start = await head_of(store, "new")
-    assert await store.commits_since("new", start, 10) == []
+    assert await store.feed.commits_since("new", start, 10) == []
     await store.write("other", [])
-    assert await store.commits_since("new", start, 10) == []
+    assert await store.feed.commits_since("new", start, 10) == []
     written = await store.write("new", [Changeset(tuples("doc:1#viewer@user:1"))])
-    (commit,) = await store.commits_since("new", start, 10)
+    (commit,) = await store.feed.commits_since("new", start, 10)
     assert (commit.snapshot.covers(written), texts(commit.changes)) == (True, ["+doc:1#viewer@user:1"])
 
 
@@ -169,8 +169,8 @@ async def test_under_many_writers_every_transaction_is_told_once_in_the_order_of
         found: list[Commit] = []
         while len(found) < writers * each:
             since = found[-1].snapshot if found else start
-            await store.wait_for_commit("t1", since)
-            found += await store.commits_since("t1", since, 7)
+            await store.feed.wait_for_commit("t1", since)
+            found += await store.feed.commits_since("t1", since, 7)
         return found
 
     async with asyncio.timeout(TIMEOUT_S * 3), asyncio.TaskGroup() as group:
@@ -194,9 +194,9 @@ async def test_behind_the_horizon_there_is_no_feed_and_from_it_on_there_is(store
     new = await store.delete("t1", TupleFilter(), None)
     await store.collect_garbage(0)
     with pytest.raises(SnapshotExpired):
-        await store.commits_since("t1", old, 10)
+        await store.feed.commits_since("t1", old, 10)
     with pytest.raises(SnapshotExpired):
-        await store.wait_for_commit("t1", old)
+        await store.feed.wait_for_commit("t1", old)
     await store.write("t1", [Changeset(tuples("doc:2#viewer@user:1"))])
     assert await changes_since(store, new) == [["+doc:2#viewer@user:1"]]
 
@@ -209,7 +209,7 @@ async def test_a_reading_overtaken_by_the_horizon_is_refused_not_cut_short(store
 
     async def read() -> list[int] | None:
         try:
-            return [len(commit.changes) for commit in await store.commits_since("t1", start, 10)]
+            return [len(commit.changes) for commit in await store.feed.commits_since("t1", start, 10)]
         except SnapshotExpired:
             return None
 
@@ -221,14 +221,14 @@ async def test_a_reading_overtaken_by_the_horizon_is_refused_not_cut_short(store
 
 
 async def test_what_a_deleted_tenant_had_is_refused_rather_than_left_out(store: Storage) -> None:
-    await store.create_tenant("gone", "")
+    await store.tenants.create("gone", "")
     before = await store.write("gone", [Changeset(tuples("doc:1#viewer@user:1"))])
     elsewhere = await store.write("t1", [Changeset(tuples("doc:1#viewer@user:1"))])
-    await store.delete_tenant("gone")
+    await store.tenants.delete("gone")
     after = await head_of(store, "gone")
     for since in (before, elsewhere):
         with pytest.raises(SnapshotExpired):
-            await store.commits_since("gone", since, 10)
+            await store.feed.commits_since("gone", since, 10)
     await store.write("gone", [Changeset(tuples("doc:2#viewer@user:1"))])
     assert await changes_since(store, after, "gone") == [["+doc:2#viewer@user:1"]]
     assert await changes_since(store, before) == [["+doc:1#viewer@user:1"]]
@@ -240,39 +240,39 @@ async def test_what_a_deleted_tenant_had_is_refused_rather_than_left_out(store: 
 async def test_waiting_ends_with_the_next_commit_for_all_who_wait(store: Storage) -> None:
     start = await head_of(store)
     async with asyncio.timeout(TIMEOUT_S), asyncio.TaskGroup() as group:
-        waiting = [group.create_task(store.wait_for_commit("t1", start)) for _ in range(10)]
+        waiting = [group.create_task(store.feed.wait_for_commit("t1", start)) for _ in range(10)]
         await asyncio.sleep(0)
         assert not any(task.done() for task in waiting)
         await store.write("t1", [])
-    assert len(await store.commits_since("t1", start, 10)) == 1
+    assert len(await store.feed.commits_since("t1", start, 10)) == 1
 
 
 async def test_waiting_for_what_has_come_ends_at_once(store: Storage) -> None:
     start = await head_of(store)
     await store.write("t1", [])
     async with asyncio.timeout(TIMEOUT_S):
-        await store.wait_for_commit("t1", start)
+        await store.feed.wait_for_commit("t1", start)
 
 
 async def test_the_end_of_a_tenant_wakes_who_waits_for_it(store: Storage) -> None:
-    await store.create_tenant("gone", "")
+    await store.tenants.create("gone", "")
     start = await head_of(store, "gone")
 
     async def follow() -> None:
         with pytest.raises(SnapshotExpired, match="was deleted"):  # noqa: PT012 - the wait raises if it looks late
-            await store.wait_for_commit("gone", start)
-            await store.commits_since("gone", start, 1)
+            await store.feed.wait_for_commit("gone", start)
+            await store.feed.commits_since("gone", start, 1)
 
     async with asyncio.timeout(TIMEOUT_S), asyncio.TaskGroup() as group:
         group.create_task(follow())
-        assert await store.commits_since("gone", start, 1) == []
-        await store.delete_tenant("gone")
+        assert await store.feed.commits_since("gone", start, 1) == []
+        await store.tenants.delete("gone")
 
 
 async def test_one_who_stops_waiting_takes_nobody_along(store: Storage) -> None:
     start = await head_of(store)
     async with asyncio.timeout(TIMEOUT_S), asyncio.TaskGroup() as group:
-        leaving, staying = (group.create_task(store.wait_for_commit("t1", start)) for _ in range(2))
+        leaving, staying = (group.create_task(store.feed.wait_for_commit("t1", start)) for _ in range(2))
         await asyncio.sleep(0)
         leaving.cancel()
         await asyncio.wait([leaving])
@@ -285,13 +285,13 @@ async def test_closing_ends_waiting_and_reading(factory: StoreFactory) -> None:
     store = await factory.open()
     start = await head_of(store)
     async with asyncio.timeout(TIMEOUT_S):
-        waiting = [asyncio.create_task(store.wait_for_commit(tenant, start)) for tenant in ("t1", "t1", "t2")]
+        waiting = [asyncio.create_task(store.feed.wait_for_commit(tenant, start)) for tenant in ("t1", "t1", "t2")]
         await asyncio.sleep(0)
         await store.close()
         for task in waiting:
             with pytest.raises(Unavailable, match="closed"):
                 await task
-    for call in (store.wait_for_commit("t1", start), store.commits_since("t1", start, 1)):
+    for call in (store.feed.wait_for_commit("t1", start), store.feed.commits_since("t1", start, 1)):
         with pytest.raises(Unavailable, match="closed"):
             await call
 

@@ -102,10 +102,10 @@ class Histories(RuleBasedStateMachine):
 
     @rule(tenant=tenants)
     def recreate_tenant(self, tenant: str) -> None:
-        registered = {item.id for item in self.run(self.store.list_tenants(PageRequest(10))).items}
+        registered = {item.id for item in self.run(self.store.tenants.read_page(PageRequest(10))).items}
         if tenant not in registered:
-            self.run(self.store.create_tenant(tenant, ""))
-        self.run(self.store.delete_tenant(tenant))
+            self.run(self.store.tenants.create(tenant, ""))
+        self.run(self.store.tenants.delete(tenant))
         self.history.forget(tenant)
         self.deleted[tenant] = self.run(self.store.head(tenant)).snapshot
         self.changed(self.deleted[tenant])
@@ -145,9 +145,9 @@ class Histories(RuleBasedStateMachine):
         state = self.history.at(tenant, since).copy()
         if not (since.covers(self.horizon) and since.covers(self.deleted.get(tenant, since))):
             with pytest.raises(SnapshotExpired):
-                self.run(self.store.commits_since(tenant, since, most))
+                self.run(self.store.feed.commits_since(tenant, since, most))
             return
-        while commits := self.run(self.store.commits_since(tenant, since, most)):
+        while commits := self.run(self.store.feed.commits_since(tenant, since, most)):
             for since, changes, _ in commits:
                 for change in changes:
                     state.replay(change)

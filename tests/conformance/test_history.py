@@ -11,9 +11,9 @@ from ringward.model.errors import Conflict, InvalidRequest, NotFound
 from ringward.model.history import Author, HistoryFilter, ItemKind
 from ringward.storage import history
 from ringward.storage.base import Bundle, Changeset, RequiredSchema, SchemaRecord, Tenant
-from ringward.storage.postgres.history import PostgresHistoryTable
+from ringward.storage.postgres.history import PostgresHistory
 from ringward.storage.reads import PageRequest, TupleFilter
-from ringward.storage.sqlite.history import SqliteHistoryTable
+from ringward.storage.sqlite.history import SqliteHistory
 from ringward.storage.tokens import token_of
 from tests.conformance.examples import attributes, tuples
 
@@ -25,7 +25,7 @@ LONG_AGO = datetime(2020, 1, 1, tzinfo=UTC)
 async def entries(store, tenant="t", size=100, **where):
     found, token = [], ""
     while True:
-        page = await store.read_history(tenant, HistoryFilter(**where), PageRequest(size, token))
+        page = await store.history.read(tenant, HistoryFilter(**where), PageRequest(size, token))
         assert len(page.items) <= size
         found += page.items
         if not (token := page.next_token):
@@ -39,13 +39,13 @@ async def changes(store, tenant="t", size=100, **where):
 async def test_every_kind_of_change_is_recorded_with_its_author_and_time(store):
     (row,), (public,) = tuples("doc:1#viewer@team:a#member"), attributes("doc:1$public|boolean:true")
     began = datetime.now(UTC)
-    await store.create_tenant("t", "name", author=ANN)
-    await store.restore_tenant(Tenant("t", "other", LONG_AGO), author=BEN)
-    await store.restore_schemas("t", [SchemaRecord("v0", "text", LONG_AGO)], author=ANN)
-    version = await store.write_schema("t", "text", author=BEN)
-    await store.write_bundles("t", [Bundle("b", (), ())], author=ANN)
-    await store.write_bundles("t", [Bundle("b", ("x",), ())], author=BEN)
-    await store.delete_bundle("t", "b", author=ANN)
+    await store.tenants.create("t", "name", author=ANN)
+    await store.tenants.restore(Tenant("t", "other", LONG_AGO), author=BEN)
+    await store.schemas.restore("t", [SchemaRecord("v0", "text", LONG_AGO)], author=ANN)
+    version = await store.schemas.write("t", "text", author=BEN)
+    await store.bundles.write("t", [Bundle("b", (), ())], author=ANN)
+    await store.bundles.write("t", [Bundle("b", ("x",), ())], author=BEN)
+    await store.bundles.delete("t", "b", author=ANN)
     await store.write("t", [Changeset([row], [public])], author=BEN)
     await store.delete("t", TupleFilter(), None, author=ANN)
     await store.write("t", [Changeset(attributes_deleted=[public.key])])
@@ -73,12 +73,12 @@ async def test_only_what_changed_is_recorded(store):
     first, second, third = attributes(*(f"doc:1$n|integer:{number}" for number in (1, 2, 3)))
     await store.write("t", [Changeset(kept, [first])])
     await store.write("t", [Changeset([*kept, *passing], [second], passing), Changeset((), [third], passing)])
-    await store.create_tenant("t", "name")
+    await store.tenants.create("t", "name")
     with pytest.raises(NotFound):
         await store.write("t", [Changeset(passing)], schema=RequiredSchema("missing"), author=ANN)
     with pytest.raises(Conflict):
-        await store.restore_schemas("t", [SchemaRecord("v", text, LONG_AGO) for text in "ab"], author=ANN)
-    assert not await store.delete_bundle("t", "missing")
+        await store.schemas.restore("t", [SchemaRecord("v", text, LONG_AGO) for text in "ab"], author=ANN)
+    assert not await store.bundles.delete("t", "missing")
     await store.write("t", [Changeset(tuples_deleted=kept), Changeset(kept)])
     assert await changes(store) == [
         f"+{kept[0]}",
@@ -101,7 +101,7 @@ async def test_concurrent_writes_keep_their_authors(store):
 @pytest.mark.parametrize(("size", "window"), [(100, 1000), (1, 1000), (2, 1), (100, 2)])
 async def test_filters_select_the_same_whatever_the_pages_and_scan_limits(store, monkeypatch, size, window):
     monkeypatch.setattr(history, "_MAX_SCANNED_ROWS", 2 * window)
-    for table in (PostgresHistoryTable, SqliteHistoryTable):
+    for table in (PostgresHistory, SqliteHistory):
         monkeypatch.setattr(table, "window_rows", window)
         monkeypatch.setattr(table, "max_rows", window)
     a, b, c, d = rows = tuples(
@@ -109,7 +109,7 @@ async def test_filters_select_the_same_whatever_the_pages_and_scan_limits(store,
     )
     (value,) = attributes("doc:1$owner|string:x")
     await store.write("t", [Changeset(rows, [value])], author=ANN)
-    await store.write_bundles("t", [Bundle("owner", (), ())], author=ANN)
+    await store.bundles.write("t", [Bundle("owner", (), ())], author=ANN)
     await store.write("t", [Changeset(tuples_deleted=[a])], author=BEN)
     everything = [f"-{a}", "+owner", f"+{value}", f"+{d}", f"+{c}", f"+{b}", f"+{a}"]
     middle = (await entries(store))[1].time
@@ -141,7 +141,7 @@ async def test_filters_select_the_same_whatever_the_pages_and_scan_limits(store,
 )
 async def test_a_malformed_token_is_refused(store, token):
     with pytest.raises(InvalidRequest, match="malformed continuous token"):
-        await store.read_history("t", HistoryFilter(), PageRequest(1, token))
+        await store.history.read("t", HistoryFilter(), PageRequest(1, token))
 
 
 async def test_history_outlives_garbage_collection_until_its_retention_ends(store):
@@ -150,31 +150,31 @@ async def test_history_outlives_garbage_collection_until_its_retention_ends(stor
     await store.delete("t", TupleFilter(), None)
     await store.write("u", [Changeset(rows[:1])])
     assert (await store.collect_garbage(0)).tuples_removed == 600
-    assert await store.remove_history(3600) == 0
+    assert await store.history.remove(3600) == 0
     assert (len(await entries(store)), len(await entries(store, "u"))) == (1200, 1)
-    assert await store.remove_history(0) == 1201
+    assert await store.history.remove(0) == 1201
     assert await entries(store) == await entries(store, "u") == []
 
 
 async def test_a_deleted_tenant_leaves_only_the_record_of_its_life(store):
-    await store.create_tenant("t", "name", author=ANN)
-    await store.write_schema("t", "text")
-    await store.write_bundles("t", [Bundle("b", (), ())])
+    await store.tenants.create("t", "name", author=ANN)
+    await store.schemas.write("t", "text")
+    await store.bundles.write("t", [Bundle("b", (), ())])
     for tenant in "tu":
         await store.write(tenant, [Changeset(tuples("doc:1#viewer@user:1"), attributes("doc:1$n|integer:1"))])
-    await store.delete_tenant("t", author=BEN)
+    await store.tenants.delete("t", author=BEN)
     await store.collect_garbage(0)
     assert [(one.is_deletion, one.author) for one in await entries(store)] == [(True, BEN), (False, ANN)]
-    await store.create_tenant("t", "again")
+    await store.tenants.create("t", "again")
     await store.write("t", [Changeset(tuples("doc:2#viewer@user:1"))])
     assert await changes(store) == ["+doc:2#viewer@user:1", "+t", "-t", "+t"]
     assert len(await entries(store, "u")) == 2
 
 
 async def test_the_deletion_of_a_tenant_outlasts_the_retention(store):
-    await store.write_schema("t", "text")
-    await store.delete_tenant("t")
-    await store.create_tenant("t", "name")
-    await store.remove_history(0)
-    page = await store.read_history("t", HistoryFilter(), PageRequest(10))
+    await store.schemas.write("t", "text")
+    await store.tenants.delete("t")
+    await store.tenants.create("t", "name")
+    await store.history.remove(0)
+    page = await store.history.read("t", HistoryFilter(), PageRequest(10))
     assert [(entry.kind, entry.is_deletion) for entry in page.items] == [(ItemKind.TENANT, True)]

@@ -25,25 +25,25 @@ async def test_the_state_at_a_time_is_what_was_written_until_then(store: Storage
         states.append([*states[-1], f"doc:{number}#viewer@user:1"])
     await store.delete("t1", TupleFilter(), None)
     for time, state in zip(times, states, strict=True):
-        assert await tuples_at(store, await store.snapshot_at(time)) == state
+        assert await tuples_at(store, await store.times.snapshot_at(time)) == state
     for time in (now(), now() + timedelta(days=1)):
-        assert await store.snapshot_at(time) == await head_of(store)
+        assert await store.times.snapshot_at(time) == await head_of(store)
 
 
 async def test_a_snapshot_has_the_time_of_its_newest_commit(store: Storage) -> None:
-    assert await store.time_of(await head_of(store)) is None
+    assert await store.times.time_of(await head_of(store)) is None
     before = now()
     first = await store.write("t1", [Changeset(tuples("doc:1#viewer@user:1"))])
     between = now()
     second = await store.write("other", [])
     for snapshot, since, until in ((first, before, between), (second, between, now())):
-        time = await store.time_of(snapshot)
+        time = await store.times.time_of(snapshot)
         assert time is not None
         assert since <= time <= until
     await store.collect_garbage(0)
-    assert await store.time_of(second) is not None
+    assert await store.times.time_of(second) is not None
     with pytest.raises(SnapshotExpired):
-        await store.time_of(first)
+        await store.times.time_of(first)
 
 
 async def test_a_time_whose_state_was_collected_is_refused(store: Storage) -> None:
@@ -56,9 +56,9 @@ async def test_a_time_whose_state_was_collected_is_refused(store: Storage) -> No
         with pytest.raises(
             SnapshotExpired, match=f"the state of {time:%Y-%m-%d}T.*Z has been collected; the oldest is"
         ):
-            await store.snapshot_at(time)
+            await store.times.snapshot_at(time)
     await store.write("t1", [Changeset(tuples("doc:3#viewer@user:1"))])
-    assert len(await tuples_at(store, await store.snapshot_at(now()))) == 3
+    assert len(await tuples_at(store, await store.times.snapshot_at(now()))) == 3
 
 
 async def test_each_fact_has_the_time_it_was_written(store: Storage) -> None:
@@ -70,7 +70,7 @@ async def test_each_fact_has_the_time_it_was_written(store: Storage) -> None:
         bounds.append(now())
     snapshot = await head_of(store)
     for number, (some_tuples, some_attributes) in enumerate(written):
-        for found in await store.stored_since("t1", snapshot, [*some_attributes, *some_tuples]):
+        for found in await store.times.stored_since("t1", snapshot, [*some_attributes, *some_tuples]):
             assert found is not None
             assert bounds[number] <= found.time <= bounds[number + 1]
             assert not found.is_at_latest
@@ -96,10 +96,10 @@ async def test_what_is_not_stored_has_no_time(store: Storage) -> None:
     empty = await head_of(store)
     snapshot = await store.write("t1", [Changeset(fact)])
     missing = [*tuples("doc:1#viewer@user:2", "doc:1#viewer@user:1#member"), *attributes("doc:1$size|integer:1")]
-    assert await store.stored_since("t1", snapshot, missing) == [None, None, None]
-    assert await store.stored_since("other", snapshot, fact) == [None]
-    assert await store.stored_since("t1", empty, fact) == [None]
-    assert await store.stored_since("t1", snapshot, []) == []
+    assert await store.times.stored_since("t1", snapshot, missing) == [None, None, None]
+    assert await store.times.stored_since("other", snapshot, fact) == [None]
+    assert await store.times.stored_since("t1", empty, fact) == [None]
+    assert await store.times.stored_since("t1", snapshot, []) == []
 
 
 async def test_a_fact_of_long_ago_was_written_at_latest_at_the_next_time_on_record(store: Storage) -> None:
@@ -123,7 +123,7 @@ async def test_a_collected_snapshot_tells_no_times(store: Storage) -> None:
     await store.delete("t1", TupleFilter(), None)
     await store.collect_garbage(0)
     with pytest.raises(SnapshotExpired):
-        await store.stored_since("t1", old, fact)
+        await store.times.stored_since("t1", old, fact)
 
 
 async def test_a_thousand_facts_have_their_times(store: Storage) -> None:
@@ -133,14 +133,14 @@ async def test_a_thousand_facts_have_their_times(store: Storage) -> None:
 
 
 async def _since(store: Storage, snapshot, facts) -> list[StoredSince]:
-    found = await store.stored_since("t1", snapshot, facts)
+    found = await store.times.stored_since("t1", snapshot, facts)
     assert None not in found
     return list(found)
 
 
 async def test_schema_version_at_tells_apart_versions_of_one_second(store: Storage) -> None:
-    written = [(await store.write_schema("t1", f"text {number}"), now()) for number in range(4)]
+    written = [(await store.schemas.write("t1", f"text {number}"), now()) for number in range(4)]
     for version, time in written:
-        assert await store.schema_version_at("t1", time) == version
-    assert await store.schema_version_at("t1", now() - timedelta(days=1)) == ""
-    assert await store.schema_version_at("other", now()) == ""
+        assert await store.schemas.version_at("t1", time) == version
+    assert await store.schemas.version_at("t1", now() - timedelta(days=1)) == ""
+    assert await store.schemas.version_at("other", now()) == ""

@@ -96,15 +96,19 @@ class Follower:
 
 async def _delete_tenant(tenant: str, store: Storage) -> None:
     with suppress(Conflict):
-        await store.create_tenant(tenant, "")
+        await store.tenants.create(tenant, "")
     with suppress(NotFound):
-        await store.delete_tenant(tenant)
+        await store.tenants.delete(tenant)
+
+
+async def _write_schema(tenant: str, store: Storage) -> None:
+    await store.schemas.write(tenant, "text")
 
 
 _writes = st.builds(methodcaller, st.just("write"), tenants, st.lists(changesets, min_size=1, max_size=2))
 _others = st.one_of(
     st.builds(methodcaller, st.just("delete"), tenants, tuple_filters, attribute_filters),
-    st.builds(methodcaller, st.just("write_schema"), tenants, st.just("text")),
+    st.builds(partial, st.just(_write_schema), tenants),
     st.builds(partial, st.just(_delete_tenant), tenants),
     st.just(methodcaller("collect_garbage", 0)),
 )

@@ -44,8 +44,8 @@ def changed_tuples(update: StoreUpdate, tenant: str = "t1") -> list[str]:
 
 
 async def test_first_head_shows_all_writes_and_the_latest_schema(store: Storage) -> None:
-    await store.write_schema("t1", "first")
-    version = await store.write_schema("t1", "second")
+    await store.schemas.write("t1", "first")
+    version = await store.schemas.write("t1", "second")
     written = await store.write("t1", [Changeset([ANN])])
     head, changed, tenants, _ = await store.read_head(None, {"t1": None, "other": None})
     assert head.snapshot.covers(written)
@@ -62,7 +62,7 @@ async def test_repeated_head_reads_notice_schema_and_data_writes(store: Storage)
         await store.write("other", [Changeset([item])])
         head, changed, _, _ = await store.read_head(head, {})
         assert changed == {"other"}
-        version = await store.write_schema("t1", "text")
+        version = await store.schemas.write("t1", "text")
         head, changed, _, _ = await store.read_head(head, {})
         assert changed == {"t1"}
 
@@ -122,9 +122,9 @@ async def test_unstorable_name_finds_nothing_and_does_not_fail_others(store: Sto
 
 
 async def test_tenant_deletion_is_reported_until_the_horizon_passes_it(store: Storage) -> None:
-    await store.write_schema("t1", "text")
+    await store.schemas.write("t1", "text")
     before = await store.write("t1", [Changeset([ANN])])
-    await store.delete_tenant("t1")
+    await store.tenants.delete("t1")
     head, _, tenants, _ = await store.read_head(None, {"t1": before})
     assert tenants["t1"] == TenantUpdate("", xid(head.snapshot), None)
     assert await update_since(store, head.snapshot) == TenantUpdate("", xid(head.snapshot), Versions())
@@ -166,7 +166,7 @@ async def test_scan_fails_if_its_rows_are_removed(store: Storage, cause: str) ->
     pages = store.scan_versions("t1", await store.write("t1", [Changeset(viewers(2100))]))
     await anext(pages)
     await store.delete("t1", EVERY_TUPLE, None)
-    await (store.collect_garbage(0) if cause == "collection" else store.delete_tenant("t1"))
+    await (store.collect_garbage(0) if cause == "collection" else store.tenants.delete("t1"))
     with pytest.raises(SnapshotExpired):
         await anext(pages)
 
@@ -229,7 +229,7 @@ async def test_head_read_during_a_collection_has_all_changes_or_none(store: Stor
 async def test_reopened_store_has_earlier_changes_and_schemas(factory: StoreFactory) -> None:
     store = await factory.open()
     start = await store.write("t1", [])
-    version = await store.write_schema("t1", "text")
+    version = await store.schemas.write("t1", "text")
     written = await store.write("t1", [Changeset([ANN])])
     await store.close()
     store = await factory.open()

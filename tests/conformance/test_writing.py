@@ -178,7 +178,7 @@ async def test_tenants_do_not_see_each_other_and_need_not_exist(store: Storage) 
 
 
 async def test_a_write_is_applied_only_if_the_tenant_has_the_required_schema(store: Storage) -> None:
-    older, latest, foreign = [await store.write_schema(tenant, "entity user {}") for tenant in ("t1", "t1", "other")]
+    older, latest, foreign = [await store.schemas.write(tenant, "entity user {}") for tenant in ("t1", "t1", "other")]
     changes = [Changeset(tuples("doc:1#viewer@user:1"), attributes("doc:1$size|integer:1"))]
     before = await head_of(store)
     for schema in (RequiredSchema(older, must_be_latest=True), RequiredSchema(foreign), RequiredSchema("")):

@@ -23,7 +23,7 @@ def database_of_permify(databases):
     uri = databases.server.uri("permify_of_the_guide")
     with closing(PermifyStore(uri)) as store:
         store.create_tables()
-        store.create_tenant("acme")
+        store.tenants.create("acme")
         store.write_schema("acme", **DEFINITIONS)
         store.write("acme", ANN)
         yield store, uri

@@ -23,24 +23,26 @@ SCHEMA = "entity user {} entity doc { relation viewer @user }"
 class CountingStorage(SqliteStorage):
     """Remembers which versions were read."""
 
-    versions_read: list[str]
+    def __init__(self, *arguments, **options):
+        super().__init__(*arguments, **options)
+        self.versions_read = []
+        self._read_schema, self.schemas.read = self.schemas.read, self._read_schema_counted
 
-    async def read_schema(self, tenant: str, version: str) -> SchemaRecord | None:
+    async def _read_schema_counted(self, tenant: str, version: str) -> SchemaRecord | None:
         self.versions_read.append(version)
-        return await super().read_schema(tenant, version)
+        return await self._read_schema(tenant, version)
 
 
 @pytest.fixture
 async def storage() -> AsyncIterator[CountingStorage]:
     storage = await CountingStorage.open(None)
-    storage.versions_read = []
     yield storage
     await storage.close()
 
 
 async def test_a_version_is_read_and_compiled_once_while_it_is_kept(storage: CountingStorage) -> None:
-    version = await storage.write_schema("t1", SCHEMA)
-    catalog = SchemaCatalog(storage, entries=10)
+    version = await storage.schemas.write("t1", SCHEMA)
+    catalog = SchemaCatalog(storage.schemas, entries=10)
     plan = await catalog.plan("t1", version)
     assert list(plan.schema.entities) == ["user", "doc"]
     assert await catalog.plan("t1", version) is plan
@@ -49,8 +51,8 @@ async def test_a_version_is_read_and_compiled_once_while_it_is_kept(storage: Cou
 
 
 async def test_the_least_recently_used_version_goes_first(storage: CountingStorage) -> None:
-    one, two, three = [await storage.write_schema("t1", SCHEMA) for _ in range(3)]
-    catalog = SchemaCatalog(storage, entries=2)
+    one, two, three = [await storage.schemas.write("t1", SCHEMA) for _ in range(3)]
+    catalog = SchemaCatalog(storage.schemas, entries=2)
     for version in (one, two, one, three):
         await catalog.plan("t1", version)
     storage.versions_read.clear()
@@ -62,15 +64,15 @@ async def test_the_least_recently_used_version_goes_first(storage: CountingStora
 
 
 async def test_a_version_that_went_is_loaded_anew(storage: CountingStorage) -> None:
-    one, two = [await storage.write_schema("t1", SCHEMA) for _ in range(2)]
-    catalog = SchemaCatalog(storage, entries=1)
+    one, two = [await storage.schemas.write("t1", SCHEMA) for _ in range(2)]
+    catalog = SchemaCatalog(storage.schemas, entries=1)
     plans = [await catalog.plan("t1", version) for version in (one, two, one)]
     assert plans[0] is plans[1] is plans[2], "equal texts share a plan"
     assert storage.versions_read == [one, two, one]
 
 
 async def test_an_unknown_version_is_not_found_and_not_remembered(storage: CountingStorage) -> None:
-    catalog = SchemaCatalog(storage, entries=10)
+    catalog = SchemaCatalog(storage.schemas, entries=10)
     for _ in range(2):
         with pytest.raises(NotFound, match=r"'t1'.*'unknown'") as refusal:
             await catalog.plan("t1", "unknown")
@@ -79,16 +81,16 @@ async def test_an_unknown_version_is_not_found_and_not_remembered(storage: Count
 
 
 async def test_a_version_belongs_to_its_tenant(storage: CountingStorage) -> None:
-    version = await storage.write_schema("t1", SCHEMA)
-    catalog = SchemaCatalog(storage, entries=10)
+    version = await storage.schemas.write("t1", SCHEMA)
+    catalog = SchemaCatalog(storage.schemas, entries=10)
     await catalog.plan("t1", version)
     with pytest.raises(NotFound, match="'t2'"):
         await catalog.plan("t2", version)
 
 
 async def test_a_catalog_shows_how_full_it_is_in_one_line(storage: CountingStorage) -> None:
-    catalog = SchemaCatalog(storage, entries=7)
-    await catalog.plan("t1", await storage.write_schema("t1", SCHEMA))
+    catalog = SchemaCatalog(storage.schemas, entries=7)
+    await catalog.plan("t1", await storage.schemas.write("t1", SCHEMA))
     assert repr(catalog) == "<SchemaCatalog 1 of 7 plans>"
 
 
@@ -114,8 +116,8 @@ class HeldFunction:
 
 
 async def test_callers_share_one_compilation_though_the_first_gives_up(storage, monkeypatch):
-    version = await storage.write_schema("t1", SCHEMA)
-    catalog, compiler = SchemaCatalog(storage, entries=10), HeldFunction(monkeypatch, "compile_schema")
+    version = await storage.schemas.write("t1", SCHEMA)
+    catalog, compiler = SchemaCatalog(storage.schemas, entries=10), HeldFunction(monkeypatch, "compile_schema")
     first, *others = [asyncio.create_task(catalog.plan("t1", version)) for _ in range(20)]
     await eventually(compiler.was_called)
     first.cancel()
@@ -125,8 +127,8 @@ async def test_callers_share_one_compilation_though_the_first_gives_up(storage, 
 
 
 async def test_a_plan_is_kept_though_all_callers_gave_up(storage, monkeypatch):
-    version = await storage.write_schema("t1", SCHEMA)
-    catalog, compiler = SchemaCatalog(storage, entries=10), HeldFunction(monkeypatch, "compile_schema")
+    version = await storage.schemas.write("t1", SCHEMA)
+    catalog, compiler = SchemaCatalog(storage.schemas, entries=10), HeldFunction(monkeypatch, "compile_schema")
     caller = asyncio.create_task(catalog.plan("t1", version))
     await eventually(compiler.was_called)
     caller.cancel()
@@ -141,21 +143,21 @@ async def test_a_plan_is_kept_though_all_callers_gave_up(storage, monkeypatch):
 
 
 async def test_a_caller_whose_read_is_slow_takes_the_plan_made_meanwhile(storage, monkeypatch):
-    version = await storage.write_schema("t1", SCHEMA)
-    catalog, meanwhile = SchemaCatalog(storage, entries=10), []
+    version = await storage.schemas.write("t1", SCHEMA)
+    catalog, meanwhile = SchemaCatalog(storage.schemas, entries=10), []
 
     async def read_slowly(tenant, version):
         monkeypatch.undo()
         meanwhile.append(await catalog.plan(tenant, version))
-        return await storage.read_schema(tenant, version)
+        return await storage.schemas.read(tenant, version)
 
-    monkeypatch.setattr(storage, "read_schema", read_slowly)
+    monkeypatch.setattr(storage.schemas, "read", read_slowly)
     assert [await catalog.plan("t1", version)] == meanwhile
 
 
 async def test_a_failed_compilation_reaches_all_callers_and_is_not_kept(storage):
-    version = await storage.write_schema("t1", "entity {")
-    catalog = SchemaCatalog(storage, entries=10)
+    version = await storage.schemas.write("t1", "entity {")
+    catalog = SchemaCatalog(storage.schemas, entries=10)
     for attempt in (1, 2):
         errors = await asyncio.gather(*(catalog.plan("t1", version) for _ in range(3)), return_exceptions=True)
         assert [type(error) for error in errors] == [InvalidSchema] * 3

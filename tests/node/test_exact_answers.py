@@ -12,7 +12,7 @@ from ringward.node.settings import DatabaseEngine, DatabaseSettings
 from ringward.proto.base.v1 import base_pb2 as base
 from ringward.proto.base.v1 import service_pb2 as pb
 from ringward.storage.postgres.settings import PostgresSettings
-from ringward.storage.sqlite import SqliteStorage
+from ringward.storage.sqlite.versions import SqliteVersionReader
 from tests.node.test_node import SCHEMA, client_of
 from tests.support.client import TENANT, check_request
 
@@ -68,7 +68,7 @@ async def test_an_acknowledged_revocation_holds_in_an_outage(in_memory, monkeypa
         viewers = base.TupleFilter(entity=base.EntityFilter(type="doc", ids=["1"]))
         revocation = pb.DataDeleteRequest(tenant_id=TENANT, tuple_filter=viewers, attribute_filter={})
         await client.call("Data.Delete", revocation)
-        monkeypatch.setattr(SqliteStorage, "read_head", AsyncMock(side_effect=Unavailable("no writer")))
+        monkeypatch.setattr(SqliteVersionReader, "_try_head", AsyncMock(side_effect=Unavailable("no writer")))
         answer = await client.answer("Permission.Check", check_request("doc:1#view@user:ann"))
         assert answer.age_s is not None
         assert answer.message.can == base.CHECK_RESULT_DENIED

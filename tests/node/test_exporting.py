@@ -24,7 +24,7 @@ from structlog.testing import capture_logs
 from ringward.api.settings import RestSettings
 from ringward.node.node import Node, open_node
 from ringward.node.settings import GrpcTransport, NodeSettings
-from ringward.storage.sqlite import SqliteStorage
+from ringward.storage.sqlite.versions import SqliteVersionReader
 from ringward.telemetry.destinations import Destination, ExporterValues, Signal
 from ringward.telemetry.logs import LogLevel, LogTap, configure_logs
 from ringward.telemetry.sampling import Sampler
@@ -193,7 +193,7 @@ async def test_a_refusal_is_no_failure_and_a_failing_store_is_one(
     async with filled(tracing(replace(settings, grpc_transport=transport), collector)) as (_, client):
         with pytest.raises(grpc.aio.AioRpcError):
             await client.can("doc:1#nothing@user:ann")
-        monkeypatch.setattr(SqliteStorage, "read_head", broken)
+        monkeypatch.setattr(SqliteVersionReader, "_try_head", broken)
         with pytest.raises(grpc.aio.AioRpcError):
             await client.can(QUESTION)
     refused, failed = checks(collector)
@@ -231,7 +231,7 @@ async def test_whoever_meets_a_bug_is_told_by_which_id_the_log_names_it(
     events: list[Any] = []
     with logging_to(events.append):
         async with filled(replace(settings, grpc_transport=transport)) as (_, client):
-            monkeypatch.setattr(SqliteStorage, "read_head", broken)
+            monkeypatch.setattr(SqliteVersionReader, "_try_head", broken)
             with pytest.raises(grpc.aio.AioRpcError) as failure:
                 await client.can(QUESTION)
     metadata: Any = failure.value.trailing_metadata()
@@ -302,7 +302,7 @@ async def test_events_of_the_log_are_sent_from_the_first_to_the_last(
     with logging_to(tap):
         structlog.get_logger().info("before all", token="hush")
         async with filled(replace(traced, telemetry=replace(traced.telemetry, logs=logs)), tap) as (_, client):
-            monkeypatch.setattr(SqliteStorage, "read_head", broken)
+            monkeypatch.setattr(SqliteVersionReader, "_try_head", broken)
             with pytest.raises(grpc.aio.AioRpcError):
                 await client.can(QUESTION)
     by_text = {record.body.string_value: record for record in collector.records}

@@ -200,14 +200,19 @@ class SlowStorage(SqliteStorage):
     reading: asyncio.Event
     let_go: asyncio.Event
 
-    async def count_versions(self, _tenant, limit):
+    def __init__(self, *arguments, **options):
+        super().__init__(*arguments, **options)
+        self.count_versions = self._count_too_many
+        self._read_versions, self.read_versions = self.read_versions, self._read_slowly
+
+    async def _count_too_many(self, _tenant, limit):
         """No tenant fits into the index."""
         return limit
 
-    async def read_versions(self, *arguments):
+    async def _read_slowly(self, *arguments):
         self.reading.set()
         await self.let_go.wait()
-        return await super().read_versions(*arguments)
+        return await self._read_versions(*arguments)
 
 
 @pytest.fixture

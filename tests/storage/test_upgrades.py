@@ -53,11 +53,11 @@ async def fill(old):
 async def verify_and_write(store, token):
     snapshot = decode_snap_token(token)
     assert (await tuples_at(store, snapshot), await attributes_at(store, snapshot)) == ([OLD], [PUBLIC])
-    assert await store.read_bundle("t1", "kept")
+    assert await store.bundles.read("t1", "kept")
     assert (await store.head("t1")).schema_version
     assert await changes(store, "t1") == []
     await store.write("t1", [Changeset(tuples(NEW))], author=ANN)
-    await store.create_tenant("gone", "name")
+    await store.tenants.create("gone", "name")
     await store.write("gone", [Changeset(tuples(NEW))], author=ANN)
 
 

@@ -10,6 +10,7 @@ import asyncio
 import random
 from collections.abc import Iterable
 from datetime import UTC, datetime
+from types import SimpleNamespace
 
 from ringward.model.attributes import Attribute, EntityAttribute
 from ringward.model.errors import SnapshotExpired
@@ -49,6 +50,7 @@ class ConcurrentStore:
         self._schemas: list[str] = []
         self._first_schema = 0  # earlier ones were deleted with the tenant
         self.horizon = Snapshot(1, 1)
+        self.schemas = SimpleNamespace(read=self._read_schema)
         self.histories = self.deleted_by = self.reads = 0
 
     # --- writing: the items a running transaction is about are nobody else's meanwhile, as locks see to in earnest ---
@@ -172,7 +174,7 @@ class ConcurrentStore:
     async def list_ids(self, tenant, snapshot, listings, *, beyond, about):
         return await (await self._reader(snapshot)).list_ids(tenant, snapshot, listings, beyond=beyond, about=about)
 
-    async def read_schema(self, _tenant, version):
+    async def _read_schema(self, _tenant, version):
         await self._pause()
         return SchemaRecord(version, self._schemas[int(version)], _NOW) if self.has_schema(version) else None
 

@@ -9,7 +9,7 @@ from tests.cluster.invoker.pipeline import GRANT, MEMBERSHIP, SCHEMA, Pipeline, 
 @pytest.fixture
 async def storage():
     storage = await SqliteStorage.open(None)
-    await storage.write_schema("t1", SCHEMA)
+    await storage.schemas.write("t1", SCHEMA)
     await write(storage, GRANT, MEMBERSHIP)
     yield storage
     await storage.close()

@@ -3,6 +3,7 @@
 import asyncio
 from collections import defaultdict
 from time import monotonic
+from types import SimpleNamespace
 
 from ringward.cluster.task_group import kept_running
 from ringward.model.attributes import Attribute
@@ -35,10 +36,12 @@ class RecordingStore:
         self.calls = []
         self.locks = defaultdict(asyncio.Lock)
         self._store = store
+        self.schemas = SimpleNamespace(read=self._recorded("read_schema", store.schemas.read))
 
     def __getattr__(self, name):
-        method = getattr(self._store, name)
+        return self._recorded(name, getattr(self._store, name))
 
+    def _recorded(self, name, method):
         async def recorded(*arguments, **options):
             result = await method(*arguments, **options)
             await self._record(name)

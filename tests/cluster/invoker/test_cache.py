@@ -142,7 +142,7 @@ def test_the_size_is_that_of_the_entries_and_within_bounds():
 @pytest.mark.parametrize("index_bytes", [0, 2**20])
 async def test_the_size_covers_the_memory_of_entries(storage, index_bytes):
     schema = "entity user {} entity doc { relation view @user @doc#view }"
-    await storage.write_schema("t1", schema)
+    await storage.schemas.write("t1", schema)
     await write(storage, "doc:1#view@doc:2#view", *(f"doc:2#view@doc:{number:036}#view" for number in range(50)))
     pipeline = Pipeline(storage, index_bytes=index_bytes)
     await pipeline.load()

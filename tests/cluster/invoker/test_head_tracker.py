@@ -28,7 +28,7 @@ async def test_only_changed_rows_make_a_step_and_any_change_a_revision(storage, 
     first = await state()
     await write(storage)
     assert await state() == first
-    version = await storage.write_schema("t1", SCHEMA)
+    version = await storage.schemas.write("t1", SCHEMA)
     second = await state()
     await write(storage, deleted=[GRANT])
     steps, revisions, versions = zip(first, second, await state(), strict=True)

@@ -25,17 +25,19 @@ ANN_VIEWS = RelationTuple.parse("doc:1#viewer@user:ann")
 class CountingStorage(SqliteStorage):
     """Remembers for whom the head was read."""
 
-    heads_read: list[str]
+    def __init__(self, *arguments, **options):
+        super().__init__(*arguments, **options)
+        self.heads_read = []
+        self._read_head, self.read_head = self.read_head, self._read_head_counted
 
-    async def read_head(self, previous, tenants):
+    async def _read_head_counted(self, previous, tenants):
         self.heads_read += tenants
-        return await super().read_head(previous, tenants)
+        return await self._read_head(previous, tenants)
 
 
 @pytest.fixture
 async def storage() -> AsyncIterator[CountingStorage]:
     storage = await CountingStorage.open(None)
-    storage.heads_read = []
     yield storage
     await storage.close()
 
@@ -61,7 +63,7 @@ async def may_view(invoker: Invoker, *users: str, snap_token: str = "", schema_v
 
 
 async def test_a_write_acknowledged_before_is_always_seen(storage: CountingStorage, invoker: Invoker) -> None:
-    await storage.write_schema("t1", OPEN)
+    await storage.schemas.write("t1", OPEN)
     for _ in range(3):
         await write(storage, ANN_VIEWS)
         assert await may_view(invoker, "ann") == [True]
@@ -72,18 +74,18 @@ async def test_a_write_acknowledged_before_is_always_seen(storage: CountingStora
 async def test_a_schema_acknowledged_before_is_always_used(storage: CountingStorage, invoker: Invoker) -> None:
     await write(storage, ANN_VIEWS)
     for schema, allowed in ((OPEN, True), (STRICT, False), (OPEN, True)):
-        await storage.write_schema("t1", schema)
+        await storage.schemas.write("t1", schema)
         assert await may_view(invoker, "ann") == [allowed]
 
 
 async def test_questions_asked_together_are_answered_in_order(storage: CountingStorage, invoker: Invoker) -> None:
-    await storage.write_schema("t1", OPEN)
+    await storage.schemas.write("t1", OPEN)
     await write(storage, ANN_VIEWS, RelationTuple.parse("doc:1#owner@user:eve"))
     assert await may_view(invoker, "bob", "ann", "cem", "eve") == [False, True, False, True]
 
 
 async def test_a_token_pins_what_was_visible_then(storage: CountingStorage, invoker: Invoker) -> None:
-    await storage.write_schema("t1", OPEN)
+    await storage.schemas.write("t1", OPEN)
     with_ann = await write(storage, ANN_VIEWS)
     without_ann = await delete(storage, ANN_VIEWS)
     await write(storage, ANN_VIEWS)
@@ -92,9 +94,9 @@ async def test_a_token_pins_what_was_visible_then(storage: CountingStorage, invo
 
 
 async def test_a_token_pins_no_schema_version(storage: CountingStorage, invoker: Invoker) -> None:
-    await storage.write_schema("t1", OPEN)
+    await storage.schemas.write("t1", OPEN)
     token = encode_snap_token(await write(storage, ANN_VIEWS))
-    latest = await storage.write_schema("t1", STRICT)
+    latest = await storage.schemas.write("t1", STRICT)
     anything = EntitiesRequest("t1", "doc", "view", SubjectRef("user", "ann"), depth=10, snap_token=token)
     lookup = await invoker.entities(anything, about=1)
     assert decode_snap_token(lookup.snap_token) == decode_snap_token(token)
@@ -104,8 +106,8 @@ async def test_a_token_pins_no_schema_version(storage: CountingStorage, invoker:
 async def test_a_version_given_is_used_however_old_and_its_absence_means_the_latest(
     storage: CountingStorage, invoker: Invoker
 ) -> None:
-    old = await storage.write_schema("t1", OPEN)
-    new = await storage.write_schema("t1", STRICT)
+    old = await storage.schemas.write("t1", OPEN)
+    new = await storage.schemas.write("t1", STRICT)
     await write(storage, ANN_VIEWS)
     assert await may_view(invoker, "ann", schema_version=old) == [True]
     assert await may_view(invoker, "ann", schema_version=new) == [False]
@@ -116,7 +118,7 @@ async def test_a_version_given_is_used_however_old_and_its_absence_means_the_lat
 @pytest.mark.parametrize("has_token", [False, True])
 @pytest.mark.parametrize("has_version", [False, True])
 async def test_the_head_is_read_once(storage, invoker, has_token, has_version):
-    version = await storage.write_schema("t1", OPEN)
+    version = await storage.schemas.write("t1", OPEN)
     token = encode_snap_token(await write(storage, ANN_VIEWS))
     assert await may_view(invoker, "ann", snap_token=token * has_token, schema_version=version * has_version) == [True]
     assert storage.heads_read == ["t1"]
@@ -131,7 +133,7 @@ async def test_a_snapshot_alone_is_that_of_the_token_or_head(storage: CountingSt
 
 @pytest.mark.parametrize("has_token", [False, True])
 async def test_an_unknown_version_is_not_found(storage: CountingStorage, invoker: Invoker, has_token: bool) -> None:
-    await storage.write_schema("t1", OPEN)
+    await storage.schemas.write("t1", OPEN)
     token = encode_snap_token(await write(storage)) if has_token else ""
     with pytest.raises(NotFound, match="'cnobody'") as refusal:
         await may_view(invoker, "ann", snap_token=token, schema_version="cnobody")
@@ -139,8 +141,8 @@ async def test_an_unknown_version_is_not_found(storage: CountingStorage, invoker
 
 
 async def test_a_version_of_another_tenant_is_not_found(storage: CountingStorage, invoker: Invoker) -> None:
-    await storage.write_schema("t1", OPEN)
-    theirs = await storage.write_schema("t2", OPEN)
+    await storage.schemas.write("t1", OPEN)
+    theirs = await storage.schemas.write("t2", OPEN)
     await invoker.plan("t2", theirs)
     with pytest.raises(NotFound, match=f"'t1'.*'{theirs}'"):
         await may_view(invoker, "ann", schema_version=theirs)
@@ -159,7 +161,7 @@ async def test_a_tenant_without_schema_is_told_so(storage: CountingStorage, invo
 async def test_a_malformed_token_is_refused_whether_or_not_a_version_is_given(
     storage: CountingStorage, invoker: Invoker
 ) -> None:
-    version = await storage.write_schema("t1", OPEN)
+    version = await storage.schemas.write("t1", OPEN)
     for schema_version in ("", version):
         with pytest.raises(InvalidRequest, match="'nonsense'"):
             await may_view(invoker, "ann", snap_token="nonsense", schema_version=schema_version)
@@ -168,10 +170,10 @@ async def test_a_malformed_token_is_refused_whether_or_not_a_version_is_given(
 
 
 async def test_a_schema_version_is_gone_for_tokens_from_after_its_tenant_was_deleted(storage, invoker):
-    version = await storage.write_schema("t1", OPEN)
+    version = await storage.schemas.write("t1", OPEN)
     assert await may_view(invoker, "ann", schema_version=version) == [False]
-    await storage.delete_tenant("t1")  # by another node
-    await storage.write_schema("t1", OPEN)
+    await storage.tenants.delete("t1")  # by another node
+    await storage.schemas.write("t1", OPEN)
     token = encode_snap_token(await write(storage, ANN_VIEWS), storage.mark)
     with pytest.raises(NotFound) as refusal:
         await may_view(invoker, "ann", snap_token=token, schema_version=version)
@@ -179,7 +181,7 @@ async def test_a_schema_version_is_gone_for_tokens_from_after_its_tenant_was_del
 
 
 async def test_a_token_and_version_are_answered_without_the_writer(storage, invoker):
-    version = await storage.write_schema("t1", OPEN)
+    version = await storage.schemas.write("t1", OPEN)
     token = encode_snap_token(await write(storage, ANN_VIEWS))
     with patch.object(storage, "read_head", side_effect=Unavailable("no writer")):
         assert await may_view(invoker, "ann", snap_token=token, schema_version=version) == [True]

@@ -39,7 +39,7 @@ async def storage() -> AsyncIterator[SqliteStorage]:
 
 @pytest.fixture
 async def version(storage: SqliteStorage) -> str:
-    return await storage.write_schema("t1", SCHEMA)
+    return await storage.schemas.write("t1", SCHEMA)
 
 
 @pytest.fixture
@@ -139,7 +139,7 @@ async def test_an_answer_near_is_not_used_under_a_newer_schema(storage: SqliteSt
     user = node.user_of(PEER)
     await share(storage, user)
     assert [await may_view(node, user) for _ in range(6)] == [[True]] * 6  # kept near by now
-    await storage.write_schema("t1", SCHEMA.replace("view = viewer", "view = viewer not viewer"))
+    await storage.schemas.write("t1", SCHEMA.replace("view = viewer", "view = viewer not viewer"))
     assert await may_view(node, user) == [False]
 
 
@@ -190,7 +190,7 @@ async def test_an_owner_that_knows_the_tenant_at_an_older_head_reads(storage: Sq
     await share(storage, user)
     await node.peer.heads.read(["another tenant"])
     assert await may_view(node, user) == [True]
-    await storage.write_schema("t1", SCHEMA.replace("view = viewer", "view = viewer not viewer"))
+    await storage.schemas.write("t1", SCHEMA.replace("view = viewer", "view = viewer not viewer"))
     assert await may_view(node, user) == [False]
     assert node.local.cache.counts.asked == 0
 
@@ -253,8 +253,8 @@ async def test_the_client_is_told_of_a_token_that_only_the_owner_finds_expired(
     user = node.user_of(PEER)
     await share(storage, user)
     token = encode_snap_token(await node.invoker.snapshot("t1", ""), storage.mark)
-    await storage.delete_tenant("t1")
-    await storage.write_schema("t1", SCHEMA)
+    await storage.tenants.delete("t1")
+    await storage.schemas.write("t1", SCHEMA)
     node.store.trouble = "refuses"
     assert await may_view(node, user, token=token) == [False]
     assert is_token_replaced()
@@ -297,7 +297,7 @@ async def test_the_owner_has_half_of_the_time_that_is_left(node: TwoStacks, vers
 
 
 async def test_with_costly_only_what_memory_decides_in_few_steps_stays_here(storage: SqliteStorage) -> None:
-    await storage.write_schema("t1", SCHEMA.replace("@user", "@user @doc#viewer"))
+    await storage.schemas.write("t1", SCHEMA.replace("@user", "@user @doc#viewer"))
     groups = [
         RelationTuple("doc", "wide", "viewer", "doc", str(n), "viewer") for n in range(2 * routed_checker.CHEAP_STEPS)
     ]

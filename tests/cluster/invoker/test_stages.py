@@ -92,7 +92,7 @@ async def test_a_cached_answer_needs_its_depth_and_a_failure_is_not_cached(pipel
 
 
 async def test_a_write_costs_other_tenants_no_statement_entry_or_revision(storage, pipeline):
-    await storage.write_schema("t2", SCHEMA)
+    await storage.schemas.write("t2", SCHEMA)
     await pipeline.can("ann", tenant="t2")
     await pipeline.can("ann")
     revision = pipeline.invoker.revision("t1", 0)

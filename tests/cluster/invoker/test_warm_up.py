@@ -45,7 +45,7 @@ async def test_a_tenant_placed_elsewhere_takes_free_room_and_evicts_nobody(stora
     assert await pipeline.load() is None
     pipeline.indexes.fills_room, pipeline.skipped_s = True, 10
     held = await pipeline.load()
-    await storage.write_schema("t2", SCHEMA)
+    await storage.schemas.write("t2", SCHEMA)
     await write(storage, *(f"doc:{n}#viewer@user:{n}" for n in range(200)), tenant="t2")
     pipeline.indexes._max_complete_bytes = 200 * 150 + held.index.size_bytes // 2  # room for either
     assert await pipeline.load("t2") is None

@@ -31,11 +31,12 @@ class CountingStorage(SqliteStorage):
         super().__init__(*arguments, **named)  # type: ignore[arg-type]  # handed on as they are
         self.commits_read: list[int] = []
         self.failure: Exception | None = None
+        self._commits_since, self.feed.commits_since = self.feed.commits_since, self._commits_counted
 
-    async def commits_since(self, tenant: str, since: Snapshot, most: int) -> list[Commit]:
+    async def _commits_counted(self, tenant: str, since: Snapshot, most: int) -> list[Commit]:
         if self.failure is not None:
             raise self.failure
-        commits = await super().commits_since(tenant, since, most)
+        commits = await self._commits_since(tenant, since, most)
         self.commits_read += [commit.snapshot.xmax - 1 for commit in commits]
         return commits
 
@@ -384,7 +385,7 @@ async def test_a_tail_that_cannot_read_what_it_knows_of_lags(
     storage: CountingStorage, tails: Tails[int], monkeypatch: pytest.MonkeyPatch
 ) -> None:
     may_read = asyncio.Event()
-    read = storage.commits_since
+    read = storage.feed.commits_since
 
     async def read_slowly(tenant: str, since: Snapshot, most: int) -> list[Commit]:
         await may_read.wait()
@@ -394,7 +395,7 @@ async def test_a_tail_that_cannot_read_what_it_knows_of_lags(
         waiting = asyncio.ensure_future(cursor.next(PATIENCE_S))
         await asyncio.sleep(0.01)
         await wait_until(lambda: tails.lag_s == 0)
-        monkeypatch.setattr(storage, "commits_since", read_slowly)
+        monkeypatch.setattr(storage.feed, "commits_since", read_slowly)
         await write(storage)
         await wait_until(lambda: tails.lag_s >= 0.03)
         may_read.set()

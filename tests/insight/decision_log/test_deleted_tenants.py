@@ -8,12 +8,12 @@ from ringward.storage.sqlite import SqliteStorage
 
 async def test_a_late_record_belongs_to_the_tenant_that_has_its_schema_version():
     store = await SqliteStorage.open(None)
-    former = await store.write_schema("t", "text")
+    former = await store.schemas.write("t", "text")
     assert await tenant_after_deletion(store, "t") is None
-    await store.delete_tenant("t")
-    await store.remove_history(0)
+    await store.tenants.delete("t")
+    await store.history.remove(0)
     tenant = await tenant_after_deletion(store, "t")
-    present = await store.write_schema("t", "text")
+    present = await store.schemas.write("t", "text")
     late = time_to_proto(datetime.now(UTC) + timedelta(hours=1))
     owned = [await tenant.owns(Decision(time=late, snap_token="x", schema_version=each)) for each in (former, present)]
     assert owned == [False, True]

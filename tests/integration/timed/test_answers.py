@@ -27,7 +27,7 @@ USERS = ("ann", "ben", "cy")
 
 @pytest.fixture
 async def version(store):
-    return await store.write_schema("t1", SCHEMA)
+    return await store.schemas.write("t1", SCHEMA)
 
 
 @pytest.fixture
@@ -125,7 +125,7 @@ async def test_token_and_version_need_the_writer_once_there_are_times(store, nod
 
 
 async def test_a_tenant_that_cannot_be_brought_up_to_date_holds_up_no_other(store, clock, node):
-    await store.write_schema("other", SCHEMA)
+    await store.schemas.write("other", SCHEMA)
     await grant(store, ANN, tenant="other")
     await grant(store, ANN, end=10)
     clock.set(10)
@@ -196,7 +196,7 @@ class History:
 
 @pytest.mark.extended
 async def test_concurrent_histories_on_three_nodes_equal_the_naive_evaluator(store, clock, rounds):
-    await store.write_schema("t1", SCHEMA)
+    await store.schemas.write("t1", SCHEMA)
     async with AsyncExitStack() as stack:
         stores = [store] * 3
         for number in (1, 2) if clock.uri else ():

@@ -89,7 +89,7 @@ async def test_postgres_shuts_out_a_running_node_of_the_first_release(tmp_path, 
 async def test_a_sqlite_file_shuts_out_the_previous_release(previous, tmp_path):
     path = tmp_path / "store.db"
     store = await SqliteStorage.open(path)
-    await store.write_schema("t1", SCHEMA)
+    await store.schemas.write("t1", SCHEMA)
     await grant(store, ANN, end=10)
     await store.close()
     assert "has layout version 2" in refusal(previous, tmp_path, "sqlite", path)

@@ -27,8 +27,8 @@ async def state(store, snapshot=None):
     """The relationships that hold and the pending ones, each with its period."""
     snapshot = snapshot or await head_of(store)
     rows = tuples(*await tuples_at(store, snapshot))
-    periods = await store.read_periods("t1", snapshot, rows)
-    pending = await store.read_pending("t1", snapshot, TupleFilter(), PageRequest(100))
+    periods = await store.schedule.read_periods("t1", snapshot, rows)
+    pending = await store.schedule.read_pending("t1", snapshot, TupleFilter(), PageRequest(100))
     return {str(row): periods.get(row, ALWAYS) for row in rows}, {str(row): times for row, times in pending.items}
 
 
@@ -45,10 +45,10 @@ async def test_a_start_and_an_end_are_transactions_of_the_feed(store, clock):
         (20, ({}, {}), inf),
     ):
         clock.set(now)
-        assert await store.due_tenants() == ([] if now % 1 else ["t1"], pytest.approx(START + now, abs=0.01))
+        assert await store.schedule.due_tenants() == ([] if now % 1 else ["t1"], pytest.approx(START + now, abs=0.01))
         await asyncio.gather(store.apply_due("t1"), store.apply_due("t1"))
         assert (await state(store), await due_at(store)) == (expected, due)
-    commits = await store.commits_since("t1", written, 10)
+    commits = await store.feed.commits_since("t1", written, 10)
     assert [[change.operation for change in one.changes] for one in commits] == [
         [ChangeKind.CREATE],
         [ChangeKind.DELETE],
@@ -71,7 +71,7 @@ async def test_every_write_replaces_the_times(store, start):
         (lambda: store.delete("t1", TupleFilter(subject_type="user", subject_ids=["ann"]), None), gone),
         (lambda: store.apply("t1", AtomicChange(deletes=[row])), gone),
         (lambda: store.apply("t1", AtomicChange(deletes=[DOC], writes=changeset(ANN))), permanent),
-        (lambda: store.delete_tenant("t1"), gone),
+        (lambda: store.tenants.delete("t1"), gone),
     ):
         await grant(store, ANN, start=start, end=20)
         await change()
@@ -122,7 +122,10 @@ async def test_many_ends_take_several_transactions_and_are_collected(store, cloc
     written = decode_snap_token(await grant(store, *rows, end=10))
     clock.set(10)
     await store.apply_due("t1")
-    assert [len(one.changes) for one in await store.commits_since("t1", written, 10)] == [TRANSITIONS_PER_COMMIT, 1]
+    assert [len(one.changes) for one in await store.feed.commits_since("t1", written, 10)] == [
+        TRANSITIONS_PER_COMMIT,
+        1,
+    ]
     assert await store.has_times("t1", await head_of(store))
     clock.set(20)
     assert (await store.collect_garbage(0)).tuples_removed == len(rows)
@@ -179,7 +182,7 @@ async def test_the_feed_with_times_keeps_a_copy_equal(store, clock):
             await store.apply("t1", AtomicChange(deletes=chance.choice(([DOC], tuples(text)))))
         elif chance.random() < 0.7:
             await grant(store, text, start=start, end=chance.choice((None, (start or now) + 1, now + 6)))
-        for commit in await store.commits_since("t1", since, 10):
+        for commit in await store.feed.commits_since("t1", since, 10):
             since = commit.snapshot
             for operation, item in commit.with_times or commit.changes:
                 key, times = item if isinstance(item, Relationship) else (item, ALWAYS)

@@ -50,7 +50,7 @@ async def count(raw: asyncpg.Connection, table: str) -> int:
 async def is_answered(store: PostgresStorage, snapshot: Snapshot) -> bool:
     try:
         await store.read("t1", snapshot, [])
-        await store.commits_since("t1", snapshot, 1)
+        await store.feed.commits_since("t1", snapshot, 1)
     except SnapshotExpired:
         return False
     return True
@@ -161,8 +161,8 @@ async def test_ids_used_up_by_others_are_no_part_of_heads_and_horizon(
 async def test_what_nothing_can_see_any_more_goes_from_every_table(
     store: PostgresStorage, raw: asyncpg.Connection
 ) -> None:
-    await store.create_tenant("gone", "")
-    await store.delete_tenant("gone")
+    await store.tenants.create("gone", "")
+    await store.tenants.delete("gone")
     last = await flip(store, times=5)
     await store.collect_garbage(0)
     assert [await count(raw, table) for table in ("tuples", "deletions_of_tenants", "moments")] == [0, 0, 1]

@@ -93,11 +93,11 @@ async def stored(raw: asyncpg.Connection) -> list[str]:
 _WRITES: dict[str, Callable[[PostgresStorage], Awaitable[object]]] = {
     "data": lambda store: store.write("t1", _GRANT),
     "a deletion by filter": lambda store: store.delete("t1", TupleFilter(), None),
-    "a schema": lambda store: store.write_schema("t1", "entity user {}"),
-    "a new tenant": lambda store: store.create_tenant("t2", ""),
-    "a tenant's deletion": lambda store: store.delete_tenant("t1"),
-    "bundles": lambda store: store.write_bundles("t1", [Bundle("b", (), ())]),
-    "a bundle's deletion": lambda store: store.delete_bundle("t1", "b"),
+    "a schema": lambda store: store.schemas.write("t1", "entity user {}"),
+    "a new tenant": lambda store: store.tenants.create("t2", ""),
+    "a tenant's deletion": lambda store: store.tenants.delete("t1"),
+    "bundles": lambda store: store.bundles.write("t1", [Bundle("b", (), ())]),
+    "a bundle's deletion": lambda store: store.bundles.delete("t1", "b"),
     "garbage collection": lambda store: store.collect_garbage(0.0),
 }
 
@@ -106,7 +106,7 @@ _WRITES: dict[str, Callable[[PostgresStorage], Awaitable[object]]] = {
 async def test_a_commit_that_is_not_acknowledged_in_time_is_neither_cancelled_nor_called_a_success(
     server: PostgresServer, store: PostgresStorage, raw: asyncpg.Connection, kind: str
 ) -> None:
-    await store.write_bundles("t1", [Bundle("b", (), ())])
+    await store.bundles.write("t1", [Bundle("b", (), ())])
     async with standby_away(server, raw):
         with pytest.raises(OutcomeUnknown, match="may or may not"):
             await _WRITES[kind](store)

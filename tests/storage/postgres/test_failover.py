@@ -115,7 +115,7 @@ async def test_a_write_that_a_failover_interrupts_is_applied_once_on_the_new_ser
     name.server_port = standby.port
     written = await writing
     assert await tuples_at(store, written) == [_ANN]
-    assert len(await store.commits_since("t1", Snapshot(1, 1), 10)) == 1
+    assert len(await store.feed.commits_since("t1", Snapshot(1, 1), 10)) == 1
     await store.close()
     raw.terminate()
     await asyncio.to_thread(primary.start)  # the fixture stops it

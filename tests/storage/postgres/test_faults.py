@@ -34,7 +34,7 @@ async def opened(settings: PostgresSettings) -> AsyncIterator[PostgresStorage]:
 
 async def all_fail(store: PostgresStorage, error: type[AuthzError], text: str) -> None:
     """Every sort of call fails so, soon, and without a word of the driver's."""
-    for call in (store.head("t1"), store.write("t1", []), store.ping(), store.read_schema("t1", "x")):
+    for call in (store.head("t1"), store.write("t1", []), store.ping(), store.schemas.read("t1", "x")):
         async with asyncio.timeout(10):
             with pytest.raises(error, match=text) as caught:
                 await call

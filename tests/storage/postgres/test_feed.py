@@ -94,18 +94,18 @@ async def test_a_commit_that_comes_late_is_told_late_and_once(store: PostgresSto
     old = await SlowWriter.begin(database, "t1", "old")
     undone = await SlowWriter.begin(database, "t1", "undone")
     await store.write("t1", [Changeset(tuples("doc:young#viewer@user:1"))])
-    (young,) = await store.commits_since("t1", start, 10)
+    (young,) = await store.feed.commits_since("t1", start, 10)
     assert texts(young.changes) == ["+doc:young#viewer@user:1"]
-    assert await store.commits_since("t1", young.snapshot, 10) == []
+    assert await store.feed.commits_since("t1", young.snapshot, 10) == []
     await old.end("COMMIT")
     await undone.end("ROLLBACK")
     await store.write("t1", [Changeset(tuples("doc:younger#viewer@user:1"))])
-    late, younger = await store.commits_since("t1", young.snapshot, 10)
+    late, younger = await store.feed.commits_since("t1", young.snapshot, 10)
     assert texts(late.changes) == ["+doc:old#viewer@user:1"]
     assert texts(younger.changes) == ["+doc:younger#viewer@user:1"]
     assert late.snapshot.covers(young.snapshot)
     assert younger.snapshot.covers(late.snapshot)
-    assert await store.commits_since("t1", younger.snapshot, 10) == []
+    assert await store.feed.commits_since("t1", younger.snapshot, 10) == []
     assert await changes_since(store, start) == [[f"+doc:{name}#viewer@user:1"] for name in ("old", "young", "younger")]
 
 
@@ -113,7 +113,7 @@ async def test_who_waits_is_woken_by_a_commit_that_comes_late(store: PostgresSto
     old = await SlowWriter.begin(database, "t1", "old")
     since = await store.write("t1", [])
     async with asyncio.timeout(TIMEOUT_S), asyncio.TaskGroup() as group:
-        group.create_task(store.wait_for_commit("t1", since))
+        group.create_task(store.feed.wait_for_commit("t1", since))
         await asyncio.sleep(0.1)
         await old.end("COMMIT")  # by hand, so that only polling can tell
     assert await changes_since(store, since) == [["+doc:old#viewer@user:1"]]
@@ -141,7 +141,7 @@ async def test_replaying_the_feed_gives_the_state_whatever_is_written_at_once_on
         since = start
         while True:
             is_last = done.is_set()
-            part = await node.commits_since("t1", since, most)
+            part = await node.feed.commits_since("t1", since, most)
             assert len(part) <= most
             for commit in part:
                 assert commit.snapshot.covers(since)
@@ -178,13 +178,13 @@ async def test_a_snapshot_that_sees_what_runs_or_what_is_yet_to_come_is_refused(
     head = await store.write("t1", [])
     beyond = Snapshot.at_commit(head.xmax + 1000)
     with pytest.raises(InvalidRequest, match="another database"):
-        await store.commits_since("t1", beyond, 1)
+        await store.feed.commits_since("t1", beyond, 1)
     with pytest.raises(InvalidRequest, match="another database"):
-        await store.wait_for_commit("t1", beyond)
+        await store.feed.wait_for_commit("t1", beyond)
     slow = await SlowWriter.begin(database, "t1", "slow")
     after = await store.write("t1", [])
     with pytest.raises(Unavailable, match="still runs"):
-        await store.commits_since("t1", Snapshot(after.xmax, after.xmax), 1)
+        await store.feed.commits_since("t1", Snapshot(after.xmax, after.xmax), 1)
     await slow.end("ROLLBACK")
 
 
@@ -201,26 +201,26 @@ async def test_a_reading_ends_with_the_commit_that_reaches_enough_rows(
         rows = [RelationTuple("doc", f"{number}-{i}", "viewer", "user", "1") for i in range(size)]
         await store.write("t1", [Changeset(rows)])
     found, since = list[list[int]](), start
-    while part := await store.commits_since("t1", since, 100):
+    while part := await store.feed.commits_since("t1", since, 100):
         found.append([len(commit.changes) for commit in part])
         since = part[-1].snapshot
     assert found == [[700, 0, 700], [3000, 5, 0], [1300, 0]]
 
 
 async def test_a_tenant_deleted_while_its_feed_is_read_is_told_whole_or_refused(store: PostgresStorage) -> None:
-    await store.create_tenant("gone", "")
+    await store.tenants.create("gone", "")
     start = await head_of(store, "gone")
     await store.write("gone", [Changeset([RelationTuple("doc", str(i), "viewer", "user", "1") for i in range(3000)])])
 
     async def read() -> int | None:
         try:
-            return sum([len(commit.changes) for commit in await store.commits_since("gone", start, 10)])
+            return sum([len(commit.changes) for commit in await store.feed.commits_since("gone", start, 10)])
         except SnapshotExpired:
             return None
 
     async with asyncio.TaskGroup() as group:
         reading = [group.create_task(read()) for _ in range(4)]
-        group.create_task(store.delete_tenant("gone"))
+        group.create_task(store.tenants.delete("gone"))
     assert {task.result() for task in reading} <= {3000, None}
     assert await read() is None
 

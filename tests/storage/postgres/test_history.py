@@ -12,7 +12,7 @@ from ringward.model.history import Author, HistoryFilter, ItemKind
 from ringward.storage.base import Changeset
 from ringward.storage.history import read_history
 from ringward.storage.postgres.connection import SESSION_SETTINGS
-from ringward.storage.postgres.history import PostgresHistoryTable
+from ringward.storage.postgres.history import PostgresHistory
 from ringward.storage.postgres.migrating import Migrations
 from ringward.storage.postgres.readiness import open_connection
 from ringward.storage.postgres.settings import PostgresSettings
@@ -50,7 +50,7 @@ async def little_work(connection):
 
 @pytest.mark.parametrize("analysed", ["never", "empty", "full"])
 async def test_a_write_and_a_page_cost_the_same_in_a_large_tenant(connection, analysed):
-    table = PostgresHistoryTable(connection)
+    table = PostgresHistory(connection)
     filters = [
         HistoryFilter(),
         HistoryFilter(involving=("doc", "7")),
@@ -88,7 +88,7 @@ async def test_a_role_from_before_the_migration_needs_no_new_grant(database, con
     store = await PostgresStorage.open(PostgresSettings(database.replace("//postgres@", f"//{role}@")))
     await store.write("t", [Changeset(tuples("doc:1#viewer@user:1"))], author=Author("ann"))
     assert await changes(store, caller="ann") == ["+doc:1#viewer@user:1"]
-    assert await store.remove_history(0) == 1
+    assert await store.history.remove(0) == 1
     await store.close()
 
 

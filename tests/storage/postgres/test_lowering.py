@@ -108,7 +108,7 @@ async def test_data_recent_history_and_snap_tokens_are_kept(target: PostgresServ
         assert await tuples_at(store, snapshots[1]) == [ANN, BEN]
         with pytest.raises(SnapshotExpired):
             await tuples_at(store, snapshots[0])
-        (commit,) = await store.commits_since("t1", snapshots[1], 9)
+        (commit,) = await store.feed.commits_since("t1", snapshots[1], 9)
         assert sorted(str(change.item) for change in commit.changes) == [ANN, EVE]
         assert commit.snapshot == snapshots[2]
 
@@ -130,7 +130,7 @@ async def test_what_comes_after_the_repair_goes_on_from_there(
         assert sorted(changes.tuples) == [(*ann, xid(written), 0), (*ben, xid(snapshots[1]), xid(written))]
         found = await store.read_versions("t1", written, [DOC])
         assert found == [([(*ann, xid(written), 0), (*eve, xid(snapshots[2]), 0)], [])]
-        assert [one.snapshot for one in await store.commits_since("t1", snapshots[2], 9)] == [written]
+        assert [one.snapshot for one in await store.feed.commits_since("t1", snapshots[2], 9)] == [written]
         report = await store.collect_garbage(0)
         assert not snapshots[1].covers(report.horizon)
 

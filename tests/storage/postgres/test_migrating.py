@@ -273,10 +273,10 @@ async def test_the_grants_that_are_documented_are_enough_to_serve(server: Postgr
     try:
         await store.write("t1", [Changeset(tuples_written=[row])])
         await store.write("t1", [Changeset(tuples_deleted=[row])])
-        await store.write_schema("t1", "entity user {}")
-        await store.create_tenant("t2", "second")
-        await store.delete_tenant("t2")
-        await store.write_bundles("t1", [Bundle("b", (), ())])
+        await store.schemas.write("t1", "entity user {}")
+        await store.tenants.create("t2", "second")
+        await store.tenants.delete("t2")
+        await store.bundles.write("t1", [Bundle("b", (), ())])
         await store.collect_garbage(0)
         await store.ping()
     finally:

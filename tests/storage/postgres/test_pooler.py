@@ -42,7 +42,7 @@ async def test_everything_works_with_more_callers_than_connections_of_the_server
             read = EntityRead("doc", str(n), SubjectRef("user", "1", ""), Wanted(memberships=("viewer",)))
             (facts,) = await store.read(name, await head_of(store, name), [read])
             assert facts.memberships == {"viewer"}
-            version = await store.write_schema(name, "entity user {}")
+            version = await store.schemas.write(name, "entity user {}")
             assert (await store.head(name)).schema_version == version
         page = await store.read_tuples(name, await head_of(store, name), TupleFilter(), PageRequest(3))
         assert len(page.items) == 3
@@ -102,9 +102,9 @@ _OPEN = (
 
 async def test_watchers_hear_of_commits_by_polling(store: PostgresStorage) -> None:
     since = await head_of(store)
-    waiting = asyncio.create_task(store.wait_for_commit("t1", since))
+    waiting = asyncio.create_task(store.feed.wait_for_commit("t1", since))
     await asyncio.sleep(0.05)
     await store.write("t1", [Changeset(tuples("doc:1#viewer@user:1"))])
     async with asyncio.timeout(5):
         await waiting
-    assert len(await store.commits_since("t1", since, 10)) == 1
+    assert len(await store.feed.commits_since("t1", since, 10)) == 1

@@ -119,11 +119,11 @@ def _empty_writes(count: int) -> str:
 async def test_late_commits_change_only_their_tenants(
     store: PostgresStorage, connection: asyncpg.Connection, database: str
 ) -> None:
-    await store.write_schema("quiet", "")
+    await store.schemas.write("quiet", "")
     late, undone = [await SlowWriter.begin(database, tenant, "1") for tenant in ("data", "undone")]
     async with connection.transaction():
         await connection.execute(_WRITE_SCHEMA, "schema")
-        await store.write_schema("early", "")
+        await store.schemas.write("early", "")
         head = (await store.read_head(None, {})).head
     await late.end("COMMIT")
     head, changed, _, _ = await store.read_head(head, {})
@@ -141,7 +141,7 @@ async def test_any_tenant_may_have_changed_if_there_are_too_many_schemas_to_scan
         " SELECT n, 'v', repeat('x', 1000), now() FROM generate_series(1, 3000) AS n"
     )
     head = (await store.read_head(None, {})).head
-    await store.write_schema("t1", "")
+    await store.schemas.write("t1", "")
     assert (await store.read_head(head, {})).changed is None
 
 

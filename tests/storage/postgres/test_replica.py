@@ -328,7 +328,7 @@ def without_writer() -> Iterator[None]:
 async def test_a_lost_writer_is_not_waited_for(primary: PostgresServer, replica: PostgresServer) -> None:
     async with opened(primary, replica.uri()) as store:
         old = await store.write("lost", [Changeset(tuples(ANN))])
-        version = await store.write_schema("lost", "entity user {}")
+        version = await store.schemas.write("lost", "entity user {}")
         await replayed(primary, replica)
         replica.execute("SELECT pg_wal_replay_pause()")
         try:
@@ -339,11 +339,11 @@ async def test_a_lost_writer_is_not_waited_for(primary: PostgresServer, replica:
                     with pytest.raises(Unavailable, match="no replica shows what is needed") as caught:
                         await tuples_at(store, new, tenant="lost")
                     assert isinstance(caught.value.__cause__, cause)
-                record = await store.read_schema("lost", version)
+                record = await store.schemas.read("lost", version)
                 assert record
                 assert record.text == "entity user {}"
                 with pytest.raises(Unavailable, match="is not on the replica"):
-                    await store.read_schema("lost", "another")
+                    await store.schemas.read("lost", "another")
         finally:
             replica.execute("SELECT pg_wal_replay_resume()")
         assert await tuples_at(store, new, tenant="lost") == [ANN, BEN]

@@ -22,7 +22,7 @@ async def test_of_concurrent_replacements_on_two_nodes_one_succeeds(store: Postg
 
         async def attempt(node: PostgresStorage, replacing: str = latest) -> str | None:
             try:
-                return await node.write_schema("t1", "entity user {}", replacing=replacing)
+                return await node.schemas.write("t1", "entity user {}", replacing=replacing)
             except Conflict:
                 return None
 
@@ -42,19 +42,19 @@ async def test_a_version_waits_for_one_being_written_and_comes_after_it(store: P
     insert = "INSERT INTO ringward.schemas (tenant, version, text, created_at) VALUES ('t1', 'slow', '', now())"
     await connection.execute(insert)
     async with asyncio.TaskGroup() as group:
-        writing = group.create_task(store.write_schema("t1", "2"))
-        assert await store.write_schema("other", "1")
+        writing = group.create_task(store.schemas.write("t1", "2"))
+        assert await store.schemas.write("other", "1")
         assert not writing.done()
         await transaction.commit()
     await connection.close()
-    listed = (await store.list_schemas("t1", PageRequest(10))).items
+    listed = (await store.schemas.read_page("t1", PageRequest(10))).items
     assert [record.version for record in listed] == [writing.result(), "slow"]
 
 
 async def test_a_token_with_nul_is_a_bad_token(store: PostgresStorage) -> None:
     for listing in (
-        store.list_schemas("t1", PageRequest(1, token_of("\0"))),
-        store.list_tenants(PageRequest(1, token_of("\0"))),
+        store.schemas.read_page("t1", PageRequest(1, token_of("\0"))),
+        store.tenants.read_page(PageRequest(1, token_of("\0"))),
     ):
         with pytest.raises(InvalidRequest) as caught:
             await listing

@@ -191,11 +191,11 @@ async def test_the_server_limits_the_wait_for_locks_sent_with_begin(database: st
 async def test_a_write_that_waited_for_the_deletion_of_its_tenant_is_refused(
     store: PostgresStorage, raw: asyncpg.Connection
 ) -> None:
-    await store.create_tenant("t2", "")
-    version = await store.write_schema("t2", "entity user {}")
+    await store.tenants.create("t2", "")
+    version = await store.schemas.write("t2", "entity user {}")
     tenant_lock = locks_on_keys("t2", _ONE).keys[0]
     await raw.execute("SELECT pg_advisory_lock($1)", tenant_lock)
-    deleting = asyncio.create_task(store.delete_tenant("t2"))
+    deleting = asyncio.create_task(store.tenants.delete("t2"))
     await waiting_for_locks(raw, 1)
     writing = asyncio.create_task(store.write("t2", _ONE, schema=RequiredSchema(version)))
     await waiting_for_locks(raw, 2)
@@ -232,7 +232,7 @@ async def test_the_snapshot_of_a_write_has_the_current_id_offset(
 
 
 async def test_writing_or_deleting_tuples_takes_three_round_trips(pool: Pool, store: PostgresStorage) -> None:
-    schema = RequiredSchema(await store.write_schema("t1", "entity user {}"), must_be_latest=True)
+    schema = RequiredSchema(await store.schemas.write("t1", "entity user {}"), must_be_latest=True)
     many = [RelationTuple("doc", str(i), "viewer", "user", "1") for i in range(1000)]
     writer, sent = writer_of(pool, Pauses()), list[str]()
     async with pool.transaction() as connection:  # the pool's only one

@@ -54,7 +54,7 @@ async def test_a_write_cancelled_after_it_began_happens_whole_and_is_published(s
         may_end.wait(10)
         connection.execute("INSERT INTO bundles VALUES ('t1', 'late', '{}')")
 
-    writing = asyncio.create_task(store._commit("t1", work, Author()))
+    writing = asyncio.create_task(store.tenants._committer.commit("t1", work, Author()))
     assert await asyncio.to_thread(begun.wait, 10)
     writing.cancel()
     await asyncio.wait([writing])

@@ -104,7 +104,7 @@ async def test_a_file_locked_by_another_program_may_be_opened_later(path: Path) 
 async def test_a_write_waits_for_a_lock_then_gives_up_and_works_later(store: SqliteStorage, path: Path) -> None:
     other = sqlite3.connect(path, isolation_level=None)
     other.execute("BEGIN IMMEDIATE")
-    for attempt in (store.write("t1", []), store.write_schema("t1", ""), store.ping(), store.collect_garbage(0)):
+    for attempt in (store.write("t1", []), store.schemas.write("t1", ""), store.ping(), store.collect_garbage(0)):
         with pytest.raises(Unavailable, match="locked by another process") as caught:
             await attempt
         assert caught.value.code == ErrorCode.DATASTORE
@@ -221,10 +221,10 @@ async def test_every_read_turns_driver_errors_into_ours(store: SqliteStorage) ->
         store.read_tuples("t1", head, TupleFilter(), PageRequest(1)),
         store.read_attributes("t1", head, AttributeFilter(), PageRequest(1)),
         store.head("t2"),  # that of t1 is known
-        store.read_schema("t1", "v"),
-        store.list_schemas("t1", PageRequest(1)),
-        store.list_tenants(PageRequest(1)),
-        store.read_bundle("t1", "b"),
+        store.schemas.read("t1", "v"),
+        store.schemas.read_page("t1", PageRequest(1)),
+        store.tenants.read_page(PageRequest(1)),
+        store.bundles.read("t1", "b"),
         store.ping(),
     ):
         with pytest.raises(StorageFailed, match="failed: Cannot operate on a closed database") as caught:

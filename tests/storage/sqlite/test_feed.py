@@ -40,22 +40,25 @@ async def test_what_the_horizon_leaves_is_told_whole_commit_by_commit() -> None:
         for since in range(horizon, 13):
             assert await commits_of(store, Snapshot.at_commit(since)) == whole[since:]
         with pytest.raises(SnapshotExpired, match=f"commit {horizon - 1} is too old"):
-            await store.commits_since("t1", Snapshot.at_commit(horizon - 1), 10)
+            await store.feed.commits_since("t1", Snapshot.at_commit(horizon - 1), 10)
     await store.close()
 
 
 async def test_a_commit_that_is_not_published_yet_is_not_told(store: SqliteStorage) -> None:
     for i in range(2):
         await store.write("t1", [Changeset(tuples(f"doc:{i}#viewer@user:1"))])
-    store._timeline._head = 1  # the moment between COMMIT and its publication
+    store._commit_range._head = 1  # the moment between COMMIT and its publication
     assert [commit.snapshot for commit in await commits_of(store, Snapshot.at_commit(0))] == [Snapshot.at_commit(1)]
     assert not store._feed.has_commit_since("t1", Snapshot.at_commit(1))
-    store._timeline.publish_head(2)
+    store._commit_range.publish_head(2)
     assert store._feed.has_commit_since("t1", Snapshot.at_commit(1))
 
 
 async def test_a_snapshot_of_another_database_is_refused(store: SqliteStorage) -> None:
-    for call in (store.commits_since("t1", Snapshot.at_commit(5), 1), store.wait_for_commit("t1", Snapshot(1, 2))):
+    for call in (
+        store.feed.commits_since("t1", Snapshot.at_commit(5), 1),
+        store.feed.wait_for_commit("t1", Snapshot(1, 2)),
+    ):
         with pytest.raises(InvalidRequest, match="another"):
             await call
 
@@ -85,7 +88,7 @@ async def test_commits_and_their_rows_are_found_by_indexes_without_sorting(store
     start = await head_of(store)
     await store.write("t1", [Changeset(tuples("doc:1#viewer@user:1"), attributes("doc:1$size|integer:1"))])
     with watching(store) as watch:
-        await store.commits_since("t1", start, 10)
+        await store.feed.commits_since("t1", start, 10)
     writing = store._connections.writing
     plan = [
         str(detail)
@@ -108,7 +111,7 @@ async def test_commits_of_others_cost_a_reader_nothing(store: SqliteStorage) -> 
 
     async def steps() -> int:
         with watching(store) as watch:
-            assert await store.commits_since("t1", start, 10) == []
+            assert await store.feed.commits_since("t1", start, 10) == []
         return watch.steps
 
     alone = await steps()
@@ -121,14 +124,14 @@ async def test_a_huge_commit_leaves_the_loop_its_share(store: SqliteStorage) -> 
     start = await head_of(store)
     await store.write("t1", [Changeset(_MANY)])
     await store.delete("t1", TupleFilter(), None)
-    assert await turns_during(store.commits_since("t1", start, 10)) >= 6
+    assert await turns_during(store.feed.commits_since("t1", start, 10)) >= 6
 
 
 async def test_a_reading_can_be_cancelled_at_every_await(store: SqliteStorage) -> None:
     start = await head_of(store)
     await store.write("t1", [Changeset(_MANY)])
     turns = 0
-    while await cancelled_after(turns, store.commits_since("t1", start, 10)):
+    while await cancelled_after(turns, store.feed.commits_since("t1", start, 10)):
         assert not store._connections.reading.in_transaction
         turns += 1
     assert turns > 2
@@ -140,10 +143,10 @@ async def test_a_reading_can_be_cancelled_at_every_await(store: SqliteStorage) -
 @pytest.mark.parametrize("turns", range(1, 3))
 async def test_a_reading_the_horizon_passes_between_two_turns_is_refused(store: SqliteStorage, turns: int) -> None:
     await store.write("t1", [Changeset(_MANY)])
-    reading = asyncio.create_task(store.commits_since("t1", Snapshot.at_commit(0), 10))
+    reading = asyncio.create_task(store.feed.commits_since("t1", Snapshot.at_commit(0), 10))
     for _ in range(turns):
         await asyncio.sleep(0)
-    store._timeline.publish_horizon(1)
+    store._commit_range.publish_horizon(1)
     with pytest.raises(SnapshotExpired):
         await reading
 
@@ -161,7 +164,7 @@ async def test_a_reading_is_refused_if_its_tenant_is_deleted_meanwhile(store: Sq
 
     store._connections.reading.set_trace_callback(delete)
     with pytest.raises(SnapshotExpired, match="'gone' was deleted in commit 2"):
-        await store.commits_since("gone", Snapshot.at_commit(0), 10)
+        await store.feed.commits_since("gone", Snapshot.at_commit(0), 10)
 
 
 async def test_a_deletion_forgotten_right_before_the_last_look_is_noticed_by_the_horizon(store: SqliteStorage) -> None:
@@ -172,25 +175,25 @@ async def test_a_deletion_forgotten_right_before_the_last_look_is_noticed_by_the
         nonlocal looks
         looks += "deletions_of_tenants" in statement
         if looks == 2:  # nothing is read any more; what the deletion refused, the horizon now refuses
-            store._timeline.publish_horizon(1)
+            store._commit_range.publish_horizon(1)
 
     store._connections.reading.set_trace_callback(collect)
     with pytest.raises(SnapshotExpired):
-        await store.commits_since("gone", Snapshot.at_commit(0), 10)
+        await store.feed.commits_since("gone", Snapshot.at_commit(0), 10)
 
 
 async def test_deletions_behind_the_horizon_are_forgotten(store: SqliteStorage) -> None:
-    await store.create_tenant("gone", "")
-    await store.delete_tenant("gone")
-    await store.create_tenant("gone", "")
+    await store.tenants.create("gone", "")
+    await store.tenants.delete("gone")
+    await store.tenants.create("gone", "")
     await store.write("gone", [Changeset(tuples("doc:1#viewer@user:1"))])
-    await store.delete_tenant("gone")
+    await store.tenants.delete("gone")
     count = "SELECT count(*) FROM deletions_of_tenants"
     assert store._connections.reading.execute(count).fetchall() == [(2,)]
     await store.collect_garbage(0)
     assert store._connections.reading.execute(count).fetchall() == [(0,)]
     with pytest.raises(SnapshotExpired):
-        await store.commits_since("gone", Snapshot.at_commit(1), 10)
+        await store.feed.commits_since("gone", Snapshot.at_commit(1), 10)
 
 
 # --- waiting ---
@@ -210,7 +213,7 @@ async def test_a_commit_of_another_tenant_does_not_reach_the_loop(
 
     monkeypatch.setattr(loop, "call_soon_threadsafe", note)
     async with asyncio.timeout(TIMEOUT_S), asyncio.TaskGroup() as group:
-        waiting = [group.create_task(store.wait_for_commit(f"t{i}", start)) for i in range(100)]
+        waiting = [group.create_task(store.feed.wait_for_commit(f"t{i}", start)) for i in range(100)]
         await asyncio.sleep(0)
         for _ in range(20):
             await store.write("other", [])
@@ -239,14 +242,14 @@ async def test_a_commit_between_looking_and_waiting_is_not_missed(store: SqliteS
 async def test_a_commit_is_announced_once_it_is_the_head(store: SqliteStorage, monkeypatch: pytest.MonkeyPatch) -> None:
     """Else one who is woken might look too early, find nothing and wait for the next."""
     heads: list[int] = []
-    monkeypatch.setattr(store._notifier, "announce", lambda _: heads.append(store._timeline.head))
+    monkeypatch.setattr(store._notifier, "announce", lambda _: heads.append(store._commit_range.head))
     await store.write("t1", [])
     await store.delete("t1", None, None)
     assert heads == [1, 2]
 
 
 async def test_a_wait_that_is_cancelled_is_forgotten(store: SqliteStorage) -> None:
-    assert await cancelled_after(1, store.wait_for_commit("t1", await head_of(store)))
+    assert await cancelled_after(1, store.feed.wait_for_commit("t1", await head_of(store)))
     assert store._notifier._waiting == {}
 
 

@@ -164,7 +164,7 @@ async def test_attributes_are_found_by_entity_or_walked(
 
 
 async def test_the_latest_schema_version_is_found_without_sorting(store: SqliteStorage) -> None:
-    await store.write_schema("t1", "entity user {}")
+    await store.schemas.write("t1", "entity user {}")
     with watching(store) as watch:
         await store.head("t1")
     (statement,) = watch.statements

@@ -82,10 +82,10 @@ async def test_a_commit_that_is_not_published_yet_is_not_told(store: SqliteStora
     start = await head_of(store)
     for i in range(2):
         await store.write("t1", [Changeset(tuples(f"doc:{i}#viewer@user:1"))])
-    store._timeline._head = 1  # the moment between COMMIT and its publication
+    store._commit_range._head = 1  # the moment between COMMIT and its publication
     update = await store.read_head(None, {"t1": start})
     assert (update.head.snapshot, changed_tuples(update)) == (Snapshot.at_commit(1), ["doc:0#viewer@user:1"])
-    store._timeline.publish_head(2)
+    store._commit_range.publish_head(2)
     assert changed_tuples(await store.read_head(None, {"t1": update.head.snapshot})) == ["doc:1#viewer@user:1"]
 
 
@@ -106,7 +106,7 @@ async def test_what_the_horizon_passes_between_two_turns_is_not_told(store: Sqli
     reading = asyncio.create_task(store.read_head(None, {"t1": Snapshot.at_commit(0)}))
     for _ in range(turns):
         await asyncio.sleep(0)
-    store._timeline.publish_horizon(1)
+    store._commit_range.publish_horizon(1)
     assert (await reading).tenants["t1"].changes is None
 
 
@@ -120,7 +120,7 @@ async def test_nothing_is_told_of_a_tenant_that_is_deleted_meanwhile(store: Sqli
             connection.execute("INSERT INTO deletions_of_tenants VALUES (2, 'gone')")
             connection.commit()
             connection.close()
-            asyncio.get_running_loop().call_soon(store._timeline.publish_head, 2)
+            asyncio.get_running_loop().call_soon(store._commit_range.publish_head, 2)
 
     store._connections.reading.set_trace_callback(delete)
     head, _, tenants, _ = await store.read_head(None, {"gone": Snapshot.at_commit(0)})

@@ -55,7 +55,7 @@ async def test_commits_are_numbered_one_by_one_across_tenants_and_openings(path:
     assert await head_of(store) == Snapshot.at_commit(0)
     assert await store.write("a", []) == Snapshot.at_commit(1)
     assert await store.write("b", []) == Snapshot.at_commit(2)
-    await store.write_schema("a", "")
+    await store.schemas.write("a", "")
     assert await store.delete("a", None, None) == Snapshot.at_commit(3)
     await store.collect_garbage(0)
     await store.close()
@@ -190,10 +190,10 @@ async def test_a_read_the_horizon_passes_between_two_turns_is_refused(store: Sql
             task = asyncio.create_task(reading)
             await asyncio.sleep(0)
             await asyncio.sleep(0)
-            store._timeline._horizon = 2
+            store._commit_range._horizon = 2
             with pytest.raises(SnapshotExpired):
                 await task
-            store._timeline._horizon = 0
+            store._commit_range._horizon = 0
 
 
 async def test_a_read_the_horizon_passes_while_its_statement_runs_is_refused(store: SqliteStorage) -> None:
@@ -206,15 +206,15 @@ async def test_a_read_the_horizon_passes_while_its_statement_runs_is_refused(sto
         store.read_tuples("t1", old, TupleFilter(), page),
         store.read_tuples("t1", old, TupleFilter("doc", ["1"]), page),
     ):
-        store._connections.reading.set_trace_callback(lambda _: store._timeline.publish_horizon(2))
+        store._connections.reading.set_trace_callback(lambda _: store._commit_range.publish_horizon(2))
         with pytest.raises(SnapshotExpired):
             await reading
         store._connections.reading.set_trace_callback(None)
-        store._timeline._horizon = 0
+        store._commit_range._horizon = 0
 
 
 async def test_a_store_shows_its_state_in_one_line(path: Path) -> None:
     store = await SqliteStorage.open(path)
     await store.write("t1", [])
-    assert repr(store) == f"SqliteStorage({path}, Timeline(horizon=0, head=1))"
+    assert repr(store) == f"SqliteStorage({path}, CommitRange(horizon=0, head=1))"
     await store.close()

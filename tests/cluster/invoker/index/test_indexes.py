@@ -20,7 +20,7 @@ def viewers(count, prefix="d"):
 async def room_for_two(storage):
     """A pipeline that has loaded the tenants a and b, and has no room for c."""
     for tenant in "abc":
-        await storage.write_schema(tenant, SCHEMA)
+        await storage.schemas.write(tenant, SCHEMA)
         await write(storage, *viewers(100), tenant=tenant)
     pipeline = Pipeline(storage, index_bytes=3 * (await Pipeline(storage).load("a")).index.size_bytes)
     assert await pipeline.load("a")
@@ -77,7 +77,7 @@ async def test_a_tenant_deleted_while_loading_leaves_nothing(storage, pipeline):
         async with pipeline.store.locks["scan_versions"]:
             pipeline.indexes.find(*await pipeline.heads.read(["t1"]))
             await pipeline.store.called("scan_versions")
-            await storage.delete_tenant("t1")
+            await storage.tenants.delete("t1")
         await pipeline.indexes.settled()
     assert (pipeline.indexes.loads, pipeline.indexes.size_bytes) == (0, 0)
 

@@ -73,7 +73,7 @@ async def test_reads_and_paged_listings_equal_those_of_the_store(storage, monkey
             monkeypatch.setattr(versioned_records, "MAX_EXPIRED", 32 if seed % 2 else 2)
             monkeypatch.setattr(tenant_index, "MIN_EXPIRED_ROWS", 0)
         chance, tenant, pipeline, heads = random.Random(seed), f"tenant{seed}", Pipeline(storage), []
-        await storage.write_schema(tenant, SCHEMA)
+        await storage.schemas.write(tenant, SCHEMA)
         for number in range(10):
             await storage.write(tenant, [changeset(chance) for _ in range(chance.randint(1, 4))])
             if number >= seed and number % 2:
