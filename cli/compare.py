@@ -24,7 +24,7 @@ from ringward.text.text_file import TextFile
 from ringward.transfer.backup.catalog import list_tenant_ids
 from ringward.transfer.backup.export_file import ExportFile, encode_row
 from ringward.transfer.backup.folder import read_folder
-from ringward.transfer.backup.history import is_same_schema
+from ringward.transfer.backup.schema_versions import is_same_schema
 from ringward.transfer.backup.state import Gap, TenantState, client_for, read_state
 from ringward.transfer.permify.comparing import compare
 

@@ -131,7 +131,7 @@ class RuleFailed(InvalidRequest):
 
 
 class SnapshotExpired(InvalidRequest):
-    """The snapshot is older than the horizon: its history may have been collected, so nothing is answered at it."""
+    """The snapshot is older than the horizon: its rows may have been collected, so nothing is answered at it."""
 
 
 class SnapshotOutdated(SnapshotExpired):

@@ -41,7 +41,7 @@ class GrpcTransport(Enum):
 
 @dataclass(frozen=True, slots=True)
 class GarbageCollection:
-    """When history is removed. Off, it grows with every change.
+    """When expired rows are removed. Off, they grow with every change.
 
     window_s: how long old snap tokens stay readable; longer costs disk. interval_s: pause between passes.
     timeout_s: the most one pass may take.

@@ -38,12 +38,12 @@ class Versions(NamedTuple):
 class StoreHead(NamedTuple):
     """The newest state of a store.
 
-    history: identifies the sequence of transaction ids. It changes after a failover, restore or restart, and snapshots
-    of different histories can't be compared. horizon: snapshots that don't cover it have expired. position: opaque; two
-    heads with equal history and position, from any node, show the same data, schemas and horizon.
+    timeline: identifies the sequence of transaction ids. It changes after a failover, restore or restart, and snapshots
+    of different timelines can't be compared. horizon: snapshots that don't cover it have expired. position: opaque; two
+    heads with equal timeline and position, from any node, show the same data, schemas and horizon.
     """
 
-    history: str
+    timeline: str
     snapshot: Snapshot
     horizon: Snapshot
     position: str
@@ -55,7 +55,7 @@ class TenantUpdate(NamedTuple):
     schema_version: the latest; empty if there is none. deleted_by: the newest transaction that deleted the tenant; 0 if
     there is none or the horizon has passed it. changes: the versions whose creation or expiry the head sees and the
     given snapshot does not, in any order. None if no snapshot was given, it has expired or is not covered by the head,
-    the tenant was deleted after it, the history is not that of the previous head, or there are too many.
+    the tenant was deleted after it, the timeline is not that of the previous head, or there are too many.
 
     due_at: the Unix time of the earliest start or end that the head does not show. timed_by: the newest transaction
     that applied, replaced or deleted times; 0 if there is none or it has been collected.

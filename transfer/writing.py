@@ -35,7 +35,7 @@ DELETION_BUNDLE = "ringward_import_deletions"
 class BatchWriter:
     """Adds relationships and attributes, and deletes them. Its methods may be called from several threads.
 
-    version_for: returns the schema version to write an item under, empty for the latest; see ``HistoryRules``.
+    version_for: returns the schema version to write an item under, empty for the latest; see ``VersionRules``.
     """
 
     def __init__(self, node: NodeClient, version_for: Callable[[DataItem], str] = lambda _: "") -> None:

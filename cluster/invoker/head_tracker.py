@@ -147,13 +147,13 @@ class HeadTracker:
         """The tenant, however old its head is."""
         return self._tenants.get(name)
 
-    def is_at_head(self, name: str, history: str, position: str) -> bool:
+    def is_at_head(self, name: str, timeline: str, position: str) -> bool:
         """Whether a tenant is known at a head that another node has read, and this one has read recently."""
         tenant, now = self._tenants.get(name), self.now()
         if tenant is None or now - tenant.reading.read_at > _OWN_READ_S or tenant.may_be_due(now):
             return False
         head = tenant.reading.head
-        return head.position == position and head.history == history
+        return head.position == position and head.timeline == timeline
 
     async def has_times(self, name: str, snapshot: Snapshot) -> bool:
         """As ``VersionReader.has_times``, for a snapshot that no head can be compared with."""
@@ -279,7 +279,7 @@ class HeadTracker:
         behind = [name for name in names if self._is_behind(name)]
         while behind:
             await self._read_once(behind)
-            behind = [name for name in names if name not in tenants]  # if another history has begun
+            behind = [name for name in names if name not in tenants]  # if another timeline has begun
         return [tenants[name] for name in names]
 
     def _is_behind(self, name: str) -> bool:
@@ -302,7 +302,7 @@ class HeadTracker:
         if shared is not None and head is not shared.head:
             before = replace(shared)
             self._past.append(before)
-            if head.history != before.head.history or not head.snapshot.covers(before.head.snapshot):
+            if head.timeline != before.head.timeline or not head.snapshot.covers(before.head.snapshot):
                 self._drop(list(self._tenants.values()))
                 self._past.clear()
                 shared = None

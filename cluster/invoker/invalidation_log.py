@@ -30,7 +30,7 @@ _Key = EntityKey | tuple[EntityKey, str]
 
 
 class InvalidationLog:
-    """The log of one tenant in one history. is_closed: the tenant is no longer followed by this log."""
+    """The log of one tenant in one timeline. is_closed: the tenant is no longer followed by this log."""
 
     __slots__ = ("_changes", "_forgotten", "is_closed", "step")
 

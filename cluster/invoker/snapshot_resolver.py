@@ -33,7 +33,7 @@ class TokenUse(Enum):
 class ResolvedRequest:
     """The snapshot and schema of a request; resolved once.
 
-    tenant: None if the snapshot may be of another history, so that only the store can answer. step: of the tenant's
+    tenant: None if the snapshot may be of another timeline, so that only the store can answer. step: of the tenant's
     invalidation log, whose data the snapshot shows; None for an older snapshot. scope: of its cache keys, if computed.
     owns_keys: its decisions may hold entity keys that no index shares, which then count as memory of the cache.
     max_steps: see ``CheckRun.start``.
@@ -167,7 +167,7 @@ class SnapshotResolver:
     async def _tenant(self, name: str, *, has_token: bool) -> tuple[TenantHead, bool]:
         """The tenant, and whether its head was read after the call arrived.
 
-        With a token an older head is used in an outage only: the token may be of a history that began since.
+        With a token an older head is used in an outage only: the token may be of a timeline that began since.
         """
         tenant = self.heads.accepted(name, inf)
         if tenant is not None and not has_token:

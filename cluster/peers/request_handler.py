@@ -28,7 +28,7 @@ class ForwardedCall(Protocol):
     """A call that this node answers itself for a peer; see ``api/rpc/peer_calls.py``."""
 
     def begin(self, request: bytes, options: pb.AskOptions | None, head: tuple[str, str] | None) -> None:
-        """Answer now or later. head: the history and position of ``Asks``; None to wait in a batch anyway."""
+        """Answer now or later. head: the timeline and position of ``Asks``; None to wait in a batch anyway."""
 
     def cancel(self) -> None:
         """End without an answer."""
@@ -101,7 +101,7 @@ class PeerRequestHandler:
                 call.cancel()
                 self._write_soon()
         options = {each.id: each for each in frame.options[:]}
-        head, until_s = (frame.head_history, frame.head_position), perf_counter() + _SLICE_S
+        head, until_s = (frame.head_timeline, frame.head_position), perf_counter() + _SLICE_S
         for ask_id, request in enumerate(frame.requests[:], frame.first_id):
             if self._is_leaving or len(running) + len(self._ready) >= self._settings.most_asks:
                 refusal = "it is leaving the cluster" if self._is_leaving else "it has too many calls in flight"

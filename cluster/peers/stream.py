@@ -237,7 +237,7 @@ class PeerStream:
                 frame.options.append(ask.options)
         self._waiting_bytes -= size_bytes
         if asks and (head := asks[0].head) is not None:
-            frame.head_history, frame.head_position = head.history, head.position
+            frame.head_timeline, frame.head_position = head.timeline, head.position
         return frame
 
     def _receive(self, raw: bytes) -> None:

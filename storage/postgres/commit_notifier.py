@@ -28,7 +28,7 @@ from ringward.model.backoff import Backoff
 from ringward.model.errors import AuthzError, ErrorCode, Unavailable
 from ringward.model.snapshot import Snapshot
 from ringward.storage.postgres.errors import DRIVER_ERRORS
-from ringward.storage.postgres.head_query import HISTORY
+from ringward.storage.postgres.head_query import TIMELINE
 from ringward.storage.postgres.horizon import HORIZON
 from ringward.storage.postgres.pools import Pool
 from ringward.storage.postgres.snapshots import snapshot_of, wire_of
@@ -39,7 +39,7 @@ CHANNEL = "ringward_changes"
 
 _NOTIFY = f"SELECT pg_notify('{CHANNEL}', digest) FROM unnest($1::text[]) AS changed (digest)"  # noqa: S608 - a constant
 _HAVE_COME = f"""
-SELECT {HISTORY} AS history, (SELECT snapshot FROM {HORIZON}) AS horizon, EXISTS (
+SELECT {TIMELINE} AS timeline, (SELECT snapshot FROM {HORIZON}) AS horizon, EXISTS (
     SELECT FROM ringward.transactions
     WHERE tenant = waiting.tenant AND id >= pg_snapshot_xmin(since) AND NOT pg_visible_in_snapshot(id, since)
 ) AS has_come
@@ -71,7 +71,7 @@ class PostgresCommitNotifier:
         self._connect = connect
         self._poll_s = poll_s
         self._waiting: dict[str, set[_CommitWaiter]] = {}  # by digest
-        self._history = ""  # of the server that was polled last
+        self._timeline = ""  # of the server that was polled last
         self._unsent: set[str] = set()
         self._has_unsent = asyncio.Event()
         self._has_waiters = asyncio.Event()
@@ -175,8 +175,8 @@ class PostgresCommitNotifier:
         except AuthzError as error:
             log.warning("waiting for changes goes on without the database", reason=str(error))
             return
-        before, self._history = self._history, rows[0]["history"]
-        has_changed = before not in {"", self._history}
+        before, self._timeline = self._timeline, rows[0]["timeline"]
+        has_changed = before not in {"", self._timeline}
         for waiter, (_, horizon, has_come) in zip(waiters, rows, strict=True):
             if has_changed or has_come or not waiter.since.covers(snapshot_of(horizon)):
                 waiter.woken.set()

@@ -41,10 +41,10 @@ from ringward.storage.postgres.snapshots import (
 )
 from ringward.storage.versions import MAX_CHANGED_ROWS, StoreHead, StoreUpdate, TenantUpdate, Versions
 
-HISTORY = "concat(extract(epoch FROM pg_postmaster_start_time()), ' ', pg_relation_filepath('ringward.horizon'))"
-"""SQL: the history of the server that runs the statement."""
+TIMELINE = "concat(extract(epoch FROM pg_postmaster_start_time()), ' ', pg_relation_filepath('ringward.horizon'))"
+"""SQL: the timeline of the server that runs the statement."""
 
-WRITABLE_HISTORY = f"CASE WHEN current_setting('transaction_read_only') = 'off' THEN {HISTORY} END"
+WRITABLE_TIMELINE = f"CASE WHEN current_setting('transaction_read_only') = 'off' THEN {TIMELINE} END"
 """SQL: the same, but null if the server refuses writes. The setting is always on during recovery."""
 
 CLOCK = "date_part('epoch', clock_timestamp())"
@@ -86,7 +86,7 @@ WITH recorded AS MATERIALIZED (
     SELECT * FROM {_UNSEEN.format(where="true", since=_BEFORE, limit=_MAX_TRANSACTIONS_BETWEEN)}
 )"""  # noqa: S608 - names are constants
 _HEAD_ROW = f"""
-SELECT {WRITABLE_HISTORY}, pg_current_snapshot()::text, snapshot::text, id_offset::text, {CLOCK}::text, NULL,
+SELECT {WRITABLE_TIMELINE}, pg_current_snapshot()::text, snapshot::text, id_offset::text, {CLOCK}::text, NULL,
     (SELECT id FROM ringward.transactions ORDER BY id DESC LIMIT 1), NULL::xid8, {_HEAD}, 0::bigint
 FROM {HORIZON}
 """  # noqa: S608 - names are constants
@@ -177,7 +177,7 @@ def head_query(
 
 
 class HeadRows:
-    """The rows of a head query. history: None if the server refuses writes. id_offset: as stored on the server."""
+    """The rows of a head query. timeline: None if the server refuses writes. id_offset: as stored on the server."""
 
     def __init__(self, rows: Sequence[asyncpg.Record]) -> None:
         self._rows: dict[tuple[int, int], list[Any]] = {}  # the driver types columns as Any
@@ -187,7 +187,7 @@ class HeadRows:
             raise StorageFailed("the database has lost its horizon; restore it from a backup", ErrorCode.DATASTORE)
         (self._head,) = self._rows[_HEAD, 0]
         self._is_truncated = len(rows) > _MAX_ROWS_TOGETHER
-        self.history: str | None = self._head[0]
+        self.timeline: str | None = self._head[0]
         self.id_offset = int(self._head[3])
 
     def update(self, previous: StoreHead | None, tenants: Mapping[str, Snapshot | None]) -> StoreUpdate:
@@ -195,18 +195,18 @@ class HeadRows:
 
         Raises StorageFailed if the server counts transactions from a lower id than the data has.
         """
-        history, position, horizon, _, time, _, newest, *_ = self._head
+        timeline, position, horizon, _, time, _, newest, *_ = self._head
         changed: Collection[str] | None = None
-        if previous and (previous.history, previous.position) == (history, position):
+        if previous and (previous.timeline, previous.position) == (timeline, position):
             head, changed = previous, ()
         else:
             view = parse_snapshot(position)
             ensure_counter(next_id=view.xmax, newest_id=newest or 0)
             snapshot = raised(trimmed(view, newest or 0), self.id_offset)
-            head = StoreHead(history, snapshot, raised(parse_snapshot(horizon), self.id_offset), position)
-            if previous and previous.history == history and previous.horizon == head.horizon:
+            head = StoreHead(timeline, snapshot, raised(parse_snapshot(horizon), self.id_offset), position)
+            if previous and previous.timeline == timeline and previous.horizon == head.horizon:
                 changed = self._changed_tenants(parse_snapshot(previous.position), view)
-        if previous and previous.history != history:
+        if previous and previous.timeline != timeline:
             tenants = dict.fromkeys(tenants)
         updates = {name: self._tenant(place, since, head) for place, (name, since) in enumerate(tenants.items(), 1)}
         return StoreUpdate(head, changed, updates, float(time))

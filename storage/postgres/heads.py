@@ -1,6 +1,6 @@
 """Reads the newest state of the store from the writer.
 
-Most reads find that nothing was committed. They run only a statement that touches no table and returns the history and
+Most reads find that nothing was committed. They run only a statement that touches no table and returns the timeline and
 the *position*, ``pg_current_snapshot()``. If either differs from the previous head, the full statement follows
 (``head_query.py``). While every read finds a new head, the first statement is skipped.
 
@@ -10,7 +10,7 @@ transaction gets a higher one. So every commit changes the position, and it neve
 
 Both statements refuse a read-only server: after a switchover it stays up, unchanged, while another takes the writes.
 
-The *history* identifies the sequence in which transaction ids are given: by the start time of the server, and the file
+The *timeline* identifies the sequence in which transaction ids are given: by the start time of the server, and the file
 of a table. A writer stays a writer until it stops, since only a restart makes it a standby. So during one run of a
 server ids increase, and no commit is lost. After a failover or a restore the start time differs; after a dump was
 loaded into the same server, the file does. The timeline of the write-ahead log would add nothing, and some managed
@@ -29,12 +29,12 @@ from time import perf_counter
 from ringward.model.errors import AuthzError, ErrorCode, InvalidRequest, Unavailable
 from ringward.model.snapshot import Snapshot
 from ringward.storage.base import Head
-from ringward.storage.postgres.head_query import CLOCK, WRITABLE_HISTORY, HeadRows, head_query
+from ringward.storage.postgres.head_query import CLOCK, WRITABLE_TIMELINE, HeadRows, head_query
 from ringward.storage.postgres.pools import Pool
 from ringward.storage.statement_batcher import StatementBatcher
 from ringward.storage.versions import StoreHead, StoreUpdate, TenantUpdate, Versions
 
-_POSITION = f"SELECT {WRITABLE_HISTORY}, pg_current_snapshot()::text, {CLOCK}"
+_POSITION = f"SELECT {WRITABLE_TIMELINE}, pg_current_snapshot()::text, {CLOCK}"
 _BUSY_MOVES = 3  # after so many reads in a row have found a new head, the next one is expected to
 _MAX_KNOWN_TENANTS = 10_000
 _NO_CHANGES = Versions()
@@ -46,13 +46,13 @@ _RECENT_S = 0.1  # for writes of schemas, tenants and bundles; data writes check
 class HeadReader:
     """Reads heads from the writer, since only there every acknowledged write is sure to be visible.
 
-    history: of the writer, as last read; empty before. id_offset: what is added to stored transaction ids to get those
+    timeline: of the writer, as last read; empty before. id_offset: what is added to stored transaction ids to get those
     that callers know; 0 unless a repair has lowered them (``repair.py``). reads, reads_s: how many head reads there
-    were, and how long they took together. former_history: the one before the present; empty if there was none.
+    were, and how long they took together. former_timeline: the one before the present; empty if there was none.
     """
 
     def __init__(self, writer: Pool) -> None:
-        self.history = self.former_history = ""
+        self.timeline = self.former_timeline = ""
         self.id_offset = 0
         self.reads = 0
         self.reads_s = 0.0
@@ -132,9 +132,9 @@ class HeadReader:
         began_s = perf_counter()
         try:
             if expected is not None:
-                ((history, position, time),) = await self._writer.fetch(_POSITION)
+                ((timeline, position, time),) = await self._writer.fetch(_POSITION)
                 head = expected.head
-                is_unchanged = position == head.position and history == head.history
+                is_unchanged = position == head.position and timeline == head.timeline
                 expected = StoreUpdate(head, (), expected.tenants, time) if is_unchanged else None
             update = expected or await self._query(previous, dict(tenants))
         except AuthzError:
@@ -149,14 +149,14 @@ class HeadReader:
         offset = self.id_offset
         statement, arguments = head_query(previous, tenants, offset)
         rows = HeadRows(await self._writer.fetch(statement, *arguments))
-        if rows.history is None:
+        if rows.timeline is None:
             self._writer.mark_read_only()
             raise Unavailable(
                 "the database that should take writes is a standby, or set to be read-only", ErrorCode.EXECUTION
             )
         update = rows.update(previous, tenants if rows.id_offset == offset else dict.fromkeys(tenants))
-        if self.history and self.history != rows.history:
-            self.former_history = self.history
+        if self.timeline and self.timeline != rows.timeline:
+            self.former_timeline = self.timeline
             self._writer.replace_connections()
-        self.history, self.id_offset = rows.history, rows.id_offset
+        self.timeline, self.id_offset = rows.timeline, rows.id_offset
         return update

@@ -5,8 +5,8 @@ rewritten once by ALTER TABLE, which keeps its permissions, settings and partiti
 UPDATE.
 
 Every id is lowered by the same number, and ``ringward.horizon.id_offset`` grows by it. Nodes add the offset to the ids
-that callers see, so snap tokens keep their meaning. Ids that would become too low belong to the oldest history. They
-become the lowest id, which every snapshot sees, and the horizon moves behind them.
+that callers see, so snap tokens keep their meaning. Ids that would become too low belong to the oldest row versions.
+They become the lowest id, which every snapshot sees, and the horizon moves behind them.
 """
 
 from __future__ import annotations
@@ -65,7 +65,7 @@ async def lower_ids(connection: asyncpg.Connection, by: int) -> None:
         )
         changes = ", ".join(f"ALTER COLUMN {column} TYPE xid8 USING {_lowered(column, by)}" for column in columns)
         await connection.execute(f"ALTER TABLE ringward.{table} {changes}")
-    await connection.execute("TRUNCATE ringward.horizon, ringward.moments")  # a new file, hence a new history
+    await connection.execute("TRUNCATE ringward.horizon, ringward.moments")  # a new file, hence a new timeline
     horizon = _horizon_after(snapshot_of(wire), by)
     await connection.execute(_REPLACE_HORIZON, wire_of(horizon), id_offset + by)
 

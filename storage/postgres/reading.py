@@ -17,14 +17,14 @@ import asyncpg
 from ringward.model.current_call import is_writer_lost
 from ringward.model.errors import ErrorCode, InvalidRequest, SnapshotExpired, Unavailable
 from ringward.model.snapshot import Snapshot
-from ringward.storage.postgres.head_query import HISTORY
+from ringward.storage.postgres.head_query import TIMELINE
 from ringward.storage.postgres.heads import HeadReader
 from ringward.storage.postgres.pools import Pools
 from ringward.storage.postgres.replica import ReplicaReader, RetryPause
 from ringward.storage.postgres.snapshot_query import SnapshotQuery, SnapshotResult, ask
 from ringward.storage.postgres.snapshots import ensure_readable
 
-_HISTORY = f"ARRAY[{HISTORY}]"
+_TIMELINE = f"ARRAY[{TIMELINE}]"
 _LOST_WRITER_S = 0.5  # for a statement on a writer that gives no heads, and for the pause after one that failed
 
 
@@ -43,7 +43,7 @@ class SnapshotReads:
         Raises SnapshotExpired for a snapshot behind the horizon, InvalidRequest for one of another database, and as
         ``Pool.fetch``.
         """
-        query = SnapshotQuery(snapshot, statement, arguments, _HISTORY)
+        query = SnapshotQuery(snapshot, statement, arguments, _TIMELINE)
         if self.replica is not None:
             rows = await self.replica.rows(query)
             if rows is not None:
@@ -54,7 +54,7 @@ class SnapshotReads:
         """Return the complete result. Raises as ``fetch``."""
         offset = self._heads.id_offset
         result = await (self._ask_lost_writer(query) if is_writer_lost() else ask(self._writer, query, offset))
-        if result.more[0] == self._heads.former_history:  # it may have given the snapshot's ids to other transactions
+        if result.more[0] == self._heads.former_timeline:  # it may have given the snapshot's ids to other transactions
             self._writer.replace_connections()
             raise Unavailable("a connection to the writer still led to the former primary", ErrorCode.EXECUTION)
         if result.id_offset != offset:

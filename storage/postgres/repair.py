@@ -5,8 +5,8 @@ carry the ids of the transactions that created them. Rows whose ids the server h
 
 A gap of up to ``MOST_USED_UP`` ids is closed by using them up, in transactions that do nothing; the data is not
 changed. A wider gap is closed by lowering the stored ids (``lowering.py``). For that the server must have given as many
-ids as the kept history takes. A new server has not, so some are used up first, at most as many again. Older history is
-lost: what was replaced or deleted more transactions ago, and the snap tokens from that time.
+ids as the kept row versions take. A new server has not, so some are used up first, at most as many again. Older
+versions are lost: what was replaced or deleted more transactions ago, and the snap tokens from that time.
 """
 
 from __future__ import annotations
@@ -30,7 +30,7 @@ MARGIN = 1000
 """How far beyond the newest id the counter is brought; tokens that clients hold may lie a little ahead of it."""
 
 MOST_USED_UP = 10_000_000
-"""How many ids are used up at most, at some 10 µs each. More keeps more history on a new server, and takes longer."""
+"""How many ids are used up at most, at some 10 µs each. More keeps older snapshots on a new server, but is slower."""
 
 LIMIT_S = 1800.0
 """How long ids may be used up; another repair goes on from where this one ended."""
@@ -41,7 +41,7 @@ _PAUSE_S = 0.2
 
 _COUNTER = f"""
 SELECT next_id, newest_id, pg_snapshot_xmin(pg_current_snapshot())::text::numeric AS running_from,
-    (SELECT pg_snapshot_xmin(snapshot)::text::numeric FROM {HORIZON}) AS history_from
+    (SELECT pg_snapshot_xmin(snapshot)::text::numeric FROM {HORIZON}) AS kept_from
 FROM ({COUNTER}) AS counter
 """  # noqa: S608 - names are constants
 # Rows that were restored or replicated were inserted by other transactions than those they name.
@@ -63,13 +63,13 @@ class Counter(NamedTuple):
     """How the server counts, and what is stored.
 
     next_id: what the server gives to the next transaction. newest_id: the newest one stored. running_from: all
-    transactions below have ended. history_from: the horizon sees all below. most_used_up: how many ids may be used up.
+    transactions below have ended. kept_from: the horizon sees all below. most_used_up: how many ids may be used up.
     """
 
     next_id: int
     newest_id: int
     running_from: int
-    history_from: int
+    kept_from: int
     most_used_up: int = MOST_USED_UP
 
     @property
@@ -92,7 +92,7 @@ class Counter(NamedTuple):
         """The id the server has to reach by using up ids."""
         if not self.is_lowering:
             return self.newest_id + MARGIN + 1
-        return min(self.newest_id - self.history_from, self.most_used_up) + 2 * MARGIN + LOWEST + 2
+        return min(self.newest_id - self.kept_from, self.most_used_up) + 2 * MARGIN + LOWEST + 2
 
     @property
     def to_use_up(self) -> int:
@@ -193,8 +193,8 @@ class Repair:
 
     async def _counter(self, connection: asyncpg.Connection) -> Counter:
         (row,) = await connection.fetch(_COUNTER)
-        next_id, newest_id, running_from, history_from = map(int, row)
-        return Counter(next_id, newest_id, running_from, history_from, self._most_used_up)
+        next_id, newest_id, running_from, kept_from = map(int, row)
+        return Counter(next_id, newest_id, running_from, kept_from, self._most_used_up)
 
     @asynccontextmanager
     async def _connection(self) -> AsyncIterator[asyncpg.Connection]:

@@ -34,7 +34,7 @@ from ringward.storage.postgres.snapshots import ensure_readable
 log = structlog.get_logger(__name__)
 
 _STANDBY, _WRITER, _PROMOTED = "standby", "writer", "promoted"
-# What the server is, and whose data it has, in the form of ``head_query.HISTORY``.
+# What the server is, and whose data it has, in the form of ``head_query.TIMELINE``.
 _ORIGIN = f"""ARRAY[
     CASE WHEN pg_is_in_recovery() THEN '{_STANDBY}'
         WHEN writer_started = pg_postmaster_start_time() THEN '{_WRITER}' ELSE '{_PROMOTED}' END,
@@ -96,7 +96,7 @@ class ReplicaReader:
         self._pools = pools
         self._heads = heads
         self._pause = RetryPause()
-        self._marked = ""  # the history of the writer that this node marked last
+        self._marked = ""  # the timeline of the writer that this node marked last
         self._arrives_by = 0.0  # the loop's time at which a standby should show it
         self.counts = {"answered": 0, "behind": 0, "failed": 0, "unrelated": 0}
         self.view: Snapshot | None = None
@@ -143,9 +143,9 @@ class ReplicaReader:
         Raises as ``HeadReader.read`` and ``Pool.transaction``.
         """
         await self._heads.read("")
-        if self._marked == self._heads.history:
+        if self._marked == self._heads.timeline:
             return
-        self._marked, self._arrives_by = self._heads.history, asyncio.get_running_loop().time() + _ARRIVAL_S
+        self._marked, self._arrives_by = self._heads.timeline, asyncio.get_running_loop().time() + _ARRIVAL_S
         try:
             async with self._pools.writer.transaction() as connection:
                 await connection.execute(_MARK_WRITER)
@@ -158,9 +158,9 @@ class ReplicaReader:
 
     async def _is_known(self, result: SnapshotResult) -> bool:
         """Return True for the writer and its standbys, and for a promoted one while the writer cannot be reached."""
-        role, history = result.more
-        if history != self._heads.history or (role == _PROMOTED and not is_writer_lost()):
-            await self._set_aside(role, history)
+        role, timeline = result.more
+        if timeline != self._heads.timeline or (role == _PROMOTED and not is_writer_lost()):
+            await self._set_aside(role, timeline)
             return False
         if role == _STANDBY:
             self.view = result.view
@@ -179,13 +179,13 @@ class ReplicaReader:
         is_promoted = result.more[0] == _PROMOTED
         return not is_promoted or (self.view is not None and self.view.covers(snapshot))
 
-    async def _set_aside(self, role: str, history: str) -> None:
+    async def _set_aside(self, role: str, timeline: str) -> None:
         """Pause a server that does not have the writer's data, unless the mark of a new writer is on its way."""
         self._pause.failed(_PAUSE_OF_BOTH_S if is_writer_lost() else _ARRIVAL_S)
         if not is_writer_lost():
             with suppress(Unavailable, StorageFailed):
                 await self.mark_writer()
-        if history != self._heads.history and asyncio.get_running_loop().time() < self._arrives_by:
+        if timeline != self._heads.timeline and asyncio.get_running_loop().time() < self._arrives_by:
             self.counts["behind"] += 1
             return
         self.counts["unrelated"] += 1

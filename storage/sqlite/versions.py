@@ -67,7 +67,7 @@ _TABLES = _TUPLES, _ATTRIBUTES = _Statements(TUPLES), _Statements(ATTRIBUTES)
 
 
 class SqliteVersionReader:
-    """Implements ``VersionReader``. Each opening begins a new history, since the file may have been replaced."""
+    """Implements ``VersionReader``. Each opening begins a new timeline, since the file may have been replaced."""
 
     def __init__(
         self, reader: Reader, commit_range: CommitRange, feed: SqliteChangeReader, clock: Callable[[], float]
@@ -76,12 +76,12 @@ class SqliteVersionReader:
         self._reader = reader
         self._commit_range = commit_range
         self._feed = feed
-        self._history = os.urandom(8).hex()
+        self._timeline = os.urandom(8).hex()
 
     async def read_head(self, previous: StoreHead | None, tenants: Mapping[str, Snapshot | None]) -> StoreUpdate:
         """See VersionReader. Reads nothing from the file if nothing was committed and no tenant is asked for."""
         self._reader.ensure_open()
-        if previous and previous.history != self._history:
+        if previous and previous.timeline != self._timeline:
             previous, tenants = None, dict.fromkeys(tenants)
         while (update := await self._try_head(previous, tenants)) is None:  # noqa: ASYNC110 - waits for a thread
             await asyncio.sleep(0.001)
@@ -144,7 +144,7 @@ class SqliteVersionReader:
         if previous and previous.position == position:
             head, changed = previous, ()
         else:
-            head = StoreHead(self._history, Snapshot.at_commit(number), Snapshot.at_commit(horizon), position)
+            head = StoreHead(self._timeline, Snapshot.at_commit(number), Snapshot.at_commit(horizon), position)
             changed = self._changed_tenants(previous, number, schema) if previous else None
         updates = {}
         for tenant, since in tenants.items():

@@ -102,10 +102,10 @@ async def test_foreign_snapshot_has_no_changes(store: Storage, since: Snapshot) 
     assert (await update_since(store, since)).changes is None
 
 
-async def test_head_of_another_history_has_no_changes(store: Storage) -> None:
+async def test_head_of_another_timeline_has_no_changes(store: Storage) -> None:
     head = (await store.read_head(None, {})).head
-    update = await store.read_head(head._replace(history="another"), {"t1": head.snapshot})
-    assert (update.head.history, update.changed, update.tenants["t1"].changes) == (head.history, None, None)
+    update = await store.read_head(head._replace(timeline="another"), {"t1": head.snapshot})
+    assert (update.head.timeline, update.changed, update.tenants["t1"].changes) == (head.timeline, None, None)
 
 
 @pytest.mark.parametrize("name", ["a\0b", "\ud800"], ids=["nul", "surrogate"])

@@ -36,7 +36,7 @@ class ItemVersion:
 class ConcurrentStore:
     """One tenant's data. chance decides how long calls take, in turns of the loop.
 
-    max_changes: the most rows in an update. histories: how often the past was lost. reads: of facts and listings.
+    max_changes: the most rows in an update. timelines: how often the past was lost. reads: of facts and listings.
     """
 
     mark = 0
@@ -51,7 +51,7 @@ class ConcurrentStore:
         self._first_schema = 0  # earlier ones were deleted with the tenant
         self.horizon = Snapshot(1, 1)
         self.schemas = SimpleNamespace(read=self._read_schema)
-        self.histories = self.deleted_by = self.reads = 0
+        self.timelines = self.deleted_by = self.reads = 0
 
     # --- writing: the items a running transaction is about are nobody else's meanwhile, as locks see to in earnest ---
 
@@ -90,7 +90,7 @@ class ConcurrentStore:
             if row.expired is not None and row.expired >= first_lost:
                 row.expired = None
         self._next = first_lost
-        self.histories += 1
+        self.timelines += 1
 
     def collect(self, horizon: Snapshot) -> None:
         """Move the horizon. Rows that expired behind it stay visible to ``state_at`` alone."""
@@ -135,7 +135,7 @@ class ConcurrentStore:
     async def read_head(self, previous, tenants):
         await self._pause()
         snapshot = self.snapshot()
-        head = StoreHead(str(self.histories), snapshot, self.horizon, str((snapshot, self.horizon, len(self._schemas))))
+        head = StoreHead(str(self.timelines), snapshot, self.horizon, str((snapshot, self.horizon, len(self._schemas))))
         version = str(len(self._schemas) - 1) if len(self._schemas) > self._first_schema else ""
         updates = {
             name: TenantUpdate(version, self.deleted_by, self._changes(since)) for name, since in tenants.items()

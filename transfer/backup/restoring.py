@@ -17,7 +17,7 @@ from ringward.text.text_file import TextFile
 from ringward.transfer.backup.catalog import restore_tenant, restore_versions, write_version
 from ringward.transfer.backup.export_file import ExportFile
 from ringward.transfer.backup.folder import ExportFolder
-from ringward.transfer.backup.history import HistoryRules, is_same_schema
+from ringward.transfer.backup.schema_versions import VersionRules, is_same_schema
 from ringward.transfer.backup.state import Gap, TenantState, client_for, read_state
 from ringward.transfer.orphans import report_orphans
 
@@ -26,12 +26,12 @@ _log = logging.getLogger(__name__)
 _EXAMPLE_ID, _EXAMPLE_NAME = "t1", "example tenant"  # of every new database
 
 
-def restore_definitions(node: NodeClient, state: TenantState, *, choice: str | None, is_dry_run: bool) -> HistoryRules:
+def restore_definitions(node: NodeClient, state: TenantState, *, choice: str | None, is_dry_run: bool) -> VersionRules:
     """Restore all but the rows into the node's tenant, and return the rules for the rows.
 
     choice: ``write``, ``force`` or ``keep``, for a tenant with another schema. Raises UnusableFile, before anything is
     written, if that choice is needed, a version id has another schema there, or ``write`` would orphan rows of a tenant
-    whose history the file does not continue. Raises CallFailed.
+    whose schema versions the file does not continue. Raises CallFailed.
     """
     target = _read_target(node)
     if choice == "keep" or not state.versions:
@@ -56,7 +56,7 @@ def restore_definitions(node: NodeClient, state: TenantState, *, choice: str | N
         for bundle in state.bundles:  # together they may exceed the size of a request
             request = pb.BundleWriteRequest(tenant_id=node.tenant, bundles=[bundle])
             RetryingCaller(node).call("/base.v1.Bundle/Write", request, pb.BundleWriteResponse)
-    return HistoryRules(versions)
+    return VersionRules(versions)
 
 
 def can_resume(node: NodeClient, state: TenantState) -> bool:
@@ -94,7 +94,7 @@ def _missing_versions(state: TenantState, target: TenantState, *, may_replace: b
             )
     missing = [record for record in state.versions if record.version not in stored]
     if list(stored) == [record.version for record in state.versions[: len(stored)]]:
-        return missing  # the tenant is new, or the file continues its history
+        return missing  # the tenant is new, or the file continues its schema versions
     if is_same_schema(target.versions[-1].text, state.versions[-1].text):
         if missing and Gap.SCHEMA_LAYOUT in target.gaps:  # no Backup service: each import would add them all again
             _log.warning(

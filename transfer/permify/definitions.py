@@ -25,7 +25,7 @@ from ringward.schema.compiler import compile_schema
 from ringward.storage.base import SchemaRecord
 from ringward.text.documents import UnusableFile
 from ringward.transfer.backup.catalog import if_implemented, read_versions, restore_versions, write_version
-from ringward.transfer.backup.history import is_same_schema
+from ringward.transfer.backup.schema_versions import is_same_schema
 from ringward.transfer.orphans import report_orphans
 from ringward.transfer.permify.database import PermifySnapshot
 from ringward.transfer.writing import DELETION_BUNDLE

@@ -25,7 +25,7 @@ from ringward.model.attributes import Attribute
 from ringward.schema.compiled import CompiledSchema
 from ringward.text.documents import UnusableFile
 from ringward.transfer.backup.catalog import list_tenant_ids
-from ringward.transfer.backup.history import HistoryRules
+from ringward.transfer.backup.schema_versions import VersionRules
 from ringward.transfer.import_log import ImportLog, ImportProgress, save_state, state_file
 from ringward.transfer.importing import BATCH_SIZE, Writer, import_rows
 from ringward.transfer.permify.comparing import Comparison, compare
@@ -223,7 +223,7 @@ class TenantMirror:
         self._problems: list[str] = []
         self._schema: CompiledSchema | None = None
         self._filled_from: PermifySnapshot | None = None  # set if the tenant was empty and got all rows of this
-        self._rules: HistoryRules | None = None
+        self._rules: VersionRules | None = None
         self._former: RowRules | None = None
 
     @property
@@ -318,7 +318,7 @@ class TenantMirror:
             self.log.begin_anew()  # before the schema is written, as this run may end in between
             if not self._options.is_dry_run:
                 added = write_schemas(self._node, found)
-        self._rules, self._schema = HistoryRules([*found.stored, *added]), found.latest
+        self._rules, self._schema = VersionRules([*found.stored, *added]), found.latest
         self._problems += found.problems
 
     def _update_bundles(self, snapshot: PermifySnapshot) -> None:
@@ -339,7 +339,7 @@ class TenantMirror:
             return []
         return [f"only here: bundle {name!r}; --reconcile deletes it" for name in surplus]
 
-    def _verify_rows(self, snapshot: PermifySnapshot, rules: HistoryRules) -> Comparison:
+    def _verify_rows(self, snapshot: PermifySnapshot, rules: VersionRules) -> Comparison:
         """Compare. To reconcile, repeat while that reduces the differences: one comparison finds a bounded number."""
         writer = BatchWriter(self._node, rules.version_for)
         found = self._compare(snapshot, rules)
@@ -361,7 +361,7 @@ class TenantMirror:
                 break
         return found
 
-    def _compare(self, snapshot: PermifySnapshot, rules: HistoryRules) -> Comparison:
+    def _compare(self, snapshot: PermifySnapshot, rules: VersionRules) -> Comparison:
         """Compare Permify's rows, except the rejected ones, with all that the node has."""
         token = current_snap_token(self._node)
 

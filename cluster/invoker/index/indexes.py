@@ -166,7 +166,7 @@ class Indexes:
                     if not self._apply(tenant, loaded, part):
                         return False
                     await give_way()
-        await self._heads.read([tenant.name])  # drops the tenant if the pages may be of another history
+        await self._heads.read([tenant.name])  # drops the tenant if the pages may be of another timeline
         for _ in self._catch_up(tenant, loaded):
             await give_way()
         loaded.horizon = tenant.reading.head.horizon

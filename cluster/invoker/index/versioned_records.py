@@ -1,7 +1,7 @@
 """Entity records with row versions, so that they can be read at older snapshots too.
 
-Beside its slots and attributes (``engine/records.py``) a record has its history under the empty key. For an entity that
-one transaction wrote, that is the transaction id. Otherwise it is a tuple: the newest transaction that changed the
+Beside its slots and attributes (``engine/records.py``) a record has its versions under the empty key. For an entity
+that one transaction wrote, that is the transaction id. Otherwise it is a tuple: the newest transaction that changed the
 entity, the newest whose expired rows were dropped, the expired rows, then the creating transaction of each live row in
 the order of the record. Slots are tuples, or ``WideSlot`` with versions of their own.
 """
@@ -26,7 +26,7 @@ MAX_NARROW = 16
 MAX_EXPIRED = 32
 """Expired rows kept for one entity. Snapshots that need older ones read the entity from the store."""
 
-_HISTORY = ""
+_VERSIONS = ""
 _EXPIRED_ROW_BYTES = 200
 
 ExpiredRow = tuple[str, Any, int, int]
@@ -68,17 +68,17 @@ class RecordEditor:
         self.changed = self.dropped = 0
         if record is None:
             return
-        history = record[_HISTORY]
+        versions = record[_VERSIONS]
         created: Iterator[int]
-        if isinstance(history, int):
-            self.changed, created = history, repeat(history)
+        if isinstance(versions, int):
+            self.changed, created = versions, repeat(versions)
         else:
-            self.changed, self.dropped, self.expired[:] = history[:3]
-            created = iter(history[3:])
+            self.changed, self.dropped, self.expired[:] = versions[:3]
+            created = iter(versions[3:])
         for slot, held in record.items():
             if isinstance(held, WideSlot):
                 self.live[slot] = held
-            elif slot != _HISTORY:
+            elif slot != _VERSIONS:
                 self.live[slot] = dict(zip(held if "@" in slot else (held,), created, strict=False))
 
     def pack(self) -> Record:
@@ -98,35 +98,35 @@ class RecordEditor:
             self.dropped = max(self.dropped, self.expired[MAX_EXPIRED][3])
             del self.expired[MAX_EXPIRED:]
         if is_narrow and not (self.expired or self.dropped) and created.count(self.changed) == len(created):
-            record[_HISTORY] = self.changed
+            record[_VERSIONS] = self.changed
         else:
-            record[_HISTORY] = (self.changed, self.dropped, tuple(self.expired), *created)
+            record[_VERSIONS] = (self.changed, self.dropped, tuple(self.expired), *created)
             if self.expired:  # the collector itself untracks only one level of nested tuples in each pass
-                untrack(record[_HISTORY][2])
-                untrack(record[_HISTORY])
+                untrack(record[_VERSIONS][2])
+                untrack(record[_VERSIONS])
         untrack(record)
         return record
 
 
 def record_at(record: Record, snapshot: Snapshot) -> Record | None:
     """The record as a snapshot sees it; None if rows that it may see were dropped."""
-    history = record.get(_HISTORY, 0)
-    if isinstance(history, int):
-        return record if snapshot.sees(history) else EMPTY_RECORD
-    if history[0] < snapshot.xmin:
+    versions = record.get(_VERSIONS, 0)
+    if isinstance(versions, int):
+        return record if snapshot.sees(versions) else EMPTY_RECORD
+    if versions[0] < snapshot.xmin:
         return record
-    if history[1] >= snapshot.xmin:
+    if versions[1] >= snapshot.xmin:
         return None
-    sees, created = snapshot.sees, iter(history[3:])
+    sees, created = snapshot.sees, iter(versions[3:])
     visible: dict[str, Any] = {}
     for slot, held in record.items():
         if isinstance(held, WideSlot):
             visible[slot] = _WideSlotAt(held, snapshot)
         elif "@" in slot:
             visible[slot] = [subject for subject in held if sees(next(created))]
-        elif slot != _HISTORY and sees(next(created)):
+        elif slot != _VERSIONS and sees(next(created)):
             visible[slot] = held
-    for slot, item, _, _ in (row for row in history[2] if sees(row[2]) and not sees(row[3])):
+    for slot, item, _, _ in (row for row in versions[2] if sees(row[2]) and not sees(row[3])):
         if "@" in slot:
             visible.setdefault(slot, []).append(item)
         else:
@@ -144,9 +144,9 @@ def record_bytes(record: Record) -> int:
             size += getsizeof(held) + getsizeof(held.ordered)
         elif isinstance(held, AttributeValue):
             size += _value_bytes(held)
-    history = record.get(_HISTORY, 0)
-    if not isinstance(history, int):
-        size += sum([_EXPIRED_ROW_BYTES + (0 if "@" in row[0] else _value_bytes(row[1])) for row in history[2]])
+    versions = record.get(_VERSIONS, 0)
+    if not isinstance(versions, int):
+        size += sum([_EXPIRED_ROW_BYTES + (0 if "@" in row[0] else _value_bytes(row[1])) for row in versions[2]])
     return size
 
 

@@ -27,22 +27,22 @@ METHOD_LOOKUP_SUBJECT: Method
 METHOD_SUBJECTS: Method
 
 class Asks(_message.Message):
-    __slots__ = ("first_id", "requests", "options", "head_history", "head_position", "cancellations", "farewell")
+    __slots__ = ("first_id", "requests", "options", "head_timeline", "head_position", "cancellations", "farewell")
     FIRST_ID_FIELD_NUMBER: _ClassVar[int]
     REQUESTS_FIELD_NUMBER: _ClassVar[int]
     OPTIONS_FIELD_NUMBER: _ClassVar[int]
-    HEAD_HISTORY_FIELD_NUMBER: _ClassVar[int]
+    HEAD_TIMELINE_FIELD_NUMBER: _ClassVar[int]
     HEAD_POSITION_FIELD_NUMBER: _ClassVar[int]
     CANCELLATIONS_FIELD_NUMBER: _ClassVar[int]
     FAREWELL_FIELD_NUMBER: _ClassVar[int]
     first_id: int
     requests: _containers.RepeatedScalarFieldContainer[bytes]
     options: _containers.RepeatedCompositeFieldContainer[AskOptions]
-    head_history: str
+    head_timeline: str
     head_position: str
     cancellations: _containers.RepeatedScalarFieldContainer[int]
     farewell: bool
-    def __init__(self, first_id: _Optional[int] = ..., requests: _Optional[_Iterable[bytes]] = ..., options: _Optional[_Iterable[_Union[AskOptions, _Mapping[str, object]]]] = ..., head_history: _Optional[str] = ..., head_position: _Optional[str] = ..., cancellations: _Optional[_Iterable[int]] = ..., farewell: _Optional[bool] = ...) -> None: ...
+    def __init__(self, first_id: _Optional[int] = ..., requests: _Optional[_Iterable[bytes]] = ..., options: _Optional[_Iterable[_Union[AskOptions, _Mapping[str, object]]]] = ..., head_timeline: _Optional[str] = ..., head_position: _Optional[str] = ..., cancellations: _Optional[_Iterable[int]] = ..., farewell: _Optional[bool] = ...) -> None: ...
 
 class AskOptions(_message.Message):
     __slots__ = ("id", "method", "request_id", "traceparent", "tracestate", "max_staleness_s", "max_outage_staleness_s", "wants_reasons")

@@ -81,7 +81,7 @@ def test_an_entry_with_too_many_entities_depends_on_all(cache):
 
 
 @pytest.mark.parametrize("tenant", [None, Cache().tenant])
-def test_an_entry_does_not_hold_in_another_history(cache, tenant):
+def test_an_entry_does_not_hold_in_another_timeline(cache, tenant):
     cache.put()
     cache.tenant = tenant
     assert not cache.has()

@@ -81,7 +81,7 @@ def large_write(store):
 
 
 def restart(store):
-    store.histories += 1
+    store.timelines += 1
 
 
 @pytest.mark.parametrize("event", [large_write, restart, ConcurrentStore.lose_past, ConcurrentStore.delete_tenant])

@@ -283,7 +283,7 @@ class History:
             schema_version=str(self.chance.randrange(len(self.written))) if self.chance.random() < 0.2 else "",
             context=self.case.context if self.chance.random() < 0.3 else NO_CONTEXT,
         )
-        histories, promised, versions = self.store.histories, list(self.acknowledged), len(self.written)
+        timelines, promised, versions = self.store.timelines, list(self.acknowledged), len(self.written)
         expired_before = token is not None and self.store.has_expired(token)
         removals = self.store.deleted_by, self.store.horizon
         try:
@@ -292,13 +292,13 @@ class History:
             )
         except (NotFound, SnapshotExpired):
             is_deleted = request.schema_version and not self.store.has_schema(request.schema_version)
-            assert is_deleted or (histories, *removals) != (
-                self.store.histories,
+            assert is_deleted or (timelines, *removals) != (
+                self.store.timelines,
                 self.store.deleted_by,
                 self.store.horizon,
             )
             return
-        if self.store.histories != histories:
+        if self.store.timelines != timelines:
             return  # the past was lost during the call
         await verify()
         if snapshot == token:

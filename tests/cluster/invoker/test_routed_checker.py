@@ -196,10 +196,10 @@ async def test_an_owner_that_knows_the_tenant_at_an_older_head_reads(storage: Sq
 
 
 @pytest.mark.usefixtures("version")
-async def test_a_head_of_another_history_spares_no_read(node: TwoStacks) -> None:
+async def test_a_head_of_another_timeline_spares_no_read(node: TwoStacks) -> None:
     (tenant,) = await node.peer.heads.read(["t1"])
     head = tenant.reading.head
-    assert node.peer.heads.is_at_head("t1", head.history, head.position)
+    assert node.peer.heads.is_at_head("t1", head.timeline, head.position)
     assert not node.peer.heads.is_at_head("t1", "another", head.position)
 
 

@@ -37,7 +37,7 @@ class Store:
         self.reads = 0
         self.reads_s = 0.0
         self.is_lost = self.hangs = False
-        self.history = "first"
+        self.timeline = "first"
 
     def write(self) -> None:
         self.acknowledged_at.append(asyncio.get_running_loop().time())
@@ -49,7 +49,7 @@ class Store:
         await asyncio.sleep(1e6 if self.hangs else self.reads_s / 2)
         if self.is_lost:
             raise Unavailable("it has gone")
-        found = StoreHead(self.history, Snapshot.at_commit(head), Snapshot.at_commit(0), str(head))
+        found = StoreHead(self.timeline, Snapshot.at_commit(head), Snapshot.at_commit(0), str(head))
         updates = {name: TenantUpdate("v1", 0, since and Versions()) for name, since in tenants.items()}
         return StoreUpdate(previous, (), updates) if found == previous else StoreUpdate(found, {TENANT}, updates)
 
@@ -335,7 +335,7 @@ async def play_steps(store: Store, steps: list[Step]) -> None:
             elif kind == "look":
                 await replica.look()
             elif kind == "restart":
-                store.history += "'"
+                store.timeline += "'"
             elif kind in ("lost", "hangs", "back"):
                 store.is_lost, store.hangs = kind == "lost", kind == "hangs"
             else:

@@ -61,7 +61,7 @@ async def test_ready_answers_share_a_frame_and_a_slow_call_holds_up_none():
 async def test_calls_get_the_head_of_their_frame_until_its_slice_is_over(monkeypatch, slice_s, head):
     monkeypatch.setattr(request_handler, "_SLICE_S", slice_s)
     async with Answering().connected() as node:
-        node.ask("view", "view", head_history="h", head_position="7")
+        node.ask("view", "view", head_timeline="h", head_position="7")
         await node.frame()
     assert node.own.heads == [head, head]
 

@@ -103,7 +103,7 @@ async def test_the_position_of_a_peer_is_not_trusted_past_an_end(store, clock, n
     read_at = node.heads.known("t1").reading.read_at
     for later_s, is_trusted in ((0.05, True), (0.11, False)):
         node.heads.now = lambda later_s=later_s: read_at + later_s
-        assert node.heads.is_at_head("t1", head.history, head.position) == is_trusted
+        assert node.heads.is_at_head("t1", head.timeline, head.position) == is_trusted
 
 
 async def test_an_outage_past_an_end_is_unavailable(store, node):

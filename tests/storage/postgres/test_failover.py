@@ -181,7 +181,7 @@ async def test_heads_are_refused_by_a_read_only_primary_until_the_name_moves(
 
     async def reads_the_new_primary() -> bool:
         try:
-            return (await store.read_head(head, {})).head.history != head.history
+            return (await store.read_head(head, {})).head.timeline != head.timeline
         except Unavailable:
             return False
 

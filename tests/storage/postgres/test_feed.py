@@ -312,7 +312,7 @@ async def test_those_who_wait_are_woken_when_another_server_has_taken_over(pool:
     start = await head_of(other)
     async with asyncio.timeout(TIMEOUT_S), asyncio.TaskGroup() as group:
         waiting = group.create_task(reader.wait_for_commit("t1", start))
-        while not notifier._history:  # noqa: ASYNC110 - the first poll records which server answers
+        while not notifier._timeline:  # noqa: ASYNC110 - the first poll records which server answers
             await asyncio.sleep(0.01)
         assert not waiting.done()
         async with pool.transaction() as connection:  # a new file, as if the tables had been restored

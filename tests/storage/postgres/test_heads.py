@@ -28,7 +28,7 @@ class SlowDatabase:
         self.commits = 0
         self.is_read_only = False
         self.readings: list[tuple[Sequence[str], asyncio.Future[None]]] = []
-        self.history: str | None = "one"
+        self.timeline: str | None = "one"
         self.newest: int | None = None  # on record; the last commit unless given
 
     async def fetch(self, statement: str, tenants: Sequence[str]) -> list[tuple[object, ...]]:
@@ -37,7 +37,7 @@ class SlowDatabase:
         self.readings.append((tenants, end))
         await end
         newest = seen if self.newest is None else self.newest
-        head = (self.history, f"{seen + 1}:{seen + 1}:", "1:1:", "0", "0", None, newest, None, _HEAD, 0)
+        head = (self.timeline, f"{seen + 1}:{seen + 1}:", "1:1:", "0", "0", None, newest, None, _HEAD, 0)
         return [head, *((None, "0", *[None] * 6, _TENANT, place) for place in range(1, len(tenants) + 1))]
 
     def mark_read_only(self) -> None:
@@ -243,7 +243,7 @@ def test_in_any_interleaving_heads_are_fresh_and_nobody_is_forgotten(steps: list
 
 
 async def test_a_server_that_has_become_a_standby_gives_no_heads(slow: SlowDatabase, heads: HeadReader) -> None:
-    slow.history = None
+    slow.timeline = None
     asking = asked(heads)
     await turn()
     slow.end()

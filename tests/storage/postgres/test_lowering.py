@@ -144,7 +144,7 @@ async def test_a_repair_that_is_cut_off_changes_nothing_and_can_be_run_again(
     with pytest.raises(StorageFailed):
         await repair_of(target).run(ignored)
     cut_off = await repair_of(target).examine()
-    assert (cut_off.newest_id, cut_off.history_from) == (before.newest_id, before.history_from)
+    assert (cut_off.newest_id, cut_off.kept_from) == (before.newest_id, before.kept_from)
     await run(target, "DROP VIEW in_the_way")
     await repair_of(target).run(ignored)
     async with opened(target.uri("app")) as store:

@@ -43,7 +43,7 @@ class Watch:
         return ["tables" if arguments else "position" for _, arguments in self.ran]
 
     async def _watched(self, statement: str, *arguments: object) -> list[asyncpg.Record]:
-        if head_query.WRITABLE_HISTORY in statement:
+        if head_query.WRITABLE_TIMELINE in statement:
             self.ran.append((statement, arguments))
         return await self._fetch(statement, *arguments)
 
@@ -254,20 +254,20 @@ async def test_a_transaction_that_goes_on_for_hours_costs_no_search_through_them
     await slow.end("COMMIT")
 
 
-# --- history ---
+# --- timeline ---
 
 
-async def test_a_server_started_again_has_another_history(own_server: PostgresServer) -> None:
+async def test_a_server_started_again_has_another_timeline(own_server: PostgresServer) -> None:
     async with opened(own_server.uri()) as store:
         before = await store.read_head(None, {"t1": await one(store, "doc:1#viewer@user:1")})
         again = await store.read_head(None, {"t1": before.head.snapshot})
         own_server.stop()
         own_server.start()
         after = await store.read_head(before.head, {"t1": before.head.snapshot})
-        assert before.head.history == again.head.history != after.head.history
+        assert before.head.timeline == again.head.timeline != after.head.timeline
 
 
-async def test_a_replica_promoted_has_another_history(own_server: PostgresServer) -> None:
+async def test_a_replica_promoted_has_another_timeline(own_server: PostgresServer) -> None:
     async with opened(own_server.uri()) as store:
         before = await store.read_head(None, {"t1": await one(store, "doc:1#viewer@user:1")})
     with replica_of(own_server) as replica:
@@ -276,10 +276,12 @@ async def test_a_replica_promoted_has_another_history(own_server: PostgresServer
                 await store.read_head(None, {"t1": before.head.snapshot})
             replica.run("pg_ctl", "-D", replica.folder / "data", "-w", "promote")
             after = await store.read_head(before.head, {"t1": before.head.snapshot})
-            assert before.head.history != after.head.history == (await store.read_head(None, {"t1": None})).head.history
+            assert (
+                before.head.timeline != after.head.timeline == (await store.read_head(None, {"t1": None})).head.timeline
+            )
 
 
-async def test_a_database_put_back_while_the_server_runs_has_another_history(databases: Databases) -> None:
+async def test_a_database_put_back_while_the_server_runs_has_another_timeline(databases: Databases) -> None:
     """Its ids go on, so a head after the next write covers one that had seen what is lost."""
     name, kept = databases.new(), databases.new()
     uri, server = databases.server.uri(name), databases.server
@@ -291,7 +293,7 @@ async def test_a_database_put_back_while_the_server_runs_has_another_history(dat
         await one(store, "doc:1#viewer@user:1")
         after = await store.read_head(before.head, {"t1": before.head.snapshot})
         assert after.head.snapshot.covers(before.head.snapshot)
-        assert before.head.history != after.head.history
+        assert before.head.timeline != after.head.timeline
     databases.remove(name)
 
 
@@ -325,7 +327,7 @@ async def test_head_updates_come_through_a_pooler_and_from_tables_in_partitions(
 
 
 async def chain(store: PostgresStorage) -> None:
-    """Many writers and readers, from head to head; every history is the same."""
+    """Many writers and readers, from head to head; every timeline is the same."""
     start = await store.read_head(None, {"t1": None})
 
     async def write(name: int) -> None:
@@ -336,7 +338,7 @@ async def chain(store: PostgresStorage) -> None:
         update, told = start, list[str]()
         while len(told) < 20:
             update = await store.read_head(update.head, {"t1": update.head.snapshot})
-            assert update.head.history == start.head.history
+            assert update.head.timeline == start.head.timeline
             told += changed_tuples(update)
         return told
 

@@ -127,22 +127,22 @@ async def test_nothing_is_told_of_a_tenant_that_is_deleted_meanwhile(store: Sqli
     assert (head.snapshot, tenants["gone"][:3]) == (Snapshot.at_commit(2), ("", 2, None))
 
 
-# --- history ---
+# --- timeline ---
 
 
-async def test_every_opening_begins_a_history(tmp_path: Path) -> None:
+async def test_every_opening_begins_a_timeline(tmp_path: Path) -> None:
     """A file put back from a copy counts on from an earlier commit, and nothing in it says so."""
     path, kept = tmp_path / "store.db", tmp_path / "copy.db"
-    histories: set[str] = set()
+    timelines: set[str] = set()
     for _ in range(3):
         store = await SqliteStorage.open(path)
-        if not histories:
+        if not timelines:
             await store.write("t1", [])
             await store.close()
             copy(path, kept)
             store = await SqliteStorage.open(path)
         await store.write("t1", [])
-        histories |= {(await store.read_head(None, {tenant: None})).head.history for tenant in ("t1", "t2")}
+        timelines |= {(await store.read_head(None, {tenant: None})).head.timeline for tenant in ("t1", "t2")}
         await store.close()
         copy(kept, path)
-    assert len(histories) == 3
+    assert len(timelines) == 3

@@ -3,7 +3,7 @@
 A schema change deletes no rows, and a request that pins an older version still sees them. Each was admitted by some
 version, and Data.Write takes a version to hold its rows to::
 
-    rules = HistoryRules(read_versions(node))
+    rules = VersionRules(read_versions(node))
     import_rows(source, rules, BatchWriter(node, rules.version_for), ...)
 """
 
@@ -30,7 +30,7 @@ _MAX_SHAPES = 10_000
 _compile = lru_cache(32)(compile_schema)
 
 
-class HistoryRules(RowRules):
+class VersionRules(RowRules):
     """Accepts the rows that any of a tenant's schema versions admits. Thread-safe.
 
     versions: oldest first, with the ids that they have at the target. Older ones are compiled only if a row needs them.
