@@ -75,16 +75,20 @@ class ShortCollections:
         """True if so many objects were added, less those that were freed, that it is time to look at all."""
         return self._survivors > max(self._kept, _LEAST_GROWTH)
 
-    def _keep_survivors(self, phase: str, _: dict[str, int]) -> None:
-        """Called by the collector, which begins when so many objects more exist than after the last time."""
+    def _keep_survivors(self, phase: str, result: dict[str, int]) -> None:
+        """Freeze what a collection left, and estimate its number; ``_watch`` counts before it acts.
+
+        ``gc.get_objects()`` would be exact, but its list refers to tuples that other threads are still building, and
+        Python then fails to resize them with SystemError.
+        """
         if phase == "stop":
-            self._survivors += min(_YOUNG_OBJECTS, len(gc.get_objects()))  # the tenant index is not among them
+            self._survivors += max(0, _YOUNG_OBJECTS - result["collected"])
             gc.freeze()
 
     async def _watch(self) -> None:
         while True:
             await asyncio.sleep(_LOOK_EVERY_S)
-            if self.is_due:  # many survivors may have been freed since; counting takes a tenth of collecting
+            if self.is_due:  # many may have been freed or untracked since; counting takes a tenth of collecting
                 self._survivors = gc.get_freeze_count() - self._kept
             if self.is_due:
                 self._collect_all()

@@ -3,6 +3,9 @@
 from __future__ import annotations
 
 import gc
+import sys
+import threading
+from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
@@ -70,3 +73,30 @@ async def test_what_becomes_unreachable_later_is_freed_when_objects_have_piled_u
 async def is_over(ended: int) -> bool:
     """True if another ring has ended."""
     return Ring.ended == ended + 1
+
+
+async def test_a_collection_leaves_a_tuple_under_construction_alone() -> None:
+    """Python can resize a tuple only while nothing else refers to it, such as the list of ``gc.get_objects()``."""
+    is_begun, may_finish = threading.Event(), threading.Event()
+
+    def items():
+        is_begun.set()
+        may_finish.wait()
+        yield from range(100)
+
+    def finish_the_tuple(_frame, event, function):
+        if (event == "c_call" and function is gc.freeze) or (event == "c_return" and function is gc.get_objects):
+            may_finish.set()
+            building.exception()
+
+    async with ShortCollections():
+        with ThreadPoolExecutor(1) as thread:
+            building = thread.submit(tuple, items())
+            is_begun.wait()
+            sys.setprofile(finish_the_tuple)  # as if threads switched at that moment
+            try:
+                gc.collect()
+            finally:
+                sys.setprofile(None)
+                may_finish.set()
+    assert building.result() == tuple(range(100))

@@ -9,8 +9,9 @@ the order of the record. Slots are tuples, or ``WideSlot`` with versions of thei
 from __future__ import annotations
 
 import ctypes
+import gc
 from bisect import bisect_left, insort
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Iterable, Iterator
 from itertools import chain, repeat
 from operator import itemgetter
 from sys import getsizeof
@@ -32,8 +33,17 @@ _EXPIRED_ROW_BYTES = 200
 ExpiredRow = tuple[str, Any, int, int]
 """A slot and subject, or an attribute name and value, with the transactions that created and expired the row."""
 
-untrack: Callable[[object], None] = ctypes.PYFUNCTYPE(None, ctypes.py_object)(("PyObject_GC_UnTrack", ctypes.pythonapi))
-"""Hide a dict, list or tuple from the cycle collector, which would pause for 0.5 s to scan a million relationships."""
+_untrack = ctypes.PYFUNCTYPE(None, ctypes.py_object)(("PyObject_GC_UnTrack", ctypes.pythonapi))
+
+
+def untrack(container: object) -> None:
+    """Hide an object from the cycle collector, which would pause for 0.5 s to scan a million relationships.
+
+    It must be part of no cycle, which would never be freed. The C function holds the interpreter's lock, so no
+    collection sees the change half done; but it would corrupt memory for a type that the collector doesn't support.
+    """
+    if gc.is_tracked(container):
+        _untrack(container)
 
 
 class WideSlot(dict[EntityKey, int]):

@@ -2,15 +2,18 @@
 
 import gc
 import tracemalloc
+from copy import deepcopy
 from itertools import permutations
 
 import pytest
 
 from ringward.bench.workloads.drive import DriveData
 from ringward.cluster.invoker.index.tenant_index import TenantIndex
+from ringward.cluster.invoker.index.versioned_records import untrack
 from ringward.model.attributes import Attribute
 from ringward.node.memory import ShortCollections
 from ringward.storage.versions import Versions
+from tests.support.eventually import wait_until
 
 ROWS = 5_000
 
@@ -61,13 +64,18 @@ def test_the_estimated_size_is_close_to_the_allocated_memory(shape):
 @pytest.mark.parametrize("shape", [drive, wide_group, attributes, history])
 async def test_the_garbage_collector_does_not_scan_the_index(shape, monkeypatch):
     monkeypatch.setattr("ringward.node.memory._YOUNG_OBJECTS", 1_000)
+    monkeypatch.setattr("ringward.node.memory._LEAST_GROWTH", ROWS // 10)
+    monkeypatch.setattr("ringward.node.memory._LOOK_EVERY_S", 0)
     versions = shape()
     async with ShortCollections() as collections:
         before = gc.get_freeze_count()
         index = index_of(versions)
         gc.collect()
         assert gc.get_freeze_count() - before < ROWS / 10
-        assert collections._survivors < ROWS / 10
+        collections._kept, full_collections = before, []
+        monkeypatch.setattr(collections, "_collect_all", lambda: full_collections.append(1))
+        await wait_until(lambda: not collections.is_due)
+        assert not full_collections
     assert not any(map(gc.is_tracked, (*index._records, *index._holders.values())))
 
 
@@ -79,3 +87,12 @@ def test_versions_of_one_row_apply_in_any_order(lives):
         index.apply(Versions([(*row, *life)], [(*flag, *life)]))
     record = index.record("doc:1")
     assert (record.get("viewer@user"), record.get("flag")) == (("user:ann",), flag.value)
+
+
+@pytest.mark.parametrize("value", ["text", 10**30, 1.5, b"bytes", None, (), [], {"a": []}])
+def test_untrack_accepts_objects_without_a_collector_header(value):
+    copy = deepcopy(value)
+    untrack(value)
+    untrack(value)
+    gc.collect()
+    assert (value, gc.is_tracked(value)) == (copy, False)
