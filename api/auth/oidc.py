@@ -7,13 +7,15 @@ from __future__ import annotations
 
 import math
 import time
-from collections.abc import AsyncIterator, Callable
+from collections.abc import AsyncIterator, Callable, Collection
 from contextlib import asynccontextmanager
 from functools import partial
 
+from jwt import PyJWS, PyJWTError
+
 from ringward.api.auth.authenticator import bearer_token, digest_of
+from ringward.api.auth.claims import ClaimRules, claims_of
 from ringward.api.auth.issuer import IssuerKeys, found_issuer
-from ringward.api.auth.json_web_token import ClaimRules, InvalidJws, Jws, claims_of
 from ringward.api.auth.key_ring import KeyRing
 from ringward.api.auth.token_rights import TokenRights
 from ringward.api.settings import OidcSettings
@@ -22,6 +24,7 @@ from ringward.model.errors import ErrorCode, Unauthenticated
 
 _MOST_REMEMBERED = 10_000  # tokens, some 500 bytes each
 _LONGEST_KEY_ID = 1_000  # characters
+_JWS = PyJWS()
 
 
 class OidcTokens:
@@ -58,11 +61,11 @@ class OidcTokens:
         digest = digest_of(token)
         if caller := self._good.get(digest, self._ring.keys, self._now_s()):
             return caller
-        jws, key_id, method = self._read(token)
+        key_id, method = signer_of(token, self._methods)
         if not await self._ring.find(key_id):
             raise _invalid("the issuer has no such key as the token names")
         keys = self._ring.keys
-        payload = _verified(jws, keys, key_id, method)
+        payload = verified_payload(token, keys, key_id, method)
         expires_s = self._rules.check(payload, self._now_s())
         if self._enforces_expiry and expires_s == math.inf:
             raise _invalid("the token has no claim exp, which authn.oidc.enforce_expiry requires")
@@ -83,18 +86,6 @@ class OidcTokens:
         if self._enforces_expiry and self._now_s() >= expires_s:
             raise _invalid("the token has expired")
 
-    def _read(self, token: str) -> tuple[Jws, str, str]:
-        """The token taken apart, and the key and the method it names; nothing is known to be true yet."""
-        try:
-            jws = Jws.parse(token)
-        except InvalidJws as error:
-            raise _invalid("the bearer token is not a signed JSON web token") from error
-        if not jws.key_id or len(jws.key_id) > _LONGEST_KEY_ID:
-            raise _invalid("the token does not name its key (kid)")
-        if jws.method not in self._methods:
-            raise _invalid(f"the token must be signed by one of {', '.join(sorted(self._methods))}")
-        return jws, jws.key_id, jws.method
-
 
 @asynccontextmanager
 async def opened_tokens(settings: OidcSettings, *, insight_scope: str) -> AsyncIterator[OidcTokens]:
@@ -103,14 +94,30 @@ async def opened_tokens(settings: OidcSettings, *, insight_scope: str) -> AsyncI
         yield OidcTokens(settings, KeyRing(issuer, keys, settings), insight_scope=insight_scope)
 
 
-def _verified(jws: Jws, keys: IssuerKeys, key_id: str, method: str) -> bytes:
+def signer_of(token: str, methods: Collection[str]) -> tuple[str, str]:
+    """The key id and the signature method that a token names, unverified. Raises Unauthenticated."""
+    try:
+        header = _JWS.get_unverified_header(token)
+    except (PyJWTError, UnicodeError):
+        header = None
+    if header is None or "crit" in header or "=" in token:  # PyJWT accepts an extension and padding that we don't
+        raise _invalid("the bearer token is not a signed JSON web token")
+    key_id, method = header.get("kid"), header.get("alg")
+    if not key_id or len(key_id) > _LONGEST_KEY_ID:
+        raise _invalid("the token does not name its key (kid)")
+    if not isinstance(method, str) or method not in methods:
+        raise _invalid(f"the token must be signed by one of {', '.join(sorted(methods))}")
+    return key_id, method
+
+
+def verified_payload(token: str, keys: IssuerKeys, key_id: str, method: str) -> bytes:
     """The payload. Raises Unauthenticated if the key is not for that method, or the signature not of that key."""
     key = keys.by_id_and_method.get((key_id, method))
     if key is None:
         raise _invalid("the key of the token is not for the signature method of the token")
     try:
-        return jws.payload(key, method)
-    except InvalidJws as error:
+        return bytes(_JWS.decode(token, key, algorithms=[method]))
+    except PyJWTError as error:
         raise _invalid("the signature of the token is not the issuer's") from error
 
 

@@ -1,84 +1,14 @@
-"""Parses JSON web tokens, verifies their signatures and checks their claims.
-
-Tokens are parsed here rather than by PyJWT, which takes 0.1 ms per KiB: its loop over the characters would block the
-event loop for whatever strangers send. PyJWT verifies the signatures. Source: RFC 7515 §3.1, §5.2.
-"""
+"""Checks the claims of a JSON web token, with an error code for each kind of fault."""
 
 from __future__ import annotations
 
 import json
 import math
-from base64 import b64decode, b64encode
 from dataclasses import dataclass
 
-from jwt.algorithms import AllowedPublicKeys, get_default_algorithms
-
-from ringward.api.auth.issuer import json_object
 from ringward.model.errors import ErrorCode, Unauthenticated
 
-_ALGORITHMS = get_default_algorithms()
 _FARTHEST_S = 2**53  # what a float still counts by seconds; Python's JSON also knows NaN, which is within no bounds
-
-
-class InvalidJws(ValueError):
-    """Not a token, or not signed as it says; the text quotes nothing of it."""
-
-
-@dataclass(frozen=True, slots=True)
-class Jws:
-    """A token as it says it is signed: nothing of it is known to be true. The repr shows none of it.
-
-    key_id and method: ``kid`` and ``alg``, or None where the header has no text there.
-    """
-
-    key_id: str | None
-    method: str | None
-    _signed: bytes
-    _payload: bytes
-    _signature: bytes
-
-    def __repr__(self) -> str:
-        return "<Jws>"
-
-    @classmethod
-    def parse(cls, token: str) -> Jws:
-        """Take a token apart. Raises InvalidJws if it is none, or has extensions that must be understood (``crit``)."""
-        try:
-            header, payload, signature = token.encode("ascii").split(b".")
-            members, proof = json_object(_decoded(header)), _decoded(signature)
-        except ValueError as error:
-            raise InvalidJws("not three parts of base64url, the first a JSON object") from error
-        if "crit" in members:
-            raise InvalidJws("extensions that must be understood and are not")
-        key_id, method = members.get("kid"), members.get("alg")
-        return cls(
-            key_id if isinstance(key_id, str) else None,
-            method if isinstance(method, str) else None,
-            header + b"." + payload,
-            payload,
-            proof,
-        )
-
-    def payload(self, key: AllowedPublicKeys, method: str) -> bytes:
-        """What was signed. Raises InvalidJws if it was not signed with this key by this method.
-
-        method: one that belongs to the key; given rather than taken from the token, so that the caller must know it.
-        """
-        algorithm = _ALGORITHMS[method]
-        if method != self.method or not algorithm.verify(self._signed, key, self._signature):
-            raise InvalidJws("wrong signature")
-        return _decoded(self._payload)
-
-
-def _decoded(segment: bytes) -> bytes:
-    """The bytes of a base64url text without padding, in its one proper form."""
-    try:
-        decoded = b64decode(segment + b"=" * (-len(segment) % 4), altchars=b"-_", validate=True)
-    except ValueError as error:
-        raise InvalidJws("not base64url") from error
-    if b64encode(decoded, altchars=b"-_").rstrip(b"=") != segment:
-        raise InvalidJws("not the one proper form of base64url")
-    return decoded
 
 
 @dataclass(frozen=True, slots=True)
