@@ -3,7 +3,7 @@ import { readdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { basename, join } from "node:path";
 import { build } from "esbuild";
 
-const TARGET = "../api/rest/console/static";
+const TARGET = "../src/ringward/api/rest/console/static";
 
 const { outputFiles } = await build({
   entryPoints: ["src/app.tsx", "src/style.css", "src/index.html", "src/icon.svg"],

@@ -30,29 +30,14 @@ RUN deploy/image/build requirements
 COPY native native
 RUN deploy/image/build crates
 COPY pyproject.toml setup.py README.md LICENSE ./
-COPY api api
 COPY bench bench
-COPY cli cli
-COPY client client
 COPY cluster cluster
-COPY config config
-COPY demo demo
 COPY engine engine
 COPY examples examples
-COPY insight insight
-COPY model model
-COPY node node
 COPY proto proto
-COPY schema schema
 COPY sdk sdk
-COPY shadow shadow
 COPY src src
 COPY storage storage
-COPY telemetry telemetry
-COPY text text
-COPY transfer transfer
-COPY transport transport
-COPY validation validation
 RUN deploy/image/build program && deploy/image/build zones && deploy/image/build bill
 
 FROM base

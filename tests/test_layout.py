@@ -27,7 +27,7 @@ def test_each_folder_is_linked_and_listed():
     unignored = (ROOT / ".dockerignore").read_text(encoding="utf-8").splitlines()
     assert {path.name for path in (ROOT / "src" / "ringward").iterdir() if path.is_symlink()} == PARTS
     assert set(settings["ruff"]["lint"]["flake8-tidy-imports"]["banned-api"]) == PARTS
-    assert {*layers, "examples"} - {"|"} == PARTS
+    assert {*layers, "examples"} - {"|"} == {path.name for path in (ROOT / "src" / "ringward").glob("[a-z]*/")}
     assert {name for name in PARTS if f"COPY {name} {name}" in copied and f"!{name}" in unignored} == PARTS
 
 
@@ -73,7 +73,7 @@ def built(kind, source):
 def test_a_clone_without_symbolic_links_builds_a_whole_wheel(unlinked, tmp_path, through_sdist):
     expected = {
         f"ringward/{name}/{path.relative_to(unlinked / folder)}"
-        for name, folder in FOLDERS.items()
+        for name, folder in (FOLDERS | {name: f"src/ringward/{name}" for name in ("api", "cli", "schema")}).items()
         for path in (unlinked / folder).rglob("*")
         if path.is_file() and path.suffix != ".md"
     }
@@ -91,7 +91,7 @@ def test_a_clone_without_symbolic_links_builds_a_whole_wheel(unlinked, tmp_path,
 
 
 def test_incomplete_sources_are_refused(unlinked):
-    shutil.rmtree(unlinked / "cli")
+    shutil.rmtree(unlinked / "engine")
     done = build("wheel", unlinked)
     assert done.returncode == 1
     assert "the sources are incomplete" in done.stderr

@@ -5,7 +5,7 @@ on:
     branches: [main]
     tags: ["v*"]
   pull_request:
-    paths: ["helm/**", "tests/helm/**", "tests/kubernetes/**", ".ci/install-kubernetes", "tests/observability/**", "config/settings_table.py", ".github/workflows/chart.yml"]
+    paths: ["helm/**", "tests/helm/**", "tests/kubernetes/**", ".ci/install-kubernetes", "tests/observability/**", "src/ringward/config/settings_table.py", ".github/workflows/chart.yml"]
 permissions:
   contents: read
 jobs:

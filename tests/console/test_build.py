@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 
 ROOT = Path(__file__).parents[2]
-STATIC = Path("api/rest/console/static")
+STATIC = Path("src/ringward/api/rest/console/static")
 
 
 @pytest.mark.extended

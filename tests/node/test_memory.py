@@ -65,6 +65,7 @@ async def test_what_becomes_unreachable_later_is_freed_when_objects_have_piled_u
         lists = []
         while not collections.is_due:
             lists += [[] for _ in range(10_000)]
+        lists += [[] for _ in range(20_000)]  # the estimate is a little high
         assert Ring.ended == ended
         await eventually(lambda: is_over(ended))
         assert not collections.is_due

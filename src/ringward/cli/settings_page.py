@@ -14,7 +14,7 @@ from ringward.config.setting import Setting
 from ringward.config.settings_table import SETTINGS
 from ringward.config.sources import COMPATIBLE_ENV_PREFIX, ENV_PREFIX
 
-PAGE = Path(__file__).resolve().parents[1] / "docs" / "reference" / "configuration.md"
+PAGE = Path(__file__).resolve().parents[3] / "docs" / "reference" / "configuration.md"
 
 _INTRODUCTION = f"""\
 # Configuration
