@@ -19,7 +19,7 @@ import grpc.aio
 import httptools
 
 from ringward.bench.operations import BenchConnection, Reply, Request, RequestFailed
-from ringward.client.connection import NodeAccess, channel_options
+from ringward.node_access.connection import NodeAccess, channel_options
 from ringward.transport.calls import Bounds, StatusError
 
 if TYPE_CHECKING:

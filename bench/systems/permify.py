@@ -34,9 +34,9 @@ from ringward.bench.operations import (
 )
 from ringward.bench.systems.connections import connect_grpc, connect_http
 from ringward.bench.systems.system import BenchDatabase, Load, PeerProgram, send_writes, store
-from ringward.client.connection import NodeAccess
 from ringward.model.check import NO_CONTEXT, Context, Question
 from ringward.model.tuples import EntityRef
+from ringward.node_access.connection import NodeAccess
 from ringward.proto.base.v1 import base_pb2 as base
 from ringward.proto.base.v1 import service_pb2 as pb
 from ringward.proto.ringward.v1.changes_pb2 import ApplyRequest, RelationshipWrite

@@ -8,10 +8,10 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from ringward.client.data_text import DataPattern, parse_stored
 from ringward.model.attributes import Attribute, AttributeKind, AttributeValue
 from ringward.model.identifiers import has_id_characters, id_fault, name_fault
 from ringward.model.tuples import RelationTuple
+from ringward.node_access.data_text import DataPattern, parse_stored
 from ringward.proto.base.v1.base_pb2 import Entity
 from ringward.proto.validate import validate_pb2
 

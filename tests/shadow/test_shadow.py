@@ -14,8 +14,8 @@ from typing import Any
 import grpc
 import pytest
 
-from ringward.client.connection import NodeAccess, connected
-from ringward.client.pages import pages
+from ringward.node_access.connection import NodeAccess, connected
+from ringward.node_access.pages import pages
 from ringward.proto.base.v1 import base_pb2
 from ringward.proto.base.v1 import service_pb2 as pb
 from ringward.shadow.known_differences import NO_LONGER_FITS, STORED_BEFORE_CONTEXT, USERSETS_LISTED

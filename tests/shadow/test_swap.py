@@ -12,9 +12,9 @@ from pathlib import Path
 import grpc
 import pytest
 
-from ringward.client import retries as patient_calls
-from ringward.client.connection import NodeAccess, connected
-from ringward.client.data_text import parse_stored
+from ringward.node_access import retries as patient_calls
+from ringward.node_access.connection import NodeAccess, connected
+from ringward.node_access.data_text import parse_stored
 from ringward.proto.base.v1 import service_pb2 as pb
 from ringward.shadow.known_differences import NO_LONGER_FITS, TOKEN_REFUSED
 from ringward.transfer.writing import BatchWriter

@@ -14,8 +14,8 @@ import asyncpg
 from google.protobuf import json_format
 
 from ringward.api.convert import value_to_any
-from ringward.client.data_text import Stored, parse_stored
 from ringward.model.attributes import Attribute
+from ringward.node_access.data_text import Stored, parse_stored
 
 LIVE = 9223372036854775807
 LIVE_BEFORE_2025 = 0

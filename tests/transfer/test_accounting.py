@@ -14,8 +14,8 @@ import yaml
 from hypothesis import given
 from hypothesis import strategies as st
 
-from ringward.client.data_text import Stored
 from ringward.model.attributes import AttributeKind
+from ringward.node_access.data_text import Stored
 from ringward.text.text_file import TextFile
 from ringward.transfer import importing, json_values
 from ringward.transfer.import_log import ImportLog

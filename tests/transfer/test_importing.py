@@ -6,9 +6,9 @@ from pathlib import Path
 
 import pytest
 
-from ringward.client.data_text import DataItem, parse_item
 from ringward.model.attributes import Attribute
 from ringward.model.tuples import RelationTuple
+from ringward.node_access.data_text import DataItem, parse_item
 from ringward.transfer.import_log import ImportLog
 from ringward.transfer.importing import import_rows
 from ringward.transfer.source import Rejected, Row, RowRules

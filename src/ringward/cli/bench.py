@@ -11,9 +11,9 @@ from typing import Any, NoReturn
 
 import click
 
-from ringward.cli.client.command import ClientCommand
+from ringward.cli.node_commands.command import ClientCommand
 from ringward.cli.terminal import give_up
-from ringward.client.connection import NodeClient
+from ringward.node_access.connection import NodeClient
 from ringward.version import install_command
 
 _EPILOG = """\b

@@ -12,13 +12,13 @@ import click
 from click.core import ParameterSource
 
 from ringward.cli.arguments import DOCUMENT_PATH
-from ringward.cli.client.command import FAILED, ClientCommand, connected_to
+from ringward.cli.node_commands.command import FAILED, ClientCommand, connected_to
 from ringward.cli.terminal import give_up, say_line
-from ringward.client.cel_text import NotPrintable
-from ringward.client.connection import NodeClient
-from ringward.client.data_text import DataItem
 from ringward.model.errors import InvalidRequest
 from ringward.model.periods import Relationship
+from ringward.node_access.cel_text import NotPrintable
+from ringward.node_access.connection import NodeClient
+from ringward.node_access.data_text import DataItem
 from ringward.storage.base import Tenant
 from ringward.text.text_file import TextFile
 from ringward.transfer.backup.catalog import list_tenant_ids

@@ -13,14 +13,14 @@ import click
 import grpc
 
 from ringward.cli.arguments import DOCUMENT_PATH
-from ringward.cli.client.command import FAILED, ClientCommand
+from ringward.cli.node_commands.command import FAILED, ClientCommand
 from ringward.cli.progress import progress_shown
 from ringward.cli.terminal import give_up, warn
-from ringward.client.cel_text import NotPrintable
-from ringward.client.connection import CallFailed, NodeClient
-from ringward.client.data_text import DataItem
 from ringward.model.attributes import Attribute
 from ringward.model.errors import InvalidRequest
+from ringward.node_access.cel_text import NotPrintable
+from ringward.node_access.connection import CallFailed, NodeClient
+from ringward.node_access.data_text import DataItem
 from ringward.text.documents import STANDARD_INPUT
 from ringward.text.text_file import Emit, written_text
 from ringward.transfer.backup.catalog import list_tenant_ids

@@ -12,18 +12,18 @@ from click.core import ParameterSource
 
 from ringward.api.convert_schema import schema_to_proto
 from ringward.cli.arguments import DOCUMENT_PATH, TextForm
-from ringward.cli.client.command import FAILED, ClientCommand
 from ringward.cli.import_report import rejected_path, report_rows
+from ringward.cli.node_commands.command import FAILED, ClientCommand
 from ringward.cli.progress import progress_shown
 from ringward.cli.terminal import give_up, say, warn
-from ringward.client.cel_text import NotPrintable
-from ringward.client.connection import CallFailed, NodeClient
-from ringward.client.pages import read_schema
-from ringward.client.retries import TRANSIENT
-from ringward.client.schema_text import print_definition
 from ringward.config.postgres_uri import is_postgres_address
 from ringward.model.attributes import AttributeKind
 from ringward.model.errors import AuthzError
+from ringward.node_access.cel_text import NotPrintable
+from ringward.node_access.connection import CallFailed, NodeClient
+from ringward.node_access.pages import read_schema
+from ringward.node_access.retries import TRANSIENT
+from ringward.node_access.schema_text import print_definition
 from ringward.proto.base.v1 import service_pb2 as pb
 from ringward.schema.compiled import CompiledSchema
 from ringward.schema.compiler import compile_schema

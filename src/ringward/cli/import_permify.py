@@ -11,11 +11,11 @@ from types import FrameType
 
 import click
 
-from ringward.cli.client.command import FAILED
+from ringward.cli.node_commands.command import FAILED
 from ringward.cli.progress import progress_shown
 from ringward.cli.terminal import give_up, say, say_line, warn
-from ringward.client.connection import CallFailed, NodeClient
-from ringward.client.retries import PAUSES_S, TRANSIENT
+from ringward.node_access.connection import CallFailed, NodeClient
+from ringward.node_access.retries import PAUSES_S, TRANSIENT
 from ringward.text.documents import UnusableFile
 from ringward.transfer.permify.comparing import Comparison
 from ringward.transfer.permify.database import PermifyAway, PermifyDatabase, PermifySnapshot

@@ -11,17 +11,17 @@ from typing import Any
 import click
 
 from ringward.cli.arguments import DOCUMENT_PATH
-from ringward.cli.client.command import FAILED, ClientCommand, connected_to
-from ringward.cli.client.schema import definition_in, schema_text_in
+from ringward.cli.node_commands.command import FAILED, ClientCommand, connected_to
+from ringward.cli.node_commands.schema import definition_in, schema_text_in
 from ringward.cli.progress import progress_shown
 from ringward.cli.terminal import give_up, say
-from ringward.client.connection import NodeClient
 from ringward.insight.replay.batches import replay_checks
 from ringward.insight.replay.comparison import ReplayComparison, ReplayedBatch
 from ringward.insight.replay.record_reader import RecordReader
 from ringward.insight.replay.report_text import result_lines, text_lines
 from ringward.insight.replay.reports import REPORTS, ReplayReport, form_of
 from ringward.insight.replay.summary import ReplaySummary
+from ringward.node_access.connection import NodeClient
 from ringward.text.documents import STANDARD_INPUT, UnusableFile
 from ringward.text.text_file import written_text
 

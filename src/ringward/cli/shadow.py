@@ -15,11 +15,11 @@ from typing import Any
 import click
 import msgpack
 
-from ringward.cli.client.command import FAILED, ClientCommand, read_duration
+from ringward.cli.node_commands.command import FAILED, ClientCommand, read_duration
 from ringward.cli.running import open_many_files, output_without_waiting, run_until_signal
 from ringward.cli.shadow_process import DIFFERENT
 from ringward.cli.terminal import give_up, say_line
-from ringward.client.connection import NodeAccess, NodeClient
+from ringward.node_access.connection import NodeAccess, NodeClient
 from ringward.shadow.comparing import ComparisonSettings
 from ringward.shadow.observed import ComparisonQueue
 from ringward.shadow.relay import Relay, RelayRoute

@@ -19,9 +19,9 @@ from typing import Any
 
 import msgpack
 
-from ringward.cli.client.command import FAILED
+from ringward.cli.node_commands.command import FAILED
 from ringward.cli.terminal import say, say_line
-from ringward.client.connection import connected
+from ringward.node_access.connection import connected
 from ringward.shadow.comparing import CallComparer, ComparisonSettings
 from ringward.shadow.observed import MOST_CALL_BYTES
 from ringward.shadow.report import AnswerDifference, ComparisonReport

@@ -22,7 +22,7 @@ _DEFAULT_FILE = Path("config/config.yaml")
 
 ENV_PREFIX = "RINGWARD_"
 COMPATIBLE_ENV_PREFIX = "PERMIFY_"
-_CLIENT_VARIABLES = ("RINGWARD_TOKEN",)  # of the commands that call a node; see client/connection.py
+_CLIENT_VARIABLES = ("RINGWARD_TOKEN",)  # of the commands that call a node; see node_access/connection.py
 
 
 class RawSetting(NamedTuple):

@@ -16,7 +16,7 @@ from typing import Any, TypeVar
 
 import grpc
 
-from ringward.client.connection import NodeAccess
+from ringward.node_access.connection import NodeAccess
 from ringward.shadow.answers import ComparableCall, FoundIds, NotReadable, Refusal, SystemAnswer, read_call
 from ringward.shadow.difference import DifferenceExplainer, difference_of, is_alike
 from ringward.shadow.known_differences import TOKEN_REFUSED

@@ -16,11 +16,11 @@ from pathlib import Path
 from typing import Any
 
 from ringward.api.convert import attribute_from_proto
-from ringward.client.cel_text import NotPrintable
-from ringward.client.connection import CallFailed
-from ringward.client.pages import PAGE_SIZE, pages, read_schema, schema_versions
 from ringward.model.errors import AuthzError
 from ringward.model.tuples import RelationTuple
+from ringward.node_access.cel_text import NotPrintable
+from ringward.node_access.connection import CallFailed
+from ringward.node_access.pages import PAGE_SIZE, pages, read_schema, schema_versions
 from ringward.proto.base.v1 import base_pb2
 from ringward.proto.base.v1 import service_pb2 as pb
 from ringward.shadow.answers import (

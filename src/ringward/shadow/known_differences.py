@@ -6,8 +6,8 @@ from collections.abc import Iterable
 
 import grpc
 
-from ringward.client.data_text import Stored
 from ringward.model.attributes import Attribute
+from ringward.node_access.data_text import Stored
 from ringward.shadow.answers import FoundIds, Refusal, SystemAnswer
 
 LIST_AND_CHECK = "Permify's lookup does not list what its own check says"

@@ -13,14 +13,14 @@ from typing import Any
 from google.protobuf import json_format
 
 from ringward.api.convert import attribute_from_proto, tuple_from_proto
-from ringward.client.connection import NodeClient
-from ringward.client.data_text import Stored
-from ringward.client.pages import pages, read_schema
-from ringward.client.schema_diff import changes_between
-from ringward.client.schema_text import print_definition
 from ringward.model.attributes import Attribute
 from ringward.model.errors import AuthzError, InvalidRequest
 from ringward.model.tuples import EntityRef, RelationTuple
+from ringward.node_access.connection import NodeClient
+from ringward.node_access.data_text import Stored
+from ringward.node_access.pages import pages, read_schema
+from ringward.node_access.schema_diff import changes_between
+from ringward.node_access.schema_text import print_definition
 from ringward.proto.base.v1 import base_pb2
 from ringward.proto.base.v1 import service_pb2 as pb
 from ringward.schema.admission import admit_attribute, admit_tuple

@@ -8,9 +8,9 @@ from dataclasses import dataclass, replace
 from typing import Any
 
 from ringward.api.convert import tuple_to_proto
-from ringward.client.connection import DEPTH, CallFailed, NodeClient
-from ringward.client.pages import pages
 from ringward.model.tuples import RelationTuple
+from ringward.node_access.connection import DEPTH, CallFailed, NodeClient
+from ringward.node_access.pages import pages
 from ringward.proto.base.v1 import service_pb2 as pb
 from ringward.shadow.answers import STREAM, ComparableCall, FoundIds, Refusal, SystemAnswer, answer_of, response_type
 

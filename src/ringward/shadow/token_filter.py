@@ -17,9 +17,9 @@ import grpc
 from google.protobuf import message_factory
 from google.protobuf.message import DecodeError
 
-from ringward.client.connection import NodeAccess, channel_options
 from ringward.model.errors import InvalidRequest
 from ringward.model.snapshot import is_of_permify
+from ringward.node_access.connection import NodeAccess, channel_options
 from ringward.proto.base.v1 import service_pb2
 from ringward.shadow.relay import RelayRoute
 

@@ -9,14 +9,14 @@ from collections.abc import Sequence
 
 import grpc
 
-from ringward.client.connection import CallFailed, NodeClient
-from ringward.client.data_text import DataItem, DataPattern, Stored, without_times
-from ringward.client.feed import item_of, stores_times
-from ringward.client.pages import read_items, schema_versions
-from ringward.client.retries import RetryingCaller
 from ringward.model.attributes import Attribute
 from ringward.model.periods import Relationship
 from ringward.model.tuples import RelationTuple
+from ringward.node_access.connection import CallFailed, NodeClient
+from ringward.node_access.data_text import DataItem, DataPattern, Stored, without_times
+from ringward.node_access.feed import item_of, stores_times
+from ringward.node_access.pages import read_items, schema_versions
+from ringward.node_access.retries import RetryingCaller
 from ringward.proto.ringward.v1.feed_pb2 import FeedChange, FeedCommit
 from ringward.transfer.writing import BatchWriter, delete_by_pattern, write_items
 

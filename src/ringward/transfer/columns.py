@@ -12,12 +12,12 @@ from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from operator import itemgetter
 
-from ringward.client.data_text import DataItem, parse_item
 from ringward.model.attributes import Attribute, AttributeKind, AttributeValue
 from ringward.model.errors import InvalidRequest
 from ringward.model.periods import Relationship
 from ringward.model.suggestions import closest_name
 from ringward.model.tuples import ELLIPSIS_RELATION, EntityRef, RelationTuple, SubjectRef
+from ringward.node_access.data_text import DataItem, parse_item
 
 KindOf = Callable[[str, str], AttributeKind | None]
 """The kind of an entity type's attribute by the schema; None if it has none of this name."""

@@ -7,10 +7,10 @@ import re
 import unicodedata
 from collections.abc import Iterator, Sequence
 
-from ringward.client.data_text import DataItem
 from ringward.model.errors import InvalidRequest
 from ringward.model.periods import Relationship
 from ringward.model.tuples import RelationTuple
+from ringward.node_access.data_text import DataItem
 from ringward.schema.compiled import CompiledSchema
 from ringward.transfer.foreign.names import RowNames
 from ringward.transfer.reading import FileReader, ReadContext

@@ -14,8 +14,8 @@ from dataclasses import dataclass, field
 from itertools import groupby
 from typing import Protocol
 
-from ringward.client.data_text import DataItem
 from ringward.model.attributes import Attribute
+from ringward.node_access.data_text import DataItem
 from ringward.transfer.import_log import ImportProgress
 from ringward.transfer.source import Row, RowRules, Source, has_ended
 

@@ -7,9 +7,9 @@ from collections.abc import Iterator, Mapping, Sequence
 from functools import lru_cache
 from typing import Any
 
-from ringward.client.data_text import DataItem, parse_item
 from ringward.model.attributes import AttributeKind
 from ringward.model.errors import InvalidRequest
+from ringward.node_access.data_text import DataItem, parse_item
 from ringward.text.documents import UnusableFile
 from ringward.text.text_file import NO_TEXT, TextFile, is_text
 from ringward.transfer.columns import column_name, references_in

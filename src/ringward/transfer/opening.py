@@ -8,7 +8,7 @@ from functools import partial
 from itertools import chain
 from pathlib import Path
 
-from ringward.client.data_text import DataItem
+from ringward.node_access.data_text import DataItem
 from ringward.text.documents import SourceDocument, UnusableFile
 from ringward.text.located_yaml import YamlMap, YamlNode, YamlScalar
 from ringward.text.text_file import NO_TEXT, TextFile, is_text

@@ -7,8 +7,8 @@ from collections.abc import Sequence
 from dataclasses import replace
 
 from ringward.api.convert_schema import schema_to_proto
-from ringward.client.connection import NodeClient
-from ringward.client.schema_diff import Orphans, orphans_of
+from ringward.node_access.connection import NodeClient
+from ringward.node_access.schema_diff import Orphans, orphans_of
 from ringward.proto.base.v1.base_pb2 import SchemaDefinition
 from ringward.schema.compiled import CompiledSchema
 from ringward.text.documents import UnusableFile

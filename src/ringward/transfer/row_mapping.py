@@ -10,9 +10,9 @@ from __future__ import annotations
 import re
 from collections.abc import Sequence
 
-from ringward.client.data_text import DataItem
 from ringward.model.errors import InvalidRequest
 from ringward.model.periods import ALWAYS, Period, Relationship
+from ringward.node_access.data_text import DataItem
 from ringward.text.documents import UnusableFile
 from ringward.transfer.columns import Cells, column_name, place_of, template_of, templates_for
 from ringward.transfer.reading import ReadContext

@@ -6,11 +6,11 @@ import time
 from collections.abc import Iterator, Sequence
 from typing import NamedTuple, Protocol
 
-from ringward.client.data_text import DataItem
 from ringward.model.errors import AuthzError
 from ringward.model.identifiers import id_fault, name_fault
 from ringward.model.periods import Relationship
 from ringward.model.tuples import WILDCARD, RelationTuple
+from ringward.node_access.data_text import DataItem
 from ringward.schema.admission import admit_attribute, admit_tuple
 from ringward.schema.compiled import CompiledSchema
 

@@ -6,10 +6,10 @@ import re
 from dataclasses import replace
 from time import time
 
-from ringward.client.data_text import DataItem, without_times
 from ringward.model.attributes import Attribute
 from ringward.model.check import Context
 from ringward.model.periods import Relationship
+from ringward.node_access.data_text import DataItem, without_times
 from ringward.schema.compiler import compile_schema
 from ringward.text.documents import SourceDocument, UnusableFile
 from ringward.text.field_reader import Field, FieldReader

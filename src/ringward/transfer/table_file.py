@@ -11,8 +11,8 @@ from functools import partial
 from itertools import chain, islice, product
 from typing import Any
 
-from ringward.client.data_text import DataItem, parse_item
 from ringward.model.errors import InvalidRequest
+from ringward.node_access.data_text import DataItem, parse_item
 from ringward.text.documents import UnusableFile
 from ringward.text.text_file import NO_TEXT, TextFile, is_text
 from ringward.transfer.columns import Cells, references_in

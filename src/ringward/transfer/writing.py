@@ -8,12 +8,12 @@ from collections.abc import Callable, Mapping, Sequence
 import grpc
 
 from ringward.api.convert import attribute_to_proto
-from ringward.client.change_request import ADD, APPLY, PatternChange, add_request, apply_request
-from ringward.client.connection import CallFailed, NodeClient
-from ringward.client.data_text import DataItem, DataPattern, Stored
-from ringward.client.retries import RetryingCaller
 from ringward.model.attributes import Attribute
 from ringward.model.periods import ALWAYS, Relationship
+from ringward.node_access.change_request import ADD, APPLY, PatternChange, add_request, apply_request
+from ringward.node_access.connection import CallFailed, NodeClient
+from ringward.node_access.data_text import DataItem, DataPattern, Stored
+from ringward.node_access.retries import RetryingCaller
 from ringward.proto.base.v1 import base_pb2
 from ringward.proto.base.v1 import service_pb2 as pb
 from ringward.proto.ringward.v1.changes_pb2 import ApplyResponse

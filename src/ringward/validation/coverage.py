@@ -15,9 +15,9 @@ from dataclasses import dataclass
 from itertools import chain
 from typing import NamedTuple, assert_never
 
-from ringward.client.data_text import DataItem
 from ringward.model.attributes import Attribute
 from ringward.model.periods import Relationship
+from ringward.node_access.data_text import DataItem
 from ringward.schema.compiled import CompiledSchema, EntityDefinition, RelationTarget
 from ringward.validation.file import (
     Case,

@@ -16,12 +16,12 @@ from dataclasses import dataclass, field
 from enum import StrEnum
 from typing import NamedTuple, Self
 
-from ringward.client.change_request import PatternChange
 from ringward.model.attributes import Attribute
 from ringward.model.check import Context
 from ringward.model.errors import InvalidRequest
 from ringward.model.periods import Relationship
 from ringward.model.tuples import EntityRef, RelationTuple, SubjectRef
+from ringward.node_access.change_request import PatternChange
 
 
 class SubjectReference(NamedTuple):

@@ -6,14 +6,14 @@ import re
 from collections.abc import Callable, Mapping
 from typing import TypeVar
 
-from ringward.client.change_request import PatternChange
-from ringward.client.data_text import DataItem, DataPattern, parse_stored
 from ringward.model.attributes import Attribute
 from ringward.model.check import NO_CONTEXT, Context
 from ringward.model.errors import InvalidRequest
 from ringward.model.identifiers import id_fault, name_fault
 from ringward.model.periods import ALWAYS, Period, Relationship, parse_relationship, parse_time
 from ringward.model.tuples import EntityRef, RelationTuple, SubjectRef
+from ringward.node_access.change_request import PatternChange
+from ringward.node_access.data_text import DataItem, DataPattern, parse_stored
 from ringward.text.documents import SourceDocument, UnusableFile, is_web_address, read_beside, read_document
 from ringward.text.field_reader import Field, FieldReader
 from ringward.text.located_yaml import Plain, YamlMap, YamlNode, plain, read_yaml

@@ -12,10 +12,10 @@ from typing import assert_never
 from google.protobuf.message import Message
 
 from ringward.api.convert import attribute_to_proto, context_to_proto, tuple_to_proto
-from ringward.client.change_request import APPLY, apply_request
 from ringward.model.check import NO_CONTEXT, Context
 from ringward.model.errors import AuthzError, FailedPrecondition
 from ringward.model.tuples import EntityRef, SubjectRef
+from ringward.node_access.change_request import APPLY, apply_request
 from ringward.proto.base.v1 import base_pb2, service_pb2
 from ringward.proto.ringward.v1.lookup_pb2 import LookupSubjectsResponse
 from ringward.validation.clients import (

@@ -3,7 +3,6 @@
 import pytest
 
 from ringward.api.convert_schema import schema_to_proto
-from ringward.client.schema_text import print_definition
 from ringward.engine.check.check import CheckRun
 from ringward.engine.decisions import ALLOWED, DENIED
 from ringward.engine.plan import Plan
@@ -15,6 +14,7 @@ from ringward.model.check import CheckRequest, Context, Question
 from ringward.model.errors import InvalidSchema
 from ringward.model.snapshot import Snapshot
 from ringward.model.tuples import RelationTuple
+from ringward.node_access.schema_text import print_definition
 from ringward.schema.compiler import compile_schema
 from ringward.schema.warnings import schema_warnings
 from tests.support.memory_reader import MemoryReader

@@ -9,7 +9,6 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from ringward.api.convert_schema import schema_to_proto
-from ringward.client.schema_text import print_definition
 from ringward.engine.decisions import ALLOWED, DENIED, FAILED
 from ringward.engine.plan import Plan
 from ringward.insight.explain.causes import causes_of
@@ -25,6 +24,7 @@ from ringward.model.check import CheckRequest, Question, Verdict
 from ringward.model.errors import AuthzError
 from ringward.model.snapshot import Snapshot
 from ringward.model.tuples import EntityRef, RelationTuple
+from ringward.node_access.schema_text import print_definition
 from ringward.schema.compiler import compile_schema
 from tests.support.cases import cases
 from tests.support.memory_reader import MemoryReader

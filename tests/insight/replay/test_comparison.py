@@ -4,9 +4,9 @@ from collections.abc import Callable
 
 import pytest
 
-from ringward.client.connection import NodeAccess, connected
 from ringward.insight.replay.comparison import AccessChange, ReplayComparison, ReplayedBatch, change_between
 from ringward.insight.replay.record_reader import LoggedCheck
+from ringward.node_access.connection import NodeAccess, connected
 from ringward.proto.base.v1.base_pb2 import CHECK_RESULT_ALLOWED, CHECK_RESULT_DENIED, CHECK_RESULT_UNSPECIFIED
 from ringward.proto.ringward.v1 import insight_pb2 as pb
 from tests.insight.replay.conftest import InsightNode

@@ -8,8 +8,8 @@ from contextlib import AsyncExitStack
 import grpc
 import pytest
 
-from ringward.client.change_request import PatternChange, apply_request
-from ringward.client.data_text import DataPattern, parse_item
+from ringward.node_access.change_request import PatternChange, apply_request
+from ringward.node_access.data_text import DataPattern, parse_item
 from ringward.proto.base.v1 import service_pb2 as pb
 from tests.integration.cluster.fleet import ClusterNode, fleet_of
 from tests.integration.cluster.load import SCHEMA, client_of

@@ -6,7 +6,7 @@ from collections.abc import Iterator
 
 import pytest
 
-from ringward.client.connection import NodeClient
+from ringward.node_access.connection import NodeClient
 from tests.support.postgres import Databases
 from tests.transfer.backup.nodes import clear, on_postgres, serving
 

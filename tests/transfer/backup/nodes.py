@@ -9,7 +9,7 @@ from pathlib import Path
 from click.testing import CliRunner, Result
 
 from ringward.cli.main import main
-from ringward.client.connection import NodeAccess, NodeClient, connected
+from ringward.node_access.connection import NodeAccess, NodeClient, connected
 from ringward.proto.base.v1 import base_pb2
 from ringward.proto.base.v1 import service_pb2 as pb
 from ringward.transfer.backup.catalog import list_tenant_ids, write_version

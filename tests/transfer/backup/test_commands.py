@@ -10,8 +10,8 @@ from pathlib import Path
 import grpc
 import pytest
 
-from ringward.client.connection import CallFailed, NodeClient
 from ringward.model.attributes import Attribute, AttributeKind, AttributeValue
+from ringward.node_access.connection import CallFailed, NodeClient
 from ringward.storage.base import SchemaRecord, Tenant
 from ringward.text.documents import UnusableFile
 from ringward.text.text_file import TextFile

@@ -10,12 +10,12 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from ringward.client.connection import NodeClient
-from ringward.client.data_text import DataPattern, Stored
-from ringward.client.pages import read_items
 from ringward.model.attributes import INT32_MAX, INT32_MIN, Attribute, AttributeKind, AttributeValue
 from ringward.model.periods import Relationship
 from ringward.model.tuples import RelationTuple
+from ringward.node_access.connection import NodeClient
+from ringward.node_access.data_text import DataPattern, Stored
+from ringward.node_access.pages import read_items
 from ringward.proto.base.v1 import service_pb2 as pb
 from ringward.proto.ringward.v1.backup_pb2 import BackupListSchemasRequest, BackupListSchemasResponse
 from ringward.proto.ringward.v1.bundles_pb2 import BundleListRequest, BundleListResponse

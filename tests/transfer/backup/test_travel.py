@@ -13,11 +13,11 @@ from hypothesis import example, given, settings
 from hypothesis import strategies as st
 
 import ringward_client as sdk
-from ringward.client.data_text import DataPattern
-from ringward.client.feed import follow
-from ringward.client.pages import current_snap_token, read_items
 from ringward.model.periods import Period, Relationship, time_at
 from ringward.model.tuples import RelationTuple
+from ringward.node_access.data_text import DataPattern
+from ringward.node_access.feed import follow
+from ringward.node_access.pages import current_snap_token, read_items
 from ringward.transfer.backup.catalog import write_version
 from ringward.transfer.backup.state import client_for
 from ringward.transfer.change_copier import ChangeCopier

@@ -3,10 +3,10 @@ from __future__ import annotations
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from ringward.client.data_text import DataItem, parse_item
 from ringward.model.attributes import Attribute, AttributeKind, AttributeValue
 from ringward.model.periods import Relationship
 from ringward.model.tuples import RelationTuple
+from ringward.node_access.data_text import DataItem, parse_item
 from ringward.transfer.permify.comparing import compare
 
 ITEMS = [parse_item(f"document:{number}#owner@user:a") for number in range(8)]

@@ -14,7 +14,7 @@ from threading import Thread
 import asyncpg
 import pytest
 
-from ringward.client.data_text import parse_stored
+from ringward.node_access.data_text import parse_stored
 from tests.cli.calling import Run
 from tests.cli.program import read_until, started
 from tests.support.patience import PATIENCE_S

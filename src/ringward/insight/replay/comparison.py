@@ -14,9 +14,9 @@ from typing import NamedTuple
 
 import grpc
 
-from ringward.client.connection import CallFailed, NodeClient
-from ringward.client.retries import TRANSIENT, RetryingCaller
 from ringward.insight.replay.record_reader import LoggedCheck
+from ringward.node_access.connection import CallFailed, NodeClient
+from ringward.node_access.retries import TRANSIENT, RetryingCaller
 from ringward.proto.base.v1.base_pb2 import (
     CHECK_RESULT_ALLOWED,
     CHECK_RESULT_DENIED,

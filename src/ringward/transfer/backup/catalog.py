@@ -15,10 +15,10 @@ from datetime import UTC, datetime
 import grpc
 
 from ringward.api.convert import time_from_proto, time_to_proto
-from ringward.client.connection import CallFailed, NodeClient
-from ringward.client.pages import PAGE_SIZE, pages, read_schema
-from ringward.client.retries import RetryingCaller
-from ringward.client.schema_text import print_definition
+from ringward.node_access.connection import CallFailed, NodeClient
+from ringward.node_access.pages import PAGE_SIZE, pages, read_schema
+from ringward.node_access.retries import RetryingCaller
+from ringward.node_access.schema_text import print_definition
 from ringward.proto.base.v1 import base_pb2
 from ringward.proto.base.v1 import service_pb2 as pb
 from ringward.proto.ringward.v1 import backup_pb2 as backup

@@ -22,11 +22,11 @@ from typing import Any, NamedTuple
 from google.protobuf import json_format
 
 from ringward.api.convert import value_to_any
-from ringward.client.data_text import DataItem
 from ringward.model.attributes import Attribute, AttributeKind, AttributeValue
 from ringward.model.errors import InvalidRequest
 from ringward.model.periods import ALWAYS, Relationship, parse_relationship
 from ringward.model.tuples import EntityRef, RelationTuple
+from ringward.node_access.data_text import DataItem
 from ringward.proto.base.v1.base_pb2 import DataBundle
 from ringward.storage.base import SchemaRecord, Tenant
 from ringward.text.documents import UnusableFile

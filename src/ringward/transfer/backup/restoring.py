@@ -5,10 +5,10 @@ from __future__ import annotations
 import logging
 from collections.abc import Sequence
 
-from ringward.client.cel_text import NotPrintable
-from ringward.client.connection import NodeClient
-from ringward.client.retries import RetryingCaller
 from ringward.model.errors import InvalidRequest
+from ringward.node_access.cel_text import NotPrintable
+from ringward.node_access.connection import NodeClient
+from ringward.node_access.retries import RetryingCaller
 from ringward.proto.base.v1 import service_pb2 as pb
 from ringward.schema.compiler import compile_schema
 from ringward.storage.base import SchemaRecord

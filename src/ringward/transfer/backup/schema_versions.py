@@ -14,11 +14,11 @@ from contextlib import suppress
 from functools import lru_cache
 
 from ringward.api.convert_schema import schema_to_proto
-from ringward.client.cel_text import NotPrintable
-from ringward.client.data_text import DataItem, Stored, without_times
-from ringward.client.schema_text import print_definition
 from ringward.model.errors import AuthzError
 from ringward.model.tuples import WILDCARD, RelationTuple
+from ringward.node_access.cel_text import NotPrintable
+from ringward.node_access.data_text import DataItem, Stored, without_times
+from ringward.node_access.schema_text import print_definition
 from ringward.schema.admission import admit_attribute, admit_tuple
 from ringward.schema.compiled import CompiledSchema
 from ringward.schema.compiler import compile_schema

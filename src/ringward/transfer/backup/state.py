@@ -11,10 +11,10 @@ from enum import StrEnum
 from functools import partial
 
 from ringward.api.convert import time_from_proto
-from ringward.client.connection import NodeClient
-from ringward.client.data_text import DataItem, DataPattern
-from ringward.client.pages import current_snap_token, pages, read_items
 from ringward.model.errors import InvalidRequest
+from ringward.node_access.connection import NodeClient
+from ringward.node_access.data_text import DataItem, DataPattern
+from ringward.node_access.pages import current_snap_token, pages, read_items
 from ringward.proto.base.v1 import base_pb2
 from ringward.proto.base.v1 import service_pb2 as pb
 from ringward.proto.ringward.v1.backup_pb2 import BackupReadTenantRequest, BackupReadTenantResponse

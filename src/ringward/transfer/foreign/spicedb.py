@@ -7,10 +7,10 @@ from __future__ import annotations
 
 import re
 
-from ringward.client.data_text import DataItem, parse_item
 from ringward.model.errors import InvalidRequest
 from ringward.model.periods import Period, Relationship, parse_time
 from ringward.model.tuples import RelationTuple
+from ringward.node_access.data_text import DataItem, parse_item
 from ringward.transfer.foreign.translation import (
     NO_CONDITIONS,
     Expression,

@@ -10,8 +10,8 @@ from array import array
 from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass
 
-from ringward.client.data_text import DataItem
 from ringward.model.attributes import Attribute
+from ringward.node_access.data_text import DataItem
 
 _BUCKETS = 1 << 14
 _MOST_ITEMS = 50_000  # kept of one side

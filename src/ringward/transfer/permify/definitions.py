@@ -13,9 +13,9 @@ from google.protobuf import json_format
 from ringward.api.bundle_changes import check_bundle
 from ringward.api.convert import bundle_from_proto
 from ringward.api.validation import check_fields
-from ringward.client.connection import CallFailed, NodeClient
-from ringward.client.pages import pages
 from ringward.model.errors import AuthzError
+from ringward.node_access.connection import CallFailed, NodeClient
+from ringward.node_access.pages import pages
 from ringward.proto.base.v1 import base_pb2
 from ringward.proto.base.v1 import service_pb2 as pb
 from ringward.proto.ringward.v1.backup_pb2 import BackupReadTenantRequest, BackupReadTenantResponse

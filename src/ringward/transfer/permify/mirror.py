@@ -17,11 +17,11 @@ from pathlib import Path
 from typing import Protocol
 from urllib.parse import quote
 
-from ringward.client.cel_text import NotPrintable
-from ringward.client.connection import NodeClient
-from ringward.client.data_text import DataItem, DataPattern, without_times
-from ringward.client.pages import current_snap_token, read_items
 from ringward.model.attributes import Attribute
+from ringward.node_access.cel_text import NotPrintable
+from ringward.node_access.connection import NodeClient
+from ringward.node_access.data_text import DataItem, DataPattern, without_times
+from ringward.node_access.pages import current_snap_token, read_items
 from ringward.schema.compiled import CompiledSchema
 from ringward.text.documents import UnusableFile
 from ringward.transfer.backup.catalog import list_tenant_ids

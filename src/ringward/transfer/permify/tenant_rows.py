@@ -11,10 +11,10 @@ from typing import Any
 from google.protobuf import any_pb2, json_format
 
 from ringward.api.convert import value_from_any
-from ringward.client.data_text import DataItem
 from ringward.model.attributes import Attribute, AttributeKind, AttributeValue
 from ringward.model.periods import Relationship
 from ringward.model.tuples import ELLIPSIS_RELATION, RelationTuple
+from ringward.node_access.data_text import DataItem
 from ringward.schema.compiled import CompiledSchema, RelationTarget
 from ringward.transfer.permify.database import ATTRIBUTES, RELATIONSHIPS, PermifySnapshot, PermifyTable
 from ringward.transfer.source import Rejected, Row

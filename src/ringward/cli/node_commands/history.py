@@ -12,14 +12,14 @@ import click
 from ringward.api.convert import period_from_proto
 from ringward.api.rest.json_form import to_object
 from ringward.cli.arguments import TIME
-from ringward.cli.client.command import ClientCommand
-from ringward.cli.client.output import output_option, print_each
+from ringward.cli.node_commands.command import ClientCommand
+from ringward.cli.node_commands.output import output_option, print_each
 from ringward.cli.terminal import say_line
-from ringward.client.connection import NodeClient
-from ringward.client.data_text import DataPattern
-from ringward.client.pages import PAGE_SIZE, pages
 from ringward.model.errors import InvalidRequest
 from ringward.model.history import ItemKind
+from ringward.node_access.connection import NodeClient
+from ringward.node_access.data_text import DataPattern
+from ringward.node_access.pages import PAGE_SIZE, pages
 from ringward.proto.ringward.v1 import insight_pb2 as pb
 
 _DEFAULT_LIMIT = 50

@@ -5,11 +5,11 @@ from __future__ import annotations
 import click
 
 from ringward.api.rest.json_form import to_object
-from ringward.cli.client.command import ClientCommand
-from ringward.cli.client.output import output_option, print_each, print_one
+from ringward.cli.node_commands.command import ClientCommand
+from ringward.cli.node_commands.output import output_option, print_each, print_one
 from ringward.cli.terminal import confirm
-from ringward.client.connection import NodeClient
-from ringward.client.pages import pages
+from ringward.node_access.connection import NodeClient
+from ringward.node_access.pages import pages
 from ringward.proto.base.v1 import base_pb2
 from ringward.proto.base.v1 import service_pb2 as pb
 

@@ -14,20 +14,20 @@ import grpc
 from ringward.api.convert import attribute_to_proto, tuple_to_proto
 from ringward.api.rest.json_form import to_object
 from ringward.cli.arguments import DURATION, MOMENT, TextForm, texts_to
-from ringward.cli.client.apply import apply
-from ringward.cli.client.command import FAILED, ClientCommand, connected_to
-from ringward.cli.client.output import output_option, print_each, print_one
-from ringward.cli.client.warnings import written_warnings
+from ringward.cli.node_commands.apply import apply
+from ringward.cli.node_commands.command import FAILED, ClientCommand, connected_to
+from ringward.cli.node_commands.output import output_option, print_each, print_one
+from ringward.cli.node_commands.warnings import written_warnings
 from ringward.cli.terminal import confirm, give_up, say_line, warn
-from ringward.client.change_request import DELETE, delete_request
-from ringward.client.connection import CallFailed, NodeClient
-from ringward.client.data_text import DataItem, DataPattern, parse_item, without_times
-from ringward.client.feed import follow, item_of
-from ringward.client.pages import current_snap_token, read_items
 from ringward.model.attributes import Attribute
 from ringward.model.errors import InvalidRequest
 from ringward.model.periods import ALWAYS, Period, Relationship, time_at
 from ringward.model.tuples import RelationTuple
+from ringward.node_access.change_request import DELETE, delete_request
+from ringward.node_access.connection import CallFailed, NodeClient
+from ringward.node_access.data_text import DataItem, DataPattern, parse_item, without_times
+from ringward.node_access.feed import follow, item_of
+from ringward.node_access.pages import current_snap_token, read_items
 from ringward.proto.ringward.v1.changes_pb2 import ApplyResponse
 from ringward.proto.ringward.v1.feed_pb2 import FeedChange, FeedCommit
 from ringward.transfer.change_copier import ChangeCopier

@@ -13,15 +13,15 @@ import click
 from ringward.api.convert import context_to_proto, tuple_to_proto
 from ringward.api.rest.json_form import to_object
 from ringward.cli.arguments import TextForm
-from ringward.cli.client.command import ClientCommand
-from ringward.cli.client.output import output_option, print_one
-from ringward.cli.client.questions import DENIED, context_of, context_options, first_known, readings
+from ringward.cli.node_commands.command import ClientCommand
+from ringward.cli.node_commands.output import output_option, print_one
+from ringward.cli.node_commands.questions import DENIED, context_of, context_options, first_known, readings
 from ringward.cli.terminal import say
-from ringward.client.connection import DEPTH, NodeClient
 from ringward.model.attributes import Attribute
 from ringward.model.errors import InvalidRequest
 from ringward.model.snapshot import decode_snap_token
 from ringward.model.tuples import RelationTuple
+from ringward.node_access.connection import DEPTH, NodeClient
 from ringward.proto.base.v1 import base_pb2, service_pb2
 from ringward.proto.ringward.v1 import insight_pb2 as pb
 

@@ -3,7 +3,7 @@ from __future__ import annotations
 import pytest
 
 from ringward.api.convert_schema import schema_to_proto
-from ringward.client.schema_text import print_definition
+from ringward.node_access.schema_text import print_definition
 from ringward.schema.compiler import compile_schema
 
 MEMBERS = """

@@ -14,15 +14,15 @@ import grpc
 
 from ringward.api.convert import context_to_proto
 from ringward.cli.arguments import TextForm, texts_to
-from ringward.cli.client.command import ClientCommand
-from ringward.cli.client.output import output_option, print_each
-from ringward.client.connection import DEPTH, CallFailed, NodeClient
-from ringward.client.data_text import DataPattern, Stored, parse_stored
-from ringward.client.pages import pages
+from ringward.cli.node_commands.command import ClientCommand
+from ringward.cli.node_commands.output import output_option, print_each
 from ringward.model.attributes import Attribute
 from ringward.model.check import NO_CONTEXT, Context
 from ringward.model.errors import InvalidRequest
 from ringward.model.tuples import WILDCARD, EntityRef, RelationTuple, SubjectRef
+from ringward.node_access.connection import DEPTH, CallFailed, NodeClient
+from ringward.node_access.data_text import DataPattern, Stored, parse_stored
+from ringward.node_access.pages import pages
 from ringward.proto.base.v1 import base_pb2
 from ringward.proto.base.v1 import service_pb2 as pb
 from ringward.proto.ringward.v1.lookup_pb2 import LookupSubjectsResponse

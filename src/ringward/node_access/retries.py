@@ -8,7 +8,7 @@ from typing import TypeVar, cast
 import grpc
 from google.protobuf.message import Message
 
-from ringward.client.connection import CallFailed, NodeClient
+from ringward.node_access.connection import CallFailed, NodeClient
 from ringward.sdk.errors import TRANSIENT
 from ringward.sdk.steps import Call, retried
 

@@ -6,10 +6,10 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 
 from ringward.api.convert import attribute_to_proto, period_to_proto, tuple_to_proto
-from ringward.client.data_text import DataItem, DataPattern
 from ringward.model.attributes import Attribute
 from ringward.model.periods import Relationship
 from ringward.model.tuples import RelationTuple
+from ringward.node_access.data_text import DataItem, DataPattern
 from ringward.proto.ringward.v1 import changes_pb2 as pb
 
 APPLY = "/ringward.v1.Changes/Apply"

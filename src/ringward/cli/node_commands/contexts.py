@@ -13,7 +13,7 @@ from typing import Any
 import click
 import yaml
 
-from ringward.cli.client.output import output_option, print_each
+from ringward.cli.node_commands.output import output_option, print_each
 from ringward.cli.terminal import give_up, say
 from ringward.model.suggestions import closest_name
 from ringward.text.encoding import decode_text

@@ -10,17 +10,17 @@ import click
 from ringward.api.convert_schema import schema_to_proto
 from ringward.api.rest.json_form import to_object
 from ringward.cli.arguments import DOCUMENT_PATH
-from ringward.cli.client.command import FAILED, ClientCommand
-from ringward.cli.client.output import output_option, print_each, print_one
-from ringward.cli.client.warnings import stored_warnings
+from ringward.cli.node_commands.command import FAILED, ClientCommand
+from ringward.cli.node_commands.output import output_option, print_each, print_one
+from ringward.cli.node_commands.warnings import stored_warnings
 from ringward.cli.terminal import give_up, say, warn
-from ringward.client.cel_text import NotPrintable
-from ringward.client.connection import CallFailed, NodeClient
-from ringward.client.pages import pages, read_schema, read_version
-from ringward.client.retries import TRANSIENT
-from ringward.client.schema_diff import Orphans, SchemaChange, changes_between, orphans_of
-from ringward.client.schema_text import print_definition
 from ringward.model.errors import InvalidSchema, LimitExceeded
+from ringward.node_access.cel_text import NotPrintable
+from ringward.node_access.connection import CallFailed, NodeClient
+from ringward.node_access.pages import pages, read_schema, read_version
+from ringward.node_access.retries import TRANSIENT
+from ringward.node_access.schema_diff import Orphans, SchemaChange, changes_between, orphans_of
+from ringward.node_access.schema_text import print_definition
 from ringward.proto.base.v1 import base_pb2
 from ringward.proto.base.v1 import service_pb2 as pb
 from ringward.schema.compiled import CompiledSchema

@@ -5,11 +5,11 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 
-from ringward.client.connection import NodeClient
-from ringward.client.data_text import DataPattern, Stored, without_times
-from ringward.client.pages import read_items
-from ringward.client.schema_text import SchemaPart, declares_wildcard, parts_of
 from ringward.model.tuples import RelationTuple
+from ringward.node_access.connection import NodeClient
+from ringward.node_access.data_text import DataPattern, Stored, without_times
+from ringward.node_access.pages import read_items
+from ringward.node_access.schema_text import SchemaPart, declares_wildcard, parts_of
 from ringward.proto.base.v1 import base_pb2 as pb
 
 MOST_COUNTED = 10_000

@@ -8,12 +8,12 @@ from itertools import islice
 
 import grpc
 
-from ringward.client.connection import CallFailed, NodeClient
-from ringward.client.data_text import DataItem, DataPattern
-from ringward.client.pages import PAGE_SIZE, read_items, read_schema
-from ringward.client.schema_text import declares_wildcard
 from ringward.model.periods import Relationship
 from ringward.model.tuples import WILDCARD, RelationTuple
+from ringward.node_access.connection import CallFailed, NodeClient
+from ringward.node_access.data_text import DataItem, DataPattern
+from ringward.node_access.pages import PAGE_SIZE, read_items, read_schema
+from ringward.node_access.schema_text import declares_wildcard
 from ringward.schema.compiled import CompiledSchema
 from ringward.schema.warnings import is_undeclared_wildcard, plain_id_warning
 

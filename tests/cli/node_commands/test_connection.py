@@ -11,8 +11,8 @@ import pytest
 import trustme
 from click.testing import CliRunner, Result
 
-from ringward.cli.client.command import FAILED, ClientCommand
-from ringward.client.connection import NodeClient
+from ringward.cli.node_commands.command import FAILED, ClientCommand
+from ringward.node_access.connection import NodeClient
 from ringward.proto.base.v1 import service_pb2
 from tests.cli.program import node
 from tests.support.certificates import Files

@@ -8,14 +8,14 @@ import click
 import grpc
 
 from ringward.cli.arguments import TextForm, texts_to
-from ringward.cli.client.command import ClientCommand
-from ringward.cli.client.output import output_option, print_one
-from ringward.cli.client.warnings import written_warnings
+from ringward.cli.node_commands.command import ClientCommand
+from ringward.cli.node_commands.output import output_option, print_one
+from ringward.cli.node_commands.warnings import written_warnings
 from ringward.cli.terminal import give_up, warn
-from ringward.client.change_request import APPLY, PatternChange, apply_request
-from ringward.client.connection import CallFailed, NodeClient
-from ringward.client.data_text import DataPattern, parse_item
 from ringward.model.errors import InvalidRequest
+from ringward.node_access.change_request import APPLY, PatternChange, apply_request
+from ringward.node_access.connection import CallFailed, NodeClient
+from ringward.node_access.data_text import DataPattern, parse_item
 from ringward.proto.ringward.v1.changes_pb2 import ApplyResponse
 
 _EPILOG = """\b

@@ -9,9 +9,9 @@ from typing import TypeVar
 import grpc
 
 from ringward.api.convert import attribute_from_proto, relationship_from_proto, tuple_from_proto
-from ringward.client.connection import CallFailed, NodeClient
-from ringward.client.data_text import DataItem, DataPattern
 from ringward.model.periods import Relationship
+from ringward.node_access.connection import CallFailed, NodeClient
+from ringward.node_access.data_text import DataItem, DataPattern
 from ringward.proto.base.v1 import base_pb2
 from ringward.proto.base.v1 import service_pb2 as pb
 from ringward.proto.ringward.v1 import backup_pb2, insight_pb2

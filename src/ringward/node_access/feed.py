@@ -9,9 +9,9 @@ from collections.abc import Iterator
 import grpc
 
 from ringward.api.convert import attribute_from_proto, relationship_from_proto
-from ringward.client.connection import CallFailed, NodeClient
-from ringward.client.data_text import DataItem
-from ringward.client.retries import TRANSIENT
+from ringward.node_access.connection import CallFailed, NodeClient
+from ringward.node_access.data_text import DataItem
+from ringward.node_access.retries import TRANSIENT
 from ringward.proto.base.v1.service_pb2 import WatchRequest
 from ringward.proto.ringward.v1.feed_pb2 import FeedChange, FeedCommit, FeedResponse
 from ringward.proto.ringward.v1.relationships_pb2 import ReadRelationshipsRequest, ReadRelationshipsResponse

@@ -5,9 +5,9 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import NamedTuple
 
-from ringward.client.cel_text import NotPrintable, print_cel
 from ringward.model.attributes import AttributeKind
 from ringward.model.tuples import WILDCARD, RelationTuple
+from ringward.node_access.cel_text import NotPrintable, print_cel
 from ringward.proto.base.v1 import base_pb2 as pb
 
 _OPERATORS = {

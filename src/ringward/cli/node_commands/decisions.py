@@ -12,14 +12,14 @@ import click
 from google.protobuf import json_format
 
 from ringward.cli.arguments import TIME
-from ringward.cli.client.command import FAILED, ClientCommand
-from ringward.cli.client.explain import say_explanation
-from ringward.cli.client.output import output_option, print_each, print_one
+from ringward.cli.node_commands.command import FAILED, ClientCommand
+from ringward.cli.node_commands.explain import say_explanation
+from ringward.cli.node_commands.output import output_option, print_each, print_one
 from ringward.cli.terminal import give_up, say, say_line
-from ringward.client.connection import DEPTH, CallFailed, NodeClient
-from ringward.client.retries import TRANSIENT
 from ringward.model.errors import InvalidRequest
 from ringward.model.tuples import EntityRef, SubjectRef
+from ringward.node_access.connection import DEPTH, CallFailed, NodeClient
+from ringward.node_access.retries import TRANSIENT
 from ringward.proto.base.v1 import base_pb2, service_pb2
 from ringward.proto.ringward.v1 import insight_pb2 as pb
 

@@ -10,11 +10,18 @@ from typing import Any
 import click
 from click.core import ParameterSource
 
-from ringward.cli.client.contexts import load_contexts
+from ringward.cli.node_commands.contexts import load_contexts
 from ringward.cli.terminal import give_up, print_library_logs
-from ringward.client.connection import DEFAULT_ADDRESS, DEFAULT_TENANT, CallFailed, NodeAccess, NodeClient, connected
 from ringward.model.errors import InvalidRequest
 from ringward.model.history import encode_reason
+from ringward.node_access.connection import (
+    DEFAULT_ADDRESS,
+    DEFAULT_TENANT,
+    CallFailed,
+    NodeAccess,
+    NodeClient,
+    connected,
+)
 from ringward.text.value_forms import parse_duration
 
 FAILED = 2
