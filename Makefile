@@ -72,16 +72,16 @@ rust-tests:
 ready-all: setup extended-programs rust-tests
 	@:
 
-# Tests wait for servers much of their time, so two cores carry four of the quick ones at once, or three of all.
-PYTEST = $(BIN)/python -m pytest --dist worksteal
+# Tests wait for servers much of their time, so two cores carry four at once.
+PYTEST = $(BIN)/python -m pytest -n 4 --dist worksteal
 
 test: ## run the tests, on real PostgreSQL and real clusters; ARGS="tests/cli -k config" runs some
 	@$(MAKE) --no-print-directory -j 2 ready
-	@$(PYTEST) -n 4 --quick $(ARGS)
+	@$(PYTEST) --quick $(ARGS)
 
 test-all: ## the same and the extended tests: third-party servers, Kubernetes, long histories; takes ARGS too
 	@$(MAKE) --no-print-directory -j 2 ready-all
-	@$(PYTEST) -n 3 $(ARGS)
+	@$(PYTEST) --examples 0.4 $(ARGS)
 
 bench: setup ## measure how fast it is, in about 40 minutes; ARGS="--openfga PATH --check" measures more
 	@.ci/install-servers postgresql nghttp2-client

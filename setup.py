@@ -7,8 +7,8 @@ from pathlib import Path
 from setuptools import find_namespace_packages, setup
 from setuptools_rust import Binding, RustExtension
 
-# Some packages of ringward are folders at the root, and src/ringward links to them. A clone made without symbolic links,
-# or an unpacked ZIP file, has text files or nothing in their place; then these packages are taken from the root.
+# Some packages of ringward are folders at the root, and src/ringward links to them. A clone made without symbolic
+# links, or an unpacked ZIP file, has text files or nothing in their place; then these are taken from the root.
 # ringward.sdk is the source of the distribution ringward-client, so that neither has to depend on the other.
 at_root = {path.parent.name for path in Path().glob("*/__init__.py")} - {"helm", "tests"} | {"examples"}
 folders = {name: name for name in sorted(at_root)} | {"sdk": "sdk/python/ringward_client"}

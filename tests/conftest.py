@@ -6,6 +6,7 @@ import gc
 import os
 import sys
 from collections.abc import Iterator
+from pathlib import Path
 
 import pytest
 from hypothesis import settings
@@ -34,6 +35,9 @@ for _name in [name for name in os.environ if name.startswith("OTEL_")]:
     del os.environ[_name]
 os.environ["NO_GCE_CHECK"] = "true"
 
+_BENCH = Path(__file__).with_name("bench")  # the benchmark is no part of a node
+_EXTENDED_FOLDERS = (_BENCH, _BENCH.with_name("kubernetes"))
+
 
 @pytest.hookimpl(wrapper=True)
 def pytest_collection() -> Iterator[None]:
@@ -44,7 +48,18 @@ def pytest_collection() -> Iterator[None]:
     finally:
         gc.collect()
         gc.freeze()
+        gc.set_threshold(20_000)
         gc.enable()
+
+
+def pytest_ignore_collect(collection_path: Path, config: pytest.Config) -> bool | None:
+    """A quick run doesn't even import the folders that have only extended tests."""
+    return True if config.getoption("quick") and collection_path in _EXTENDED_FOLDERS else None
+
+
+def pytest_itemcollected(item: pytest.Item) -> None:
+    if item.path.is_relative_to(_BENCH):
+        item.add_marker(pytest.mark.extended)
 
 
 def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:

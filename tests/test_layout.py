@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import re
 import shutil
 import subprocess
 import sys
@@ -95,3 +96,18 @@ def test_incomplete_sources_are_refused(unlinked):
     done = build("wheel", unlinked)
     assert done.returncode == 1
     assert "the sources are incomplete" in done.stderr
+
+
+def test_tests_import_only_the_harness_and_the_helpers_of_their_folders():
+    wrong = []
+    for path in (ROOT / "tests").rglob("*.py"):
+        own = ".".join(path.relative_to(ROOT).parent.parts) + "."
+        for folder, name in re.findall(
+            r"^\s*(?:from|import) (tests\.(?:\w+\.)*)(\w+)", path.read_text("utf-8"), re.MULTILINE
+        ):
+            is_near = folder == "tests.support." or (
+                folder != "tests." and (own.startswith(folder) or folder.startswith(own))
+            )
+            if name == "conftest" or name.startswith("test_") or not (is_near or name == "support"):
+                wrong.append(f"{path.relative_to(ROOT)}: {folder}{name}")
+    assert wrong == []

@@ -29,4 +29,4 @@ jobs:
         run: |
           "$CONDA/bin/conda" create --quiet --yes --prefix "$RUNNER_TEMP/mamba" --override-channels --channel conda-forge micromamba
           mkdir -p ~/.local/bin && ln -s "$RUNNER_TEMP/mamba/bin/micromamba" ~/.local/bin/
-      - run: make test-all
+      - run: make test-all ARGS="--examples 1"

@@ -10,36 +10,8 @@ import pytest
 from ringward.node.node import open_node
 from ringward.node.settings import DatabaseEngine, DatabaseSettings, GrpcTransport, NodeSettings
 from ringward.storage.postgres.settings import PostgresSettings
+from tests.support.api import ON_BOTH, SCHEMA
 from tests.support.client import Client
-
-SCHEMA = """
-entity user {}
-
-entity group {
-  relation member @user @group#member
-}
-
-entity folder {
-  relation parent @folder
-  relation viewer @user @group#member
-  permission view = viewer or parent.view
-}
-
-entity doc {
-  relation parent @folder
-  relation owner @user
-  relation viewer @user @group#member
-  relation blocked @user
-  attribute public boolean
-  attribute size integer
-  permission view = (owner or viewer or parent.view or public) not blocked
-  permission download = view and small(size)
-}
-
-rule small(size integer) {
-  double(size) < context.data.limit
-}
-"""
 
 
 @pytest.fixture(params=["memory", "postgres"])
@@ -50,19 +22,17 @@ def any_store(request: pytest.FixtureRequest) -> DatabaseSettings:
     return DatabaseSettings(DatabaseEngine.POSTGRES, postgres=PostgresSettings(request.getfixturevalue("database")))
 
 
-ON_BOTH = [
-    pytest.param(GrpcTransport.NATIVE, id="native"),
-    pytest.param(GrpcTransport.GRPCIO, id="grpcio"),
-]
-
-
 def pytest_configure(config: pytest.Config) -> None:
     config.addinivalue_line("markers", "both_transports: what uses ``transport`` runs on each")
 
 
 def pytest_generate_tests(metafunc: pytest.Metafunc) -> None:
+    """A quick run leaves grpcio to ``test_transports.py`` and to the tests that ask for ``ON_BOTH`` themselves."""
     if "transport" in metafunc.fixturenames and metafunc.definition.get_closest_marker("both_transports"):
-        metafunc.parametrize("transport", ON_BOTH, indirect=True)
+        native, grpcio = ON_BOTH
+        if metafunc.definition.path.name != "test_transports.py":
+            grpcio = pytest.param(*grpcio.values, id=grpcio.id, marks=pytest.mark.extended)
+        metafunc.parametrize("transport", [native, grpcio], indirect=True)
 
 
 @pytest.fixture

@@ -27,13 +27,13 @@ from ringward.model.snapshot import Snapshot
 from ringward.proto.base.v1 import service_pb2 as pb
 from ringward.proto.base.v1.base_pb2 import Entity, Subject
 from ringward.transport.native import NativeTransport
-from tests.api.rest.serving import check_by
 from tests.support import http2
 from tests.support.http2 import Wire, connected
+from tests.support.patience import PATIENCE_S
+from tests.support.rest import check_by
 
 CHECK = "/base.v1.Permission/Check"
 KEY = "a-key-for-batches"
-TIMEOUT_S = 20.0
 OK, INVALID, DEADLINE, NOT_FOUND, EXHAUSTED, INTERNAL, UNAVAILABLE, UNAUTHENTICATED = 0, 3, 4, 5, 8, 13, 14, 16
 NO_LIMITS = LimitSettings(calls_per_s=0)
 
@@ -163,7 +163,7 @@ async def serving(
     host = GrpcHost(edge, NativeTransport(), host="127.0.0.1", port=0, bounds=client_bounds(2**20))
     await host.start()
     try:
-        async with asyncio.timeout(TIMEOUT_S), connected(host.address) as wire:
+        async with asyncio.timeout(PATIENCE_S), connected(host.address) as wire:
             await wire.send(http2.opened())
             await wire.until_settled()
             yield wire, onlooker, admission

@@ -17,9 +17,9 @@ import trustme
 from ringward.api.settings import LimitSettings, PresharedSettings, RestSettings
 from ringward.node.node import open_node
 from ringward.node.settings import NodeSettings
-from tests.api.auth.conftest import RSA, oidc
 from tests.support.certificates import Files, issue, shown_by
-from tests.support.issuer import running_issuer
+from tests.support.issuer import RSA, oidc, running_issuer
+from tests.support.patience import PATIENCE_S
 
 KEY = "a-key-for-the-admission"
 TOLD = NodeSettings(host="127.0.0.1", grpc_port=0, grace_s=0.1, http=RestSettings(port=0))
@@ -75,7 +75,7 @@ async def test_a_renewed_certificate_is_shown_to_new_connections(tmp_path: Path)
     ca = trustme.CA()
     files = Files(tmp_path)
     files.write(issue(ca))
-    async with open_node(replace(TOLD, http_tls=files.settings())) as node, asyncio.timeout(20):
+    async with open_node(replace(TOLD, http_tls=files.settings())) as node, asyncio.timeout(PATIENCE_S):
         assert node.rest_url.startswith("https://")
         address = node.rest_url.removeprefix("https://")
         before = await shown_by(address)

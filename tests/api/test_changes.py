@@ -7,8 +7,8 @@ import pytest
 
 from ringward.node.node import open_node
 from ringward.proto.ringward.v1.changes_pb2 import ApplyRequest
-from tests.api.conftest import SCHEMA
-from tests.api.test_history import REASON, SETTINGS, client_of, history, post
+from tests.api.insight_calls import REASON, SETTINGS, client_of, history, post
+from tests.support.api import SCHEMA
 from tests.support.client import explanation, tuple_message
 
 DOC = {"type": "doc", "ids": ["1"]}

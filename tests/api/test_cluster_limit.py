@@ -37,9 +37,9 @@ from ringward.proto.base.v1 import service_pb2 as pb
 from tests.support.client import Client
 from tests.support.eventually import wait_until
 from tests.support.leaping_loop import leaping
+from tests.support.patience import PATIENCE_S
 from tests.support.redis import OwnRedis, redis_cluster, redis_server
 
-PATIENCE_S = 30.0
 RPC = "/base.v1.Permission/Check"
 KEY = "ringward:{ringward}:rate-limit"
 
@@ -339,7 +339,7 @@ async def test_an_outage_is_logged_once_however_long_and_one_slow_trip_not_at_al
 
 async def test_a_redis_cluster_keeps_the_limit_whichever_of_its_nodes_is_named() -> None:
     with redis_cluster() as (one, other):
-        async with asyncio.timeout(20), node_of(one, 3) as here, node_of(other, 3) as there:
+        async with asyncio.timeout(PATIENCE_S), node_of(one, 3) as here, node_of(other, 3) as there:
             for limit in (here, there):
                 while await passes(limit):
                     pass

@@ -26,6 +26,7 @@ from tests.support import http2
 from tests.support.dns_server import OwnDns, dns_server
 from tests.support.eventually import eventually
 from tests.support.http2 import connected
+from tests.support.patience import PATIENCE_S
 from tests.support.processes import free_port
 
 pytestmark = pytest.mark.both_transports
@@ -73,7 +74,7 @@ async def callers(dns: OwnDns, port: int) -> AsyncIterator[Counter[str]]:
 
         async def call() -> None:
             while True:
-                answers[(await list_tenants(b"", timeout=20)).continuous_token] += 1
+                answers[(await list_tenants(b"", timeout=PATIENCE_S)).continuous_token] += 1
 
         async with asyncio.TaskGroup() as group:
             calling = [group.create_task(call()) for _ in range(CALLERS)]
@@ -120,7 +121,7 @@ async def test_a_call_in_progress_on_an_old_connection_is_finished(transport: Gr
 
     async with node(transport, wait) as listener, connected(listener.address) as wire:
         await wire.send(http2.opened(), http2.call(1, LIST.name, b""))
-        async with asyncio.timeout(20):
+        async with asyncio.timeout(PATIENCE_S):
             while not wire.farewells:
                 await wire.take()
         may_answer.set()
@@ -141,4 +142,4 @@ async def test_a_call_that_goes_on_beyond_the_grace_is_cut_off(transport: GrpcTr
     async with node(transport, wait, grace_s=0.1) as listener, connected(listener.address) as wire:
         await wire.send(http2.opened(), http2.call(1, LIST.name, b""))
         assert set(await wire.until_closed()) == {0}
-        await asyncio.wait_for(is_cancelled.wait(), 20)
+        await asyncio.wait_for(is_cancelled.wait(), PATIENCE_S)

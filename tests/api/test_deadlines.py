@@ -22,8 +22,8 @@ from ringward.node.settings import GrpcTransport, NodeSettings
 from ringward.node.transports import Transports
 from ringward.proto.base.v1 import service_pb2 as pb
 from tests.support.client import tuple_message
+from tests.support.patience import PATIENCE_S
 
-TIMEOUT_S = 10.0
 Use = Callable[[grpc.aio.Channel, float | None], Coroutine[Any, Any, None]]
 ROW = tuple_message("doc:1#view@user:ann")
 UNARY = pb.TenantListRequest()
@@ -78,7 +78,7 @@ async def serving(work: Work, admission: AdmissionControl, transport: GrpcTransp
     host = Transports(settings.grpc_transport).clients(settings, ApiContext(services, Health(ping), admission), None)
     await host.start()
     try:
-        async with asyncio.timeout(TIMEOUT_S), grpc.aio.insecure_channel(host.address) as channel:
+        async with asyncio.timeout(PATIENCE_S), grpc.aio.insecure_channel(host.address) as channel:
             yield channel
     finally:
         await host.stop(0.1)

@@ -3,10 +3,9 @@
 from __future__ import annotations
 
 import json
-from collections.abc import AsyncIterator, Sequence
+from collections.abc import AsyncIterator
 from dataclasses import replace
 from pathlib import Path
-from typing import Any
 
 import aiohttp
 import asyncpg
@@ -28,10 +27,10 @@ from ringward.proto.base.v1 import service_pb2
 from ringward.proto.ringward.v1 import insight_pb2 as pb
 from ringward.storage.postgres.settings import PostgresSettings
 from ringward.telemetry.destinations import Destination, ExporterValues, Signal
-from tests.api.conftest import SCHEMA
+from tests.api.insight_calls import logged, records
+from tests.support.api import SCHEMA
 from tests.support.client import Client, check_request, context, explanation
 from tests.support.collector import Collector, values_of
-from tests.support.eventually import eventually
 from tests.support.postgres import Databases
 
 NODE = NodeSettings(host="127.0.0.1", grpc_port=0, grace_s=0.1)
@@ -59,28 +58,6 @@ async def channel(
     finally:
         if name:
             databases.remove(name)
-
-
-async def records(channel: grpc.aio.Channel, **wanted: Any) -> list[pb.Decision]:
-    call = channel.unary_stream(
-        "/ringward.v1.Insight/Decisions",
-        request_serializer=pb.DecisionsRequest.SerializeToString,
-        response_deserializer=pb.DecisionsResponse.FromString,
-    )
-    return [response.decision async for response in call(pb.DecisionsRequest(tenant_id="t1", **wanted))]
-
-
-async def logged(channel: grpc.aio.Channel, count: int, **wanted: Any) -> Sequence[pb.Decision]:
-    """That many records, which come a moment after the answers."""
-    found: list[pb.Decision] = []
-
-    async def are_there() -> bool:
-        found[:] = await records(channel, **wanted)
-        return len(found) >= count
-
-    await eventually(are_there)
-    assert len(found) == count
-    return found
 
 
 async def test_checks_of_every_kind_are_recorded_with_what_decided(channel: grpc.aio.Channel) -> None:

@@ -33,8 +33,8 @@ from ringward.model.snapshot import Snapshot, encode_snap_token
 from ringward.model.tuples import EntityRef, RelationTuple, SubjectRef
 from ringward.proto.base.v1 import service_pb2 as pb
 from ringward.storage.sqlite import SqliteStorage
-from tests.cluster.invoker.pipeline import GRANT, MEMBERSHIP, SCHEMA, question, request, write
 from tests.support.eventually import wait_until
+from tests.support.pipeline import GRANT, MEMBERSHIP, SCHEMA, question, request, write
 from tests.support.two_stacks import ME, PEER, TwoStacks
 
 ANN, DOC = SubjectRef("user", "ann"), EntityRef("doc", "1")

@@ -21,7 +21,7 @@ from ringward.api.settings import InsightSettings, PresharedSettings
 from ringward.node.node import open_node
 from ringward.node.settings import GrpcTransport, NodeSettings
 from ringward.proto.served import SERVICE_FILES
-from tests.api.conftest import SCHEMA
+from tests.support.api import SCHEMA
 from tests.support.client import TENANT, Client
 from tests.support.messages import messages
 

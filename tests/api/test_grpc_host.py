@@ -17,6 +17,7 @@ from ringward.model.errors import Unavailable
 from ringward.node.node import open_node
 from ringward.node.settings import NodeSettings
 from tests.support.client import Client, check_request, context
+from tests.support.patience import PATIENCE_S
 
 pytestmark = pytest.mark.both_transports
 
@@ -133,7 +134,7 @@ async def test_who_watches_what_is_not_served_is_told_so_once(channel: grpc.aio.
 async def test_a_watched_health_tells_the_state_at_once(channel: grpc.aio.Channel) -> None:
     stub: Any = HealthStub(channel)
     call = stub.Watch(HealthCheckRequest())
-    async with asyncio.timeout(10):
+    async with asyncio.timeout(PATIENCE_S):
         async for response in call:
             assert response.status == HealthCheckResponse.SERVING
             break

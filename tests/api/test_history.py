@@ -3,37 +3,23 @@
 from __future__ import annotations
 
 import asyncio
-import json
-from contextlib import closing
 from dataclasses import replace
 from datetime import UTC, datetime
-from http.client import HTTPConnection
 
 import grpc
 import pytest
 
-from ringward.api.settings import InsightSettings, PresharedSettings, RestSettings
-from ringward.model.history import CHANGE_REASON, encode_reason
+from ringward.model.history import encode_reason
 from ringward.node.node import open_node
-from ringward.node.settings import DatabaseEngine, DatabaseSettings, GarbageCollection, GrpcTransport, NodeSettings
+from ringward.node.settings import DatabaseEngine, DatabaseSettings, GarbageCollection, GrpcTransport
 from ringward.proto.base.v1 import base_pb2 as base
 from ringward.proto.base.v1 import service_pb2 as pb
-from ringward.proto.ringward.v1 import backup_pb2, insight_pb2
+from ringward.proto.ringward.v1 import backup_pb2
 from ringward.storage.postgres.settings import PostgresSettings
-from tests.api.conftest import SCHEMA
-from tests.api.test_insight import explain
-from tests.support.client import Client, tuple_message
+from tests.api.insight_calls import REASON, SETTINGS, client_of, explain, history, post
+from tests.support.api import SCHEMA
+from tests.support.client import tuple_message
 from tests.support.patience import PATIENCE_S
-
-REASON = "Büro 移転: 100% 🙂"
-SETTINGS = NodeSettings(
-    host="127.0.0.1",
-    grpc_port=0,
-    grace_s=0.1,
-    http=RestSettings(port=0),
-    auth=PresharedSettings(("writer",)),
-    insight=InsightSettings(keys=("auditor",)),
-)
 
 
 @pytest.fixture(params=["native", "grpcio", "postgres"])
@@ -54,16 +40,6 @@ async def node(request, databases):
 async def channel(node):
     async with grpc.aio.insecure_channel(node.grpc_address) as opened:
         yield opened
-
-
-def client_of(channel, key="auditor", reason=REASON):
-    client = Client(channel, authorization=f"Bearer {key}")
-    client._metadata += ((CHANGE_REASON, encode_reason(reason)), ("x-request-id", "r-1"))
-    return client
-
-
-async def history(client, tenant="t1", **where):
-    return (await client.call("Insight.History", insight_pb2.HistoryRequest(tenant_id=tenant, **where))).entries
 
 
 async def revoke(client, text):
@@ -112,17 +88,6 @@ async def test_every_write_records_its_caller_request_and_reason(channel):
     with pytest.raises(grpc.aio.AioRpcError) as refused:
         await history(writer)
     assert refused.value.code() is grpc.StatusCode.PERMISSION_DENIED
-
-
-async def post(node, path, body, reason=""):
-    def send():
-        with closing(HTTPConnection(node.rest_url.removeprefix("http://"), timeout=PATIENCE_S)) as connection:
-            headers = {"authorization": "Bearer auditor", CHANGE_REASON: reason}
-            connection.request("POST", f"/v1/tenants/t1/{path}", json.dumps(body), headers)
-            response = connection.getresponse()
-            return response.status, json.load(response)
-
-    return await asyncio.to_thread(send)
 
 
 async def test_rest_takes_a_reason_encoded_or_not_and_refuses_a_bad_one(node):

@@ -12,23 +12,10 @@ from ringward.api.settings import DecisionLogSettings, RestSettings
 from ringward.node.node import open_node
 from ringward.proto.base.v1 import service_pb2 as pb
 from ringward.proto.ringward.v1 import insight_pb2
-from tests.api.test_decisions import logged
+from tests.api.insight_calls import logged
+from tests.support.api import IDS
 from tests.support.client import check_request, explanation
 
-# UTF-16 would sort the last two the other way round, and a locale most of the others.
-IDS = (
-    "'",
-    "/todos/{todoId}",
-    "100%",
-    "Zoe",
-    "a|b=c",
-    "jose\u0301",
-    "josé",
-    "o'brien@example.com",
-    "{a,b}",
-    "~",
-    "山田",
-)
 IDS += ("\uff21", "😀")
 LONGEST = "😀" * 256
 

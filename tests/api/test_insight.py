@@ -17,8 +17,9 @@ from ringward.proto.base.v1 import base_pb2 as base
 from ringward.proto.base.v1 import service_pb2
 from ringward.proto.ringward.v1 import insight_pb2 as pb
 from ringward.storage.postgres.settings import PostgresSettings
-from tests.api.conftest import SCHEMA
-from tests.support.client import Client, check_request, context, tuple_message
+from tests.api.insight_calls import explain, explanation_of
+from tests.support.api import SCHEMA
+from tests.support.client import Client, context, tuple_message
 from tests.support.postgres import Databases
 
 ALLOWED, DENIED = base.CHECK_RESULT_ALLOWED, base.CHECK_RESULT_DENIED
@@ -44,25 +45,6 @@ async def client(request: pytest.FixtureRequest, databases: Databases) -> AsyncI
     finally:
         if name:
             databases.remove(name)
-
-
-def explanation_of(question: str, **options: Any) -> pb.ExplainRequest:
-    """The request to explain ``doc:1#view@user:2``. options: of ``check_request``, and fields of an ExplainRequest."""
-    further = {name: options.pop(name) for name in ("paths", "at", "without") if name in options}
-    check = check_request(question, **options)
-    return pb.ExplainRequest(
-        tenant_id=check.tenant_id,
-        metadata=check.metadata,
-        entity=check.entity,
-        permission=check.permission,
-        subject=check.subject,
-        context=check.context,
-        **further,
-    )
-
-
-async def explain(client: Client, question: str, **options: Any) -> Any:
-    return await client.call("Insight.Explain", explanation_of(question, **options))
 
 
 async def refusal(client: Client, method: str, request: Any) -> tuple[StatusCode, str]:

@@ -13,6 +13,7 @@ import pytest
 from ringward.proto.base.v1 import base_pb2 as base
 from ringward.proto.base.v1 import service_pb2 as pb
 from tests.support.client import DEPTH, TENANT, Client, context, explanation
+from tests.support.patience import PATIENCE_S
 
 
 def entities_request(
@@ -155,7 +156,7 @@ async def test_a_client_that_leaves_a_stream_leaves_nothing_behind(client: Clien
     call = stream(channel, entities_request())
     assert (await call.read()).entity_id == "0"
     call.cancel()
-    async with asyncio.timeout(10):
+    async with asyncio.timeout(PATIENCE_S):
         while len(asyncio.all_tasks()) > before:  # noqa: ASYNC110 - there is no event for a task of somebody else's
             await asyncio.sleep(0.01)
 

@@ -28,9 +28,10 @@ from ringward.model.errors import AuthzError, InvalidRequest, LimitExceeded, Not
 from ringward.node.settings import GrpcTransport, NodeSettings
 from ringward.node.transports import Transports
 from ringward.proto.base.v1 import service_pb2 as pb
-from tests.api.conftest import ON_BOTH
-from tests.api.rest.serving import Rest, served, watch_by
+from tests.support.api import ON_BOTH
 from tests.support.eventually import eventually
+from tests.support.patience import PATIENCE_S
+from tests.support.rest import Rest, served, watch_by
 
 LIST = "/base.v1.Tenancy/List"
 STREAM = "/base.v1.Permission/LookupEntityStream"
@@ -39,7 +40,6 @@ REFLECTION = "/grpc.reflection.v1.ServerReflection/ServerReflectionInfo"
 LIST_PATH = "/v1/tenants/list"
 WATCH = "/base.v1.Watch/Watch"
 WATCH_PATH = "/v1/tenants/t1/watch"
-TIMEOUT_S = 20.0
 
 within: ContextVar[str] = ContextVar("within", default="")
 
@@ -72,7 +72,7 @@ class _OfRpc:
         within.set(f"call {self._onlooker.begun}")
 
         def ended(code: str, error: Exception | None, taken_s: float) -> None:
-            assert 0 < taken_s < TIMEOUT_S
+            assert 0 < taken_s < PATIENCE_S
             name = type(error).__name__ if error else ""
             self._onlooker.seen.append((self._transport.value, self._rpc, code, name))
 
@@ -135,7 +135,7 @@ async def serving(
     host = Transports(settings.grpc_transport).clients(settings, edge, None)
     await host.start()
     try:
-        async with asyncio.timeout(TIMEOUT_S):
+        async with asyncio.timeout(PATIENCE_S):
             yield host
     finally:
         await host.stop(0.1)

@@ -175,7 +175,7 @@ async def test_a_token_pins_the_snapshot_and_its_absence_means_head(client: Clie
 
 
 @pytest.mark.parametrize("token", ["noop", "!!", "OTk5OTk5OTk6MTpYOg==", "OTk5OTk5OTk6OTk5OTk5OTk6MTAwMDAwMDAwOg=="])
-async def test_a_token_that_cannot_be_ours_is_refused(client: Client, token: str) -> None:
+async def test_foreign_token_is_refused(client: Client, token: str) -> None:
     with pytest.raises(grpc.aio.AioRpcError) as refusal:
         await client.can("doc:a#view@user:ann", snap_token=token)
     assert refusal.value.code() is grpc.StatusCode.INVALID_ARGUMENT

@@ -16,7 +16,7 @@ from ringward.api.settings import LimitSettings, RestSettings
 from ringward.model.errors import LimitExceeded
 from ringward.node.node import open_node
 from ringward.node.settings import NodeSettings
-from tests.api.conftest import SCHEMA
+from tests.support.api import SCHEMA
 from tests.support.client import Client, check_request, context
 from tests.support.patience import PATIENCE_S
 

@@ -15,7 +15,7 @@ from ringward.node.node import open_node
 from ringward.node.settings import GarbageCollection, NodeSettings
 from ringward.proto.base.v1 import base_pb2 as base
 from ringward.proto.base.v1 import service_pb2 as pb
-from tests.api.conftest import SCHEMA
+from tests.support.api import SCHEMA
 from tests.support.client import TENANT, Client, check_request, explanation
 from tests.support.eventually import eventually
 from tests.support.permify import permify_token

@@ -18,8 +18,9 @@ from ringward.node.node import Node, open_node
 from ringward.node.settings import GrpcTransport, NodeSettings
 from ringward.proto.base.v1 import base_pb2 as base
 from ringward.proto.base.v1 import service_pb2 as pb
-from tests.api.rest.serving import client_of
 from tests.support.client import Client, check_request, explanation
+from tests.support.patience import PATIENCE_S
+from tests.support.rest import client_of
 
 SCHEMA = "entity user {} entity doc { relation viewer @user  permission view = viewer }"
 ANN = "doc:1#view@user:ann"
@@ -159,7 +160,7 @@ async def test_a_stream_opens_with_its_age(client: Client, node: Node) -> None:
     await client.answer("Permission.Check", check_request(ANN))
     async with grpc.aio.insecure_channel(node.grpc_address) as channel:
         call: Any = channel.unary_stream("/base.v1.Permission/LookupEntityStream")
-        stream = call(lookup().SerializeToString(), metadata=((MAX_STALENESS, "30"),), timeout=10)
+        stream = call(lookup().SerializeToString(), metadata=((MAX_STALENESS, "30"),), timeout=PATIENCE_S)
         assert len([message async for message in stream]) == 1
         assert float(dict(await stream.initial_metadata())["ringward-staleness"]) > 0
 
@@ -175,7 +176,7 @@ async def test_http_has_the_same_headers(client: Client, node: Node) -> None:
     await client.answer("Permission.Check", check_request(ANN))
     body = {"metadata": {"depth": 20}, "entity": {"type": "doc", "id": "1"}, "permission": "view"}
     body["subject"] = {"type": "user", "id": "ann"}
-    async with client_of(node.rest_url) as rest, asyncio.timeout(10):
+    async with client_of(node.rest_url) as rest, asyncio.timeout(PATIENCE_S):
         path = "/v1/tenants/t1/permissions/check"
         for text, status, is_reported in (("30", 200, True), ("0", 200, False), ("soon", 400, False)):
             async with rest.session.post(node.rest_url + path, json=body, headers={MAX_STALENESS: text}) as answer:

@@ -25,8 +25,8 @@ from ringward.node.settings import GrpcTransport, NodeSettings
 from ringward.proto.base.v1 import service_pb2 as pb
 from tests.support.certificates import Files, chain_of, issue, shown_by
 from tests.support.client import Client
+from tests.support.patience import PATIENCE_S
 
-TIMEOUT_S = 20.0
 Told = Callable[..., NodeSettings]
 
 pytestmark = pytest.mark.both_transports
@@ -82,7 +82,7 @@ async def client_of(address: str, credentials: grpc.ChannelCredentials) -> Async
 
 async def answers(client: Client) -> bool:
     try:
-        await client.call("Tenancy.List", pb.TenantListRequest(), timeout_s=TIMEOUT_S)
+        await client.call("Tenancy.List", pb.TenantListRequest(), timeout_s=PATIENCE_S)
     except grpc.aio.AioRpcError as refusal:
         if refusal.code() is grpc.StatusCode.UNAVAILABLE:
             return False
@@ -134,7 +134,7 @@ async def test_nothing_older_than_tls_1_2_is_spoken(told: Told, files: Files) ->
 
 
 async def until_shown(address: str, leaf: trustme.LeafCert) -> None:
-    async with asyncio.timeout(TIMEOUT_S):
+    async with asyncio.timeout(PATIENCE_S):
         while await shown_by(address) != der_of(leaf):
             await asyncio.sleep(0.01)
 
@@ -221,7 +221,7 @@ async def test_the_watch_outlives_a_bug(files: Files, ca: trustme.CA, monkeypatc
         raise RuntimeError("a bug")
 
     tls = ListenerTls(files.settings(check_interval_s=0.001))
-    async with asyncio.timeout(TIMEOUT_S), kept_running(tls.follow_files):
+    async with asyncio.timeout(PATIENCE_S), kept_running(tls.follow_files):
         with monkeypatch.context() as patch, capture_logs() as logs:
             patch.setattr("ringward.api.tls.Identity.read", broken)
             while not logs:

@@ -33,6 +33,7 @@ from ringward.proto.base.v1 import service_pb2 as pb
 from tests.support import http2
 from tests.support.eventually import eventually
 from tests.support.http2 import Answer, Kind, connected
+from tests.support.patience import PATIENCE_S
 
 pytestmark = pytest.mark.both_transports
 
@@ -42,7 +43,6 @@ HEALTH = "/grpc.health.v1.Health/Check"
 WATCH_HEALTH = "/grpc.health.v1.Health/Watch"
 REFLECTION = "/grpc.reflection.v1.ServerReflection/ServerReflectionInfo"
 LARGE_BYTES = 6 * 2**20
-TIMEOUT_S = 20.0
 MOST_BYTES = 100_000
 
 Answering = Callable[[Message], Awaitable[Message]]
@@ -83,7 +83,7 @@ async def serving(
     )
     await host.start()
     try:
-        async with asyncio.timeout(TIMEOUT_S):
+        async with asyncio.timeout(PATIENCE_S):
             yield host
     finally:
         await host.stop(0.1)
@@ -125,7 +125,7 @@ async def ask(channel: grpc.aio.Channel, method: str, request: Message, **option
     return bytes(await call(request.SerializeToString(), **options))
 
 
-async def test_what_the_transport_refuses_itself_is_counted() -> None:
+async def test_transport_refusals_are_counted() -> None:
     async with serving(GrpcTransport.NATIVE) as host:
         assert set(host.refused.values()) == {0}
         not_post = [(b":method", b"GET"), *http2.request(LIST)[1:]]
@@ -140,7 +140,7 @@ async def test_what_the_transport_refuses_itself_is_counted() -> None:
         assert counted == {"not_grpc": 1, "unimplemented": 1, "too_large": 1, "malformed": 1}
 
 
-async def test_a_compression_nobody_knows_is_refused(transport: GrpcTransport) -> None:
+async def test_unknown_compression_is_refused(transport: GrpcTransport) -> None:
     async with serving(transport) as host:
         answer = await answered(host, http2.call(1, LIST, b"", (b"grpc-encoding", b"br")))
         code = grpc.StatusCode.UNIMPLEMENTED if transport is GrpcTransport.NATIVE else grpc.StatusCode.INTERNAL
@@ -148,7 +148,7 @@ async def test_a_compression_nobody_knows_is_refused(transport: GrpcTransport) -
 
 
 @pytest.mark.parametrize("text", [b"", b"abc", b"5", b"-1S", b"1s", b"1.5S"])
-async def test_a_deadline_nobody_can_read_is_an_error(transport: GrpcTransport, text: bytes) -> None:
+async def test_malformed_deadline_is_an_error(transport: GrpcTransport, text: bytes) -> None:
     async with serving(transport) as host:
         answer = await answered(host, http2.call(1, LIST, b"", (b"grpc-timeout", text)))
         assert answer.code == grpc.StatusCode.INTERNAL.value[0]
@@ -163,7 +163,7 @@ async def test_deadlines_in_any_unit_are_kept(transport: GrpcTransport, text: by
 
 
 @pytest.mark.parametrize("method", [HEALTH, REFLECTION])
-async def test_what_is_no_message_of_health_or_reflection_is_no_bug_of_ours(
+async def test_malformed_health_and_reflection_requests_are_client_errors(
     transport: GrpcTransport, method: str
 ) -> None:
     async with serving(transport) as host:
@@ -191,7 +191,7 @@ async def test_a_message_over_the_limit_is_refused_before_it_has_come(transport:
 # --- answers ---
 
 
-async def test_a_refusal_is_told_in_full(transport: GrpcTransport) -> None:
+async def test_refusal_has_all_its_details(transport: GrpcTransport) -> None:
     error = InvalidRequest("é: 100 % \N{SNOWMAN}\n and\ta line")
 
     async def refuse(_: Message) -> Message:
@@ -273,7 +273,7 @@ async def test_a_burst_that_arrives_while_the_node_is_busy_loses_no_call(transpo
         assert {(await wire.answer(number)).code for wire in (one, other) for number in numbers} == {0}
 
 
-async def test_a_connection_has_so_many_calls_at_once(transport: GrpcTransport) -> None:
+async def test_concurrent_calls_of_a_connection_are_limited(transport: GrpcTransport) -> None:
     begun = 0
     may_answer = asyncio.Event()
 
@@ -307,7 +307,7 @@ async def test_calls_cancelled_before_they_were_seen_harm_no_others(transport: G
 
 
 @pytest.mark.parametrize("method", [HEALTH, WATCH_HEALTH, REFLECTION])
-async def test_requests_of_services_for_everybody_are_small(transport: GrpcTransport, method: str) -> None:
+async def test_unauthenticated_services_accept_only_small_requests(transport: GrpcTransport, method: str) -> None:
     request = HealthCheckRequest(service="x" * 5_000).SerializeToString()
     async with serving(transport) as host:
         answer = await answered(host, http2.call(1, method, request))
@@ -356,7 +356,7 @@ async def test_a_reflection_stream_ends_when_nothing_is_asked_for_a_while(
         assert await (await reflecting(channel)).code() is grpc.StatusCode.OK
 
 
-async def test_a_client_that_opens_all_streams_leaves_others_theirs(
+async def test_one_client_cannot_use_up_the_streams_of_others(
     transport: GrpcTransport, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr("ringward.api.grpc_host.MAX_WAITING_STREAMS", 3)
@@ -368,14 +368,14 @@ async def test_a_client_that_opens_all_streams_leaves_others_theirs(
             pass
 
 
-async def test_streams_that_only_wait_do_not_hold_up_the_end(transport: GrpcTransport) -> None:
+async def test_idle_streams_do_not_delay_shutdown(transport: GrpcTransport) -> None:
     async with serving(transport) as host, open_channel(host) as channel:
         watch: Any = channel.unary_stream(WATCH_HEALTH)
         watching = watch(b"")
         await watching.read()
         idle = await reflecting(channel)
-        async with asyncio.timeout(TIMEOUT_S / 2):
-            await host.stop(TIMEOUT_S)
+        async with asyncio.timeout(PATIENCE_S / 2):
+            await host.stop(PATIENCE_S)
         for stream in (watching, idle):
             assert await stream.code() is grpc.StatusCode.UNAVAILABLE
 
@@ -458,7 +458,7 @@ async def test_a_server_that_stops_ends_what_is_running_and_takes_nothing_new(tr
         await idle.until_settled()
         running = asyncio.ensure_future(ask(channel, LIST, pb.TenantListRequest()))
         await begun.wait()
-        stopping = asyncio.ensure_future(host.stop(TIMEOUT_S))
+        stopping = asyncio.ensure_future(host.stop(PATIENCE_S))
         assert 0 in await idle.until_closed()
         await eventually(lambda: is_refused(host.address))  # grpcio may close its port just after its connections
         await channel.wait_for_state_change(grpc.ChannelConnectivity.READY)  # until it hears, it may still be answered
@@ -470,7 +470,7 @@ async def test_a_server_that_stops_ends_what_is_running_and_takes_nothing_new(tr
         await stopping
 
 
-async def test_a_call_that_does_not_end_in_time_is_told_so(transport: GrpcTransport) -> None:
+async def test_call_that_outlasts_the_grace_gets_a_status(transport: GrpcTransport) -> None:
     begun = asyncio.Event()
 
     async def wait(_: Message) -> Message:
@@ -487,7 +487,7 @@ async def test_a_call_that_does_not_end_in_time_is_told_so(transport: GrpcTransp
         assert ended.value.code() in (grpc.StatusCode.UNAVAILABLE, grpc.StatusCode.CANCELLED)
 
 
-async def test_a_client_that_takes_nothing_holds_up_the_end_for_no_longer_than_the_grace(
+async def test_stalled_client_delays_shutdown_by_the_grace_at_most(
     transport: GrpcTransport,
 ) -> None:
     begun, ended = asyncio.Event(), asyncio.Event()
@@ -508,7 +508,7 @@ async def test_a_client_that_takes_nothing_holds_up_the_end_for_no_longer_than_t
             await ended.wait()
 
 
-async def test_an_authority_that_is_none_is_refused_by_the_native_transport_alone(transport: GrpcTransport) -> None:
+async def test_only_the_native_transport_refuses_an_invalid_authority(transport: GrpcTransport) -> None:
     """As C-core's client makes one of a target that lists addresses; its HTTP/2 library refuses it."""
     options = [("grpc.default_authority", "127.0.0.1:1,127.0.0.1:2")]
     async with serving(transport) as host, grpc.aio.insecure_channel(host.address, options) as channel:

@@ -21,10 +21,10 @@ from ringward.proto.base.v1 import base_pb2 as base
 from ringward.proto.base.v1 import service_pb2 as pb
 from ringward.storage.base import Change, ChangeKind, Commit
 from ringward.storage.sqlite.feed import SqliteChangeReader
-from tests.api.conftest import SCHEMA
+from tests.support.api import SCHEMA
 from tests.support.client import TENANT, Client, explanation, tuple_message
+from tests.support.patience import PATIENCE_S
 
-TIMEOUT_S = 20.0
 OFTEN_S = 0.05
 SIGNS = {base.DataChange.OPERATION_CREATE: "+", base.DataChange.OPERATION_DELETE: "-"}
 
@@ -49,7 +49,7 @@ class Watcher:
         )(pb.WatchRequest(tenant_id=tenant, snap_token=snap_token))
 
     async def next(self) -> pb.WatchResponse:
-        async with asyncio.timeout(TIMEOUT_S):
+        async with asyncio.timeout(PATIENCE_S):
             response: pb.WatchResponse = await self.call.read()
         return response
 
@@ -75,7 +75,7 @@ class Watcher:
 async def watching(channel: grpc.aio.Channel, snap_token: str = "", tenant: str = TENANT) -> AsyncIterator[Watcher]:
     """A stream that stands; what is written from now on comes."""
     watcher = Watcher(channel, snap_token, tenant)
-    async with asyncio.timeout(TIMEOUT_S):
+    async with asyncio.timeout(PATIENCE_S):
         await watcher.call.initial_metadata()
     yield watcher
     watcher.call.cancel()
@@ -102,7 +102,7 @@ async def delete(client: Client, entity_id: str) -> str:
 
 
 async def turns_until(is_so: Callable[[], bool]) -> None:
-    async with asyncio.timeout(TIMEOUT_S):
+    async with asyncio.timeout(PATIENCE_S):
         while not is_so():  # noqa: ASYNC110 - what is waited for has no event
             await asyncio.sleep(0.001)
 
@@ -135,7 +135,7 @@ async def test_each_transaction_is_one_message_in_order_tuples_first(channel: gr
     assert [message.changes.snap_token for message in messages] == tokens
 
 
-async def test_nothing_of_other_tenants_is_told(channel: grpc.aio.Channel, client: Client) -> None:
+async def test_other_tenants_changes_are_not_sent(channel: grpc.aio.Channel, client: Client) -> None:
     await client.write_schema(SCHEMA, "t2")
     async with watching(channel) as watcher, watching(channel, tenant="t2") as other:
         await client.write("doc:a#viewer@user:1", tenant="t2")
@@ -166,7 +166,7 @@ async def test_a_message_of_many_changes_is_made_in_turns() -> None:
 # --- where it begins ---
 
 
-async def test_a_stream_without_a_token_begins_when_it_stands(channel: grpc.aio.Channel, client: Client) -> None:
+async def test_stream_without_a_token_starts_when_it_is_opened(channel: grpc.aio.Channel, client: Client) -> None:
     await client.write("doc:before#viewer@user:1")
     for i in range(20):
         async with watching(channel) as watcher:
@@ -175,9 +175,7 @@ async def test_a_stream_without_a_token_begins_when_it_stands(channel: grpc.aio.
 
 
 @pytest.mark.extended
-async def test_every_token_leads_to_all_that_came_after_it_while_writers_go_on(
-    channel: grpc.aio.Channel, client: Client
-) -> None:
+async def test_every_token_resumes_without_gaps_during_writes(channel: grpc.aio.Channel, client: Client) -> None:
     writes = 150  # more than a tail keeps
 
     async def write() -> None:
@@ -190,7 +188,7 @@ async def test_every_token_leads_to_all_that_came_after_it_while_writers_go_on(
         return [(message.changes.snap_token, texts(message)) for message in messages]
 
     start = await client.write()
-    async with asyncio.timeout(TIMEOUT_S * 2), asyncio.TaskGroup() as group:
+    async with asyncio.timeout(PATIENCE_S), asyncio.TaskGroup() as group:
         group.create_task(write())
         first = group.create_task(follow(start, writes))
         resumed = []
@@ -212,21 +210,21 @@ async def test_the_contracts_short_form_of_a_token_is_accepted(channel: grpc.aio
 
 
 @pytest.mark.parametrize("token", ["nonsense", encode_snap_token(Snapshot.at_commit(99))])
-async def test_a_token_that_cannot_be_ours_is_refused(channel: grpc.aio.Channel, token: str) -> None:
+async def test_foreign_token_is_refused(channel: grpc.aio.Channel, token: str) -> None:
     refusal = await Watcher(channel, token).end()
     assert refusal.code() is grpc.StatusCode.INVALID_ARGUMENT
     assert "snap token" in explanation(refusal)
 
 
 async def test_a_token_behind_the_horizon_is_refused_and_says_so(node_settings: NodeSettings) -> None:
-    often = GarbageCollection(window_s=0.0, interval_s=0.01, timeout_s=TIMEOUT_S)
+    often = GarbageCollection(window_s=0.0, interval_s=0.01, timeout_s=PATIENCE_S)
     settings = replace(node_settings, database=replace(node_settings.database, garbage_collection=often))
     async with open_node(settings) as node, grpc.aio.insecure_channel(node.grpc_address) as channel:
         client = Client(channel)
         await client.write_schema(SCHEMA)
         old = await client.write("doc:a#viewer@user:1")
         await client.write("doc:b#viewer@user:1")
-        async with asyncio.timeout(TIMEOUT_S):
+        async with asyncio.timeout(PATIENCE_S):
             while await is_watchable(channel, old):
                 pass
         refusal = await Watcher(channel, old).end()
@@ -244,7 +242,7 @@ async def is_watchable(channel: grpc.aio.Channel, token: str) -> bool:
     return True
 
 
-async def test_a_node_that_does_not_serve_it_says_how_to_switch_it_on(node_settings: NodeSettings) -> None:
+async def test_disabled_watch_names_its_setting(node_settings: NodeSettings) -> None:
     settings = replace(node_settings, watch=WatchSettings())
     async with open_node(settings) as node, grpc.aio.insecure_channel(node.grpc_address) as channel:
         refusal = await Watcher(channel).end()
@@ -255,7 +253,7 @@ async def test_a_node_that_does_not_serve_it_says_how_to_switch_it_on(node_setti
 # --- while nothing happens ---
 
 
-async def test_an_idle_stream_brings_young_tokens(node_settings: NodeSettings) -> None:
+async def test_idle_stream_sends_fresh_tokens(node_settings: NodeSettings) -> None:
     settings = replace(node_settings, watch=WatchSettings(enabled=True, heartbeat_interval_s=OFTEN_S))
     async with open_node(settings) as node, grpc.aio.insecure_channel(node.grpc_address) as channel:
         client = Client(channel)
@@ -279,7 +277,7 @@ async def test_an_idle_stream_brings_young_tokens(node_settings: NodeSettings) -
 # --- how it ends ---
 
 
-async def test_a_client_that_leaves_leaves_nothing_behind(node_settings: NodeSettings) -> None:
+async def test_disconnect_frees_the_stream(node_settings: NodeSettings) -> None:
     async with open_node(node_settings) as node:
         async with grpc.aio.insecure_channel(node.grpc_address) as channel:
             await Client(channel).write_schema(SCHEMA)
@@ -294,7 +292,7 @@ async def test_a_client_that_leaves_leaves_nothing_behind(node_settings: NodeSet
 
 
 @pytest.mark.extended
-async def test_a_client_that_stops_reading_is_told_where_to_go_on(node_settings: NodeSettings) -> None:
+async def test_stalled_client_gets_a_token_to_resume_from(node_settings: NodeSettings) -> None:
     settings = replace(node_settings, watch=WatchSettings(enabled=True, stall_timeout_s=2.0))
     rows = [tuple_message(f"doc:{i}{'x' * 100}#viewer@user:{'y' * 100}{i}") for i in range(1000)]
     async with open_node(settings) as node, grpc.aio.insecure_channel(node.grpc_address) as channel:
@@ -323,7 +321,7 @@ async def test_a_client_that_stops_reading_is_told_where_to_go_on(node_settings:
 
 
 @pytest.mark.extended
-async def test_a_stalled_client_that_leaves_leaves_nothing_behind(node_settings: NodeSettings) -> None:
+async def test_disconnect_of_a_stalled_client_frees_the_stream(node_settings: NodeSettings) -> None:
     settings = replace(node_settings, watch=WatchSettings(enabled=True, stall_timeout_s=OFTEN_S))
     async with open_node(settings) as node:
         async with grpc.aio.insecure_channel(node.grpc_address) as channel:
@@ -338,17 +336,17 @@ async def test_a_stalled_client_that_leaves_leaves_nothing_behind(node_settings:
 
 
 @pytest.mark.extended
-async def test_one_slow_client_holds_nobody_up(channel: grpc.aio.Channel, client: Client) -> None:
+async def test_slow_client_does_not_delay_others(channel: grpc.aio.Channel, client: Client) -> None:
     async with watching(channel), watching(channel) as fast:
         for i in range(200):
             await client.write(*(f"doc:{i}-{n}#viewer@user:{'y' * 60}" for n in range(50)))
             assert len(await fast.changes()) == 50
 
 
-async def test_a_node_that_stops_ends_its_streams_at_once_and_says_where_to_go_on(node_settings: NodeSettings) -> None:
-    async with asyncio.timeout(TIMEOUT_S), AsyncExitStack() as clients:
+async def test_shutdown_ends_streams_with_a_token_to_resume_from(node_settings: NodeSettings) -> None:
+    async with asyncio.timeout(PATIENCE_S), AsyncExitStack() as clients:
         running = AsyncExitStack()
-        node = await running.enter_async_context(open_node(replace(node_settings, grace_s=TIMEOUT_S * 2)))
+        node = await running.enter_async_context(open_node(replace(node_settings, grace_s=PATIENCE_S * 2)))
         channel = await clients.enter_async_context(grpc.aio.insecure_channel(node.grpc_address))
         client = Client(channel)
         await client.write_schema(SCHEMA)
@@ -363,7 +361,7 @@ async def test_a_node_that_stops_ends_its_streams_at_once_and_says_where_to_go_o
             assert explained in explanation(ended)
 
 
-async def test_a_stream_ends_before_its_connection_may_be_closed_and_says_where_to_go_on(
+async def test_stream_ends_with_a_token_before_the_connection_age(
     node_settings: NodeSettings,
 ) -> None:
     watch = WatchSettings(enabled=True, most_s=0.5)
@@ -377,7 +375,7 @@ async def test_a_stream_ends_before_its_connection_may_be_closed_and_says_where_
     assert f"go on from the snap token {responses[-1].changes.snap_token}" in explanation(ended)
 
 
-async def test_a_store_that_fails_ends_the_stream_without_its_words(
+async def test_store_failure_ends_the_stream_without_details(
     channel: grpc.aio.Channel, client: Client, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     async def fail(*_: object) -> list[Commit]:

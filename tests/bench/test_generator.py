@@ -36,7 +36,6 @@ def children() -> set[int]:
     return set(family(os.getpid())) - {os.getpid()}
 
 
-@pytest.mark.extended
 async def test_requests_are_sent_while_the_server_stalls_and_their_wait_is_latency() -> None:
     """The percentiles of a stall are tested on virtual time, in ``test_load.py``."""
     async with generating(server=StubServer(held_until=40)) as (generator, _):
@@ -47,7 +46,6 @@ async def test_requests_are_sent_while_the_server_stalls_and_their_wait_is_laten
     assert max(result.latencies_s) >= 39 / 200  # the first waited until the fortieth was due
 
 
-@pytest.mark.extended
 async def test_a_stretch_of_a_number_of_requests_makes_a_tenth_of_them_before() -> None:
     async with generating(processes=2) as (generator, server):
         for stretch in (1, 2):
@@ -64,7 +62,6 @@ async def test_a_number_of_requests_of_which_most_are_missing_is_no_measurement(
             await generator.measure()
 
 
-@pytest.mark.extended
 async def test_several_processes_share_the_load_and_none_asks_what_another_does() -> None:
     async with generating(processes=2) as (generator, server):
         for _ in "ab":
@@ -75,7 +72,6 @@ async def test_several_processes_share_the_load_and_none_asks_what_another_does(
     assert {int(body) % 2 for body in server.seen} == {0, 1}
 
 
-@pytest.mark.extended
 async def test_callers_that_do_not_suffice_for_all_processes_leave_some_at_rest() -> None:
     async with generating(processes=2) as (generator, server):
         await generator.warm_up(Schedule(0.2, callers=1), 0.0)
@@ -84,7 +80,6 @@ async def test_callers_that_do_not_suffice_for_all_processes_leave_some_at_rest(
     assert {int(body) % 2 for body in server.seen} == {0}
 
 
-@pytest.mark.extended
 async def test_what_a_workload_wants_asked_first_is_called_before_each_stretch_and_not_counted() -> None:
     async with generating(StubSource(warm=("first", BROKEN.decode()))) as (generator, server):
         for _ in "ab":
@@ -123,7 +118,6 @@ async def test_nobody_listening_is_errors_not_an_end() -> None:
     assert (result.completed, result.errors) == (0, {"UNAVAILABLE": 4})
 
 
-@pytest.mark.extended
 async def test_a_process_that_dies_is_told_and_none_is_left() -> None:
     before = children()
     async with generating(processes=2) as (generator, _):

@@ -21,7 +21,6 @@ def at_rate(system: str, rate_per_s: float = 1_000.0, **others: object) -> Resul
     return row("mixed", system, [sample(spread=0.5, completed=2_000)], loop="open", rate_per_s=rate_per_s, **others)  # type: ignore[arg-type]
 
 
-@pytest.mark.extended
 def test_systems_under_the_same_load_share_a_plot() -> None:
     one, other = map(texts, draw_plots([at_rate("ringward"), at_rate("openfga"), at_rate("openfga", 50.0)]))
     assert {"ringward", "openfga"} <= set(one)
@@ -32,7 +31,6 @@ def test_closed_loops_have_no_latency_plot() -> None:
     assert list(draw_plots([row()])) == []
 
 
-@pytest.mark.extended
 @pytest.mark.parametrize("size", ["depth", "members", "width", "tuples", "nodes"])
 def test_a_size_that_varies_has_two_plots(size: str) -> None:
     assert len(list(draw_plots([row(parameters={size: 1}), row(parameters={size: 100})]))) == 2
@@ -43,7 +41,6 @@ def test_a_size_that_does_not_vary_has_none() -> None:
     assert list(draw_plots([row(parameters={"popularity": each}) for each in ("zipf", "uniform")])) == []
 
 
-@pytest.mark.extended
 def test_rows_that_differ_in_more_than_the_size_are_not_in_one_plot() -> None:
     rows = [row(parameters={"tuples": size, "popularity": how}) for size in (1, 2) for how in ("zipf", "uniform")]
     assert len(list(draw_plots(rows))) == 4  # two figures of each popularity

@@ -54,7 +54,6 @@ def test_what_was_not_measured_has_no_section(tmp_path: Path) -> None:
     assert titles(report_of(bench_run(row()), tmp_path, Targets())) == ["Figures", "Systems"]
 
 
-@pytest.mark.extended
 def test_each_row_is_there_with_each_figure(tmp_path: Path) -> None:
     rows = [row(), row("nesting", parameters={"depth": 1}), row("nesting", parameters={"depth": 9})]
     markdown = report_of(bench_run(*rows), tmp_path)
@@ -85,7 +84,6 @@ def test_failures_are_in_a_warning(tmp_path: Path) -> None:
     assert "(UNAVAILABLE, WRONG)" in warning
 
 
-@pytest.mark.extended
 def test_a_late_load_generator_is_in_a_warning_if_it_spoils_latencies(tmp_path: Path) -> None:
     late = [sample(p50_ms=2, late_ms=1.5)]
     (warning,) = warnings(report_of(bench_run(row(samples=late, loop="open", rate_per_s=9.0)), tmp_path))
@@ -114,7 +112,6 @@ def test_ringward_is_shown_relative_to_other_systems(tmp_path: Path) -> None:
     assert "0.25" in cells[5:]
 
 
-@pytest.mark.extended
 def test_each_row_is_relative_to_its_own_baseline_and_each_peer(tmp_path: Path) -> None:
     systems = ("ringward", "ringward-baseline", "ringward-postgres", "ringward-postgres-baseline", "openfga")
     found = ratios(tmp_path, *(row("cached", system) for system in systems))
@@ -126,7 +123,6 @@ def test_each_row_is_relative_to_its_own_baseline_and_each_peer(tmp_path: Path) 
     ]
 
 
-@pytest.mark.extended
 def test_only_clusters_of_one_size_are_compared(tmp_path: Path) -> None:
     clusters = [
         row("cached", system, parameters={"nodes": nodes})
@@ -139,7 +135,6 @@ def test_only_clusters_of_one_size_are_compared(tmp_path: Path) -> None:
     ]
 
 
-@pytest.mark.extended
 def test_other_loads_are_not_compared(tmp_path: Path) -> None:
     assert ratios(tmp_path, row("cached"), row("never-seen", "openfga"), row("cached", "openfga", callers=4)) == []
 
@@ -153,7 +148,6 @@ def test_a_report_is_four_files_in_a_new_folder(tmp_path: Path) -> None:
     assert (folder / "report.html").read_text(encoding="utf-8").startswith("<!doctype html>")
 
 
-@pytest.mark.extended
 def test_a_later_report_replaces_the_earlier_and_no_other_file(tmp_path: Path) -> None:
     (tmp_path / "notes.txt").write_text("mine")
     write_report(bench_run(row()), [], tmp_path)
@@ -162,7 +156,6 @@ def test_a_later_report_replaces_the_earlier_and_no_other_file(tmp_path: Path) -
     assert "another" in (tmp_path / "report.md").read_text(encoding="utf-8")
 
 
-@pytest.mark.extended
 def test_a_report_that_cannot_be_written_leaves_the_earlier(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     write_report(bench_run(row()), [], tmp_path)
     before = {name: (tmp_path / name).read_bytes() for name in NAMES}
@@ -176,7 +169,6 @@ def test_a_report_that_cannot_be_written_leaves_the_earlier(tmp_path: Path, monk
     assert {path.name: path.read_bytes() for path in tmp_path.iterdir()} == before
 
 
-@pytest.mark.extended
 def test_a_file_in_place_of_the_folder_is_an_error(tmp_path: Path) -> None:
     (tmp_path / "file").write_text("")
     with pytest.raises(OSError, match="file"):
@@ -196,7 +188,6 @@ def html(tmp_path_factory: pytest.TempPathFactory) -> str:
     return (folder / "report.html").read_text(encoding="utf-8")
 
 
-@pytest.mark.extended
 def test_the_page_has_a_language_a_title_and_plots(html: str) -> None:
     page = taken_apart(html)
     assert page.one("html").attributes["lang"] == "en"
@@ -215,7 +206,6 @@ def test_the_page_loads_nothing_from_a_network(html: str) -> None:
     assert "@import" not in html
 
 
-@pytest.mark.extended
 def test_ids_are_unique(html: str) -> None:
     ids = [each.attributes["id"] for each in taken_apart(html).elements if "id" in each.attributes]
     assert len(ids) == len(set(ids))

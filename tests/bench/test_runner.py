@@ -70,7 +70,6 @@ class Session:
         await self._runner.run(workloads, self._systems)
 
 
-@pytest.mark.extended
 async def test_systems_take_turns_and_each_time_another_is_first(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -88,7 +87,6 @@ async def test_systems_take_turns_and_each_time_another_is_first(
     assert systems[0].folders != systems[1].folders
 
 
-@pytest.mark.extended
 async def test_results_have_rows_samples_systems_and_measures(tmp_path: Path) -> None:
     session = Session(tmp_path, StubSystem("a", parameters={"nodes": 2}))
     assert not session.results.complete
@@ -131,7 +129,6 @@ async def test_wrong_answers_are_not_measured(tmp_path: Path) -> None:
     assert "a answers True, b answers False" in problem
 
 
-@pytest.mark.extended
 async def test_a_system_that_cannot_be_loaded_does_not_affect_the_others(tmp_path: Path) -> None:
     session = Session(tmp_path, StubSystem("a", is_full=True), StubSystem("b"))
     await session.run(stub_workload("w"))
@@ -140,7 +137,6 @@ async def test_a_system_that_cannot_be_loaded_does_not_affect_the_others(tmp_pat
     assert session.results.complete
 
 
-@pytest.mark.extended
 async def test_a_workload_that_runs_out_of_operations_is_a_problem_and_the_next_is_measured(tmp_path: Path) -> None:
     session = Session(tmp_path, StubSystem("a"))
     await session.run(stub_workload("w", most=3), stub_workload("v"))
@@ -170,7 +166,6 @@ async def test_a_system_that_does_not_start_ends_the_run_and_stops_the_others(tm
     assert not session.results.complete
 
 
-@pytest.mark.extended
 async def test_an_interrupted_run_has_the_results_so_far(tmp_path: Path) -> None:
     system = StubSystem("a")
     session = Session(tmp_path, system, options=BenchOptions(runs=500, duration=0.1, warm_up=0.0))

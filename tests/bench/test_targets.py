@@ -128,7 +128,6 @@ def test_our_targets_are_valid_and_name_systems_there_are() -> None:
     assert others <= {*RINGWARD, *(f"{name}-baseline" for name in RINGWARD), *PEERS}
 
 
-@pytest.mark.extended
 def test_each_of_our_targets_selects_something_a_run_measures() -> None:
     rows = [
         row(

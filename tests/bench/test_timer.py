@@ -9,10 +9,11 @@ import time
 import pytest
 
 from ringward.bench.timer import PreciseTimer
+from tests.support.patience import PATIENCE_S
 
 
 async def test_it_is_never_early_and_finer_than_a_millisecond() -> None:
-    async with asyncio.timeout(60):
+    async with asyncio.timeout(PATIENCE_S):
         with PreciseTimer.open() as timer:
             on_time = 0
             while on_time < 20:  # a busy machine may be late, but not always; the loop's own timers would be

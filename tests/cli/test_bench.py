@@ -16,8 +16,8 @@ from ringward.bench.latency import encode_latencies, percentiles_ms
 from ringward.bench.results import BenchRun, ProcessUse, ResultRow, Sample, from_json, to_json
 from ringward.cli.main import main
 from ringward.version import install_command
-from tests.cli.program import RINGWARD, ROOT, finished, read_until, started
 from tests.support.patience import PATIENCE_S
+from tests.support.programs import RINGWARD, ROOT, finished, read_until, started
 
 SMALL = ("bench", "--tuples=300", "--system=ringward", "--warm-up=0.1")
 SLOW_FONTS = f"import threading; timer = threading.Timer; threading.Timer = lambda _, call: timer(0, call); {RINGWARD}"

@@ -9,9 +9,9 @@ from click.testing import CliRunner
 from ringward.bench.results import from_json
 from ringward.bench.workloads.drive import DriveData
 from ringward.cli.main import main
-from tests.cli.program import finished, node, read_until, started
 from tests.support.certificates import Files
 from tests.support.patience import PATIENCE_S
+from tests.support.programs import finished, node, read_until, started
 
 KEY = "open-sesame-hush-hush"
 SMALL = ("--tuples=3000", "--duration=0.5", "--warm-up=0.1", "--rate=100")

@@ -19,11 +19,11 @@ import pytest
 from click.testing import CliRunner, Result
 
 from ringward.cli.main import main
-from tests.cli.program import RINGWARD, ROOT, finished, read_until, started
 from tests.support.client import Client
 from tests.support.patience import PATIENCE_S
 from tests.support.postgres import Databases
 from tests.support.processes import free_ports
+from tests.support.programs import RINGWARD, ROOT, finished, read_until, started
 
 SCHEMA = "entity user {}\nentity doc {\n relation viewer @user\n permission view = viewer\n}"
 KEY = "a key of the cluster"

@@ -14,8 +14,8 @@ import pytest
 
 from ringward.config.sources import from_file
 from ringward.text.located_yaml import YamlMap, YamlNode, read_yaml
-from tests.cli.program import finished, read_until, started
 from tests.support.patience import PATIENCE_S
+from tests.support.programs import finished, read_until, started
 
 CONFIGURATIONS = Path(__file__).parent / "contract_files"
 SCENARIOS = Path(__file__).parents[1] / "scenarios"

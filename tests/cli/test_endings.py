@@ -17,10 +17,10 @@ from pathlib import Path
 
 import pytest
 
-from tests.cli.program import RINGWARD, ROOT, finished, read_until, started
 from tests.support.patience import PATIENCE_S
 from tests.support.postgres import PostgresServer, postgres_server
 from tests.support.processes import free_ports
+from tests.support.programs import RINGWARD, ROOT, finished, read_until, started
 from tests.support.root import as_root, command_of_root
 
 NAMES = itertools.count(1)
@@ -52,7 +52,7 @@ def over(server: PostgresServer, database: str) -> tuple[str, ...]:
 
 
 @pytest.mark.extended
-def test_while_it_waits_for_a_database_that_is_not_there(tmp_path: Path) -> None:
+def test_signal_stops_a_node_that_waits_for_an_absent_database(tmp_path: Path) -> None:
     (port,) = free_ports(1)
     uri = f"postgres://nobody@127.0.0.1:{port}/none"
     with started("serve", *LISTENERS, "--database-engine=postgres", f"--database-uri={uri}", home=tmp_path) as process:
@@ -65,7 +65,7 @@ def test_while_it_waits_for_a_database_that_is_not_there(tmp_path: Path) -> None
 
 
 @pytest.mark.extended
-def test_while_it_waits_for_a_database_that_says_nothing(tmp_path: Path) -> None:
+def test_signal_stops_a_node_that_waits_for_a_silent_database(tmp_path: Path) -> None:
     with socket.create_server(("127.0.0.1", 0)) as mute:
         uri = f"postgres://nobody@127.0.0.1:{mute.getsockname()[1]}/none?sslmode=disable"
         at = ("--database-engine=postgres", f"--database-uri={uri}", "--database-connect-timeout=1h")
@@ -80,7 +80,7 @@ def test_while_it_waits_for_a_database_that_says_nothing(tmp_path: Path) -> None
 
 
 @pytest.mark.extended
-def test_in_the_midst_of_a_migration(server: PostgresServer, database: str, tmp_path: Path) -> None:
+def test_signal_stops_a_node_during_a_migration(server: PostgresServer, database: str, tmp_path: Path) -> None:
     """Each step of it takes a while. What was done is undone, and the next start finds the database as it was."""
     server.execute(
         "CREATE FUNCTION rest() RETURNS event_trigger LANGUAGE plpgsql AS 'BEGIN PERFORM pg_sleep(2); END'", database
@@ -119,7 +119,9 @@ def test_killed_in_the_midst_of_a_migration(server: PostgresServer, database: st
 
 
 @pytest.mark.extended
-def test_while_another_migrates(server: PostgresServer, database: str, tmp_path: Path) -> None:
+def test_signal_stops_a_node_that_waits_for_anothers_migration(
+    server: PostgresServer, database: str, tmp_path: Path
+) -> None:
     lock = "SELECT pg_advisory_lock(x'72696E6777617264'::bigint)"
     with server_session(server, database, f"{lock}; SELECT pg_sleep(600)"):
         soon(lambda: is_so(server, database, "EXISTS (SELECT FROM pg_locks WHERE locktype = 'advisory' AND granted)"))
@@ -131,7 +133,7 @@ def test_while_another_migrates(server: PostgresServer, database: str, tmp_path:
 
 
 @pytest.mark.extended
-def test_twice_as_the_first_process_of_a_container(tmp_path: Path) -> None:
+def test_second_signal_stops_pid_1(tmp_path: Path) -> None:
     """To that one the system does nothing of its own accord, so it must end itself."""
     wait = "--server-drain-delay=1h"
     words = ("unshare", "--pid", "--fork", sys.executable, "-c", RINGWARD, "serve", *LISTENERS, wait)
@@ -148,7 +150,7 @@ def test_twice_as_the_first_process_of_a_container(tmp_path: Path) -> None:
 
 
 @pytest.mark.extended
-def test_with_output_that_nobody_reads_it_serves_and_stops(tmp_path: Path) -> None:
+def test_serves_and_stops_with_unread_output(tmp_path: Path) -> None:
     """Standard output and standard error are one pipe, which is full from the beginning."""
     reader, writer = os.pipe()
     fcntl(writer, F_SETPIPE_SZ, 4096)
@@ -176,7 +178,7 @@ def test_with_a_full_disk_for_its_output_it_serves_and_stops(tmp_path: Path) -> 
 
 
 @pytest.mark.extended
-def test_with_closed_output_it_serves_stops_and_writes_into_nothing_else(tmp_path: Path) -> None:
+def test_closed_output_is_not_redirected_into_another_file(tmp_path: Path) -> None:
     data = tmp_path / "x.db"
     (port,) = free_ports(1)
     words = [sys.executable, "-c", RINGWARD, "serve", *LISTENERS[1:], f"--grpc-port={port}", f"--database-uri={data}"]
@@ -189,7 +191,7 @@ def test_with_closed_output_it_serves_stops_and_writes_into_nothing_else(tmp_pat
 
 
 @pytest.mark.extended
-def test_where_it_is_read_no_word_is_lost(tmp_path: Path) -> None:
+def test_no_log_line_is_lost_if_output_is_read(tmp_path: Path) -> None:
     with started("serve", *LISTENERS, "--database-engine=memory", "--log-output=json", home=tmp_path) as process:
         read_until(process, "node started", from_stderr=True)
         process.send_signal(signal.SIGTERM)

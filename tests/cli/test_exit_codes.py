@@ -9,8 +9,8 @@ from pathlib import Path
 
 import pytest
 
-from tests.cli.program import RINGWARD, ROOT, started
 from tests.support.patience import PATIENCE_S
+from tests.support.programs import RINGWARD, ROOT, started
 
 SAMPLE = ROOT / "examples" / "drive.yaml"
 COMMANDS = [("version",), ("--help",), ("ast", str(SAMPLE)), ("validate", str(SAMPLE))]

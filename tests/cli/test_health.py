@@ -13,10 +13,10 @@ from pathlib import Path
 import pytest
 import trustme
 
-from tests.cli.program import finished, node, read_until, started
 from tests.support.certificates import Files, issue
 from tests.support.patience import PATIENCE_S
 from tests.support.processes import free_ports
+from tests.support.programs import finished, node, read_until, started
 
 ASKED = """
 import sys

@@ -20,9 +20,9 @@ from ringward.cli.main import main
 from ringward.demo.layout import USUAL_PORTS
 from ringward.demo.processes import Programs, run_to_end, running
 from ringward.model.errors import Misconfigured, Unavailable
-from tests.cli.program import ROOT, read_until, started
 from tests.support.patience import PATIENCE_S
 from tests.support.processes import free_port
+from tests.support.programs import ROOT, read_until, started
 
 
 @pytest.fixture

@@ -8,7 +8,7 @@ from click.testing import CliRunner
 
 from ringward.cli.main import main
 from ringward.version import installed_version
-from tests.cli.program import ROOT
+from tests.support.programs import ROOT
 
 COMMANDS = ["serve", "health", "quickstart", "validate", "ast", "config", "version", "completion"]
 

@@ -15,10 +15,10 @@ import pytest
 from click.testing import CliRunner, Result
 
 from ringward.cli.main import main
-from tests.cli.program import RINGWARD, ROOT, finished, started
 from tests.support.patience import PATIENCE_S
 from tests.support.postgres import PostgresServer, postgres_server
 from tests.support.processes import free_port
+from tests.support.programs import RINGWARD, ROOT, finished, started
 
 NAMES = itertools.count(1)
 STEPS = ("0001_tables.py", "0002_writer.py", "0003_decisions.py", "0004_history.py", "0005_schedule.py")

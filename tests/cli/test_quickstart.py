@@ -13,8 +13,8 @@ from ringward.cli.quickstart import _run
 from ringward.node.settings import NodeSettings
 from ringward.text.documents import read_document
 from ringward.validation.reader import read_validation_file
-from tests.cli.program import ROOT, finished, read_until, started
 from tests.support.patience import PATIENCE_S
+from tests.support.programs import ROOT, finished, read_until, started
 
 
 def test_once_it_answers_the_sample_and_stops(tmp_path: Path) -> None:

@@ -13,8 +13,8 @@ import uvloop
 
 from ringward.cli.running import open_many_files, run_until_signal
 from ringward.model.errors import StorageFailed, Unavailable
-from tests.cli.program import read_until, started
 from tests.support.patience import PATIENCE_S
+from tests.support.programs import read_until, started
 
 STUBBORN = """
 import asyncio

@@ -11,13 +11,15 @@ from pathlib import Path
 import trustme
 
 from ringward.cli.serve import reachable
-from tests.cli.program import finished, read_until, started
 from tests.support.certificates import Files, issue
 from tests.support.patience import PATIENCE_S
+from tests.support.programs import REAL_START, finished, read_until, started
 
 
-def test_it_says_what_runs_and_where_and_stops_on_sigterm(tmp_path: Path) -> None:
-    with started("serve", "--grpc-port=0", "--http-port=0", "--server-host=127.0.0.1", home=tmp_path) as process:
+def test_prints_its_addresses_and_stops_on_sigterm(tmp_path: Path) -> None:
+    with started(
+        "serve", "--grpc-port=0", "--http-port=0", "--server-host=127.0.0.1", home=tmp_path, code=REAL_START
+    ) as process:
         read_until(process, "ringward ")
         address = read_until(process, "gRPC").split()[1]
         data = read_until(process, "data").split()[1]
@@ -52,7 +54,7 @@ def test_with_json_each_line_is_an_event(tmp_path: Path) -> None:
     assert stdout == ""
 
 
-def test_it_says_how_the_door_is_closed(tmp_path: Path) -> None:
+def test_prints_tls_and_authentication(tmp_path: Path) -> None:
     files = Files(tmp_path)
     files.write(issue(trustme.CA()))
     arguments = ["--grpc-port=0", "--http-enabled=false", "--server-host=127.0.0.1", "--database-engine=memory"]
@@ -88,7 +90,7 @@ def test_a_taken_port_is_one_line_and_exit_code_1(tmp_path: Path) -> None:
     assert "Traceback" not in result.stderr
 
 
-def test_a_data_folder_that_cannot_be_is_one_line_and_exit_code_1(tmp_path: Path) -> None:
+def test_invalid_data_folder_is_one_line_and_exit_code_1(tmp_path: Path) -> None:
     (tmp_path / "file").write_text("", encoding="utf-8")
     result = finished("serve", "--grpc-port=0", f"--database-uri={tmp_path}/file/x.db", home=tmp_path)
 
@@ -97,7 +99,7 @@ def test_a_data_folder_that_cannot_be_is_one_line_and_exit_code_1(tmp_path: Path
     assert "Traceback" not in result.stderr
 
 
-def test_all_problems_of_the_configuration_are_told_before_anything_starts(tmp_path: Path) -> None:
+def test_all_configuration_errors_are_reported_before_the_start(tmp_path: Path) -> None:
     result = finished("serve", "--authn-enabled", "--grpc-port=x", home=tmp_path)
 
     assert result.returncode == 1
@@ -123,7 +125,7 @@ def test_it_says_where_metrics_and_profiles_are(tmp_path: Path) -> None:
                 assert answer.status == 200
 
 
-def test_a_metrics_port_in_use_is_told_in_one_line(tmp_path: Path) -> None:
+def test_metrics_port_in_use_is_reported_in_one_line(tmp_path: Path) -> None:
     with socket.create_server(("127.0.0.1", 0)) as taken:
         port = taken.getsockname()[1]
         arguments = ["--grpc-port=0", "--http-port=0", "--server-host=127.0.0.1", "--database-engine=memory"]

@@ -14,10 +14,10 @@ import pytest
 from google.protobuf.json_format import ParseDict
 
 from ringward.proto.base.v1 import service_pb2 as pb
-from tests.cli.program import finished, node, read_until
 from tests.support.client import Client
 from tests.support.eventually import wait_until
 from tests.support.patience import PATIENCE_S
+from tests.support.programs import finished, node, read_until
 
 SCHEMA = "entity user {}\nentity doc { relation owner @user }"
 QUESTION = "doc:1#owner@user:ann"

@@ -15,11 +15,11 @@ import pytest
 
 from ringward.proto.base.v1 import base_pb2 as base
 from ringward.proto.base.v1 import service_pb2 as pb
-from tests.cli.program import finished, read_until, started
 from tests.support.client import TENANT, Client
 from tests.support.patience import PATIENCE_S
 from tests.support.pgbouncer import pooled
 from tests.support.postgres import PostgresServer, postgres_server
+from tests.support.programs import finished, read_until, started
 
 NAMES = itertools.count(1)
 SCHEMA = "entity user {}\nentity doc {\n relation viewer @user\n permission view = viewer\n}"

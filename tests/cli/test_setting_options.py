@@ -13,7 +13,7 @@ from ringward.cli.setting_options import SettingsCommand, configuration_of
 from ringward.config.loading import Configuration, ValueSource
 from ringward.config.setting import Setting, ValueKind
 from ringward.config.settings_table import SETTINGS
-from tests.config.test_loading import other_text
+from tests.support.setting_values import other_text
 
 
 def configure(*arguments: str) -> Configuration:

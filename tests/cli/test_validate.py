@@ -6,40 +6,14 @@ import json
 from pathlib import Path
 
 import pytest
-from click.testing import CliRunner, Result
+from click.testing import CliRunner
 
 from ringward.cli.coverage import coverage
 from ringward.cli.validate import validate
+from tests.support.validation_files import SMALL, run, write
 from tests.support.workflow_commands import commands_in
 
 SAMPLE = Path(__file__).parents[2] / "examples" / "drive.yaml"
-
-SMALL = """
-schema: |
-  entity user {}
-  entity doc {
-    relation viewer @user
-    permission view = viewer
-  }
-relationships:
-  - doc:1#viewer@user:1
-scenarios:
-  - name: people
-    checks:
-      - entity: doc:1
-        subject: user:1
-        assertions: {view: true}
-"""
-
-
-def run(*sources: Path | str) -> Result:
-    return CliRunner().invoke(validate, [str(source) for source in sources], catch_exceptions=False)
-
-
-def write(folder: Path, text: str) -> Path:
-    path = folder / "f.yaml"
-    path.write_text(text, encoding="utf-8")
-    return path
 
 
 def test_the_sample_holds() -> None:

@@ -15,8 +15,8 @@ import pytest
 import trustme
 
 from tests.clients.environments import HERE, node_client, python_client
-from tests.clients.running_node import Addresses, running_node
 from tests.support.patience import PATIENCE_S
+from tests.support.running_node import Addresses, running_node
 
 ROOT = HERE.parents[1]
 KEY = "a-preshared-key"

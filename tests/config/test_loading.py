@@ -18,6 +18,7 @@ from ringward.config.setting import Setting, ValueKind
 from ringward.config.settings_table import SETTINGS, SETTINGS_BY_KEY
 from ringward.node.settings import DatabaseEngine, GarbageCollection, NodeSettings
 from ringward.storage.postgres.settings import PostgresSettings
+from tests.support.setting_values import other_text
 
 COLLECTION = "database.garbage_collection"
 
@@ -47,16 +48,6 @@ def write_file(folder: Path, texts: Mapping[str, str | list[str]]) -> Path:
     path = folder / "given.yaml"
     path.write_text(yaml.safe_dump(tree), encoding="utf-8")
     return path
-
-
-def other_text(setting: Setting) -> str:
-    """A text for the setting that is good and not its default."""
-    if setting.choices:
-        return setting.choices[-1]
-    samples = {ValueKind.SWITCH: "false", ValueKind.DURATION: "7m0s", ValueKind.SIZE: "7MiB", ValueKind.NUMBER: "7.5"}
-    if setting.key in ("server.http.enabled", "database.auto_migrate"):
-        return "false"
-    return "true" if setting.kind is ValueKind.SWITCH else samples.get(setting.kind, "7")
 
 
 @pytest.mark.parametrize("prefix", ["RINGWARD_", "PERMIFY_"])

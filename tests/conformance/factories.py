@@ -8,6 +8,8 @@ from pathlib import Path
 from tempfile import TemporaryDirectory
 from typing import Protocol
 
+import pytest
+
 from ringward.storage.base import Storage
 from ringward.storage.postgres.settings import PostgresSettings
 from ringward.storage.postgres.store import PostgresStorage
@@ -59,7 +61,11 @@ class PostgresFactory:
         return await PostgresStorage.open(self._settings)
 
 
-KINDS = ("sqlite-file", "sqlite-memory", "postgres")
+KINDS = (
+    "sqlite-file",
+    pytest.param("sqlite-memory", marks=pytest.mark.extended),
+    "postgres",
+)  # nodes of tests use memory
 DURABLE_KINDS = ("sqlite-file", "postgres")
 
 
@@ -71,14 +77,11 @@ class Factories:
 
     @contextmanager
     def of(self, kind: str) -> Iterator[StoreFactory]:
-        """A factory of one of the kinds, over an empty database that is removed when the context ends."""
+        """A factory of one of the kinds, over an empty database."""
         match kind:
             case "postgres":
-                name = self._databases.new()
-                try:
-                    yield PostgresFactory(self._databases.server.uri(name))
-                finally:
-                    self._databases.remove(name)
+                with self._databases.borrowed() as uri:
+                    yield PostgresFactory(uri)
             case "sqlite-file":
                 with TemporaryDirectory() as folder:
                     yield SqliteFileFactory(Path(folder))

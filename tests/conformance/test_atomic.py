@@ -15,8 +15,8 @@ from ringward.model.tuples import RelationTuple
 from ringward.storage.atomic import Precondition
 from ringward.storage.base import AtomicChange, ChangeKind, Changeset, RequiredSchema, Storage
 from ringward.storage.reads import AttributeFilter, TupleFilter
-from tests.conformance.examples import ALL, attributes, attributes_at, head_of, tuples, tuples_at
-from tests.conformance.history import State
+from tests.support.store_examples import ALL, attributes, attributes_at, head_of, tuples, tuples_at
+from tests.support.store_model import State
 
 PARENT = TupleFilter("doc", ["1"], "parent")
 

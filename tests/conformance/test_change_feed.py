@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Sequence
 from itertools import pairwise, product
 
 import pytest
@@ -13,30 +12,10 @@ from ringward.model.snapshot import Snapshot
 from ringward.model.tuples import RelationTuple
 from ringward.storage.base import Change, ChangeKind, Changeset, Commit, Storage
 from ringward.storage.reads import AttributeFilter, TupleFilter
-from tests.conformance.examples import attributes, head_of, tuples
 from tests.conformance.factories import DURABLE_KINDS, StoreFactory
-
-TIMEOUT_S = 10.0
-
-
-async def commits_of(store: Storage, since: Snapshot, *, tenant: str = "t1", most: int = 1000) -> list[Commit]:
-    """All commits after a snapshot, read in parts of ``most``."""
-    found: list[Commit] = []
-    while part := await store.feed.commits_since(tenant, since, most):
-        assert len(part) <= most
-        found += part
-        since = part[-1].snapshot
-    return found
-
-
-def texts(changes: Sequence[Change]) -> list[str]:
-    """``+`` for what came and ``-`` for what went."""
-    return [f"{'+' if change.operation is ChangeKind.CREATE else '-'}{change.item}" for change in changes]
-
-
-async def changes_since(store: Storage, since: Snapshot, tenant: str = "t1") -> list[list[str]]:
-    return [texts(commit.changes) for commit in await commits_of(store, since, tenant=tenant)]
-
+from tests.support.patience import PATIENCE_S
+from tests.support.store_examples import attributes, head_of, tuples
+from tests.support.store_reads import changes_since, commits_of, texts
 
 # --- what a commit tells ---
 
@@ -57,7 +36,7 @@ async def test_tuples_come_before_attributes_each_in_order_of_writing(store: Sto
     ]
 
 
-async def test_a_value_replaced_goes_right_before_its_successor_comes(store: Storage) -> None:
+async def test_replaced_value_is_deleted_right_before_its_successor_is_created(store: Storage) -> None:
     start = await store.write("t1", [Changeset((), attributes("doc:1$size|integer:1", "doc:2$size|integer:1"))])
     await store.write("t1", [Changeset((), attributes("doc:2$size|integer:2", "doc:1$size|integer:1"))])
     assert await changes_since(store, start) == [
@@ -65,7 +44,7 @@ async def test_a_value_replaced_goes_right_before_its_successor_comes(store: Sto
     ]
 
 
-async def test_what_is_deleted_goes_by_key_or_by_filter(store: Storage) -> None:
+async def test_deletions_by_key_and_by_filter_are_reported(store: Storage) -> None:
     written = tuples("doc:1#viewer@user:1", "doc:1#viewer@group:1#member", "doc:2#viewer@user:1")
     values = attributes("doc:1$size|integer:1", "doc:2$label|string:x")
     start = await store.write("t1", [Changeset(written, values)])
@@ -77,7 +56,7 @@ async def test_what_is_deleted_goes_by_key_or_by_filter(store: Storage) -> None:
     ]
 
 
-async def test_a_transaction_that_changes_nothing_is_told_without_changes(store: Storage) -> None:
+async def test_empty_transaction_is_reported_without_changes(store: Storage) -> None:
     start = await store.write("t1", [Changeset(tuples("doc:1#viewer@user:1"))])
     again = await store.write("t1", [Changeset(tuples("doc:1#viewer@user:1"), (), tuples("doc:9#viewer@user:1"))])
     nothing = await store.delete("t1", None, None)
@@ -86,7 +65,7 @@ async def test_a_transaction_that_changes_nothing_is_told_without_changes(store:
     assert all(commit.snapshot.covers(own) for commit, own in zip(commits, (again, nothing), strict=True))
 
 
-async def test_what_one_transaction_writes_and_deletes_is_never_told(store: Storage) -> None:
+async def test_item_written_and_deleted_in_one_transaction_is_not_reported(store: Storage) -> None:
     start = await head_of(store)
     row, value = tuples("doc:1#viewer@user:1"), attributes("doc:1$size|integer:1")
     await store.write("t1", [Changeset(row, value, row, [value[0].key])])
@@ -94,7 +73,7 @@ async def test_what_one_transaction_writes_and_deletes_is_never_told(store: Stor
     assert await changes_since(store, start) == [[], ["+doc:1$size|integer:2"]]
 
 
-async def test_schemas_bundles_and_the_register_of_tenants_are_not_told(store: Storage) -> None:
+async def test_schemas_bundles_and_tenants_are_not_in_the_feed(store: Storage) -> None:
     start = await head_of(store)
     await store.schemas.write("t1", "entity user {}")
     await store.bundles.write("t1", [])
@@ -102,7 +81,7 @@ async def test_schemas_bundles_and_the_register_of_tenants_are_not_told(store: S
     assert await changes_since(store, start) == []
 
 
-async def test_many_changes_of_one_transaction_are_told_whole_and_in_order(store: Storage) -> None:
+async def test_large_transaction_is_reported_whole_and_in_order(store: Storage) -> None:
     written = [RelationTuple("doc", str(i), "viewer", "user", "1") for i in range(3000)]
     start = await head_of(store)
     middle = await store.write("t1", [Changeset(written)])
@@ -117,7 +96,7 @@ async def test_many_changes_of_one_transaction_are_told_whole_and_in_order(store
 # --- where it begins and how it goes on ---
 
 
-async def test_the_feed_goes_on_from_every_snapshot_in_parts_of_any_size(store: Storage) -> None:
+async def test_feed_resumes_from_every_snapshot_with_any_page_size(store: Storage) -> None:
     snapshots = [await head_of(store)]
     for i in range(7):
         snapshots.append(await store.write("t1", [Changeset(tuples(f"doc:{i}#viewer@user:1"))]))
@@ -143,7 +122,7 @@ async def test_a_tenant_never_written_to_has_a_feed_like_any_other(store: Storag
     assert (commit.snapshot.covers(written), texts(commit.changes)) == (True, ["+doc:1#viewer@user:1"])
 
 
-async def test_nothing_of_other_tenants_is_told_and_their_snapshots_serve_as_well(store: Storage) -> None:
+async def test_other_tenants_changes_are_hidden_but_their_snapshots_work(store: Storage) -> None:
     start = await head_of(store)
     await store.write("t1", [Changeset(tuples("doc:1#viewer@user:1"))])
     theirs = await store.write("other", [Changeset(tuples("doc:2#viewer@user:1"))])
@@ -154,7 +133,7 @@ async def test_nothing_of_other_tenants_is_told_and_their_snapshots_serve_as_wel
     assert await changes_since(store, theirs, "other") == [["-doc:2#viewer@user:1"]]
 
 
-async def test_under_many_writers_every_transaction_is_told_once_in_the_order_of_snapshots(store: Storage) -> None:
+async def test_concurrent_transactions_are_reported_once_in_snapshot_order(store: Storage) -> None:
     start = await head_of(store)
     writers, each = 8, 25
 
@@ -173,7 +152,7 @@ async def test_under_many_writers_every_transaction_is_told_once_in_the_order_of
             found += await store.feed.commits_since("t1", since, 7)
         return found
 
-    async with asyncio.timeout(TIMEOUT_S * 3), asyncio.TaskGroup() as group:
+    async with asyncio.timeout(PATIENCE_S), asyncio.TaskGroup() as group:
         following = [group.create_task(follow()) for _ in range(2)]
         writing = [group.create_task(write(str(name))) for name in range(writers)]
         group.create_task(disturb())
@@ -189,7 +168,7 @@ async def test_under_many_writers_every_transaction_is_told_once_in_the_order_of
 # --- where it ends ---
 
 
-async def test_behind_the_horizon_there_is_no_feed_and_from_it_on_there_is(store: Storage) -> None:
+async def test_feed_starts_at_the_horizon(store: Storage) -> None:
     old = await store.write("t1", [Changeset(tuples("doc:1#viewer@user:1"))])
     new = await store.delete("t1", TupleFilter(), None)
     await store.collect_garbage(0)
@@ -202,7 +181,7 @@ async def test_behind_the_horizon_there_is_no_feed_and_from_it_on_there_is(store
 
 
 @pytest.mark.extended
-async def test_a_reading_overtaken_by_the_horizon_is_refused_not_cut_short(store: Storage) -> None:
+async def test_read_overtaken_by_the_horizon_fails_instead_of_truncating(store: Storage) -> None:
     start = await head_of(store)
     await store.write("t1", [Changeset([RelationTuple("doc", str(i), "viewer", "user", "1") for i in range(6000)])])
     await store.delete("t1", TupleFilter(), None)
@@ -220,7 +199,7 @@ async def test_a_reading_overtaken_by_the_horizon_is_refused_not_cut_short(store
     assert await read() is None
 
 
-async def test_what_a_deleted_tenant_had_is_refused_rather_than_left_out(store: Storage) -> None:
+async def test_snapshot_from_before_a_tenants_deletion_is_refused(store: Storage) -> None:
     await store.tenants.create("gone", "")
     before = await store.write("gone", [Changeset(tuples("doc:1#viewer@user:1"))])
     elsewhere = await store.write("t1", [Changeset(tuples("doc:1#viewer@user:1"))])
@@ -237,9 +216,9 @@ async def test_what_a_deleted_tenant_had_is_refused_rather_than_left_out(store: 
 # --- waiting ---
 
 
-async def test_waiting_ends_with_the_next_commit_for_all_who_wait(store: Storage) -> None:
+async def test_commit_wakes_all_waiters(store: Storage) -> None:
     start = await head_of(store)
-    async with asyncio.timeout(TIMEOUT_S), asyncio.TaskGroup() as group:
+    async with asyncio.timeout(PATIENCE_S), asyncio.TaskGroup() as group:
         waiting = [group.create_task(store.feed.wait_for_commit("t1", start)) for _ in range(10)]
         await asyncio.sleep(0)
         assert not any(task.done() for task in waiting)
@@ -247,14 +226,14 @@ async def test_waiting_ends_with_the_next_commit_for_all_who_wait(store: Storage
     assert len(await store.feed.commits_since("t1", start, 10)) == 1
 
 
-async def test_waiting_for_what_has_come_ends_at_once(store: Storage) -> None:
+async def test_wait_for_a_past_commit_returns_at_once(store: Storage) -> None:
     start = await head_of(store)
     await store.write("t1", [])
-    async with asyncio.timeout(TIMEOUT_S):
+    async with asyncio.timeout(PATIENCE_S):
         await store.feed.wait_for_commit("t1", start)
 
 
-async def test_the_end_of_a_tenant_wakes_who_waits_for_it(store: Storage) -> None:
+async def test_tenant_deletion_wakes_its_waiters(store: Storage) -> None:
     await store.tenants.create("gone", "")
     start = await head_of(store, "gone")
 
@@ -263,15 +242,15 @@ async def test_the_end_of_a_tenant_wakes_who_waits_for_it(store: Storage) -> Non
             await store.feed.wait_for_commit("gone", start)
             await store.feed.commits_since("gone", start, 1)
 
-    async with asyncio.timeout(TIMEOUT_S), asyncio.TaskGroup() as group:
+    async with asyncio.timeout(PATIENCE_S), asyncio.TaskGroup() as group:
         group.create_task(follow())
         assert await store.feed.commits_since("gone", start, 1) == []
         await store.tenants.delete("gone")
 
 
-async def test_one_who_stops_waiting_takes_nobody_along(store: Storage) -> None:
+async def test_cancelling_one_waiter_leaves_the_others(store: Storage) -> None:
     start = await head_of(store)
-    async with asyncio.timeout(TIMEOUT_S), asyncio.TaskGroup() as group:
+    async with asyncio.timeout(PATIENCE_S), asyncio.TaskGroup() as group:
         leaving, staying = (group.create_task(store.feed.wait_for_commit("t1", start)) for _ in range(2))
         await asyncio.sleep(0)
         leaving.cancel()
@@ -284,7 +263,7 @@ async def test_one_who_stops_waiting_takes_nobody_along(store: Storage) -> None:
 async def test_closing_ends_waiting_and_reading(factory: StoreFactory) -> None:
     store = await factory.open()
     start = await head_of(store)
-    async with asyncio.timeout(TIMEOUT_S):
+    async with asyncio.timeout(PATIENCE_S):
         waiting = [asyncio.create_task(store.feed.wait_for_commit(tenant, start)) for tenant in ("t1", "t1", "t2")]
         await asyncio.sleep(0)
         await store.close()
@@ -297,7 +276,7 @@ async def test_closing_ends_waiting_and_reading(factory: StoreFactory) -> None:
 
 
 @pytest.mark.parametrize("factory", DURABLE_KINDS, indirect=True)
-async def test_a_feed_goes_on_where_it_was_after_a_new_start(factory: StoreFactory) -> None:
+async def test_feed_resumes_after_a_restart(factory: StoreFactory) -> None:
     store = await factory.open()
     start = await store.write("t1", [Changeset(tuples("doc:1#viewer@user:1"))])
     await store.delete("t1", TupleFilter(), None)

@@ -12,8 +12,8 @@ from ringward.model.snapshot import Snapshot
 from ringward.model.tuples import RelationTuple
 from ringward.storage.base import Changeset, Storage
 from ringward.storage.reads import AttributeFilter, PageRequest, TupleFilter
-from tests.conformance.examples import ALL, attributes, attributes_at, head_of, tuples, tuples_at
 from tests.conformance.factories import DURABLE_KINDS, StoreFactory
+from tests.support.store_examples import ALL, attributes, attributes_at, head_of, tuples, tuples_at
 
 
 async def history(store: Storage) -> tuple[Snapshot, Snapshot]:

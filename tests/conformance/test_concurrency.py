@@ -11,8 +11,9 @@ from ringward.model.snapshot import Snapshot
 from ringward.model.tuples import SubjectRef
 from ringward.storage.base import Changeset, Storage
 from ringward.storage.reads import AttributeFilter, EntityRead, PageRequest, TupleFilter, Wanted
-from tests.conformance.examples import attributes, head_of, tuples, tuples_at
 from tests.conformance.factories import StoreFactory
+from tests.support.patience import PATIENCE_S
+from tests.support.store_examples import attributes, head_of, tuples, tuples_at
 
 _VIEWER = Wanted(memberships=("viewer",))
 
@@ -58,7 +59,7 @@ async def test_a_cancelled_write_is_whole_or_absent_and_the_store_goes_on(store:
         await asyncio.sleep(0)
     task.cancel()
     await asyncio.wait([task])
-    after = await asyncio.wait_for(store.write("t1", []), 10)
+    after = await asyncio.wait_for(store.write("t1", []), PATIENCE_S)
     assert len(await tuples_at(store, after)) in (0, 2)
     assert await tuples_at(store, after) == await tuples_at(store, await head_of(store))
     await store.ping()

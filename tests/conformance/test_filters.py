@@ -11,7 +11,8 @@ from hypothesis import strategies as st
 from ringward.model.tuples import RelationTuple
 from ringward.storage.base import Changeset, Storage
 from ringward.storage.reads import AttributeFilter, TupleFilter
-from tests.conformance.examples import (
+from tests.conformance.factories import KINDS, Factories, StoreFactory
+from tests.support.store_examples import (
     ALL,
     attribute_filters,
     attributes,
@@ -21,8 +22,7 @@ from tests.conformance.examples import (
     tuples,
     tuples_at,
 )
-from tests.conformance.factories import KINDS, Factories, StoreFactory
-from tests.conformance.history import State
+from tests.support.store_model import State
 
 _TUPLES = (
     "doc:1#viewer@user:1",

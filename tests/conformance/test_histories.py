@@ -26,7 +26,9 @@ from ringward.model.snapshot import Snapshot
 from ringward.storage.atomic import Precondition
 from ringward.storage.base import AtomicChange, Changeset, Storage
 from ringward.storage.reads import AttributeFilter, EntityRead, PageRequest, TupleFilter
-from tests.conformance.examples import (
+from tests.conformance.factories import KINDS, Factories, StoreFactory
+from tests.support.extended import scaled
+from tests.support.store_examples import (
     ALL,
     attribute_filters,
     changesets,
@@ -35,9 +37,7 @@ from tests.conformance.examples import (
     tenants,
     tuple_filters,
 )
-from tests.conformance.factories import KINDS, Factories, StoreFactory
-from tests.conformance.history import History
-from tests.support.extended import scaled
+from tests.support.store_model import History
 
 T = TypeVar("T")
 

@@ -15,25 +15,12 @@ from ringward.storage.postgres.history import PostgresHistory
 from ringward.storage.reads import PageRequest, TupleFilter
 from ringward.storage.sqlite.history import SqliteHistory
 from ringward.storage.tokens import token_of
-from tests.conformance.examples import attributes, tuples
+from tests.support.store_examples import attributes, tuples
+from tests.support.store_reads import changes, entries
 
 ANN = Author("ann", "request-1", 'Büro\'s "移転"; \\ 🙂\n$1 100%')
 BEN = Author("ben", "request-2")
 LONG_AGO = datetime(2020, 1, 1, tzinfo=UTC)
-
-
-async def entries(store, tenant="t", size=100, **where):
-    found, token = [], ""
-    while True:
-        page = await store.history.read(tenant, HistoryFilter(**where), PageRequest(size, token))
-        assert len(page.items) <= size
-        found += page.items
-        if not (token := page.next_token):
-            return found
-
-
-async def changes(store, tenant="t", size=100, **where):
-    return [f"{'-' if one.is_deletion else '+'}{one.item}" for one in await entries(store, tenant, size, **where)]
 
 
 async def test_every_kind_of_change_is_recorded_with_its_author_and_time(store):

@@ -21,9 +21,9 @@ from ringward.storage.reads import (
     TupleFilter,
     WithAttribute,
 )
-from tests.conformance.examples import ALL, attributes, changesets, head_of, listings, tuples
 from tests.conformance.factories import KINDS, Factories
 from tests.support.listings import listed
+from tests.support.store_examples import ALL, attributes, changesets, head_of, listings, tuples
 
 _TUPLES = (
     "doc:1#viewer@user:1",

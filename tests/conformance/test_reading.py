@@ -11,7 +11,7 @@ from ringward.model.snapshot import Snapshot
 from ringward.model.tuples import RelationTuple, SubjectRef
 from ringward.storage.base import Changeset, Storage
 from ringward.storage.reads import AttributeFilter, EntityRead, Facts, Wanted
-from tests.conformance.examples import ALL, attributes, head_of, tuples
+from tests.support.store_examples import ALL, attributes, head_of, tuples
 
 _USER_1 = SubjectRef("user", "1")
 _GROUP = SubjectRef("group", "1", "member")

@@ -12,7 +12,7 @@ from ringward.model.snapshot import Snapshot
 from ringward.model.tuples import RelationTuple, SubjectRef
 from ringward.storage.base import Bundle, Changeset, Storage, Tenant
 from ringward.storage.reads import AttributeFilter, EntityRead, KnownEntities, PageRequest, TupleFilter, Wanted
-from tests.conformance.examples import attributes, attributes_at, head_of, tuples, tuples_at
+from tests.support.store_examples import attributes, attributes_at, head_of, tuples, tuples_at
 
 _VIEWERS = Wanted(memberships=("viewer",))
 _ALL = Wanted(subjects=("viewer",))

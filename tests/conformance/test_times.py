@@ -9,7 +9,7 @@ import pytest
 from ringward.model.errors import SnapshotExpired
 from ringward.storage.base import Changeset, Storage, StoredSince
 from ringward.storage.reads import TupleFilter
-from tests.conformance.examples import attributes, head_of, tuples, tuples_at
+from tests.support.store_examples import attributes, head_of, tuples, tuples_at
 
 
 def now() -> datetime:

@@ -18,7 +18,8 @@ from ringward.model.snapshot import Snapshot
 from ringward.storage.base import Storage
 from ringward.storage.postgres.store import PostgresStorage
 from ringward.storage.versions import StoreHead, Versions
-from tests.conformance.examples import (
+from tests.conformance.factories import DURABLE_KINDS, Factories
+from tests.support.store_examples import (
     ALL,
     EVERY_ATTRIBUTE,
     EVERY_TUPLE,
@@ -27,8 +28,7 @@ from tests.conformance.examples import (
     tenants,
     tuple_filters,
 )
-from tests.conformance.factories import KINDS, Factories
-from tests.conformance.test_versions import scanned
+from tests.support.store_reads import scanned
 
 Expiries = dict[tuple[Any, ...], int]
 """The expiry of each version, by its other fields."""
@@ -131,7 +131,9 @@ async def play(store: Storage, rounds: Sequence[Round]) -> None:
 
 
 @pytest.mark.extended
-@pytest.mark.parametrize(("kind", "id_offset"), [*((kind, 0) for kind in KINDS), ("postgres", 10**6)])
+@pytest.mark.parametrize(
+    ("kind", "id_offset"), [*((kind, 0) for kind in (*DURABLE_KINDS, "sqlite-memory")), ("postgres", 10**6)]
+)
 @settings(max_examples=15, deadline=None, suppress_health_check=[HealthCheck.too_slow])
 @given(rounds=st.lists(_rounds, min_size=4, max_size=10))
 def test_scan_and_changes_equal_a_later_scan(

@@ -8,39 +8,15 @@ import pytest
 
 from ringward.model.errors import SnapshotExpired, Unavailable
 from ringward.model.snapshot import Snapshot
-from ringward.model.tuples import EntityRef, RelationTuple
+from ringward.model.tuples import EntityRef
 from ringward.storage.base import Changeset, Storage
-from ringward.storage.versions import MAX_CHANGED_ROWS, MAX_ENTITY_ROWS, StoreUpdate, TenantUpdate, Versions
-from tests.conformance.examples import EVERY_TUPLE, attributes, tuples
+from ringward.storage.versions import MAX_CHANGED_ROWS, MAX_ENTITY_ROWS, TenantUpdate, Versions
 from tests.conformance.factories import DURABLE_KINDS, StoreFactory
+from tests.support.store_examples import EVERY_TUPLE, attributes, tuples
+from tests.support.store_reads import DOC, scanned, update_since, viewers, xid
 
 ANN, BOB, TEAM = tuples("doc:1#viewer@user:ann", "doc:1#viewer@user:bob", "doc:1#viewer@group:a#member")
 SMALL, LARGE = attributes("doc:1$size|integer:1", "doc:1$size|integer:2")
-DOC = EntityRef("doc", "1")
-
-
-def viewers(count: int, doc: str = "1") -> list[RelationTuple]:
-    return [RelationTuple("doc", doc, "viewer", "user", f"{number:06}", "") for number in range(count)]
-
-
-def xid(written: Snapshot) -> int:
-    return written.xmax - 1
-
-
-async def scanned(store: Storage, snapshot: Snapshot, tenant: str = "t1") -> Versions:
-    pages = [page async for page in store.scan_versions(tenant, snapshot)]
-    return Versions([row for page in pages for row in page.tuples], [row for page in pages for row in page.attributes])
-
-
-async def update_since(store: Storage, since: Snapshot | None) -> TenantUpdate:
-    return (await store.read_head(None, {"t1": since})).tenants["t1"]
-
-
-def changed_tuples(update: StoreUpdate, tenant: str = "t1") -> list[str]:
-    """Return the changed tuples of a tenant as sorted text."""
-    changes = update.tenants[tenant].changes
-    assert changes is not None
-    return sorted(str(RelationTuple(*row[:6])) for row in changes.tuples)
 
 
 async def test_first_head_shows_all_writes_and_the_latest_schema(store: Storage) -> None:

@@ -12,7 +12,7 @@ from ringward.model.errors import AuthzError, ErrorCode, InvalidRequest, NotFoun
 from ringward.model.tuples import RelationTuple
 from ringward.storage.base import Changeset, RequiredSchema, Storage
 from ringward.storage.reads import AttributeFilter, TupleFilter
-from tests.conformance.examples import ALL, attributes, attributes_at, head_of, tuples, tuples_at
+from tests.support.store_examples import ALL, attributes, attributes_at, head_of, tuples, tuples_at
 
 
 async def test_a_new_store_is_empty_and_can_be_read_at_its_head(store: Storage) -> None:

@@ -18,15 +18,14 @@ from contextlib import ExitStack, contextmanager
 from ipaddress import IPv4Network
 from pathlib import Path
 
-from tests.cli.program import RINGWARD, ROOT
 from tests.deploy.compose_file import NODES, Service, example, services
 from tests.support.patience import PATIENCE_S
 from tests.support.postgres import PROGRAMS, give_to_plain_user, plain_user
+from tests.support.programs import RINGWARD, ROOT
 from tests.support.root import as_root, command_of_root
 
 RUNNABLE = ("postgres", "redis", *NODES, "balancer", "prometheus")  # Grafana and the collector are not installed here
 _TRIALS = IPv4Network("198.18.0.0/15")  # Source: RFC 2544
-_STOPPING_S = 60
 
 
 class Container:
@@ -66,7 +65,7 @@ class Container:
         """Signal it, wait until it has ended: its exit code."""
         assert self._process is not None
         os.kill(self._process.pid, number)
-        return self._process.wait(_STOPPING_S)
+        return self._process.wait(PATIENCE_S)
 
     def kill(self) -> None:
         """End it, whatever it does."""

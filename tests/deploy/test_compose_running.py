@@ -62,7 +62,7 @@ async def test_a_check_is_answered_through_the_balancer_by_all_nodes(running: di
             assert not await client.can("doc:1#view@user:eve")
             return all([await asyncio.to_thread(requests_of, running[name]) for name in NODES])
 
-        await eventually(all_have_been_asked, patience_s=PATIENCE_S)
+        await eventually(all_have_been_asked)
 
 
 async def test_rest_is_answered_through_the_balancer_to_those_who_show_a_token(running: dict[str, Container]) -> None:

@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 
 from ringward.config.loading import load_configuration
-from tests.cli.program import ROOT
+from tests.support.programs import ROOT
 
 DOCKERFILE = (ROOT / "deploy" / "Dockerfile").read_text(encoding="utf-8")
 

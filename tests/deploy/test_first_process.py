@@ -15,8 +15,8 @@ from pathlib import Path
 
 import pytest
 
-from tests.cli.program import ROOT
 from tests.support.patience import PATIENCE_S
+from tests.support.programs import ROOT
 from tests.support.root import command_of_root
 
 pytestmark = pytest.mark.extended  # needs root

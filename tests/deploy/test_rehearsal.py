@@ -17,7 +17,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.cli.program import ROOT
+from tests.support.programs import ROOT
 
 PYTHON = "/usr/bin/python3"  # one that user 10001 may run too, wherever the one of the tests is
 DOWNLOADS = 8  # at once

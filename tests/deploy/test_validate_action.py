@@ -14,8 +14,8 @@ import pytest
 import yaml
 
 from ringward.version import installed_version
-from tests.cli.program import ROOT
 from tests.support.patience import PATIENCE_S
+from tests.support.programs import ROOT
 from tests.support.workflow_commands import commands_in
 
 ACTION = ROOT / ".github" / "actions" / "validate"

@@ -13,9 +13,9 @@ from contextlib import ExitStack, suppress
 from pathlib import Path
 
 from ringward.bench.processes import free_port
-from tests.cli.program import ROOT, read_until
 from tests.docs.steps import Command, File, matches
 from tests.support.patience import PATIENCE_S
+from tests.support.programs import ROOT, read_until
 
 _PORT = re.compile(r"(localhost:|127\.0\.0\.1:|-port[ =])(\d+)")
 _DEFAULT_PORTS = {"GRPC": "3478", "HTTP": "3476", "METRICS": "9464", "DISTRIBUTED": "5000", "PROFILER": "6060"}

@@ -6,9 +6,9 @@ from pathlib import Path
 
 import pytest
 
-from tests.cli.program import ROOT
 from tests.docs.session import Session
 from tests.docs.steps import Command, File, matches, steps_of
+from tests.support.programs import ROOT
 
 DOCS = ROOT / "docs"
 PAGES = [*sorted(DOCS.glob("tutorial*.md")), *sorted(DOCS.glob("guides/*.md")), DOCS / "reference/validation-files.md"]
@@ -17,7 +17,9 @@ PAGES = [*sorted(DOCS.glob("tutorial*.md")), *sorted(DOCS.glob("guides/*.md")), 
 @pytest.mark.parametrize(
     "page",
     [
-        pytest.param(page, id=page.stem, marks=[pytest.mark.extended] if page.parent.name == "guides" else [])
+        pytest.param(
+            page, id=page.stem, marks=[] if page.stem in {"tutorial", "validation-files"} else [pytest.mark.extended]
+        )
         for page in PAGES
         if "```" in page.read_text("utf-8")
     ],

@@ -7,10 +7,10 @@ from contextlib import ExitStack, closing
 
 import pytest
 
-from tests.cli.program import ROOT, finished, node, read_until, started
 from tests.support.patience import PATIENCE_S
 from tests.support.permify import PermifyStore
 from tests.support.processes import free_port
+from tests.support.programs import ROOT, finished, node, read_until, started
 
 PAGE = (ROOT / "docs/guides/moving-from-permify.md").read_text("utf-8")
 DEFINITIONS = {"user": "entity user {}", "document": "entity document { relation owner @user }"}
@@ -23,7 +23,7 @@ def database_of_permify(databases):
     uri = databases.server.uri("permify_of_the_guide")
     with closing(PermifyStore(uri)) as store:
         store.create_tables()
-        store.tenants.create("acme")
+        store.create_tenant("acme")
         store.write_schema("acme", **DEFINITIONS)
         store.write("acme", ANN)
         yield store, uri

@@ -16,6 +16,7 @@ from ringward.schema.compiler import compile_schema
 from ringward.storage.base import SchemaRecord
 from ringward.storage.sqlite import SqliteStorage
 from tests.support.eventually import eventually
+from tests.support.patience import PATIENCE_S
 
 SCHEMA = "entity user {} entity doc { relation viewer @user }"
 
@@ -108,7 +109,7 @@ class HeldFunction:
 
     def __call__(self, *arguments, **options):
         self.calls += 1
-        assert self.release.wait(30)
+        assert self.release.wait(PATIENCE_S)
         return self._function(*arguments, **options)
 
     async def was_called(self):

@@ -5,7 +5,7 @@ from __future__ import annotations
 import re
 from pathlib import Path
 
-from tests.helm.chart import Object, Rendered, environment
+from tests.support.chart import Object, Rendered, environment
 
 FIELDS = {
     "metadata.labels['topology.kubernetes.io/zone']": "eu-1a",

@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 import yaml
 
-from tests.helm.chart import CHART, copied, rendered
+from tests.support.chart import CHART, copied, rendered
 
 pytestmark = pytest.mark.extended
 

@@ -6,7 +6,7 @@ from typing import Any
 
 import pytest
 
-from tests.helm.chart import CHART, Rendered, helm, rendered, values_file
+from tests.support.chart import CHART, Rendered, helm, rendered, values_file
 
 pytestmark = pytest.mark.extended
 

@@ -10,7 +10,7 @@ from typing import Any
 import pytest
 
 from ringward.node.settings import ClusterSettings, NodeSettings
-from tests.helm.chart import RELEASE, ROOT, Rendered, container, environment, rendered, tools
+from tests.support.chart import RELEASE, ROOT, Rendered, container, environment, rendered, tools
 
 pytestmark = pytest.mark.extended
 

@@ -8,10 +8,10 @@ from typing import Any
 
 import pytest
 
-from tests.cli.program import started
-from tests.helm.chart import VALUE_FILES, Rendered, rendered
 from tests.helm.nodes import arguments_of, variables_of, written
+from tests.support.chart import VALUE_FILES, Rendered, rendered
 from tests.support.patience import PATIENCE_S
+from tests.support.programs import started
 
 pytestmark = pytest.mark.extended
 

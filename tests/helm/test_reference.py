@@ -14,7 +14,7 @@ from helm.schema import BOUNDS, DECIDED, schema_of, settable
 from helm.values_file import ChartValue, Undocumented, entries
 from ringward.config.setting import Secrecy
 from ringward.config.settings_table import SETTINGS
-from tests.helm.chart import CHART, ROOT, VALUE_FILES, rendered
+from tests.support.chart import CHART, ROOT, VALUE_FILES, rendered
 
 
 def test_what_is_generated_is_up_to_date() -> None:

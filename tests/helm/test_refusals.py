@@ -6,7 +6,7 @@ from typing import Any
 
 import pytest
 
-from tests.helm.chart import Refused, rendered
+from tests.support.chart import Refused, rendered
 
 pytestmark = pytest.mark.extended
 

@@ -8,7 +8,7 @@ from typing import Any
 
 import pytest
 
-from tests.helm.chart import CHART, VALUE_FILES, Refused, copied, helm, rendered, values_file
+from tests.support.chart import CHART, VALUE_FILES, Refused, copied, helm, rendered, values_file
 
 pytestmark = pytest.mark.extended
 

@@ -16,8 +16,8 @@ import pytest
 import trustme
 import yaml
 
-from tests.helm.chart import CHART, rendered
 from tests.support.certificates import issue
+from tests.support.chart import CHART, rendered
 from tests.support.patience import PATIENCE_S
 from tests.support.processes import free_port
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from tests.helm.chart import VALUE_FILES, environment, rendered
+from tests.support.chart import VALUE_FILES, environment, rendered
 
 pytestmark = pytest.mark.extended
 

@@ -11,8 +11,8 @@ from pathlib import Path
 
 import pytest
 
-from tests.helm.chart import Object, container, rendered
 from tests.helm.nodes import written
+from tests.support.chart import Object, container, rendered
 from tests.support.eventually import eventually
 from tests.support.processes import free_port
 from tests.support.serf import serf_program

@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 import yaml
 
-from tests.helm.chart import Rendered, application_chart, container, helm, values_file
+from tests.support.chart import Rendered, application_chart, container, helm, values_file
 
 pytestmark = pytest.mark.extended
 

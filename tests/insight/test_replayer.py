@@ -11,10 +11,9 @@ from ringward.insight.replay.replayer import RecordedCheck, Replayer
 from ringward.model.check import NO_CONTEXT, CheckRequest, Verdict
 from ringward.model.errors import NotFound
 from ringward.model.snapshot import Snapshot, encode_snap_token
-from tests.cluster.invoker.conftest import pipeline, storage
-from tests.cluster.invoker.pipeline import GRANT, SCHEMA, Pipeline, question, write
 from tests.support.cases import cases
 from tests.support.concurrent_store import ConcurrentStore
+from tests.support.pipeline import GRANT, SCHEMA, Pipeline, pipeline, question, storage, write
 
 __all__ = ("pipeline", "storage")
 

@@ -24,20 +24,20 @@ import pytest
 import trustme
 import yaml
 
-from tests.helm.chart import ROOT, tools
 from tests.kubernetes.api import API_PORT, Api, Object
 from tests.kubernetes.containers import BRIDGE
 from tests.kubernetes.kubelet import CUT_OFF
 from tests.support.certificates import chain_of
+from tests.support.chart import ROOT, tools
+from tests.support.patience import PATIENCE_S
 from tests.support.postgres import PostgresServer, postgres_server
-from tests.support.releases import program_of
+from tests.support.releases import program_of, source_of
 from tests.support.root import as_root, command_of_root
 
 T = TypeVar("T")
 
 FIRST_CHART = "920f6341d13e778da374cb5522840f4fe60001e4"
 ZONE = "topology.kubernetes.io/zone"
-PATIENCE_S = 700
 MARKS = [pytest.mark.extended, pytest.mark.timeout(900)]
 
 
@@ -53,7 +53,7 @@ class Cluster:
     @property
     def first_chart(self) -> Path:
         """The chart of the first release that had one. Its program is the image ``ringward:first``."""
-        return self.folder / "images" / "first" / "helm" / "ringward"
+        return source_of(FIRST_CHART) / "helm" / "ringward"
 
     def run(self, program: str, *arguments: object, stdin: str = "") -> subprocess.CompletedProcess[str]:
         """Run ``helm`` or ``kubectl`` against this cluster, without the user's own settings."""
@@ -169,7 +169,7 @@ def _write_images(folder: Path) -> None:
     version = yaml.safe_load((ROOT / "helm" / "ringward" / "Chart.yaml").read_text())["appVersion"]
     programs = {
         version: "from ringward.cli.main import main; main()",
-        "first": program_of(FIRST_CHART, home / "first"),
+        "first": program_of(FIRST_CHART),
     }
     images: dict[str, Object] = {
         "traefik:3": {"entrypoint": [str(tools() / "bin" / "traefik")], "folders": [str(tools())]},
@@ -185,7 +185,10 @@ def _write_images(folder: Path) -> None:
             "path": f"{script.parent}:{Path(sys.executable).parent}:/usr/bin",
             "folders": [sys.base_prefix, str(ROOT), sys.prefix, str(home)],
         }
-    for source in (ROOT, home / "first"):  # pods cannot write the compiled files, and would compile at each start
+    for source in (
+        ROOT,
+        source_of(FIRST_CHART),
+    ):  # pods cannot write the compiled files, and would compile at each start
         for package in (source / "src" / "ringward").iterdir():
             compileall.compile_dir(package, quiet=2)
     (folder / "images.json").write_text(json.dumps(images))

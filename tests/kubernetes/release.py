@@ -9,10 +9,10 @@ from typing import Any
 
 import yaml
 
-from tests.helm.chart import CHART, RELEASE, nested
 from tests.kubernetes.api import Object
 from tests.kubernetes.cluster import PATIENCE_S, Cluster, until
 from tests.support.certificates import chain_of
+from tests.support.chart import CHART, RELEASE, nested
 
 KEY = "a-preshared-key-of-the-tests"
 NODES = "app.kubernetes.io/component=node"

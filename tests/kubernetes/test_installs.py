@@ -8,10 +8,10 @@ from pathlib import Path
 import trustme
 import yaml
 
-from tests.helm.chart import application_chart, values_file
 from tests.kubernetes.cluster import MARKS, until
 from tests.kubernetes.load import SCHEMA, CallFailed, Load, post
 from tests.kubernetes.release import Release
+from tests.support.chart import application_chart, values_file
 
 pytestmark = MARKS
 

@@ -7,9 +7,9 @@ from typing import Any
 
 import pytest
 
-from tests.helm.chart import NAMESPACE, VALUE_FILES, rendered
 from tests.kubernetes.cluster import MARKS, Cluster
 from tests.kubernetes.release import RESTRICTED
+from tests.support.chart import NAMESPACE, VALUE_FILES, rendered
 
 pytestmark = MARKS
 

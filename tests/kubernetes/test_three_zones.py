@@ -10,11 +10,11 @@ import pytest
 import yaml
 
 from ringward.proto.base.v1 import base_pb2 as base
-from tests.helm.chart import CHART, values_file
 from tests.kubernetes.api import Object
 from tests.kubernetes.cluster import MARKS, until
 from tests.kubernetes.load import CallFailed, Load, post, question
 from tests.kubernetes.release import KEY, Release
+from tests.support.chart import CHART, values_file
 from tests.support.client import Client, check_request
 
 pytestmark = MARKS

@@ -4,10 +4,10 @@ from __future__ import annotations
 
 import pytest
 
-from tests.helm.chart import CHART
 from tests.kubernetes.cluster import MARKS, until
 from tests.kubernetes.load import Load
 from tests.kubernetes.release import Release
+from tests.support.chart import CHART
 
 pytestmark = MARKS
 

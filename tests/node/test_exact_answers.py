@@ -13,7 +13,7 @@ from ringward.proto.base.v1 import base_pb2 as base
 from ringward.proto.base.v1 import service_pb2 as pb
 from ringward.storage.postgres.settings import PostgresSettings
 from ringward.storage.sqlite.versions import SqliteVersionReader
-from tests.node.test_node import SCHEMA, client_of
+from tests.node.clients import SCHEMA, client_of
 from tests.support.client import TENANT, check_request
 
 RECURSIVE = """

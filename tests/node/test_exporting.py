@@ -29,11 +29,13 @@ from ringward.telemetry.destinations import Destination, ExporterValues, Signal
 from ringward.telemetry.logs import LogLevel, LogTap, configure_logs
 from ringward.telemetry.sampling import Sampler
 from ringward.telemetry.settings import LogSettings, MeterSettings, TelemetrySettings, TraceSettings
-from tests.cli.program import ROOT
 from tests.support.client import Client, check_request
 from tests.support.collector import Collector, Manner, values_of
 from tests.support.eventually import eventually
 from tests.support.patience import PATIENCE_S
+from tests.support.programs import ROOT
+
+pytestmark = pytest.mark.extended
 
 SCHEMA = """
 entity user {}
@@ -122,7 +124,7 @@ def pieces_of(collector: Collector, whole: Span) -> list[Span]:
 
 @both_transports
 @both_wires
-async def test_a_check_is_a_trace_of_what_was_done_for_it(
+async def test_check_trace_has_a_span_for_each_step(
     settings: NodeSettings, collector: Collector, transport: GrpcTransport, protocol: str
 ) -> None:
     settings = replace(settings, grpc_transport=transport, index_bytes=0)
@@ -148,7 +150,7 @@ async def test_a_check_is_a_trace_of_what_was_done_for_it(
     assert all(span.trace_id == looked_up.trace_id for span in pieces_of(collector, looked_up))
 
 
-async def test_who_asked_together_is_told_apart(settings: NodeSettings, collector: Collector) -> None:
+async def test_batched_calls_have_separate_traces(settings: NodeSettings, collector: Collector) -> None:
     async with filled(tracing(settings, collector)) as (_, client), asyncio.TaskGroup() as group:
         for _ in range(8):
             group.create_task(client.can(QUESTION))
@@ -185,9 +187,8 @@ async def test_a_sampler_that_never_samples_sends_nothing(settings: NodeSettings
     assert not collector.paths
 
 
-@pytest.mark.extended
 @both_transports
-async def test_a_refusal_is_no_failure_and_a_failing_store_is_one(
+async def test_span_status_is_error_for_store_failures_but_not_refusals(
     settings: NodeSettings, collector: Collector, transport: GrpcTransport, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     async with filled(tracing(replace(settings, grpc_transport=transport), collector)) as (_, client):
@@ -225,7 +226,7 @@ async def test_a_request_id_comes_back_over_rest(settings: NodeSettings) -> None
 
 
 @both_transports
-async def test_whoever_meets_a_bug_is_told_by_which_id_the_log_names_it(
+async def test_internal_error_returns_the_request_id_of_its_log_line(
     settings: NodeSettings, transport: GrpcTransport, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     events: list[Any] = []
@@ -245,7 +246,7 @@ async def test_whoever_meets_a_bug_is_told_by_which_id_the_log_names_it(
 
 
 @both_wires
-async def test_metrics_are_sent_again_and_again_and_at_the_end(
+async def test_metrics_are_exported_periodically_and_at_shutdown(
     settings: NodeSettings, collector: Collector, protocol: str
 ) -> None:
     traced = tracing(settings, collector)
@@ -378,7 +379,7 @@ async def test_neither_calls_nor_the_stop_wait_for_an_export(
 
 @both_wires
 @pytest.mark.usefixtures("_short_retries")
-async def test_a_collector_that_comes_back_is_told_again(
+async def test_export_resumes_when_the_collector_returns(
     settings: NodeSettings, collector: Collector, protocol: str
 ) -> None:
     await collector.stop()
@@ -398,7 +399,7 @@ async def test_a_collector_that_comes_back_is_told_again(
             async def is_sent_again() -> bool:
                 return await client.can(QUESTION) and await said("telemetry is sent again")()
 
-            await eventually(is_sent_again, patience_s=30)
+            await eventually(is_sent_again)
             await ensure_answers(client, 0.1)
     assert checks(collector)
     assert [line["event"] for line in lines if "telemetry" in line["event"]][:2] == [
@@ -410,7 +411,6 @@ async def test_a_collector_that_comes_back_is_told_again(
 # --- nothing ---
 
 
-@pytest.mark.extended
 def test_a_node_that_sends_nothing_loads_nothing_for_it() -> None:
     program = """
 import asyncio, sys

@@ -12,9 +12,9 @@ from ringward.node.housekeeping import CollectionCounts, garbage_collected
 from ringward.node.settings import GarbageCollection
 from ringward.storage.base import CollectionReport
 from ringward.storage.sqlite import SqliteStorage
+from tests.support.patience import PATIENCE_S
 
 OFTEN = GarbageCollection(window_s=7.0, interval_s=0.0, timeout_s=0.01)
-TIMEOUT_S = 10.0
 
 
 class ScriptedStorage(SqliteStorage):
@@ -43,7 +43,7 @@ async def storage_with(*script: str) -> ScriptedStorage:
 @pytest.mark.parametrize("script", [(), ("fail",), ("hang",), ("fail", "hang", "fail")])
 async def test_passes_go_on_whatever_became_of_the_last(script: tuple[str, ...]) -> None:
     storage = await storage_with(*script)
-    async with asyncio.timeout(TIMEOUT_S), garbage_collected(storage, OFTEN, CollectionCounts()):
+    async with asyncio.timeout(PATIENCE_S), garbage_collected(storage, OFTEN, CollectionCounts()):
         windows = [await storage.passes.get() for _ in range(len(script) + 2)]
     assert set(windows) == {OFTEN.window_s}
     await storage.close()
@@ -63,7 +63,7 @@ async def test_the_work_ends_with_the_context(script: tuple[str, ...]) -> None:
     storage = await storage_with(*script)
     before = asyncio.all_tasks()
     patient = GarbageCollection(window_s=7.0, interval_s=0.0, timeout_s=3600.0)
-    async with asyncio.timeout(TIMEOUT_S):
+    async with asyncio.timeout(PATIENCE_S):
         async with garbage_collected(storage, patient, CollectionCounts()):
             await storage.passes.get()
         assert asyncio.all_tasks() == before
@@ -84,7 +84,7 @@ async def test_what_becomes_of_passes_is_counted(monkeypatch: pytest.MonkeyPatch
     monkeypatch.setattr("ringward.node.housekeeping.time.time", lambda: 1000.0)
     storage = await storage_with("succeed", "fail", "hang", "succeed", "hang")
     counts = CollectionCounts(succeeded_at_s=1.0)
-    async with asyncio.timeout(TIMEOUT_S), garbage_collected(storage, OFTEN, counts):
+    async with asyncio.timeout(PATIENCE_S), garbage_collected(storage, OFTEN, counts):
         for _ in range(5):
             await storage.passes.get()
     await storage.close()

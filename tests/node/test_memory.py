@@ -31,7 +31,7 @@ def is_looked_at(wanted: object) -> bool:
 
 
 @pytest.mark.extended
-async def test_objects_are_looked_at_once_by_the_collector() -> None:
+async def test_collector_scans_each_object_once() -> None:
     before = gc.get_threshold()
     kept = Ring()
     async with ShortCollections():
@@ -52,7 +52,7 @@ async def test_objects_are_looked_at_once_by_the_collector() -> None:
 
 
 @pytest.mark.extended
-async def test_what_becomes_unreachable_later_is_freed_when_objects_have_piled_up(monkeypatch) -> None:
+async def test_old_garbage_is_freed_after_enough_growth(monkeypatch) -> None:
     monkeypatch.setattr("ringward.node.memory._LOOK_EVERY_S", 0.01)
     async with ShortCollections() as collections:
         old = Ring()

@@ -4,8 +4,7 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import AsyncIterator
-from contextlib import AsyncExitStack, asynccontextmanager
+from contextlib import AsyncExitStack
 from dataclasses import replace
 from pathlib import Path
 from typing import Any
@@ -17,36 +16,16 @@ from grpc_health.v1.health_pb2_grpc import HealthStub
 from structlog.testing import capture_logs
 
 from ringward.model.errors import StorageFailed, Unavailable
-from ringward.node.node import Node, open_node, open_services
+from ringward.node.node import open_node, open_services
 from ringward.node.settings import GarbageCollection, NodeSettings
 from ringward.proto.base.v1 import base_pb2 as base
 from ringward.proto.base.v1 import service_pb2 as pb
 from ringward.storage.sqlite import SqliteStorage
+from tests.node.clients import SCHEMA, client_of, connected
 from tests.support.client import TENANT, Client, explanation
+from tests.support.patience import PATIENCE_S
 
-SCHEMA = """
-entity user {}
-entity doc {
-  relation viewer @user
-  attribute public boolean
-  permission view = viewer or public
-}
-"""
-TIMEOUT_S = 10.0
 ENDED = (grpc.StatusCode.UNAVAILABLE, grpc.StatusCode.CANCELLED)  # CANCELLED: gRPC's own, for a call that came too late
-
-
-@asynccontextmanager
-async def client_of(settings: NodeSettings) -> AsyncIterator[Client]:
-    """A client of a new node, which ends with the context."""
-    async with open_node(settings) as node, connected(node) as client:
-        yield client
-
-
-@asynccontextmanager
-async def connected(node: Node) -> AsyncIterator[Client]:
-    async with grpc.aio.insecure_channel(node.grpc_address) as channel:
-        yield Client(channel)
 
 
 # --- starting ---
@@ -85,7 +64,7 @@ async def test_nodes_on_free_ports_stand_side_by_side(in_memory: NodeSettings) -
         assert one.storage_place == other.storage_place == "memory, lost at exit"
 
 
-async def test_a_file_in_use_is_refused_by_its_name_and_its_owner_goes_on(on_file: NodeSettings, path: Path) -> None:
+async def test_file_in_use_is_refused_and_its_owner_keeps_serving(on_file: NodeSettings, path: Path) -> None:
     async with client_of(on_file) as client:
         await client.write_schema(SCHEMA)
         with pytest.raises(StorageFailed, match="in use by process") as refusal:
@@ -116,7 +95,7 @@ async def test_a_file_that_is_no_database_is_refused_and_left_as_it_is(on_file: 
     assert path.read_bytes() == b"precious notes " * 1000
 
 
-async def test_a_node_that_cannot_listen_lets_go_of_its_file(on_file: NodeSettings, in_memory: NodeSettings) -> None:
+async def test_failed_listen_releases_the_file(on_file: NodeSettings, in_memory: NodeSettings) -> None:
     async with open_node(in_memory) as other:
         port = int(other.grpc_address.rpartition(":")[2])
         with pytest.raises(Unavailable, match=str(port)):
@@ -136,14 +115,14 @@ async def assert_does_not_start(settings: NodeSettings, open_it: Any, *, naming:
 # --- running ---
 
 
-async def test_history_is_collected_where_that_is_wanted(on_file: NodeSettings) -> None:
-    often = GarbageCollection(window_s=0.0, interval_s=0.01, timeout_s=TIMEOUT_S)
+async def test_garbage_is_collected_when_enabled(on_file: NodeSettings) -> None:
+    often = GarbageCollection(window_s=0.0, interval_s=0.01, timeout_s=PATIENCE_S)
     collecting = replace(on_file, database=replace(on_file.database, garbage_collection=often))
     async with client_of(collecting) as client:
         await client.write_schema(SCHEMA)
         old = await client.write("doc:1#viewer@user:ann")
         await client.write("doc:2#viewer@user:ann")
-        async with asyncio.timeout(TIMEOUT_S):
+        async with asyncio.timeout(PATIENCE_S):
             refusal = await first_refusal(client, snap_token=old)
         assert "too old" in (refusal.details() or "")
         assert await client.can("doc:1#view@user:ann")
@@ -227,9 +206,9 @@ def slow_storage(monkeypatch: pytest.MonkeyPatch) -> type[SlowStorage]:
 async def test_a_running_call_is_finished_before_the_node_ends(
     in_memory: NodeSettings, slow_storage: type[SlowStorage]
 ) -> None:
-    async with asyncio.timeout(TIMEOUT_S), AsyncExitStack() as clients, asyncio.TaskGroup() as tasks:
+    async with asyncio.timeout(PATIENCE_S), AsyncExitStack() as clients, asyncio.TaskGroup() as tasks:
         running = AsyncExitStack()
-        node = await running.enter_async_context(open_node(replace(in_memory, grace_s=TIMEOUT_S)))
+        node = await running.enter_async_context(open_node(replace(in_memory, grace_s=PATIENCE_S)))
         client = await clients.enter_async_context(connected(node))
         await client.write_schema(SCHEMA)
         await client.write("doc:1#viewer@user:ann")
@@ -257,7 +236,7 @@ async def call_without_end(client: Client) -> None:
 async def test_a_call_that_takes_longer_than_the_grace_is_ended(
     in_memory: NodeSettings, slow_storage: type[SlowStorage]
 ) -> None:
-    async with asyncio.timeout(TIMEOUT_S), AsyncExitStack() as clients, asyncio.TaskGroup() as tasks:
+    async with asyncio.timeout(PATIENCE_S), AsyncExitStack() as clients, asyncio.TaskGroup() as tasks:
         async with open_node(replace(in_memory, grace_s=0.01)) as node:
             client = await clients.enter_async_context(connected(node))
             await client.write_schema(SCHEMA)
@@ -272,7 +251,7 @@ async def refusal_of(client: Client) -> grpc.aio.AioRpcError:
     return refusal.value
 
 
-async def test_a_node_told_to_stop_says_that_it_is_leaving(in_memory: NodeSettings) -> None:
+async def test_stopping_node_reports_that_it_is_leaving(in_memory: NodeSettings) -> None:
     stop = asyncio.Event()
     async with open_node(in_memory) as node, connected(node) as client:
         assert await health_of(client) == HealthCheckResponse.SERVING

@@ -17,9 +17,8 @@ from ringward.node.cluster import Cluster
 from ringward.node.node import open_node
 from ringward.node.settings import ClusterSettings, NodeSettings
 from tests.support.eventually import eventually
+from tests.support.patience import PATIENCE_S
 from tests.support.processes import free_ports
-
-TIMEOUT_S = 20.0
 
 
 @pytest.fixture
@@ -38,7 +37,7 @@ async def starting(settings: NodeSettings) -> AsyncIterator[asyncio.Event]:
         async with open_node(settings):
             await stop.wait()
 
-    async with asyncio.timeout(TIMEOUT_S), asyncio.TaskGroup() as group:
+    async with asyncio.timeout(PATIENCE_S), asyncio.TaskGroup() as group:
         group.create_task(run())
         try:
             yield stop

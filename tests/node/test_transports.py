@@ -20,9 +20,9 @@ from ringward.model.errors import Misconfigured
 from ringward.node.node import open_node
 from ringward.node.settings import ClusterSettings, GrpcTransport, NodeSettings
 from ringward.node.transports import Transports, chosen
-from tests.cluster.peers.two_nodes import KEY, QUICK, FakeOwn, gives_nothing
 from tests.support.certificates import Files, issue
 from tests.support.client import Client
+from tests.support.peers import KEY, QUICK, FakeOwn, gives_nothing
 from tests.support.processes import free_port
 
 AUTO, NATIVE, GRPCIO = GrpcTransport.AUTO, GrpcTransport.NATIVE, GrpcTransport.GRPCIO

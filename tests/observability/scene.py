@@ -12,12 +12,12 @@ from typing import Any, TypeAlias
 
 from helm.dashboards.drawing import expression_of
 from helm.dashboards.generate import DASHBOARDS
-from tests.integration.cluster.load import load_on
-from tests.integration.cluster.test_faults import addresses
 from tests.observability.promql import OF_TARGETS
 from tests.observability.queries import without_variables
 from tests.observability.watched_cluster import unusual_calls, watched_cluster
+from tests.support.cluster_load import load_on
 from tests.support.eventually import eventually
+from tests.support.fleet import addresses
 from tests.support.patience import PATIENCE_S
 from tests.support.prometheus import JOB, PrometheusServer, prometheus_server
 
@@ -87,7 +87,7 @@ async def _is_missed(prometheus: PrometheusServer, instance: str) -> None:
         seen = await asyncio.to_thread(prometheus.value, "max(sum by (instance) (ringward_cluster_members))")
         return gone is not None and seen == 2
 
-    await eventually(it_is, patience_s=PATIENCE_S)
+    await eventually(it_is)
     await asyncio.sleep(2 + _SETTLED_S)  # rules are evaluated each second
 
 
@@ -100,7 +100,7 @@ async def _view_while_scraped(prometheus: PrometheusServer, *, nodes: int) -> Vi
         at_s = time.time() - _SETTLED_S
         return len(await asyncio.to_thread(prometheus.series, "min_over_time(up[4s]) == 1", at_s)) == nodes
 
-    await eventually(were_scraped, patience_s=PATIENCE_S)
+    await eventually(were_scraped)
     return await asyncio.to_thread(_view, prometheus, at_s)
 
 

@@ -14,11 +14,11 @@ import grpc
 import trustme
 
 from ringward.proto.base.v1 import service_pb2 as pb
-from tests.integration.cluster.fleet import ClusterNode, Fleet, fleet_of
-from tests.integration.cluster.load import client_of
 from tests.support.certificates import Files, issue
 from tests.support.client import TENANT
+from tests.support.cluster_load import client_of
 from tests.support.collector import Collector
+from tests.support.fleet import ClusterNode, Fleet, fleet_of
 from tests.support.postgres import migrate, postgres_server, replica_of
 from tests.support.processes import free_port
 from tests.support.redis import redis_server

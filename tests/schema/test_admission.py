@@ -9,7 +9,7 @@ from ringward.model.errors import AuthzError, ErrorCode, InvalidRequest, NotFoun
 from ringward.model.tuples import RelationTuple
 from ringward.schema.admission import admit_attribute, admit_tuple
 from ringward.schema.compiler import compile_schema
-from tests.schema.test_compiler import SAMPLE
+from tests.schema.samples import SAMPLE
 
 SCHEMA = compile_schema(SAMPLE)
 

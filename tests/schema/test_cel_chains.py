@@ -7,7 +7,7 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from ringward.model.errors import InvalidSchema, RuleFailed
-from tests.schema.test_rules import evaluate, rule
+from tests.schema.samples import evaluate, rule
 
 
 @settings(max_examples=25, deadline=None)

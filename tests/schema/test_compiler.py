@@ -18,25 +18,7 @@ from ringward.schema.compiled import (
     SetOperation,
 )
 from ringward.schema.compiler import MAX_RULES, compile_schema
-
-SAMPLE = """
-entity user {}
-entity team {
-  relation lead @user
-  relation member @user @team#lead
-}
-entity file {
-  relation owner @user
-  relation team @team
-  attribute listed boolean
-  attribute size integer
-  permission read = (owner or team.member) and listed
-  action purge = owner not small(size)
-}
-rule small(size integer) {
-  size < 10
-}
-"""
+from tests.schema.samples import SAMPLE
 
 
 def fault(text: str) -> InvalidSchema:

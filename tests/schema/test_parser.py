@@ -274,6 +274,7 @@ def test_a_text_beyond_the_bound_is_refused_unread() -> None:
     ],
     ids=range(11),
 )
+@pytest.mark.extended
 def test_large_hostile_texts_are_read_in_one_pass(text: str) -> None:
     tree = parsed_or_fault(text)
     assert isinstance(tree, SchemaNode) or len(str(tree)) < 1_000

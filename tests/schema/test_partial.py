@@ -14,7 +14,7 @@ from ringward.schema.parser import parse_schema
 from ringward.schema.partial import Partial, apply_partials
 from ringward.schema.printer import print_schema
 from tests.schema.generated import schemas
-from tests.schema.test_compiler import SAMPLE
+from tests.schema.samples import SAMPLE
 
 
 def test_writes_updates_and_deletes_are_made() -> None:

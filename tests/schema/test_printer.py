@@ -11,7 +11,7 @@ from ringward.schema.compiler import compile_schema
 from ringward.schema.parser import parse_schema
 from ringward.schema.printer import print_schema
 from tests.schema.generated import schemas
-from tests.schema.test_compiler import SAMPLE
+from tests.schema.samples import SAMPLE
 
 
 def in_sections(schema: SchemaNode) -> SchemaNode:

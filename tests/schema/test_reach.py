@@ -20,7 +20,7 @@ from ringward.schema.compiled import (
 )
 from ringward.schema.compiler import compile_schema
 from tests.schema.generated import schemas
-from tests.schema.test_compiler import SAMPLE
+from tests.schema.samples import SAMPLE
 
 
 def test_the_sample_reaches_what_it_declares() -> None:

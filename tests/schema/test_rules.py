@@ -16,45 +16,8 @@ from hypothesis import strategies as st
 from ringward.model.attributes import AttributeKind, PlainValue
 from ringward.model.errors import ErrorCode, InvalidSchema, RuleFailed
 from ringward.schema.rules import MAX_BODY_CHARACTERS, MAX_VALUE_DEPTH, Rule
-from tests.cli.program import ROOT
-
-PARAMETERS = {
-    "b": AttributeKind.BOOLEAN,
-    "n": AttributeKind.INTEGER,
-    "d": AttributeKind.DOUBLE,
-    "s": AttributeKind.STRING,
-    "bs": AttributeKind.BOOLEAN_ARRAY,
-    "ns": AttributeKind.INTEGER_ARRAY,
-    "ds": AttributeKind.DOUBLE_ARRAY,
-    "ss": AttributeKind.STRING_ARRAY,
-}
-ARGUMENTS: dict[str, PlainValue] = {
-    "b": True,
-    "n": 7,
-    "d": 1.5,
-    "s": "abc",
-    "bs": (True, False),
-    "ns": (1, 2, 3),
-    "ds": (0.5, 1.5),
-    "ss": ("a", "b"),
-}
-DATA = {
-    "flag": True,
-    "x": 3.0,
-    "name": "abc",
-    "l": [1.0, 2.0],
-    "m": {"k": "v"},
-    "none": None,
-    "at": "2024-03-01T12:30:00Z",
-}
-
-
-def rule(body: str) -> Rule:
-    return Rule.compile("r", PARAMETERS, body)
-
-
-def evaluate(body: str, arguments: Mapping[str, PlainValue] = ARGUMENTS, data: Mapping[str, Any] = DATA) -> bool:
-    return rule(body).evaluate({**ARGUMENTS, **arguments}, data)
+from tests.schema.samples import ARGUMENTS, DATA, PARAMETERS, evaluate, rule
+from tests.support.programs import ROOT
 
 
 def compiled_or_fault(body: str) -> Rule | InvalidSchema:

@@ -1,11 +1,9 @@
 """One node for all tests, through the client's own pytest plugin."""
 
-import inspect
-
 import pytest
 
-from ringward_client import AsyncClient
 from ringward_client.pytest_plugin import ringward_address, ringward_async_client, ringward_client, ringward_tenant
+from tests.sdk.awaited import Awaited
 
 __all__ = ("ringward_address", "ringward_async_client", "ringward_client", "ringward_tenant")
 
@@ -28,24 +26,6 @@ rule cleared(level integer) { context.data.person.clearance >= level }
 @pytest.fixture
 def ringward_schema():
     return SCHEMA
-
-
-class Awaited:
-    """Gives both clients one interface: every method is awaited, and iterators become lists."""
-
-    def __init__(self, client):
-        self.client = client
-
-    def __getattr__(self, name):
-        async def method(*args, **kwargs):
-            result = getattr(self.client, name)(*args, **kwargs)
-            if inspect.isasyncgen(result):
-                return [item async for item in result]
-            if inspect.isgenerator(result):
-                return list(result)
-            return await result if isinstance(self.client, AsyncClient) else result
-
-        return method
 
 
 @pytest.fixture(params=["ringward_client", "ringward_async_client"])

@@ -15,9 +15,9 @@ import trustme
 from ringward.api.errors import rich_status
 from ringward.model.errors import LimitExceeded
 from ringward_client import AsyncClient, Attribute, Client, Commit, Relationship, Tls, Unavailable, operations
-from tests.cli.program import ROOT
-from tests.sdk.conftest import Awaited
+from tests.sdk.awaited import Awaited
 from tests.support.patience import PATIENCE_S
+from tests.support.programs import ROOT
 
 QUESTION = ("user:ann", "view", "document:plan")
 

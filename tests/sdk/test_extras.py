@@ -17,7 +17,7 @@ import sqlalchemy as sa
 from ringward.bench.processes import free_port
 from ringward_client import AsyncClient, Attribute, TooMany
 from ringward_client.sqlalchemy import permitted, permitted_async
-from tests.cli.program import ROOT
+from tests.support.programs import ROOT
 
 IDS = ("1", "3", "002", "plan", "9" * 30)  # only 1 and 3 name rows
 

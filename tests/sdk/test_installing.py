@@ -7,7 +7,7 @@ import sys
 
 import pytest
 
-from tests.cli.program import ROOT
+from tests.support.programs import ROOT
 
 USER_TEST = """
 import pytest

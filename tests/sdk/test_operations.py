@@ -25,7 +25,7 @@ from ringward_client import (
     SubjectSet,
     TooMany,
 )
-from tests.cli.program import ROOT
+from tests.support.programs import ROOT
 
 PLAN = "document:plan"
 ANN_OWNS = "document:plan#owner@user:ann"

@@ -11,19 +11,12 @@ from typing import Any
 
 import pytest
 
-from tests.cli.calling import SCHEMA, Run, _no_contexts, address, run
-from tests.cli.program import node, read_until, started
+from tests.shadow.harness import fill
+from tests.support.commands import Run, _no_contexts, address, run
 from tests.support.patience import PATIENCE_S
+from tests.support.programs import node, read_until, started
 
 __all__ = ("_no_contexts", "address", "run")
-
-DATA = ("document:plan#owner@user:ann", "document:plan#owner@team:a#member", "team:a#member@user:bob")
-
-
-def fill(ringward: Run) -> None:
-    """Write the schema and the data that both systems have."""
-    ringward("schema", "write", "-", stdin=SCHEMA)
-    ringward("data", "write", *DATA)
 
 
 class Shadow:

@@ -11,7 +11,7 @@ from hypothesis import strategies as st
 from ringward.shadow.http1_observer import Http1Observer
 from ringward.shadow.http2_observer import PREFACE, Http2Observer
 from ringward.shadow.observed import ComparisonQueue, ObservedCall
-from tests.shadow.test_relay import CHECK, Recorder
+from tests.shadow.harness import CHECK, Recorder
 
 DATA, HEADERS, SETTINGS, CONTINUATION = 0, 1, 4, 9
 END_STREAM, END_HEADERS, PADDED, PRIORITY = 1, 4, 8, 32

@@ -2,7 +2,6 @@ from __future__ import annotations
 
 import asyncio
 import ssl
-from collections import Counter
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 from functools import partial
@@ -12,23 +11,9 @@ import pytest
 import trustme
 
 from ringward.cli.terminal import print_library_logs
-from ringward.shadow.observed import ObservedCall
 from ringward.shadow.relay import Relay, RelayRoute
+from tests.shadow.harness import CHECK, Recorder
 from tests.support.processes import free_port
-
-CHECK = "/base.v1.Permission/Check"
-
-
-class Recorder:
-    """Keeps what the relay would hand to the comparing process."""
-
-    def __init__(self) -> None:
-        self.passed_on = 0
-        self.skipped: Counter[str] = Counter()
-        self.calls: list[ObservedCall] = []
-
-    def put(self, call: ObservedCall) -> None:
-        self.calls.append(call)
 
 
 class Echo(grpc.GenericRpcHandler):

@@ -5,7 +5,6 @@ import os
 import re
 import signal
 import time
-from collections.abc import Callable
 from contextlib import closing
 from http.client import HTTPConnection
 from pathlib import Path
@@ -19,13 +18,10 @@ from ringward.node_access.pages import pages
 from ringward.proto.base.v1 import base_pb2
 from ringward.proto.base.v1 import service_pb2 as pb
 from ringward.shadow.known_differences import NO_LONGER_FITS, STORED_BEFORE_CONTEXT, USERSETS_LISTED
-from tests.cli.calling import SCHEMA, Run
-from tests.cli.program import node, read_until, started
-from tests.shadow.conftest import fill
-from tests.shadow.permify import permify
-
-Start = Callable[..., Any]
-Tenants = Callable[[str], Run]
+from tests.shadow.harness import Start, Tenants, fill
+from tests.support.commands import SCHEMA, Run
+from tests.support.permify_api import permify
+from tests.support.programs import node, read_until, started
 
 
 def test_callers_get_the_primarys_answers_and_differences_are_saved(

@@ -18,12 +18,11 @@ from ringward.node_access.data_text import parse_stored
 from ringward.proto.base.v1 import service_pb2 as pb
 from ringward.shadow.known_differences import NO_LONGER_FITS, TOKEN_REFUSED
 from ringward.transfer.writing import BatchWriter
-from tests.cli.calling import SCHEMA, Run
-from tests.cli.program import node, read_until, started
-from tests.shadow.conftest import fill
-from tests.shadow.permify import permify
-from tests.shadow.test_shadow import Start, Tenants
+from tests.shadow.harness import Start, Tenants, fill
+from tests.support.commands import SCHEMA, Run
 from tests.support.patience import PATIENCE_S
+from tests.support.permify_api import permify
+from tests.support.programs import node, read_until, started
 
 ANN = "document:plan#view@user:ann"
 

@@ -9,6 +9,7 @@ import pytest
 
 from ringward.model.errors import Unavailable
 from ringward.storage.statement_batcher import KeyedStatementBatcher, StatementBatcher
+from tests.support.patience import PATIENCE_S
 
 
 class Database:
@@ -172,7 +173,7 @@ async def test_whoever_is_cancelled_and_when_the_others_have_their_answers(
         await asyncio.sleep(0)
     for number in gone:
         callers[number].cancel()
-    done = await asyncio.wait_for(asyncio.gather(*callers, return_exceptions=True), 5)
+    done = await asyncio.wait_for(asyncio.gather(*callers, return_exceptions=True), PATIENCE_S)
     for number, outcome in enumerate(done):
         assert outcome == [10 * number] or (number in gone and isinstance(outcome, asyncio.CancelledError))
     assert joint.is_idle

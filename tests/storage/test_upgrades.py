@@ -2,10 +2,8 @@
 
 from __future__ import annotations
 
-from contextlib import asynccontextmanager
 from functools import partial
 
-import grpc
 import pytest
 
 from ringward.model.history import UNKNOWN_AUTHOR, Author
@@ -18,11 +16,9 @@ from ringward.storage.postgres.readiness import open_connection
 from ringward.storage.postgres.settings import PostgresSettings
 from ringward.storage.postgres.store import PostgresStorage
 from ringward.storage.sqlite import SqliteStorage
-from tests.cli.program import read_until, started
-from tests.conformance.examples import attributes_at, head_of, tuples, tuples_at
-from tests.conformance.test_history import changes, entries
-from tests.support.client import Client
-from tests.support.releases import FIRST_RELEASE, PREVIOUS_RELEASE, program_of
+from tests.support.releases import FIRST_RELEASE, PREVIOUS_RELEASE, old_node, program_of
+from tests.support.store_examples import attributes_at, head_of, tuples, tuples_at
+from tests.support.store_reads import changes, entries
 
 SCHEMA = "entity user {} entity doc { relation viewer @user  attribute public boolean }"
 OLD, NEW, LATE = (f"doc:{name}#viewer@user:ann" for name in ("old", "new", "late"))
@@ -31,17 +27,8 @@ ANN = Author("ann", "request", "reason")
 
 
 @pytest.fixture(scope="module", params=[FIRST_RELEASE, PREVIOUS_RELEASE], ids=lambda commit: commit[:7])
-def release(request, tmp_path_factory):
-    return program_of(request.param, tmp_path_factory.mktemp("release") / "code")
-
-
-@asynccontextmanager
-async def old_node(release, home, engine, uri):
-    options = ("--grpc-port=0", "--http-enabled=false", "--server-host=127.0.0.1", "--log-level=error")
-    database = (f"--database-engine={engine}", f"--database-uri={uri}")
-    with started("serve", *options, *database, home=home, code=release) as process:
-        async with grpc.aio.insecure_channel(read_until(process, "gRPC").split()[1]) as channel:
-            yield Client(channel)
+def release(request):
+    return program_of(request.param)
 
 
 async def fill(old):

@@ -18,6 +18,7 @@ from ringward.model.tuples import RelationTuple
 from ringward.proto.base.v1 import base_pb2 as base
 from ringward.proto.base.v1 import service_pb2 as pb
 from ringward.proto.served import SERVICE_FILES
+from tests.support.patience import PATIENCE_S
 
 M = TypeVar("M", bound=Message)
 
@@ -35,7 +36,9 @@ class Answer(NamedTuple):
 class Client:
     """Calls over a channel; refusals are grpc.aio.AioRpcError. authorization: sent with every call, if given."""
 
-    def __init__(self, channel: grpc.aio.Channel, *, authorization: str | None = None, timeout_s: float = 20.0) -> None:
+    def __init__(
+        self, channel: grpc.aio.Channel, *, authorization: str | None = None, timeout_s: float = PATIENCE_S
+    ) -> None:
         self._channel = channel
         self._metadata = (("authorization", authorization),) if authorization is not None else ()
         self._timeout_s = timeout_s

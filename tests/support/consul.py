@@ -73,7 +73,7 @@ class OwnConsul(OwnProcess):
             data=None if body is None else json.dumps(body).encode(),
             headers={"X-Consul-Token": self._root_token} if self._root_token else {},
         )
-        with urllib.request.urlopen(request, timeout=10) as response:
+        with urllib.request.urlopen(request, timeout=PATIENCE_S) as response:
             return json.loads(response.read() or b"null")
 
     def _is_ready(self) -> bool:

@@ -5,12 +5,13 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Awaitable, Callable
 
-_PATIENCE_S = 30.0
+from tests.support.patience import PATIENCE_S
+
 _FIRST_PAUSE_S = 0.005
 _LONGEST_PAUSE_S = 0.05  # asking costs CPU time that the awaited process needs
 
 
-async def eventually(claim: Callable[[], Awaitable[bool]], *, patience_s: float = _PATIENCE_S) -> None:
+async def eventually(claim: Callable[[], Awaitable[bool]], *, patience_s: float = PATIENCE_S) -> None:
     """Return once the claim is true; fails if it does not become so."""
     waited_s = 0.0  # pauses only, so a busy machine gets longer
     while not await claim():

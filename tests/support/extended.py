@@ -1,7 +1,8 @@
 """A pytest plugin that keeps the quick tests of ``make test`` apart from the extended ones of ``make test-all``.
 
-``--quick`` leaves out the tests marked ``extended`` and gives property tests a tenth of their examples; ``--examples``
-sets another factor. A test that lacks the marker fails when it starts a program that only ``make test-all`` installs.
+``--quick`` leaves out the tests marked ``extended`` and gives property tests a twentieth of their examples;
+``--examples`` sets another factor. A test that lacks the marker fails when it starts a program that only
+``make test-all`` installs.
 """
 
 from __future__ import annotations
@@ -24,8 +25,8 @@ PROGRAMS = frozenset(
 )
 """Programs that only extended tests may start."""
 
-_QUICK_FACTOR = 0.1
-_MIN_EXAMPLES = 5
+_QUICK_FACTOR = 0.05
+_MIN_EXAMPLES = 2
 _SETTINGS = "_hypothesis_internal_use_settings"  # profiles do not override @settings, and there is no public way
 _LEFT_OUT = pytest.StashKey[int]()
 

@@ -16,10 +16,11 @@ from enum import IntEnum
 
 from hpack import Decoder
 
+from tests.support.patience import PATIENCE_S
+
 PREFACE = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n"
 END_STREAM, END_HEADERS, ACK = 0x1, 0x4, 0x1
 INITIAL_WINDOW_SIZE = 0x4  # a setting
-_PATIENCE_S = 20.0
 
 Fields = Iterable[tuple[bytes, bytes]]
 
@@ -140,7 +141,7 @@ class Wire:
     async def send(self, *parts: bytes) -> None:
         """Send, and wait until the kernel has taken it."""
         self.writer.write(b"".join(parts))
-        async with asyncio.timeout(_PATIENCE_S):
+        async with asyncio.timeout(PATIENCE_S):
             await self.writer.drain()
 
     async def pour(self, stream: int, payload: bytes, *, ends: bool = True) -> None:
@@ -158,7 +159,7 @@ class Wire:
 
     async def answer(self, stream: int) -> Answer:
         """All that comes on a stream. Raises ConnectionError if the connection ends before."""
-        async with asyncio.timeout(_PATIENCE_S):
+        async with asyncio.timeout(PATIENCE_S):
             while stream not in self._ended:
                 await self.take()
         return self._ended.pop(stream)
@@ -181,7 +182,7 @@ class Wire:
 
     async def until_closed(self) -> list[int]:
         """Wait until the server closes; the error codes of its GOAWAY frames."""
-        async with asyncio.timeout(_PATIENCE_S):
+        async with asyncio.timeout(PATIENCE_S):
             try:
                 while True:
                     await self.take()
@@ -233,7 +234,7 @@ class Wire:
 async def connected(address: str, context: ssl.SSLContext | None = None) -> AsyncIterator[Wire]:
     """A connection on which nothing was said; cut off at the end."""
     host, _, port = address.rpartition(":")
-    async with asyncio.timeout(_PATIENCE_S):
+    async with asyncio.timeout(PATIENCE_S):
         reader, writer = await asyncio.open_connection(host, int(port), ssl=context)
     try:
         yield Wire(reader, writer)

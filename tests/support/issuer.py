@@ -7,7 +7,7 @@ import hmac
 import json
 import time
 from collections import Counter
-from collections.abc import AsyncIterator, Awaitable, Callable
+from collections.abc import AsyncIterator, Awaitable, Callable, Coroutine
 from contextlib import asynccontextmanager
 from dataclasses import dataclass, field
 from functools import cache
@@ -19,11 +19,14 @@ from cryptography.hazmat.primitives.asymmetric import ec, ed25519, rsa
 from cryptography.hazmat.primitives.serialization import Encoding, PublicFormat
 from jwt.algorithms import ECAlgorithm, OKPAlgorithm, RSAAlgorithm
 
+from ringward.api.settings import OidcSettings
+
 AUDIENCE = "the-api"
 DISCOVERY = "/.well-known/openid-configuration"
 KEYS = "/keys"
 
 PrivateKey = rsa.RSAPrivateKey | ec.EllipticCurvePrivateKey | ed25519.Ed25519PrivateKey
+Ask = Callable[[str | None], Coroutine[Any, Any, None]]
 
 
 @cache  # one pair per name and process: making an RSA pair takes a tenth of a second
@@ -141,3 +144,16 @@ async def running_issuer(*keys: SigningKey, port: int = 0) -> AsyncIterator[Fake
         yield issuer
     finally:
         await runner.cleanup()
+
+
+RSA = SigningKey("rsa-1")
+
+
+EC = SigningKey("ec-1", "ES256")
+
+
+def oidc(issuer: FakeIssuer) -> OidcSettings:
+    """What a node under test is told: the defaults of the command line, but for quick tries at start."""
+    methods = frozenset({"RS256", "HS256", "ES256"})
+    client_ids = frozenset({"app"})
+    return OidcSettings(issuer.url, AUDIENCE, methods, client_ids, start_tries=2, start_pause_s=0.01)

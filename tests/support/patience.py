@@ -1,4 +1,4 @@
-"""The limit of a wait that only guards against a hang."""
+"""The one limit that guards waits against hangs. No test expects it to expire."""
 
 PATIENCE_S = 300
 """Twenty times the longest such wait on an idle machine, which is for a whole benchmark run."""

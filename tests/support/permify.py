@@ -69,6 +69,14 @@ CREATE TABLE bundles (
     PRIMARY KEY (name, tenant_id)
 );
 """
+DEFINITIONS = {
+    "user": "entity user {\n}",
+    "team": "entity team {\n\trelation member @user \n}",
+    "document": (
+        "entity document {\n\trelation owner @user @team @team#member \n\tattribute public boolean\n"
+        "\tattribute size integer\n\tpermission view = (owner or public)\n}"
+    ),
+}
 
 
 def permify_token(xid: int) -> str:

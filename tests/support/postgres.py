@@ -2,13 +2,17 @@
 
 from __future__ import annotations
 
+import asyncio
 import atexit
 import shutil
 import subprocess
 from collections.abc import Iterator
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, contextmanager
 from functools import cache, cached_property
 from pathlib import Path
+
+import asyncpg
 
 from ringward.bench.postgres_server import (
     PROGRAMS,
@@ -21,6 +25,7 @@ from ringward.bench.postgres_server import (
     server_folder,
 )
 from ringward.bench.processes import free_port
+from tests.support.patience import PATIENCE_S
 
 __all__ = (
     "HOLD_COMMITS",
@@ -40,6 +45,18 @@ __all__ = (
 )
 
 _TEMPLATE = "template_of_tests"
+
+# Fails if a timed write has renamed the horizon's columns.
+_EMPTY_TABLES = """DO $$ DECLARE name text; BEGIN
+    SET LOCAL session_replication_role = replica;  -- no triggers
+    FOR name IN SELECT tablename FROM pg_tables
+        WHERE schemaname = 'ringward' AND tablename NOT IN ('migrations', 'alembic_version')
+    LOOP
+        EXECUTE format('DELETE FROM ringward.%I', name);
+    END LOOP;
+    INSERT INTO ringward.horizon (snapshot) VALUES ('1:1:');
+    INSERT INTO ringward.tenants (id, name) VALUES ('t1', 'example tenant');
+END $$"""
 
 HOLD_COMMITS = """
 CREATE FUNCTION linger() RETURNS trigger LANGUAGE plpgsql AS $$ BEGIN
@@ -148,6 +165,7 @@ class Databases:
     def __init__(self) -> None:
         self._open = ExitStack()
         self._made = 0
+        self._emptied: list[str] = []
 
     @cached_property
     def server(self) -> PostgresServer:
@@ -161,13 +179,40 @@ class Databases:
         """The name of a new database."""
         self._made += 1
         name = f"test_{self._made}"
-        self.server.execute(f"CREATE DATABASE {name} TEMPLATE {_TEMPLATE}")
+        strategy = "STRATEGY FILE_COPY" if int(self.server.version) >= 15 else ""  # the only one before, and cheaper
+        self._execute(f"CREATE DATABASE {name} TEMPLATE {_TEMPLATE} {strategy}")
         return name
 
     def remove(self, name: str) -> None:
         """Remove a database, whoever is connected."""
-        self.server.execute(f"DROP DATABASE IF EXISTS {name} WITH (FORCE)")
+        self._execute(f"DROP DATABASE IF EXISTS {name} WITH (FORCE)")
+
+    @contextmanager
+    def borrowed(self) -> Iterator[str]:
+        """The URI of an empty database that may have been used before, for tests that only go through a store."""
+        name = self._emptied.pop() if self._emptied else self.new()
+        yield self.server.uri(name)
+        try:
+            self._execute(_EMPTY_TABLES, name)
+        except asyncpg.UndefinedColumnError:
+            self.remove(name)
+        else:
+            self._emptied.append(name)
 
     def close(self) -> None:
         """Stop the server, if it was started."""
         self._open.close()
+
+    def _execute(self, statement: str, database: str = "postgres") -> None:
+        """Cheaper than starting psql. It takes a thread, since this one may run an event loop."""
+
+        async def execute() -> None:
+            connection = await asyncpg.connect(uri, ssl=False, timeout=PATIENCE_S)
+            try:
+                await connection.execute(statement)
+            finally:
+                await connection.close()
+
+        uri = self.server.uri(database)
+        with ThreadPoolExecutor(1) as thread:
+            thread.submit(asyncio.run, execute()).result()

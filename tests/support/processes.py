@@ -10,8 +10,10 @@ import time
 from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
+from typing import IO
 
 from ringward.bench.processes import free_port, free_ports
+from tests.support.patience import PATIENCE_S
 
 __all__ = ("OwnProcess", "free_port", "free_ports")
 
@@ -36,7 +38,10 @@ class OwnProcess:
     def start(self) -> None:
         """Start it; whether it serves yet must be seen elsewhere."""
         with self._log.open("ab") as log:
-            self._process = subprocess.Popen(self._command, stdin=subprocess.DEVNULL, stdout=log, stderr=log)
+            self._process = self._spawn(stdout=log, stderr=log)
+
+    def _spawn(self, **streams: IO[bytes]) -> subprocess.Popen[bytes]:
+        return subprocess.Popen(self._command, stdin=subprocess.DEVNULL, **streams)
 
     def stop(self) -> None:
         """Kill it, if it runs."""
@@ -45,11 +50,11 @@ class OwnProcess:
             self._process.wait()
             self._process = None
 
-    def end(self, *, patience_s: float = 60.0) -> int:
+    def end(self) -> int:
         """Ask it to stop (SIGTERM), and wait until it has: its exit code."""
         assert self._process is not None
         self._process.terminate()
-        code = self._process.wait(patience_s)
+        code = self._process.wait(PATIENCE_S)
         self._process = None
         return code
 
@@ -64,7 +69,7 @@ class OwnProcess:
 
     def wait_until_listening(self, port: int) -> None:
         """Return once the port of loopback takes connections; fails with the program's own words if it does not."""
-        for _ in range(3_000):
+        for _ in range(PATIENCE_S * 50):
             with socket.socket() as attempt:
                 if attempt.connect_ex(("127.0.0.1", port)) == 0:
                     return

@@ -13,8 +13,6 @@ from pathlib import Path
 from tests.support.patience import PATIENCE_S
 from tests.support.processes import OwnProcess, free_port, free_ports
 
-_GATHER_S = 30.0
-
 
 class RedisMissing(Exception):
     """No Redis is installed; the text says how to get it."""
@@ -66,7 +64,7 @@ def redis_cluster() -> Iterator[tuple[OwnRedis, OwnRedis]]:
         first.command("CLUSTER", "ADDSLOTSRANGE", "0", str(slot - 1), str(slot + 1), "16383")
         second.command("CLUSTER", "ADDSLOTS", str(slot))
         first.command("CLUSTER", "MEET", "127.0.0.1", str(second.port), options[1][-1])
-        ends_at_s = time.monotonic() + _GATHER_S
+        ends_at_s = time.monotonic() + PATIENCE_S
         while not all("cluster_state:ok" in node.command("CLUSTER", "INFO") for node in (first, second)):
             if time.monotonic() > ends_at_s:
                 raise RuntimeError("the nodes of the Redis Cluster do not find each other")

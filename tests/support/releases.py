@@ -4,9 +4,16 @@ from __future__ import annotations
 
 import os
 import subprocess
+import sys
+from contextlib import asynccontextmanager, suppress
 from pathlib import Path
+from tempfile import TemporaryDirectory
 
+import grpc
 import pytest
+
+from tests.support.client import Client
+from tests.support.programs import read_until, started
 
 FIRST_RELEASE = "dc732357adea41f74fb35a8c72b4f61631b03962"
 PREVIOUS_RELEASE = "920f6341d13e778da374cb5522840f4fe60001e4"
@@ -15,17 +22,20 @@ LAST_RELEASE = "e3069bca17104cd503d969a3d44fbec46b5d8658"
 _ROOT = Path(__file__).parents[2]
 
 
-def program_of(commit: str, folder: Path) -> str:
-    """Unpack a commit into a new folder, and return the code for ``python -c`` that runs its ``ringward``.
+def source_of(commit: str) -> Path:
+    """Return the folder with the files of a commit. It is unpacked on first use, and kept with its bytecode."""
+    folder = Path(sys.prefix, "releases", commit)
+    if not folder.exists():
+        _unpack(commit, folder)
+    return folder
+
+
+def program_of(commit: str) -> str:
+    """Return the code for ``python -c`` that runs the ``ringward`` of a commit.
 
     It uses the installed dependencies, and the grpcio transport, since the native one is not built.
     """
-    archive = subprocess.run(["git", "archive", commit], cwd=_ROOT, capture_output=True, check=False)
-    if archive.returncode and not os.environ.get("CI"):
-        pytest.skip(f"this checkout lacks commit {commit}; run git fetch --unshallow")
-    assert archive.returncode == 0, f"cannot read {commit}; try git fetch --unshallow: {archive.stderr.decode()}"
-    folder.mkdir()
-    subprocess.run(["tar", "-xf", "-"], cwd=folder, input=archive.stdout, check=True)
+    folder = source_of(commit)
     if not (folder / "src").exists():  # the first release has its packages at the top
         return f"import sys; sys.path.insert(0, {str(folder)!r}); from cli.main import main; main()"
     path = str(folder / "src")
@@ -33,3 +43,26 @@ def program_of(commit: str, folder: Path) -> str:
         f"import sys; sys.path.insert(0, {path!r}); import ringward; assert ringward.__file__.startswith({path!r});"
         " from ringward.cli.main import main; main()"
     )
+
+
+@asynccontextmanager
+async def old_node(release, home, engine, uri):
+    options = ("--grpc-port=0", "--http-enabled=false", "--server-host=127.0.0.1", "--log-level=error")
+    database = (f"--database-engine={engine}", f"--database-uri={uri}")
+    with started("serve", *options, *database, home=home, code=release) as process:
+        async with grpc.aio.insecure_channel(read_until(process, "gRPC").split()[1]) as channel:
+            yield Client(channel)
+
+
+def _unpack(commit: str, folder: Path) -> None:
+    archive = subprocess.run(["git", "archive", commit], cwd=_ROOT, capture_output=True, check=False)
+    if archive.returncode and not os.environ.get("CI"):
+        pytest.skip(f"this checkout lacks commit {commit}; run git fetch --unshallow")
+    assert archive.returncode == 0, f"cannot read {commit}; try git fetch --unshallow: {archive.stderr.decode()}"
+    folder.parent.mkdir(exist_ok=True)
+    with TemporaryDirectory(dir=folder.parent) as temporary:
+        unpacked = Path(temporary, "code")
+        unpacked.mkdir()
+        subprocess.run(["tar", "-xf", "-"], cwd=unpacked, input=archive.stdout, check=True)
+        with suppress(OSError):  # another worker was faster
+            unpacked.rename(folder)

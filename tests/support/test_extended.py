@@ -6,8 +6,8 @@ import sys
 
 import pytest
 
-from tests.cli.program import ROOT
 from tests.support.patience import PATIENCE_S
+from tests.support.programs import ROOT
 
 TESTS = """
 import subprocess, pytest
@@ -81,8 +81,8 @@ def test_a_quick_run_has_fewer_examples_and_says_what_it_left_out(run, tmp_path)
     *_, note, last = run("--quick", "-n1", "-k", "not unmarked").splitlines()
     assert note == "Extended tests left out: 1. make test-all runs them, with the same ARGS."
     assert "3 passed" in last
-    assert len((tmp_path / "examples").read_text()) == 2 * 5
-    assert 5 <= len((tmp_path / "histories").read_text()) < 50
+    assert len((tmp_path / "examples").read_text()) == 2 * 2
+    assert 2 <= len((tmp_path / "histories").read_text()) < 50
 
 
 @pytest.mark.extended

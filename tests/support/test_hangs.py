@@ -5,8 +5,8 @@ import sys
 
 import pytest
 
-from tests.cli.program import ROOT
 from tests.support.patience import PATIENCE_S
+from tests.support.programs import ROOT
 
 INTERRUPTS_A_CHILD = """
 import signal, subprocess

@@ -19,7 +19,7 @@ from ringward.node.check_stack import CheckStack
 from ringward.node.settings import NodeSettings
 from ringward.storage.sqlite import SqliteStorage
 from ringward.storage.versions import StoreUpdate
-from tests.cluster.peers.two_nodes import asking, serving
+from tests.support.peers import asking, serving
 from tests.support.traces import KeptTraces
 
 ME, PEER = "me:5000", "peer:5000"

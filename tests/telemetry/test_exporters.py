@@ -20,6 +20,8 @@ from ringward.telemetry.settings import LogSettings, TraceSettings
 from tests.support.collector import RETRY_AFTER_S, Collector, Manner, values_of
 from tests.support.eventually import eventually
 
+pytestmark = pytest.mark.extended
+
 both_protocols = pytest.mark.parametrize("protocol", ["http", "grpc"])
 
 

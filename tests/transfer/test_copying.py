@@ -6,8 +6,8 @@ from pathlib import Path
 
 import pytest
 
-from tests.cli.calling import Run
-from tests.cli.program import node, read_until, started
+from tests.support.commands import Run
+from tests.support.programs import node, read_until, started
 
 SCHEMA = "entity user {}\nentity team { relation member @user @team @team#member  attribute size integer }"
 BOTH = ("team:a#member@team:b", "team:a#member@team:b#member")

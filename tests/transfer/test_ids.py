@@ -7,8 +7,8 @@ from uuid import uuid4
 
 import pytest
 
-from tests.api.test_ids import IDS
-from tests.cli.calling import SCHEMA
+from tests.support.api import IDS
+from tests.support.commands import SCHEMA
 
 ROWS = sorted(f"document:{each}#owner@user:{each}" for each in IDS)
 

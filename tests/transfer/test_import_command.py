@@ -13,7 +13,7 @@ import pytest
 from ringward.proto.base.v1 import base_pb2
 from ringward.proto.base.v1 import service_pb2 as pb
 from ringward.transfer.writing import DELETION_BUNDLE
-from tests.cli.calling import SCHEMA, Run
+from tests.support.commands import SCHEMA, Run
 
 TABLE = """entity,relation,subject
 document:1,owner,user:ann

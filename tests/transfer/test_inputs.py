@@ -6,17 +6,16 @@ import csv
 import gzip
 import json
 import os
-import shutil
 from pathlib import Path
-from uuid import uuid4
 
 import pytest
 import yaml
-from click.testing import Result
 
-from tests.cli.calling import Run
+from tests.support.commands import Run
+from tests.transfer.input_files import INPUTS, empty, file, stored
 
-INPUTS = Path(__file__).with_name("inputs")
+__all__ = ("empty",)
+
 ANN = "doc:1#viewer@user:ann"
 BANNED = "doc:1#banned@user:ann"
 HEADER = "entity,relation,subject"
@@ -28,33 +27,9 @@ KETO = (
 
 
 @pytest.fixture
-def empty(run: Run, address: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Run:
-    """Runs commands on a new tenant, in a copy of the inputs."""
-    monkeypatch.chdir(shutil.copytree(INPUTS, tmp_path / "inputs"))
-    at = ("--address", address, "--tenant", uuid4().hex)
-
-    def command(*words: str, code: int = 0, stdin: str | None = None) -> Result:
-        result = run(*words, *at, stdin=stdin)
-        assert result.exit_code == code, result.output
-        assert not isinstance(result.exception, Exception)
-        return result
-
-    return command
-
-
-@pytest.fixture
 def tenant(empty: Run) -> Run:
     empty("schema", "write", "schema.perm")
     return empty
-
-
-def stored(tenant: Run) -> list[str]:
-    return sorted(tenant("data", "read").stdout.splitlines())
-
-
-def file(content: str, name: str = "rows") -> str:
-    Path(name).write_text(content)
-    return name
 
 
 def reasons(name: str) -> str:

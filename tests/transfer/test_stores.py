@@ -7,7 +7,7 @@ from uuid import uuid4
 
 import pytest
 
-from tests.transfer.test_inputs import empty, file, stored
+from tests.transfer.input_files import empty, file, stored
 
 __all__ = ("empty",)
 

@@ -19,13 +19,13 @@ from ringward.transport.native_calls import NativeCall
 from tests.support import http2
 from tests.support.eventually import eventually
 from tests.support.http2 import Kind, Wire, connected
+from tests.support.patience import PATIENCE_S
 
 Answer = tuple[list[bytes], int, str]
 
 ASK = "/test/Ask"
 POUR = "/test/Pour"
 TALK = "/test/Talk"
-TIMEOUT_S = 20.0
 SOON_S = 0.1
 BOUNDS = Bounds(
     message_bytes=2**20, metadata_bytes=2**15, connections=100, calls_per_connection=10, ping_s=60, pong_s=20
@@ -57,7 +57,7 @@ async def listening(bounds: Bounds = BOUNDS, answer: Handle = echo) -> AsyncIter
     server = NativeTransport().listener(methods, bounds)
     address = f"127.0.0.1:{await server.listen('127.0.0.1:0')}"
     try:
-        async with asyncio.timeout(TIMEOUT_S):
+        async with asyncio.timeout(PATIENCE_S):
             yield server, address
     finally:
         await server.close(0)
@@ -154,7 +154,7 @@ async def test_whoever_has_said_nothing_yet_does_not_hold_up_the_end() -> None:
             await half.send(http2.PREFACE[:10])
             await eventually(lambda: has_connections(server, 2))
             before_s = time.monotonic()
-            await server.close(TIMEOUT_S)
+            await server.close(PATIENCE_S)
             return time.monotonic() - before_s < 0.9
 
     await eventually(ends_sooner, patience_s=0.1)  # about 20 times
@@ -283,7 +283,7 @@ async def test_answers_that_nobody_takes_are_bounded_over_all_connections() -> N
             pass  # one of them was hung up on while it asked
         assert await asked(good, 1, b"and others are served") == b"and others are served"
         ends = [asyncio.ensure_future(hog.until_closed()) for hog in hogs]
-        await asyncio.wait(ends, timeout=TIMEOUT_S, return_when=asyncio.FIRST_COMPLETED)
+        await asyncio.wait(ends, timeout=PATIENCE_S, return_when=asyncio.FIRST_COMPLETED)
         assert any(end.done() for end in ends)
         for end in ends:
             end.cancel()
@@ -313,7 +313,7 @@ async def test_one_transport_serves_several_ports_and_calls_and_runs_until_the_l
     one, other = [f"127.0.0.1:{await each.listen('127.0.0.1:0')}" for each in (first, second)]
     loop.use()
     made = loop.call(loop.channel(one, BOUNDS), TALK)
-    async with asyncio.timeout(TIMEOUT_S), connected(one) as quiet, connected(other) as loud:
+    async with asyncio.timeout(PATIENCE_S), connected(one) as quiet, connected(other) as loud:
         await quiet.send(http2.opened())
         await loud.send(http2.opened())
         assert await asked(quiet, 1, b"a") == b"a"
@@ -377,7 +377,7 @@ async def test_who_stops_waiting_for_an_answer_has_the_server_told() -> None:
     async def wait(_: Call) -> None:
         began.set()
         try:
-            await asyncio.sleep(TIMEOUT_S)
+            await asyncio.sleep(PATIENCE_S)
         except asyncio.CancelledError:
             ended.set()
             raise
@@ -464,7 +464,7 @@ async def calling() -> AsyncIterator[NativeTransport]:
     loop = NativeTransport()
     loop.use()
     try:
-        async with asyncio.timeout(TIMEOUT_S):
+        async with asyncio.timeout(PATIENCE_S):
             yield loop
     finally:
         await loop.leave()

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from tests.cli.test_validate import SMALL, run, write
+from tests.support.validation_files import SMALL, run, write
 
 MOVING = SMALL.replace(
     "scenarios:\n",

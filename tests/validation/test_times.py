@@ -2,7 +2,7 @@
 
 import pytest
 
-from tests.cli.test_validate import run, write
+from tests.support.validation_files import run, write
 
 FILE = """
 schema: "entity user {} entity doc { relation viewer @user }"

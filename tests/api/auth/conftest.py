@@ -2,30 +2,16 @@
 
 from __future__ import annotations
 
-from collections.abc import AsyncIterator, Callable, Coroutine
-from typing import Any
+from collections.abc import AsyncIterator
 
 import grpc
 import pytest
 
-from ringward.api.settings import OidcSettings
 from ringward.node.node import open_node
 from ringward.node.settings import NodeSettings
 from ringward.proto.base.v1 import service_pb2 as pb
 from tests.support.client import Client
-from tests.support.issuer import AUDIENCE, FakeIssuer, SigningKey, running_issuer
-
-RSA = SigningKey("rsa-1")
-EC = SigningKey("ec-1", "ES256")
-
-Ask = Callable[[str | None], Coroutine[Any, Any, None]]
-
-
-def oidc(issuer: FakeIssuer) -> OidcSettings:
-    """What a node under test is told: the defaults of the command line, but for quick tries at start."""
-    methods = frozenset({"RS256", "HS256", "ES256"})
-    client_ids = frozenset({"app"})
-    return OidcSettings(issuer.url, AUDIENCE, methods, client_ids, start_tries=2, start_pause_s=0.01)
+from tests.support.issuer import EC, RSA, Ask, FakeIssuer, oidc, running_issuer
 
 
 @pytest.fixture

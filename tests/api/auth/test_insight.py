@@ -14,9 +14,8 @@ from ringward.node.node import open_node
 from ringward.node.settings import NodeSettings
 from ringward.proto.base.v1 import service_pb2
 from ringward.proto.ringward.v1 import insight_pb2 as pb
-from tests.api.auth.conftest import RSA, oidc
 from tests.support.client import Client
-from tests.support.issuer import FakeIssuer
+from tests.support.issuer import RSA, FakeIssuer, oidc
 
 KEY, INSIGHT_KEY = "a-key-for-checks", "a-key-for-insight"
 REQUEST = pb.ReplayRequest(tenant_id="t1", decisions=[pb.Decision(entity="?")])

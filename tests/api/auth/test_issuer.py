@@ -15,8 +15,7 @@ from ringward.api.auth.keys import opened_authenticator
 from ringward.model.errors import Misconfigured, Unavailable
 from ringward.node.node import open_node
 from ringward.node.settings import NodeSettings
-from tests.api.auth.conftest import RSA, oidc
-from tests.support.issuer import DISCOVERY, KEYS, FakeIssuer, running_issuer
+from tests.support.issuer import DISCOVERY, KEYS, RSA, FakeIssuer, oidc, running_issuer
 
 
 async def starting(at: FakeIssuer, **changes: Any) -> None:

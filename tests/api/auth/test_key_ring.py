@@ -21,6 +21,7 @@ from ringward.api.auth.key_ring import FetchAllowance, KeyRing
 from ringward.api.settings import OidcSettings
 from ringward.cluster.task_group import kept_running
 from ringward.model.errors import LimitExceeded, Unavailable
+from tests.support.patience import PATIENCE_S
 
 SETTINGS = OidcSettings("https://issuer", "api")
 ALWAYS = replace(SETTINGS, unknown_key_pause_s=0.0, unknown_key_tries=1_000)
@@ -52,7 +53,7 @@ class Source:
 @asynccontextmanager
 async def ring_of(source: Source, settings: OidcSettings = ALWAYS) -> AsyncIterator[KeyRing]:
     ring = KeyRing(source, keys("a"), settings)
-    async with asyncio.timeout(10), kept_running(ring.refresh_forever):
+    async with asyncio.timeout(PATIENCE_S), kept_running(ring.refresh_forever):
         yield ring
 
 

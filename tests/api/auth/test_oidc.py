@@ -18,9 +18,9 @@ from ringward.model.caller import ANONYMOUS
 from ringward.node.node import open_node
 from ringward.node.settings import NodeSettings
 from ringward.proto.base.v1 import service_pb2 as pb
-from tests.api.auth.conftest import EC, RSA, Ask, oidc
 from tests.support.client import Client, explanation
-from tests.support.issuer import AUDIENCE, KEYS, FakeIssuer, SigningKey, running_issuer
+from tests.support.issuer import AUDIENCE, EC, KEYS, RSA, Ask, FakeIssuer, SigningKey, oidc, running_issuer
+from tests.support.patience import PATIENCE_S
 
 INVALID = "ERROR_CODE_INVALID_BEARER_TOKEN"
 NEW = SigningKey("rsa-2")
@@ -188,7 +188,7 @@ async def test_while_the_issuer_is_slow_only_strangers_wait(ask: Ask, issuer: Fa
         return web.json_response({"keys": [RSA.jwk(), NEW.jwk()]})
 
     issuer.failing[KEYS] = slow
-    async with asyncio.timeout(10), asyncio.TaskGroup() as group:
+    async with asyncio.timeout(PATIENCE_S), asyncio.TaskGroup() as group:
         waiting = group.create_task(ask(f"Bearer {NEW.sign(issuer.claims())}"))
         await is_asked.wait()
         await ask(f"Bearer {RSA.sign(issuer.claims())}")

@@ -29,7 +29,7 @@ from ringward.proto.base.v1 import service_pb2 as pb
 from ringward.proto.ringward.v1 import backup_pb2
 from ringward.proto.served import SERVICE_FILES
 from tests.api.auth.valid_requests import valid_request
-from tests.api.conftest import ON_BOTH, SCHEMA
+from tests.support.api import ON_BOTH, SCHEMA
 from tests.support.client import Client, check_request
 from tests.support.eventually import eventually
 

@@ -12,11 +12,10 @@ from ringward.api.settings import WatchSettings
 from ringward.node.node import open_node
 from ringward.node.settings import NodeSettings
 from ringward.proto.base.v1 import service_pb2 as pb
-from tests.api.auth.conftest import EC, RSA, oidc
-from tests.api.conftest import SCHEMA
+from tests.support.api import SCHEMA
 from tests.support.client import Client, explanation
 from tests.support.eventually import eventually
-from tests.support.issuer import SigningKey
+from tests.support.issuer import EC, RSA, SigningKey, oidc
 
 WATCHES = ["/base.v1.Watch/Watch", "/ringward.v1.Feed/Watch"]
 

@@ -12,8 +12,8 @@ from ringward.api.settings import KeyFileSettings
 from ringward.model.caller import ALL_ROLES, UNSCOPED_ROLES, Role
 from ringward.node.node import open_node
 from ringward.node.settings import NodeSettings
-from tests.api.auth.conftest import RSA, oidc
 from tests.support.client import Client
+from tests.support.issuer import RSA, oidc
 
 
 def caller(claims, roles_claim="", tenants_claim=""):

@@ -12,7 +12,7 @@ from ringward.api.health import Health, NodeStatus
 from ringward.api.operations.host import OperationsHost
 from ringward.api.settings import OperationsSettings
 from ringward.model.errors import Unavailable
-from tests.api.rest.serving import Rest, Works, client_of
+from tests.support.rest import Rest, Works, client_of
 
 
 async def shown(accept: str) -> tuple[bytes, str]:

@@ -22,8 +22,9 @@ from ringward.api.operations.profiler_host import ProfilerHost
 from ringward.api.settings import ProfilerSettings
 from ringward.model.errors import Unavailable
 from ringward.proto.pprof.profile_pb2 import Profile
-from tests.api.rest.serving import Rest, client_of
 from tests.support.eventually import wait_until
+from tests.support.patience import PATIENCE_S
+from tests.support.rest import Rest, client_of
 
 TOKEN = "open-sesame-hush"
 INDEX = "/debug/pprof/"
@@ -102,7 +103,7 @@ async def test_who_shows_the_token_is_let_in(headers: dict[str, str]) -> None:
     ],
 )
 @pytest.mark.parametrize("path", ["", "profile?seconds=1", "heap?seconds=1", "tasks", "cmdline", "nothing"])
-async def test_who_does_not_is_told_nothing(headers: dict[str, str], path: str) -> None:
+async def test_requests_without_a_valid_key_are_refused(headers: dict[str, str], path: str) -> None:
     async with served(TOKEN) as rest:
         answer = await rest.call("GET", INDEX + path, headers=headers)
     assert answer.status == 401
@@ -245,7 +246,7 @@ async def test_a_profile_nobody_waits_for_is_given_up() -> None:
 async def test_a_node_that_stops_ends_a_profile_at_once() -> None:
     host = ProfilerHost(ProfilerSettings(0), host="127.0.0.1")
     await host.start()
-    async with asyncio.timeout(10), client_of(host.url) as rest, asyncio.TaskGroup() as group:
+    async with asyncio.timeout(PATIENCE_S), client_of(host.url) as rest, asyncio.TaskGroup() as group:
         asking = group.create_task(fetched(rest, f"{INDEX}profile?seconds=100"))
         await wait_until(is_profiling)
         await host.stop(1.0)

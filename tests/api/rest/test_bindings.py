@@ -19,7 +19,8 @@ from ringward.node.node import open_node, open_services
 from ringward.node.settings import NodeSettings
 from ringward.proto.openapi.examples import EXAMPLES
 from ringward.proto.served import SERVICE_FILES
-from tests.api.rest.serving import TIMEOUT_S, Rest, client_of
+from tests.support.patience import PATIENCE_S
+from tests.support.rest import Rest, client_of
 
 RPCS = {
     method.full_name: method
@@ -62,7 +63,7 @@ async def test_every_rpc_that_is_served_answers_its_example(rest: Rest) -> None:
         served = {endpoint.rpc.descriptor.full_name for endpoint in services.endpoints.values()}
     answers = {}
     for name in [name for name in IN_ORDER if name in served]:
-        async with asyncio.timeout(TIMEOUT_S):
+        async with asyncio.timeout(PATIENCE_S):
             answers[name] = await answer_to_example(rest, RPCS[name])
     assert answers["base.v1.Permission.Check"]["can"] == "CHECK_RESULT_ALLOWED"
     assert [result["can"] for result in answers["base.v1.Permission.BulkCheck"]["results"]] == [

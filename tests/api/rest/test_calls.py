@@ -28,8 +28,9 @@ from ringward.model.errors import (
 )
 from ringward.proto.base.v1 import base_pb2 as base
 from ringward.proto.base.v1 import service_pb2 as pb
-from tests.api.rest.serving import CAN, CHECK, TIMEOUT_S, Rest, Works, check_by, client_of, host_of, served
 from tests.support.eventually import eventually
+from tests.support.patience import PATIENCE_S
+from tests.support.rest import CAN, CHECK, Rest, Works, check_by, client_of, host_of, served
 
 
 async def allow(_request: pb.PermissionCheckRequest) -> pb.PermissionCheckResponse:
@@ -313,7 +314,7 @@ async def test_a_connection_that_sends_no_whole_head_is_closed(sent: bytes) -> N
     await host.start()
     reader, writer = await asyncio.open_connection("127.0.0.1", int(host.url.rpartition(":")[2]))
     writer.write(sent)
-    async with asyncio.timeout(TIMEOUT_S):
+    async with asyncio.timeout(PATIENCE_S):
         assert await reader.read() == b""
     writer.close()
     await host.stop(0.0)
@@ -322,7 +323,7 @@ async def test_a_connection_that_sends_no_whole_head_is_closed(sent: bytes) -> N
 async def test_an_old_connection_ends_with_a_response_that_says_so() -> None:
     async with served(check_by(allow), connection_age_s=0.1) as rest:
         answers = [await rest.post(CHECK, CAN)]
-        async with asyncio.timeout(TIMEOUT_S):
+        async with asyncio.timeout(PATIENCE_S):
             while answers[-1].headers.get("Connection") != "close":
                 answers.append(await rest.post(CHECK, CAN))
         answers.append(await rest.post(CHECK, CAN))
@@ -367,7 +368,7 @@ async def test_a_client_that_leaves_ends_its_call() -> None:
         finally:
             ended.set()
 
-    async with served(check_by(wait)) as rest, asyncio.timeout(TIMEOUT_S), asyncio.TaskGroup() as group:
+    async with served(check_by(wait)) as rest, asyncio.timeout(PATIENCE_S), asyncio.TaskGroup() as group:
         call = group.create_task(rest.post(CHECK, CAN))
         await begun.wait()
         call.cancel()
@@ -387,10 +388,10 @@ async def test_a_running_call_is_finished_before_the_host_ends() -> None:
 
     host = host_of(check_by(wait))
     await host.start()
-    async with client_of(host.url) as rest, asyncio.timeout(TIMEOUT_S), asyncio.TaskGroup() as group:
+    async with client_of(host.url) as rest, asyncio.timeout(PATIENCE_S), asyncio.TaskGroup() as group:
         call = group.create_task(rest.post(CHECK, CAN))
         await begun.wait()
-        stopping = group.create_task(host.stop(TIMEOUT_S))
+        stopping = group.create_task(host.stop(PATIENCE_S))
         with pytest.raises(aiohttp.ClientConnectionError):
             await call_without_end(rest)
         assert not stopping.done()
@@ -412,7 +413,7 @@ async def test_a_call_that_takes_longer_than_the_grace_is_told_that_the_node_sto
 
     host = host_of(check_by(wait))
     await host.start()
-    async with client_of(host.url) as rest, asyncio.timeout(TIMEOUT_S), asyncio.TaskGroup() as group:
+    async with client_of(host.url) as rest, asyncio.timeout(PATIENCE_S), asyncio.TaskGroup() as group:
         call = group.create_task(rest.post(CHECK, CAN))
         await begun.wait()
         await host.stop(0.01)

@@ -13,8 +13,9 @@ import pytest
 from ringward.api.admission import AdmissionControl
 from ringward.api.settings import LimitSettings
 from tests.api.fake_pipeline import OK, FakePipeline, Onlooker, check, has, serving
-from tests.api.rest.serving import CAN, TIMEOUT_S, Answer, host_of, served
 from tests.support.eventually import eventually
+from tests.support.patience import PATIENCE_S
+from tests.support.rest import CAN, Answer, host_of, served
 
 HEAD = b"POST /v1/tenants/rest/permissions/check HTTP/1.1\r\nhost: localhost\r\n"
 
@@ -59,7 +60,7 @@ async def connected(**options: Any) -> AsyncIterator[Client]:
     await client.host.start()
     client.reader, client.writer = await asyncio.open_connection("127.0.0.1", int(client.host.url.rpartition(":")[2]))
     try:
-        async with asyncio.timeout(TIMEOUT_S):
+        async with asyncio.timeout(PATIENCE_S):
             yield client
     finally:
         client.writer.transport.abort()
@@ -129,7 +130,7 @@ async def test_a_disconnect_cancels_the_head_read() -> None:
 async def test_stopping_waits_for_a_call_within_the_grace() -> None:
     async with connected() as client, asyncio.TaskGroup() as group:
         await client.begin_head_read()
-        group.create_task(client.host.stop(TIMEOUT_S))
+        group.create_task(client.host.stop(PATIENCE_S))
         listener = client.host._server._socket
         await eventually(lambda: has(listener is not None and listener.fileno() < 0))
         client.pipeline.may_read.set()

@@ -6,7 +6,7 @@ import re
 
 import pytest
 
-from tests.api.rest.serving import served
+from tests.support.rest import served
 
 
 async def test_the_document_is_served() -> None:

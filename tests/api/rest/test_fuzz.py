@@ -28,8 +28,8 @@ from ringward.api.settings import RestSettings
 from ringward.node.node import open_node
 from ringward.node.settings import NodeSettings
 from ringward.proto.openapi.examples import EXAMPLES
-from tests.api.rest.serving import TIMEOUT_S
 from tests.support.extended import is_quick
+from tests.support.patience import PATIENCE_S
 
 EXAMPLES_EACH = 20
 CHECKS = (not_a_server_error, status_code_conformance, content_type_conformance, response_schema_conformance)
@@ -59,7 +59,7 @@ def node_beside() -> Iterator[str]:
 
     thread = threading.Thread(target=loop.run_until_complete, args=[run()])
     thread.start()
-    assert is_up.wait(TIMEOUT_S)
+    assert is_up.wait(PATIENCE_S)
     try:
         yield url
     finally:
@@ -82,7 +82,7 @@ def session(url: str) -> Iterator[requests.Session]:
         for tenant in ("t1", "0"):
             for rpc, path in (("Schema.Write", "schemas/write"), ("Data.Write", "data/write")):
                 body = EXAMPLES[f"base.v1.{rpc}"]
-                session.post(f"{url}/v1/tenants/{tenant}/{path}", json=body, timeout=TIMEOUT_S).raise_for_status()
+                session.post(f"{url}/v1/tenants/{tenant}/{path}", json=body, timeout=PATIENCE_S).raise_for_status()
         yield session
 
 
@@ -91,5 +91,5 @@ def session(url: str) -> Iterator[requests.Session]:
 def test_whatever_is_sent_is_answered_as_described(case: Any, url: str, session: requests.Session) -> None:
     is_stream = case.operation.definition.raw["operationId"] == "permissionLookupEntityStream"
     checks = CHECKS[:3] if is_stream else CHECKS  # lines of JSON, which are not one JSON
-    response = case.call_and_validate(base_url=url, session=session, checks=checks, timeout=TIMEOUT_S)
+    response = case.call_and_validate(base_url=url, session=session, checks=checks, timeout=PATIENCE_S)
     assert "Traceback" not in response.text

@@ -16,8 +16,8 @@ from starlette.types import Receive, Scope, Send
 
 from ringward.api.rest.asgi import asgi_handler
 from ringward.api.rest.server import HttpServer
-from tests.api.rest.serving import TIMEOUT_S
 from tests.support.certificates import issue
+from tests.support.patience import PATIENCE_S
 
 MOST = 3
 TOGETHER = 10
@@ -54,11 +54,11 @@ class Wire:
         await self.writer.drain()
 
     async def is_answered(self) -> bool:
-        async with asyncio.timeout(TIMEOUT_S):
+        async with asyncio.timeout(PATIENCE_S):
             return (await self.reader.readuntil(b"\r\n\r\n")).startswith(b"HTTP/1.1 200")
 
     async def is_closed(self) -> bool:
-        async with asyncio.timeout(TIMEOUT_S):
+        async with asyncio.timeout(PATIENCE_S):
             try:
                 return await self.reader.read() == b""
             except ConnectionError:
@@ -123,7 +123,7 @@ async def test_no_connection_takes_the_place_of_a_busy_one() -> None:
     async with serving(app) as server, connected(server) as a, connected(server) as b, connected(server) as c:
         for wire in (a, b, c):
             await wire.ask(b"slow")
-        async with asyncio.timeout(TIMEOUT_S):
+        async with asyncio.timeout(PATIENCE_S):
             await app.is_busy.wait()
         async with connected(server) as late:
             assert await late.is_closed()
@@ -157,7 +157,7 @@ async def test_an_idle_connection_gives_way_where_no_file_can_be_opened(no_more_
             late.setblocking(False)
             no_more_files()
             loop = asyncio.get_running_loop()
-            async with asyncio.timeout(TIMEOUT_S):
+            async with asyncio.timeout(PATIENCE_S):
                 await loop.sock_connect(late, address_of(server))
                 await loop.sock_sendall(late, REQUEST % b"")
                 assert (await loop.sock_recv(late, 100)).startswith(b"HTTP/1.1 200")
@@ -213,7 +213,7 @@ async def test_handshakes_that_come_together_leave_turns_to_others(
         with ExitStack() as clients:
             for greeting in greetings:  # without an await, so that all are there before the server sees the first
                 clients.enter_context(socket.create_connection(address_of(server))).sendall(greeting)
-            async with asyncio.timeout(TIMEOUT_S):
+            async with asyncio.timeout(PATIENCE_S):
                 await count_turns()
     finally:
         await server.stop(0)

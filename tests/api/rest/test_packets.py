@@ -9,7 +9,7 @@ import pytest
 
 from ringward.proto.base.v1 import base_pb2
 from ringward.proto.base.v1 import service_pb2 as pb
-from tests.api.rest.serving import CAN, CHECK, check_by, served
+from tests.support.rest import CAN, CHECK, check_by, served
 
 
 async def test_a_connection_sends_small_pieces_at_once(monkeypatch: pytest.MonkeyPatch) -> None:

@@ -13,7 +13,8 @@ from ringward.api.operations.host import OperationsHost
 from ringward.api.operations.profiler_host import ProfilerHost
 from ringward.api.rest.server import HttpServer
 from ringward.api.settings import OperationsSettings, ProfilerSettings
-from tests.api.rest.serving import TIMEOUT_S, host_of
+from tests.support.patience import PATIENCE_S
+from tests.support.rest import host_of
 
 LINE = b"GET /livez HTTP/1.1\r\nhost: localhost\r\n"
 TOO_MUCH = 90_000
@@ -37,7 +38,7 @@ def hosts() -> Sequence[HttpServer]:
 async def answer_to(url: str, request: bytes) -> bytes:
     """All that the server says until it closes the connection, while it is sent a request piece by piece."""
     host, _, port = url.removeprefix("http://").rpartition(":")
-    async with asyncio.timeout(TIMEOUT_S):
+    async with asyncio.timeout(PATIENCE_S):
         reader, writer = await asyncio.open_connection(host, int(port))
         try:
             with suppress(ConnectionError):
@@ -69,7 +70,7 @@ async def answer_to(url: str, request: bytes) -> bytes:
 async def test_a_head_without_end_closes_the_connection(
     listener: int, request_head: bytes, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("ringward.api.rest.connection.HEAD_TIMEOUT_S", 2 * TIMEOUT_S)
+    monkeypatch.setattr("ringward.api.rest.connection.HEAD_TIMEOUT_S", 2 * PATIENCE_S)
     server = hosts()[listener]
     await server.start()
     try:

@@ -18,7 +18,8 @@ from ringward.node.node import open_node
 from ringward.node.settings import NodeSettings
 from ringward.proto.base.v1 import base_pb2 as base
 from ringward.proto.base.v1.service_pb2 import WatchRequest, WatchResponse
-from tests.api.rest.serving import TIMEOUT_S, WATCH, Rest, client_of, host_of, served, watch_by
+from tests.support.patience import PATIENCE_S
+from tests.support.rest import WATCH, Rest, client_of, host_of, served, watch_by
 
 NOTHING: tuple[str, ...] = ()
 
@@ -33,7 +34,7 @@ def line(token: str) -> Any:
 
 @asynccontextmanager
 async def watched(rest: Rest) -> AsyncIterator[aiohttp.ClientResponse]:
-    async with asyncio.timeout(TIMEOUT_S), rest.session.post(rest.url + WATCH, json={}) as stream:
+    async with asyncio.timeout(PATIENCE_S), rest.session.post(rest.url + WATCH, json={}) as stream:
         yield stream
 
 
@@ -62,7 +63,7 @@ async def test_each_message_is_a_line_sent_at_once() -> None:
 
 async def test_a_stream_that_stands_says_so_before_its_first_message() -> None:
     async def silent(_request: WatchRequest) -> AsyncGenerator[WatchResponse | StreamOpened]:
-        yield StreamOpened(TIMEOUT_S)
+        yield StreamOpened(PATIENCE_S)
         await asyncio.Event().wait()
 
     async with served(watch_by(silent)) as rest, watched(rest) as stream:
@@ -135,7 +136,7 @@ async def test_a_client_that_leaves_while_nothing_happens_is_noticed_and_nothing
             await next_line(stream)
             await begun.wait()
             stream.close()
-        async with asyncio.timeout(TIMEOUT_S):
+        async with asyncio.timeout(PATIENCE_S):
             await ended.wait()
     assert len(asyncio.all_tasks()) == before
 
@@ -158,7 +159,7 @@ async def test_a_client_that_does_not_read_holds_the_stream_back_until_it_stalls
     await host.start()
     _, writer = await asyncio.open_connection("127.0.0.1", int(host.url.rpartition(":")[2]))
     writer.write(f"POST {WATCH} HTTP/1.1\r\nHost: x\r\nContent-Length: 2\r\n\r\n{{}}".encode())
-    async with asyncio.timeout(TIMEOUT_S):
+    async with asyncio.timeout(PATIENCE_S):
         await stalled.wait()
         await host.stop(0.0)
     writer.close()

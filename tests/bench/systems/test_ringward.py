@@ -49,7 +49,6 @@ def is_running(pid: int) -> bool:
     return Path(f"/proc/{pid}").exists()
 
 
-@pytest.mark.extended
 @pytest.mark.parametrize(
     "system", [RingwardSystem(), RingwardSystem(has_postgres=True), CLUSTER], ids=lambda each: each.name
 )
@@ -71,7 +70,6 @@ async def test_ringward_answers_checks_lookups_and_writes(
     assert not any(map(is_running, servers))
 
 
-@pytest.mark.extended  # starts several nodes for the benchmark
 async def test_nodes_count_checks_and_reads(tmp_path: Path, start_postgres: StartPostgres) -> None:
     async with CLUSTER.start(tmp_path, start_postgres) as running:
         endpoint = await running.load(SmallDataset())
@@ -83,7 +81,6 @@ async def test_nodes_count_checks_and_reads(tmp_path: Path, start_postgres: Star
         assert counted.rounds >= 1
 
 
-@pytest.mark.extended  # starts several nodes for the benchmark
 async def test_another_build_can_be_measured_and_the_database_can_be_away(
     tmp_path: Path, start_postgres: StartPostgres
 ) -> None:
@@ -99,7 +96,6 @@ async def test_another_build_can_be_measured_and_the_database_can_be_away(
         assert f"database 20 ms away; the program {program}" in running.note
 
 
-@pytest.mark.extended
 async def test_each_dataset_has_a_tenant_and_a_file_needs_no_postgresql(tmp_path: Path) -> None:
     async with RingwardSystem().start(tmp_path, no_postgres) as running:
         assert list(running.processes) == ["server"]
@@ -110,7 +106,6 @@ async def test_each_dataset_has_a_tenant_and_a_file_needs_no_postgresql(tmp_path
         await agrees(second, checks, [True, False])
 
 
-@pytest.mark.extended
 async def test_permifys_client_works_with_ringward(tmp_path: Path) -> None:
     async with RingwardSystem().start(tmp_path, no_postgres) as node:
         (address,) = (await node.load(SmallDataset())).addresses
@@ -119,14 +114,12 @@ async def test_permifys_client_works_with_ringward(tmp_path: Path) -> None:
             await takes_writes(await answers_all(running.load))
 
 
-@pytest.mark.extended
 async def test_options_reach_the_node(tmp_path: Path) -> None:
     with pytest.raises(NotStarted, match="there-is-no-such-flag"):
         async with RingwardSystem(options=("--there-is-no-such-flag",)).start(tmp_path, no_postgres):
             pytest.fail("it does not serve")
 
 
-@pytest.mark.extended  # starts several nodes for the benchmark
 async def test_all_systems_give_the_same_answers_to_the_samples_of_all_workloads(
     tmp_path: Path, start_postgres: StartPostgres
 ) -> None:
@@ -147,7 +140,6 @@ async def test_all_systems_give_the_same_answers_to_the_samples_of_all_workloads
             assert await compare_answers(loaded[workload.dataset], workload) == [], str(workload)
 
 
-@pytest.mark.extended
 async def test_a_restarted_node_answers_all_request_shapes_with_varied_results(tmp_path: Path) -> None:
     workloads = choose_workloads(BenchOptions(("* schema=*",), tuples=(1_000,)))
     async with RingwardSystem().start(tmp_path, no_postgres) as running:

@@ -113,7 +113,6 @@ async def test_a_program_that_fails_is_an_error_with_its_last_output(tmp_path: P
         await run_program(program("raise SystemExit('no such table')"), log=tmp_path / "log")
 
 
-@pytest.mark.extended
 async def test_a_server_ends_with_the_process_that_started_it(tmp_path: Path) -> None:
     port = free_port()
     parent = f"""
@@ -191,7 +190,6 @@ async def query(server: PostgresServer, text: str, database: str = "postgres") -
         await connection.close()
 
 
-@pytest.mark.extended
 async def test_a_system_has_a_new_database_that_is_dropped_even_while_in_use(postgres: PostgresServer) -> None:
     count = "SELECT count(*) FROM pg_database WHERE datname = 'one-system'"
     for _ in range(2):

@@ -39,7 +39,6 @@ def test_names_and_parameters_identify_workloads() -> None:
     }
 
 
-@pytest.mark.extended
 def test_workloads_with_equal_data_are_together_and_those_that_write_are_last() -> None:
     groups = [list(group) for _, group in groupby(ALL, key=lambda workload: workload.dataset)]
     assert len(groups) == len({workload.dataset for workload in ALL}) == 3

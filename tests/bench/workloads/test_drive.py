@@ -60,7 +60,6 @@ def test_questions_are_about_documents_there_are_and_none_is_asked_twice() -> No
     assert len({(question.entity, question.subject) for question in questions}) == len(questions) == 300
 
 
-@pytest.mark.extended
 async def test_engine_and_naive_evaluator_allow_some_and_deny_some_and_agree() -> None:
     tuples, questions = list(SMALL.tuples()), questions_of(SMALL, 150)
     naive = NaiveEvaluator(SCHEMA, tuples)

@@ -98,7 +98,6 @@ def test_lookups_cover_all_users_of_all_tenants() -> None:
     assert len(set(islice(LookupRequests(ROLES, "entities").operations(0, 1), count))) == count
 
 
-@pytest.mark.extended
 def test_a_pickled_workload_generates_the_same_operations() -> None:
     for workload in WORKLOADS:
         copy = pickle.loads(pickle.dumps(workload))

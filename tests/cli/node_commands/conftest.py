@@ -2,6 +2,6 @@
 
 from __future__ import annotations
 
-from tests.cli.calling import _no_contexts, address, ringward, run
+from tests.support.commands import _no_contexts, address, ringward, run
 
 __all__ = ("_no_contexts", "address", "ringward", "run")

@@ -6,7 +6,7 @@ import json
 
 import pytest
 
-from tests.cli.calling import SCHEMA
+from tests.support.commands import SCHEMA
 
 ANN, BOB = "document:1#owner@user:ann", "document:1#owner@user:bob"
 PUBLIC = "document:1$public|boolean:true"

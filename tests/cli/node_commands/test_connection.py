@@ -14,9 +14,9 @@ from click.testing import CliRunner, Result
 from ringward.cli.node_commands.command import FAILED, ClientCommand
 from ringward.node_access.connection import NodeClient
 from ringward.proto.base.v1 import service_pb2
-from tests.cli.program import node
 from tests.support.certificates import Files
 from tests.support.processes import free_ports
+from tests.support.programs import node
 
 KEY = "open-sesame-hush-hush"
 

@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 
 from ringward.cli.node_commands.contexts import contexts_file
-from tests.cli.calling import Run
+from tests.support.commands import Run
 from tests.support.processes import free_ports
 
 

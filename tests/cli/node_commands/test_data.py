@@ -6,8 +6,9 @@ from pathlib import Path
 
 import pytest
 
-from tests.cli.calling import Run
-from tests.cli.program import read_until, started
+from tests.support.commands import Run
+from tests.support.patience import PATIENCE_S
+from tests.support.programs import read_until, started
 
 PLAN = ("document:plan#owner@user:ann", "document:plan#owner@team:a#member", "document:plan$public|boolean:false")
 OTHERS = ("team:a#member@user:bob", "document:b#owner@user:ann")
@@ -70,4 +71,4 @@ def test_changes_are_watched(run: Run, address: str, tmp_path: Path) -> None:
         run("data", "write", "team:a#member@user:bob", *at)
         assert read_until(process, "bob") == "+ team:a#member@user:bob\n"
         process.send_signal(signal.SIGINT)
-        assert process.wait(20) == 130
+        assert process.wait(PATIENCE_S) == 130

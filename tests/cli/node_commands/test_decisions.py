@@ -6,8 +6,8 @@ from collections.abc import Iterator
 
 import pytest
 
-from tests.cli.calling import SCHEMA, Run
-from tests.cli.program import node
+from tests.support.commands import SCHEMA, Run
+from tests.support.programs import node
 
 
 @pytest.fixture(scope="module")

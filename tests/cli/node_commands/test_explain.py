@@ -5,7 +5,7 @@ from datetime import UTC, datetime
 
 import pytest
 
-from tests.cli.calling import Run
+from tests.support.commands import Run
 
 
 @pytest.fixture

@@ -4,7 +4,7 @@ import json
 
 import pytest
 
-from tests.cli.calling import Run
+from tests.support.commands import Run
 
 
 @pytest.fixture

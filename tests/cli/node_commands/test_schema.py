@@ -6,7 +6,7 @@ from pathlib import Path
 import pytest
 
 from ringward.schema.compiler import compile_schema
-from tests.cli.calling import SCHEMA, Run
+from tests.support.commands import SCHEMA, Run
 
 SMALLER = """
 entity user {}

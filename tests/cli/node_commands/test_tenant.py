@@ -2,7 +2,7 @@ from __future__ import annotations
 
 import json
 
-from tests.cli.calling import Run
+from tests.support.commands import Run
 
 
 def test_tenants_are_created_listed_and_deleted(run: Run, address: str) -> None:

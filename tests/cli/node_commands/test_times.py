@@ -77,7 +77,7 @@ def test_compare_sees_times_and_the_previous_release_rejects_the_export(ringward
     ringward("compare", str(path))
     ringward("data", "write", ANN)
     assert f"missing {ROWS[0]}" in ringward("compare", str(path), code=1).stdout
-    program = program_of(PREVIOUS_RELEASE, tmp_path / "code")
+    program = program_of(PREVIOUS_RELEASE)
     words = ("import", str(path), "--address", address, "--tenant", "restored")
     refused = subprocess.run(
         [sys.executable, "-c", program, *words], capture_output=True, text=True, check=False, cwd=tmp_path

@@ -15,7 +15,7 @@ from ringward.model.snapshot import Snapshot
 from ringward.model.tuples import SubjectRef
 from ringward.schema.compiler import compile_schema
 from ringward.storage.versions import Versions
-from tests.cluster.invoker.pipeline import SCHEMA, Pipeline, write
+from tests.support.pipeline import SCHEMA, Pipeline, write
 
 PLAN = Plan(compile_schema(SCHEMA))
 SNAPSHOT = Snapshot.at_commit(1)

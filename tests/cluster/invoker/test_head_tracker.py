@@ -12,8 +12,8 @@ from ringward.model.current_call import CallStaleness, StalenessBound
 from ringward.model.errors import OutcomeUnknown, Unavailable
 from ringward.model.snapshot import decode_snap_token
 from ringward.model.tuples import RelationTuple
-from tests.cluster.invoker.pipeline import GRANT, MEMBERSHIP, SCHEMA, write
 from tests.support.concurrent_store import ConcurrentStore
+from tests.support.pipeline import GRANT, MEMBERSHIP, SCHEMA, write
 
 
 def unreachable(storage):

@@ -15,7 +15,7 @@ from ringward.model.snapshot import Snapshot, decode_snap_token, encode_snap_tok
 from ringward.model.tuples import EntityRef, RelationTuple, SubjectRef
 from ringward.storage.base import Changeset
 from ringward.storage.sqlite import SqliteStorage
-from tests.cluster.invoker.pipeline import Pipeline
+from tests.support.pipeline import Pipeline
 
 OPEN = "entity user {} entity doc { relation viewer @user  relation owner @user  permission view = viewer or owner }"
 STRICT = "entity user {} entity doc { relation viewer @user  relation owner @user  permission view = owner }"

@@ -9,7 +9,7 @@ from ringward.model.errors import DepthExhausted, InvalidRequest
 from ringward.model.lookup import EntitiesRequest, SubjectsRequest
 from ringward.model.snapshot import Snapshot, encode_snap_token
 from ringward.model.tuples import EntityRef, RelationTuple, SubjectRef
-from tests.cluster.invoker.pipeline import GRANT, MEMBERSHIP, SCHEMA, Pipeline, request, write
+from tests.support.pipeline import GRANT, MEMBERSHIP, SCHEMA, Pipeline, request, write
 
 ANN, DOC = SubjectRef("user", "ann"), EntityRef("doc", "1")
 BOB_IS_MEMBER = Context((RelationTuple.parse("group:g#member@user:bob"),))

@@ -2,7 +2,7 @@
 
 from ringward.cluster.invoker.warm_up import WarmUp
 from ringward.cluster.task_group import kept_running
-from tests.cluster.invoker.pipeline import MEMBERSHIP, SCHEMA, Pipeline, request, write
+from tests.support.pipeline import MEMBERSHIP, SCHEMA, Pipeline, request, write
 
 
 def warm_up(pipeline):

@@ -22,8 +22,8 @@ from ringward.cluster.membership.consul import ConsulMembership, HealthCheck, ne
 from ringward.cluster.membership.consul_agent import ConsulAgent
 from ringward.cluster.service_url import ServiceUrl
 from ringward.model.errors import Misconfigured, Unavailable
-from tests.cluster.membership.watching import announced, following, wait_for_members, wait_until
 from tests.support.consul import OwnConsul, consul_server
+from tests.support.membership import announced, following, wait_for_members, wait_until
 
 ANN = Member("10.0.0.1:5000", zone="a", weight=3, release="0.1.0")
 BEN = Member("[fd00::1]:5000")

@@ -13,8 +13,8 @@ from ringward.cluster.member import Member
 from ringward.cluster.membership import dns as dns_module
 from ringward.cluster.membership.dns import DnsMembership
 from ringward.model.errors import Misconfigured, Unavailable
-from tests.cluster.membership.watching import PATIENCE_S
 from tests.support.dns_server import OwnDns, dns_server
+from tests.support.patience import PATIENCE_S
 
 
 @pytest.fixture

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import asyncio
 import subprocess
-import sys
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import aclosing, contextmanager
 from dataclasses import replace
@@ -19,7 +18,9 @@ from ringward.cluster.membership.base import Membership
 from ringward.model.errors import Unavailable
 from tests.cluster.membership.engine import Engine, Place
 from tests.cluster.membership.factories import ENGINES
-from tests.cluster.membership.watching import PATIENCE_S, announced, following, wait_for_members, wait_until
+from tests.support.forking import python
+from tests.support.membership import announced, following, wait_for_members, wait_until
+from tests.support.patience import PATIENCE_S
 
 ANN = Member("10.0.0.1:5000", zone="eu west/1", weight=3, release="0.1.0")
 BEN = Member("node-2.example:5000", zone="", weight=1, release="0.2.0-rc.1")
@@ -27,7 +28,7 @@ CLUSTER = "tests"
 
 
 @pytest.fixture(
-    params=[pytest.param(name, marks=[pytest.mark.extended] if name == "consul" else []) for name in ENGINES]
+    params=[pytest.param(name, marks=[] if name in {"redis", "serf"} else [pytest.mark.extended]) for name in ENGINES]
 )
 def engine(request: pytest.FixtureRequest) -> Iterator[Engine]:
     with ENGINES[request.param]() as engine:
@@ -42,14 +43,14 @@ def node_of(engine: Engine, cluster: str = CLUSTER) -> Membership:
 def process_announcing(place: Place, member: Member) -> Iterator[subprocess.Popen[bytes]]:
     """A process that announces the member, killed at the latest when the context ends."""
     texts = (place.url, member.address, member.zone, str(member.weight), member.release)
-    with subprocess.Popen([sys.executable, "-m", "tests.cluster.membership.announcer", *texts]) as process:
+    with python("-m", "tests.cluster.membership.announcer", *texts) as process:
         try:
             yield process
         finally:
             process.kill()
 
 
-async def test_announced_members_see_each_other_with_all_they_say(engine: Engine) -> None:
+async def test_members_see_each_other_with_all_fields(engine: Engine) -> None:
     one, other = node_of(engine), node_of(engine)
 
     async with announced(one, ANN), announced(other, BEN):
@@ -57,7 +58,7 @@ async def test_announced_members_see_each_other_with_all_they_say(engine: Engine
         await wait_for_members(other, ANN, BEN)
 
 
-async def test_views_follow_those_who_come_and_go(engine: Engine) -> None:
+async def test_views_follow_joins_and_leaves(engine: Engine) -> None:
     one, other = node_of(engine), node_of(engine)
 
     async with announced(one, ANN), asyncio.timeout(PATIENCE_S):
@@ -69,7 +70,7 @@ async def test_views_follow_those_who_come_and_go(engine: Engine) -> None:
             assert await anext(views) == {ANN}
 
 
-async def test_an_announcement_is_taken_back_soon(engine: Engine) -> None:
+async def test_withdrawn_member_disappears_quickly(engine: Engine) -> None:
     one, other = node_of(engine), node_of(engine)
     async with announced(one, ANN):
         async with announced(other, BEN):
@@ -79,7 +80,7 @@ async def test_an_announcement_is_taken_back_soon(engine: Engine) -> None:
         assert asyncio.get_running_loop().time() - leaving_at < 5
 
 
-async def test_who_announces_itself_anew_is_seen_as_it_is_now(engine: Engine) -> None:
+async def test_new_announcement_replaces_the_old_one(engine: Engine) -> None:
     one, other = node_of(engine), node_of(engine)
     heavier = replace(BEN, weight=7, zone="b", release="0.3")
     async with announced(one, ANN):
@@ -100,7 +101,7 @@ async def test_a_killed_member_vanishes_by_itself(engine: Engine) -> None:
             await wait_for_members(one, ANN, within_s=engine.vanish_s)
 
 
-async def test_a_lost_engine_is_told_and_may_be_asked_again(engine: Engine) -> None:
+async def test_lost_backend_raises_and_can_be_retried(engine: Engine) -> None:
     one = node_of(engine)
     announcing = asyncio.create_task(one.announce(ANN))
     await wait_for_members(one, ANN)
@@ -120,7 +121,7 @@ async def test_a_lost_engine_is_told_and_may_be_asked_again(engine: Engine) -> N
         await wait_for_members(one, ANN)
 
 
-async def test_an_engine_that_was_never_there_is_told(engine: Engine) -> None:
+async def test_unreachable_backend_raises(engine: Engine) -> None:
     one = node_of(engine)
     await asyncio.to_thread(engine.stop)
 
@@ -131,7 +132,7 @@ async def test_an_engine_that_was_never_there_is_told(engine: Engine) -> None:
             await anext(one.views())
 
 
-async def test_what_is_no_member_is_left_out_with_a_warning_that_names_it(engine: Engine) -> None:
+async def test_invalid_member_is_skipped_with_a_warning(engine: Engine) -> None:
     one = node_of(engine)
     async with announced(one, ANN):
         await wait_for_members(one, ANN)
@@ -155,7 +156,7 @@ async def test_clusters_that_share_an_engine_do_not_see_each_other(engine: Engin
         await wait_for_members(other, BEN)
 
 
-def test_all_of_it_goes_on_the_loop_that_nodes_run_on(engine: Engine) -> None:
+def test_backends_work_on_uvloop(engine: Engine) -> None:
     async def tell() -> None:
         one, other = node_of(engine), node_of(engine)
         async with announced(one, ANN):
@@ -170,7 +171,7 @@ def test_all_of_it_goes_on_the_loop_that_nodes_run_on(engine: Engine) -> None:
         runner.run(tell())
 
 
-async def test_who_is_cancelled_at_once_leaves_nothing_behind(engine: Engine) -> None:
+async def test_immediate_cancellation_leaves_no_member(engine: Engine) -> None:
     one, other = node_of(engine), node_of(engine)
     async with announced(one, ANN):
         for turns in range(6):

@@ -7,7 +7,6 @@ from __future__ import annotations
 import os
 import signal
 import subprocess
-import sys
 from collections.abc import Iterator, Mapping
 from contextlib import contextmanager
 
@@ -18,8 +17,9 @@ from ringward.cluster.membership.backends import membership_of
 from tests.cluster.membership.consul_engine import consul_engine
 from tests.cluster.membership.engine import Engine
 from tests.cluster.membership.redis_engine import redis_engine
-from tests.cluster.membership.watching import announced, wait_for_members
 from tests.support.faketime import set_clock
+from tests.support.forking import python
+from tests.support.membership import announced, wait_for_members
 
 ANN = Member("10.0.0.1:5000", zone="a", weight=3, release="0.1.0")
 BEN = Member("10.0.0.2:5000")
@@ -40,8 +40,9 @@ def announcing(
     url: str, member: Member, *, environment: Mapping[str, str] | None = None
 ) -> Iterator[subprocess.Popen[bytes]]:
     texts = (url, member.address, member.zone, str(member.weight), member.release)
-    command = [sys.executable, "-m", "tests.cluster.membership.announcer", *texts]
-    with subprocess.Popen(command, env={**os.environ, **(environment or {})}) as process:
+    with python(
+        "-m", "tests.cluster.membership.announcer", *texts, env={**os.environ, **(environment or {})}
+    ) as process:
         try:
             yield process
         finally:
@@ -50,7 +51,7 @@ def announcing(
 
 
 @pytest.mark.extended
-async def test_a_frozen_process_is_forgotten_and_seen_again_once_it_goes_on(engine: Engine) -> None:
+async def test_paused_process_expires_and_returns_when_resumed(engine: Engine) -> None:
     one = membership_of(engine.place(CLUSTER).url)
     async with announced(one, ANN):
         with announcing(engine.place(CLUSTER).url, BEN) as process:

@@ -13,7 +13,8 @@ from ringward.cluster.member import Member
 from ringward.cluster.membership.redis import RedisMembership
 from ringward.cluster.redis_server import RedisServer
 from ringward.model.errors import Misconfigured, Unavailable
-from tests.cluster.membership.watching import announced, following, wait_for_members, wait_until
+from tests.support.membership import announced, following, wait_for_members, wait_until
+from tests.support.patience import PATIENCE_S
 from tests.support.redis import OwnRedis, redis_cluster, redis_server
 
 ANN = Member("10.0.0.1:5000", zone="a", weight=3, release="0.1.0")
@@ -166,7 +167,7 @@ async def silent(redis: OwnRedis) -> AsyncIterator[OwnRedis]:
 
 async def test_a_redis_that_says_nothing_is_lost(silent: OwnRedis) -> None:
     one = node_of(silent)
-    async with asyncio.timeout(10):
+    async with asyncio.timeout(PATIENCE_S):
         with pytest.raises(Unavailable, match="no answer within 2 s"):
             await one.announce(ANN)
         with pytest.raises(Unavailable, match="no answer within 2 s"):
@@ -174,7 +175,7 @@ async def test_a_redis_that_says_nothing_is_lost(silent: OwnRedis) -> None:
 
 
 async def test_a_redis_that_falls_silent_is_lost_at_the_next_look(redis: OwnRedis) -> None:
-    async with asyncio.timeout(10), aclosing(node_of(redis, poll_s=0.1).views()) as views:
+    async with asyncio.timeout(PATIENCE_S), aclosing(node_of(redis, poll_s=0.1).views()) as views:
         assert await anext(views) == frozenset()
         with redis.frozen(), pytest.raises(Unavailable):
             await anext(views)

@@ -16,8 +16,9 @@ from ringward.cluster.membership import serf_rpc
 from ringward.cluster.membership.serf import SerfMembership, serf_settings
 from ringward.cluster.service_url import ServiceUrl
 from ringward.model.errors import Unavailable
-from tests.cluster.membership.watching import PATIENCE_S, announced, following, wait_for_members, wait_until
 from tests.support.loopback import serving
+from tests.support.membership import announced, following, wait_for_members, wait_until
+from tests.support.patience import PATIENCE_S
 from tests.support.serf import OwnAgent, OwnAgents, serf_agents
 
 ANN = Member("10.0.0.1:5000", zone="a", weight=3, release="0.1.0")

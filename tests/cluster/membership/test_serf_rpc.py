@@ -12,10 +12,9 @@ import pytest
 from ringward.cluster.membership.serf_rpc import SerfRpc, connected
 from ringward.model.errors import Unavailable
 from tests.support.loopback import serving
+from tests.support.patience import PATIENCE_S
 from tests.support.processes import free_port
 from tests.support.serf import OwnAgent, serf_agents
-
-REPLY_S = 5.0
 
 
 @pytest.fixture(scope="module")
@@ -25,7 +24,7 @@ def agent() -> Iterator[OwnAgent]:
 
 
 async def test_an_agent_is_asked_and_told(agent: OwnAgent) -> None:
-    async with connected("127.0.0.1", agent.rpc_port, auth="", reply_s=REPLY_S) as rpc:
+    async with connected("127.0.0.1", agent.rpc_port, auth="", reply_s=PATIENCE_S) as rpc:
         assert await rpc.own_name() == agent.name
         await rpc.tag({"colour": "red", "zone": "a b\N{SNOWMAN}"})
         [own] = await rpc.members(name=agent.name)
@@ -37,7 +36,7 @@ async def test_an_agent_is_asked_and_told(agent: OwnAgent) -> None:
 
 @pytest.mark.parametrize("value", ["plain", "a.b", "a b", "a+(b)[c]\\", "^$", "\N{SNOWMAN}"])
 async def test_a_tag_is_looked_for_as_it_is(agent: OwnAgent, value: str) -> None:
-    async with connected("127.0.0.1", agent.rpc_port, auth="", reply_s=REPLY_S) as rpc:
+    async with connected("127.0.0.1", agent.rpc_port, auth="", reply_s=PATIENCE_S) as rpc:
         await rpc.tag({"colour": value})
         assert len(await rpc.members(tag=("colour", value))) == 1
         assert not await rpc.members(tag=("colour", value.replace(value[0], "x", 1)))
@@ -45,28 +44,28 @@ async def test_a_tag_is_looked_for_as_it_is(agent: OwnAgent, value: str) -> None
 
 
 async def test_many_ask_at_once(agent: OwnAgent) -> None:
-    async with connected("127.0.0.1", agent.rpc_port, auth="", reply_s=REPLY_S) as rpc:
+    async with connected("127.0.0.1", agent.rpc_port, auth="", reply_s=PATIENCE_S) as rpc:
         async with asyncio.TaskGroup() as group:
             asked = [group.create_task(rpc.members(name=agent.name)) for _ in range(50)]
         assert {task.result()[0].name for task in asked} == {agent.name}
 
 
 async def test_bytes_may_come_one_by_one(agent: OwnAgent) -> None:
-    async with trickling(agent.rpc_port) as port, connected("127.0.0.1", port, auth="", reply_s=REPLY_S) as rpc:
+    async with trickling(agent.rpc_port) as port, connected("127.0.0.1", port, auth="", reply_s=PATIENCE_S) as rpc:
         assert (await rpc.members())[0].name == agent.name
 
 
 async def test_news_come_between_replies(agent: OwnAgent) -> None:
-    async with connected("127.0.0.1", agent.rpc_port, auth="", reply_s=REPLY_S) as rpc:
+    async with connected("127.0.0.1", agent.rpc_port, auth="", reply_s=PATIENCE_S) as rpc:
         await rpc.subscribe()
         await rpc.tag({"colour": "blue"})
-        async with asyncio.timeout(REPLY_S):
+        async with asyncio.timeout(PATIENCE_S):
             await rpc.wait_for_event(60.0)
         assert (await rpc.members())[0].tags["colour"] == "blue"
 
 
 async def test_waiting_for_news_has_an_end(agent: OwnAgent) -> None:
-    async with connected("127.0.0.1", agent.rpc_port, auth="", reply_s=REPLY_S) as rpc, asyncio.timeout(REPLY_S):
+    async with connected("127.0.0.1", agent.rpc_port, auth="", reply_s=PATIENCE_S) as rpc, asyncio.timeout(PATIENCE_S):
         await rpc.wait_for_event(0.01)
         await rpc.stay(0.01)
 
@@ -88,14 +87,14 @@ async def test_a_reply_that_comes_too_late_disturbs_nobody() -> None:
 
 
 async def test_one_refusal_does_not_cost_the_connection(agent: OwnAgent) -> None:
-    async with connected("127.0.0.1", agent.rpc_port, auth="", reply_s=REPLY_S) as rpc:
+    async with connected("127.0.0.1", agent.rpc_port, auth="", reply_s=PATIENCE_S) as rpc:
         with pytest.raises(Unavailable, match=r"it refused tags: .*limit"):
             await rpc.tag({"colour": "x" * 1000})
         with pytest.raises(Unavailable, match="it refused nonsense"):
             await rpc.ask("nonsense")
-    async with connected("127.0.0.1", agent.rpc_port, auth="", reply_s=REPLY_S) as rpc:
+    async with connected("127.0.0.1", agent.rpc_port, auth="", reply_s=PATIENCE_S) as rpc:
         with pytest.raises(Unavailable, match="it refused join"):
-            await rpc.join("127.0.0.1:1", within_s=REPLY_S)
+            await rpc.join("127.0.0.1:1", within_s=PATIENCE_S)
         assert await rpc.own_name() == agent.name
 
 
@@ -111,7 +110,7 @@ async def test_a_reply_of_another_form_is_no_agents(body: dict[str, object]) -> 
         writer.write(head(2) + msgpack.packb(body))
         await reader.read(1000)
 
-    async with serving(answer) as port, connected("127.0.0.1", port, auth="", reply_s=REPLY_S) as rpc:
+    async with serving(answer) as port, connected("127.0.0.1", port, auth="", reply_s=PATIENCE_S) as rpc:
         with pytest.raises(Unavailable, match="this is no serf agent"):
             await rpc.members()
 
@@ -124,7 +123,7 @@ async def test_all_who_wait_learn_that_the_connection_was_lost() -> None:
 
     async with serving(answer) as port, connected("127.0.0.1", port, auth="", reply_s=60.0) as rpc:
         asked = [rpc.members(), rpc.own_name(), rpc.wait_for_event(60.0), rpc.stay(60.0)]
-        async with asyncio.timeout(REPLY_S):
+        async with asyncio.timeout(PATIENCE_S):
             outcomes = await asyncio.gather(*asked, return_exceptions=True)
         assert [type(outcome) for outcome in outcomes] == [Unavailable] * 4
         with pytest.raises(Unavailable, match="closed the connection"):
@@ -134,12 +133,12 @@ async def test_all_who_wait_learn_that_the_connection_was_lost() -> None:
 async def test_nobody_there_is_unavailable() -> None:
     port = free_port()
     with pytest.raises(Unavailable, match="the agent can't be reached"):
-        async with connected("127.0.0.1", port, auth="", reply_s=REPLY_S):
+        async with connected("127.0.0.1", port, auth="", reply_s=PATIENCE_S):
             pass
 
 
 def test_a_connection_tells_its_state() -> None:
-    rpc = SerfRpc(REPLY_S)
+    rpc = SerfRpc(PATIENCE_S)
     assert repr(rpc) == "<SerfRpc open, 0 requests waiting>"
     rpc.lose("closed")
     rpc.lose("again")

@@ -6,7 +6,6 @@ import asyncio
 import os
 import signal
 import subprocess
-import sys
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import aclosing, contextmanager
 from dataclasses import replace
@@ -19,11 +18,15 @@ from ringward.cluster.member import Member
 from ringward.cluster.membership.serf import SerfMembership, serf_settings
 from ringward.cluster.service_url import ServiceUrl
 from ringward.model.errors import Misconfigured, Unavailable
-from tests.cluster.membership.watching import PATIENCE_S, announced, wait_for_members, wait_until
+from tests.support.forking import python
 from tests.support.loopback import serving
+from tests.support.membership import announced, wait_for_members, wait_until
+from tests.support.patience import PATIENCE_S
 from tests.support.processes import free_port
 from tests.support.serf import serf_agents
 from tests.support.started_serf import NotedSerf, noted_serf
+
+pytestmark = pytest.mark.extended
 
 ANN = Member("10.0.0.1:5000", zone="a", weight=3, release="0.1.0")
 BEN = Member("[fd00::2]:5000")
@@ -93,7 +96,7 @@ async def test_an_agent_that_dies_is_started_again_and_views_resume(serf: NotedS
     assert pauses == [0.5, 1.0]
 
 
-async def test_agents_never_cease_to_join_those_they_were_told(node: Node, other: Node) -> None:
+async def test_agents_keep_retrying_their_join_addresses(node: Node, other: Node) -> None:
     early, late = node.membership(f"join={other.gossip}"), other.membership()
 
     async with announced(early, ANN):
@@ -113,7 +116,7 @@ async def test_an_agent_remembers_the_others_by_its_snapshot(node: Node, other: 
             await wait_for_members(untold, ANN, BEN)
 
 
-async def test_gossip_with_another_key_is_not_heard(serf: NotedSerf, node: Node, other: Node) -> None:
+async def test_gossip_with_another_key_is_ignored(serf: NotedSerf, node: Node, other: Node) -> None:
     stranger = Node(serf)
     one, two = node.membership(f"key={KEY}"), other.membership(f"key={KEY}", f"join={node.gossip}")
     three = stranger.membership(f"key={OTHER_KEY}", f"join={node.gossip}")
@@ -124,7 +127,7 @@ async def test_gossip_with_another_key_is_not_heard(serf: NotedSerf, node: Node,
             await wait_for_members(one, ANN, BEN)
 
 
-async def test_keys_stand_on_no_command_line_and_in_no_text_of_ours(serf: NotedSerf, node: Node) -> None:
+async def test_keys_appear_in_no_command_line_or_message(serf: NotedSerf, node: Node) -> None:
     one = node.membership(f"auth={AUTH}", f"key={KEY}")
     with capture_logs() as events:
         async with announced(one, ANN):
@@ -161,15 +164,14 @@ async def test_an_agent_does_not_outlive_its_node(serf: NotedSerf, node: Node, e
 
 @contextmanager
 def process_announcing(url: str, member: Member) -> Iterator[subprocess.Popen[bytes]]:
-    announcer = (sys.executable, "-m", "tests.cluster.membership.announcer")
-    with subprocess.Popen([*announcer, url, member.address, "", "1", ""]) as process:
+    with python("-m", "tests.cluster.membership.announcer", url, member.address, "", "1", "") as process:
         try:
             yield process
         finally:
             process.kill()
 
 
-async def test_an_agent_that_does_not_want_to_leave_is_killed(serf: NotedSerf, node: Node) -> None:
+async def test_agent_that_does_not_exit_is_killed(serf: NotedSerf, node: Node) -> None:
     one = node.membership()
     async with announced(one, ANN):
         await wait_for_members(one, ANN)
@@ -179,28 +181,28 @@ async def test_an_agent_that_does_not_want_to_leave_is_killed(serf: NotedSerf, n
     assert serf.running() == []
 
 
-async def test_a_program_that_is_not_there_is_misconfigured(node: Node) -> None:
+async def test_missing_program_is_a_configuration_error(node: Node) -> None:
     one = SerfMembership.of(f"serf://127.0.0.1:{node.rpc_port}?agent=start&binary=/nowhere/serf")
 
     with pytest.raises(Misconfigured, match="/nowhere/serf"):
         await one.announce(ANN)
 
 
-async def test_an_agent_that_ends_at_once_is_told_with_its_last_words(serf: NotedSerf, node: Node) -> None:
+async def test_early_exit_is_reported_with_the_agents_output(serf: NotedSerf, node: Node) -> None:
     serf.break_down()
 
     with pytest.raises(Unavailable, match="out of order"):
         await node.membership().announce(ANN)
 
 
-async def test_an_agent_that_will_not_carry_our_tags_is_told(serf: NotedSerf, node: Node) -> None:
+async def test_rejected_tags_are_reported(serf: NotedSerf, node: Node) -> None:
     with pytest.raises(Unavailable, match=r"it refused tags: .*limit"):
         await node.membership().announce(replace(ANN, zone="x" * 600))
 
     assert serf.running() == []
 
 
-async def test_an_agent_that_stands_still_is_told_and_killed(serf: NotedSerf, node: Node) -> None:
+async def test_paused_agent_is_reported_and_killed(serf: NotedSerf, node: Node) -> None:
     one = SerfMembership(replace(serf_settings(ServiceUrl.parse(node.url())), reply_s=0.3))
     announcing = asyncio.create_task(one.announce(ANN))
     await wait_for_members(one, ANN)
@@ -213,7 +215,7 @@ async def test_an_agent_that_stands_still_is_told_and_killed(serf: NotedSerf, no
     assert serf.running() == []
 
 
-async def test_addresses_where_nobody_answers_do_not_keep_it_from_joining_others(node: Node, other: Node) -> None:
+async def test_silent_addresses_do_not_block_other_joins(node: Node, other: Node) -> None:
     async def say_nothing(reader: asyncio.StreamReader, _writer: asyncio.StreamWriter) -> None:
         await reader.read()
 
@@ -224,7 +226,7 @@ async def test_addresses_where_nobody_answers_do_not_keep_it_from_joining_others
             await wait_for_members(two, ANN, BEN, within_s=9)
 
 
-async def test_an_agent_that_stops_coming_up_is_told(serf: NotedSerf, node: Node) -> None:
+async def test_failed_restart_is_reported(serf: NotedSerf, node: Node) -> None:
     one = node.membership()
     announcing = asyncio.create_task(one.announce(ANN))
     await wait_for_members(one, ANN)
@@ -237,7 +239,7 @@ async def test_an_agent_that_stops_coming_up_is_told(serf: NotedSerf, node: Node
             await announcing
 
 
-async def test_an_agent_of_others_at_our_port_is_left_alone(serf: NotedSerf) -> None:
+async def test_foreign_agent_on_the_port_is_left_alone(serf: NotedSerf) -> None:
     with serf_agents() as strangers:
         stranger = strangers.new()
         one = SerfMembership.of(
@@ -250,7 +252,7 @@ async def test_an_agent_of_others_at_our_port_is_left_alone(serf: NotedSerf) -> 
     assert serf.running() == []
 
 
-async def test_what_an_agent_complains_of_is_a_warning_of_ours(node: Node) -> None:
+async def test_agent_warnings_are_logged(node: Node) -> None:
     one = node.membership(f"join=127.0.0.1:{free_port()}")
     with capture_logs() as events:
         async with announced(one, ANN):

@@ -14,12 +14,10 @@ import sys
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass
-from pathlib import Path
 
-from tests.cluster.peers.two_nodes import FakeOwn, ask, asking, request, serving
+from tests.support.forking import python
+from tests.support.peers import FakeOwn, ask, asking, request, serving
 from tests.support.processes import free_port
-
-ROOT = Path(__file__).parents[3]
 
 
 @dataclass(frozen=True)
@@ -43,10 +41,11 @@ class PeerProcess:
 def peer_process(port: int = 0, asks: str = "") -> Iterator[PeerProcess]:
     """Such a node, killed at the end."""
     port = port or free_port()  # reserved here, so that it outlasts the process
-    with subprocess.Popen(
-        [sys.executable, "-m", "tests.cluster.peers.peer_process", str(port), *([asks] if asks else [])],
-        cwd=ROOT,
-        env={**os.environ, "PYTHONPATH": str(ROOT)},
+    with python(
+        "-m",
+        __name__,
+        str(port),
+        *([asks] if asks else []),
         stdin=subprocess.PIPE,
         stdout=subprocess.PIPE,
         text=True,

@@ -17,11 +17,12 @@ from ringward.cluster.member import Member
 from ringward.cluster.membership.backends import membership_of
 from ringward.cluster.membership.base import PeerTls
 from ringward.cluster.peers.node_info import NodeState
-from tests.cluster.membership.watching import announced
-from tests.cluster.peers.two_nodes import CARRIERS, PATIENCE_S, Carrier, Certificates, FakeOwn, serving
 from tests.support.certificates import Files, issue
 from tests.support.consul import OwnConsul, consul_server
 from tests.support.eventually import eventually
+from tests.support.membership import announced
+from tests.support.patience import PATIENCE_S
+from tests.support.peers import CARRIERS, Carrier, Certificates, FakeOwn, serving
 
 pytestmark = pytest.mark.usefixtures("carrier")
 

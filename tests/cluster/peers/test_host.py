@@ -7,8 +7,8 @@ import trustme
 
 from ringward.cluster.invoker.results import NoAnswer
 from ringward.model.errors import Unavailable
-from tests.cluster.peers.two_nodes import Certificates, FakeOwn, answered, ask, asking, request, serving
 from tests.support.certificates import issue
+from tests.support.peers import Certificates, FakeOwn, answered, ask, asking, request, serving
 
 pytestmark = pytest.mark.usefixtures("carriers")
 

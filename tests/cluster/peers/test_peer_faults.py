@@ -20,7 +20,8 @@ from ringward.cluster.peers.peers import Peers
 from ringward.proto.dispatch.v1 import dispatch_pb2 as pb
 from ringward.transport.calls import BidiStream
 from tests.cluster.peers.peer_process import peer_process
-from tests.cluster.peers.two_nodes import (
+from tests.support.eventually import eventually, wait_until
+from tests.support.peers import (
     QUICK,
     FakeOwn,
     answered,
@@ -31,9 +32,8 @@ from tests.cluster.peers.two_nodes import (
     serving,
     serving_by_proxy,
 )
-from tests.support.eventually import eventually, wait_until
 
-PATIENCE_S = 0.8
+PEER_TIMEOUT_S = 0.8
 FOREVER_S = 3600.0  # a call that waits for this runs into the timeout of the test
 IMPATIENT = replace(QUICK, connecting_s=0.5)
 
@@ -61,7 +61,7 @@ def state_of(peers: Peers) -> BreakerState:
 
 
 async def is_answered(peers: Peers, address: str) -> bool:
-    return isinstance(await outcome(ask(peers, address, timeout_s=PATIENCE_S)), bytes)
+    return isinstance(await outcome(ask(peers, address, timeout_s=PEER_TIMEOUT_S)), bytes)
 
 
 async def assert_fails_fast(peers: Peers, address: str) -> None:
@@ -93,7 +93,7 @@ async def test_a_killed_peer_is_asked_again_once_it_is_back() -> None:
 
 
 @pytest.mark.extended
-async def test_an_asking_peer_that_is_killed_leaves_no_work_and_no_noise_behind(
+async def test_killed_caller_leaves_no_tasks_and_no_log_lines(
     caplog: pytest.LogCaptureFixture,
 ) -> None:
     own = FakeOwn()
@@ -114,14 +114,14 @@ async def test_an_asking_peer_that_is_killed_leaves_no_work_and_no_noise_behind(
 
 
 @pytest.mark.extended
-async def test_a_peer_that_stands_still_costs_one_patience_and_then_none_until_it_goes_on() -> None:
+async def test_paused_peer_times_out_once_then_fails_fast() -> None:
     doubted: list[str] = []
     with peer_process() as there:
         async with asking(on_suspect=doubted.append, settings=IMPATIENT) as peers:
             await eventually(lambda: is_answered(peers, there.address))
             doubted.clear()  # connecting may have timed out at first
             there.signal(signal.SIGSTOP)
-            outcomes = await ask_many(peers, there.address, 200, "view", PATIENCE_S)
+            outcomes = await ask_many(peers, there.address, 200, "view", PEER_TIMEOUT_S)
             assert all(isinstance(each, NoAnswer) for each in outcomes)
             assert all("no answer within 0.8 s" in str(each) for each in outcomes)
             assert doubted == [there.address]
@@ -137,41 +137,41 @@ async def test_a_peer_that_stands_still_costs_one_patience_and_then_none_until_i
             assert state_of(peers) is BreakerState.CLOSED
 
 
-async def test_whoever_joins_late_is_let_go_with_the_first() -> None:
+async def test_later_calls_fail_with_the_first_timeout() -> None:
     with peer_process() as there:
         async with asking() as peers:
             await ask(peers, there.address)
             there.signal(signal.SIGSTOP)
-            first = asyncio.ensure_future(outcome(ask(peers, there.address, timeout_s=PATIENCE_S)))
+            first = asyncio.ensure_future(outcome(ask(peers, there.address, timeout_s=PEER_TIMEOUT_S)))
             await wait_until(lambda: peers.states[0].asked == 2)
             with pytest.raises(NoAnswer, match=r"no answer within 0\.8 s"):
                 await ask(peers, there.address, timeout_s=FOREVER_S)
             await first
 
 
-async def test_a_patient_call_ends_when_the_peer_stands_still() -> None:
+async def test_patient_call_ends_when_the_peer_is_paused() -> None:
     with peer_process() as there:
         async with asking() as peers:
             await ask(peers, there.address)
             there.signal(signal.SIGSTOP)
             with pytest.raises(NoAnswer, match=r"no answer within 0\.8 s"):
-                await ask(peers, there.address, timeout_s=PATIENCE_S, is_patient=True)
+                await ask(peers, there.address, timeout_s=PEER_TIMEOUT_S, is_patient=True)
 
 
-async def test_a_peer_that_stood_still_before_it_was_first_asked() -> None:
+async def test_peer_paused_before_the_first_call_times_out() -> None:
     with peer_process() as there:
         there.signal(signal.SIGSTOP)
         async with asking() as peers:
             with pytest.raises(NoAnswer, match=r"no answer within 0\.8 s"):
-                await ask(peers, there.address, timeout_s=PATIENCE_S)
+                await ask(peers, there.address, timeout_s=PEER_TIMEOUT_S)
             await assert_fails_fast(peers, there.address)
 
 
-async def test_a_network_that_drops_everything_and_then_does_not() -> None:
+async def test_calls_resume_after_packet_loss() -> None:
     async with serving_by_proxy(FakeOwn()) as (_, proxy), asking() as peers:
         assert await ask(peers, proxy.address) == answered(request())
         proxy.passes.clear()
-        outcomes = await ask_many(peers, proxy.address, 50, "view", PATIENCE_S)
+        outcomes = await ask_many(peers, proxy.address, 50, "view", PEER_TIMEOUT_S)
         assert all(isinstance(each, NoAnswer) for each in outcomes)
         await assert_fails_fast(peers, proxy.address)
         proxy.passes.set()
@@ -180,7 +180,7 @@ async def test_a_network_that_drops_everything_and_then_does_not() -> None:
 
 
 @pytest.mark.extended
-async def test_a_peer_that_stands_still_costs_little_memory() -> None:
+async def test_paused_peer_costs_little_memory() -> None:
     """Each ask has 100 kB. What is not sent is bounded and goes when nobody waits for it any more."""
     settings = replace(
         QUICK, most_waiting_bytes=5_000_000, breaker=replace(QUICK.breaker, silence_s=60.0, strikes=10**9)
@@ -202,7 +202,7 @@ async def test_a_peer_that_stands_still_costs_little_memory() -> None:
                 assert conversation._waiting_bytes == 0
 
 
-async def test_an_asking_peer_that_does_not_read_is_not_read_and_costs_others_nothing() -> None:
+async def test_caller_that_does_not_read_gets_backpressure() -> None:
     """It asks for answers of 10 kB, some of which gRPC takes before its window is full."""
     settings = replace(QUICK, most_asks=64)
     sent = 0
@@ -248,7 +248,7 @@ async def test_an_asking_peer_that_does_not_read_is_not_read_and_costs_others_no
         b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\xff\xff\xff",
     ],
 )
-async def test_garbage_at_the_port_harms_nobody(garbage: bytes) -> None:
+async def test_garbage_at_the_port_affects_no_other_peer(garbage: bytes) -> None:
     async with serving(FakeOwn()) as there, asking() as peers:
         waiting = asyncio.ensure_future(ask(peers, there.address, request("yield")))
         _, writer = await asyncio.open_connection("127.0.0.1", there.port)
@@ -277,7 +277,7 @@ async def talk_nonsense(address: str) -> bytes:
     raise AssertionError("it was understood")
 
 
-async def test_a_listener_that_is_no_peer_port_is_said_so() -> None:
+async def test_listener_of_another_service_is_reported() -> None:
     server = grpc.aio.server()
     port = server.add_insecure_port("127.0.0.1:0")
     await server.start()
@@ -289,11 +289,11 @@ async def test_a_listener_that_is_no_peer_port_is_said_so() -> None:
     await server.stop(0)
 
 
-async def test_a_listener_that_says_nothing_costs_one_patience() -> None:
+async def test_silent_listener_times_out_once() -> None:
     with socket.create_server(("127.0.0.1", 0)) as mute:
         address = f"127.0.0.1:{mute.getsockname()[1]}"
         async with asking(settings=IMPATIENT) as peers:
-            assert isinstance(await outcome(ask(peers, address, timeout_s=PATIENCE_S)), NoAnswer)
+            assert isinstance(await outcome(ask(peers, address, timeout_s=PEER_TIMEOUT_S)), NoAnswer)
             await assert_fails_fast(peers, address)
             with pytest.raises(NoAnswer, match=r"has not answered within 0\.5 s"):
                 await peers.fetch_node_info(address)

@@ -22,22 +22,11 @@ from ringward.model.current_call import (
     current_call,
     set_call,
 )
-from tests.cluster.peers.proxy import Proxy
-from tests.cluster.peers.two_nodes import (
-    KEY,
-    PATIENCE_S,
-    QUICK,
-    FakeOwn,
-    answered,
-    ask,
-    asking,
-    calling,
-    request,
-    serving,
-    serving_by_proxy,
-)
 from tests.support.eventually import eventually, wait_until
+from tests.support.patience import PATIENCE_S
+from tests.support.peers import KEY, QUICK, FakeOwn, answered, ask, asking, calling, request, serving, serving_by_proxy
 from tests.support.processes import free_port
+from tests.support.proxy import Proxy
 
 pytestmark = pytest.mark.usefixtures("carriers")
 

@@ -11,8 +11,9 @@ from ringward.cluster.peers import request_handler
 from ringward.cluster.peers.request_handler import PeerRequestHandler
 from ringward.cluster.peers.settings import PeerSettings
 from ringward.proto.dispatch.v1 import dispatch_pb2 as pb
-from tests.cluster.peers.two_nodes import PATIENCE_S, FakeOwn, answered, request
 from tests.cluster.peers.wire import Wire, turns
+from tests.support.patience import PATIENCE_S
+from tests.support.peers import FakeOwn, answered, request
 
 SETTINGS = PeerSettings(most_asks=8, most_asks_per_frame=4)
 

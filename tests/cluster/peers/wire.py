@@ -6,7 +6,7 @@ import asyncio
 from typing import Any
 
 from ringward.transport.grpcio import AwaitedStream
-from tests.cluster.peers.two_nodes import PATIENCE_S
+from tests.support.patience import PATIENCE_S
 
 
 class Wire(AwaitedStream):

@@ -18,9 +18,8 @@ from ringward.model.tuples import RelationTuple
 from ringward.storage.base import Changeset, Commit
 from ringward.storage.sqlite import SqliteStorage
 from tests.support.eventually import wait_until
+from tests.support.patience import PATIENCE_S
 
-TIMEOUT_S = 10.0
-PATIENCE_S = 5.0
 KEPT = 5
 
 
@@ -57,7 +56,7 @@ async def storage() -> AsyncIterator[CountingStorage]:
 @pytest.fixture
 async def tails(storage: CountingStorage) -> AsyncIterator[Tails[int]]:
     tails = Tails(storage, number_of, kept_commits=KEPT, refresh_s=60.0)
-    async with asyncio.timeout(TIMEOUT_S * 3), tails.running():
+    async with asyncio.timeout(PATIENCE_S), tails.running():
         yield tails
 
 
@@ -115,7 +114,7 @@ async def test_a_follower_begins_at_the_head_of_its_call(storage: CountingStorag
             assert await take(second, 1) == [5]
 
 
-async def test_an_old_token_is_caught_up_with_from_the_store_and_then_served_by_the_tail(
+async def test_old_token_catches_up_from_the_store_then_follows_the_tail(
     storage: CountingStorage, tails: Tails[int]
 ) -> None:
     await write(storage, times=10)
@@ -128,7 +127,7 @@ async def test_an_old_token_is_caught_up_with_from_the_store_and_then_served_by_
         assert storage.commits_read.count(11) == 1
 
 
-async def test_one_who_falls_behind_what_is_kept_misses_nothing(storage: CountingStorage, tails: Tails[int]) -> None:
+async def test_follower_behind_the_tail_misses_nothing(storage: CountingStorage, tails: Tails[int]) -> None:
     async with tails.following("t1", None) as slow, tails.following("t1", None) as fast:
         for number in range(1, 4 * KEPT + 1):
             await write(storage)
@@ -141,7 +140,7 @@ async def test_one_who_falls_behind_what_is_kept_misses_nothing(storage: Countin
         assert storage.commits_read.count(last) == 1
 
 
-async def test_commits_of_others_are_neither_given_nor_waited_for(storage: CountingStorage, tails: Tails[int]) -> None:
+async def test_other_tenants_commits_are_ignored(storage: CountingStorage, tails: Tails[int]) -> None:
     async with tails.following("t1", None) as cursor:
         await write(storage, "other", times=3)
         async with tails.following("t1", None) as ahead:  # of where the tail stands
@@ -173,9 +172,7 @@ async def test_a_tail_keeps_few_commits_if_they_are_large_but_always_the_newest(
         assert await take(cursor, 6) == [1, 2, 3, 4, 5, 6]
 
 
-async def test_the_last_to_leave_ends_the_tail_and_the_next_to_come_starts_another(
-    storage: CountingStorage, tails: Tails[int]
-) -> None:
+async def test_tail_ends_with_its_last_follower_and_restarts(storage: CountingStorage, tails: Tails[int]) -> None:
     before = asyncio.all_tasks()
     for _ in range(3):
         async with tails.following("t1", None), tails.following("t1", None) as cursor, tails.following("t2", None):
@@ -188,9 +185,9 @@ async def test_the_last_to_leave_ends_the_tail_and_the_next_to_come_starts_anoth
         assert repr(tails) == "<Tails of 0 tenants>"
 
 
-async def test_patience_ends_without_a_commit_and_moves_up_what_is_idle(storage: CountingStorage) -> None:
+async def test_timeout_advances_an_idle_cursor(storage: CountingStorage) -> None:
     tails = Tails(storage, number_of, kept_commits=KEPT, refresh_s=0.0)
-    async with asyncio.timeout(TIMEOUT_S), tails.running(), tails.following("t1", None) as cursor:
+    async with asyncio.timeout(PATIENCE_S), tails.running(), tails.following("t1", None) as cursor:
         await write(storage, "other", times=3)
         while cursor.at != Snapshot.at_commit(3):
             assert await cursor.next(0.0) is None
@@ -224,7 +221,7 @@ async def test_a_cancelled_wait_loses_nothing(storage: CountingStorage, tails: T
         assert given + await take(cursor, 3 - len(given)) == [2, 3, 4]
 
 
-async def test_many_are_woken_a_few_at_a_time(storage: CountingStorage, tails: Tails[int]) -> None:
+async def test_followers_are_woken_in_batches(storage: CountingStorage, tails: Tails[int]) -> None:
     async with AsyncExitStack() as stack:
         cursors = [await stack.enter_async_context(tails.following("t1", None)) for _ in range(300)]
         waiting = [asyncio.ensure_future(cursor.next(PATIENCE_S)) for cursor in cursors]
@@ -239,7 +236,7 @@ async def test_many_are_woken_a_few_at_a_time(storage: CountingStorage, tails: T
         assert {task.result() for task in waiting} == {1}
 
 
-async def test_one_who_waits_in_vain_again_and_again_leaves_nothing(tails: Tails[int]) -> None:
+async def test_repeated_timeouts_leak_no_waiters(tails: Tails[int]) -> None:
     async with tails.following("t1", None) as cursor:
         ((tail, _),) = tails._tails.values()
         for _ in range(10):
@@ -250,9 +247,7 @@ async def test_one_who_waits_in_vain_again_and_again_leaves_nothing(tails: Tails
 # --- failure and the end ---
 
 
-async def test_a_failing_store_fails_the_followers_of_the_tenant_and_nobody_else(
-    storage: CountingStorage, tails: Tails[int]
-) -> None:
+async def test_store_failure_affects_only_that_tenants_followers(storage: CountingStorage, tails: Tails[int]) -> None:
     async with tails.following("t2", None) as elsewhere:
         async with AsyncExitStack() as stack:
             cursors = [await stack.enter_async_context(tails.following("t1", None)) for _ in range(3)]
@@ -271,12 +266,12 @@ async def test_a_failing_store_fails_the_followers_of_the_tenant_and_nobody_else
         assert await take(elsewhere, 1) == [number]
 
 
-async def test_a_bug_in_what_is_made_of_a_commit_reaches_the_followers(storage: CountingStorage) -> None:
+async def test_serialization_error_reaches_the_followers(storage: CountingStorage) -> None:
     async def broken(commit: Commit) -> int:
         raise ZeroDivisionError(commit)
 
     tails = Tails(storage, broken, kept_commits=KEPT, refresh_s=60.0)
-    async with asyncio.timeout(TIMEOUT_S), tails.running(), tails.following("t1", None) as cursor:
+    async with asyncio.timeout(PATIENCE_S), tails.running(), tails.following("t1", None) as cursor:
         await write(storage)
         with pytest.raises(ZeroDivisionError):
             await cursor.next(PATIENCE_S)
@@ -285,7 +280,7 @@ async def test_a_bug_in_what_is_made_of_a_commit_reaches_the_followers(storage: 
 @pytest.mark.parametrize(
     ("since", "error"), [(Snapshot.at_commit(99), InvalidRequest), (Snapshot.at_commit(1), SnapshotExpired)]
 )
-async def test_a_token_that_cannot_be_gone_on_from_is_refused_whether_there_is_a_tail_or_not(
+async def test_unusable_token_is_refused_with_or_without_a_tail(
     storage: CountingStorage, tails: Tails[int], since: Snapshot, error: type[Exception]
 ) -> None:
     await write(storage, times=3)
@@ -301,10 +296,10 @@ async def test_a_token_that_cannot_be_gone_on_from_is_refused_whether_there_is_a
                     pass
 
 
-async def test_the_end_of_the_node_tells_all_who_follow_and_turns_away_who_comes(storage: CountingStorage) -> None:
+async def test_shutdown_ends_followers_and_refuses_new_ones(storage: CountingStorage) -> None:
     tails = Tails(storage, number_of, kept_commits=KEPT, refresh_s=60.0)
     before = asyncio.all_tasks()
-    async with asyncio.timeout(TIMEOUT_S), AsyncExitStack() as stack:
+    async with asyncio.timeout(PATIENCE_S), AsyncExitStack() as stack:
         async with tails.running():
             cursors = [await stack.enter_async_context(tails.following(f"t{i % 2}", None)) for i in range(4)]
             waiting = [asyncio.ensure_future(cursor.next(PATIENCE_S)) for cursor in cursors]
@@ -319,7 +314,7 @@ async def test_the_end_of_the_node_tells_all_who_follow_and_turns_away_who_comes
     assert asyncio.all_tasks() == before
 
 
-async def test_an_error_beside_the_tails_comes_out_as_it_is(storage: CountingStorage) -> None:
+async def test_error_of_the_body_propagates_unwrapped(storage: CountingStorage) -> None:
     tails = Tails(storage, number_of, kept_commits=KEPT, refresh_s=60.0)
     with pytest.raises(StorageFailed, match="elsewhere"):
         async with tails.running(), tails.following("t1", None):
@@ -381,7 +376,7 @@ async def test_a_generator_that_is_closed_while_it_follows_leaves_nothing(
     assert asyncio.all_tasks() == before
 
 
-async def test_a_tail_that_cannot_read_what_it_knows_of_lags(
+async def test_slow_read_shows_as_lag(
     storage: CountingStorage, tails: Tails[int], monkeypatch: pytest.MonkeyPatch
 ) -> None:
     may_read = asyncio.Event()

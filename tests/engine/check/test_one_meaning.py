@@ -41,10 +41,10 @@ SUBJECTS = ("user:u", "user:u", "user:u", "f:1#a", "f:1#p")
 
 
 @pytest.mark.parametrize("seed", range(4))
-async def test_all_evaluators_agree(seed, monkeypatch):
+async def test_all_evaluators_agree(seed, monkeypatch, rounds):
     monkeypatch.setattr(ringward.engine.check.check, "MIN_CACHED_COST", 0)
     chance = random.Random(seed)
-    for _ in range(60):
+    for _ in rounds(60):
         plan = Plan(compile_schema(SCHEMA % tuple(_rewrite(chance, 2) for _ in range(3))))
         for _ in range(4):
             rows = sorted({_row(chance) for _ in range(chance.randrange(9))})

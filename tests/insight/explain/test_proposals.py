@@ -6,7 +6,7 @@ from ringward.insight.explain.dependents import MAX_ENTITIES
 from ringward.insight.explain.explanation import Paths
 from ringward.insight.explain.text import text_of
 from ringward.model.check import Context
-from tests.insight.explain.test_explain import explained
+from tests.insight.explain.explaining import explained
 
 SCHEMA = """
 entity user {}

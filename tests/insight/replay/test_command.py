@@ -9,8 +9,8 @@ import pytest
 
 from ringward.insight.replay import summary
 from ringward.proto.base.v1.base_pb2 import CHECK_RESULT_ALLOWED
-from tests.cli.calling import Run
-from tests.insight.replay.conftest import InsightNode
+from tests.insight.replay.insight_node import InsightNode
+from tests.support.commands import Run
 from tests.support.html_page import taken_apart
 
 SCHEMA = "entity user {}\nentity document { relation owner @user  permission view = owner }\n"

@@ -9,7 +9,7 @@ from ringward.insight.replay.record_reader import LoggedCheck
 from ringward.node_access.connection import NodeAccess, connected
 from ringward.proto.base.v1.base_pb2 import CHECK_RESULT_ALLOWED, CHECK_RESULT_DENIED, CHECK_RESULT_UNSPECIFIED
 from ringward.proto.ringward.v1 import insight_pb2 as pb
-from tests.insight.replay.conftest import InsightNode
+from tests.insight.replay.insight_node import InsightNode
 
 ALLOWED, DENIED, NONE = CHECK_RESULT_ALLOWED, CHECK_RESULT_DENIED, CHECK_RESULT_UNSPECIFIED
 QUESTION = "document:plan#view@user:ann"

@@ -11,9 +11,9 @@ import grpc
 import pytest
 from click.testing import Result
 
-from tests.cli.calling import Run
-from tests.cli.program import node
 from tests.support.client import Client, context
+from tests.support.commands import Run
+from tests.support.programs import node
 
 DATA = {"ip": "secret", "user": {"email": "secret", "age": 30}, "user.email": "secret", "cards": [{"pin": "secret"}]}
 BY_IP = "context.data.ip == 'secret'"

@@ -5,7 +5,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.cli.calling import SCHEMA, Run
+from tests.support.commands import SCHEMA, Run
 
 
 @pytest.mark.extended

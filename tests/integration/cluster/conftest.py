@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 import pytest_asyncio
 
-from tests.integration.cluster.fleet import ClusterNode, Fleet, fleet_of
+from tests.support.fleet import ClusterNode, Fleet, fleet_of
 from tests.support.postgres import Databases
 
 

@@ -4,8 +4,8 @@ from contextlib import AsyncExitStack
 
 import pytest
 
-from tests.integration.cluster.fleet import ClusterNode, fleet_of
-from tests.integration.cluster.load import client_of
+from tests.support.cluster_load import client_of
+from tests.support.fleet import ClusterNode, fleet_of
 
 SCHEMA = (
     "entity user {} entity doc { relation viewer @user  relation banned @user  permission view = viewer not banned }"

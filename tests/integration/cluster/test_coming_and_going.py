@@ -3,21 +3,14 @@
 from __future__ import annotations
 
 import asyncio
-import json
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 
 import pytest
 
-from tests.integration.cluster.fleet import Fleet
-from tests.integration.cluster.load import Load, client_of, load_on
-from tests.integration.cluster.test_faults import addresses, ensure_soon
 from tests.support.client import Client
-
-_BALANCING = json.dumps(
-    {"loadBalancingConfig": [{"round_robin": {}}], "healthCheckConfig": {"serviceName": ""}}
-)  # Source: gRPC, service_config.proto; as any balancer it leaves out a node that says it does not serve
-BALANCED = (("grpc.service_config", _BALANCING), ("grpc.default_authority", "ringward"))  # a list is no authority
+from tests.support.cluster_load import BALANCED, Load, client_of, ensure_soon, load_on
+from tests.support.fleet import Fleet, addresses
 
 
 @pytest.mark.extended

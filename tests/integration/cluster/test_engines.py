@@ -8,10 +8,9 @@ from pathlib import Path
 
 import pytest
 
-from tests.integration.cluster.fleet import ClusterNode, Fleet, fleet_of
-from tests.integration.cluster.load import load_on
-from tests.integration.cluster.test_faults import addresses, ensure_soon
+from tests.support.cluster_load import ensure_soon, load_on
 from tests.support.consul import consul_server
+from tests.support.fleet import ClusterNode, Fleet, addresses, fleet_of
 from tests.support.redis import redis_server
 from tests.support.serf import serf_agents
 

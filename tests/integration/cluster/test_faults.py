@@ -9,23 +9,11 @@ import asyncio
 
 import pytest
 
-from tests.integration.cluster.fleet import Fleet
-from tests.integration.cluster.load import Load, load_on
-
-SOON_S = 10.0  # for an answer on a very busy machine; one at rest takes milliseconds
+from tests.support.cluster_load import ensure_soon, load_on
+from tests.support.fleet import Fleet, addresses
 
 
-def addresses(fleet: Fleet, names: str = "abc") -> dict[str, str]:
-    """Where nodes serve clients."""
-    return {name: fleet[name].client_address for name in names}
-
-
-async def ensure_soon(load: Load, *names: str, untimed: str = "") -> None:
-    """What these nodes are asked from now on takes no longer than ever."""
-    assert await load.goes_on(*names, untimed=untimed) < SOON_S
-
-
-async def test_a_node_killed_with_9_costs_its_own_calls_and_nobody_elses(fleet: Fleet) -> None:
+async def test_killed_node_fails_only_its_own_calls(fleet: Fleet) -> None:
     async with load_on(addresses(fleet)) as load:
         await load.goes_on("a", "b", "c")
         fleet["c"].stop()
@@ -42,7 +30,7 @@ async def test_a_node_killed_with_9_costs_its_own_calls_and_nobody_elses(fleet: 
 
 
 @pytest.mark.extended
-async def test_a_paused_node_is_answered_for_and_says_nothing_stale_when_it_wakes(fleet: Fleet) -> None:
+async def test_paused_node_is_bypassed_and_is_exact_when_it_resumes(fleet: Fleet) -> None:
     async with load_on(addresses(fleet)) as load:
         await load.goes_on("a", "b", "c")
         with fleet["c"].frozen():  # perhaps inside a transaction, whose locks then hold up the writes of the others
@@ -57,7 +45,7 @@ async def test_a_paused_node_is_answered_for_and_says_nothing_stale_when_it_wake
 
 
 @pytest.mark.extended
-async def test_a_node_cut_off_from_its_peers_serves_by_itself_and_so_do_they(fleet: Fleet) -> None:
+async def test_both_sides_of_a_partition_keep_serving(fleet: Fleet) -> None:
     async with load_on(addresses(fleet)) as load:
         await load.goes_on("a", "b", "c")
         fleet.cables.separate("ab", "c")
@@ -73,7 +61,7 @@ async def test_a_node_cut_off_from_its_peers_serves_by_itself_and_so_do_they(fle
 
 
 @pytest.mark.extended  # a variant of the test above
-async def test_where_none_hears_another_each_goes_on_alone(fleet: Fleet) -> None:
+async def test_isolated_nodes_keep_serving(fleet: Fleet) -> None:
     async with load_on(addresses(fleet)) as load:
         await load.goes_on("a", "b", "c")
         fleet.cables.separate("a", "b", "c")
@@ -86,7 +74,7 @@ async def test_where_none_hears_another_each_goes_on_alone(fleet: Fleet) -> None
 
 
 @pytest.mark.extended  # may wait for over a minute
-async def test_two_that_do_not_hear_each_other_have_different_rings_and_the_same_answers(fleet: Fleet) -> None:
+async def test_partial_partition_gives_different_rings_and_equal_answers(fleet: Fleet) -> None:
     async with load_on(addresses(fleet)) as load:
         await load.goes_on("a", "b", "c")
         fleet.cables.separate("a", "b")

@@ -12,9 +12,9 @@ from ringward.cluster.invoker.placement import _slot_owners
 from ringward.cluster.member import Member
 from ringward.proto.base.v1 import service_pb2 as pb
 from ringward.storage.postgres.locks import lock_statement, locks_on_tenant
-from tests.integration.cluster.fleet import ClusterNode, fleet_of
-from tests.integration.cluster.load import SCHEMA, client_of, load_on
+from tests.support.cluster_load import SCHEMA, client_of, load_on
 from tests.support.eventually import wait_until
+from tests.support.fleet import ClusterNode, fleet_of
 from tests.support.processes import free_port
 
 pytestmark = pytest.mark.extended

@@ -11,11 +11,9 @@ import pytest
 import pytest_asyncio
 
 from ringward.proto.base.v1 import service_pb2 as pb
-from tests.integration.cluster.fleet import ClusterNode, Fleet, fleet_of
-from tests.integration.cluster.load import SCHEMA, client_of, load_on
-from tests.integration.cluster.test_coming_and_going import BALANCED
-from tests.integration.cluster.test_faults import addresses
 from tests.support.client import context
+from tests.support.cluster_load import BALANCED, SCHEMA, client_of, load_on
+from tests.support.fleet import ClusterNode, Fleet, addresses, fleet_of
 from tests.support.postgres import Databases
 from tests.support.releases import LAST_RELEASE, PREVIOUS_RELEASE, program_of
 
@@ -28,7 +26,7 @@ async def mixed(databases: Databases, tmp_path: Path) -> AsyncIterator[Fleet]:
     """Nodes a and b are current, o and p are old; a and o are running."""
     database = databases.new()
     uri = f"--database-uri={databases.server.uri(database)}"
-    old = program_of(PREVIOUS_RELEASE, tmp_path / "release")
+    old = program_of(PREVIOUS_RELEASE)
     nodes = [ClusterNode(name, tmp_path, uri) for name in "ab"]
     nodes += [ClusterNode(name, tmp_path, uri, program=old) for name in "op"]
     with fleet_of(nodes) as fleet:
@@ -121,7 +119,7 @@ async def test_nodes_of_both_releases_join_and_warm_up_under_writes(mixed: Fleet
 async def test_a_rolling_upgrade_from_the_last_release_fails_no_call(databases: Databases, tmp_path: Path) -> None:
     database = databases.new()
     options = (f"--database-uri={databases.server.uri(database)}", "--server-drain-delay=2s")
-    old = program_of(LAST_RELEASE, tmp_path / "release")
+    old = program_of(LAST_RELEASE)
     nodes = [ClusterNode(name, tmp_path, *options, program=old) for name in "opq"]
     with fleet_of([*nodes, *(ClusterNode(name, tmp_path, *options) for name in "abc")]) as fleet:
         await fleet.begins_anew("opq")

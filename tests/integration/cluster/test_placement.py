@@ -12,11 +12,11 @@ from ringward.cluster.hashring.ring import Ring
 from ringward.cluster.invoker.placement import _slot_owners, routing_key
 from ringward.cluster.member import Member
 from ringward.model.tuples import SubjectRef
-from tests.cluster.peers.proxy import Proxy
-from tests.integration.cluster.fleet import ClusterNode, fleet_of
-from tests.integration.cluster.load import SCHEMA, client_of
+from tests.support.cluster_load import SCHEMA, client_of
 from tests.support.eventually import eventually
+from tests.support.fleet import ClusterNode, fleet_of
 from tests.support.processes import free_port
+from tests.support.proxy import Proxy
 
 
 async def loaded_tenants(port: int) -> float:

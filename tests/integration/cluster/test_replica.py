@@ -9,10 +9,9 @@ import grpc
 import pytest
 
 from ringward.proto.base.v1 import base_pb2 as base
-from tests.integration.cluster.fleet import ClusterNode, fleet_of
-from tests.integration.cluster.load import load_on
-from tests.integration.cluster.test_faults import addresses
 from tests.support.client import Client, check_request
+from tests.support.cluster_load import load_on
+from tests.support.fleet import ClusterNode, addresses, fleet_of
 from tests.support.postgres import migrate, postgres_server, replica_of
 
 CHECK = "Permission.Check"

@@ -11,12 +11,10 @@ from dataclasses import dataclass, field
 import grpc
 import pytest
 
-from tests.integration.cluster.fleet import Fleet
-from tests.integration.cluster.load import SCHEMA, client_of
-from tests.integration.cluster.test_coming_and_going import BALANCED
-from tests.integration.cluster.test_faults import addresses
 from tests.support.client import Client
+from tests.support.cluster_load import BALANCED, SCHEMA, client_of
 from tests.support.eventually import wait_until
+from tests.support.fleet import Fleet, addresses
 
 PER_S = 500
 MAX_IN_FLIGHT = 200  # on a machine that cannot keep the rate, a backlog would grow without end

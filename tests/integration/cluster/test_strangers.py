@@ -13,11 +13,10 @@ from ringward.cluster.peers.node_info import NodeInfo, NodeState, Protocols
 from ringward.cluster.peers.service import PeerService
 from ringward.cluster.peers.settings import PeerSettings
 from ringward.transport.grpcio import GrpcioTransport
-from tests.cluster.peers.two_nodes import FakeOwn, gives_nothing
-from tests.integration.cluster.fleet import KEY, ClusterNode, Fleet, fleet_of
-from tests.integration.cluster.load import load_on
-from tests.integration.cluster.test_faults import addresses
+from tests.support.cluster_load import load_on
 from tests.support.faketime import SetClock, set_clock
+from tests.support.fleet import KEY, ClusterNode, Fleet, addresses, fleet_of
+from tests.support.peers import FakeOwn, gives_nothing
 
 _HOUR_S = 3600
 

@@ -6,7 +6,7 @@ from itertools import cycle
 
 import pytest
 
-from tests.integration.cluster.load import client_of
+from tests.support.cluster_load import client_of
 
 SCHEMA = """
 entity user { attribute suspended boolean }

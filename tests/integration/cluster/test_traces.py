@@ -12,10 +12,10 @@ import pytest
 import pytest_asyncio
 from opentelemetry.proto.trace.v1.trace_pb2 import Span
 
-from tests.integration.cluster.fleet import ClusterNode, Fleet, fleet_of
 from tests.support.client import Client
 from tests.support.collector import Collector, values_of
 from tests.support.eventually import eventually
+from tests.support.fleet import ClusterNode, Fleet, fleet_of
 from tests.support.processes import free_port
 
 SCHEMA = """
@@ -136,7 +136,7 @@ async def test_a_check_passed_on_to_its_owner_is_one_trace_of_both_nodes(
     async with grpc.aio.insecure_channel(traced_fleet["a"].client_address) as channel:
         for number in range(USERS // 2):
             assert await Client(channel).can(f"doc:plan#view@user:{number}")
-    await eventually(lambda: is_reported(collector), patience_s=30)
+    await eventually(lambda: is_reported(collector))
     for spans in passed_on(collector):
         ensure_one_story(spans, traced_fleet)
 
@@ -145,7 +145,7 @@ async def test_a_check_passed_on_to_its_owner_is_one_trace_of_both_nodes(
         for number, trace_id in enumerate(trace_ids, start=USERS // 2):
             headers = {"traceparent": f"00-{trace_id}-00f067aa0ba902b7-01", "tracestate": "vendor=a"}
             await check_over_rest(session, rest_url, number, headers)
-    await eventually(lambda: is_reported(collector, trace_ids), patience_s=30)
+    await eventually(lambda: is_reported(collector, trace_ids))
     for spans in passed_on(collector, trace_ids):
         ensure_one_story(spans, traced_fleet)
         assert {placed.span.trace_state for placed in spans} == {"vendor=a"}

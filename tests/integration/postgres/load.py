@@ -129,7 +129,7 @@ async def some_done(account: Account, *, more: int = 30) -> None:
     async def they_are() -> bool:
         return len(account.kept) >= goal
 
-    await eventually(they_are, patience_s=30)
+    await eventually(they_are)
 
 
 async def ensure_kept(client: Client, account: Account) -> None:

@@ -10,7 +10,8 @@ import grpc
 from grpc_health.v1.health_pb2 import HealthCheckRequest, HealthCheckResponse
 from grpc_health.v1.health_pb2_grpc import HealthStub
 
-from ringward.api.health import PATIENCE_S
+from ringward.api import health
+from ringward.api.settings import OperationsSettings
 from ringward.node.node import open_node
 from ringward.node.settings import DatabaseEngine, DatabaseSettings, NodeSettings
 from ringward.proto.base.v1 import base_pb2 as base
@@ -18,10 +19,11 @@ from ringward.proto.base.v1 import service_pb2 as pb
 from ringward.storage.postgres.settings import PostgresSettings
 from tests.support.client import TENANT, Client
 from tests.support.eventually import eventually
+from tests.support.postgres import PostgresServer
+from tests.support.processes import free_ports
 
 SCHEMA = "entity user {}\nentity doc {\n relation viewer @user\n permission view = viewer\n}"
 SLACK_S = 6.0  # of a machine that is busy
-_LONG_S = 60.0
 
 
 @asynccontextmanager
@@ -38,7 +40,7 @@ async def serving(settings: PostgresSettings) -> AsyncIterator[Client]:
 async def is_serving(client: Client) -> bool:
     """What the node says of its health; it must say it in time, whatever became of the database."""
     stub: Any = HealthStub(client._channel)
-    response: HealthCheckResponse = await stub.Check(HealthCheckRequest(), timeout=PATIENCE_S + SLACK_S)
+    response: HealthCheckResponse = await stub.Check(HealthCheckRequest(), timeout=health.PATIENCE_S + SLACK_S)
     return response.status == HealthCheckResponse.SERVING
 
 
@@ -48,7 +50,7 @@ async def until_serving(client: Client) -> None:
     async def it_does() -> bool:
         return await is_serving(client) and await _writes_and_answers(client)
 
-    await eventually(it_does, patience_s=_LONG_S)
+    await eventually(it_does)
 
 
 async def until_not_serving(client: Client) -> None:
@@ -78,3 +80,11 @@ async def _writes_and_answers(client: Client) -> bool:
         return await client.can("doc:again#view@user:1")
     except grpc.aio.AioRpcError:
         return False
+
+
+def settings_of(server: PostgresServer, reader_uri: str | None = None) -> NodeSettings:
+    (port,) = free_ports(1)
+    postgres = PostgresSettings(server.uri(), reader_uri, most_connections=6)
+    database = DatabaseSettings(engine=DatabaseEngine.POSTGRES, postgres=postgres)
+    operations = OperationsSettings(port=port)
+    return NodeSettings(host="127.0.0.1", grpc_port=0, grace_s=0.1, database=database, operations=operations)

@@ -17,10 +17,10 @@ import pytest
 
 from ringward.proto.base.v1 import base_pb2 as base
 from ringward.proto.base.v1 import service_pb2 as pb
-from tests.clients.running_node import Addresses, running_node
 from tests.integration.postgres.serving import SCHEMA, revoke
 from tests.support.client import TENANT, Client
 from tests.support.postgres import PostgresServer, postgres_server
+from tests.support.running_node import Addresses, running_node
 
 _GRANTS, _REVOKES = 4, 3  # in each round, at once
 _TAKE = base.DataBundle(  # a revoke that locks its key alone, where one by filter locks the tenant

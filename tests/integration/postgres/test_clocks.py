@@ -13,17 +13,17 @@ import pytest
 from ringward.proto.base.v1 import service_pb2 as pb
 from ringward.storage.postgres.settings import PostgresSettings
 from ringward.storage.postgres.store import PostgresStorage
-from tests.clients.running_node import running_node
 from tests.integration.postgres.load import ensure_kept, load_on, some_done
 from tests.integration.postgres.serving import SCHEMA, is_serving, revoke, serving
 from tests.support.client import TENANT, Client
 from tests.support.faketime import SetClock, set_clock
+from tests.support.patience import PATIENCE_S
 from tests.support.postgres import PostgresServer, postgres_server
+from tests.support.running_node import running_node
 
 DEADLINE_EXCEEDED = grpc.StatusCode.DEADLINE_EXCEEDED
 _HOUR_S = 3600
 _WINDOW_S = 600.0
-_PATIENT_S = 60.0  # a busy machine needs seconds for a call, and a clock that is an hour off would still break this
 _WITHOUT_VIEWERS = "entity user {}\nentity doc {\n relation viewer @user\n permission view = viewer not viewer\n}"
 
 
@@ -49,7 +49,7 @@ async def test_while_the_servers_clock_jumps_every_answer_is_right_and_none_is_l
     server: PostgresServer, clock: SetClock
 ) -> None:
     async with serving(PostgresSettings(server.uri())) as client:
-        async with load_on(client, deadline_s=_PATIENT_S) as account:
+        async with load_on(client, deadline_s=PATIENCE_S) as account:
             for ahead_s in (_HOUR_S, -_HOUR_S, 24 * _HOUR_S, 0):
                 await some_done(account, more=10)
                 clock.set(ahead_s)
@@ -104,7 +104,7 @@ async def test_while_a_nodes_clock_jumps_calls_keep_their_time_and_the_last_sche
         async with grpc.aio.insecure_channel(addresses.grpc) as channel:
             client = Client(channel)
             await client.write_schema(SCHEMA)
-            async with load_on(client, deadline_s=_PATIENT_S) as account:
+            async with load_on(client, deadline_s=PATIENCE_S) as account:
                 for ahead_s in (_HOUR_S, -_HOUR_S, 0):
                     await some_done(account, more=10)
                     clock.set(ahead_s)

@@ -84,6 +84,6 @@ async def test_what_a_vanished_node_had_locked_and_the_places_it_took_are_free_f
         async with serving(PostgresSettings(by_other_way)) as staying:
             await until_serving(staying)
             await ensure_kept(staying, account)
-            await eventually(places_are_free, patience_s=60)
+            await eventually(places_are_free)
         host.lose_nothing()
     await watching.close()

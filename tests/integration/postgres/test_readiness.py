@@ -9,17 +9,15 @@ from contextlib import ExitStack, asynccontextmanager
 import aiohttp
 import pytest
 
-from ringward.api.settings import OperationsSettings
 from ringward.node.node import open_node
-from ringward.node.settings import DatabaseEngine, DatabaseSettings, NodeSettings
-from ringward.storage.postgres.settings import PostgresSettings
+from ringward.node.settings import NodeSettings
+from tests.integration.postgres.serving import settings_of
 from tests.support.eventually import eventually
+from tests.support.patience import PATIENCE_S
 from tests.support.postgres import PostgresServer, migrate, postgres_server, replica_of
-from tests.support.processes import free_ports
 
 READY = (200, {"status": "SERVING"})
 REPLICA_UNUSED = "the replica is not used, since it does not follow the writer"
-PATIENCE_S = 30.0
 
 
 class Operations:
@@ -43,7 +41,7 @@ class Operations:
             except aiohttp.ClientConnectionError:
                 return False
 
-        await eventually(stands, patience_s=PATIENCE_S)
+        await eventually(stands)
 
     async def metric(self, name: str) -> float:
         async with self._session.get(f"{self._url}/metrics") as response:
@@ -68,14 +66,6 @@ async def operations_of(settings: NodeSettings) -> AsyncIterator[Operations]:
             yield Operations(session, f"http://127.0.0.1:{settings.operations.port}")
         finally:
             stop.set()
-
-
-def settings_of(server: PostgresServer, reader_uri: str | None = None) -> NodeSettings:
-    (port,) = free_ports(1)
-    postgres = PostgresSettings(server.uri(), reader_uri, most_connections=6)
-    database = DatabaseSettings(engine=DatabaseEngine.POSTGRES, postgres=postgres)
-    operations = OperationsSettings(port=port)
-    return NodeSettings(host="127.0.0.1", grpc_port=0, grace_s=0.1, database=database, operations=operations)
 
 
 async def test_a_node_is_not_ready_while_its_database_is_away_and_lives_all_the_while(server: PostgresServer) -> None:
@@ -104,7 +94,7 @@ async def test_a_node_says_that_its_replica_was_promoted_and_serves_on() -> None
             async def warns() -> bool:
                 return await operations.health("/readyz") == (200, {"status": "SERVING", "warning": REPLICA_UNUSED})
 
-            await eventually(warns, patience_s=PATIENCE_S)
+            await eventually(warns)
             assert await operations.metric('ringward_replica_reads_total{outcome="unrelated"}') >= 1
 
 

@@ -12,8 +12,7 @@ from ringward.node.node import open_node
 from ringward.storage.postgres.repair import Counter, Repair
 from ringward.storage.postgres.settings import PostgresSettings
 from tests.integration.postgres.load import failure_of
-from tests.integration.postgres.serving import SCHEMA, until_not_serving, until_serving
-from tests.integration.postgres.test_readiness import settings_of
+from tests.integration.postgres.serving import SCHEMA, settings_of, until_not_serving, until_serving
 from tests.support.client import Client
 from tests.support.postgres import PostgresServer, postgres_server
 

@@ -36,7 +36,7 @@ class SteadyChecks:
         async def are_enough() -> bool:
             return len(self._outcomes) >= 200 and until in (None, self._outcomes[-1])
 
-        await eventually(are_enough, patience_s=30)
+        await eventually(are_enough)
         return set(self._outcomes)
 
 

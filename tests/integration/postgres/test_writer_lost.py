@@ -26,10 +26,10 @@ from ringward.node.settings import DatabaseEngine, DatabaseSettings, NodeSetting
 from ringward.proto.base.v1 import base_pb2 as base
 from ringward.proto.base.v1 import service_pb2 as pb
 from ringward.storage.postgres.settings import PostgresSettings
-from tests.api.rest.serving import client_of
 from tests.support.client import Answer, Client, check_request
 from tests.support.eventually import eventually, wait_until
 from tests.support.postgres import PostgresServer, migrate, postgres_server, replica_of
+from tests.support.rest import client_of
 
 SCHEMA = """
 entity user {}

@@ -1,9 +1,12 @@
 """Writes relationships with times that count from the start of the test's clock."""
 
+from ringward.api.convert import period_to_proto
 from ringward.model.periods import ALWAYS, Period
 from ringward.model.snapshot import encode_snap_token
 from ringward.model.tuples import RelationTuple
+from ringward.proto.ringward.v1 import changes_pb2
 from ringward.storage.base import Changeset
+from tests.support.client import tuple_message
 from tests.support.database_clock import START
 
 SCHEMA = """
@@ -30,3 +33,13 @@ def changeset(*texts, start=None, end=None):
 async def grant(store, *texts, start=None, end=None, tenant="t1"):
     """Return the snap token."""
     return encode_snap_token(await store.write(tenant, [changeset(*texts, start=start, end=end)]), store.mark)
+
+
+def timed(text, start=None, end=None):
+    starts_at, ends_at = period_to_proto(period(start, end))
+    return changes_pb2.RelationshipWrite(tuple=tuple_message(text), starts_at=starts_at, ends_at=ends_at)
+
+
+async def apply(client, *writes):
+    request = changes_pb2.ApplyRequest(tenant_id="t1", relationships=writes)
+    return (await client.call("Changes.Apply", request)).snap_token

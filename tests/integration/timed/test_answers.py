@@ -18,9 +18,9 @@ from ringward.storage.base import Changeset
 from ringward.storage.postgres.settings import PostgresSettings
 from ringward.storage.postgres.store import PostgresStorage
 from ringward.storage.reads import TupleFilter
-from tests.cluster.invoker.pipeline import Pipeline, question
 from tests.integration.timed.grants import ANN, BAN, BEN, SCHEMA, grant, period
 from tests.support.naive import NaiveEvaluator
+from tests.support.pipeline import Pipeline, question
 
 USERS = ("ann", "ben", "cy")
 

@@ -6,19 +6,20 @@ from functools import partial
 import grpc
 import pytest
 
-from ringward.api.convert import period_from_proto, period_to_proto, tuple_from_proto
+from ringward.api.convert import period_from_proto, tuple_from_proto
 from ringward.api.settings import WatchSettings
 from ringward.node.node import open_node
 from ringward.node.settings import DatabaseEngine, DatabaseSettings, NodeSettings
 from ringward.proto.base.v1 import base_pb2 as base
 from ringward.proto.base.v1 import service_pb2 as pb
-from ringward.proto.ringward.v1 import changes_pb2, insight_pb2, relationships_pb2
+from ringward.proto.ringward.v1 import insight_pb2, relationships_pb2
 from ringward.storage.postgres.settings import PostgresSettings
 from ringward.storage.sqlite import SqliteStorage
 from ringward_client import AsyncClient, Subjects, operations
 from ringward_client.steps import turn_page
-from tests.integration.timed.grants import ANN, BEN, SCHEMA, period
+from tests.integration.timed.grants import ANN, BEN, SCHEMA, apply, period, timed
 from tests.support.client import Client, check_request, explanation, tuple_message
+from tests.support.patience import PATIENCE_S
 
 VIEW = "doc:1#view@user:ann"
 
@@ -47,16 +48,6 @@ async def client(channel):
     client = Client(channel)
     await client.write_schema(SCHEMA)
     return client
-
-
-def timed(text, start=None, end=None):
-    starts_at, ends_at = period_to_proto(period(start, end))
-    return changes_pb2.RelationshipWrite(tuple=tuple_message(text), starts_at=starts_at, ends_at=ends_at)
-
-
-async def apply(client, *writes):
-    request = changes_pb2.ApplyRequest(tenant_id="t1", relationships=writes)
-    return (await client.call("Changes.Apply", request)).snap_token
 
 
 async def test_replayed_responses_and_tokens_end_with_the_grant(client, clock):
@@ -202,5 +193,5 @@ async def test_the_client_begins_a_refused_list_anew(client, node, clock, monkey
     await apply(client, timed("doc:1#viewer@user:*", start=10), *map(timed, rows))
     monkeypatch.setattr(operations, "_PAGE_SIZE", 1)
     monkeypatch.setattr(operations, "turn_page", after_a_page)
-    async with AsyncClient(node.grpc_address, timeout=60) as authz:
+    async with AsyncClient(node.grpc_address, timeout=PATIENCE_S) as authz:
         assert await authz.lookup_subjects("user", "view", "doc:1") == Subjects(frozenset(), True, frozenset("ac"))

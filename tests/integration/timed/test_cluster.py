@@ -10,12 +10,11 @@ import pytest
 
 from ringward.proto.base.v1 import base_pb2 as base
 from ringward.proto.base.v1 import service_pb2 as pb
-from tests.integration.cluster.fleet import ClusterNode, fleet_of
-from tests.integration.cluster.load import client_of
-from tests.integration.timed.grants import SCHEMA
-from tests.integration.timed.test_calls import apply, timed
+from tests.integration.timed.grants import SCHEMA, apply, timed
 from tests.support.client import Client, check_request
+from tests.support.cluster_load import client_of
 from tests.support.database_clock import postgres_clock
+from tests.support.fleet import ClusterNode, fleet_of
 from tests.support.postgres import Databases, replica_of
 from tests.support.processes import free_port
 

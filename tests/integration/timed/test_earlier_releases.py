@@ -13,18 +13,17 @@ from ringward.storage.postgres.settings import PostgresSettings
 from ringward.storage.postgres.store import PostgresStorage
 from ringward.storage.reads import TupleFilter
 from ringward.storage.sqlite import SqliteStorage
-from tests.cli.program import started
 from tests.integration.timed.grants import ANN, BAN, BEN, SCHEMA, grant
-from tests.storage.test_upgrades import old_node
 from tests.support.patience import PATIENCE_S
-from tests.support.releases import FIRST_RELEASE, PREVIOUS_RELEASE, program_of
+from tests.support.programs import started
+from tests.support.releases import FIRST_RELEASE, PREVIOUS_RELEASE, old_node, program_of
 
 VIEW = "doc:1#view@user:ann"
 
 
 @pytest.fixture(scope="module")
-def previous(tmp_path_factory):
-    return program_of(PREVIOUS_RELEASE, tmp_path_factory.mktemp("release") / "code")
+def previous():
+    return program_of(PREVIOUS_RELEASE)
 
 
 def refusal(release, home, engine, uri):
@@ -78,7 +77,7 @@ async def test_postgres_shuts_out_a_running_node_of_the_first_release(tmp_path, 
     name = databases.new()
     databases.server.execute("DROP SCHEMA ringward CASCADE", name)
     settings = PostgresSettings(databases.server.uri(name))
-    async with old_node(program_of(FIRST_RELEASE, tmp_path / "code"), tmp_path, "postgres", settings.writer_uri) as old:
+    async with old_node(program_of(FIRST_RELEASE), tmp_path, "postgres", settings.writer_uri) as old:
         await Migrations(partial(open_connection, settings)).up()
         store = await PostgresStorage.open(settings)
         await ensure_shut_out(old, store)

@@ -15,10 +15,10 @@ from ringward.storage.atomic import Precondition
 from ringward.storage.base import AtomicChange, ChangeKind, Changeset
 from ringward.storage.reads import PageRequest, TupleFilter
 from ringward.storage.schedule import TRANSITIONS_PER_COMMIT
-from tests.conformance.examples import head_of, tuples, tuples_at
-from tests.conformance.test_history import entries
 from tests.integration.timed.grants import ANN, BEN, changeset, grant, period
 from tests.support.database_clock import START
+from tests.support.store_examples import head_of, tuples, tuples_at
+from tests.support.store_reads import entries
 
 DOC = TupleFilter("doc", ["1"])
 

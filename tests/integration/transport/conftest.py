@@ -2,40 +2,16 @@
 
 from __future__ import annotations
 
-import subprocess
 from collections.abc import AsyncIterator, Iterator
-from dataclasses import dataclass
-from pathlib import Path
 
 import grpc
 import pytest
 
-from tests.api.conftest import SCHEMA
-from tests.cli.program import read_until, started
+from tests.integration.transport.victim import MOST_GROWTH_MB, Victim
+from tests.support.api import SCHEMA
 from tests.support.client import Client
 from tests.support.patience import PATIENCE_S
-
-MOST_GROWTH_MB = 100.0
-
-
-@dataclass(frozen=True, slots=True)
-class Victim:
-    """The node's process and address."""
-
-    process: subprocess.Popen[str]
-    address: str
-
-    @property
-    def memory_mb(self) -> float:
-        """What it has in memory."""
-        lines = Path(f"/proc/{self.process.pid}/status").read_text(encoding="ascii").splitlines()
-        (line,) = (line for line in lines if line.startswith("VmRSS:"))
-        return int(line.split()[1]) / 1024
-
-    @property
-    def open_files(self) -> int:
-        """How many it has open."""
-        return len(list(Path(f"/proc/{self.process.pid}/fd").iterdir()))
+from tests.support.programs import read_until, started
 
 
 @pytest.fixture(scope="module")

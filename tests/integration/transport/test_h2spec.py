@@ -10,7 +10,7 @@ from xml.etree import ElementTree
 
 import pytest
 
-from tests.integration.transport.conftest import Victim
+from tests.integration.transport.victim import Victim
 from tests.support.patience import PATIENCE_S
 
 CACHE = Path(os.environ.get("XDG_CACHE_HOME") or Path.home() / ".cache") / "ringward"

@@ -16,12 +16,12 @@ import trustme
 from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
 
-from tests.cli.program import read_until, started
-from tests.integration.transport.conftest import MOST_GROWTH_MB, Victim
+from tests.integration.transport.victim import MOST_GROWTH_MB, Victim
 from tests.support import http2
 from tests.support.certificates import Files, issue
 from tests.support.http2 import END_HEADERS, Kind, Wire, connected
 from tests.support.patience import PATIENCE_S
+from tests.support.programs import read_until, started
 
 LIST = "/base.v1.Tenancy/List"
 WELL_BEGUN = http2.opened() + http2.head(1, http2.request(LIST))
@@ -63,7 +63,7 @@ def any_frame() -> st.SearchStrategy[bytes]:
 
 @frames
 @given(sent=st.lists(any_frame(), max_size=12), tail=st.binary(max_size=20))
-async def test_any_frames_harm_nobody_else(victim: Victim, sent: list[bytes], tail: bytes) -> None:
+async def test_random_frames_affect_no_other_client(victim: Victim, sent: list[bytes], tail: bytes) -> None:
     async with connected(victim.address) as wire:
         with suppress(ConnectionError, TimeoutError):
             await wire.send(WELL_BEGUN, *sent, tail)
@@ -89,7 +89,7 @@ async def test_any_bytes_in_messages_are_answered(
         assert (await wire.answer(1)).code in {code.value[0] for code in codes}
 
 
-async def test_a_length_nobody_would_send_is_refused_at_once(victim: Victim) -> None:
+async def test_huge_length_is_refused_at_once(victim: Victim) -> None:
     async with connected(victim.address) as wire:
         streams = range(1, 1_001, 2)
         huge = (http2.head(n, http2.request(LIST)) + http2.data(n, b"\0\xff\xff\xff\xff", ends=False) for n in streams)
@@ -145,9 +145,7 @@ async def test_headers_beyond_the_bound_have_a_status(victim: Victim) -> None:
 
 
 @pytest.mark.parametrize("kind", [Kind.PING, Kind.SETTINGS])
-async def test_a_flood_of_what_must_be_answered_by_one_who_reads_nothing_is_held_back(
-    victim: Victim, kind: Kind
-) -> None:
+async def test_control_frame_flood_without_reading_gets_backpressure(victim: Victim, kind: Kind) -> None:
     async with connected(victim.address) as wire:
         wire.writer.transport.set_write_buffer_limits(high=0)
         flood = http2.frame(kind, 0, 0, bytes(8) if kind is Kind.PING else b"") * 10_000
@@ -163,7 +161,8 @@ async def test_a_flood_of_what_must_be_answered_by_one_who_reads_nothing_is_held
 # --- patience ---
 
 
-async def test_whoever_does_not_say_what_it_speaks_is_hung_up_on(victim: Victim) -> None:
+@pytest.mark.extended
+async def test_connection_without_a_preface_is_closed(victim: Victim) -> None:
     before_s = time.monotonic()
     async with connected(victim.address) as silent, connected(victim.address) as slow:
 
@@ -180,7 +179,7 @@ async def test_whoever_does_not_say_what_it_speaks_is_hung_up_on(victim: Victim)
     assert time.monotonic() - before_s < 19  # ten seconds they have, not ten each nor ten from the last byte
 
 
-async def test_whoever_sends_byte_by_byte_is_answered_and_costs_nothing_meanwhile(victim: Victim) -> None:
+async def test_request_sent_byte_by_byte_is_answered(victim: Victim) -> None:
     async with AsyncExitStack() as clients:
         slow = [await clients.enter_async_context(connected(victim.address)) for _ in range(50)]
         for byte in WELL_BEGUN + http2.data(1, http2.message(b"")):
@@ -227,7 +226,7 @@ async def forgotten(victim: Victim, before_mb: float) -> None:
 
 
 @pytest.mark.extended
-async def test_half_closed_connections_get_their_answer_and_are_let_go(victim: Victim) -> None:
+async def test_half_closed_connections_are_answered_and_closed(victim: Victim) -> None:
     for _ in range(200):
         async with connected(victim.address) as wire:
             await wire.send(http2.opened(), http2.call(1, LIST, b""))
@@ -258,7 +257,7 @@ async def test_thousands_of_idle_connections_cost_little(victim: Victim) -> None
             for _, writer in [await each for each in opening]:
                 writer.write(http2.opened())
                 wires.append(writer)
-        async with asyncio.timeout(10):
+        async with asyncio.timeout(PATIENCE_S):
             while victim.open_files < idle:  # noqa: ASYNC110 - another process's
                 await asyncio.sleep(0.05)
         assert await is_answered(victim)
@@ -266,7 +265,7 @@ async def test_thousands_of_idle_connections_cost_little(victim: Victim) -> None
     finally:
         for writer in wires:
             writer.transport.abort()
-    async with asyncio.timeout(10):
+    async with asyncio.timeout(PATIENCE_S):
         while victim.open_files > idle / 10:  # noqa: ASYNC110 - another process's
             await asyncio.sleep(0.05)
 
@@ -277,7 +276,7 @@ async def test_thousands_of_idle_connections_cost_little(victim: Victim) -> None
 @pytest.mark.parametrize(
     "text", [b"GET / HTTP/1.1\r\nhost: x\r\n\r\n", b"\x16\x03\x01\x02\x00\x01\x00\x01\xfc\x03\x03" + bytes(20)]
 )
-async def test_another_protocol_is_hung_up_on_at_once(victim: Victim, text: bytes) -> None:
+async def test_another_protocol_is_disconnected_at_once(victim: Victim, text: bytes) -> None:
     async with connected(victim.address) as wire:
         await wire.send(text)
         assert await hung_up(wire, patience_s=8)
@@ -295,7 +294,7 @@ def encrypted(tmp_path: Path) -> Iterator[str]:
 
 
 @pytest.mark.extended
-async def test_plain_text_at_an_encrypted_port_is_hung_up_on_and_silence_soon(encrypted: str) -> None:
+async def test_tls_port_closes_plain_text_and_silent_connections(encrypted: str) -> None:
     context = ssl.create_default_context()
     context.check_hostname, context.verify_mode = False, ssl.CERT_NONE
     context.set_alpn_protocols(["h2"])

@@ -16,7 +16,7 @@ from ringward.storage.postgres.settings import PostgresSettings
 from ringward.storage.postgres.store import PostgresStorage
 from ringward.storage.postgres.transaction_record import record_transaction
 from ringward.storage.reads import TupleFilter
-from tests.storage.postgres.test_changes import apply, connection
+from tests.storage.postgres.transactions import apply, connection
 
 __all__ = ("connection",)
 

@@ -17,7 +17,7 @@ from ringward.storage.base import Changeset
 from ringward.storage.postgres.settings import PostgresSettings
 from ringward.storage.postgres.store import PostgresStorage
 from ringward.storage.reads import EntityRead, Wanted
-from tests.conformance.examples import tuples
+from tests.support.store_examples import tuples
 
 _ROUNDS = 150
 _VIEWERS = Wanted(memberships=("viewer",))

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import AsyncIterator, Iterator
+from collections.abc import Iterator
 from contextlib import contextmanager
 
 import asyncpg
@@ -18,16 +18,13 @@ from ringward.storage.postgres.settings import PostgresSettings
 from ringward.storage.postgres.snapshots import LIVE
 from ringward.storage.postgres.store import PostgresStorage
 from ringward.storage.reads import AttributeFilter, TupleFilter
-from tests.conformance.examples import attributes, tuples
+from tests.storage.postgres.transactions import apply, connection
+from tests.support.patience import PATIENCE_S
+from tests.support.store_examples import attributes, tuples
+
+__all__ = ("connection",)
 
 _MANY = [RelationTuple("doc", str(i), "viewer", "user", "1") for i in range(1000)]
-
-
-@pytest.fixture
-async def connection(database: str) -> AsyncIterator[asyncpg.Connection]:
-    opened = await asyncpg.connect(database)
-    yield opened
-    await opened.close()
 
 
 @contextmanager
@@ -36,11 +33,6 @@ def watching(connection: asyncpg.Connection) -> Iterator[list[str]]:
     found: list[str] = []
     with connection.query_logger(lambda query: found.append(" ".join(query.query.split()[:3]))):
         yield found
-
-
-async def apply(connection: asyncpg.Connection, *changesets: Changeset) -> None:
-    async with connection.transaction():
-        await changes.execute_changes(connection, "t1", changes.changeset_statements(changesets))
 
 
 async def rows_of(connection: asyncpg.Connection, table: str) -> list[tuple[str, bool]]:
@@ -146,7 +138,7 @@ async def test_plans_made_for_small_tables_read_few_rows_of_grown_ones(
         await store.close()
     rows_read = "SELECT seq_tup_read + idx_tup_fetch FROM pg_stat_user_tables WHERE relname = $1 AND n_tup_upd = 10"
     for table in ("tuples", "attributes"):
-        async with asyncio.timeout(30):
+        async with asyncio.timeout(PATIENCE_S):
             while (read := await connection.fetchval(rows_read, table)) is None:  # noqa: ASYNC110 - statistics lag
                 await asyncio.sleep(0.02)
         assert read < 100 + 310  # the history copies each changed row once

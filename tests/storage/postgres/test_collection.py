@@ -16,8 +16,9 @@ from ringward.storage.postgres.collection import Collector
 from ringward.storage.postgres.snapshots import snapshot_of
 from ringward.storage.postgres.store import PostgresStorage
 from ringward.storage.reads import TupleFilter
-from tests.conformance.examples import head_of, tuples
-from tests.conformance.test_change_feed import changes_since, commits_of
+from tests.support.patience import PATIENCE_S
+from tests.support.store_examples import head_of, tuples
+from tests.support.store_reads import changes_since, commits_of
 
 _MINUTE_S = 60.0
 
@@ -223,7 +224,7 @@ async def test_a_collection_cancelled_anywhere_is_finished_by_the_next(
             await asyncio.sleep(0)
         task.cancel()
         await asyncio.wait([task])
-    async with asyncio.timeout(10):
+    async with asyncio.timeout(PATIENCE_S):
         while await count(raw, "tuples"):  # the lock of a cancelled one is let go of behind him
             await store.collect_garbage(0)
     assert await is_answered(store, await head_of(store))

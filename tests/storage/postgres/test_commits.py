@@ -15,11 +15,11 @@ from ringward.storage.base import Bundle, Changeset
 from ringward.storage.postgres.settings import PostgresSettings
 from ringward.storage.postgres.store import PostgresStorage
 from ringward.storage.reads import TupleFilter
-from tests.conformance.examples import tuples
 from tests.support.eventually import eventually
+from tests.support.patience import PATIENCE_S
 from tests.support.postgres import PostgresServer, migrate, postgres_server
+from tests.support.store_examples import tuples
 
-TIMEOUT_S = 10.0
 _GRANT = [Changeset(tuples("doc:1#viewer@user:1"))]
 _WAITING = "FROM pg_stat_activity WHERE wait_event = 'SyncRep'"
 
@@ -114,7 +114,7 @@ async def test_a_commit_that_is_not_acknowledged_in_time_is_neither_cancelled_no
     await commits_wait(raw, 0)
 
 
-async def test_what_was_not_acknowledged_is_seen_by_nobody_until_the_standby_has_it(
+async def test_unacknowledged_commit_is_invisible_until_replicated(
     server: PostgresServer, store: PostgresStorage, raw: asyncpg.Connection
 ) -> None:
     async with standby_away(server, raw):
@@ -136,13 +136,13 @@ async def test_a_commit_whose_wait_an_administrator_ends_is_no_success(
         writing = asyncio.create_task(patient.write("t1", _GRANT))
         await commits_wait(raw, 1)
         await raw.execute(f"SELECT pg_{way}_backend(pid) {_WAITING}")
-        async with asyncio.timeout(TIMEOUT_S):
+        async with asyncio.timeout(PATIENCE_S):
             with pytest.raises(OutcomeUnknown, match="may or may not"):
                 await writing
     await patient.close()
 
 
-async def test_a_caller_who_leaves_does_not_cancel_the_commit(
+async def test_cancelled_caller_does_not_cancel_the_commit(
     server: PostgresServer, store: PostgresStorage, raw: asyncpg.Connection
 ) -> None:
     async with standby_away(server, raw):
@@ -183,7 +183,7 @@ async def test_closing_a_store_does_not_wait_for_the_standby(server: PostgresSer
     async with standby_away(server, raw):
         with pytest.raises(OutcomeUnknown):
             await store.write("t1", _GRANT)
-        async with asyncio.timeout(TIMEOUT_S):
+        async with asyncio.timeout(PATIENCE_S):
             await store.close()
         await commits_wait(raw, 1)
 

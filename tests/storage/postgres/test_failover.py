@@ -16,7 +16,6 @@ from ringward.storage.postgres.idle_connections import IdleConnections
 from ringward.storage.postgres.pools import Pool
 from ringward.storage.postgres.settings import PostgresSettings
 from ringward.storage.postgres.store import PostgresStorage
-from tests.conformance.examples import head_of, tuples, tuples_at
 from tests.support.eventually import eventually
 from tests.support.postgres import (
     HOLD_COMMITS,
@@ -28,6 +27,7 @@ from tests.support.postgres import (
     switch_over,
 )
 from tests.support.server_name import ServerName
+from tests.support.store_examples import head_of, tuples, tuples_at
 
 _ANN = "doc:1#viewer@user:ann"
 _BOB = "doc:1#viewer@user:bob"

@@ -15,9 +15,9 @@ from ringward.storage.base import Changeset
 from ringward.storage.postgres.pools import Pool
 from ringward.storage.postgres.settings import PostgresSettings
 from ringward.storage.postgres.store import PostgresStorage
-from tests.conformance.examples import head_of, tuples, tuples_at
 from tests.support.eventually import eventually, wait_until
 from tests.support.postgres import PostgresServer
+from tests.support.store_examples import head_of, tuples, tuples_at
 
 ANN = "doc:1#viewer@user:ann"
 _KILL = "SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE application_name = 'ringward'"

@@ -22,12 +22,12 @@ from ringward.storage.postgres.readiness import open_connection
 from ringward.storage.postgres.settings import PostgresSettings
 from ringward.storage.postgres.store import PostgresStorage
 from ringward.storage.reads import AttributeFilter, TupleFilter
-from tests.conformance.examples import attributes, head_of, tuples
-from tests.conformance.history import State
-from tests.conformance.test_change_feed import changes_since, commits_of, texts
+from tests.storage.postgres.transactions import SlowWriter
 from tests.support.patience import PATIENCE_S
+from tests.support.store_examples import attributes, head_of, tuples
+from tests.support.store_model import State
+from tests.support.store_reads import changes_since, commits_of, texts
 
-TIMEOUT_S = 10.0
 _NEVER_S = 1000.0
 
 
@@ -41,30 +41,6 @@ async def other(database: str) -> AsyncIterator[PostgresStorage]:
     opened = await PostgresStorage.open(PostgresSettings(database))
     yield opened
     await opened.close()
-
-
-class SlowWriter:
-    """A write that is begun, and committed when the test says so."""
-
-    def __init__(self, connection: asyncpg.Connection) -> None:
-        self._connection = connection
-
-    @classmethod
-    async def begin(cls, database: str, tenant: str, entity_id: str) -> SlowWriter:
-        connection = await asyncpg.connect(database)
-        await connection.execute("BEGIN")
-        await connection.execute("INSERT INTO ringward.transactions (tenant) VALUES ($1)", tenant)
-        await connection.execute(
-            "INSERT INTO ringward.tuples (tenant, entity_type, entity_id, relation, subject_type, subject_id,"
-            " subject_relation) VALUES ($1, 'doc', $2, 'viewer', 'user', '1', '')",
-            tenant,
-            entity_id,
-        )
-        return cls(connection)
-
-    async def end(self, word: str) -> None:
-        await self._connection.execute(word)
-        await self._connection.close()
 
 
 def replayed(commits: list[Commit], state: State) -> State:
@@ -89,7 +65,7 @@ async def state_of(database: str, tenant: str) -> set[str]:
 # --- in which order, and from where to go on ---
 
 
-async def test_a_commit_that_comes_late_is_told_late_and_once(store: PostgresStorage, database: str) -> None:
+async def test_late_commit_is_reported_once(store: PostgresStorage, database: str) -> None:
     start = await head_of(store)
     old = await SlowWriter.begin(database, "t1", "old")
     undone = await SlowWriter.begin(database, "t1", "undone")
@@ -109,10 +85,10 @@ async def test_a_commit_that_comes_late_is_told_late_and_once(store: PostgresSto
     assert await changes_since(store, start) == [[f"+doc:{name}#viewer@user:1"] for name in ("old", "young", "younger")]
 
 
-async def test_who_waits_is_woken_by_a_commit_that_comes_late(store: PostgresStorage, database: str) -> None:
+async def test_late_commit_wakes_waiters(store: PostgresStorage, database: str) -> None:
     old = await SlowWriter.begin(database, "t1", "old")
     since = await store.write("t1", [])
-    async with asyncio.timeout(TIMEOUT_S), asyncio.TaskGroup() as group:
+    async with asyncio.timeout(PATIENCE_S), asyncio.TaskGroup() as group:
         group.create_task(store.feed.wait_for_commit("t1", since))
         await asyncio.sleep(0.1)
         await old.end("COMMIT")  # by hand, so that only polling can tell
@@ -164,7 +140,7 @@ async def test_replaying_the_feed_gives_the_state_whatever_is_written_at_once_on
     assert all(len(task.result()) == 8 * 12 * 2 + 8 * 3 for task in following)
 
 
-async def test_what_others_did_since_does_not_make_snapshots_longer(store: PostgresStorage) -> None:
+async def test_foreign_transactions_do_not_lengthen_snapshots(store: PostgresStorage) -> None:
     start = await head_of(store)
     for i in range(40):
         await store.write("t1" if i % 20 == 10 else "other", [])
@@ -172,9 +148,7 @@ async def test_what_others_did_since_does_not_make_snapshots_longer(store: Postg
     assert [snapshot.in_progress for snapshot in snapshots] == [frozenset()] * 2
 
 
-async def test_a_snapshot_that_sees_what_runs_or_what_is_yet_to_come_is_refused(
-    store: PostgresStorage, database: str
-) -> None:
+async def test_snapshot_with_running_or_future_transactions_is_refused(store: PostgresStorage, database: str) -> None:
     head = await store.write("t1", [])
     beyond = Snapshot.at_commit(head.xmax + 1000)
     with pytest.raises(InvalidRequest, match="another database"):
@@ -207,7 +181,7 @@ async def test_a_reading_ends_with_the_commit_that_reaches_enough_rows(
     assert found == [[700, 0, 700], [3000, 5, 0], [1300, 0]]
 
 
-async def test_a_tenant_deleted_while_its_feed_is_read_is_told_whole_or_refused(store: PostgresStorage) -> None:
+async def test_feed_of_a_concurrently_deleted_tenant_is_complete_or_refused(store: PostgresStorage) -> None:
     await store.tenants.create("gone", "")
     start = await head_of(store, "gone")
     await store.write("gone", [Changeset([RelationTuple("doc", str(i), "viewer", "user", "1") for i in range(3000)])])
@@ -240,19 +214,19 @@ async def listening(database: str, count: int = 1) -> list[int]:
     """The processes of those who listen, once there are so many."""
     connection = await asyncpg.connect(database)
     query = "SELECT pid FROM pg_stat_activity WHERE datname = current_database() AND query LIKE 'LISTEN%'"
-    async with asyncio.timeout(TIMEOUT_S):
+    async with asyncio.timeout(PATIENCE_S):
         while len(rows := await connection.fetch(query)) < count:  # noqa: ASYNC110 - nothing tells
             await asyncio.sleep(0.01)
     await connection.close()
     return [row["pid"] for row in rows]
 
 
-async def test_a_commit_on_another_node_wakes_those_who_wait_for_its_tenant_and_nobody_else(
+async def test_commit_on_another_node_wakes_only_its_tenants_waiters(
     notifier: PostgresCommitNotifier, pool: Pool, other: PostgresStorage, database: str
 ) -> None:
     reader = PostgresChangeReader(HeadReader(pool), pool, notifier)
     start = await head_of(other)
-    async with asyncio.timeout(TIMEOUT_S), asyncio.TaskGroup() as group:
+    async with asyncio.timeout(PATIENCE_S), asyncio.TaskGroup() as group:
         waiting = [group.create_task(reader.wait_for_commit(f"t{i}", start)) for i in range(6)]
         await listening(database)
         await other.write("elsewhere", [])
@@ -269,7 +243,7 @@ async def test_tenants_of_any_name_are_notified_of(
 ) -> None:
     start = await head_of(other)
     tenant = "ä'\n" * 4000  # longer than a notification may be
-    async with asyncio.timeout(TIMEOUT_S), asyncio.TaskGroup() as group:
+    async with asyncio.timeout(PATIENCE_S), asyncio.TaskGroup() as group:
         group.create_task(
             PostgresChangeReader(HeadReader(pool), pool, notifier).wait_for_commit("x" + tenant[:100], start)
         )
@@ -281,7 +255,7 @@ async def test_tenants_of_any_name_are_notified_of(
 async def test_a_commit_of_this_node_wakes_at_once_without_any_notification(pool: Pool, store: PostgresStorage) -> None:
     notifier = PostgresCommitNotifier(pool, connect=_refuse, poll_s=_NEVER_S)
     start = await head_of(store)
-    async with asyncio.timeout(TIMEOUT_S), asyncio.TaskGroup() as group:
+    async with asyncio.timeout(PATIENCE_S), asyncio.TaskGroup() as group:
         waiting = group.create_task(PostgresChangeReader(HeadReader(pool), pool, notifier).wait_for_commit("t1", start))
         await asyncio.sleep(0.1)
         assert not waiting.done()
@@ -289,10 +263,10 @@ async def test_a_commit_of_this_node_wakes_at_once_without_any_notification(pool
     await notifier.close()
 
 
-async def test_where_no_notification_arrives_polling_finds_what_came(pool: Pool, other: PostgresStorage) -> None:
+async def test_polling_finds_commits_without_notifications(pool: Pool, other: PostgresStorage) -> None:
     notifier = PostgresCommitNotifier(pool, connect=_refuse, poll_s=0.01)
     start = await head_of(other)
-    async with asyncio.timeout(TIMEOUT_S), asyncio.TaskGroup() as group:
+    async with asyncio.timeout(PATIENCE_S), asyncio.TaskGroup() as group:
         waiting, staying = (
             group.create_task(PostgresChangeReader(HeadReader(pool), pool, notifier).wait_for_commit(name, start))
             for name in ("t1", "t2")
@@ -305,12 +279,12 @@ async def test_where_no_notification_arrives_polling_finds_what_came(pool: Pool,
     await notifier.close()
 
 
-async def test_those_who_wait_are_woken_when_another_server_has_taken_over(pool: Pool, other: PostgresStorage) -> None:
+async def test_failover_wakes_waiters(pool: Pool, other: PostgresStorage) -> None:
     """It may never come to the transaction they wait for, or may have passed it already."""
     notifier = PostgresCommitNotifier(pool, connect=_refuse, poll_s=0.01)
     reader = PostgresChangeReader(HeadReader(pool), pool, notifier)
     start = await head_of(other)
-    async with asyncio.timeout(TIMEOUT_S), asyncio.TaskGroup() as group:
+    async with asyncio.timeout(PATIENCE_S), asyncio.TaskGroup() as group:
         waiting = group.create_task(reader.wait_for_commit("t1", start))
         while not notifier._timeline:  # noqa: ASYNC110 - the first poll records which server answers
             await asyncio.sleep(0.01)
@@ -322,11 +296,11 @@ async def test_those_who_wait_are_woken_when_another_server_has_taken_over(pool:
     await notifier.close()
 
 
-async def test_one_who_waits_behind_the_horizon_is_woken_and_refused(pool: Pool, other: PostgresStorage) -> None:
+async def test_waiter_behind_the_horizon_is_refused(pool: Pool, other: PostgresStorage) -> None:
     notifier = PostgresCommitNotifier(pool, connect=_refuse, poll_s=0.01)
     reader = PostgresChangeReader(HeadReader(pool), pool, notifier)
     start = await head_of(other)
-    async with asyncio.timeout(TIMEOUT_S), asyncio.TaskGroup() as group:
+    async with asyncio.timeout(PATIENCE_S), asyncio.TaskGroup() as group:
         waiting = group.create_task(reader.wait_for_commit("t1", start))
         await asyncio.sleep(0.1)
         assert not waiting.done()
@@ -344,7 +318,7 @@ async def test_a_lost_connection_for_notifications_is_opened_again_and_nothing_i
     reader = PostgresChangeReader(HeadReader(pool), pool, notifier)
     since = await head_of(other)
     admin = await asyncpg.connect(database)
-    async with asyncio.timeout(TIMEOUT_S * 2):
+    async with asyncio.timeout(PATIENCE_S):
         for _ in range(3):
             waiting = asyncio.create_task(reader.wait_for_commit("t1", since))
             (pid,) = await listening(database)

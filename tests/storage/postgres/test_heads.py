@@ -18,7 +18,7 @@ from ringward.storage.postgres.heads import HeadReader
 from ringward.storage.postgres.pools import Pool
 from ringward.storage.postgres.settings import PostgresSettings
 from ringward.storage.postgres.store import PostgresStorage
-from tests.conformance.examples import tuples
+from tests.support.store_examples import tuples
 
 
 class SlowDatabase:

@@ -18,8 +18,8 @@ from ringward.storage.postgres.readiness import open_connection
 from ringward.storage.postgres.settings import PostgresSettings
 from ringward.storage.postgres.store import PostgresStorage
 from ringward.storage.reads import PageRequest
-from tests.conformance.examples import tuples
-from tests.conformance.test_history import changes
+from tests.support.store_examples import tuples
+from tests.support.store_reads import changes
 
 WRITE = """
 INSERT INTO ringward.transactions (tenant) VALUES ('t');

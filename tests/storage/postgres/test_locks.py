@@ -10,7 +10,7 @@ from hypothesis import strategies as st
 from ringward.model.tuples import RelationTuple
 from ringward.storage.base import Changeset
 from ringward.storage.postgres.locks import MOST_SLOTS, Locks, locks_on_keys, locks_on_schemas, locks_on_tenant
-from tests.conformance.examples import attributes, changesets, tuples
+from tests.support.store_examples import attributes, changesets, tuples
 
 
 def excludes(one: Locks, other: Locks) -> bool:

@@ -16,11 +16,12 @@ from ringward.storage.postgres import repair
 from ringward.storage.postgres.repair import MARGIN, Counter, Repair
 from ringward.storage.postgres.settings import PostgresSettings
 from ringward.storage.postgres.store import PostgresStorage
-from tests.conformance.examples import head_of, tuples, tuples_at
-from tests.conformance.test_versions import DOC, update_since, xid
 from tests.storage.postgres.documented import statements_with
 from tests.support.eventually import eventually
+from tests.support.patience import PATIENCE_S
 from tests.support.postgres import PostgresServer, migrate, postgres_server, replica_of
+from tests.support.store_examples import head_of, tuples, tuples_at
+from tests.support.store_reads import DOC, update_since, xid
 
 ANN, BEN, EVE = (f"doc:1#viewer@user:{name}" for name in ("ann", "ben", "eve"))
 HISTORY_KEPT = 100  # transactions
@@ -203,7 +204,7 @@ async def until_copied(server: PostgresServer, last: Snapshot) -> None:
         query = "SELECT count(*) FROM ringward.transactions WHERE id = $1"
         return bool(await connection.fetchval(query, last.xmax - 1))
 
-    await eventually(has_come, patience_s=30)
+    await eventually(has_come)
     await connection.close()
 
 
@@ -264,7 +265,7 @@ async def test_a_replica_that_has_not_replayed_the_repair_is_not_read_from() -> 
             assert await tuples_at(store, snapshot) == [ANN]
             assert store.counts.replica_reads["answered"] == 0
             replica.execute("SELECT pg_wal_replay_resume()")
-            async with asyncio.timeout(20):
+            async with asyncio.timeout(PATIENCE_S):
                 while not store.counts.replica_reads["answered"]:
                     assert await tuples_at(store, snapshot) == [ANN]
                     await asyncio.sleep(0.1)

@@ -13,6 +13,7 @@ from ringward.storage.postgres.settings import PostgresSettings
 from ringward.storage.postgres.store import PostgresStorage
 from ringward.storage.reads import EntityRead, PageRequest, TupleFilter, Wanted
 from tests.storage.postgres.documented import statements_with
+from tests.support.patience import PATIENCE_S
 
 ANN = SubjectRef("user", "ann")
 TENANTS = tuple(f"tenant{number}" for number in range(5))
@@ -97,7 +98,9 @@ async def test_a_read_looks_into_the_partition_of_its_tenant_alone(partitioned: 
     await store.close()
 
     assert [number for number in range(30) if facts[number].memberships] == list(range(1, 20))
-    async with asyncio.timeout(10):  # the server counts once a backend has ended, and some versions a little later
+    async with asyncio.timeout(
+        PATIENCE_S
+    ):  # the server counts once a backend has ended, and some versions a little later
         while not (used := await partitions_used(connection)):
             await connection.execute("SELECT pg_sleep(0.02)")
     assert used == {await partition_of(connection, TENANTS[0])}

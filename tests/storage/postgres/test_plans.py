@@ -34,8 +34,10 @@ from ringward.storage.reads import (
     Wanted,
     WithAttribute,
 )
-from tests.conformance.examples import attributes, tuples
-from tests.conformance.test_versions import scanned
+from tests.support.store_examples import attributes, tuples
+from tests.support.store_reads import scanned
+
+pytestmark = pytest.mark.extended
 
 _FILL = """
 INSERT INTO ringward.tuples (tenant, entity_type, entity_id, relation, subject_type, subject_id, subject_relation)

@@ -12,11 +12,11 @@ from ringward.storage.base import Changeset
 from ringward.storage.postgres.settings import PostgresSettings
 from ringward.storage.postgres.store import PostgresStorage
 from ringward.storage.reads import EntityRead, PageRequest, TupleFilter, Wanted
-from tests.conformance.examples import head_of, tuples, tuples_at
 from tests.support.eventually import eventually
 from tests.support.patience import PATIENCE_S
 from tests.support.pgbouncer import pooled
 from tests.support.postgres import Databases
+from tests.support.store_examples import head_of, tuples, tuples_at
 
 pytestmark = pytest.mark.extended  # needs pgbouncer
 

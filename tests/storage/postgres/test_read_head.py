@@ -19,14 +19,13 @@ from ringward.storage.postgres import head_query
 from ringward.storage.postgres.settings import PostgresSettings
 from ringward.storage.postgres.store import PostgresStorage
 from ringward.storage.versions import MAX_CHANGED_ROWS
-from tests.conformance.examples import attributes, head_of, tuples
-from tests.conformance.test_versions import DOC, changed_tuples, scanned, viewers
 from tests.storage.postgres.documented import statements_with
-from tests.storage.postgres.test_feed import SlowWriter
+from tests.storage.postgres.transactions import SlowWriter
+from tests.support.patience import PATIENCE_S
 from tests.support.pgbouncer import pooled
 from tests.support.postgres import Databases, PostgresServer, migrate, postgres_server, replica_of
-
-TIMEOUT_S = 30.0
+from tests.support.store_examples import attributes, head_of, tuples
+from tests.support.store_reads import DOC, changed_tuples, scanned, viewers
 
 
 class Watch:
@@ -72,7 +71,7 @@ async def one(store: PostgresStorage, text: str, tenant: str = "t1") -> Snapshot
 # --- which transactions ---
 
 
-async def test_what_commits_late_is_told_late_and_once(store: PostgresStorage, database: str) -> None:
+async def test_late_commit_is_reported_once(store: PostgresStorage, database: str) -> None:
     start = await head_of(store)
     old, undone = [await SlowWriter.begin(database, "t1", name) for name in ("old", "undone")]
     await one(store, "doc:young#viewer@user:1")
@@ -90,7 +89,7 @@ async def test_what_commits_late_is_told_late_and_once(store: PostgresStorage, d
     ]
 
 
-async def test_of_more_than_a_few_that_commit_late_each_is_told_once(store: PostgresStorage, database: str) -> None:
+async def test_many_late_commits_are_each_reported_once(store: PostgresStorage, database: str) -> None:
     """With heads in between, some of whose ids in progress belong to others or to nobody."""
     start = since = await head_of(store)
     slow = [await SlowWriter.begin(database, tenant, str(n)) for n in range(6) for tenant in ("t1", "other")]
@@ -297,7 +296,7 @@ async def test_a_database_put_back_while_the_server_runs_has_another_timeline(da
     databases.remove(name)
 
 
-async def test_of_a_head_that_has_lost_commits_nothing_is_told(store: PostgresStorage) -> None:
+async def test_head_with_lost_commits_has_no_changes(store: PostgresStorage) -> None:
     seen = await one(store, "doc:1#viewer@user:1")
     ahead = Snapshot.at_commit(seen.xmax + 5)
     for _ in range(2):
@@ -342,7 +341,7 @@ async def chain(store: PostgresStorage) -> None:
             told += changed_tuples(update)
         return told
 
-    async with asyncio.timeout(TIMEOUT_S), asyncio.TaskGroup() as group:
+    async with asyncio.timeout(PATIENCE_S), asyncio.TaskGroup() as group:
         following = [group.create_task(follow()) for _ in range(3)]
         for name in range(4):
             group.create_task(write(name))

@@ -18,10 +18,10 @@ from ringward.storage.postgres.replica import RetryPause
 from ringward.storage.postgres.settings import PostgresSettings
 from ringward.storage.postgres.store import PostgresStorage
 from ringward.storage.reads import TupleFilter
-from tests.conformance.examples import head_of, tuples, tuples_at
 from tests.support.eventually import eventually
 from tests.support.postgres import PostgresServer, migrate, postgres_server, replica_of
 from tests.support.processes import free_port
+from tests.support.store_examples import head_of, tuples, tuples_at
 
 ANN = "doc:1#viewer@user:ann"
 BEN = "doc:1#viewer@user:ben"
@@ -255,7 +255,7 @@ async def until_copied(subscriber: PostgresServer) -> None:
     async def has_come() -> bool:
         return bool(await connection.fetchval("SELECT count(*) FROM ringward.tuples"))
 
-    await eventually(has_come, patience_s=30)
+    await eventually(has_come)
     await connection.close()
 
 

@@ -24,10 +24,9 @@ from ringward.storage.postgres.snapshots import (
     wire_of,
 )
 from ringward.storage.postgres.store import PostgresStorage
-from tests.conformance.examples import head_of, tuples, tuples_at
-from tests.conformance.test_change_feed import changes_since
-from tests.conformance.test_versions import changed_tuples
 from tests.support.postgres import PostgresServer, migrate, plain_user, postgres_server
+from tests.support.store_examples import head_of, tuples, tuples_at
+from tests.support.store_reads import changed_tuples, changes_since
 
 LAST = 2**32 - 1
 """The last transaction id of the first epoch. The next one is 2**32 + 3."""

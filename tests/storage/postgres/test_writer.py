@@ -22,12 +22,11 @@ from ringward.storage.postgres.store import PostgresStorage
 from ringward.storage.postgres.transaction_record import record_transaction
 from ringward.storage.postgres.writer import PostgresWriter
 from ringward.storage.reads import TupleFilter
-from tests.conformance.examples import head_of, tuples, tuples_at
 from tests.support.eventually import eventually
 from tests.support.patience import PATIENCE_S
 from tests.support.postgres import HOLD_COMMITS
+from tests.support.store_examples import head_of, tuples, tuples_at
 
-TIMEOUT_S = 10.0
 _ONE = [Changeset(tuples("doc:1#viewer@user:1"))]
 
 
@@ -47,7 +46,7 @@ class Pauses(list[float]):
 
 
 def writer_of(
-    pool: Pool, pauses: Pauses, *, told: list[str] | None = None, max_retries: int = 4, patience_s: float = TIMEOUT_S
+    pool: Pool, pauses: Pauses, *, told: list[str] | None = None, max_retries: int = 4, patience_s: float = PATIENCE_S
 ) -> PostgresWriter:
     settings = PostgresSettings(
         "", most_connections=4, most_waiting=2, max_retries=max_retries, statement_timeout_s=patience_s
@@ -62,7 +61,7 @@ async def stored(raw: asyncpg.Connection) -> list[str]:
 
 async def comes_to_nothing(raw: asyncpg.Connection, query: str) -> None:
     """Return once a count is 0; what a caller left who was cancelled is cleaned up behind him."""
-    async with asyncio.timeout(TIMEOUT_S):
+    async with asyncio.timeout(PATIENCE_S):
         while await raw.fetchval(query):  # noqa: ASYNC110 - nothing tells
             await asyncio.sleep(0.01)
 
@@ -70,7 +69,7 @@ async def comes_to_nothing(raw: asyncpg.Connection, query: str) -> None:
 async def waiting_for_locks(raw: asyncpg.Connection, count: int) -> None:
     """Return once so many of our backends wait for an advisory lock; none of them may have a transaction id yet."""
     query = "SELECT backend_xid FROM pg_stat_activity WHERE datname = current_database() AND wait_event = 'advisory'"
-    async with asyncio.timeout(TIMEOUT_S):
+    async with asyncio.timeout(PATIENCE_S):
         while len(rows := await raw.fetch(query)) < count:  # noqa: ASYNC110 - nothing tells when a lock is waited for
             await asyncio.sleep(0.01)
     assert [row[0] for row in rows] == [None] * count
@@ -79,7 +78,7 @@ async def waiting_for_locks(raw: asyncpg.Connection, count: int) -> None:
 # --- who waits for whom ---
 
 
-async def test_a_writer_gets_its_id_after_those_it_has_to_do_with_have_committed(
+async def test_writer_gets_its_id_after_conflicting_writers_commit(
     store: PostgresStorage, database: str, raw: asyncpg.Connection
 ) -> None:
     holding = await asyncpg.connect(database)
@@ -130,14 +129,12 @@ async def test_many_writers_of_many_keys_at_once_neither_deadlock_nor_lose_anyth
     assert await raw.fetchval("SELECT deadlocks FROM pg_stat_database WHERE datname = current_database()") == 0
 
 
-async def test_writers_who_wait_for_each_other_leave_connections_for_reading_the_head(
-    database: str, raw: asyncpg.Connection
-) -> None:
+async def test_blocked_writers_leave_connections_for_head_reads(database: str, raw: asyncpg.Connection) -> None:
     store = await PostgresStorage.open(PostgresSettings(database, most_connections=4, acquire_timeout_s=0.5))
     transaction = raw.transaction()
     await transaction.start()
     await raw.execute(lock_statement(locks_on_keys("t1", _ONE)))
-    async with asyncio.timeout(TIMEOUT_S), asyncio.TaskGroup() as group:
+    async with asyncio.timeout(PATIENCE_S), asyncio.TaskGroup() as group:
         writes = [group.create_task(store.write("t1", _ONE)) for _ in range(20)]
         for _ in range(20):
             await store.head("t1")
@@ -146,7 +143,7 @@ async def test_writers_who_wait_for_each_other_leave_connections_for_reading_the
     await store.close()
 
 
-async def test_no_more_than_so_many_wait_for_their_turn(pool: Pool, raw: asyncpg.Connection) -> None:
+async def test_waiting_writes_are_limited(pool: Pool, raw: asyncpg.Connection) -> None:
     writer = writer_of(pool, Pauses())  # two at once, two waiting
     transaction = raw.transaction()
     await transaction.start()
@@ -262,7 +259,7 @@ async def fail_writes(raw: asyncpg.Connection, *, times: int, state: str, when: 
 
 @pytest.mark.parametrize("when", ["BEFORE", "COMMIT"])
 @pytest.mark.parametrize("state", ["40001", "40P01", "23505"])
-async def test_a_write_that_met_another_is_tried_again_after_growing_pauses(
+async def test_conflicting_write_is_retried_with_backoff(
     pool: Pool, raw: asyncpg.Connection, state: str, when: str
 ) -> None:
     await fail_writes(raw, times=3, state=state, when=when)
@@ -274,7 +271,7 @@ async def test_a_write_that_met_another_is_tried_again_after_growing_pauses(
     assert await stored(raw) == ["1"]
 
 
-async def test_attempts_end_with_an_error_that_says_so(pool: Pool, raw: asyncpg.Connection) -> None:
+async def test_exhausted_retries_are_reported(pool: Pool, raw: asyncpg.Connection) -> None:
     await fail_writes(raw, times=100, state="40001")
     pauses, told = Pauses(), list[str]()
     with pytest.raises(Unavailable, match="8 times") as caught:
@@ -377,7 +374,7 @@ async def test_a_write_whose_connection_is_lost_while_it_commits_is_applied_once
     assert await stored(raw) == ["1"]
 
 
-async def test_who_cannot_learn_what_became_of_a_commit_is_told_so(database: str, raw: asyncpg.Connection) -> None:
+async def test_unknown_outcome_is_reported(database: str, raw: asyncpg.Connection) -> None:
     """The row a transaction leaves is collected at once, so nothing tells whether it was there."""
     await raw.execute("""
         CREATE FUNCTION forget() RETURNS trigger LANGUAGE plpgsql AS $$ BEGIN
@@ -414,7 +411,7 @@ async def test_a_write_that_still_commits_after_its_connection_was_lost_is_waite
     assert await stored(raw) == ["1"]
 
 
-async def test_what_is_not_on_record_is_not_done_twice(database: str) -> None:
+async def test_unrecorded_transaction_is_not_repeated(database: str) -> None:
     async with behind_wire(database) as (wire, pool):
         wire.loses = "answer"
         runs = 0
@@ -451,9 +448,7 @@ async def test_a_write_cancelled_anywhere_is_whole_or_absent_and_leaves_no_trans
     assert 0 in outcomes
 
 
-async def test_a_writer_cancelled_while_it_waits_for_others_lets_go_of_everything(
-    store: PostgresStorage, raw: asyncpg.Connection
-) -> None:
+async def test_cancelled_waiting_writer_releases_its_resources(store: PostgresStorage, raw: asyncpg.Connection) -> None:
     transaction = raw.transaction()
     await transaction.start()
     await raw.execute(lock_statement(locks_on_keys("t1", _ONE)))

@@ -18,20 +18,11 @@ from ringward.storage.base import Changeset
 from ringward.storage.reads import EntityRead, PageRequest, TupleFilter, Wanted
 from ringward.storage.sqlite import SqliteStorage
 from ringward.storage.sqlite.changes import apply_changesets
-from tests.conformance.examples import head_of, tuples, tuples_at
+from tests.storage.sqlite.probes import cancelled_after
+from tests.support.patience import PATIENCE_S
+from tests.support.store_examples import head_of, tuples, tuples_at
 
 _PAIR = tuples("doc:1#viewer@user:1", "doc:1#viewer@user:2")
-
-
-async def cancelled_after(turns: int, work: Coroutine[Any, Any, object]) -> bool:
-    """Start the work, let the loop turn so often, cancel it; True if it was still running then."""
-    task = asyncio.create_task(work)
-    for _ in range(turns):
-        await asyncio.sleep(0)
-    was_running = task.cancel()
-    await asyncio.wait([task])
-    assert task.cancelled() is was_running
-    return was_running
 
 
 async def test_a_write_cancelled_before_it_began_never_happens(store: SqliteStorage) -> None:
@@ -51,7 +42,7 @@ async def test_a_write_cancelled_after_it_began_happens_whole_and_is_published(s
     def work(connection: Connection, number: int) -> None:
         apply_changesets(connection, tenant="t1", number=number, changesets=[Changeset(_PAIR[:1])], time=0.0)
         begun.set()
-        may_end.wait(10)
+        may_end.wait(PATIENCE_S)
         connection.execute("INSERT INTO bundles VALUES ('t1', 'late', '{}')")
 
     writing = asyncio.create_task(store.tenants._committer.commit("t1", work, Author()))
@@ -88,7 +79,7 @@ async def test_a_wide_read_can_be_cancelled_at_every_await(store: SqliteStorage)
         assert turns > 2
 
 
-async def test_a_cancelled_close_closes_all_the_same(path: Path) -> None:
+async def test_cancelled_close_still_closes(path: Path) -> None:
     store = await SqliteStorage.open(path)
     with store._connections.writing_gate:
         write = asyncio.create_task(store.write("t1", [Changeset(_PAIR)]))

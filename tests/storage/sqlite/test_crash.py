@@ -18,8 +18,8 @@ from ringward.model.snapshot import decode_snap_token
 from ringward.model.tuples import SubjectRef
 from ringward.storage.reads import EntityRead, TupleFilter, Wanted
 from ringward.storage.sqlite import SqliteStorage
-from tests.conformance.examples import ALL, tuples_at
 from tests.storage.sqlite.crash_writer import GROUP
+from tests.support.store_examples import ALL, tuples_at
 
 _ROOT = Path(__file__).parents[3]
 _ROUNDS = 30

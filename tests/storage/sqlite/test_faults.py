@@ -17,7 +17,7 @@ from ringward.storage.base import Changeset
 from ringward.storage.reads import AttributeFilter, EntityRead, PageRequest, TupleFilter, Wanted
 from ringward.storage.sqlite import SqliteSettings, SqliteStorage
 from ringward.storage.sqlite.layout import LAYOUT_VERSION, TIMED_LAYOUT_VERSION
-from tests.conformance.examples import ALL, head_of, tuples, tuples_at
+from tests.support.store_examples import ALL, head_of, tuples, tuples_at
 
 _IMPATIENT = SqliteSettings(busy_timeout_s=0.05)
 

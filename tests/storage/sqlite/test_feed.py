@@ -15,17 +15,15 @@ from ringward.model.tuples import RelationTuple
 from ringward.storage.base import Changeset
 from ringward.storage.reads import TupleFilter
 from ringward.storage.sqlite import SqliteStorage
-from tests.conformance.examples import attributes, head_of, tuples
-from tests.conformance.test_change_feed import changes_since, commits_of
-from tests.storage.sqlite.test_cancellation import cancelled_after
-from tests.storage.sqlite.test_plans import plan_of, watching
-from tests.storage.sqlite.test_store import Clock, turns_during
+from tests.storage.sqlite.probes import Clock, cancelled_after, plan_of, turns_during, watching
+from tests.support.patience import PATIENCE_S
+from tests.support.store_examples import attributes, head_of, tuples
+from tests.support.store_reads import changes_since, commits_of
 
-TIMEOUT_S = 10.0
 _MANY = [RelationTuple("doc", str(i), "viewer", "user", "1") for i in range(5000)]
 
 
-async def test_what_the_horizon_leaves_is_told_whole_commit_by_commit() -> None:
+async def test_commits_after_the_horizon_are_complete() -> None:
     """Before each collection and after it the feed from the horizon on is the same."""
     clock = Clock()
     store = await SqliteStorage.open(None, clock=clock)
@@ -44,7 +42,7 @@ async def test_what_the_horizon_leaves_is_told_whole_commit_by_commit() -> None:
     await store.close()
 
 
-async def test_a_commit_that_is_not_published_yet_is_not_told(store: SqliteStorage) -> None:
+async def test_unpublished_commit_is_not_reported(store: SqliteStorage) -> None:
     for i in range(2):
         await store.write("t1", [Changeset(tuples(f"doc:{i}#viewer@user:1"))])
     store._commit_range._head = 1  # the moment between COMMIT and its publication
@@ -63,7 +61,7 @@ async def test_a_snapshot_of_another_database_is_refused(store: SqliteStorage) -
             await call
 
 
-async def test_a_tuple_deleted_and_written_again_by_one_commit_goes_and_comes(store: SqliteStorage) -> None:
+async def test_tuple_rewritten_in_one_commit_is_deleted_and_created(store: SqliteStorage) -> None:
     row = tuples("doc:1#viewer@user:1")
     start = await store.write("t1", [Changeset(row)])
     await store.write("t1", [Changeset((), (), row), Changeset([*tuples("doc:0#viewer@user:1"), *row])])
@@ -72,7 +70,7 @@ async def test_a_tuple_deleted_and_written_again_by_one_commit_goes_and_comes(st
     ]
 
 
-async def test_attributes_that_only_went_come_before_those_replaced(store: SqliteStorage) -> None:
+async def test_deleted_attributes_precede_replaced_ones(store: SqliteStorage) -> None:
     first, second = attributes("doc:1$size|integer:1", "doc:2$size|integer:1")
     start = await store.write("t1", [Changeset((), [first, second])])
     await store.write("t1", [Changeset((), attributes("doc:1$size|integer:2"), (), [second.key])])
@@ -120,7 +118,7 @@ async def test_commits_of_others_cost_a_reader_nothing(store: SqliteStorage) -> 
     assert await steps() <= alone + 2
 
 
-async def test_a_huge_commit_leaves_the_loop_its_share(store: SqliteStorage) -> None:
+async def test_huge_commit_yields_to_the_event_loop(store: SqliteStorage) -> None:
     start = await head_of(store)
     await store.write("t1", [Changeset(_MANY)])
     await store.delete("t1", TupleFilter(), None)
@@ -212,7 +210,7 @@ async def test_a_commit_of_another_tenant_does_not_reach_the_loop(
         return call_soon(callback, *arguments)
 
     monkeypatch.setattr(loop, "call_soon_threadsafe", note)
-    async with asyncio.timeout(TIMEOUT_S), asyncio.TaskGroup() as group:
+    async with asyncio.timeout(PATIENCE_S), asyncio.TaskGroup() as group:
         waiting = [group.create_task(store.feed.wait_for_commit(f"t{i}", start)) for i in range(100)]
         await asyncio.sleep(0)
         for _ in range(20):
@@ -235,7 +233,7 @@ async def test_a_commit_between_looking_and_waiting_is_not_missed(store: SqliteS
         store._notifier.announce("t1")
         return found
 
-    async with asyncio.timeout(TIMEOUT_S):
+    async with asyncio.timeout(PATIENCE_S):
         await store._notifier.wait("t1", look)
 
 
@@ -256,7 +254,7 @@ async def test_a_wait_that_is_cancelled_is_forgotten(store: SqliteStorage) -> No
 # --- files ---
 
 
-async def test_a_file_of_before_the_feed_gets_what_it_needs_when_it_is_opened(path: Path) -> None:
+async def test_file_without_feed_tables_is_upgraded_on_open(path: Path) -> None:
     store = await SqliteStorage.open(path)
     await store.write("t1", [Changeset(tuples("doc:1#viewer@user:1"))])
     await store.close()

@@ -2,9 +2,6 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
-from contextlib import contextmanager
-
 import pytest
 
 from ringward.model.snapshot import Snapshot
@@ -12,42 +9,10 @@ from ringward.model.tuples import RelationTuple, SubjectRef
 from ringward.storage.base import Changeset
 from ringward.storage.reads import AttributeFilter, EntityRead, PageRequest, TupleFilter, Wanted
 from ringward.storage.sqlite import SqliteStorage
-from tests.conformance.examples import attributes, tuples
+from tests.storage.sqlite.probes import plan_of, watching
+from tests.support.store_examples import attributes, tuples
 
 _USER = SubjectRef("user", "1")
-
-
-class Watch:
-    """The statements a store's reading side ran, and how many steps of SQLite's machine they took."""
-
-    def __init__(self) -> None:
-        self.statements: list[str] = []
-        self.steps = 0
-
-    def count_step(self) -> int:
-        self.steps += 1
-        return 0
-
-
-@contextmanager
-def watching(store: SqliteStorage) -> Iterator[Watch]:
-    watch, connection = Watch(), store._connections.reading
-    connection.set_trace_callback(watch.statements.append)
-    connection.set_progress_handler(watch.count_step, 1)
-    yield watch
-    connection.set_trace_callback(None)
-    connection.set_progress_handler(None, 0)
-
-
-def plan_of(store: SqliteStorage, statements: list[str]) -> list[str]:
-    """The steps of the plans that look at tables."""
-    details = [
-        str(detail)
-        for statement in statements
-        if "SELECT" in statement
-        for *_, detail in store._connections.writing.execute(f"EXPLAIN QUERY PLAN {statement}")
-    ]
-    return [detail for detail in details if "tuples" in detail or "attributes" in detail or "TEMP" in detail]
 
 
 @pytest.fixture

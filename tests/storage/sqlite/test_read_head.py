@@ -13,11 +13,9 @@ from ringward.model.snapshot import Snapshot
 from ringward.model.tuples import RelationTuple
 from ringward.storage.base import Changeset
 from ringward.storage.sqlite import SqliteStorage
-from tests.conformance.examples import attributes, head_of, tuples
-from tests.conformance.test_versions import DOC, changed_tuples, scanned
-from tests.storage.sqlite.test_cancellation import cancelled_after
-from tests.storage.sqlite.test_plans import watching
-from tests.storage.sqlite.test_store import turns_during
+from tests.storage.sqlite.probes import cancelled_after, turns_during, watching
+from tests.support.store_examples import attributes, head_of, tuples
+from tests.support.store_reads import DOC, changed_tuples, scanned
 
 _MANY = [RelationTuple("doc", str(i), "viewer", "user", "1") for i in range(5000)]
 
@@ -48,7 +46,7 @@ async def test_commits_and_their_rows_are_found_by_indexes_without_sorting(store
     assert all(step.startswith("SEARCH") for step in plan)
 
 
-async def test_a_huge_commit_leaves_the_loop_its_share(store: SqliteStorage) -> None:
+async def test_huge_commit_yields_to_the_event_loop(store: SqliteStorage) -> None:
     start = await head_of(store)
     await store.write("t1", [Changeset(_MANY)])
     await store.write("t1", [Changeset(tuples_deleted=_MANY), Changeset(_MANY)])
@@ -56,7 +54,7 @@ async def test_a_huge_commit_leaves_the_loop_its_share(store: SqliteStorage) -> 
 
 
 @pytest.mark.extended
-async def test_of_too_large_a_commit_no_more_is_read_than_shows_it(store: SqliteStorage) -> None:
+async def test_oversized_commit_is_read_only_up_to_the_limit(store: SqliteStorage) -> None:
     start = await head_of(store)
     await store.write("t1", [Changeset([RelationTuple("doc", str(i), "v", "user", "1") for i in range(60_000)])])
     await store.head("t1")
@@ -78,7 +76,7 @@ async def test_a_reading_can_be_cancelled_at_every_await(store: SqliteStorage) -
 # --- what happens while they are read ---
 
 
-async def test_a_commit_that_is_not_published_yet_is_not_told(store: SqliteStorage) -> None:
+async def test_unpublished_commit_is_not_reported(store: SqliteStorage) -> None:
     start = await head_of(store)
     for i in range(2):
         await store.write("t1", [Changeset(tuples(f"doc:{i}#viewer@user:1"))])
@@ -101,7 +99,7 @@ async def test_a_commit_published_while_the_head_is_read_comes_with_the_next_hea
 
 
 @pytest.mark.parametrize("turns", range(1, 3))
-async def test_what_the_horizon_passes_between_two_turns_is_not_told(store: SqliteStorage, turns: int) -> None:
+async def test_changes_overtaken_by_the_horizon_are_not_reported(store: SqliteStorage, turns: int) -> None:
     await store.write("t1", [Changeset(_MANY)])
     reading = asyncio.create_task(store.read_head(None, {"t1": Snapshot.at_commit(0)}))
     for _ in range(turns):
@@ -110,7 +108,7 @@ async def test_what_the_horizon_passes_between_two_turns_is_not_told(store: Sqli
     assert (await reading).tenants["t1"].changes is None
 
 
-async def test_nothing_is_told_of_a_tenant_that_is_deleted_meanwhile(store: SqliteStorage) -> None:
+async def test_concurrently_deleted_tenant_has_no_changes(store: SqliteStorage) -> None:
     await store.write("gone", [Changeset(_MANY)])
 
     def delete(statement: str) -> None:

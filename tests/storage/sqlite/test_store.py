@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import asyncio
 import sqlite3
-from collections.abc import Coroutine
 from pathlib import Path
 from threading import Lock
 from typing import Any
@@ -18,17 +17,8 @@ from ringward.storage.base import Changeset
 from ringward.storage.reads import EntityRead, PageRequest, TupleFilter, Wanted
 from ringward.storage.sqlite import SqliteSettings, SqliteStorage
 from ringward.storage.sqlite.writer import SqliteWriter
-from tests.conformance.examples import head_of, tuples, tuples_at
-
-
-class Clock:
-    """Unix seconds that move when told."""
-
-    def __init__(self) -> None:
-        self.now_s = 1_000_000.0
-
-    def __call__(self) -> float:
-        return self.now_s
+from tests.storage.sqlite.probes import Clock, turns_during
+from tests.support.store_examples import head_of, tuples, tuples_at
 
 
 @pytest.mark.parametrize(
@@ -85,7 +75,7 @@ async def test_the_horizon_is_the_newest_commit_older_than_the_window() -> None:
     await store.close()
 
 
-async def test_a_clock_set_back_costs_nobody_a_young_snapshot() -> None:
+async def test_clock_set_back_expires_no_recent_snapshot() -> None:
     clock = Clock()
     store = await SqliteStorage.open(None, clock=clock)
     young = await store.write("t1", [])
@@ -150,18 +140,8 @@ async def test_an_error_of_the_disk_at_commit_is_reported_and_nothing_published(
     await writer.stop(connection.close)
 
 
-async def turns_during(work: Coroutine[Any, Any, object]) -> int:
-    """How often another task got its turn while the work was done."""
-    task, turns = asyncio.create_task(work), 0
-    while not task.done():
-        turns += 1
-        await asyncio.sleep(0)
-    await task
-    return turns
-
-
 @pytest.mark.parametrize("path_given", [True, False])
-async def test_long_reads_leave_the_loop_its_share(path: Path, path_given: bool) -> None:
+async def test_long_reads_yield_to_the_event_loop(path: Path, path_given: bool) -> None:
     store = await SqliteStorage.open(path if path_given else None)
     wide = [RelationTuple("doc", "wide", "viewer", "user", str(i)) for i in range(10_000)]
     many = [RelationTuple("doc", str(i), "viewer", "user", "1") for i in range(10_000)]

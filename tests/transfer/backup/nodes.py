@@ -13,7 +13,7 @@ from ringward.node_access.connection import NodeAccess, NodeClient, connected
 from ringward.proto.base.v1 import base_pb2
 from ringward.proto.base.v1 import service_pb2 as pb
 from ringward.transfer.backup.catalog import list_tenant_ids, write_version
-from tests.cli.program import RINGWARD, read_until, started
+from tests.support.programs import RINGWARD, read_until, started
 
 OLD = """entity user {}
 entity doc {

@@ -26,9 +26,9 @@ from ringward.transfer.backup.export_file import ExportFile
 from ringward.transfer.backup.state import client_for
 from ringward.transfer.import_log import ImportLog
 from ringward.transfer.writing import BatchWriter
-from tests.cli.calling import Run
-from tests.cli.program import started
+from tests.support.commands import Run
 from tests.support.patience import PATIENCE_S
+from tests.support.programs import started
 from tests.support.releases import PREVIOUS_RELEASE, program_of
 from tests.transfer.backup.nodes import NEW, OLD, ROWS, command, create, delete, fill, rows_of, serving, write_bundle
 
@@ -210,7 +210,7 @@ def test_compare_checks_order_time_and_text_of_versions(source: NodeClient, targ
 
 @pytest.mark.extended
 def test_the_previous_release_is_a_source_and_a_target(source: NodeClient, target: NodeClient, tmp_path: Path) -> None:
-    release = program_of(PREVIOUS_RELEASE, tmp_path / "release")
+    release = program_of(PREVIOUS_RELEASE)
     file, folder = tmp_path / "old.jsonl", tmp_path / "all"
     with serving(tmp_path, code=release) as old:
         pinned = fill(old)

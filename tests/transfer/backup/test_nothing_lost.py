@@ -7,6 +7,7 @@ import pytest
 
 import ringward_client as sdk
 from ringward.transfer.backup.catalog import read_versions, write_version
+from tests.support.patience import PATIENCE_S
 from tests.transfer.backup.nodes import NEW, OLD, clear, command, rows_of
 
 ANN = "doc:1#viewer@user:ann"
@@ -205,7 +206,7 @@ def test_a_pattern_that_cannot_match_is_refused_and_nothing_is_deleted(node, pat
 
 def test_the_client_deletes_an_entity_with_its_attributes(node):
     command(node, "data", "write", ANN, "doc:1$tags|string[]:a", "doc:2$tags|string[]:b")
-    with sdk.Client(node.address, tenant=node.tenant, timeout=60) as client:
+    with sdk.Client(node.address, tenant=node.tenant, timeout=PATIENCE_S) as client:
         with pytest.raises(sdk.PreconditionFailed):
             client.apply(must_not_exist=[sdk.Match("doc:2")])
         assert [client.delete(sdk.Match("doc:1")).deleted for _ in range(2)] == [2, 0]

@@ -21,8 +21,9 @@ from ringward.node_access.pages import current_snap_token, read_items
 from ringward.transfer.backup.catalog import write_version
 from ringward.transfer.backup.state import client_for
 from ringward.transfer.change_copier import ChangeCopier
-from tests.cli.program import read_until, started
-from tests.shadow.permify import permify
+from tests.support.patience import PATIENCE_S
+from tests.support.permify_api import permify
+from tests.support.programs import read_until, started
 from tests.transfer.backup.nodes import command, rows_of
 
 SCHEMA = """
@@ -44,7 +45,7 @@ def tenant_on(node):
 
 def access(node):
     """What is stored, which decides all later access, and who may view now."""
-    with sdk.Client(node.address, tenant=node.tenant, timeout=60) as client:
+    with sdk.Client(node.address, tenant=node.tenant, timeout=PATIENCE_S) as client:
         return rows_of(node), client.check_many([(f"user:{user}", "view", "doc:1") for user in "abc"])
 
 
@@ -94,8 +95,8 @@ def by_copy(source, target, since, until):
 
 def by_client(source, target, since, _until):
     with (
-        sdk.Client(source.address, tenant=source.tenant, timeout=60) as reader,
-        sdk.Client(target.address, tenant=target.tenant, timeout=60) as writer,
+        sdk.Client(source.address, tenant=source.tenant, timeout=PATIENCE_S) as reader,
+        sdk.Client(target.address, tenant=target.tenant, timeout=PATIENCE_S) as writer,
     ):
         reader.write("doc:end#viewer@user:end")
         with closing(reader.watch(since)) as commits:

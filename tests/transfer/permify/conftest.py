@@ -7,19 +7,10 @@ from itertools import count
 
 import pytest
 
-from tests.support.permify import PermifyStore
+from tests.support.permify import DEFINITIONS, PermifyStore
 from tests.support.postgres import Databases
 
 _NUMBERS = count(1)
-
-DEFINITIONS = {
-    "user": "entity user {\n}",
-    "team": "entity team {\n\trelation member @user \n}",
-    "document": (
-        "entity document {\n\trelation owner @user @team @team#member \n\tattribute public boolean\n"
-        "\tattribute size integer\n\tpermission view = (owner or public)\n}"
-    ),
-}
 
 
 @pytest.fixture

@@ -15,12 +15,11 @@ import asyncpg
 import pytest
 
 from ringward.node_access.data_text import parse_stored
-from tests.cli.calling import Run
-from tests.cli.program import read_until, started
+from tests.support.commands import Run
 from tests.support.patience import PATIENCE_S
-from tests.support.permify import PermifyStore
+from tests.support.permify import DEFINITIONS, PermifyStore
 from tests.support.postgres import postgres_server, replica_of
-from tests.transfer.permify.conftest import DEFINITIONS
+from tests.support.programs import read_until, started
 
 BREAK = "SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE application_name = 'ringward import'"
 RELEASE = "SELECT pg_advisory_unlock(1)"

@@ -6,12 +6,11 @@ from pathlib import Path
 
 import pytest
 
-from tests.cli.calling import Run
-from tests.support.permify import LIVE_BEFORE_2025, PermifyStore
+from tests.support.commands import Run
+from tests.support.permify import DEFINITIONS, LIVE_BEFORE_2025, PermifyStore
 from tests.support.pgbouncer import pooled
 from tests.support.postgres import Databases
 from tests.support.processes import free_ports
-from tests.transfer.permify.conftest import DEFINITIONS
 
 OWNERS = ["document:1#owner@user:ann", "document:1#owner@team:a", "document:1#owner@team:a#member"]
 

@@ -7,10 +7,9 @@ from pathlib import Path
 import pytest
 from click.testing import Result
 
-from tests.cli.calling import Run
-from tests.shadow.permify import permify as base_api_only
-from tests.support.permify import PermifyStore
-from tests.transfer.permify.conftest import DEFINITIONS
+from tests.support.commands import Run
+from tests.support.permify import DEFINITIONS, PermifyStore
+from tests.support.permify_api import permify as base_api_only
 
 ANN, BOB = "document:1#owner@user:ann", "document:1#owner@user:bob@example.com"
 BUNDLE = {"arguments": ["u"], "operations": [{"relationships_write": ["document:1#owner@user:{{- .u -}}"]}]}

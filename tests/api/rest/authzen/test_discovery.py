@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from ringward.api.settings import RestSettings
-from tests.api.rest.authzen.conftest import ask, serving
+from tests.api.rest.authzen.pdp import ask, serving
 
 PATH = "/.well-known/authzen-configuration"
 

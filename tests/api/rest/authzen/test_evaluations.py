@@ -13,9 +13,9 @@ from ringward.api.settings import DecisionLogSettings, LimitSettings, Operations
 from ringward.cluster.invoker.invoker import Invoker
 from ringward.model.errors import Unavailable
 from ringward.proto.base.v1 import service_pb2 as pb
-from tests.api.rest.authzen.conftest import ask, entity, serving
-from tests.api.rest.serving import client_of
+from tests.api.rest.authzen.pdp import ask, entity, serving
 from tests.support.eventually import eventually
+from tests.support.rest import client_of
 
 EXAMPLES = Path(__file__).parents[4] / "examples"
 READ = ask("user:alice", "read", "record:record-1")

@@ -16,7 +16,7 @@ from ringward.api.rest.authzen.reader import MAX_NESTING, check_of, context_of, 
 from ringward.api.rest.authzen.searches import search_of
 from ringward.model.errors import AuthzError, InvalidRequest
 from ringward.proto.base.v1 import service_pb2 as pb
-from tests.api.rest.authzen.conftest import ask, entity
+from tests.api.rest.authzen.pdp import ask, entity
 
 ITEM = ask(entity("user:a", p=[1]), {"name": "read", "properties": {}}, entity("doc:1", q={"r": 2}), context={"s": "t"})
 VALID = {

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from tests.api.rest.authzen.conftest import ask, entity
+from tests.api.rest.authzen.pdp import ask, entity
 
 ARCHIVED = entity("record:record-2", status="archived")
 ADMIN = entity("user:bob", role="admin")

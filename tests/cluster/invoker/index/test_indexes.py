@@ -9,7 +9,7 @@ from ringward.cluster.invoker.index.indexes import IDLE_S, ROWS_PER_TURN
 from ringward.cluster.task_group import kept_running
 from ringward.model.current_call import CallStaleness, StalenessBound
 from ringward.model.errors import Unavailable
-from tests.cluster.invoker.pipeline import MEMBERSHIP, SCHEMA, Pipeline, write
+from tests.support.pipeline import MEMBERSHIP, SCHEMA, Pipeline, write
 
 
 def viewers(count, prefix="d"):

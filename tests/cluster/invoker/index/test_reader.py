@@ -15,7 +15,7 @@ from ringward.storage.postgres.settings import PostgresSettings
 from ringward.storage.postgres.store import PostgresStorage
 from ringward.storage.reads import EntitiesHolding, EntityRead, KnownEntities, SubjectsHeld, Wanted, WithAttribute
 from ringward.storage.sqlite import SqliteStorage
-from tests.cluster.invoker.pipeline import SCHEMA, Pipeline
+from tests.support.pipeline import SCHEMA, Pipeline
 
 IDS = ("a", "a:b", "a-", "B", "10", "9")
 TARGETS = (("user", ""), ("group", "member"))

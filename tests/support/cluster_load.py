@@ -11,6 +11,7 @@ from __future__ import annotations
 
 import asyncio
 import itertools
+import json
 import random
 import time
 from collections import Counter, defaultdict
@@ -52,6 +53,11 @@ _CHANNEL = [
     ("grpc.initial_reconnect_backoff_ms", 100),
     ("grpc.max_reconnect_backoff_ms", 500),
 ]
+_BALANCING = json.dumps(
+    {"loadBalancingConfig": [{"round_robin": {}}], "healthCheckConfig": {"serviceName": ""}}
+)  # Source: gRPC, service_config.proto; as any balancer it leaves out a node that says it does not serve
+BALANCED = (("grpc.service_config", _BALANCING), ("grpc.default_authority", "ringward"))  # a list is no authority
+SOON_S = 10.0  # for an answer on a very busy machine; one at rest takes milliseconds
 
 
 @dataclass(slots=True)
@@ -96,7 +102,7 @@ class Load:
         async def they_have() -> bool:
             return all(self.answers[name] >= goal for name, goal in goals.items())
 
-        await eventually(they_have, patience_s=60)
+        await eventually(they_have)
         return max(s for name, start in begun.items() for what, s in self._times_s[name][start:] if what != untimed)
 
     def ensure_exact(self, *, may_fail: Sequence[str] = ()) -> None:
@@ -223,3 +229,8 @@ async def _revoke(client: Client, group: str) -> str:
     )
     request = pb.DataDeleteRequest(tenant_id=TENANT, tuple_filter=where, attribute_filter=base.AttributeFilter())
     return str((await client.call("Data.Delete", request)).snap_token)
+
+
+async def ensure_soon(load: Load, *names: str, untimed: str = "") -> None:
+    """What these nodes are asked from now on takes no longer than ever."""
+    assert await load.goes_on(*names, untimed=untimed) < SOON_S

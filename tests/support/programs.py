@@ -1,4 +1,4 @@
-"""The program as users run it: a process of its own."""
+"""Runs ``ringward`` as a process of its own."""
 
 from __future__ import annotations
 
@@ -8,11 +8,27 @@ import sys
 from collections.abc import Iterator, Mapping
 from contextlib import contextmanager
 from pathlib import Path
+from typing import Any
 
+from tests.support.forking import ROOT, python
 from tests.support.patience import PATIENCE_S
 
-ROOT = Path(__file__).parents[2]
 RINGWARD = "from ringward.cli.main import main; main()"
+"""Code that runs the program. It is forked; any other code gets a new interpreter."""
+
+REAL_START = f"{RINGWARD}  # not forked"
+"""The same for tests of the start itself: imports, and signals that come early."""
+
+
+def start(
+    code: str, *arguments: str, home: Path, environment: Mapping[str, str] | None = None, **options: Any
+) -> subprocess.Popen[Any]:
+    """Start ``python -c`` at home in a folder, without this process's variables. options: of ``Popen``."""
+    variables = {"PATH": os.environ["PATH"], "HOME": str(home), "PYTHONPATH": str(ROOT), **(environment or {})}
+    options |= {"env": variables, "cwd": home, "stdin": subprocess.DEVNULL}
+    if code == RINGWARD:
+        return python("-c", code, *arguments, **options)
+    return subprocess.Popen([sys.executable, "-c", code, *arguments], **options)
 
 
 @contextmanager
@@ -20,16 +36,8 @@ def started(
     *arguments: str, home: Path, code: str = RINGWARD, environment: Mapping[str, str] | None = None
 ) -> Iterator[subprocess.Popen[str]]:
     """The program with its output piped, at home in an empty folder; killed at the end if it still runs."""
-    variables = {"PATH": os.environ["PATH"], "HOME": str(home), "PYTHONPATH": str(ROOT), **(environment or {})}
-    with subprocess.Popen(
-        [sys.executable, "-c", code, *arguments],
-        env=variables,
-        cwd=home,
-        stdin=subprocess.DEVNULL,
-        stdout=subprocess.PIPE,
-        stderr=subprocess.PIPE,
-        text=True,
-    ) as process:
+    pipes = {"stdout": subprocess.PIPE, "stderr": subprocess.PIPE, "text": True}
+    with start(code, *arguments, home=home, environment=environment, **pipes) as process:
         try:
             yield process
         finally:

@@ -9,7 +9,7 @@ import pytest
 from click.testing import CliRunner, Result
 
 from ringward.cli.main import main
-from tests.cli.program import node
+from tests.support.programs import node
 
 SCHEMA = """
 entity user {}

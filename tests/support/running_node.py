@@ -10,8 +10,8 @@ from pathlib import Path
 from threading import Thread
 from typing import IO, NamedTuple
 
-from tests.cli.program import read_until, started
 from tests.support.patience import PATIENCE_S
+from tests.support.programs import read_until, started
 
 _ARGUMENTS = (
     "--server-host=127.0.0.1",

@@ -30,9 +30,10 @@ from ringward.proto.dispatch.v1 import dispatch_pb2 as pb
 from ringward.transport.calls import Client, Listener, Transport
 from ringward.transport.grpcio import GrpcioClient, GrpcioTransport
 from ringward.transport.native import NativeTransport
-from tests.cluster.peers.proxy import Proxy
 from tests.support.certificates import chain_of
+from tests.support.patience import PATIENCE_S
 from tests.support.processes import free_port
+from tests.support.proxy import Proxy
 
 
 class Carrier(Enum):
@@ -71,7 +72,6 @@ class Certificates:
 
 
 KEY = ClusterKey("a secret of the cluster", "test")
-PATIENCE_S = 10.0
 QUICK = PeerSettings(connecting_s=5.0, breaker=BreakerSettings(first_pause_s=0.02, most_pause_s=0.1))
 
 

@@ -9,8 +9,7 @@ from contextlib import aclosing, asynccontextmanager
 from ringward.cluster.member import Member
 from ringward.cluster.membership.base import Membership
 from ringward.model.errors import Unavailable
-
-PATIENCE_S = 30.0
+from tests.support.patience import PATIENCE_S
 
 
 @asynccontextmanager

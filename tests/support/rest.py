@@ -18,8 +18,8 @@ from ringward.api.services import Endpoint, Rpc, Services, StreamEndpoint, Unary
 from ringward.api.settings import RestSettings
 from ringward.model.errors import StorageFailed
 from ringward.proto.base.v1 import service_pb2 as pb
+from tests.support.patience import PATIENCE_S
 
-TIMEOUT_S = 20.0
 CHECK = "/v1/tenants/t1/permissions/check"
 WATCH = "/v1/tenants/t1/watch"
 CAN = {
@@ -58,7 +58,7 @@ class Rest:
 
 @asynccontextmanager
 async def client_of(url: str) -> AsyncIterator[Rest]:
-    timeout = aiohttp.ClientTimeout(total=TIMEOUT_S)
+    timeout = aiohttp.ClientTimeout(total=PATIENCE_S)
     async with aiohttp.ClientSession(timeout=timeout) as session:
         yield Rest(session, url)
 

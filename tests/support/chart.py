@@ -150,6 +150,6 @@ def copied(chart: Path, target: Path) -> Path:
 
 def application_chart(folder: Path) -> Path:
     """The chart of an application that has ours as a subchart, assembled in a folder."""
-    chart = copied(Path(__file__).parent / "application", folder / "application")
+    chart = copied(ROOT / "tests" / "helm" / "application", folder / "application")
     copied(CHART, chart / "charts" / "ringward")
     return chart

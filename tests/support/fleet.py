@@ -3,23 +3,21 @@
 from __future__ import annotations
 
 import json
-import os
-import sys
+import subprocess
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from pathlib import Path
-from typing import Any
+from typing import IO, Any
 
 from ringward.cluster.peers.admin import NodeReport, RemoteClusterAdmin
 from ringward.cluster.peers.handshake import ClusterKey
-from tests.cli.program import RINGWARD, ROOT
-from tests.cluster.peers.two_nodes import calling
-from tests.integration.cluster.cables import Cables
+from tests.support.cables import Cables
 from tests.support.eventually import eventually
+from tests.support.peers import calling
 from tests.support.processes import OwnProcess, free_port
+from tests.support.programs import RINGWARD, start
 
 KEY = "the key of these tests"
-PATIENCE_S = 150.0  # one whom nobody has to ask is missed when its card is due, a minute and a quarter later at most
 
 
 class ClusterNode(OwnProcess):
@@ -45,12 +43,7 @@ class ClusterNode(OwnProcess):
         self._options = options
         self._key = key
         self._program = program
-        self._environment = {
-            "PATH": os.environ["PATH"],
-            "HOME": str(folder),
-            "PYTHONPATH": str(ROOT),
-            **(environment or {}),
-        }
+        self._environment = environment
         self._started_at = 0
         super().__init__([], self.log)
 
@@ -62,9 +55,8 @@ class ClusterNode(OwnProcess):
     def point_to(self, engine: str, address: str) -> None:
         """From its next start on it looks for others by an engine, and is named by an address."""
         self.address = address
-        variables = [f"{name}={value}" for name, value in self._environment.items()]
         self._command = [
-            *("env", "-i", *variables, sys.executable, "-c", self._program, "serve"),
+            "serve",
             *("--server-host=127.0.0.1", f"--grpc-port={self.client_port}", "--http-enabled=false"),
             *("--log-output=json", "--database-engine=postgres"),
             *("--distributed-enabled", f"--distributed-address={engine}", f"--distributed-port={self.peer_port}"),
@@ -89,6 +81,9 @@ class ClusterNode(OwnProcess):
         self._started_at = self.log.stat().st_size if self.log.exists() else 0
         super().start()
 
+    def _spawn(self, **streams: IO[bytes]) -> subprocess.Popen[bytes]:
+        return start(self._program, *self._command, home=self.log.parent, environment=self._environment, **streams)
+
     def events(self, named: str = "") -> list[dict[str, Any]]:
         """What it has logged since its last start; of one kind, if named."""
         if not self.log.exists():
@@ -112,7 +107,7 @@ class ClusterNode(OwnProcess):
             assert self._process.poll() is None, self.log.read_text(encoding="utf-8")[-2000:]
             return bool(self.events("node started")) and members in (None, self.members)
 
-        await eventually(it_does, patience_s=PATIENCE_S)
+        await eventually(it_does)
 
     async def report(self) -> NodeReport:
         """Its state and counts, as ``ringward cluster status`` reads them."""
@@ -130,7 +125,7 @@ class ClusterNode(OwnProcess):
         def matching() -> list[dict[str, Any]]:
             return [found for found in self.events(event) if values.items() <= found.items()]
 
-        await eventually(it_does, patience_s=PATIENCE_S)
+        await eventually(it_does)
         return matching()[0]
 
 
@@ -177,3 +172,8 @@ def fleet_of(nodes: Sequence[ClusterNode], *, is_wired: bool = True) -> Iterator
         finally:
             for node in nodes:
                 node.stop()
+
+
+def addresses(fleet: Fleet, names: str = "abc") -> dict[str, str]:
+    """Where nodes serve clients."""
+    return {name: fleet[name].client_address for name in names}

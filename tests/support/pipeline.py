@@ -5,6 +5,8 @@ from collections import defaultdict
 from time import monotonic
 from types import SimpleNamespace
 
+import pytest
+
 from ringward.cluster.task_group import kept_running
 from ringward.model.attributes import Attribute
 from ringward.model.check import CheckRequest, Question, Verdict
@@ -13,6 +15,7 @@ from ringward.model.tuples import EntityRef, RelationTuple
 from ringward.node.check_stack import CheckStack
 from ringward.node.settings import NodeSettings
 from ringward.storage.base import Changeset
+from ringward.storage.sqlite import SqliteStorage
 
 SCHEMA = """
 entity user {}
@@ -108,3 +111,17 @@ async def write(storage, *rows, deleted=(), tenant="t1"):
     attributes = [Attribute.parse(row) for row in rows if "$" in row]
     changes = Changeset(tuples, attributes, [RelationTuple.parse(row) for row in deleted])
     return encode_snap_token(await storage.write(tenant, [changes]), storage.mark)
+
+
+@pytest.fixture
+async def storage():
+    storage = await SqliteStorage.open(None)
+    await storage.schemas.write("t1", SCHEMA)
+    await write(storage, GRANT, MEMBERSHIP)
+    yield storage
+    await storage.close()
+
+
+@pytest.fixture
+def pipeline(storage):
+    return Pipeline(storage)

@@ -1,0 +1,25 @@
+"""Lets one test run with both the blocking and the asynchronous client."""
+
+from __future__ import annotations
+
+import inspect
+
+from ringward_client import AsyncClient
+
+
+class Awaited:
+    """Gives both clients one interface: every method is awaited, and iterators become lists."""
+
+    def __init__(self, client):
+        self.client = client
+
+    def __getattr__(self, name):
+        async def method(*args, **kwargs):
+            result = getattr(self.client, name)(*args, **kwargs)
+            if inspect.isasyncgen(result):
+                return [item async for item in result]
+            if inspect.isgenerator(result):
+                return list(result)
+            return await result if isinstance(self.client, AsyncClient) else result
+
+        return method

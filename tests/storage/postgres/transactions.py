@@ -1,0 +1,47 @@
+"""Helpers that run or delay transactions on PostgreSQL."""
+
+from __future__ import annotations
+
+from collections.abc import AsyncIterator
+
+import asyncpg
+import pytest
+
+from ringward.storage.base import Changeset
+from ringward.storage.postgres import changes
+
+
+@pytest.fixture
+async def connection(database: str) -> AsyncIterator[asyncpg.Connection]:
+    opened = await asyncpg.connect(database)
+    yield opened
+    await opened.close()
+
+
+async def apply(connection: asyncpg.Connection, *changesets: Changeset) -> None:
+    async with connection.transaction():
+        await changes.execute_changes(connection, "t1", changes.changeset_statements(changesets))
+
+
+class SlowWriter:
+    """A write that is begun, and committed when the test says so."""
+
+    def __init__(self, connection: asyncpg.Connection) -> None:
+        self._connection = connection
+
+    @classmethod
+    async def begin(cls, database: str, tenant: str, entity_id: str) -> SlowWriter:
+        connection = await asyncpg.connect(database)
+        await connection.execute("BEGIN")
+        await connection.execute("INSERT INTO ringward.transactions (tenant) VALUES ($1)", tenant)
+        await connection.execute(
+            "INSERT INTO ringward.tuples (tenant, entity_type, entity_id, relation, subject_type, subject_id,"
+            " subject_relation) VALUES ($1, 'doc', $2, 'viewer', 'user', '1', '')",
+            tenant,
+            entity_id,
+        )
+        return cls(connection)
+
+    async def end(self, word: str) -> None:
+        await self._connection.execute(word)
+        await self._connection.close()

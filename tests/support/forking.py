@@ -1,0 +1,153 @@
+"""Starts Python programs from a fork server that has imported Ringward already, which saves a second for each.
+
+The server is ``python -m tests.support.forking FD``. For each request it forks twice, and the test process, a child
+subreaper for that moment, adopts the grandchild. So signals, ``waitpid`` and exit codes work as for any child.
+"""
+
+from __future__ import annotations
+
+import atexit
+import ctypes
+import gc
+import inspect
+import json
+import os
+import runpy
+import socket
+import subprocess
+import sys
+import threading
+from collections.abc import Mapping, Sequence
+from functools import cache
+from importlib import import_module
+from pathlib import Path
+from typing import Any
+
+ROOT = Path(__file__).parents[2]
+
+_PRELOADED = (
+    "ringward.cli.main",
+    "ringward.cli.serve",
+    "ringward.cli.shadow",
+    "ringward.cluster.membership.redis",
+    "ringward.cluster.membership.serf",
+    "ringward.storage.postgres.migrating",
+    "ringward.storage.postgres.store",
+    "tests.support.peers",
+)
+_READ_AT_START = ("GRPC_", "LANG", "LC_", "LD_", "PYTHON", "TZ")  # prefixes of variables
+_MAX_REQUEST_BYTES = 1 << 17
+_PR_SET_CHILD_SUBREAPER = 36
+_forking = threading.Lock()
+
+
+def python(*arguments: str, env: Mapping[str, str] | None = None, **options: Any) -> subprocess.Popen[Any]:
+    """``Popen`` of this Python with ``-c CODE`` or ``-m MODULE`` and further arguments; forked where that is the same.
+
+    Of the options of ``Popen`` it takes ``cwd``, ``text`` and the three standard streams.
+    """
+    assert options.keys() <= {"cwd", "text", "stdin", "stdout", "stderr"}, options
+    variables = {**(os.environ if env is None else env), "PYTHONPATH": str(ROOT)}
+    needs_real_start = any(
+        name.startswith(_READ_AT_START) and name != "PYTHONPATH" and value != os.environ.get(name)
+        for name, value in variables.items()
+    )
+    start = subprocess.Popen if needs_real_start or sys.platform != "linux" else _Forked
+    return start([sys.executable, *arguments], env=variables, **options)
+
+
+class _Forked(subprocess.Popen):
+    """Replaces the one step of ``Popen`` that creates the process."""
+
+    def _execute_child(self, *given: Any) -> None:
+        named = inspect.signature(super()._execute_child).bind(*given).arguments
+        streams = [
+            named[name] if named[name] != -1 else own for own, name in enumerate(("p2cread", "c2pwrite", "errwrite"))
+        ]
+        request = json.dumps([named["args"][1:], named["env"], str(named["cwd"] or Path.cwd())])
+        prctl = ctypes.CDLL(None).prctl
+        with _forking:
+            server = _server()
+            server.recv(1)  # it is ready
+            prctl(_PR_SET_CHILD_SUBREAPER, 1, 0, 0, 0)
+            try:
+                socket.send_fds(server, [request.encode()], streams)
+                self.pid = int(server.recv(20))
+            finally:
+                prctl(_PR_SET_CHILD_SUBREAPER, 0, 0, 0, 0)
+        self._child_created = True
+        ends = ("p2cread", "p2cwrite", "c2pread", "c2pwrite", "errread", "errwrite")
+        self._close_pipe_fds(*(named[name] for name in ends))
+
+
+@cache
+def _server() -> socket.socket:
+    """The connection to this process's fork server, which ends when it is closed."""
+    ours, theirs = socket.socketpair(type=socket.SOCK_SEQPACKET)
+    with theirs:
+        process = subprocess.Popen(
+            [sys.executable, "-m", __name__, str(theirs.fileno())],
+            env={"PYTHONPATH": str(ROOT)},
+            pass_fds=[theirs.fileno()],
+            stdin=subprocess.DEVNULL,
+            stdout=subprocess.DEVNULL,
+        )
+    atexit.register(process.wait)
+    atexit.register(ours.close)
+    return ours
+
+
+def _serve(connection: socket.socket) -> tuple[bytes, Sequence[int]]:
+    """Fork for each request. Returns only in a new process, with its request and its standard streams."""
+    while True:
+        connection.send(b".")
+        try:
+            request, streams, _, _ = socket.recv_fds(connection, _MAX_REQUEST_BYTES, 3)
+        except ConnectionResetError:
+            request = b""
+        if not request:
+            os._exit(0)
+        reading, writing = os.pipe()
+        if not (middle := os.fork()):
+            if pid := os.fork():
+                os.write(writing, str(pid).encode())
+                os._exit(0)
+            os.close(reading)
+            os.close(writing)
+            return request, streams
+        os.waitpid(middle, 0)
+        for each in (writing, *streams):
+            os.close(each)
+        connection.send(os.read(reading, 20))
+        os.close(reading)
+
+
+def _main() -> None:
+    before = set(os.environ)
+    for name in _PRELOADED:
+        import_module(name)
+    set_by_imports = {name: value for name, value in os.environ.items() if name not in before}
+    assert len(os.listdir("/proc/self/task")) == 1, "an import started a thread, which a fork would lose"
+    gc.freeze()
+    with socket.socket(fileno=int(sys.argv[1])) as connection:
+        request, streams = _serve(connection)
+
+    for number, stream in enumerate(streams):
+        os.dup2(stream, number)
+        os.close(stream)
+    sys.stdin = open(0, encoding="utf-8", errors="surrogateescape", closefd=False)  # noqa: SIM115
+    sys.stdout = open(1, "w", encoding="utf-8", errors="surrogateescape", closefd=False)  # noqa: SIM115
+    sys.stderr = open(2, "w", 1, encoding="utf-8", errors="backslashreplace", closefd=False)  # noqa: SIM115
+    (kind, program, *arguments), variables, folder = json.loads(request)
+    os.environ.clear()
+    os.environ.update(set_by_imports | variables)
+    os.chdir(folder)
+    sys.argv = [kind, *arguments]
+    if kind == "-m":
+        runpy.run_module(program, run_name="__main__", alter_sys=True)
+    else:
+        exec(program, {"__name__": "__main__"})
+
+
+if __name__ == "__main__":
+    _main()

@@ -1,0 +1,45 @@
+"""A leaked socket fails the test that leaked it, and no other."""
+
+import subprocess
+import sys
+
+from tests.support.forking import ROOT
+
+TESTS = """
+import socket, pytest
+
+@pytest.fixture(scope="module")
+def shared():
+    with socket.socket() as one:
+        yield one
+
+def test_closes(shared):
+    socket.socket().close()
+
+def test_leaks():
+    cycle = [socket.socket()]
+    cycle.append(cycle)
+
+def test_next(shared):
+    import gc; gc.collect()
+    assert shared.fileno() != -1
+"""
+
+
+def test_only_the_leaking_test_fails(tmp_path):
+    (tmp_path / "test_it.py").write_text(TESTS, encoding="utf-8")
+    command = [
+        sys.executable,
+        "-m",
+        "pytest",
+        "--disable-plugin-autoload",
+        "-p",
+        "tests.support.leaks",
+        "-Werror",
+        "-q",
+    ]
+    done = subprocess.run(
+        command, cwd=tmp_path, env={"PYTHONPATH": str(ROOT)}, capture_output=True, text=True, check=False
+    )
+    assert "ERROR test_it.py::test_leaks - Failed: the test left sockets open" in done.stdout
+    assert "3 passed, 1 error" in done.stdout
