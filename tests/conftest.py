@@ -36,7 +36,7 @@ for _name in [name for name in os.environ if name.startswith("OTEL_")]:
 os.environ["NO_GCE_CHECK"] = "true"
 
 _BENCH = Path(__file__).with_name("bench")  # the benchmark is no part of a node
-_EXTENDED_FOLDERS = (_BENCH, _BENCH.with_name("kubernetes"))
+_ONLY_EXTENDED = (_BENCH, _BENCH.with_name("kubernetes"), _BENCH.parent / "api" / "rest" / "test_fuzz.py")
 
 
 @pytest.hookimpl(wrapper=True)
@@ -53,8 +53,8 @@ def pytest_collection() -> Iterator[None]:
 
 
 def pytest_ignore_collect(collection_path: Path, config: pytest.Config) -> bool | None:
-    """A quick run doesn't even import the folders that have only extended tests."""
-    return True if config.getoption("quick") and collection_path in _EXTENDED_FOLDERS else None
+    """A quick run doesn't even import these, which is slow."""
+    return True if config.getoption("quick") and collection_path in _ONLY_EXTENDED else None
 
 
 def pytest_itemcollected(item: pytest.Item) -> None:

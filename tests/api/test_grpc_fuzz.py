@@ -85,6 +85,7 @@ async def assert_answered(channel: grpc.aio.Channel, method: MethodDescriptor, b
     assert code is not grpc.StatusCode.DEADLINE_EXCEEDED or method.server_streaming
 
 
+@pytest.mark.extended
 @every_method
 @bounded
 @given(body=st.binary(max_size=200))

@@ -47,7 +47,7 @@ def test_changes_run_the_quick_tests_and_a_schedule_runs_all() -> None:
     assert list(files) == ["chart", "extended", "image", "test"]
     commands = {name: [step.get("run") for step in steps_of(file)] for name, file in files.items()}
     assert "make test" in commands["test"]
-    assert [name for name in files if "make test-all" in commands[name]] == ["extended"]
+    assert [name for name in files if 'make test-all ARGS="--examples 1"' in commands[name]] == ["extended"]
     assert "schedule" in yaml.safe_load(files["extended"].read_text(encoding="utf-8"))[True]  # YAML reads `on` so
 
 

@@ -28,15 +28,15 @@ from ringward.api.settings import RestSettings
 from ringward.node.node import open_node
 from ringward.node.settings import NodeSettings
 from ringward.proto.openapi.examples import EXAMPLES
-from tests.support.extended import is_quick
 from tests.support.patience import PATIENCE_S
+
+pytestmark = pytest.mark.extended
 
 EXAMPLES_EACH = 20
 CHECKS = (not_a_server_error, status_code_conformance, content_type_conformance, response_schema_conformance)
 
 document = schemathesis.openapi.from_path(_DOCUMENT)
 document.config.phases.coverage.unexpected_methods = set()  # 501, as the contract has it
-document.config.phases.coverage.enabled = not is_quick()  # boundary values: slow to find, and found during collection
 answering = document.exclude(
     operation_id=["watch", "feedWatch", "insightDecisions"]
 )  # may go on until the client leaves
