@@ -487,6 +487,7 @@ async def test_call_that_outlasts_the_grace_gets_a_status(transport: GrpcTranspo
         assert ended.value.code() in (grpc.StatusCode.UNAVAILABLE, grpc.StatusCode.CANCELLED)
 
 
+@pytest.mark.alone
 async def test_stalled_client_delays_shutdown_by_the_grace_at_most(
     transport: GrpcTransport,
 ) -> None:

@@ -1,6 +1,7 @@
 """A pytest plugin for ``@pytest.mark.alone``: while such a test runs, the other xdist workers run none.
 
-It is for a test whose servers keep all cores busy. Tests beside it would run up to eight times slower.
+It is for a test that bounds how long something takes, or whose servers keep all cores busy. ``tests/conftest.py`` puts
+these tests first, so they form a serial phase.
 """
 
 from __future__ import annotations
@@ -13,7 +14,7 @@ import pytest
 
 
 def pytest_configure(config: pytest.Config) -> None:
-    config.addinivalue_line("markers", "alone: keeps all cores busy, so no other test runs meanwhile")
+    config.addinivalue_line("markers", "alone: needs real time or all cores, so no other test runs meanwhile")
 
 
 @pytest.hookimpl(wrapper=True, tryfirst=True)  # outside the timeouts, so that the wait counts against none

@@ -31,13 +31,7 @@ _SETTINGS = "_hypothesis_internal_use_settings"  # profiles do not override @set
 _LEFT_OUT = pytest.StashKey[int]()
 
 _unmarked: list[pytest.Item] = []  # the running test, if it is not extended
-_quick: list[bool] = []
 _factor = [1.0]
-
-
-def is_quick() -> bool:
-    """Whether this run has ``--quick``."""
-    return any(_quick)
 
 
 def require_marker(what: str) -> None:
@@ -52,13 +46,12 @@ def pytest_addoption(parser: pytest.Parser) -> None:
 
 
 def pytest_configure(config: pytest.Config) -> None:
-    _quick[:] = [config.getoption("quick")]
-    _factor[:] = [config.getoption("examples") or (_QUICK_FACTOR if is_quick() else 1.0)]
+    _factor[:] = [config.getoption("examples") or (_QUICK_FACTOR if config.getoption("quick") else 1.0)]
 
 
 @pytest.hookimpl(trylast=True)  # after -k and -m, so that only tests that were asked for count as left out
 def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]) -> None:
-    if is_quick():
+    if config.getoption("quick"):
         left_out = [item for item in items if _is_extended(item)]
         items[:] = [item for item in items if not _is_extended(item)]
         config.hook.pytest_deselected(items=left_out)
@@ -86,7 +79,7 @@ def pytest_testnodedown(node: Any) -> None:
 
 def pytest_terminal_summary(terminalreporter: pytest.TerminalReporter, config: pytest.Config) -> None:
     if count := config.stash.get(_LEFT_OUT, 0):
-        terminalreporter.write_line(f"Extended tests left out: {count}. make test-all runs them, with the same ARGS.")
+        terminalreporter.write_line(f"Extended tests left out: {count} or more. make test-all runs them.")
 
 
 @pytest.hookimpl(wrapper=True)

@@ -79,7 +79,7 @@ def test_only_a_marked_test_may_start_an_extended_program_and_properties_run_in_
 @pytest.mark.extended
 def test_a_quick_run_has_fewer_examples_and_says_what_it_left_out(run, tmp_path):
     *_, note, last = run("--quick", "-n1", "-k", "not unmarked").splitlines()
-    assert note == "Extended tests left out: 1. make test-all runs them, with the same ARGS."
+    assert note == "Extended tests left out: 1 or more. make test-all runs them."
     assert "3 passed" in last
     assert len((tmp_path / "examples").read_text()) == 2 * 2
     assert 2 <= len((tmp_path / "histories").read_text()) < 50

@@ -70,6 +70,7 @@ async def test_views_follow_joins_and_leaves(engine: Engine) -> None:
             assert await anext(views) == {ANN}
 
 
+@pytest.mark.alone
 async def test_withdrawn_member_disappears_quickly(engine: Engine) -> None:
     one, other = node_of(engine), node_of(engine)
     async with announced(one, ANN):

@@ -181,6 +181,7 @@ async def test_a_redis_that_falls_silent_is_lost_at_the_next_look(redis: OwnRedi
             await anext(views)
 
 
+@pytest.mark.alone
 async def test_leaving_a_redis_that_says_nothing_takes_a_second(redis: OwnRedis) -> None:
     one = node_of(redis)
     announcing = asyncio.create_task(one.announce(ANN))

@@ -105,6 +105,6 @@ async def test_watchers_hear_of_commits_by_polling(store: PostgresStorage) -> No
     waiting = asyncio.create_task(store.feed.wait_for_commit("t1", since))
     await asyncio.sleep(0.05)
     await store.write("t1", [Changeset(tuples("doc:1#viewer@user:1"))])
-    async with asyncio.timeout(5):
+    async with asyncio.timeout(PATIENCE_S):
         await waiting
     assert len(await store.feed.commits_since("t1", since, 10)) == 1
