@@ -15,7 +15,10 @@ from ringward.validation.file import CheckCase, ValidationFile
 from ringward.validation.reader import read_validation_file
 from ringward.validation.runner import Assertion, Result, assertions_of, check_request, load, settle
 
-_SAMPLE = Path(__file__).resolve().parents[1] / "examples" / "drive.yaml"
+_EXAMPLES = Path(__file__).resolve().parents[1] / "examples"
+if not _EXAMPLES.is_dir():  # a checkout without symbolic links
+    _EXAMPLES = _EXAMPLES.parents[2] / "examples"
+_SAMPLE = _EXAMPLES.resolve() / "drive.yaml"
 _SHOWN = 4  # questions of the sample: enough to see both answers
 
 
