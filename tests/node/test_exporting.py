@@ -22,6 +22,7 @@ from opentelemetry.proto.trace.v1.trace_pb2 import Span
 from structlog.testing import capture_logs
 
 from ringward.api.settings import RestSettings
+from ringward.cluster.invoker.stages import SingleFlightChecker
 from ringward.node.node import Node, open_node
 from ringward.node.settings import GrpcTransport, NodeSettings
 from ringward.storage.sqlite.versions import SqliteVersionReader
@@ -31,7 +32,7 @@ from ringward.telemetry.sampling import Sampler
 from ringward.telemetry.settings import LogSettings, MeterSettings, TelemetrySettings, TraceSettings
 from tests.support.client import Client, check_request
 from tests.support.collector import Collector, Manner, values_of
-from tests.support.eventually import eventually
+from tests.support.eventually import eventually, wait_until
 from tests.support.patience import PATIENCE_S
 from tests.support.programs import ROOT
 
@@ -150,7 +151,21 @@ async def test_check_trace_has_a_span_for_each_step(
     assert all(span.trace_id == looked_up.trace_id for span in pieces_of(collector, looked_up))
 
 
-async def test_batched_calls_have_separate_traces(settings: NodeSettings, collector: Collector) -> None:
+async def test_batched_calls_have_separate_traces(settings: NodeSettings, collector: Collector, monkeypatch) -> None:
+    join, arrived = SingleFlightChecker._join, []
+
+    async def join_held(checker, request, at, evaluate):
+        """A check that came just after the evaluation, before its result is cached, would be a second miss."""
+
+        async def held():
+            await wait_until(lambda: len(arrived) == 8)
+            return await evaluate()
+
+        arrived.append(request)
+        return await join(checker, request, at, held)
+
+    monkeypatch.setattr(SingleFlightChecker, "_join", join_held)
+    settings = replace(settings, index_bytes=0)  # so that every check waits for the store
     async with filled(tracing(settings, collector)) as (_, client), asyncio.TaskGroup() as group:
         for _ in range(8):
             group.create_task(client.can(QUESTION))
