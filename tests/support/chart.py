@@ -13,9 +13,9 @@ from typing import Any
 
 import yaml
 
+from tests.support.forking import ROOT
 from tests.support.patience import PATIENCE_S
 
-ROOT = Path(__file__).parents[2]
 CHART = ROOT / "helm" / "ringward"
 VALUE_FILES = tuple(sorted(path.stem for path in (CHART / "values").glob("*.yaml")))
 RELEASE, NAMESPACE = "ringward", "authz"

@@ -13,13 +13,12 @@ import grpc
 import pytest
 
 from tests.support.client import Client
+from tests.support.forking import ROOT
 from tests.support.programs import read_until, started
 
 FIRST_RELEASE = "dc732357adea41f74fb35a8c72b4f61631b03962"
 PREVIOUS_RELEASE = "920f6341d13e778da374cb5522840f4fe60001e4"
 LAST_RELEASE = "e3069bca17104cd503d969a3d44fbec46b5d8658"
-
-_ROOT = Path(__file__).parents[2]
 
 
 def source_of(commit: str) -> Path:
@@ -55,7 +54,7 @@ async def old_node(release, home, engine, uri):
 
 
 def _unpack(commit: str, folder: Path) -> None:
-    archive = subprocess.run(["git", "archive", commit], cwd=_ROOT, capture_output=True, check=False)
+    archive = subprocess.run(["git", "archive", commit], cwd=ROOT, capture_output=True, check=False)
     if archive.returncode and not os.environ.get("CI"):
         pytest.skip(f"this checkout lacks commit {commit}; run git fetch --unshallow")
     assert archive.returncode == 0, f"cannot read {commit}; try git fetch --unshallow: {archive.stderr.decode()}"
