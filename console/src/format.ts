@@ -47,3 +47,20 @@ export function downloadCsv(name: string, rows: string[][]) {
   link.click();
   setTimeout(() => URL.revokeObjectURL(link.href), 60_000);
 }
+
+const LONG_ID = 28;
+
+/** Splits `type:id#relation`, or an id alone, around the part that a long id leaves out; that part may be empty. */
+export function splitLong(text: string): [head: string, hidden: string, tail: string] {
+  const [, type = "", id = text, relation = ""] = /^(\w+:)?(.*?)(#\w+)?$/s.exec(text) ?? [];
+  const letters = [...id];
+  if (letters.length <= LONG_ID) return [text, "", ""];
+  const part = (from: number, to?: number) => letters.slice(from, to).join("");
+  return [type + part(0, 12), part(12, -8), part(-8) + relation];
+}
+
+/** The same as plain text, for pictures. */
+export function shortened(text: string): string {
+  const [head, hidden, tail] = splitLong(text);
+  return hidden ? `${head}…${tail}` : text;
+}

@@ -1,6 +1,6 @@
 // Small pieces that all views are built from.
 import type { ComponentChildren } from "preact";
-import { factText, timeText } from "../format";
+import { factText, splitLong, timeText } from "../format";
 import type { usePages } from "../loading";
 import { ALLOWED, type Author, DENIED, type Fact } from "../messages";
 
@@ -92,6 +92,19 @@ export const Time = ({ time }: { time: string }) => (
 );
 
 export const Muted = ({ children }: { children: ComponentChildren }) => <span class="muted">{children}</span>;
+
+/** An id or a reference. A long one is shortened in the middle, but is whole on hover and when it is copied. */
+export function Id({ text }: { text: string }) {
+  const [head, hidden, tail] = splitLong(text);
+  if (!hidden) return <span class="id">{text}</span>;
+  return (
+    <span class="id" title={text}>
+      {head}
+      <span class="elided">{hidden}</span>
+      {tail}
+    </span>
+  );
+}
 
 /** Breaks, if it must, between the parts of a fact. */
 export const FactCode = ({ fact }: { fact: Fact }) => (

@@ -392,11 +392,13 @@ class HistoryEntry(_message.Message):
     def __init__(self, id: _Optional[str] = ..., time: _Optional[_Union[datetime.datetime, _timestamp_pb2.Timestamp, _Mapping[str, object]]] = ..., kind: _Optional[_Union[HistoryKind, str]] = ..., operation: _Optional[_Union[HistoryOperation, str]] = ..., item: _Optional[str] = ..., tuple: _Optional[_Union[_base_pb2.Tuple, _Mapping[str, object]]] = ..., attribute: _Optional[_Union[_base_pb2.Attribute, _Mapping[str, object]]] = ..., author: _Optional[_Union[Author, _Mapping[str, object]]] = ..., starts_at: _Optional[_Union[datetime.datetime, _timestamp_pb2.Timestamp, _Mapping[str, object]]] = ..., ends_at: _Optional[_Union[datetime.datetime, _timestamp_pb2.Timestamp, _Mapping[str, object]]] = ...) -> None: ...
 
 class Author(_message.Message):
-    __slots__ = ("caller", "request_id", "reason")
+    __slots__ = ("caller", "request_id", "reason", "bundle")
     CALLER_FIELD_NUMBER: _ClassVar[int]
     REQUEST_ID_FIELD_NUMBER: _ClassVar[int]
     REASON_FIELD_NUMBER: _ClassVar[int]
+    BUNDLE_FIELD_NUMBER: _ClassVar[int]
     caller: str
     request_id: str
     reason: str
-    def __init__(self, caller: _Optional[str] = ..., request_id: _Optional[str] = ..., reason: _Optional[str] = ...) -> None: ...
+    bundle: str
+    def __init__(self, caller: _Optional[str] = ..., request_id: _Optional[str] = ..., reason: _Optional[str] = ..., bundle: _Optional[str] = ...) -> None: ...

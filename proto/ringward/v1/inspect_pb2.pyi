@@ -11,14 +11,16 @@ class DescribeClusterRequest(_message.Message):
     def __init__(self) -> None: ...
 
 class DescribeClusterResponse(_message.Message):
-    __slots__ = ("nodes", "distributed", "zonal")
+    __slots__ = ("nodes", "distributed", "zonal", "decision_sink")
     NODES_FIELD_NUMBER: _ClassVar[int]
     DISTRIBUTED_FIELD_NUMBER: _ClassVar[int]
     ZONAL_FIELD_NUMBER: _ClassVar[int]
+    DECISION_SINK_FIELD_NUMBER: _ClassVar[int]
     nodes: _containers.RepeatedCompositeFieldContainer[ClusterNode]
     distributed: bool
     zonal: bool
-    def __init__(self, nodes: _Optional[_Iterable[_Union[ClusterNode, _Mapping[str, object]]]] = ..., distributed: _Optional[bool] = ..., zonal: _Optional[bool] = ...) -> None: ...
+    decision_sink: str
+    def __init__(self, nodes: _Optional[_Iterable[_Union[ClusterNode, _Mapping[str, object]]]] = ..., distributed: _Optional[bool] = ..., zonal: _Optional[bool] = ..., decision_sink: _Optional[str] = ...) -> None: ...
 
 class ClusterNode(_message.Message):
     __slots__ = ("address", "zone", "release", "share", "state", "problem", "load")

@@ -1,0 +1,80 @@
+"""The views Schema and Cluster in Chromium."""
+
+import re
+from contextlib import AsyncExitStack
+
+import grpc
+import pytest
+from playwright.async_api import expect
+
+from ringward.api.settings import RestSettings
+from ringward.node.node import open_node
+from ringward.node.settings import ClusterSettings, DatabaseEngine, DatabaseSettings, NodeSettings
+from ringward.storage.postgres.settings import PostgresSettings
+from tests.console.pages import card, press, rows
+from tests.support.client import Client
+from tests.support.processes import free_ports
+
+pytestmark = [pytest.mark.extended, pytest.mark.asyncio(loop_scope="module")]
+
+
+async def test_schema_as_text_graph_and_differences(show, page):
+    await show("schema")
+    await expect(page.get_by_role("textbox", name="Schema")).to_contain_text("entity folder")
+    await page.get_by_role("link", name="Graph").click()
+    await expect(page.locator(".node .title")).to_have_text(["department", "document", "folder", "group", "user"])
+    await page.get_by_role("link", name="Changes").click()
+    await expect(page.locator(".cm-deletedChunk")).to_contain_text("permission export = view")
+    await show("schema?tenant=odd&tab=graph")
+    await expect(page.locator(".edge text")).to_have_text(["blocked, viewer"])
+
+
+async def test_a_draft_shows_faults_in_place_and_whose_access_changes(show, page):
+    await show("schema?tab=draft")
+    await page.locator(".cm-line", has_text="permission export").click()
+    for key in ("End", "Shift+Home"):
+        await page.keyboard.press(key)
+    await page.keyboard.insert_text("permission export = veiw")
+    await expect(page.locator(".cm-lintRange-error")).to_have_text("veiw")
+    await expect(card(page, "Validation")).to_contain_text("Line 36")
+    for key in ("Backspace", "Backspace", "Backspace", "i", "e", "w"):
+        await page.keyboard.press(key)
+    await press(page, "Compare")
+    await expect(rows(page).filter(has_text="user:cem export document:budget")).to_contain_text("Gains")
+    await expect(rows(page).filter(has_text="Loses")).to_have_count(0)
+
+
+async def test_a_cluster_of_three(database, page):
+    ports = free_ports(3)
+    members = "static://" + ",".join(f"127.0.0.1:{port}" for port in ports)
+
+    def settings(port, zone):
+        return NodeSettings(
+            host="127.0.0.1",
+            grpc_port=0,
+            grace_s=0.1,
+            http=RestSettings(port=0, console=True),
+            database=DatabaseSettings(DatabaseEngine.POSTGRES, postgres=PostgresSettings(database)),
+            cluster=ClusterSettings(members, port=port, zone=zone, joining_s=0.2, grace_s=0.1),
+        )
+
+    async with AsyncExitStack() as stack:
+        first = await stack.enter_async_context(open_node(settings(ports[0], "west-a")))
+        await stack.enter_async_context(open_node(settings(ports[1], "west-b")))
+        client = Client(await stack.enter_async_context(grpc.aio.insecure_channel(first.grpc_address)))
+        async with open_node(settings(ports[2], "west-c")):
+            await page.goto(f"{first.console_url}#/cluster")
+            await expect(page.locator(".figures")).to_contain_text("3 of 3")
+            await client.write_schema("entity user {} entity doc { relation viewer @user }")
+            await client.write("doc:a#viewer@user:u0")
+            for number in range(60):
+                await client.can(f"doc:a#viewer@user:u{number % 10}")
+            await expect(card(page, "Ring").locator("[data-label=Zone]")).to_have_text(["west-a", "west-b", "west-c"])
+            await expect(page.locator(".ring circle")).to_have_count(3)
+            await expect(page.locator(".figures")).to_contain_text(
+                re.compile(r"latency≤ [\d.]+ m?s.*rate[1-9][\d.]* %")
+            )
+            await expect(card(page, "Your tenants in memory")).to_contain_text("t1")
+        await expect(page.locator(".figures")).to_contain_text("2 of ")
+        await page.get_by_role("link", name="Decisions").click()
+        await expect(page.get_by_text("decisions.enabled switches it on")).to_be_visible()
