@@ -94,3 +94,9 @@ async def test_the_cluster_names_only_the_callers_tenants(served):
     assert seen["tenant_count"] == len(seen["tenants"]) > 0
     assert int(seen["calls"][-1]) > 0
     await post(served, "cluster/describe", key="reader", status=403)
+
+
+async def test_the_cluster_names_the_sink_of_the_decision_log(served):
+    assert (await post(served, "cluster/describe"))["decision_sink"] == "file"
+    async with open_node(NodeSettings(host="127.0.0.1", grpc_port=0, grace_s=0.1, http=RestSettings(port=0))) as node:
+        assert (await post([node], "cluster/describe"))["decision_sink"] == ""

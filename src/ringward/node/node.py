@@ -140,7 +140,13 @@ async def open_node(settings: NodeSettings, log_tap: LogTap | None = None) -> As
             else None
         )
         invoker = answering.invoker(cluster.checks if cluster else None)
-        inspect = InspectService(storage, invoker, load=load.report, cluster=cluster.admin if cluster else None)
+        inspect = InspectService(
+            storage,
+            invoker,
+            load=load.report,
+            cluster=cluster.admin if cluster else None,
+            decision_sink=settings.decisions.sink if settings.decisions else None,
+        )
         forwarder = cluster.forwarder if cluster else None
         services = _services(
             settings, storage, invoker, tails, inspect=inspect, decisions=decisions, forwarder=forwarder

@@ -8,6 +8,7 @@ from collections.abc import Callable, Sequence
 
 from ringward.api.rpc.pages import page_request
 from ringward.api.services import answered_again
+from ringward.api.settings import DecisionSink
 from ringward.cluster.invoker.invoker import Invoker
 from ringward.cluster.peers.admin import ClusterAdmin, NodeReport
 from ringward.cluster.peers.node_info import NodeState
@@ -26,7 +27,10 @@ _MAX_IDS_PER_PAGE = 100
 
 
 class InspectService:
-    """load: of this node, with the tenants that match some patterns. cluster: None for a node without one."""
+    """load: of this node, with the tenants that match some patterns. cluster: None for a node without one.
+
+    decision_sink: None if the node logs no decisions.
+    """
 
     def __init__(
         self,
@@ -35,11 +39,13 @@ class InspectService:
         *,
         load: Callable[[Sequence[str]], pb.NodeLoad],
         cluster: ClusterAdmin | None,
+        decision_sink: DecisionSink | None = None,
     ) -> None:
         self._storage = storage
         self._invoker = invoker
         self._load = load
         self._cluster = cluster
+        self._decision_sink = decision_sink.value if decision_sink else ""
 
     async def describe_cluster(self, _request: pb.DescribeClusterRequest) -> pb.DescribeClusterResponse:
         """Every member with its load. Only the caller's tenants are named or counted."""
@@ -52,12 +58,12 @@ class InspectService:
                 state=NodeState.SERVING.value,
                 load=self._load(tenants),
             )
-            return pb.DescribeClusterResponse(nodes=[alone])
+            return pb.DescribeClusterResponse(nodes=[alone], decision_sink=self._decision_sink)
         reports = await self._cluster.describe(with_others=True, tenants=tenants)
         own = reports[0]
         assert isinstance(own, NodeReport), "a node reaches itself"
         places = {place.member.address: place for place in own.places}
-        response = pb.DescribeClusterResponse(distributed=True, zonal=own.is_zonal)
+        response = pb.DescribeClusterResponse(distributed=True, zonal=own.is_zonal, decision_sink=self._decision_sink)
         for report in reports:
             if isinstance(report, NodeReport):
                 node = response.nodes.add(address=report.address, state=report.card.state.value, load=report.load)
