@@ -21,8 +21,18 @@ export function factText({ tuple, attribute }: Fact): string {
   return `${entityText(attribute.entity)}$${attribute.attribute} = ${JSON.stringify(attribute.value.data)}`;
 }
 
-const TIME = new Intl.DateTimeFormat(undefined, { dateStyle: "medium", timeStyle: "medium" });
+const TIME = new Intl.DateTimeFormat(undefined, {
+  year: "numeric",
+  month: "short",
+  day: "numeric",
+  hour: "2-digit",
+  minute: "2-digit",
+  second: "2-digit",
+  hourCycle: "h23",
+  timeZoneName: "short",
+});
 
+/** In the viewer's time zone, which it names. */
 export const timeText = (time: string) => TIME.format(new Date(time));
 
 export const numberText = (value: number | string, digits = 0) =>
@@ -37,6 +47,18 @@ export const durationText = (s: number) => (s < 1 ? `${numberText(s * 1000, 2)} 
 export const bytesText = (bytes: number) =>
   bytes < 2 ** 20 ? `${numberText(bytes / 1024, 1)} KiB` : `${numberText(bytes / 2 ** 20, 1)} MiB`;
 
+/** A file name that every system accepts: the parts that are not empty, then the present time in UTC. */
+export function csvName(...parts: string[]): string {
+  const safe = parts.map((part) =>
+    part
+      .replace(/[^\w@.]+/g, "-")
+      .replace(/^[-.]+|[-.]+$/g, "")
+      .slice(0, 64),
+  );
+  const time = new Date().toISOString().replace(/[-:]|\.\d+/g, "");
+  return `${safe.filter(Boolean).join("-").slice(0, 200)}-${time}.csv`;
+}
+
 /** Saves rows as CSV. A cell that a spreadsheet would take for a formula gets an apostrophe in front. */
 export function downloadCsv(name: string, rows: string[][]) {
   const cell = (text: string) => `"${text.replace(/^(?=\s*[=+\-@＝＋－＠]|[\t\r\n])/, "'").replaceAll('"', '""')}"`;
@@ -49,14 +71,21 @@ export function downloadCsv(name: string, rows: string[][]) {
 }
 
 const LONG_ID = 28;
+const LONG_ADDRESS = 40;
+const UUID = /^[\da-f]{8}(-[\da-f]{4}){3}-[\da-f]{12}$/i;
 
-/** Splits `type:id#relation`, or an id alone, around the part that a long id leaves out; that part may be empty. */
+/**
+ * Splits `type:id#relation`, or an id alone, around the part that a long id leaves out; that part may be empty.
+ * An e-mail address may be longer than other ids, and loses the start of its domain first.
+ */
 export function splitLong(text: string): [head: string, hidden: string, tail: string] {
   const [, type = "", id = text, relation = ""] = /^(\w+:)?(.*?)(#\w+)?$/s.exec(text) ?? [];
   const letters = [...id];
-  if (letters.length <= LONG_ID) return [text, "", ""];
+  const at = letters.indexOf("@");
+  if (letters.length <= (at > 0 ? LONG_ADDRESS : LONG_ID)) return [text, "", ""];
+  const [head, tail] = at > 0 ? [Math.min(at + 1, 26), 12] : UUID.test(id) ? [8, 6] : [12, 8];
   const part = (from: number, to?: number) => letters.slice(from, to).join("");
-  return [type + part(0, 12), part(12, -8), part(-8) + relation];
+  return [type + part(0, head), part(head, -tail), part(-tail) + relation];
 }
 
 /** The same as plain text, for pictures. */

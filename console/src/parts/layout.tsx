@@ -1,6 +1,6 @@
 // Small pieces that all views are built from.
 import type { ComponentChildren } from "preact";
-import { factText, splitLong, timeText } from "../format";
+import { entityText, factText, splitLong, timeText, typeOf } from "../format";
 import type { usePages } from "../loading";
 import { ALLOWED, type Author, DENIED, type Fact } from "../messages";
 
@@ -8,7 +8,9 @@ export function Card(props: { title: string; actions?: ComponentChildren; childr
   return (
     <section class="card" aria-label={props.title}>
       <header>
-        <h2>{props.title}</h2>
+        <h2>
+          <WithIds text={props.title} />
+        </h2>
         <div class="inline">{props.actions}</div>
       </header>
       {props.children}
@@ -100,26 +102,69 @@ export function Id({ text }: { text: string }) {
   return (
     <span class="id" title={text}>
       {head}
-      <span class="elided">{hidden}</span>
+      <Elided text={hidden} mark="…" />
       {tail}
     </span>
   );
 }
 
-/** Breaks, if it must, between the parts of a fact. */
-export const FactCode = ({ fact }: { fact: Fact }) => (
-  <code>
-    {factText(fact)
-      .split(/(?=[#@$])/)
-      .flatMap((part) => [<wbr />, part])}
-  </code>
+/** Shows the mark in place of the text. A copy has the text. */
+const Elided = ({ text, mark }: { text: string; mark: string }) => (
+  <span class="elided" data-mark={mark}>
+    <span>{text}</span>
+  </span>
 );
 
-export function By({ author }: { author: Author | null }) {
+/** A title or a sentence in which each `type:id` is an `Id`. */
+export const WithIds = ({ text }: { text: string }) => (
+  <>{text.split(/(\w+:[^\s#]*[^\s#.,;:'")?])/).map((part, index) => (index % 2 ? <Id text={part} /> : part))}</>
+);
+
+/** Breaks, if it must, between the parts of a fact. If the page has `named` a long id, it reads as "this user". */
+export function FactCode({ fact, named }: { fact: Fact; named?: string }) {
+  const entity = (fact.tuple ?? fact.attribute)?.entity;
+  if (!entity) return null;
+  const id = (text: string) =>
+    text === named && splitLong(text)[1] ? (
+      <span class="id named" title={text}>
+        <Elided text={text} mark={`this ${typeOf(text)}`} />
+      </span>
+    ) : (
+      <Id text={text} />
+    );
+  const { tuple } = fact;
   return (
-    <div title={author?.request_id && `Request ${author.request_id}`}>
-      {author?.caller || <Muted>{author ? "anonymous" : "not recorded"}</Muted>}
-      {author?.reason && <q>{author.reason}</q>}
+    <code>
+      {id(entityText(entity))}
+      <wbr />
+      {tuple ? (
+        <>
+          #{tuple.relation}
+          <wbr />@{id(entityText(tuple.subject))}
+          {tuple.subject.relation && `#${tuple.subject.relation}`}
+        </>
+      ) : (
+        factText(fact).slice(entityText(entity).length)
+      )}
+    </code>
+  );
+}
+
+const SCHEDULE = "(schedule)";
+
+export function By({ author }: { author: Author | null }) {
+  if (!author) return <div class="muted">not recorded</div>;
+  const { caller, bundle, reason, request_id: request } = author;
+  return (
+    <div title={request ? `Request ${request}` : undefined}>
+      {caller && caller !== SCHEDULE ? <Id text={caller} /> : <Muted>{caller ? "the schedule" : "anonymous"}</Muted>}
+      {bundle && (
+        <Muted>
+          {" "}
+          through the bundle <Id text={bundle} />
+        </Muted>
+      )}
+      {reason && <q>{reason}</q>}
     </div>
   );
 }
