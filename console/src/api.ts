@@ -4,11 +4,12 @@ const KEY = "ringward.key";
 
 export const DEPTH = 100;
 
-/** An error of the API. code: the gRPC status. */
+/** An error of the API. code: the gRPC status. tenants: of a refusal, ids and patterns that the key may use. */
 export class ApiError extends Error {
   constructor(
     readonly code: number,
     message: string,
+    readonly tenants: string[] = [],
   ) {
     super(message);
   }
@@ -30,8 +31,12 @@ export const hasKey = () => sessionStorage.getItem(KEY) !== null;
 
 /** Stores the key, or with null forgets it, and starts afresh so that nothing read with another key remains. */
 export function changeKey(key: string | null) {
-  if (key === null) sessionStorage.clear();
-  else sessionStorage.setItem(KEY, key);
+  if (key === null) {
+    sessionStorage.clear();
+    history.replaceState(null, "", location.href.replace(/(#[^?]*)\?.*/, "$1"));
+  } else {
+    sessionStorage.setItem(KEY, key);
+  }
   location.reload();
 }
 
@@ -41,17 +46,29 @@ export async function call<T>(path: string, body: object, signal: AbortSignal): 
   return (await post(path, body, signal)).json();
 }
 
-/** All results of a streaming call that ends by itself. */
-export async function collect<T>(path: string, body: object, signal: AbortSignal): Promise<T[]> {
-  const text = await (await post(path, body, signal)).text().catch(unreachable);
-  return text
-    .split("\n")
-    .filter(Boolean)
-    .map((line) => {
+/** The results of a streaming call that ends by itself, as they arrive. Throws if the stream breaks off. */
+export async function* stream<T>(path: string, body: object, signal: AbortSignal): AsyncGenerator<T[]> {
+  const response = await post(path, body, signal);
+  const reader = response.body?.pipeThrough(new TextDecoderStream()).getReader() ?? unreachable();
+  let rest = "";
+  while (true) {
+    const { done, value } = await reader.read().catch(unreachable);
+    if (done) return rest ? unreachable() : undefined;
+    const lines = (rest + value).split("\n");
+    rest = lines.pop() ?? "";
+    yield lines.filter(Boolean).map((line) => {
       const { result, error } = JSON.parse(line);
       if (error) throw errorOf(error);
       return result as T;
     });
+  }
+}
+
+/** All results of such a call. */
+export async function collect<T>(path: string, body: object, signal: AbortSignal): Promise<T[]> {
+  const parts: T[][] = [];
+  for await (const results of stream<T>(path, body, signal)) parts.push(results);
+  return parts.flat();
 }
 
 async function post(path: string, body: object, signal: AbortSignal): Promise<Response> {
@@ -68,8 +85,9 @@ async function post(path: string, body: object, signal: AbortSignal): Promise<Re
 }
 
 /** The message is often only the name of a code; the details then have the explanation. */
-function errorOf(status: { code: number; message: string; details?: { metadata?: { explanation?: string } }[] }) {
-  return new ApiError(status.code, status.details?.[0]?.metadata?.explanation || status.message);
+function errorOf(status: { code: number; message: string; details?: { metadata?: Record<string, string> }[] }) {
+  const { explanation, tenants } = status.details?.[0]?.metadata ?? {};
+  return new ApiError(status.code, explanation || status.message, tenants?.split(" "));
 }
 
 function unreachable(): never {

@@ -1,10 +1,10 @@
 // The frame of the console: navigation, the tenant, the key, and the view that the address names.
 import { type FunctionComponent, render } from "preact";
 import { useEffect } from "preact/hooks";
-import { call, changeKey, hasKey, hasStatus, Status } from "./api";
+import { ApiError, call, changeKey, hasKey, hasStatus, Status, tenantPath } from "./api";
 import { useLoad } from "./loading";
 import { Tabs } from "./parts/layout";
-import { Await, Notice, SignIn } from "./parts/states";
+import { Await, Notice, OwnTenants, SignIn } from "./parts/states";
 import { go, href, type Route, useRoute } from "./route";
 import { Access } from "./views/access";
 import { Cluster } from "./views/cluster";
@@ -26,8 +26,7 @@ const VIEWS = new Map<string, [title: string, view: FunctionComponent<Route>]>([
 function App() {
   const route = useRoute();
   const tenants = useLoad("", listTenants);
-  const known = tenants.value ?? [];
-  const tenant = route.tenant || (known.includes(DEFAULT_TENANT) ? DEFAULT_TENANT : (known[0] ?? DEFAULT_TENANT));
+  const tenant = route.tenant || (tenants.value?.first ?? "");
   const [title, View] = VIEWS.get(route.view) ?? ["Not found", NotFound];
   const needsKey = hasStatus(tenants.error, Status.noKey);
   useEffect(() => {
@@ -45,11 +44,7 @@ function App() {
         </span>
         <Tabs
           label="Views"
-          tabs={[...VIEWS].map(([name, [text]]) => [
-            text,
-            href(name, tenants.value ? tenant : route.tenant),
-            name === route.view,
-          ])}
+          tabs={[...VIEWS].map(([name, [text]]) => [text, href(name, tenant), name === route.view])}
         />
         {!needsKey && (
           <form class="inline" onSubmit={chooseTenant}>
@@ -60,12 +55,13 @@ function App() {
               name="tenant"
               list="tenants"
               defaultValue={tenant}
+              title={tenant}
               autocomplete="off"
               required
               onChange={(event) => event.currentTarget.form?.requestSubmit()}
             />
             <datalist id="tenants">
-              {known.map((id) => (
+              {tenants.value?.ids.map((id) => (
                 <option key={id} value={id} />
               ))}
             </datalist>
@@ -82,7 +78,21 @@ function App() {
         {needsKey ? (
           <SignIn />
         ) : (
-          <Await loaded={tenants}>{() => <View key={tenant} {...route} tenant={tenant} />}</Await>
+          <Await loaded={tenants}>
+            {({ patterns }) =>
+              tenant || View === Cluster || View === NotFound ? (
+                <View key={tenant} {...route} tenant={tenant} />
+              ) : (
+                <Notice title="Choose a tenant">
+                  <p>
+                    {!patterns.length && "No tenant that you may use has data yet. "}Enter the id of a tenant at the
+                    top.
+                  </p>
+                  <OwnTenants view={route.view} tenants={patterns} />
+                </Notice>
+              )
+            }
+          </Await>
         )}
       </main>
       <footer>
@@ -92,18 +102,38 @@ function App() {
   );
 }
 
-/** The first of the caller's tenants; none for a key that may not list them. */
-async function listTenants(signal: AbortSignal): Promise<string[]> {
+/** ids: some tenants that the key may use. first: the one to start on. patterns: known if it may not list tenants. */
+interface Tenants {
+  ids: string[];
+  first?: string;
+  patterns: string[];
+}
+
+async function listTenants(signal: AbortSignal): Promise<Tenants> {
   try {
-    return (await call<{ tenant_ids: string[] }>("backup/list-tenants", { page_size: 100 }, signal)).tenant_ids;
+    const { tenant_ids: ids } = await call<{ tenant_ids: string[] }>("backup/list-tenants", { page_size: 100 }, signal);
+    const other = ids.find((id) => id !== DEFAULT_TENANT);
+    const prefersDefault = ids.includes(DEFAULT_TENANT) && (!other || (await hasSchema(DEFAULT_TENANT, signal)));
+    return { ids, first: prefersDefault ? DEFAULT_TENANT : other, patterns: [] };
   } catch (error) {
-    if (hasStatus(error, Status.forbidden)) return [];
-    throw error;
+    if (!(error instanceof ApiError && error.code === Status.forbidden)) throw error;
+    const patterns = error.tenants;
+    const ids = patterns.filter((pattern) => !pattern.endsWith("*"));
+    return { ids, first: ids[0] ?? (patterns.includes("*") ? DEFAULT_TENANT : undefined), patterns };
   }
 }
 
+async function hasSchema(tenant: string, signal: AbortSignal): Promise<boolean> {
+  const head = await call<{ schema_version: string }>(tenantPath(tenant, "backup/read-tenant"), {}, signal);
+  return head.schema_version !== "";
+}
+
 function NotFound() {
-  return <Notice title="There is no such view" />;
+  return (
+    <Notice title="There is no such view">
+      <p>Choose one of the views at the top.</p>
+    </Notice>
+  );
 }
 
 render(<App />, document.body);

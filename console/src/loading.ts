@@ -18,9 +18,10 @@ export function useFeed<T>(key: unknown, run: (publish: Publish<T>, signal: Abor
     const controller = new AbortController();
     const { signal } = controller;
     setState(undefined);
-    run((value) => signal.aborted || setState({ id, value }), signal).catch(
-      (error) => signal.aborted || setState({ id, error }),
-    );
+    run((value) => signal.aborted || setState({ id, value }), signal).catch((error) => {
+      if (!signal.aborted) setState({ id, error });
+      controller.abort();
+    });
     return () => controller.abort();
   }, [id]);
   return { ...(state?.id === id ? state : {}), reload: () => setAttempt(attempt + 1) };

@@ -5,6 +5,9 @@ export * from "./messages-inspect";
 export const ALLOWED = "CHECK_RESULT_ALLOWED";
 export const DENIED = "CHECK_RESULT_DENIED";
 
+/** The caller in the history when a start or an end is reached. */
+export const SCHEDULE = "(schedule)";
+
 export interface Ref {
   type: string;
   id: string;
@@ -26,6 +29,7 @@ export interface Author {
 export interface Decision {
   id: string;
   time: string;
+  node: string;
   entity: string;
   permission: string;
   subject: string;
@@ -36,7 +40,10 @@ export interface Decision {
   error: string;
   schema_version: string;
   snap_token: string;
+  evidence: string[];
   cached: boolean;
+  request_id: string;
+  sampling_rate: number;
   cost: { duration_us: string } | null;
   caller: { key_id: string; address: string } | null;
 }

@@ -6,8 +6,6 @@ import type { EntityDefinition, Paged, SchemaVersion } from "./messages";
 export type Entities = Map<string, EntityDefinition>;
 export type Suggest = (text: string, signal: AbortSignal) => Promise<string[]>;
 
-const VERSIONS_PER_PAGE = 10;
-const MAX_VERSION_PAGES = 10;
 const MAX_SUGGESTIONS = 8;
 
 export async function readEntities(tenant: string, version: string, signal: AbortSignal): Promise<Entities> {
@@ -17,21 +15,16 @@ export async function readEntities(tenant: string, version: string, signal: Abor
   return new Map(Object.entries(schema.entity_definitions).sort(([a], [b]) => a.localeCompare(b)));
 }
 
-export function listVersions(tenant: string, token: string, signal: AbortSignal, size = VERSIONS_PER_PAGE) {
-  const body = { page_size: size, continuous_token: token };
+/** A page of versions, newest first, with their texts as people should read them. */
+export function listVersions(tenant: string, token: string, signal: AbortSignal, version = "") {
+  const body = { continuous_token: token, version, readable: true };
   return call<Paged & { versions: SchemaVersion[] }>(tenantPath(tenant, "backup/list-schemas"), body, signal);
 }
 
-/** A version with its text; null unless it is among the newest hundred. */
+/** A version with the text that the lines of explanations refer to; null if the tenant does not have it. */
 export async function findVersion(tenant: string, version: string, signal: AbortSignal) {
-  let token = "";
-  for (let page = 0; page <= MAX_VERSION_PAGES; page++) {
-    const listed = await listVersions(tenant, token, signal, page ? VERSIONS_PER_PAGE : 1);
-    const found = listed.versions.find((each) => each.version === version);
-    token = listed.continuous_token;
-    if (found || !token) return found ?? null;
-  }
-  return null;
+  const { versions } = await listVersions(tenant, "", signal, version);
+  return versions.find((each) => each.version === version) ?? null;
 }
 
 /** The line, from 1, of each `type#member` and of each `#rule`. */
@@ -73,5 +66,5 @@ export function useSuggestions(tenant: string) {
     const { ids } = await call<{ ids: string[] }>(tenantPath(tenant, "ids/list"), body, signal);
     return ids.map((id) => `${type}:${id}`);
   };
-  return { types, members, refs, version: entities.size };
+  return { entities, types, members, refs, version: entities.size };
 }

@@ -1,11 +1,13 @@
 // Form fields: a text field with suggestions, a choice, and a form whose values live in the address.
 import type { ComponentChildren } from "preact";
 import { useId, useState } from "preact/hooks";
+import { ApiError, Status } from "../api";
 import { useLoad } from "../loading";
 import type { Params } from "../route";
 import type { Suggest } from "../schema";
+import { Id } from "./layout";
 
-interface Binding {
+export interface Binding {
   value: string;
   onChange: (value: string) => void;
 }
@@ -46,7 +48,7 @@ export function Field({ label, value, onChange, placeholder, required, suggest, 
     }
   };
   return (
-    <div class="field">
+    <div class={placeholder?.includes("type:id") ? "field wide" : "field"}>
       <label for={id}>{label}</label>
       <input
         id={id}
@@ -58,6 +60,7 @@ export function Field({ label, value, onChange, placeholder, required, suggest, 
         autocomplete="off"
         autocapitalize="off"
         spellcheck={false}
+        title={value || undefined}
         {...{ value, placeholder, required, onKeyDown }}
         onInput={(event) => change(event.currentTarget.value, true)}
         onFocus={() => setOpen(true)}
@@ -79,7 +82,7 @@ export function Field({ label, value, onChange, placeholder, required, suggest, 
               choose(option);
             }}
           >
-            {option}
+            <Id text={option} />
           </div>
         ))}
       </div>
@@ -93,6 +96,7 @@ export function Choice({ label, value, onChange, options }: Binding & { label: s
     <div class="field">
       <label for={id}>{label}</label>
       <select id={id} value={value} onChange={(event) => onChange(event.currentTarget.value)}>
+        {!options.some(([option]) => option === value) && <option value={value}>{value}</option>}
         {options.map(([option, text]) => (
           <option key={option} value={option}>
             {text}
@@ -101,6 +105,13 @@ export function Choice({ label, value, onChange, options }: Binding & { label: s
       </select>
     </div>
   );
+}
+
+/** Throws an ApiError unless a value from the address is one of the options of its `Choice`. */
+export function requireOption(field: string, options: [string, string][], value = "") {
+  const known = options.map(([option]) => option);
+  if (!known.includes(value))
+    throw new ApiError(Status.invalid, `The ${field} "${value}" is not one of ${known.filter(Boolean).join(", ")}.`);
 }
 
 interface FormProps {

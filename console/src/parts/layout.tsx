@@ -2,7 +2,7 @@
 import type { ComponentChildren } from "preact";
 import { entityText, factText, splitLong, timeText, typeOf } from "../format";
 import type { usePages } from "../loading";
-import { ALLOWED, type Author, DENIED, type Fact } from "../messages";
+import { ALLOWED, type Author, DENIED, type Fact, SCHEDULE } from "../messages";
 
 export function Card(props: { title: string; actions?: ComponentChildren; children: ComponentChildren }) {
   return (
@@ -149,8 +149,6 @@ export function FactCode({ fact, named }: { fact: Fact; named?: string }) {
     </code>
   );
 }
-
-const SCHEDULE = "(schedule)";
 
 export function By({ author }: { author: Author | null }) {
   if (!author) return <div class="muted">not recorded</div>;

@@ -2,6 +2,8 @@
 import type { ComponentChildren } from "preact";
 import { ApiError, changeKey, hasKey, hasStatus, Status } from "../api";
 import type { Loaded } from "../loading";
+import { href, useRoute } from "../route";
+import { Id, WithIds } from "./layout";
 
 export function Notice(props: { title: string; kind?: "empty" | "forbidden" | "error"; children?: ComponentChildren }) {
   const { title, kind = "empty", children } = props;
@@ -28,19 +30,9 @@ export function Await<T>({ loaded, children }: { loaded: Loaded<T>; children: (v
 
 export function Failure({ error, retry }: { error: unknown; retry: () => void }) {
   const message = error instanceof Error ? error.message : String(error);
-  const detail = <p class="detail">{message}</p>;
+  const detail = <Detail message={message} />;
   if (hasStatus(error, Status.noKey)) return <SignIn />;
-  if (hasStatus(error, Status.forbidden)) {
-    return (
-      <Notice kind="forbidden" title="Your key does not allow this">
-        {detail}
-        <p>
-          Ask for a key with the roles <code>check</code>, <code>read</code> and <code>insight</code> in this tenant. An
-          operator makes one with <code>ringward keys</code>.
-        </p>
-      </Notice>
-    );
-  }
+  if (error instanceof ApiError && error.code === Status.forbidden) return <Forbidden error={error} />;
   if (hasStatus(error, Status.notServed)) {
     return <Notice title="This is turned off on the node">{detail}</Notice>;
   }
@@ -54,6 +46,47 @@ export function Failure({ error, retry }: { error: unknown; retry: () => void })
         </button>
       )}
     </Notice>
+  );
+}
+
+const Detail = ({ message }: { message: string }) => (
+  <p class="detail">
+    <WithIds text={message} />
+  </p>
+);
+
+function Forbidden({ error }: { error: ApiError }) {
+  const { view } = useRoute();
+  return (
+    <Notice kind="forbidden" title="Your key does not allow this">
+      <Detail message={error.message} />
+      <OwnTenants view={view} tenants={error.tenants} />
+      <p>
+        The console needs the roles <code>check</code>, <code>read</code> and <code>insight</code> in the tenant. An
+        operator makes such a key with <code>ringward key create</code>.
+      </p>
+    </Notice>
+  );
+}
+
+/** Names the tenants that a key is limited to, with links to those that are not patterns. */
+export function OwnTenants({ view, tenants }: { view: string; tenants: string[] }) {
+  if (!tenants.length || tenants.includes("*")) return null;
+  return (
+    <p>
+      Your key's tenants include{" "}
+      {tenants.map((tenant, index) => [
+        index > 0 && ", ",
+        tenant.endsWith("*") ? (
+          <code>{tenant}</code>
+        ) : (
+          <a class="mono" href={href(view, tenant)}>
+            <Id text={tenant} />
+          </a>
+        ),
+      ])}
+      .
+    </p>
   );
 }
 

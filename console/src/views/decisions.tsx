@@ -1,23 +1,29 @@
 // The view "Decisions": follows the decision log.
 import { useState } from "preact/hooks";
-import { collect, tenantPath } from "../api";
-import { durationText, typeOf } from "../format";
-import { pause, useFeed, usePages } from "../loading";
-import { ALLOWED, DENIED, type Decision } from "../messages";
-import { Choice, Field, Form } from "../parts/fields";
-import { Card, LiveSwitch, Muted, Pager, Table, Time, Verdict } from "../parts/layout";
+import { call, collect, stream, tenantPath } from "../api";
+import { csvName, durationText, numberText, typeOf } from "../format";
+import { pause, useFeed, useLoad, usePages } from "../loading";
+import { ALLOWED, type ClusterState, DENIED, type Decision } from "../messages";
+import { type CsvFile, Download, type Progress } from "../parts/download";
+import { Choice, Field, Form, requireOption } from "../parts/fields";
+import { Card, Id, LiveSwitch, Muted, Pager, Table, Time, Verdict, WithIds } from "../parts/layout";
+import { isOngoing, PeriodFields, periodName, periodOf } from "../parts/period";
 import { Await, Notice } from "../parts/states";
-import { go, href, type Route } from "../route";
+import { go, href, type Params, type Route } from "../route";
 import { useSuggestions } from "../schema";
+
+type Logged = { decision: Decision | null };
 
 const PAGE_SIZE = 50;
 const REFRESH_MS = 2000;
 const CLOCK_SKEW_MS = 600_000;
-const RESULTS: Record<string, object> = {
-  allowed: { can: ALLOWED },
-  denied: { can: DENIED },
-  failed: { failed: true },
-};
+const MAX_NODES_NAMED = 10;
+const RESULTS: [string, string][] = [
+  ["", "Any"],
+  ["allowed", "Allowed"],
+  ["denied", "Denied"],
+  ["failed", "Failed"],
+];
 
 export function Decisions(route: Route) {
   const { tenant, params } = route;
@@ -41,16 +47,8 @@ export function Decisions(route: Route) {
               {...bind("permission")}
             />
             <Field label="Entity" placeholder="type or type:id" suggest={refs} version={version} {...bind("entity")} />
-            <Choice
-              label="Result"
-              options={[
-                ["", "Any"],
-                ["allowed", "Allowed"],
-                ["denied", "Denied"],
-                ["failed", "Failed"],
-              ]}
-              {...bind("result")}
-            />
+            <Choice label="Result" options={RESULTS} {...bind("result")} />
+            <PeriodFields bind={bind} />
           </>
         )}
       </Form>
@@ -62,82 +60,248 @@ export function Decisions(route: Route) {
 function DecisionList({ tenant, params }: Route) {
   const pages = usePages();
   const [frozen, setFrozen] = useState<Decision[]>();
-  const isFirst = pages.number === 1;
-  const isPaused = isFirst && frozen !== undefined;
+  const [isDownloading, setDownloading] = useState(false);
+  const canFollow = pages.number === 1 && isOngoing(params);
+  const isPaused = canFollow && frozen !== undefined;
   const loaded = useFeed<Decision[]>([pages.token, isPaused], async (publish, signal) => {
     if (isPaused) return publish(frozen);
-    const filter = {
-      subject: params.subject?.replace(/^([^:]+):$/, "$1"),
-      entity: params.entity?.replace(/^([^:]+):$/, "$1"),
-      permission: params.permission,
-      ...RESULTS[params.result ?? ""],
-    };
+    const filter = filterOf(params);
     let page = await readPage(tenant, filter, pages.token, signal);
     publish(page);
     // Polling bounds the work for each viewer; following would send every check of a busy node.
-    const openedAt = new Date(Date.now() - CLOCK_SKEW_MS).toISOString();
-    while (isFirst) {
+    const recently = new Date(Date.now() - CLOCK_SKEW_MS).toISOString();
+    const earliest = filter.since && filter.since > recently ? filter.since : recently;
+    while (canFollow) {
       await pause(REFRESH_MS, signal);
-      const since = page.length === PAGE_SIZE ? page.at(-1)?.time : openedAt;
+      const since = page.length === PAGE_SIZE ? page.at(-1)?.time : earliest;
       const fresh = await readPage(tenant, { ...filter, since }, "", signal);
       const ids = new Set(fresh.map((each) => each.id));
       page = [...fresh, ...page.filter((each) => !ids.has(each.id))].slice(0, PAGE_SIZE);
       publish(page);
     }
   });
+  const nodes = useLoad("", nodesNote);
   const oldest = loaded.value?.length === PAGE_SIZE ? loaded.value.at(-1) : undefined;
-  const live = <LiveSwitch isLive={!isPaused} onChange={(isLive) => setFrozen(isLive ? undefined : loaded.value)} />;
+  const actions = loaded.value && (
+    <>
+      {canFollow && (
+        <LiveSwitch isLive={!isPaused} onChange={(isLive) => setFrozen(isLive ? undefined : loaded.value)} />
+      )}
+      <button type="button" disabled={isDownloading} onClick={() => setDownloading(true)}>
+        Download CSV
+      </button>
+    </>
+  );
+  const subject = isOne(params.subject) ? ` for ${params.subject}` : "";
+  const entity = isOne(params.entity) ? ` on ${params.entity}` : "";
   return (
-    <Card title="Decisions, the newest first" actions={isFirst && loaded.value && live}>
+    <Card title={`Decisions${subject}${entity}, the newest first`} actions={actions}>
+      {isDownloading && (
+        <Download
+          collect={(signal, progress) => decisionsFile(tenant, params, signal, progress)}
+          onEnd={() => setDownloading(false)}
+        />
+      )}
       <Await loaded={loaded}>
-        {(decisions) =>
-          decisions.length ? (
-            <Table
-              columns={["Time", "Result", "Subject", "Permission", "Entity", "Caller", "Took", "Explanation"]}
-              rows={decisions.map((each) => [
-                each.id,
-                <Time time={each.time} />,
-                <span title={each.error}>
-                  <Verdict can={each.can} />
-                </span>,
-                <code>{each.subject}</code>,
-                <code>{each.permission}</code>,
-                <code>{each.entity}</code>,
-                each.caller?.key_id || <Muted>anonymous</Muted>,
-                <Muted>{each.cached ? "cached" : durationText(Number(each.cost?.duration_us ?? 0) / 1e6)}</Muted>,
-                <a href={whyLink(tenant, each)}>Why?</a>,
-              ])}
-            />
-          ) : (
-            <Notice title="No decisions">
-              <p>
-                Checks that match appear here as they are logged. The settings under <code>decisions</code> choose which
-                ones are.
-              </p>
-            </Notice>
-          )
-        }
+        {(decisions) => (
+          <>
+            {nodes.value && <Note tone="warn" text={nodes.value} />}
+            {Boolean(nodes.error) && <Note tone="warn" text={NODES_UNKNOWN} />}
+            <Sampling tenant={tenant} params={params} shown={decisions} />
+            {decisions.length ? (
+              <DecisionTable tenant={tenant} params={params} decisions={decisions} />
+            ) : (
+              <Notice
+                title={`No ${pages.number > 1 ? "more " : ""}decisions${nodes.value === "" ? "" : " on this node"}`}
+              >
+                <p>
+                  {canFollow && "Checks that match appear here as they are logged. "}
+                  The settings under <code>decisions</code> say which checks are logged, and how many are kept.
+                </p>
+              </Notice>
+            )}
+          </>
+        )}
       </Await>
       <Pager pages={pages} next={oldest && `${oldest.time} ${oldest.id}`} />
     </Card>
   );
 }
 
+/** True for a filter that names one subject or entity, not a type. */
+const isOne = (filter = "") => /:./.test(filter);
+
+/** Has no column for a subject or an entity that the title names. */
+function DecisionTable({ tenant, params, decisions }: { tenant: string; params: Params; decisions: Decision[] }) {
+  const code = (text: string) => (
+    <code>
+      <Id text={text} />
+    </code>
+  );
+  const all: [name: string, cell: (decision: Decision) => preact.ComponentChildren][] = [
+    ["Time", ({ time }) => <Time time={time} />],
+    ["Result", ({ can }) => <Verdict can={can} />],
+    ["Subject", ({ subject }) => code(subject)],
+    [
+      "Permission",
+      ({ permission, error }) => (
+        <>
+          <code class="nowrap">{permission}</code>
+          {error && (
+            <div class="muted brief" title={error}>
+              <WithIds text={error.replace(/^ERROR_CODE_\w+: /, "")} />
+            </div>
+          )}
+        </>
+      ),
+    ],
+    ["Entity", ({ entity }) => code(entity)],
+    ["Caller", ({ caller }) => (caller?.key_id ? <Id text={caller.key_id} /> : <Muted>anonymous</Muted>)],
+    [
+      "Took",
+      ({ cached, cost }) => (
+        <span class="muted nowrap">{cached ? "cached" : durationText(Number(cost?.duration_us ?? 0) / 1e6)}</span>
+      ),
+    ],
+    [
+      "See",
+      (decision) => (
+        <a class="nowrap" href={whyLink(tenant, decision)}>
+          Why?
+        </a>
+      ),
+    ],
+  ];
+  const named = [isOne(params.subject) && "Subject", isOne(params.entity) && "Entity"];
+  const columns = all.filter(([name]) => !named.includes(name));
+  return (
+    <Table
+      columns={columns.map(([name]) => name)}
+      rows={decisions.map((each) => [each.id, ...columns.map(([, cell]) => cell(each))])}
+    />
+  );
+}
+
+/** Text between backticks is shown as code. */
+const Note = ({ text, tone = "" }: { text: string; tone?: string }) => (
+  <p class={`banner ${tone}`} role="note">
+    {text.split("`").map((part, index) => (index % 2 ? <code>{part}</code> : part))}
+  </p>
+);
+
+const NODES_UNKNOWN = "The state of the cluster could not be read, so other nodes may have logged more checks.";
+
+/** Says which nodes keep their checks in files of their own. Empty if this node can read the whole log. */
+async function nodesNote(signal: AbortSignal): Promise<string> {
+  const { distributed, decision_sink: sink, nodes } = await call<ClusterState>("cluster/describe", {}, signal);
+  if (!distributed || sink !== "file") return "";
+  const [own, ...others] = nodes.map((node) => `\`${node.address}\``);
+  const more = others.length > MAX_NODES_NAMED ? ` and ${others.length - MAX_NODES_NAMED} more` : "";
+  const names = others.length ? ` (${others.slice(0, MAX_NODES_NAMED).join(", ")}${more})` : "";
+  return (
+    `This list holds only the checks that were sent to this node, ${own}. Other nodes${names} log to their own files. ` +
+    "To search all checks at any node, set `decisions.sink: postgres`."
+  );
+}
+
+/** Says that only a sample is logged. The rate is that of a record, so without an allowed one it looks for another. */
+function Sampling({ tenant, params, shown }: { tenant: string; params: Params; shown: Decision[] }) {
+  const { result, permission } = params;
+  const lacksAllowed = (!result || result === "allowed") && !shown.some((each) => each.can === ALLOWED);
+  const others = useLoad(lacksAllowed, async (signal) =>
+    lacksAllowed ? newestDecisions(tenant, { can: ALLOWED, permission, limit: 1 }, signal) : undefined,
+  ).value;
+  const sentences =
+    others?.length === 0
+      ? ["Allowed checks may be missing: by default only 1 in 100 is logged (`decisions.sample_allowed`)."]
+      : [];
+  const sampled = [...shown, ...(others ?? [])].filter(({ sampling_rate: rate }) => rate > 0 && rate < 1);
+  for (const word of ["allowed", "denied"]) {
+    const found = sampled.filter((each) => (each.can === ALLOWED) === (word === "allowed"));
+    const rates = new Set(found.map((each) => numberText(1 / each.sampling_rate, 2)));
+    if (!rates.size) continue;
+    const share = `1 in ${[...rates].join(" or ")}`;
+    sentences.push(`Some ${word} checks may be missing: only ${share} is logged (\`decisions.sample_${word}\`).`);
+  }
+  return sentences.length ? <Note text={sentences.join(" ")} /> : null;
+}
+
+function filterOf(params: Params) {
+  const { subject, entity, permission, result } = params;
+  requireOption("result", RESULTS, result);
+  return {
+    subject: subject?.replace(/^([^:]+):$/, "$1"),
+    entity: entity?.replace(/^([^:]+):$/, "$1"),
+    permission,
+    can: { allowed: ALLOWED, denied: DENIED }[result ?? ""],
+    failed: result === "failed",
+    ...periodOf(params),
+  };
+}
+
 /** The newest page, or the one before a record that is given as its time and id. */
 async function readPage(tenant: string, filter: object, before: string, signal: AbortSignal): Promise<Decision[]> {
   const [until, lastId] = before ? before.split(" ") : [];
   // `until` is inclusive, and the up to 100 records of a bulk check may share a time.
-  const found = await newestDecisions(tenant, { ...filter, until, limit: PAGE_SIZE + (before ? 100 : 0) }, signal);
+  const found = await newestDecisions(
+    tenant,
+    { ...filter, ...(before && { until }), limit: PAGE_SIZE + (before ? 100 : 0) },
+    signal,
+  );
   const start = found.findIndex((each) => each.id === lastId) + 1;
   return found.slice(start, start + PAGE_SIZE);
 }
 
 export async function newestDecisions(tenant: string, query: object, signal: AbortSignal): Promise<Decision[]> {
-  const found = await collect<{ decision: Decision | null }>(tenantPath(tenant, "decisions"), query, signal);
+  const found = await collect<Logged>(tenantPath(tenant, "decisions"), query, signal);
   return found.flatMap((each) => each.decision ?? []).reverse();
 }
 
 export function whyLink(tenant: string, { id, subject, permission, entity, context }: Decision): string {
   const data = context?.data && Object.keys(context.data).length ? JSON.stringify(context.data) : "";
   return href("why", tenant, { subject, permission, entity, data, decision: id });
+}
+
+const CSV_COLUMNS: [name: string, cell: (decision: Decision) => string | undefined][] = [
+  ["time", (each) => each.time],
+  ["result", ({ can }) => ({ [ALLOWED]: "allowed", [DENIED]: "denied" })[can] ?? "failed"],
+  ["subject", (each) => each.subject],
+  ["permission", (each) => each.permission],
+  ["entity", (each) => each.entity],
+  ["decided_by", (each) => each.evidence.join("\n")],
+  ["error", (each) => each.error],
+  ["context", ({ context }) => (context ? JSON.stringify(context) : "")],
+  ["masked", (each) => String(each.masked)],
+  ["caller", (each) => each.caller?.key_id],
+  ["address", (each) => each.caller?.address],
+  ["node", (each) => each.node],
+  ["sampling_rate", (each) => String(each.sampling_rate)],
+  ["schema_version", (each) => each.schema_version],
+  ["request_id", (each) => each.request_id],
+  ["id", (each) => each.id],
+];
+
+/** The newest first. If other nodes may have more, the name says so, and the first row in a last column `note`. */
+async function decisionsFile(
+  tenant: string,
+  params: Params,
+  signal: AbortSignal,
+  progress: Progress,
+): Promise<CsvFile> {
+  const header = CSV_COLUMNS.map(([name]) => name);
+  const rows: string[][] = [];
+  for await (const found of stream<Logged>(tenantPath(tenant, "decisions"), filterOf(params), signal)) {
+    for (const { decision } of found) if (decision) rows.push(CSV_COLUMNS.map(([, cell]) => cell(decision) ?? ""));
+    progress(rows.length);
+  }
+  rows.reverse();
+  const note = (await nodesNote(signal).catch(() => NODES_UNKNOWN)).replaceAll("`", "");
+  if (note) {
+    if (!rows.length) rows.push(header.map(() => ""));
+    header.push("note");
+    for (const row of rows) row.push(row === rows[0] ? note : "");
+  }
+  const { entity = "", subject = "" } = params;
+  const name = csvName("decisions", note && "of one node", tenant, entity, subject, periodName(params));
+  return { name, rows: [header, ...rows] };
 }

@@ -1,24 +1,40 @@
 // The view "History": the changes of a tenant, with their authors.
 import { useState } from "preact/hooks";
 import { call, tenantPath } from "../api";
-import { entityText, refText } from "../format";
+import { csvName, entityText, refText } from "../format";
 import { pause, useFeed, usePages } from "../loading";
-import type { HistoryEntry, Paged } from "../messages";
-import { Choice, Field, Form } from "../parts/fields";
-import { By, Card, LiveSwitch, Pager, Table, Time } from "../parts/layout";
+import { type HistoryEntry, type Paged, SCHEDULE } from "../messages";
+import { type CsvFile, Download, type Progress } from "../parts/download";
+import { Choice, Field, Form, requireOption } from "../parts/fields";
+import { By, Card, FactCode, Id, LiveSwitch, Pager, Table, Time } from "../parts/layout";
+import { isOngoing, PeriodFields, periodName, periodOf } from "../parts/period";
 import { Await, Notice } from "../parts/states";
-import { go, href, type Route } from "../route";
-import { useSuggestions } from "../schema";
+import { go, href, type Params, type Route } from "../route";
+import { type Entities, useSuggestions } from "../schema";
 
 type HistoryPage = Paged & { entries: HistoryEntry[] };
 
 const PAGE_SIZE = 50;
+const CSV_PAGE_SIZE = 1000;
 const REFRESH_MS = 3000;
-const KINDS = ["Relationship", "Attribute", "Schema", "Bundle", "Tenant"];
+const KINDS: [string, string][] = [
+  ["", "Any"],
+  ["relationship", "Relationship"],
+  ["attribute", "Attribute"],
+  ["schema", "Schema"],
+  ["bundle", "Bundle"],
+  ["tenant", "Tenant"],
+  ["erasure", "Erasure"],
+];
+const OPERATIONS: [string, string][] = [
+  ["", "Any"],
+  ["write", "Written"],
+  ["delete", "Deleted"],
+];
 
 export function History(route: Route) {
   const { tenant, params } = route;
-  const { refs, version } = useSuggestions(tenant);
+  const { refs, entities, version } = useSuggestions(tenant);
   return (
     <>
       <Form params={params} action="Filter" onSubmit={(values) => go("history", tenant, values)}>
@@ -27,74 +43,69 @@ export function History(route: Route) {
             <Field label="Involving" placeholder="type:id" suggest={refs} version={version} {...bind("involving")} />
             <Field label="Relation or attribute" {...bind("relation")} />
             <Field label="Caller" placeholder="name of a key" {...bind("caller")} />
-            <Choice
-              label="Kind"
-              options={[["", "Any"], ...KINDS.map((kind): [string, string] => [kind.toLowerCase(), kind])]}
-              {...bind("kind")}
-            />
-            <Choice
-              label="Change"
-              options={[
-                ["", "Any"],
-                ["write", "Written"],
-                ["delete", "Deleted"],
-              ]}
-              {...bind("operation")}
-            />
+            <Choice label="Kind" options={KINDS} {...bind("kind")} />
+            <Choice label="Change" options={OPERATIONS} {...bind("operation")} />
+            <PeriodFields bind={bind} />
           </>
         )}
       </Form>
-      <ChangeList key={JSON.stringify(route)} {...route} />
+      <ChangeList key={JSON.stringify(route)} {...route} entities={entities} />
     </>
   );
 }
 
-function ChangeList({ tenant, params }: Route) {
+function ChangeList({ tenant, params, entities }: Route & { entities: Entities }) {
   const pages = usePages();
   const [frozen, setFrozen] = useState<HistoryPage>();
-  const isFirst = pages.number === 1;
-  const isPaused = isFirst && frozen !== undefined;
+  const [isDownloading, setDownloading] = useState(false);
+  const canFollow = pages.number === 1 && isOngoing(params);
+  const isPaused = canFollow && frozen !== undefined;
   const loaded = useFeed<HistoryPage>([pages.token, isPaused], async (publish, signal) => {
     if (isPaused) return publish(frozen);
-    const { involving, relation, caller, kind, operation } = params;
-    const body = {
-      ...{ involving, relation, caller },
-      kinds: kind ? [`HISTORY_KIND_${kind.toUpperCase()}`] : [],
-      operation: operation && `HISTORY_OPERATION_${operation.toUpperCase()}`,
-      page_size: PAGE_SIZE,
-      continuous_token: pages.token,
-    };
     do {
-      publish(await call<HistoryPage>(tenantPath(tenant, "history"), body, signal));
+      publish(await readPage(tenant, params, pages.token, PAGE_SIZE, signal));
       await pause(REFRESH_MS, signal);
-    } while (isFirst);
+    } while (canFollow);
   });
-  const live = <LiveSwitch isLive={!isPaused} onChange={(isLive) => setFrozen(isLive ? undefined : loaded.value)} />;
+  const actions = loaded.value && (
+    <>
+      {canFollow && (
+        <LiveSwitch isLive={!isPaused} onChange={(isLive) => setFrozen(isLive ? undefined : loaded.value)} />
+      )}
+      <button type="button" disabled={isDownloading} onClick={() => setDownloading(true)}>
+        Download CSV
+      </button>
+    </>
+  );
+  const { involving } = params;
   return (
-    <Card title="Changes, the newest first" actions={isFirst && loaded.value && live}>
+    <Card title={`Changes${involving ? ` involving ${involving}` : ""}, the newest first`} actions={actions}>
+      {isDownloading && (
+        <Download
+          collect={(signal, progress) => historyFile(tenant, params, signal, progress)}
+          onEnd={() => setDownloading(false)}
+        />
+      )}
       <Await loaded={loaded}>
         {({ entries, continuous_token: next }) =>
           entries.length ? (
             <Table
-              columns={["Time", "Change", "Item", "By", "Explanation"]}
+              columns={["Time", "Change", "Item", "By", "See"]}
               rows={entries.map((entry) => [
                 entry.id,
                 <Time time={entry.time} />,
-                entry.operation.endsWith("DELETE") ? (
-                  <span class="badge bad">Deleted</span>
-                ) : (
-                  <span class="badge good">Written</span>
-                ),
-                <Item entry={entry} />,
+                <Change entry={entry} />,
+                <Item entry={entry} named={involving} />,
                 <By author={entry.author} />,
-                <Link tenant={tenant} entry={entry} />,
+                link(tenant, entry, entities),
               ])}
             />
           ) : (
             <Notice title={next ? "No match in this part of the history" : "No changes"}>
               <p>
-                {next ? "The next page searches further back." : "Changes that match appear here as they are made."}{" "}
-                They are kept for <code>database.history.retention</code>.
+                {next && "The next page searches further back. "}
+                {!next && canFollow && "Changes that match appear here as they are made. "}
+                The setting <code>database.history.retention</code> says how long changes are kept.
               </p>
             </Notice>
           )
@@ -105,30 +116,128 @@ function ChangeList({ tenant, params }: Route) {
   );
 }
 
-function Item({ entry }: { entry: HistoryEntry }) {
-  const { tuple, attribute, kind, item, starts_at: start, ends_at: end } = entry;
+async function readPage(tenant: string, params: Params, token: string, size: number, signal: AbortSignal) {
+  const { involving, relation, caller, kind, operation } = params;
+  requireOption("kind", KINDS, kind);
+  requireOption("change", OPERATIONS, operation);
+  const body = {
+    ...{ involving, relation, caller },
+    ...periodOf(params),
+    kinds: kind ? [`HISTORY_KIND_${kind.toUpperCase()}`] : [],
+    operation: operation ? `HISTORY_OPERATION_${operation.toUpperCase()}` : undefined,
+    page_size: size,
+    continuous_token: token,
+  };
+  return call<HistoryPage>(tenantPath(tenant, "history"), body, signal);
+}
+
+/** The last word of a value such as HISTORY_KIND_SCHEMA. One that the node does not know either arrives as a number. */
+const wordOf = (value: string) =>
+  String(value)
+    .replace(/^HISTORY_[A-Z]+_/, "")
+    .toLowerCase();
+
+function Change({ entry: { kind, operation, author } }: { entry: HistoryEntry }) {
+  const isScheduled = author?.caller === SCHEDULE;
+  if (wordOf(kind) === "erasure") return <span class="badge bad">Erased</span>;
+  if (wordOf(operation) === "delete") return <span class="badge bad">{isScheduled ? "Ended" : "Deleted"}</span>;
+  if (wordOf(operation) === "write") return <span class="badge good">{isScheduled ? "Started" : "Written"}</span>;
+  return <span class="badge">{wordOf(operation)}</span>;
+}
+
+function Item({ entry, named }: { entry: HistoryEntry; named?: string }) {
+  const { tuple, attribute, item, starts_at: start, ends_at: end } = entry;
+  const kind = wordOf(entry.kind);
+  if (kind === "erasure") return <>{`${/^[aeio]/i.test(item) ? "An" : "A"} ${item} was erased`}</>;
+  if (!tuple && !attribute) {
+    return (
+      <>
+        {KINDS.find(([name]) => name === kind)?.[1] ?? `Item of the kind ${kind}:`}{" "}
+        <code>
+          <Id text={item} />
+        </code>
+      </>
+    );
+  }
   return (
     <>
-      {!tuple && !attribute && `${KINDS.find((each) => kind.endsWith(each.toUpperCase())) ?? ""} `}
-      <code>{item}</code>
-      {start && (
+      <FactCode fact={entry} named={named} />
+      {(start || end) && (
         <div class="muted">
-          from <Time time={start} />
-        </div>
-      )}
-      {end && (
-        <div class="muted">
-          until <Time time={end} />
+          {start && ["from ", <Time time={start} />, " "]}
+          {end && ["until ", <Time time={end} />]}
         </div>
       )}
     </>
   );
 }
 
-function Link({ tenant, entry: { tuple, attribute, kind, item } }: { tenant: string; entry: HistoryEntry }) {
-  if (kind.endsWith("SCHEMA")) return <a href={href("schema", tenant, { version: item, tab: "changes" })}>Changes</a>;
-  if (attribute) return <a href={href("why", tenant, { entity: entityText(attribute.entity) })}>Why?</a>;
-  if (!tuple) return null;
-  const check = { subject: refText(tuple.subject), permission: tuple.relation, entity: entityText(tuple.entity) };
-  return <a href={href("why", tenant, check)}>Why?</a>;
+/** A link to the complete question that is closest to an entry, if there is one. */
+function link(tenant: string, { tuple, attribute, kind, item }: HistoryEntry, entities: Entities) {
+  const to = (text: string, view: string, params: Params) => (
+    <a class="nowrap" href={href(view, tenant, params)}>
+      {text}
+    </a>
+  );
+  if (tuple) {
+    const question = { entity: entityText(tuple.entity), permission: tuple.relation };
+    if (tuple.subject.id === "*") return to("Access", "access", { ...question, type: tuple.subject.type });
+    return to("Why?", "why", { ...question, subject: refText(tuple.subject) });
+  }
+  if (attribute) {
+    const entity = entityText(attribute.entity);
+    const permission = permissionReading(entities, attribute.entity.type, attribute.attribute);
+    if (permission) return to("Access", "access", { entity, permission, type: likelySubjectType(entities) });
+    return to("Values", "history", { involving: entity, relation: attribute.attribute });
+  }
+  return wordOf(kind) === "schema" ? to("Changes", "schema", { version: item, tab: "changes" }) : null;
+}
+
+/** The first permission of a type that reads an attribute, directly or as the argument of a rule. */
+function permissionReading(entities: Entities, type: string, attribute: string): string | undefined {
+  const reads = (part: unknown): boolean =>
+    typeof part === "object" &&
+    Object.entries(part ?? {}).some(([key, value]) =>
+      key === "computed_attribute" ? value?.name === attribute : reads(value),
+    );
+  const permissions = entities.get(type)?.permissions ?? {};
+  return Object.keys(permissions)
+    .sort()
+    .find((name) => reads(permissions[name]));
+}
+
+/** `user`, or else a type without relations of its own, as those of people and services usually are. */
+function likelySubjectType(entities: Entities): string | undefined {
+  const types = [...entities.keys()];
+  if (entities.has("user")) return "user";
+  return types.find((type) => !Object.keys(entities.get(type)?.relations ?? {}).length) ?? types[0];
+}
+
+const CSV_COLUMNS: [name: string, cell: (entry: HistoryEntry) => string | null | undefined][] = [
+  ["time", (entry) => entry.time],
+  ["operation", (entry) => wordOf(entry.operation)],
+  ["kind", (entry) => wordOf(entry.kind)],
+  ["item", (entry) => entry.item],
+  ["entity", ({ tuple, attribute }) => (tuple ? entityText(tuple.entity) : attribute && entityText(attribute.entity))],
+  ["relation", ({ tuple, attribute }) => tuple?.relation ?? attribute?.attribute],
+  ["subject", ({ tuple }) => tuple && refText(tuple.subject)],
+  ["starts_at", (entry) => entry.starts_at],
+  ["ends_at", (entry) => entry.ends_at],
+  ["caller", ({ author }) => author?.caller],
+  ["bundle", ({ author }) => author?.bundle],
+  ["reason", ({ author }) => author?.reason],
+  ["request_id", ({ author }) => author?.request_id],
+  ["id", (entry) => entry.id],
+];
+
+async function historyFile(tenant: string, params: Params, signal: AbortSignal, progress: Progress): Promise<CsvFile> {
+  const rows = [CSV_COLUMNS.map(([name]) => name)];
+  let token = "";
+  do {
+    const page = await readPage(tenant, params, token, CSV_PAGE_SIZE, signal);
+    rows.push(...page.entries.map((entry) => CSV_COLUMNS.map(([, cell]) => cell(entry) ?? "")));
+    progress(rows.length - 1);
+    token = page.continuous_token;
+  } while (token);
+  return { name: csvName("history", tenant, params.involving ?? "", periodName(params)), rows };
 }
