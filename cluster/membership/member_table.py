@@ -16,6 +16,9 @@ While the backend can't be reached, timeouts don't remove members: a node that h
 peers too, and would come back with a ring of its own and a cold cache. What nodes say about themselves still counts.
 Questions owned by a dead member are answered by the node that was asked, so this costs cache hits and never an answer.
 
+For people, the table also names the nodes that are absent: listed but no members, or gone without saying that they
+leave. Most backends stop listing a node that has crashed, so such a node is remembered for an hour.
+
 This module does no I/O and takes the time as an argument. ``member_tracker.py`` probes nodes and publishes the members.
 """
 
@@ -23,6 +26,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass
+from typing import NamedTuple
 
 from ringward.cluster.hashring.ring import LARGEST_WEIGHT
 from ringward.cluster.member import Member
@@ -44,6 +48,14 @@ _RENEWAL_S = 60.0  # for all other members, a quarter more or less; costs that m
 _TIMEOUTS = 3  # in a row, after which a listed member leaves
 _STAY_S = 60.0  # a member that leaves earlier is flapping
 _KEPT_OUT_S, _KEPT_OUT_AT_MOST_S = 10.0, 120.0  # for how long, from the second time in a row, doubled each time
+_VANISHED_S = 3600.0  # for how long a member that is gone without leaving, and no longer listed, counts as absent
+
+
+class Absence(NamedTuple):
+    """A node outside the ring. member: as it last described itself, else as listed. reason: empty if it answers."""
+
+    member: Member
+    reason: str
 
 
 @dataclass(frozen=True, slots=True)
@@ -69,6 +81,7 @@ class MemberTable:
         self._me = me
         self._chance = chance
         self._nodes: dict[str, _Node] = {}
+        self._vanished: dict[str, tuple[Member, float]] = {}  # with the time of the first timeout
         self._members = frozenset({me.member})
         self._published = self._members
         self._change: _Change | None = None
@@ -91,6 +104,25 @@ class MemberTable:
         """True if the backend has listed its nodes, each was probed, and the resulting members are published."""
         is_probed = all(node.was_probed for node in self._nodes.values())
         return self._has_view and is_probed and self._decided() == self._members
+
+    def absent(self, now_s: float) -> Mapping[str, Absence]:
+        """The nodes that are expected in the ring and are neither in it nor refused, each once, by address."""
+        found = {
+            member.address: Absence(member, f"no answer for {_duration(now_s - at_s)}; it did not leave the cluster")
+            for member, at_s in self._vanished.values()
+            if now_s < at_s + _VANISHED_S
+        }
+        for node in self._nodes.values():
+            if node.listed is None or not node.was_probed:
+                continue
+            member = node.described or node.listed
+            if node.refusal or not node.timeouts:
+                found.pop(member.address, None)
+            if not node.refusal:
+                found.setdefault(member.address, Absence(member, node.silence))
+        for member in (*self._members, self._me.member):
+            found.pop(member.address, None)
+        return found
 
     def listed(self, view: Iterable[Member], now_s: float) -> None:
         """The backend lists these members, and can be reached again if it was lost."""
@@ -119,12 +151,19 @@ class MemberTable:
             return
         node.timeouts, node.refusal = 0, ""
         self._answered_at_s = now_s
-        if objection := self._objection(info):
+        objection = self._objection(info)
+        if not objection:
+            node.described, node.has_left = (
+                info.member,
+                info.state is NodeState.LEAVING or probed_at_s <= node.left_at_s,
+            )
+            self._vanished.pop(info.member.address, None)
+        if objection:
             self._refuse(node, objection, now_s)
         elif info.member.address == self._me.member.address:  # the backend lists this node under another name
             node.leave(now_s)
             node.probe_by(now_s + _REFUSED_S)
-        elif info.state is NodeState.LEAVING or probed_at_s <= node.left_at_s:
+        elif node.has_left:
             node.leave(now_s)
             node.probe_by(now_s + _LEAVING_S)
         elif info.state is NodeState.JOINING:
@@ -157,15 +196,17 @@ class MemberTable:
         if node.member is None:
             return
         if self._is_dead(node):
+            self._vanished[node.address] = node.member, node.first_timeout_at_s
             node.leave(now_s)
         elif node.listed is not None and not self._is_backend_lost:
             self._probe_another(now_s)
 
     def left(self, address: str, now_s: float) -> None:
         """A member has said that it leaves. This is published at once, and outweighs an answer to an earlier probe."""
+        self._vanished.pop(address, None)
         for listed_as, node in self._nodes.items():
             if address in {listed_as, node.address}:
-                node.left_at_s = now_s
+                node.left_at_s, node.has_left = now_s, True
                 node.leave(now_s)
                 node.probe_by(now_s + _LEAVING_S)
         if address != self._me.member.address:
@@ -249,6 +290,7 @@ class MemberTable:
         for address, node in tuple(self._nodes.items()):
             if node.is_unused and now_s >= node.remembered_until_s:
                 del self._nodes[address]
+        self._vanished = {address: one for address, one in self._vanished.items() if now_s < one[1] + _VANISHED_S}
 
     def _settle(self, now_s: float) -> None:
         """Take over the members decided on, once no other change has followed for long enough."""
@@ -284,10 +326,13 @@ class _Node:
 
     listed: as the backend has it; None if it is not listed. member: as its node info has it, while it is a member.
     probe_at_s: when to probe it next, after the probe in progress if there is one. probed_at_s: when that began.
+    described: as its last node info had it. has_left: the last that it said was that it leaves.
     """
 
     listed: Member | None = None
     member: Member | None = None
+    described: Member | None = None
+    has_left: bool = False
     probe_at_s: float | None = None
     probed_at_s: float | None = None
     was_probed: bool = False
@@ -304,6 +349,13 @@ class _Node:
     def address(self) -> str:
         """Its address as a member; empty while it is none."""
         return self.member.address if self.member else ""
+
+    @property
+    def silence(self) -> str:
+        """Why a listed node is unreachable; empty if it answers."""
+        if not self.timeouts:
+            return ""
+        return "it left the cluster, but is still listed" if self.has_left else "it is listed, but does not answer"
 
     @property
     def is_unused(self) -> bool:
@@ -358,3 +410,7 @@ class _Change:
     @property
     def effective_at_s(self) -> float:
         return min(self.decided_at_s + _SETTLE_S, self.began_at_s + _SETTLE_AT_MOST_S)
+
+
+def _duration(seconds: float) -> str:
+    return f"{seconds:.0f} s" if seconds < 120 else f"{seconds // 60:.0f} min"

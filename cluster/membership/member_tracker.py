@@ -18,7 +18,7 @@ from ringward.cluster.hashring.ring import Ring
 from ringward.cluster.invoker.results import NoAnswer
 from ringward.cluster.member import Member, MembershipCounts
 from ringward.cluster.membership.base import Membership
-from ringward.cluster.membership.member_table import MemberTable
+from ringward.cluster.membership.member_table import Absence, MemberTable
 from ringward.cluster.peers.node_info import NodeInfo, PeerRefused
 from ringward.model.backoff import Backoff
 from ringward.model.errors import AuthzError
@@ -77,6 +77,11 @@ class MemberTracker:
     def refused(self) -> Mapping[str, str]:
         """Listed addresses that answer and are kept out, with the reason."""
         return self._table.refused
+
+    @property
+    def absent(self) -> Mapping[str, Absence]:
+        """See ``MemberTable.absent``."""
+        return self._table.absent(_now_s())
 
     @property
     def counts(self) -> MembershipCounts:

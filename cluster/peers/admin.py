@@ -72,10 +72,11 @@ class NodeReport:
 
 @dataclass(frozen=True, slots=True)
 class UnreachableNode:
-    """A node that has given no report, and why."""
+    """A node that has given no report, and why. zone: as it was last known."""
 
     address: str
     reason: str
+    zone: str = ""
 
 
 @dataclass(frozen=True, slots=True)
@@ -109,7 +110,7 @@ class ClusterAdmin(Protocol):
     async def describe(
         self, *, with_others: bool, tenants: Sequence[str] = ()
     ) -> Sequence[NodeReport | UnreachableNode]:
-        """Reports of this node and, if wanted, of the other members, in order of address.
+        """Reports of this node and, if wanted, of the other members and the absent nodes, in order of address.
 
         tenants: ids and prefixes of those that the reports may name.
         """
@@ -202,7 +203,7 @@ def reports_to_proto(found: Iterable[NodeReport | UnreachableNode]) -> pb.Descri
     response = pb.DescribeResponse()
     for one in found:
         if isinstance(one, UnreachableNode):
-            response.silences.add(address=one.address, reason=one.reason)
+            response.silences.add(address=one.address, reason=one.reason, zone=one.zone)
         else:
             response.descriptions.append(_report_to_proto(one))
     return response
@@ -211,7 +212,7 @@ def reports_to_proto(found: Iterable[NodeReport | UnreachableNode]) -> pb.Descri
 def reports_from_proto(response: pb.DescribeResponse) -> Sequence[NodeReport | UnreachableNode]:
     """The reports, first of the node that was called, the others in order of address. Raises ValueError for none."""
     first, *others = map(_report_from_proto, response.descriptions)
-    silences = [UnreachableNode(silence.address, silence.reason) for silence in response.silences]
+    silences = [UnreachableNode(silence.address, silence.reason, silence.zone) for silence in response.silences]
     found: list[NodeReport | UnreachableNode] = [*others, *silences]
     return [first, *sorted(found, key=lambda one: one.address)]
 

@@ -59,6 +59,7 @@ SERVICE = pb.DESCRIPTOR.services_by_name["Peer"].full_name
 FORWARD = f"/{SERVICE}/Forward"
 CARD = f"/{SERVICE}/Card"
 WARM = f"/{SERVICE}/Warm"
+LEAVE = f"/{SERVICE}/Leave"
 DESCRIBE = f"/{SERVICE}/Describe"
 OWNER = f"/{SERVICE}/Owner"
 DRAIN = f"/{SERVICE}/Drain"

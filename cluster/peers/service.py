@@ -21,6 +21,7 @@ from ringward.cluster.peers.handshake import Handshake, HandshakeResult, UsedPro
 from ringward.cluster.peers.node_info import (
     CARD,
     FORWARD,
+    LEAVE,
     SERVICE,
     WARM,
     NodeInfo,
@@ -39,7 +40,7 @@ from ringward.transport.health import CHECK_HEALTH, WATCH_HEALTH, HealthService
 
 log = structlog.get_logger(__name__)
 
-_BY_OWN_ADDRESS = frozenset({FORWARD, WARM})  # by the other methods nodes and people learn the address
+_BY_OWN_ADDRESS = frozenset({FORWARD, WARM, LEAVE})  # by the other methods nodes and people learn the address
 _QUESTIONS_PER_MESSAGE = 100  # to a node that joins; some 10 kB
 _REMEMBERED_S = 60.0
 _MOST_REFUSED = 64  # callers with ever new addresses fill no log
@@ -95,6 +96,7 @@ class PeerService:
             _method(FORWARD, self._answer_stream, MethodKind.BIDI_STREAMING),
             _method(CARD, self._send_info),
             _method(WARM, self._send_hot_entries),
+            _method(LEAVE, self._note_leave),
             *(_method(name, partial(self._answer_unary, name, answer)) for name, answer in unary.items()),
             _method(CHECK_HEALTH, self._health.check, MethodKind.UNARY, max_message_bytes=SMALL_MESSAGE_BYTES),
             _method(WATCH_HEALTH, self._watch_health, max_message_bytes=SMALL_MESSAGE_BYTES),
@@ -145,6 +147,10 @@ class PeerService:
             part = map(hot_question_to_proto, entries[start : start + _QUESTIONS_PER_MESSAGE])
             await call.send(pb.WarmAnswers(answers=part).SerializeToString())
         log.info("gave answers to a node that joins", peer=joining.address, answers=len(entries))
+
+    async def _note_leave(self, call: Call) -> None:
+        self._peer_leaves((await self._verify(call, LEAVE)).address)
+        await call.send(pb.LeaveResponse().SerializeToString())
 
     async def _answer_unary(self, method: str, answer: Callable[[bytes], Awaitable[bytes]], call: Call) -> None:
         await self._verify(call, method)

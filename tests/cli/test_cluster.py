@@ -251,6 +251,23 @@ def test_a_node_that_stands_still_is_shown_as_giving_no_answer(database: str, tm
 
 
 @pytest.mark.extended
+def test_a_killed_node_is_shown_after_it_has_left_the_ring(database: str, tmp_path: Path) -> None:
+    with three_nodes(database, tmp_path) as nodes:
+        nodes.settle()
+        killed = nodes.running[2]
+        killed.process.kill()
+        end_s = time.monotonic() + PATIENCE_S
+        while len((view := nodes.known("members"))["members"]) == 3:
+            assert time.monotonic() < end_s
+            asyncio.run(_use(nodes))  # failed forwarding has the node probed
+        (absent,) = view["absent"]
+        assert (absent["address"], absent["zone"], absent["state"]) == (killed.peer, "west", None)
+        assert "did not leave the cluster" in absent["silence"]
+        assert nodes.told("members").splitlines()[3].split() == [killed.peer, "west", "-", "-", "-", "no", "answer"]
+        assert [node["address"] for node in nodes.known("status") if "silence" in node] == [killed.peer]
+
+
+@pytest.mark.extended
 def test_a_drained_node_ends_in_good_order_while_calls_to_the_others_go_on(database: str, tmp_path: Path) -> None:
     with three_nodes(database, tmp_path, "--server-drain-delay=500ms") as nodes:
         nodes.settle()

@@ -9,7 +9,7 @@ from contextlib import contextmanager
 from pathlib import Path
 from typing import IO, Any
 
-from ringward.cluster.peers.admin import NodeReport, RemoteClusterAdmin
+from ringward.cluster.peers.admin import NodeReport, RemoteClusterAdmin, UnreachableNode
 from ringward.cluster.peers.handshake import ClusterKey
 from tests.support.cables import Cables
 from tests.support.eventually import eventually
@@ -111,10 +111,14 @@ class ClusterNode(OwnProcess):
 
     async def report(self) -> NodeReport:
         """Its state and counts, as ``ringward cluster status`` reads them."""
-        async with calling("test:1", ClusterKey(self._key)) as client:
-            (found,) = await RemoteClusterAdmin(client, f"127.0.0.1:{self.peer_port}").describe(with_others=False)
+        (found,) = await self.reports(with_others=False)
         assert isinstance(found, NodeReport)
         return found
+
+    async def reports(self, *, with_others: bool) -> Sequence[NodeReport | UnreachableNode]:
+        """Its own report and, if wanted, what it learns of the other nodes."""
+        async with calling("test:1", ClusterKey(self._key)) as client:
+            return await RemoteClusterAdmin(client, f"127.0.0.1:{self.peer_port}").describe(with_others=with_others)
 
     async def tells(self, event: str, **values: object) -> dict[str, Any]:
         """An event with such values, once it has been logged since the last start."""

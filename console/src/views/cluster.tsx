@@ -34,9 +34,12 @@ function Overview({ now, earlier }: { now: ClusterState; earlier?: ClusterState 
   const all = total([...byNode.values()]);
   const healthy = nodes.filter((node) => statusOf(node) === "serving").length;
   const rings = now.zonal ? [...new Set(nodes.filter((node) => node.share).map((node) => node.zone))] : [undefined];
-  const colour = (node: ClusterNode) => `colour-${nodes.indexOf(node) % COLOURS}`;
+  const colour = (node: ClusterNode) =>
+    node.load || !node.problem ? `colour-${nodes.indexOf(node) % COLOURS}` : "colour-down";
+  const down = nodes.filter((node) => node.state === "unreachable");
+  const tone = healthy === nodes.length ? "good" : nodes.some((node) => node.problem) ? "bad" : "warn";
   const figures = [
-    ["Nodes serving", `${healthy} of ${nodes.length}`],
+    ["Nodes serving", `${healthy} of ${nodes.length}`, tone],
     ["Requests per second", rateText(all)],
     ["Median latency", latencyText(all, 0.5)],
     ["99th percentile", latencyText(all, 0.99)],
@@ -44,9 +47,17 @@ function Overview({ now, earlier }: { now: ClusterState; earlier?: ClusterState 
   ];
   return (
     <>
+      {down.length > 0 && (
+        <p class="banner bad" role="alert">
+          <strong>
+            {countText(down.length, "node")} {down.length === 1 ? "is" : "are"} unreachable.
+          </strong>{" "}
+          The figures are those of the nodes that answer.
+        </p>
+      )}
       <dl class="figures">
-        {figures.map(([name, value]) => (
-          <div key={name} class="card">
+        {figures.map(([name, value, shade = ""]) => (
+          <div key={name} class={`card ${shade}`}>
             <dt>{name}</dt>
             <dd>{value}</dd>
           </div>
@@ -83,7 +94,7 @@ function Overview({ now, earlier }: { now: ClusterState; earlier?: ClusterState 
                 </span>
                 <div class="muted">{node.problem}</div>
               </>,
-              percentText(node.share),
+              node.share ? percentText(node.share) : "–",
               rateText(byNode.get(node.address)),
               latencyText(byNode.get(node.address), 0.99),
               hitText(byNode.get(node.address)),

@@ -330,12 +330,22 @@ class PeerState(_message.Message):
     def __init__(self, address: _Optional[str] = ..., is_connected: _Optional[bool] = ..., breaker: _Optional[str] = ..., in_flight: _Optional[int] = ..., asked: _Optional[int] = ..., answered: _Optional[int] = ..., failed: _Optional[int] = ..., protocol: _Optional[int] = ..., trouble: _Optional[str] = ...) -> None: ...
 
 class Silence(_message.Message):
-    __slots__ = ("address", "reason")
+    __slots__ = ("address", "reason", "zone")
     ADDRESS_FIELD_NUMBER: _ClassVar[int]
     REASON_FIELD_NUMBER: _ClassVar[int]
+    ZONE_FIELD_NUMBER: _ClassVar[int]
     address: str
     reason: str
-    def __init__(self, address: _Optional[str] = ..., reason: _Optional[str] = ...) -> None: ...
+    zone: str
+    def __init__(self, address: _Optional[str] = ..., reason: _Optional[str] = ..., zone: _Optional[str] = ...) -> None: ...
+
+class LeaveRequest(_message.Message):
+    __slots__ = ()
+    def __init__(self) -> None: ...
+
+class LeaveResponse(_message.Message):
+    __slots__ = ()
+    def __init__(self) -> None: ...
 
 class OwnerRequest(_message.Message):
     __slots__ = ("tenant", "schema_version", "question")

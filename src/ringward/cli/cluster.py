@@ -99,7 +99,7 @@ def cluster() -> None:
 
 @cluster.command(cls=ClusterCommand, short_help="Who is in the ring, and with which share of the keys.")
 def members(output: str, **given: Any) -> None:
-    """Show who is in the ring, with which share of the keys, and who is kept out and why."""
+    """Show who is in the ring, with which share of the keys, and who is missing or kept out, and why."""
     found = _asked(given, lambda node: node.describe(with_others=True))
     if output == "json":
         say_json(members_json(found))

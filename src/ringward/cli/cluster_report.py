@@ -18,10 +18,11 @@ _NO_ANSWER = "no answer"
 
 
 def members_table(found: Found) -> TextTable:
-    """One row for each member of the ring."""
+    """One row for each member of the ring, then one for each node that is missing from it."""
     states, places = _states(found), _asked(found).places
     rows = [(*_member(place), _percent(place.share_ratio), states[place.member.address]) for place in places]
-    poor = [number for number, place in enumerate(places) if place.member.address in _silences(found)]
+    rows += [(address, zone or _NOTHING, *[_NOTHING] * 3, states[address]) for address, zone in _absent(found).items()]
+    poor = [number for number, row in enumerate(rows) if row[0] in _silences(found)]
     heading = ("ADDRESS", "ZONE", "WEIGHT", "RELEASE", "SHARE", "STATE")
     return TextTable(heading, rows, numbers=frozenset({2, 4}), poor=frozenset(poor))
 
@@ -59,6 +60,15 @@ def members_json(found: Found) -> object:
     return {
         "asked": _asked(found).address,
         "members": members,
+        "absent": [
+            {
+                "address": address,
+                "zone": zone,
+                "state": described[address].card.state.value if address in described else None,
+                "silence": silences.get(address),
+            }
+            for address, zone in _absent(found).items()
+        ],
         "refused": [
             {"address": address, "by": one.address, "reason": reason}
             for one in described.values()
@@ -184,6 +194,13 @@ def _descriptions(found: Found) -> list[NodeReport]:
 
 def _silences(found: Found) -> Mapping[str, str]:
     return {one.address: one.reason for one in found if isinstance(one, UnreachableNode)}
+
+
+def _absent(found: Found) -> Mapping[str, str]:
+    """The zone of each node that is expected in the ring and is not in it."""
+    members = {place.member.address for place in _asked(found).places}
+    zones = {one.address: one.card.member.zone if isinstance(one, NodeReport) else one.zone for one in found}
+    return {address: zone for address, zone in zones.items() if address not in members}
 
 
 def _states(found: Found) -> Mapping[str, str]:

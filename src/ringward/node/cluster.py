@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 import socket
 from collections.abc import AsyncIterator, Callable
-from contextlib import asynccontextmanager
+from contextlib import asynccontextmanager, suppress
 from dataclasses import replace
 from functools import partial
 from typing import TYPE_CHECKING
@@ -28,7 +28,7 @@ from ringward.cluster.membership.member_tracker import MemberTracker
 from ringward.cluster.peers.admin import NodeCounts
 from ringward.cluster.peers.client import PeerClient
 from ringward.cluster.peers.handshake import ClusterKey, Handshake
-from ringward.cluster.peers.node_info import PROTOCOLS, NodeInfo, NodeState
+from ringward.cluster.peers.node_info import LEAVE, PROTOCOLS, NodeInfo, NodeState
 from ringward.cluster.peers.peers import Peers
 from ringward.cluster.peers.service import PeerService
 from ringward.cluster.peers.settings import PeerSettings
@@ -54,6 +54,7 @@ _OUTSIDE = (
     ("2001:db8::1", socket.AF_INET6),
 )  # for documentation
 _MOST_TAKEN_OVER = 20_000  # hot questions, of all owners together
+_LEAVING_S = 1.0  # for telling the other members
 _MOST_TENANTS = 2_000  # that are considered for a node that joins
 
 
@@ -158,6 +159,7 @@ class Cluster:
                     yield
                 finally:
                     self.leave()
+                    await self._confirm_leave()
         finally:
             self._service.leave()
             await self._listener.close(self._settings.grace_s)
@@ -171,6 +173,18 @@ class Cluster:
         self._service.announce_leave()
         self.member_tracker.leave()
         log.info("leaving the cluster", address=self.address)
+
+    async def _confirm_leave(self) -> None:
+        """Tell every member that this node leaves. One that has no stream to it would take its end for a crash."""
+
+        async def tell(address: str) -> None:
+            with suppress(NoAnswer):  # also from a release without this call
+                await self._peer_client.request(address, LEAVE, b"")
+
+        others = [member.address for member in self.member_tracker.members if member.address != self.address]
+        with suppress(TimeoutError):
+            async with asyncio.timeout(_LEAVING_S):
+                await all_results(map(tell, others))
 
     async def _join(self) -> None:
         """Wait, but not for ever, until it is known who is there; then serve."""

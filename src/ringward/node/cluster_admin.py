@@ -10,6 +10,7 @@ import structlog
 from ringward.cluster.invoker.placement import Placement
 from ringward.cluster.invoker.results import NoAnswer
 from ringward.cluster.invoker.snapshot_resolver import SnapshotResolver
+from ringward.cluster.membership.member_table import Absence
 from ringward.cluster.membership.member_tracker import MemberTracker
 from ringward.cluster.peers.admin import (
     KeyOwners,
@@ -70,11 +71,13 @@ class NodeClusterAdmin:
         self, *, with_others: bool, tenants: Sequence[str] = ()
     ) -> Sequence[NodeReport | UnreachableNode]:
         """As the port promises."""
-        others = self._others() if with_others else []
-        places = await asyncio.to_thread(places_of, self._member_tracker.members, is_zonal=self._is_zonal)
+        members, me = self._member_tracker.members, self._card().member
+        others = {member.address: Absence(member, "") for member in members if member.address != me.address}
+        others = {**self._member_tracker.absent, **others} if with_others else {}
+        places = await asyncio.to_thread(places_of, members, is_zonal=self._is_zonal)
         room = asyncio.Semaphore(_ASKED_AT_ONCE)
         async with asyncio.TaskGroup() as group:
-            asked = [group.create_task(self._description_of(address, tenants, room)) for address in others]
+            asked = [group.create_task(self._description_of(others[key], tenants, room)) for key in sorted(others)]
         mine = NodeReport(
             card=self._card(),
             is_zonal=self._is_zonal,
@@ -109,17 +112,25 @@ class NodeClusterAdmin:
         except NoAnswer as silence:
             raise Unavailable(str(silence)) from silence
 
+    def other_nodes(self) -> Sequence[str]:
+        """The addresses of the other members, and of the nodes that should be members."""
+        return sorted({*self._others(), *self._member_tracker.absent})
+
     def _others(self) -> Sequence[str]:
         me = self._card().member.address
         return sorted(member.address for member in self._member_tracker.members if member.address != me)
 
     async def _description_of(
-        self, address: str, tenants: Sequence[str], room: asyncio.Semaphore
+        self, node: Absence, tenants: Sequence[str], room: asyncio.Semaphore
     ) -> NodeReport | UnreachableNode:
+        """The report of a node. One that is known to be down is not asked, which would take a timeout."""
+        address, zone = node.member.address, node.member.zone
+        if node.reason:
+            return UnreachableNode(address, node.reason, zone)
         try:
             async with room:
                 other = RemoteClusterAdmin(self._peer_client, address)
                 (found,) = await other.describe(with_others=False, tenants=tenants)
         except (NoAnswer, AuthzError) as error:
-            return UnreachableNode(address, str(error))
+            return UnreachableNode(address, str(error), zone)
         return found

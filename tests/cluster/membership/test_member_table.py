@@ -438,3 +438,54 @@ def test_an_answer_nobody_asked_for_changes_nothing(stage: Stage) -> None:
     stage.wait(1.0)
     assert stage.names == "a me"
     assert not stage.table.refused
+
+
+# Absent nodes
+
+
+def absent(stage: Stage) -> dict[str, str]:
+    return {address.split(":")[0]: one.reason for address, one in stage.table.absent(stage.now_s).items()}
+
+
+def test_listed_nodes_outside_the_ring_are_absent_unless_refused(stage: Stage) -> None:
+    stage.say(card("a"), card("starting", JOINING))
+    stage.answers |= {"alias:5000": card("me"), "twin:5000": card("a"), "stranger:5000": PeerRefused("another key")}
+    stage.see(listed("me", "a", "starting", "down", "alias", "twin", "stranger"))
+    stage.wait(1.0)
+    assert absent(stage) == {"starting": "", "down": "it is listed, but does not answer"}
+
+
+def test_a_crashed_node_is_absent_for_as_long_as_it_is_listed(stage: Stage) -> None:
+    stage.gather("a", "b")
+    stage.hush("a")
+    stage.wait(100.0)
+    assert stage.names == "b me"
+    assert absent(stage) == {"a": "no answer for 41 s; it did not leave the cluster"}
+    stage.wait(4000.0)
+    assert absent(stage) == {"a": "it is listed, but does not answer"}
+    stage.say(card("a"))
+    stage.wait(6.0)
+    assert absent(stage) == {}
+
+
+@pytest.mark.parametrize("returns", [True, False])
+def test_a_node_that_vanishes_from_the_list_is_absent_for_an_hour(stage: Stage, returns: bool) -> None:
+    stage.gather("a", "b")
+    stage.hush("a")
+    stage.see(listed("b"))
+    stage.wait(3000.0)
+    assert absent(stage) == {"a": "no answer for 50 min; it did not leave the cluster"}
+    stage.gather("a", "b") if returns else stage.wait(601.0)
+    assert absent(stage) == {}
+
+
+def test_a_node_that_left_is_absent_only_while_it_is_listed(stage: Stage) -> None:
+    stage.gather("a", "b")
+    stage.hush("a")
+    stage.farewell("a")
+    stage.wait(5.0)
+    assert absent(stage) == {"a": "it left the cluster, but is still listed"}
+    stage.see(listed("b"))
+    assert absent(stage) == {}
+    stage.wait(10.0)
+    assert absent(stage) == {}

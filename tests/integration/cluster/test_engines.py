@@ -2,14 +2,17 @@
 
 from __future__ import annotations
 
+import asyncio
 from collections.abc import Iterator, Sequence
 from contextlib import ExitStack, contextmanager
 from pathlib import Path
 
 import pytest
 
+from ringward.cluster.peers.admin import UnreachableNode
 from tests.support.cluster_load import ensure_soon, load_on
 from tests.support.consul import consul_server
+from tests.support.eventually import eventually
 from tests.support.fleet import ClusterNode, Fleet, addresses, fleet_of
 from tests.support.redis import redis_server
 from tests.support.serf import serf_agents
@@ -40,6 +43,26 @@ async def loses_one(fleet: Fleet) -> None:
             await fleet[name].serves(members=2)
         await ensure_soon(load, "a", "b")
     load.ensure_exact(may_fail="c")
+    assert await unreachable(fleet["a"]) == [f"127.0.0.1:{fleet['c'].peer_port}"]
+
+
+async def unreachable(node: ClusterNode) -> list[str]:
+    return [one.address for one in await node.reports(with_others=True) if isinstance(one, UnreachableNode)]
+
+
+@pytest.mark.extended
+async def test_an_idle_node_that_leaves_is_not_missed(database_uri: str, tmp_path: Path) -> None:
+    with serf_agents() as agents, nodes_by([agents.new().url() for _ in "abc"], database_uri, tmp_path) as fleet:
+        for name in "abc":
+            await fleet[name].serves(members=3)
+        assert await asyncio.to_thread(fleet["c"].end) == 0
+        await fleet["a"].tells("a peer leaves", peer=f"127.0.0.1:{fleet['c'].peer_port}")
+
+        async def is_forgotten() -> bool:
+            return len(await fleet["a"].reports(with_others=True)) == 2
+
+        await eventually(is_forgotten)
+        assert await unreachable(fleet["a"]) == []
 
 
 @pytest.mark.extended
