@@ -21,6 +21,16 @@ export interface SchemaVersion {
 export interface Validation {
   fault: { line: number; column: number; message: string; hint: string } | null;
   warnings: string[];
+  orphans: OrphanedRows[];
+  truncated: boolean;
+}
+
+export interface OrphanedRows {
+  pattern: string;
+  count: number;
+  pending: number;
+  truncated: boolean;
+  examples: string[];
 }
 
 export interface NodeLoad {

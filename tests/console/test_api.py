@@ -2,7 +2,9 @@
 
 import aiohttp
 import pytest
+import pytest_asyncio
 
+from ringward.api.rpc import stored_orphans
 from ringward.api.settings import RestSettings
 from ringward.node.node import open_node
 from ringward.node.settings import NodeSettings
@@ -10,6 +12,11 @@ from tests.console.data import MEMBERS, ODD_ID, key_of
 from tests.support.eventually import eventually
 
 pytestmark = pytest.mark.asyncio(loop_scope="module")
+
+VALID = {"fault": None, "warnings": [], "orphans": [], "truncated": False}
+STORED = """entity user {}
+entity team { relation member @user }
+entity doc { relation viewer @user @user:* @team @team#member relation banned @user attribute level integer }"""
 
 
 async def get(url, **headers):
@@ -69,11 +76,95 @@ async def test_pages_of_ids_are_bounded_and_tokens_are_checked(served):
 
 async def test_a_draft_is_validated_and_not_stored(served):
     draft = "entity user {}\nentity doc {\n  relation owner @user\n  permission view = owner\n}"
-    assert await post(served, "tenants/empty/schemas/validate", schema=draft) == {"fault": None, "warnings": []}
+    assert await post(served, "tenants/empty/schemas/validate", schema=draft, find_orphans=True) == VALID
     fault = (await post(served, "tenants/empty/schemas/validate", schema=draft.replace("= owner", "= ownr")))["fault"]
     assert (fault["line"], fault["column"]) == (4, 21)
     assert "'owner'" in fault["hint"]
     assert (await post(served, "tenants/empty/backup/list-schemas"))["versions"] == []
+
+
+def row(entity, relation, subject, **times):
+    kind, _, name = subject.partition(":")
+    name, _, member = name.partition("#")
+    subject = {"type": kind, "id": name, "relation": member}
+    return {"tuple": {"entity": {"type": "doc", "id": entity}, "relation": relation, "subject": subject}, **times}
+
+
+@pytest_asyncio.fixture(scope="module", loop_scope="module")
+async def validate(served):
+    """Validates STORED with one replacement, in a tenant that has rows of each kind."""
+    await served[1].write_schema(STORED, "drafts")
+    rows = [row(f"d{number}", "viewer", "team:a#member") for number in range(5)]
+    rows += [row("open", "viewer", "user:*"), row("a", "viewer", "user:ann"), row("a", "banned", "user:*")]
+    rows += [row("soon", "viewer", "user:*", starts_at="2999-01-01T00:00:00Z")]
+    value = {"@type": "type.googleapis.com/base.v1.IntegerValue", "data": 3}
+    level = {"entity": {"type": "doc", "id": "a"}, "attribute": "level", "value": value}
+    await post(served, "tenants/drafts/changes/apply", key="admin", relationships=rows, attributes=[level])
+
+    async def validated(old, new, **options):
+        options = {"key": "admin", "find_orphans": True, **options}
+        return await post(served, "tenants/drafts/schemas/validate", schema=STORED.replace(old, new), **options)
+
+    return validated
+
+
+@pytest.mark.parametrize(
+    ("old", "new", "counts"),
+    [
+        (" @user:*", "", {"doc#viewer@user:*": 2}),
+        ("@user @user:*", "@user:*", {"doc#viewer@user": 1}),
+        (" @team#member", "", {"doc#viewer@team#member": 5}),
+        ("@team @team#member", "@team#member", {}),
+        ("relation banned @user", "permission banned = viewer", {"doc#banned": 1}),
+        ("level integer", "level double", {"doc$level": 1}),
+        ("entity doc", "entity file", {"doc#banned": 1, "doc#viewer": 8, "doc$level": 1}),
+    ],
+)
+async def test_a_draft_counts_the_rows_that_stop_counting(validate, old, new, counts):
+    found = await validate(old, new)
+    assert {each["pattern"]: each["count"] for each in found["orphans"]} == counts
+    assert not any(each["truncated"] for each in (found, *found["orphans"]))
+
+
+async def test_orphans_have_examples_and_need_the_right_to_read_the_tenant(served, validate):
+    (found,) = (await validate(" @user:*", ""))["orphans"]
+    assert found["pending"] == 1
+    assert found["examples"] == ["doc:open#viewer@user:*", "doc:soon#viewer@user:* from 2999-01-01T00:00:00Z"]
+    assert await validate(" @user:*", "", find_orphans=False) == VALID
+    await validate(" @user:*", "", key="support", status=403)
+    await post(served, "tenants/t1/schemas/validate", key="writer", status=403, schema="", find_orphans=True)
+
+
+async def test_a_draft_warns_of_rows_that_become_wildcards(validate):
+    found = await validate("banned @user", "banned @user @user:*")
+    assert found["warnings"] == [
+        "stored relationships such as doc:a#banned@user:* stand for every user under this schema"
+    ]
+
+
+async def test_a_search_for_orphans_says_when_it_was_cut_short(validate, monkeypatch):
+    monkeypatch.setattr(stored_orphans, "_PAGE_SIZE", 2)
+    monkeypatch.setattr(stored_orphans, "MAX_COUNTED", 4)
+    (found,) = (await validate(" @team#member", ""))["orphans"]
+    assert (found["count"], found["truncated"]) == (4, True)
+    assert await validate("@team @team#member", "@team#member") == {**VALID, "truncated": True}
+    monkeypatch.setattr(stored_orphans, "_MAX_READS", 2)
+    found = await validate("entity doc", "entity file")
+    assert ([each["pattern"] for each in found["orphans"]], found["truncated"]) == (["doc#banned"], True)
+
+
+async def test_a_version_is_listed_as_stored_or_for_people(served):
+    stored = "entity e {\n\trelation a @e\n\tpermission p = ((a or a) or a)\n}\n"
+    versions = [{"version": name, "schema": stored, "created_at": "2024-01-01T00:00:00Z"} for name in ("v1", "v2")]
+    await post(served, "tenants/earlier/backup/write-schemas", key="admin", versions=versions)
+
+    async def listed(**body):
+        page = await post(served, "tenants/earlier/backup/list-schemas", key="admin", **body)
+        return [(each["version"], each["schema"]) for each in page["versions"]]
+
+    assert await listed() == [("v2", stored), ("v1", stored)]
+    assert await listed(version="v1", readable=True) == [("v1", stored.replace("((a or a) or a)", "a or a or a"))]
+    assert await listed(version="v3") == []
 
 
 async def test_the_cluster_names_only_the_callers_tenants(served):

@@ -44,6 +44,25 @@ async def test_a_draft_shows_faults_in_place_and_whose_access_changes(show, page
     await expect(rows(page).filter(has_text="Loses")).to_have_count(0)
 
 
+async def test_a_draft_that_closes_a_public_document_is_not_plainly_valid(show, page):
+    await show("schema?tenant=odd&tab=draft")
+    await expect(card(page, "Validation")).to_contain_text("no stored row stops counting")
+    await page.locator(".cm-line", has_text="relation viewer").click()
+    for key in ("End", *["Backspace"] * len(" @user:*")):
+        await page.keyboard.press(key)
+    await expect(card(page, "Validation")).to_contain_text("1 stored row would stop counting")
+    await expect(card(page, "Validation")).to_contain_text("doc:open#viewer@user:*")
+    await expect(card(page, "Validation").locator(".badge")).to_have_text("Orphans data")
+
+
+async def test_an_old_version_opens_with_its_comments(served, show, page):
+    versions = [
+        await served[1].write_schema(f"// <b>take {number}</b>\nentity user {{}}", "many") for number in range(12)
+    ]
+    await show(f"schema?tenant=many&version={versions[0]}", key="admin")
+    await expect(page.get_by_role("textbox", name="Schema")).to_contain_text("// <b>take 0</b>")
+
+
 async def test_a_cluster_of_three(database, page):
     ports = free_ports(3)
     members = "static://" + ",".join(f"127.0.0.1:{port}" for port in ports)
@@ -75,6 +94,8 @@ async def test_a_cluster_of_three(database, page):
                 re.compile(r"latency≤ [\d.]+ m?s.*rate[1-9][\d.]* %")
             )
             await expect(card(page, "Your tenants in memory")).to_contain_text("t1")
-        await expect(page.locator(".figures")).to_contain_text("2 of ")
+        await expect(page.locator(".figures")).to_contain_text("2 of 3")
+        await expect(page.locator(".figures .bad")).to_have_count(1)
+        await expect(rows(page).filter(has_text="west-c")).to_contain_text("it left the cluster, but is still listed")
         await page.get_by_role("link", name="Decisions").click()
         await expect(page.get_by_text("decisions.enabled switches it on")).to_be_visible()

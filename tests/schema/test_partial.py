@@ -10,9 +10,8 @@ from hypothesis import strategies as st
 from ringward.model.errors import AuthzError, ErrorCode, InvalidRequest, InvalidSchema, NotFound
 from ringward.schema.compiled import ComputedUserset, RelationTarget
 from ringward.schema.compiler import compile_schema
-from ringward.schema.parser import parse_schema
+from ringward.schema.parser import parse_member, parse_schema
 from ringward.schema.partial import Partial, apply_partials
-from ringward.schema.printer import print_schema
 from tests.schema.generated import schemas
 from tests.schema.samples import SAMPLE
 
@@ -30,9 +29,53 @@ def test_writes_updates_and_deletes_are_made() -> None:
     assert file.permissions["purge"] == ComputedUserset("owner")
 
 
-def test_no_partials_give_the_canonical_text() -> None:
-    assert apply_partials(SAMPLE, {}) == print_schema(parse_schema(SAMPLE))
-    assert apply_partials(parse_schema(SAMPLE), {"file": Partial()}) == print_schema(parse_schema(SAMPLE))
+def test_no_partials_change_nothing() -> None:
+    assert apply_partials(SAMPLE, {}) == SAMPLE
+    assert apply_partials(parse_schema(SAMPLE), {"file": Partial()}) == SAMPLE
+
+
+def test_the_rest_keeps_its_comments_and_layout() -> None:
+    text = """// People.
+entity user {}
+entity doc {
+    relation owner @user   // exactly one
+    relation old @user // goes with its line
+
+    /* Reading. */
+    permission view = owner or // or else
+        old // stays
+}
+"""
+    doc = Partial(["permission edit = owner", "relation new @user"], ["permission view = new"], ["old"])
+    wanted = """// People.
+entity user {
+  attribute admin boolean
+}
+entity doc {
+    relation owner @user   // exactly one
+    relation new @user
+
+    /* Reading. */
+    permission view = new // stays
+    permission edit = owner
+}
+"""
+    assert apply_partials(text, {"doc": doc, "user": Partial(["attribute admin boolean"])}) == wanted
+
+
+@given(schemas(), st.data())
+def test_edits_in_any_layout_give_the_wanted_members(text: str, data: st.DataObject) -> None:
+    entity = data.draw(st.sampled_from(parse_schema(text).entities))
+    texts = {"RelationNode": "relation %s @q", "AttributeNode": "attribute %s q", "PermissionNode": "action %s = q"}
+    fates = {member: data.draw(st.sampled_from(["keep", "update", "delete"])) for member in entity.members}
+    updates = {one: texts[type(one).__name__] % one.name.text for one, fate in fates.items() if fate == "update"}
+    writes = [each % f"new{number}" for number, each in enumerate(texts.values())]
+    deletes = [one.name.text for one, fate in fates.items() if fate == "delete"]
+    edited = parse_schema(apply_partials(text, {entity.name.text: Partial(writes, [*updates.values()], deletes)}))
+    kept = [one for one, fate in fates.items() if fate == "keep"]
+    (changed,) = (one for one in edited.entities if one.name == entity.name)
+    assert set(changed.members) == {*kept, *map(parse_member, [*writes, *updates.values()])}
+    assert set(edited.definitions) - {changed} == set(parse_schema(text).definitions) - {entity}
 
 
 @pytest.mark.parametrize(

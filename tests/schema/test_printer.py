@@ -1,15 +1,17 @@
-"""The canonical text: stable, and a faithful copy of what was parsed."""
+"""The texts of a schema: as written, canonical, and without needless parentheses."""
 
 from __future__ import annotations
 
 from dataclasses import replace
 
+import pytest
 from hypothesis import given
 
 from ringward.schema.ast import EntityNode, SchemaNode
+from ringward.schema.compiled import text_of
 from ringward.schema.compiler import compile_schema
 from ringward.schema.parser import parse_schema
-from ringward.schema.printer import print_schema
+from ringward.schema.printer import print_schema, shown_text
 from tests.schema.generated import schemas
 from tests.schema.samples import SAMPLE
 
@@ -71,6 +73,58 @@ def test_the_print_parses_back_to_the_tree_it_came_from(text: str) -> None:
 @given(schemas())
 def test_the_print_compiles_to_an_equal_schema(text: str) -> None:
     schema = compile_schema(text)
-    again = compile_schema(schema.text)
+    again = compile_schema(print_schema(parse_schema(text)))
     assert again == schema
     assert list(again.entities) == list(schema.entities)
+
+
+@given(schemas())
+def test_a_written_text_is_kept(text: str) -> None:
+    assert compile_schema(f"\ufeff// mine\r\n{text}\0 unread").text == f"// mine\n{text}".replace("\r\n", "\n")
+
+
+@given(schemas())
+def test_a_generated_text_loses_only_needless_parentheses(text: str) -> None:
+    stored = print_schema(parse_schema(text))
+    shown = shown_text(stored)
+    assert parse_schema(shown) == parse_schema(stored)
+    assert compile_schema(shown) == compile_schema(text)
+    assert shown_text(shown) == shown == compile_schema(stored).text
+    assert compile_schema(shown).lines == compile_schema(stored).lines
+    for entity in compile_schema(text).entities.values():
+        for name, rewrite in entity.permissions.items():
+            assert f"\tpermission {name} = {text_of(rewrite)}\n" in shown
+
+
+@pytest.mark.parametrize(
+    ("stored", "shown"),
+    [
+        ("(((a or a) or a) or a)", "a or a or a or a"),
+        ("((a not a) not a)", "a not a not a"),
+        ("(a not (a not a))", "a not (a not a)"),
+        ("((a or a) and a)", "(a or a) and a"),
+        ("(a or (a and a))", "a or (a and a)"),
+    ],
+)
+def test_parentheses_stay_where_they_mean_something_or_an_author_wrote_them(stored: str, shown: str) -> None:
+    text = "entity e {\n\trelation a @e\n\tpermission p = %s\n} "
+    assert shown_text(text % stored) == text % shown
+    for written in (f"// mine\n{text % stored}", (text % stored).replace("\t", "  ")):
+        assert shown_text(written) == written
+
+
+@given(schemas())
+def test_lines_point_into_the_shown_text(text: str) -> None:
+    schema = compile_schema(text)
+    lines = schema.text.split("\n")
+    for (entity, name), line in schema.lines.items():
+        keywords = ("relation", "attribute", "permission") if entity else ("rule",)
+        assert any(f"{keyword} {name}" in lines[line.number - 1] for keyword in keywords)
+
+
+def test_a_definition_is_one_line_without_comments() -> None:
+    lines = compile_schema(
+        "entity e {\n  relation a @e\n  action p = (a) or // why\n    a /* x */ not a\n}\n"
+        "rule r(s string) {\n  s == 'a  // b' // why\n  || false\n}"
+    ).lines
+    assert lines == {("e", "a"): (2, ""), ("e", "p"): (3, "(a) or a not a"), ("", "r"): (6, "s == 'a  // b' || false")}

@@ -6,6 +6,8 @@ from ringward.model.errors import InvalidSchema, NotFound
 from ringward.model.tuples import RelationTuple
 from ringward.schema.admission import admit_tuple
 from ringward.schema.compiler import compile_schema
+from ringward.schema.parser import parse_schema
+from ringward.schema.printer import print_schema
 from ringward.schema.warnings import schema_warnings
 
 PEOPLE = """
@@ -32,8 +34,9 @@ rule high(level integer) { level > 1 }
 
 def test_the_canonical_text_keeps_wildcards_in_their_place():
     schema = compile_schema("entity s3 {}\nentity doc { relation v2 @s3:*/* all */ @doc#p_1 @s3 permission p_1 = v2 }")
-    assert "relation v2 @s3:* @doc#p_1 @s3\n" in schema.text
-    assert compile_schema(schema.text) == schema
+    canonical = print_schema(parse_schema(schema.text))
+    assert "relation v2 @s3:* @doc#p_1 @s3\n" in canonical
+    assert compile_schema(canonical) == schema
     assert schema.entities["doc"].wildcards == {"v2": ("s3",)}
 
 

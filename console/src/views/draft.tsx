@@ -1,11 +1,12 @@
-// Edits a draft of the schema, which is never stored, and replays recent decisions under it.
+// Edits a draft of the schema, which is never stored, shows the rows that it orphans, and replays recent decisions.
 import { useState } from "preact/hooks";
 import { call, tenantPath } from "../api";
-import { countText } from "../format";
+import { countText, numberText } from "../format";
 import { pause, useLoad, usePages } from "../loading";
 import { ALLOWED, DENIED, type Decision, type Replayed, type SchemaVersion, type Validation } from "../messages";
+import type { OrphanedRows } from "../messages-inspect";
 import { Editor } from "../parts/editor";
-import { Card, Muted, Pager, Table } from "../parts/layout";
+import { Card, Id, Muted, Pager, Table } from "../parts/layout";
 import { Await, Notice } from "../parts/states";
 import { newestDecisions, whyLink } from "./decisions";
 
@@ -19,7 +20,7 @@ export function Draft({ tenant, latest }: { tenant: string; latest: SchemaVersio
   const [compared, setCompared] = useState<string>();
   const validation = useLoad(text, async (signal) => {
     await pause(300, signal);
-    return call<Validation>(tenantPath(tenant, "schemas/validate"), { schema: text }, signal);
+    return call<Validation>(tenantPath(tenant, "schemas/validate"), { schema: text, find_orphans: true }, signal);
   });
   const edit = (edited: string) => {
     setText(edited);
@@ -49,9 +50,9 @@ export function Draft({ tenant, latest }: { tenant: string; latest: SchemaVersio
         <Card title="Validation">
           <Await loaded={validation}>{(found) => <Findings {...found} />}</Await>
         </Card>
-        <Card title="Whose access would change" actions={compare}>
+        <Card title="Recorded checks" actions={compare}>
           {compared === text ? (
-            <Impact tenant={tenant} latest={latest.schema} draft={text} />
+            <Impact tenant={tenant} latest={latest.schema} draft={text} validation={validation.value} />
           ) : (
             <Muted>
               Answers the newest {REPLAYED} recorded checks under the latest schema and under the draft. Nothing is
@@ -64,7 +65,7 @@ export function Draft({ tenant, latest }: { tenant: string; latest: SchemaVersio
   );
 }
 
-function Findings({ fault, warnings }: Validation) {
+function Findings({ fault, warnings, orphans, truncated }: Validation) {
   return (
     <ul class="list" aria-live="polite">
       {fault ? (
@@ -75,9 +76,27 @@ function Findings({ fault, warnings }: Validation) {
           {fault.message}
           <div class="muted">{fault.hint}</div>
         </li>
-      ) : (
+      ) : orphans.length ? (
         <li>
-          <span class="badge good">Valid</span> The draft compiles.
+          <span class="badge bad">Orphans data</span> The draft compiles, but{" "}
+          <strong>{orphanText(orphans, truncated)}</strong> would stop counting. That ends the access which a row
+          grants, and lifts the ban which it imposes.
+        </li>
+      ) : (
+        !truncated && (
+          <li>
+            <span class={warnings.length ? "badge" : "badge good"}>Valid</span> The draft compiles, and no stored row
+            stops counting.
+          </li>
+        )
+      )}
+      {orphans.map((rows) => (
+        <Orphans key={rows.pattern} {...rows} />
+      ))}
+      {truncated && (
+        <li>
+          <span class="badge warn">Cut short</span> The draft compiles, but not all the rows that it may affect were
+          read. <code>ringward schema diff FILE</code> examines every kind.
         </li>
       )}
       {warnings.map((warning) => (
@@ -89,7 +108,47 @@ function Findings({ fault, warnings }: Validation) {
   );
 }
 
-function Impact({ tenant, latest, draft }: { tenant: string; latest: string; draft: string }) {
+function orphanText(orphans: OrphanedRows[], truncated: boolean): string {
+  const count = orphans.reduce((sum, rows) => sum + rows.count, 0);
+  return `${truncated || orphans.some((rows) => rows.truncated) ? "at least " : ""}${countText(count, "stored row")}`;
+}
+
+function Orphans({ pattern, count, pending, truncated, examples }: OrphanedRows) {
+  return (
+    <li class="orphans">
+      <div>
+        <code>{pattern}</code>
+        <span>
+          {truncated && "at least "}
+          {countText(count, pattern.includes("$") ? "attribute" : "relationship")}
+          {pending > 0 && `, ${numberText(pending)} pending`}
+        </span>
+      </div>
+      {examples.map((example) => (
+        <Example key={example} text={example} />
+      ))}
+      {count > examples.length && <Muted>and {numberText(count - examples.length)} more</Muted>}
+    </li>
+  );
+}
+
+/** A relationship, perhaps with its times, or an attribute with its value. */
+function Example({ text }: { text: string }) {
+  const [, entity = text, member, subject, rest] = /^([^#$]+)(#\w+@|\$\w+)((?<=@)\S+)?(.*)$/s.exec(text) ?? [];
+  return (
+    <code class="muted">
+      <Id text={entity} />
+      <wbr />
+      {member}
+      <wbr />
+      {subject && <Id text={subject} />}
+      {rest}
+    </code>
+  );
+}
+
+function Impact(props: { tenant: string; latest: string; draft: string; validation?: Validation }) {
+  const { tenant, latest, draft, validation } = props;
   const pages = usePages();
   const loaded = useLoad(draft, (signal) => replayBoth(tenant, latest, draft, signal));
   const start = Number(pages.token);
@@ -100,13 +159,16 @@ function Impact({ tenant, latest, draft }: { tenant: string; latest: string; dra
           <>
             <p role="status">
               <strong>
-                {changed.length} of {countText(total, "distinct check")}
+                {changed.length} of {countText(total, "recorded check")}
               </strong>{" "}
-              would be answered differently.{" "}
-              <Muted>
-                Access that no recent check asked about is not examined.
-                {skipped > 0 && ` Left out, since the latest schema cannot answer them: ${skipped}.`}
-              </Muted>
+              would be answered differently.
+              {skipped > 0 && <Muted> Left out, since the latest schema cannot answer them: {skipped}.</Muted>}
+            </p>
+            <p class={validation?.orphans.length || validation?.truncated ? "banner warn" : "banner"}>
+              This is a sample: access that no recent check asked about may change too.
+              {validation &&
+                validation.orphans.length > 0 &&
+                ` The draft orphans ${orphanText(validation.orphans, validation.truncated)}.`}
             </p>
             {changed.length > 0 && (
               <Table
@@ -116,7 +178,7 @@ function Impact({ tenant, latest, draft }: { tenant: string; latest: string; dra
                   <Effect can={after.can} />,
                   <>
                     <a class="mono" href={whyLink(tenant, decision)}>
-                      {decision.subject} {decision.permission} {decision.entity}
+                      <Id text={decision.subject} /> {decision.permission} <Id text={decision.entity} />
                     </a>
                     <div class="muted">{after.error || after.sentence}</div>
                   </>,

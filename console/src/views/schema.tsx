@@ -9,7 +9,7 @@ import { Graph, type GraphEdge, type GraphNode } from "../parts/graph";
 import { Card, Muted, Tabs } from "../parts/layout";
 import { Await, Notice } from "../parts/states";
 import { go, href, type Route } from "../route";
-import { type Entities, listVersions, readEntities } from "../schema";
+import { type Entities, findVersion, listVersions, readEntities } from "../schema";
 import { Draft } from "./draft";
 
 const TABS = ["Text", "Graph", "Changes", "Draft"];
@@ -28,6 +28,10 @@ export function Schema({ tenant, params }: Route) {
     } while (token && ++page < pageCount);
     return { versions, hasMore: Boolean(token) };
   });
+  const isUnlisted = params.version && loaded.value?.versions.every((each) => each.version !== params.version);
+  const older = useLoad([tenant, isUnlisted && params.version], async (signal) =>
+    isUnlisted ? findVersion(tenant, params.version ?? "", signal) : null,
+  );
   const tab = TABS.find((name) => name.toLowerCase() === params.tab) ?? "Text";
   const link = (name: string) => href("schema", tenant, { ...params, tab: name.toLowerCase() });
   return (
@@ -43,10 +47,11 @@ export function Schema({ tenant, params }: Route) {
             </Notice>
           );
         }
-        const shown = params.version ? versions.find((each) => each.version === params.version) : latest;
+        const listed = params.version ? versions.find((each) => each.version === params.version) : latest;
+        const shown = listed ?? older.value;
         const base =
-          versions.find((each) => each.version === params.base) ?? (shown && versions[versions.indexOf(shown) + 1]);
-        const options = versions.map((each): [string, string] => [
+          versions.find((each) => each.version === params.base) ?? (listed && versions[versions.indexOf(listed) + 1]);
+        const options = [...versions, ...(older.value ? [older.value] : [])].map((each): [string, string] => [
           each.version,
           `${timeText(each.created_at)} · ${each === latest ? "latest" : each.version}`,
         ]);
@@ -77,7 +82,7 @@ export function Schema({ tenant, params }: Route) {
                 {tab === "Changes" && <Differences shown={shown} base={base} />}
               </Card>
             ) : (
-              <Notice title={`Version ${params.version} is not among the newest ${versions.length}`} />
+              <Await loaded={older}>{() => <Notice title={`This tenant has no version ${params.version}`} />}</Await>
             )}
           </>
         );

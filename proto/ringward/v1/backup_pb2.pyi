@@ -67,14 +67,18 @@ class BackupWriteTenantResponse(_message.Message):
     def __init__(self) -> None: ...
 
 class BackupListSchemasRequest(_message.Message):
-    __slots__ = ("tenant_id", "page_size", "continuous_token")
+    __slots__ = ("tenant_id", "page_size", "continuous_token", "version", "readable")
     TENANT_ID_FIELD_NUMBER: _ClassVar[int]
     PAGE_SIZE_FIELD_NUMBER: _ClassVar[int]
     CONTINUOUS_TOKEN_FIELD_NUMBER: _ClassVar[int]
+    VERSION_FIELD_NUMBER: _ClassVar[int]
+    READABLE_FIELD_NUMBER: _ClassVar[int]
     tenant_id: str
     page_size: int
     continuous_token: str
-    def __init__(self, tenant_id: _Optional[str] = ..., page_size: _Optional[int] = ..., continuous_token: _Optional[str] = ...) -> None: ...
+    version: str
+    readable: bool
+    def __init__(self, tenant_id: _Optional[str] = ..., page_size: _Optional[int] = ..., continuous_token: _Optional[str] = ..., version: _Optional[str] = ..., readable: _Optional[bool] = ...) -> None: ...
 
 class BackupListSchemasResponse(_message.Message):
     __slots__ = ("versions", "continuous_token")

@@ -73,20 +73,40 @@ class TenantInMemory(_message.Message):
     def __init__(self, tenant_id: _Optional[str] = ..., relationships: _Optional[int] = ..., size_bytes: _Optional[int] = ..., loading: _Optional[bool] = ...) -> None: ...
 
 class ValidateSchemaRequest(_message.Message):
-    __slots__ = ("tenant_id", "schema")
+    __slots__ = ("tenant_id", "schema", "find_orphans")
     TENANT_ID_FIELD_NUMBER: _ClassVar[int]
     SCHEMA_FIELD_NUMBER: _ClassVar[int]
+    FIND_ORPHANS_FIELD_NUMBER: _ClassVar[int]
     tenant_id: str
     schema: str
-    def __init__(self, tenant_id: _Optional[str] = ..., schema: _Optional[str] = ...) -> None: ...
+    find_orphans: bool
+    def __init__(self, tenant_id: _Optional[str] = ..., schema: _Optional[str] = ..., find_orphans: _Optional[bool] = ...) -> None: ...
 
 class ValidateSchemaResponse(_message.Message):
-    __slots__ = ("fault", "warnings")
+    __slots__ = ("fault", "warnings", "orphans", "truncated")
     FAULT_FIELD_NUMBER: _ClassVar[int]
     WARNINGS_FIELD_NUMBER: _ClassVar[int]
+    ORPHANS_FIELD_NUMBER: _ClassVar[int]
+    TRUNCATED_FIELD_NUMBER: _ClassVar[int]
     fault: SchemaFault
     warnings: _containers.RepeatedScalarFieldContainer[str]
-    def __init__(self, fault: _Optional[_Union[SchemaFault, _Mapping[str, object]]] = ..., warnings: _Optional[_Iterable[str]] = ...) -> None: ...
+    orphans: _containers.RepeatedCompositeFieldContainer[OrphanedRows]
+    truncated: bool
+    def __init__(self, fault: _Optional[_Union[SchemaFault, _Mapping[str, object]]] = ..., warnings: _Optional[_Iterable[str]] = ..., orphans: _Optional[_Iterable[_Union[OrphanedRows, _Mapping[str, object]]]] = ..., truncated: _Optional[bool] = ...) -> None: ...
+
+class OrphanedRows(_message.Message):
+    __slots__ = ("pattern", "count", "pending", "truncated", "examples")
+    PATTERN_FIELD_NUMBER: _ClassVar[int]
+    COUNT_FIELD_NUMBER: _ClassVar[int]
+    PENDING_FIELD_NUMBER: _ClassVar[int]
+    TRUNCATED_FIELD_NUMBER: _ClassVar[int]
+    EXAMPLES_FIELD_NUMBER: _ClassVar[int]
+    pattern: str
+    count: int
+    pending: int
+    truncated: bool
+    examples: _containers.RepeatedScalarFieldContainer[str]
+    def __init__(self, pattern: _Optional[str] = ..., count: _Optional[int] = ..., pending: _Optional[int] = ..., truncated: _Optional[bool] = ..., examples: _Optional[_Iterable[str]] = ...) -> None: ...
 
 class SchemaFault(_message.Message):
     __slots__ = ("line", "column", "message", "hint")

@@ -21,6 +21,7 @@ from ringward.model.errors import InvalidRequest
 from ringward.node_access.cel_text import NotPrintable
 from ringward.node_access.connection import CallFailed, NodeClient
 from ringward.node_access.data_text import DataItem
+from ringward.schema.printer import shown_text
 from ringward.text.documents import STANDARD_INPUT
 from ringward.text.text_file import Emit, written_text
 from ringward.transfer.backup.catalog import list_tenant_ids
@@ -120,9 +121,14 @@ def _with_progress(rows: Iterator[DataItem]) -> Iterator[DataItem]:
 
 def _write_yaml(state: TenantState, emit: Emit) -> None:
     """A validation file. Raises InvalidRequest for an attribute that its text form cannot express."""
-    emit("schema: |\n")
-    for line in state.versions[-1].text.strip().splitlines() if state.versions else ():
-        emit(f"  {line}\n" if line else "\n")
+    schema = shown_text(state.versions[-1].text).strip() if state.versions else ""
+    if schema.replace("\n", "").replace("\t", "").isprintable():
+        emit("schema: |\n")
+        for line in schema.splitlines():
+            emit(f"  {line}\n" if line else "\n")
+    else:  # YAML refuses control characters, or takes them for line ends, which would end a comment
+        escaped = schema.encode("unicode_escape").decode().replace('"', r"\"")
+        emit(f'schema: "{escaped}\\n"\n')
     section = ""
     for item in state.read_rows():
         heading = "attributes" if isinstance(item, Attribute) else "relationships"

@@ -99,7 +99,7 @@ def _rewrite(child: pb.Child) -> str:
     own = child.rewrite.rewrite_operation
     operands = []
     for position, operand in enumerate(child.rewrite.children):
-        is_chained = position == 0 and operand.rewrite.rewrite_operation == own != pb.Rewrite.OPERATION_EXCLUSION
+        is_chained = position == 0 and operand.rewrite.rewrite_operation == own
         is_plain = is_chained or operand.WhichOneof("type") == "leaf"
         operands.append(_rewrite(operand) if is_plain else f"({_rewrite(operand)})")
     return f" {_OPERATORS[own]} ".join(operands)

@@ -164,19 +164,27 @@ class Reach(NamedTuple):
     anyone: bool
 
 
+class SourceLine(NamedTuple):
+    """Where a member or rule begins, from 1. definition: its expression or body on one line; empty if it has none."""
+
+    number: int
+    definition: str
+
+
 @dataclass(frozen=True, slots=True)
 class CompiledSchema:
     """A whole schema version.
 
-    reach: for each relation and permission of each entity type. text: the canonical form, which compiles to an equal
-    schema. wildcard_types: the types that any relation declares as ``@type:*``. subject_arrow_types: those that any
-    permission names as ``@type.name``.
+    reach: for each relation and permission of each entity type. text: what is stored and shown; see
+    ``printer.readable_text``. lines: see ``printer.source_lines``. wildcard_types: the types that any relation declares
+    as ``@type:*``. subject_arrow_types: those that any permission names as ``@type.name``.
     """
 
     entities: Mapping[str, EntityDefinition]
     rules: Mapping[str, Rule]
     reach: Mapping[tuple[str, str], Reach]
-    text: str
+    text: str = field(compare=False)
+    lines: Mapping[tuple[str, str], SourceLine] = field(default_factory=dict, compare=False)
     wildcard_types: frozenset[str] = frozenset()
     subject_arrow_types: frozenset[str] = frozenset()
 

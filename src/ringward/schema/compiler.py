@@ -14,7 +14,7 @@ from ringward.schema.ast import AttributeNode, EntityNode, PermissionNode, Relat
 from ringward.schema.compiled import CompiledSchema, EntityDefinition, RelationTarget, Rewrite, SubjectArrow, leaves_of
 from ringward.schema.names import Names, check_references, declared_kind
 from ringward.schema.parser import parse_schema
-from ringward.schema.printer import print_schema
+from ringward.schema.printer import readable_text, source_lines
 from ringward.schema.reach import relation_reach, schema_reach
 from ringward.schema.rewrites import Resolver
 from ringward.schema.rules import Rule
@@ -55,7 +55,8 @@ def compile_tree(schema: SchemaNode) -> CompiledSchema:
     wildcard_types = frozenset(kind for one in entities.values() for kinds in one.wildcards.values() for kind in kinds)
     leaves = (leaf for one in entities.values() for rewrite in one.permissions.values() for leaf in leaves_of(rewrite))
     arrow_types = frozenset(leaf.type for leaf in leaves if isinstance(leaf, SubjectArrow))
-    return CompiledSchema(entities, rules, schema_reach(entities), print_schema(schema), wildcard_types, arrow_types)
+    text, lines = readable_text(schema), source_lines(schema)
+    return CompiledSchema(entities, rules, schema_reach(entities), text, lines, wildcard_types, arrow_types)
 
 
 def _entity(node: EntityNode, resolver: Resolver) -> EntityDefinition:

@@ -3,18 +3,25 @@
 Entities are taken in order of name, and within one entity all writes, then all updates, then all deletes, so the result
 does not depend on the order a map was sent in. A string holds exactly one member; where Permify ignores what
 stands before or after its first statement, more is an error here.
+
+The text is edited in place, so the rest keeps its comments and layout.
 """
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
-from dataclasses import dataclass, replace
+import re
+from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import dataclass
+from typing import NamedTuple
 
 from ringward.model.errors import ErrorCode, InvalidRequest, NotFound
 from ringward.schema.ast import EntityNode, Member, SchemaNode
 from ringward.schema.parser import parse_member, parse_schema
-from ringward.schema.printer import print_schema
-from ringward.schema.source import did_you_mean
+from ringward.schema.source import SchemaText, TextSpan, did_you_mean
+
+_REST_OF_LINE = re.compile(r"[ \t;]*(?://[^\n]*)?\n")
+_BLANKS = re.compile(r"[ \t]*")
+_MAX_INDENT = 16
 
 
 @dataclass(frozen=True, slots=True)
@@ -26,8 +33,15 @@ class Partial:
     delete: Sequence[str] = ()
 
 
+class _Statement(NamedTuple):
+    """A member and its text."""
+
+    node: Member
+    text: str
+
+
 def apply_partials(schema: str | SchemaNode, partials: Mapping[str, Partial]) -> str:
-    """The canonical text of the schema with the changes made, by entity name; still to be compiled.
+    """The text of the schema with the changes made, by entity name; still to be compiled.
 
     An update of a member to another kind (a relation to a permission, say) leaves both in the text, which then fails to
     compile as a duplicate: delete and write in two calls. Raises InvalidRequest for a written name that exists and for
@@ -38,9 +52,8 @@ def apply_partials(schema: str | SchemaNode, partials: Mapping[str, Partial]) ->
     if not base.entities:
         message, code = "no entity references found in schema", ErrorCode.NO_ENTITY_REFERENCES_FOUND_IN_SCHEMA
         raise base.source.fault(0, message, code=code)
-    changed = {name: _changed(_entity(base, name), partials[name]) for name in sorted(partials)}
-    definitions = tuple(changed.get(node.name.text, node) for node in base.definitions)
-    return print_schema(replace(base, definitions=definitions))
+    edits = (edit for name in sorted(partials) for edit in _edits(base.source, _entity(base, name), partials[name]))
+    return base.source.edited(edits)
 
 
 def _entity(schema: SchemaNode, name: str) -> EntityNode:
@@ -54,29 +67,70 @@ def _entity(schema: SchemaNode, name: str) -> EntityNode:
     raise NotFound(f"the schema has no entity {name!r}; {hint}".rstrip("; "), ErrorCode.ENTITY_STATEMENT_NOT_FOUND)
 
 
-def _changed(entity: EntityNode, partial: Partial) -> EntityNode:
-    members = {member.name.text: member for member in entity.members}
-    for text in partial.write:
-        member = parse_member(text)
-        if member.name.text in members:
-            message = f"{entity.name.text}#{member.name.text} exists already; update it instead"
-            raise InvalidRequest(message, ErrorCode.ALREADY_EXIST)
-        members[member.name.text] = member
-    moved: list[Member] = []
-    for text in partial.update:
-        member = parse_member(text)
-        _require(member.name.text, members, entity)
-        if type(members[member.name.text]) is type(member):
-            members[member.name.text] = member
+def _edits(source: SchemaText, entity: EntityNode, partial: Partial) -> Iterator[tuple[TextSpan, str]]:
+    """The replacements that change one entity. A new member follows the last one of its kind, or ends the entity."""
+    written = {member.name.text: _Statement(member, source.at(member.span)) for member in entity.members}
+    wanted, moved = _changed(written, entity, partial)
+    places: dict[type[Member], tuple[int, str]] = {}
+    for old in entity.members:
+        start, end = old.span
+        indent, rest = _indent_before(source, start), _REST_OF_LINE.match(source.text, end)
+        new = wanted.pop(old.name.text, None)
+        if new is None:
+            yield TextSpan(start - len(indent), rest.end()) if rest and indent is not None else old.span, ""
+            continue
+        if new.node is not old:
+            yield old.span, new.text if rest else f"{new.text} "
+        if rest and indent is not None:
+            places[type(old)] = rest.end(), indent
         else:
-            moved.append(member)
+            places.pop(type(old), None)
+    closing = entity.span.end - 1
+    outer = _indent_before(source, closing)
+    last_place = closing - len(outer or ""), next((indent for _, indent in places.values()), f"{outer or ''}  ")
+    added = [(*places.get(type(new.node), last_place), new.text) for new in (*wanted.values(), *moved)]
+    if outer is None and any(offset == closing for offset, _, _ in added):
+        yield TextSpan(closing, closing), "\n"
+    for offset, indent, text in added:
+        yield TextSpan(offset, offset), f"{indent}{text}\n"
+
+
+def _indent_before(source: SchemaText, offset: int) -> str | None:
+    """The blanks from the start of the line to an offset; None if anything else stands there, or too many."""
+    start = offset - source.position(offset)[1] + 1
+    blanks = _BLANKS.fullmatch(source.text, start, offset) if offset - start <= _MAX_INDENT else None
+    return blanks[0] if blanks else None
+
+
+def _changed(
+    written: Mapping[str, _Statement], entity: EntityNode, partial: Partial
+) -> tuple[dict[str, _Statement], list[_Statement]]:
+    """The members after the changes, by name, and the updates that would change the kind of a member."""
+    members = dict(written)
+    for new in map(_statement, partial.write):
+        if (name := new.node.name.text) in members:
+            message = f"{entity.name.text}#{name} exists already; update it instead"
+            raise InvalidRequest(message, ErrorCode.ALREADY_EXIST)
+        members[name] = new
+    moved = []
+    for new in map(_statement, partial.update):
+        _require(name := new.node.name.text, members, entity)
+        if type(members[name].node) is type(new.node):
+            members[name] = new
+        else:
+            moved.append(new)
     for name in partial.delete:
         _require(name, members, entity)
         del members[name]
-    return replace(entity, members=(*members.values(), *moved))
+    return members, moved
 
 
-def _require(name: str, members: Mapping[str, Member], entity: EntityNode) -> None:
+def _statement(text: str) -> _Statement:
+    node = parse_member(text)
+    return _Statement(node, SchemaText.of(text).at(node.span))
+
+
+def _require(name: str, members: Mapping[str, _Statement], entity: EntityNode) -> None:
     if name not in members:
         hint = did_you_mean(name, members)
         message = f"{entity.name.text!r} has no member {name!r}; {hint}".rstrip("; ")

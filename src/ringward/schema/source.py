@@ -48,6 +48,18 @@ class SchemaText:
         source._require_utf8()
         return source
 
+    def at(self, span: TextSpan) -> str:
+        """The text of a span."""
+        return self.text[span.start : span.end]
+
+    def edited(self, edits: Iterable[tuple[TextSpan, str]]) -> str:
+        """The text with spans replaced. They must not overlap; insertions at one offset keep their order."""
+        parts, end = [], 0
+        for span, replacement in sorted(edits, key=lambda edit: edit[0]):
+            parts += [self.text[end : span.start], replacement]
+            end = span.end
+        return "".join([*parts, self.text[end:]])
+
     def position(self, offset: int) -> tuple[int, int]:
         """Line and column of an offset, both 1-based; the column counts characters."""
         line = bisect_right(self.line_starts, offset)

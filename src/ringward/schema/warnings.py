@@ -38,6 +38,11 @@ def schema_warnings(schema: CompiledSchema) -> Iterator[str]:
                     )
 
 
+def new_wildcard_warning(example: str, subject_type: str) -> str:
+    """The warning for a stored tuple that a new version of the schema makes a wildcard."""
+    return f"stored relationships such as {example} stand for every {subject_type} under this schema"
+
+
 def plain_id_warning(row: RelationTuple) -> str:
     """The warning for a tuple that ``looks_like_wildcard`` in a relation that declares none."""
     kind = row.subject_type

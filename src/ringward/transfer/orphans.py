@@ -3,27 +3,44 @@
 from __future__ import annotations
 
 import logging
-from collections.abc import Sequence
-from dataclasses import replace
+from collections.abc import Iterator, Sequence
+from dataclasses import dataclass, replace
+from itertools import islice
 
-from ringward.api.convert_schema import schema_to_proto
 from ringward.node_access.connection import NodeClient
-from ringward.node_access.schema_diff import Orphans, orphans_of
-from ringward.proto.base.v1.base_pb2 import SchemaDefinition
+from ringward.node_access.data_text import DataPattern, without_times
+from ringward.node_access.pages import read_items
 from ringward.schema.compiled import CompiledSchema
+from ringward.schema.orphans import MAX_COUNTED, DataKind, orphaned_kinds
 from ringward.text.documents import UnusableFile
 from ringward.transfer.foreign.names import direct_relations
 
 _log = logging.getLogger(__name__)
 
 
+@dataclass(frozen=True, slots=True)
+class Orphans:
+    """Stored data of one kind that a schema does not admit. count: up to MAX_COUNTED. example: its text."""
+
+    what: str
+    count: int
+    example: str
+
+    def __str__(self) -> str:
+        """Such as ``12 stored relationships document#owner@team, such as document:1#owner@team:a``."""
+        more = " or more" if self.count == MAX_COUNTED else ""
+        return f"{self.count}{more} stored {self.what}, such as {self.example}"
+
+
 def find_orphans(node: NodeClient, stored: CompiledSchema, schema: CompiledSchema) -> Sequence[Orphans]:
     """Return the data that counts under the tenant's stored schema, and not under a new one. Raises CallFailed."""
-    after, direct = _data_definitions(schema), direct_relations(schema)
+    entities, direct = dict(schema.entities), direct_relations(schema)
     for (type_, permission), relation in direct_relations(stored).items():
         if direct.get((type_, permission), relation) != relation:  # the name now means another relation
-            after.entity_definitions[type_].relations.pop(relation, None)
-    return list(orphans_of(node, _data_definitions(stored), after))
+            kept = {name: targets for name, targets in entities[type_].relations.items() if name != relation}
+            entities[type_] = replace(entities[type_], relations=kept)
+    kinds = orphaned_kinds(stored, replace(schema, entities=entities))
+    return [found for kind in kinds for found in _counted(node, kind)]
 
 
 def report_orphans(node: NodeClient, stored: CompiledSchema, schema: CompiledSchema, *, may_refuse: bool) -> None:
@@ -39,7 +56,9 @@ def report_orphans(node: NodeClient, stored: CompiledSchema, schema: CompiledSch
         _log.warning(f"tenant {node.tenant!r}: {problem}")
 
 
-def _data_definitions(schema: CompiledSchema) -> SchemaDefinition:
-    """Only relations and attributes: a permission may nest too deep for the message."""
-    entities = {name: replace(entity, permissions={}) for name, entity in schema.entities.items()}
-    return schema_to_proto(replace(schema, entities=entities, rules={}))
+def _counted(node: NodeClient, kind: DataKind) -> Iterator[Orphans]:
+    """The stored rows of a kind, if there are any."""
+    subject = (kind.subject_type, kind.subject_id, kind.subject_relation)
+    pattern = DataPattern(kind.entity_type, "", kind.relation, *subject, kind.attribute)
+    if rows := list(islice(filter(kind.includes, map(without_times, read_items(node, pattern))), MAX_COUNTED)):
+        yield Orphans(f"{'attributes' if kind.attribute else 'relationships'} {kind.pattern}", len(rows), str(rows[0]))

@@ -1,11 +1,18 @@
 from __future__ import annotations
 
 import json
+import re
 from pathlib import Path
 
+import grpc
 import pytest
 
+from ringward.proto.ringward.v1.backup_pb2 import BackupWriteSchemasRequest
 from ringward.schema.compiler import compile_schema
+from ringward.schema.parser import parse_schema
+from ringward.schema.printer import print_schema
+from ringward.text.documents import read_document
+from ringward.validation.reader import schema_of
 from tests.support.commands import SCHEMA, Run
 
 SMALLER = """
@@ -16,12 +23,68 @@ entity document {
   permission view = owner
 }
 """
+COMMENTED = """// Documents and their people.
+entity user {}
+
+entity doc {
+    relation owner @user   // one
+    relation editor @user
+    /* Who may read. */
+    action view = (owner) or editor or // again
+        owner
+}
+"""
 
 
 def test_what_is_read_can_be_written_again_and_changes_nothing(ringward: Run) -> None:
     text = ringward("schema", "read").output
-    assert "rule small(size integer) {\n  size < 10\n}" in text
+    assert text.strip() == SCHEMA.strip()
     assert ringward("schema", "diff", "-", stdin=text).output == "nothing changes\n"
+
+
+def test_a_schema_is_read_and_explained_as_it_was_written(ringward: Run) -> None:
+    first = ringward("schema", "write", "-", stdin=COMMENTED.replace("\n", "\r\n")).output.strip()
+    ringward("data", "write", "doc:1#owner@user:ann")
+    assert re.search(
+        r"view = \(owner\) or editor or owner +schema:8", ringward("explain", "doc:1#view@user:ann").output
+    )
+    ringward("schema", "write", "-", stdin=SMALLER)
+    assert ringward("schema", "read", "--version", first).output == COMMENTED
+    ringward("schema", "read", "--version", "unknown", code=2)
+
+
+def test_a_version_of_an_earlier_release_is_shown_without_needless_parentheses(run: Run, address: str) -> None:
+    stored, at = print_schema(parse_schema(COMMENTED)), ("--address", address, "--tenant", "of-an-earlier-release")
+    request = BackupWriteSchemasRequest(tenant_id=at[-1])
+    request.versions.add(version="earlier", schema=stored, created_at={"seconds": 1})
+    with grpc.insecure_channel(address) as channel:
+        channel.unary_unary("/ringward.v1.Backup/WriteSchemas")(request.SerializeToString())
+    assert "((owner or editor) or owner)" in stored
+    assert run("schema", "read", *at).output == stored.replace(
+        "((owner or editor) or owner)", "owner or editor or owner"
+    )
+    assert re.search("view = owner or editor or owner +schema:8", run("explain", "doc:1#view@user:ann", *at).output)
+    assert run("schema", "write", "-", "--skip-unchanged", *at, stdin=COMMENTED).stdout == "earlier\n"
+    assert json.dumps(stored) in run("export", "-", *at).stdout
+
+
+def test_a_changed_comment_is_a_new_text_with_the_same_definitions(ringward: Run) -> None:
+    def written(text: str) -> str:
+        return ringward("schema", "write", "-", "--skip-unchanged", stdin=text).stdout
+
+    first, reworded = written(COMMENTED), COMMENTED.replace("Documents", "Files")
+    assert written(COMMENTED) == first
+    assert ringward("schema", "diff", "-", stdin=reworded).output == "nothing changes\n"
+    assert written(reworded) != first
+
+
+@pytest.mark.parametrize("character", ["\u2028", "\x0c", "\x85", "\x1b", "é"])
+def test_a_comment_stays_a_comment_in_a_validation_file(ringward: Run, tmp_path: Path, character: str) -> None:
+    text, file = f'// "\\ 😀{character}entity hidden {{}}\n{COMMENTED}', tmp_path / "export.yaml"
+    ringward("schema", "write", "-", stdin=text)
+    ringward("export", str(file))
+    assert schema_of(read_document(str(file))) == text
+    assert "\x1b" not in ringward("schema", "read").output
 
 
 def test_versions_are_listed_newest_first_with_the_latest_marked(ringward: Run) -> None:
@@ -75,7 +138,8 @@ def test_a_long_chain_is_read_back(ringward: Run, operator: str, operands: int) 
 def test_a_permission_too_deep_to_read_is_named(ringward: Run) -> None:
     text = f"entity doc {{ relation a @doc permission view = a{' or a and a' * 30} }}"
     ringward("schema", "write", "-", stdin=text)
-    assert "permission 'view' nests 60 operations" in ringward("schema", "read", code=2).stderr
+    assert "permission 'view' nests 60 operations" in ringward("schema", "read", "--output=json", code=2).stderr
+    assert ringward("schema", "read").output == f"{text}\n"
 
 
 def test_a_long_sum_is_read_back(ringward: Run) -> None:

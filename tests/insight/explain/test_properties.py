@@ -1,14 +1,12 @@
 """Explanations hold what they say, over random schemas, data, context and questions."""
 
 import asyncio
-import re
 from functools import lru_cache
 
 import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from ringward.api.convert_schema import schema_to_proto
 from ringward.engine.decisions import ALLOWED, DENIED, FAILED
 from ringward.engine.plan import Plan
 from ringward.insight.explain.causes import causes_of
@@ -18,13 +16,11 @@ from ringward.insight.explain.evaluation import Evaluation
 from ringward.insight.explain.explain import explain
 from ringward.insight.explain.explanation import ExplainRequest, Paths
 from ringward.insight.explain.members import MemberOf, Members
-from ringward.insight.explain.steps import lines_of
 from ringward.model.attributes import Attribute
 from ringward.model.check import CheckRequest, Question, Verdict
 from ringward.model.errors import AuthzError
 from ringward.model.snapshot import Snapshot
 from ringward.model.tuples import EntityRef, RelationTuple
-from ringward.node_access.schema_text import print_definition
 from ringward.schema.compiler import compile_schema
 from tests.support.cases import cases
 from tests.support.memory_reader import MemoryReader
@@ -121,19 +117,6 @@ def test_what_a_denial_names_as_missing_is_missing(runner, case):
         for missing in (*causes.relations, *causes.attributes, *causes.unread):
             assert _naive(case, Question(*missing, question.subject), case.tuples, case.attributes) == DENIED
         assert not {(row.entity, row.relation) for row in (*admitted, *case.context.tuples)} & set(causes.links)
-
-
-@settings(max_examples=30, deadline=None)
-@given(case=cases())
-def test_line_numbers_match_the_printed_schema(case):
-    schema = _compiled(case.schema)
-    printed, entity = {}, ""
-    for number, line in enumerate(print_definition(schema_to_proto(schema)).splitlines(), 1):
-        if line.startswith("entity "):
-            entity = line.split()[1]
-        elif found := re.match(r"(rule|  relation|  attribute|  permission) (\w+)", line):
-            printed["" if found[1] == "rule" else entity, found[2]] = number
-    assert lines_of(schema) == printed
 
 
 def _denied(case):

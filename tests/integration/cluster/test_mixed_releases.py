@@ -18,7 +18,7 @@ from tests.support.postgres import Databases
 from tests.support.releases import LAST_RELEASE, PREVIOUS_RELEASE, program_of
 
 USERS = [f"user:m{number}" for number in range(60)]  # enough for each node to own some
-PAGES = "entity page { relation viewer @user  relation editor @user  permission view = %s }"
+PAGES = "// é }\r\nentity page { relation viewer @user /* { */ relation editor @user; action view = (%s) }"
 
 
 @pytest_asyncio.fixture

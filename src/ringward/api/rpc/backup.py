@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+from dataclasses import replace
 from datetime import UTC, datetime
 from functools import partial
 
@@ -18,9 +19,12 @@ from ringward.model.errors import ErrorCode, InvalidRequest
 from ringward.model.snapshot import encode_snap_token
 from ringward.proto.ringward.v1 import backup_pb2 as pb
 from ringward.schema.compiler import compile_schema
+from ringward.schema.printer import shown_text
 from ringward.storage.base import SchemaRecord, Storage, Tenant
+from ringward.storage.reads import Page, PageRequest
 
 _MAX_SCHEMAS_PER_PAGE = 50  # each has its whole text
+_MAX_READABLE_PER_PAGE = 10  # each is parsed
 _YEARS = range(1970, 9999)  # PostgreSQL's driver stores the first and the last datetime as infinities
 
 
@@ -56,10 +60,9 @@ class BackupService:
 
     async def list_schemas(self, request: pb.BackupListSchemasRequest) -> pb.BackupListSchemasResponse:
         """A page of versions, newest first; empty for a tenant without a schema."""
-        wanted = page_request(min(request.page_size, _MAX_SCHEMAS_PER_PAGE), request.continuous_token)
-        page = await message_page(
-            partial(self._storage.schemas.read_page, request.tenant_id), wanted, _version_to_proto
-        )
+        most = _MAX_READABLE_PER_PAGE if request.readable else _MAX_SCHEMAS_PER_PAGE
+        wanted = page_request(min(request.page_size or most, most), request.continuous_token)
+        page = await message_page(partial(self._read_versions, request), wanted, _version_to_proto)
         return pb.BackupListSchemasResponse(versions=page.items, continuous_token=page.next_token)
 
     async def write_schemas(self, request: pb.BackupWriteSchemasRequest) -> pb.BackupWriteSchemasResponse:
@@ -78,6 +81,17 @@ class BackupService:
         async with self._invoker.writing(request.tenant_id):
             await self._storage.schemas.restore(request.tenant_id, records, author=current_author())
         return pb.BackupWriteSchemasResponse(times_replaced=is_dated_now)
+
+    async def _read_versions(self, request: pb.BackupListSchemasRequest, wanted: PageRequest) -> Page[SchemaRecord]:
+        if request.version:
+            record = await self._storage.schemas.read(request.tenant_id, request.version)
+            page = Page([record] if record else [], "")
+        else:
+            page = await self._storage.schemas.read_page(request.tenant_id, wanted)
+        if not request.readable:
+            return page
+        shown = [replace(each, text=await asyncio.to_thread(shown_text, each.text)) for each in page.items]
+        return Page(shown, page.next_token)
 
 
 def _version_to_proto(record: SchemaRecord) -> pb.SchemaVersion:

@@ -5,8 +5,10 @@ from __future__ import annotations
 import asyncio
 import socket
 from collections.abc import Callable, Sequence
+from functools import partial
 
 from ringward.api.rpc.pages import page_request
+from ringward.api.rpc.stored_orphans import OrphanSearch
 from ringward.api.services import answered_again
 from ringward.api.settings import DecisionSink
 from ringward.cluster.invoker.invoker import Invoker
@@ -16,10 +18,11 @@ from ringward.model.caller import current_caller
 from ringward.model.errors import InvalidSchema
 from ringward.model.identifiers import has_id_characters
 from ringward.proto.ringward.v1 import inspect_pb2 as pb
+from ringward.schema.compiled import CompiledSchema
 from ringward.schema.compiler import compile_schema
 from ringward.schema.warnings import schema_warnings
 from ringward.storage.base import Storage
-from ringward.storage.reads import KnownEntities
+from ringward.storage.reads import KnownEntities, just_before
 from ringward.storage.tokens import bad_token, lower_bound_of, token_of
 from ringward.version import installed_version
 
@@ -48,7 +51,7 @@ class InspectService:
         self._decision_sink = decision_sink.value if decision_sink else ""
 
     async def describe_cluster(self, _request: pb.DescribeClusterRequest) -> pb.DescribeClusterResponse:
-        """Every member with its load. Only the caller's tenants are named or counted."""
+        """Every member with its load, and the nodes that are missing from the ring. Names only the caller's tenants."""
         tenants = current_caller().tenants.patterns
         if self._cluster is None:
             alone = pb.ClusterNode(
@@ -67,8 +70,10 @@ class InspectService:
         for report in reports:
             if isinstance(report, NodeReport):
                 node = response.nodes.add(address=report.address, state=report.card.state.value, load=report.load)
+                node.zone, node.release = report.card.member.zone, report.card.member.release
             else:
                 node = response.nodes.add(address=report.address, state="unreachable", problem=report.reason)
+                node.zone = report.zone
             if place := places.get(report.address):
                 node.zone, node.release, node.share = place.member.zone, place.member.release, place.share_ratio
         for address, reason in sorted(own.refused.items()):
@@ -76,8 +81,23 @@ class InspectService:
         return response
 
     async def validate_schema(self, request: pb.ValidateSchemaRequest) -> pb.ValidateSchemaResponse:
-        """The first fault, or the warnings. Raises LimitExceeded for a text that is too long."""
-        return await asyncio.to_thread(_validate, request.schema)
+        """The first fault, or the warnings and orphans. Raises LimitExceeded for a text that is too long."""
+        try:
+            draft = await asyncio.to_thread(compile_schema, request.schema)
+        except InvalidSchema as error:
+            return pb.ValidateSchemaResponse(fault=_fault_of(error))
+        response = pb.ValidateSchemaResponse(warnings=await asyncio.to_thread(lambda: [*schema_warnings(draft)]))
+        if request.find_orphans:
+            response.MergeFrom(await self._invoker.with_retry(partial(self._orphans, request.tenant_id, draft)))
+        return response
+
+    async def _orphans(self, tenant: str, draft: CompiledSchema) -> pb.ValidateSchemaResponse:
+        head = await self._storage.head(tenant)
+        if not head.schema_version:
+            return pb.ValidateSchemaResponse()
+        latest = await self._invoker.plan(tenant, head.schema_version)
+        search = OrphanSearch(self._storage, tenant, await self._invoker.snapshot(tenant, ""))
+        return await search.report(latest.schema, draft)
 
     @answered_again
     async def list_ids(self, request: pb.ListIdsRequest) -> pb.ListIdsResponse:
@@ -85,7 +105,7 @@ class InspectService:
         tenant, prefix = request.tenant_id, request.prefix
         if prefix and not has_id_characters(prefix):
             return pb.ListIdsResponse()
-        beyond: str | None = _just_before(prefix)
+        beyond: str | None = just_before(prefix)
         if request.continuous_token:
             beyond = lower_bound_of(request.continuous_token)
             if not (has_id_characters(beyond) and beyond.startswith(prefix)):
@@ -102,15 +122,6 @@ class InspectService:
         return pb.ListIdsResponse(ids=ids[:size], continuous_token=token_of(ids[size - 1]) if len(ids) > size else "")
 
 
-def _validate(text: str) -> pb.ValidateSchemaResponse:
-    try:
-        return pb.ValidateSchemaResponse(warnings=schema_warnings(compile_schema(text)))
-    except InvalidSchema as error:
-        message = str(error).removeprefix(f"{error.line}:{error.column}: ")
-        fault = pb.SchemaFault(line=error.line, column=error.column, message=message, hint=error.hint)
-        return pb.ValidateSchemaResponse(fault=fault)
-
-
-def _just_before(prefix: str) -> str:
-    """A text below the prefix with no id between the two: ids cannot hold the last code point."""
-    return f"{prefix[:-1]}{chr(ord(prefix[-1]) - 1)}\U0010ffff" if prefix else ""
+def _fault_of(error: InvalidSchema) -> pb.SchemaFault:
+    message = str(error).removeprefix(f"{error.line}:{error.column}: ")
+    return pb.SchemaFault(line=error.line, column=error.column, message=message, hint=error.hint)

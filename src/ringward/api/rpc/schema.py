@@ -26,7 +26,7 @@ class SchemaService:
         self._invoker = invoker
 
     async def write(self, request: pb.SchemaWriteRequest) -> pb.SchemaWriteResponse:
-        """Store a schema as the new latest version. Raises InvalidSchema at the first fault."""
+        """Store a schema, with its comments and layout, as the new latest version. Raises InvalidSchema."""
         text = (await asyncio.to_thread(compile_schema, request.schema)).text
         async with self._invoker.writing(request.tenant_id):
             version = await self._storage.schemas.write(request.tenant_id, text, author=current_author())

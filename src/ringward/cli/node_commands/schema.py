@@ -19,16 +19,17 @@ from ringward.node_access.cel_text import NotPrintable
 from ringward.node_access.connection import CallFailed, NodeClient
 from ringward.node_access.pages import pages, read_schema, read_version
 from ringward.node_access.retries import TRANSIENT
-from ringward.node_access.schema_diff import Orphans, SchemaChange, changes_between, orphans_of
-from ringward.node_access.schema_text import print_definition
+from ringward.node_access.schema_diff import SchemaChange, changes_between
 from ringward.proto.base.v1 import base_pb2
 from ringward.proto.base.v1 import service_pb2 as pb
 from ringward.schema.compiled import CompiledSchema
 from ringward.schema.compiler import compile_schema
+from ringward.schema.parser import parse_schema
+from ringward.schema.printer import print_schema, shown_text
 from ringward.schema.warnings import schema_warnings
 from ringward.text.documents import UnusableFile, read_document
-from ringward.transfer.backup.catalog import read_latest_version, write_version
-from ringward.transfer.orphans import find_orphans
+from ringward.transfer.backup.catalog import read_latest_version, read_text, write_version
+from ringward.transfer.orphans import Orphans, find_orphans
 from ringward.validation.reader import schema_of
 
 ORPHANS = 1
@@ -69,10 +70,10 @@ def write(
     text = schema_text_in(source)
     compiled = _compile_and_warn(node, text)
     if dry_run:
-        _compare(node, read_schema(node), definition_in(source, text), output)
+        _compare(node, source, text, version="", output=output)
         return
     latest = read_latest_version(node) if skip_unchanged else None
-    if latest and compiled and latest.text == compiled.text:
+    if latest and compiled and latest.text in (compiled.text, print_schema(parse_schema(text))):  # or as once stored
         say("the text is that of the latest version; nothing is stored", is_error=True)
         version = latest.version
     else:
@@ -88,10 +89,12 @@ def write(
 def read(node: NodeClient, version: str, output: str) -> None:
     """Print a version of the tenant's schema as text, or in compiled form as JSON.
 
-    The text is made from the compiled form: names are in alphabetical order, and comments are gone.
+    The text is as its author wrote it. Versions that an earlier release or Permify stored have no comments.
     """
-    found = read_version(node, version)
-    print_one(to_object(found) if output != "text" else None, print_definition(found).rstrip("\n"), output)
+    if output == "text":
+        print_one(None, shown_text(read_text(node, version)).removesuffix("\n"), output)
+    else:
+        print_one(to_object(read_version(node, version)), "", output)
 
 
 @schema.command("list", cls=ClientCommand, short_help="List the versions, newest first.")
@@ -123,7 +126,7 @@ def diff(node: NodeClient, source: str, version: str, output: str) -> None:
     """
     text = schema_text_in(source)
     _compile_and_warn(node, text)
-    _compare(node, read_schema(node, version), definition_in(source, text), output)
+    _compare(node, source, text, version=version, output=output)
 
 
 def _compile_and_warn(node: NodeClient, text: str) -> CompiledSchema | None:
@@ -152,12 +155,12 @@ def _report_orphans(node: NodeClient, compiled: CompiledSchema, *, must_fit: boo
         warn(line)
 
 
-def _compare(
-    node: NodeClient, before: base_pb2.SchemaDefinition, after: base_pb2.SchemaDefinition, output: str
-) -> None:
-    """Print the differences. Ends the command with ORPHANS if there is data for which the second has no place."""
-    changes = changes_between(before, after)
-    orphans = list(orphans_of(node, before, after))
+def _compare(node: NodeClient, source: str, text: str, *, version: str, output: str) -> None:
+    """Print the differences from a stored version. Ends the command with ORPHANS if stored data would stop counting."""
+    before = read_schema(node, version)
+    changes = changes_between(before, definition_in(source, text))
+    stored = read_text(node, version) if before.entity_definitions else ""
+    orphans = find_orphans(node, compile_schema(stored), compile_schema(text))
     if output == "text":
         _print_changes(changes, orphans)
     else:

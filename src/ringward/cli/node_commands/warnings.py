@@ -15,7 +15,7 @@ from ringward.node_access.data_text import DataItem, DataPattern
 from ringward.node_access.pages import PAGE_SIZE, read_items, read_schema
 from ringward.node_access.schema_text import declares_wildcard
 from ringward.schema.compiled import CompiledSchema
-from ringward.schema.warnings import is_undeclared_wildcard, plain_id_warning
+from ringward.schema.warnings import is_undeclared_wildcard, new_wildcard_warning, plain_id_warning
 
 
 def written_warnings(node: NodeClient, items: Iterable[DataItem]) -> Iterator[str]:
@@ -43,7 +43,7 @@ def stored_warnings(node: NodeClient, schema: CompiledSchema) -> Iterator[str]:
             if is_undeclared_wildcard(schema, row):
                 yield plain_id_warning(row)
             elif not declares_wildcard(before, row):
-                yield f"stored relationships such as {row} stand for every {row.subject_type} under this schema"
+                yield new_wildcard_warning(str(row), row.subject_type)
 
 
 def _one_per_relation(items: Iterable[DataItem]) -> list[RelationTuple]:

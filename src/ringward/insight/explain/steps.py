@@ -3,11 +3,8 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Collection, Iterator, Mapping, Sequence
-from operator import attrgetter
+from collections.abc import Collection, Iterator, Sequence
 from typing import NamedTuple
-
-from cachetools import LRUCache, cached
 
 from ringward.engine.decisions import ALLOWED, DENIED, FAILED, Outcome
 from ringward.insight.explain.explanation import Evidence, Step
@@ -26,11 +23,12 @@ from ringward.insight.explain.members import (
 from ringward.insight.explain.search import Search
 from ringward.insight.explain.witness import rank_of_proof
 from ringward.model.check import Verdict
-from ringward.schema.compiled import CompiledSchema, text_of
+from ringward.schema.compiled import SourceLine
 
 _MOST_STEPS = 8  # beside each other in a short explanation
 _MOST_STEPS_IN_ALL = 100
 _MOST_LEVELS = 80  # clients read messages in messages up to a hundred levels deep
+_NO_LINE = SourceLine(0, "")
 
 
 class _Operand(NamedTuple):
@@ -52,7 +50,7 @@ class Steps:
         self._most = _MOST_STEPS_IN_ALL if shows_all else _MOST_STEPS
         self._shows_all = shows_all
         self._way = way
-        self._lines = lines_of(members.evaluation.plan.schema)
+        self._lines = members.evaluation.plan.schema.lines
         self._shown: set[Place] = set()
 
     def __repr__(self) -> str:
@@ -63,9 +61,7 @@ class Steps:
     ) -> Step:
         """The step of a member, with what it rests on. name: as the schema refers to it. links: what leads to it."""
         entity, member_name = place
-        schema = self._members.evaluation.plan.schema
-        definition = schema.entities.get(entity.type)
-        rewrite = definition.permissions.get(member_name) if definition else None
+        line = self._lines.get((entity.type, member_name), _NO_LINE)
         member = self._members.read.get(place)
         shown: Sequence[_Operand] = []
         if member is not None and self._is_unfolded(place, is_excluded=is_excluded) and level < _MOST_LEVELS:
@@ -78,8 +74,8 @@ class Steps:
             name=name or member_name,
             outcome=_verdict(self._members.outcomes[place]),
             is_excluded=is_excluded,
-            definition=text_of(rewrite) if rewrite else "",
-            line=self._lines.get((entity.type, member_name), 0),
+            definition=line.definition,
+            line=line.number,
             evidence=evidence,
             steps=[self._operand(one, level + 1) for one in below[: self._most]],
             left_out=max(0, len(below) - self._most),
@@ -129,6 +125,7 @@ class Steps:
     def of_rule(self, name: str, rule: RuleResult, *, is_excluded: bool = False) -> Step:
         """The step of a rule call, with the values it saw."""
         found = rule.call.rule
+        line = self._lines["", found.name]
         values = {one: kind.zero for one, kind in found.parameters.items()}
         values.update({one.name: one.value.value for one in rule.attributes})
         data = self._members.evaluation.request.context.data
@@ -140,8 +137,8 @@ class Steps:
             name=name,
             outcome=rule.message or _verdict(rule.outcome),
             is_excluded=is_excluded,
-            definition=" ".join(found.body.split()),
-            line=self._lines.get(("", found.name), 0),
+            definition=line.definition,
+            line=line.number,
             evidence=[Evidence(one, one.key in contextual) for one in rule.attributes],
             values=[(one, _value_text(value)) for one, value in {**values, **seen}.items()],
         )
@@ -196,22 +193,3 @@ def _value_text(value: object) -> str:
             return str(int(value))
         case _:
             return str(value)
-
-
-@cached(LRUCache(16), key=attrgetter("text"))
-def lines_of(schema: CompiledSchema) -> Mapping[tuple[str, str], int]:
-    """The line of each member in what ``ringward schema read`` prints, by (entity type, name); rules have the type "".
-
-    That text is sorted by name, with rules last. The file that a schema was written from is not stored.
-    """
-    lines: dict[tuple[str, str], int] = {}
-    line = 1
-    for entity_type, entity in sorted(schema.entities.items()):
-        for section in (entity.relations, entity.attributes, entity.permissions):
-            lines.update({(entity_type, name): number for number, name in enumerate(sorted(section), line + 1)})
-            line += len(section) + bool(section)  # an empty line or the closing brace ends a section
-        line += 2
-    for name in sorted(schema.rules):
-        lines["", name] = line
-        line += 4  # head, body, closing brace, empty line
-    return lines

@@ -16,7 +16,7 @@ import grpc
 
 from ringward.api.convert import time_from_proto, time_to_proto
 from ringward.node_access.connection import CallFailed, NodeClient
-from ringward.node_access.pages import PAGE_SIZE, pages, read_schema
+from ringward.node_access.pages import PAGE_SIZE, pages, read_schema, read_version
 from ringward.node_access.retries import RetryingCaller
 from ringward.node_access.schema_text import print_definition
 from ringward.proto.base.v1 import base_pb2
@@ -108,6 +108,20 @@ def read_latest_version(node: NodeClient) -> SchemaRecord | None:
         page = node.call("/ringward.v1.Backup/ListSchemas", request, backup.BackupListSchemasResponse)
         return next(map(_record_of, page.versions), None)
     return next(reversed(read_versions(node)), None)
+
+
+def read_text(node: NodeClient, version: str) -> str:
+    """The stored text of a version, of the latest if ``version`` is empty. Raises CallFailed if there is none.
+
+    Without the Backup service it is printed from the compiled form, which may raise NotPrintable.
+    """
+    with if_implemented():
+        request = backup.BackupListSchemasRequest(tenant_id=node.tenant, version=version, page_size=0 if version else 1)
+        for page in pages(node, "/ringward.v1.Backup/ListSchemas", request, backup.BackupListSchemasResponse):
+            for each in page.versions:  # earlier releases list all versions
+                if version in ("", each.version):
+                    return each.schema
+    return print_definition(read_version(node, version))
 
 
 def restore_versions(node: NodeClient, records: Sequence[SchemaRecord]) -> list[SchemaRecord]:

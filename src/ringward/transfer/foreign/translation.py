@@ -126,7 +126,10 @@ def _entity(name: str, relations: Mapping[str, Sequence[str]], permissions: Mapp
 def _print(expression: Expression) -> str:
     if isinstance(expression, str):
         return expression
-    operands = (each if isinstance(each, str) else f"({_print(each)})" for each in expression.operands)
+    operands = [each if isinstance(each, str) else f"({_print(each)})" for each in expression.operands]
+    first = expression.operands[0]
+    if not isinstance(first, str) and first.operator == expression.operator:  # chains associate to the left
+        operands[0] = operands[0][1:-1]
     return f" {expression.operator} ".join(operands)
 
 

@@ -1,0 +1,96 @@
+"""Reads the stored rows that a draft of a schema would orphan, within a limit of work for each call."""
+
+from __future__ import annotations
+
+from collections.abc import AsyncIterator, Awaitable, Callable
+from functools import partial
+
+from ringward.model.attributes import Attribute
+from ringward.model.periods import Relationship
+from ringward.model.snapshot import Snapshot
+from ringward.model.tuples import RelationTuple
+from ringward.model.turns import give_way
+from ringward.proto.ringward.v1 import inspect_pb2 as pb
+from ringward.schema.compiled import CompiledSchema
+from ringward.schema.orphans import MAX_COUNTED, DataKind, new_wildcards, orphaned_kinds
+from ringward.schema.warnings import new_wildcard_warning
+from ringward.storage.base import Storage
+from ringward.storage.reads import AttributeFilter, Page, PageRequest, TupleFilter
+
+_PAGE_SIZE = 1_000
+_MAX_READS = 400
+_MAX_ROWS = 100_000
+_EXAMPLES = 3
+_MAX_EXAMPLE_LENGTH = 2_500  # fits any relationship
+
+_Row = RelationTuple | Relationship | Attribute
+_Read = Callable[[PageRequest], Awaitable[Page[RelationTuple] | Page[Relationship] | Page[Attribute]]]
+
+
+class OrphanSearch:
+    """One search at one snapshot. It reads up to MAX_COUNTED rows of a kind, and stops when its budget is spent."""
+
+    def __init__(self, storage: Storage, tenant: str, snapshot: Snapshot) -> None:
+        self._storage = storage
+        self._tenant = tenant
+        self._snapshot = snapshot
+        self._reads_left, self._rows_left = _MAX_READS, _MAX_ROWS
+
+    async def report(self, before: CompiledSchema, after: CompiledSchema) -> pb.ValidateSchemaResponse:
+        """The orphans, and warnings about stored rows that become wildcards."""
+        response = pb.ValidateSchemaResponse()
+        for kinds, is_lost in ((orphaned_kinds(before, after), True), (new_wildcards(before, after), False)):
+            for kind in kinds:
+                if self._is_spent:
+                    response.truncated = True
+                    return response
+                found = await self._count(kind)
+                if not found.count:
+                    response.truncated |= found.truncated
+                elif is_lost:
+                    response.orphans.append(found)
+                else:
+                    response.warnings.append(new_wildcard_warning(found.examples[0], kind.subject_type))
+        return response
+
+    @property
+    def _is_spent(self) -> bool:
+        return self._reads_left <= 0 or self._rows_left <= 0
+
+    async def _count(self, kind: DataKind) -> pb.OrphanedRows:
+        found = pb.OrphanedRows(pattern=kind.pattern)
+        for read in self._lists_of(kind):
+            async for row in self._rows(read, found):
+                if kind.includes(row.key if isinstance(row, Relationship) else row):
+                    found.count += 1
+                    found.pending += isinstance(row, Relationship)
+                    if len(found.examples) < _EXAMPLES:
+                        found.examples.append(str(row)[:_MAX_EXAMPLE_LENGTH])
+        return found
+
+    def _lists_of(self, kind: DataKind) -> list[_Read]:
+        """How to read the attributes of a kind, or its relationships that hold and those that start later."""
+        at = (self._tenant, self._snapshot)
+        if kind.attribute:
+            return [
+                partial(self._storage.read_attributes, *at, AttributeFilter(kind.entity_type, (), [kind.attribute]))
+            ]
+        ids = [kind.subject_id] if kind.subject_id else []
+        where = TupleFilter(kind.entity_type, (), kind.relation, kind.subject_type, ids, kind.subject_relation)
+        return [partial(read, *at, where) for read in (self._storage.read_tuples, self._storage.schedule.read_pending)]
+
+    async def _rows(self, read: _Read, found: pb.OrphanedRows) -> AsyncIterator[_Row]:
+        """The rows of a list. Marks ``found`` as truncated if a limit ends it early."""
+        token = ""
+        for _ in range(MAX_COUNTED // _PAGE_SIZE):
+            if self._is_spent:
+                break
+            page = await read(PageRequest(_PAGE_SIZE, token))
+            self._reads_left -= 1
+            self._rows_left -= len(page.items)
+            for row in page.items:
+                yield row
+            await give_way()
+            if not (token := page.next_token):
+                return
+        found.truncated = True
