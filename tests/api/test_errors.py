@@ -7,6 +7,7 @@ from google.rpc.error_details_pb2 import ErrorInfo, RetryInfo
 from grpc import StatusCode
 
 from ringward.api.errors import message_of, rich_status, status_of
+from ringward.model.caller import Caller, Role, TenantScope
 from ringward.model.errors import (
     ErrorCode,
     InvalidRequest,
@@ -14,6 +15,7 @@ from ringward.model.errors import (
     Misconfigured,
     NotFound,
     OutcomeUnknown,
+    PermissionDenied,
     Unauthenticated,
 )
 
@@ -54,3 +56,14 @@ def test_a_write_whose_outcome_is_unknown_has_a_reason_and_a_status_that_clients
 
 def test_a_node_that_is_told_nonsense_is_no_fault_of_a_client() -> None:
     assert status_of(Misconfigured("x")) == (StatusCode.INTERNAL, 500)
+
+
+def test_a_refusal_lists_some_tenants_of_the_caller_with_ids_first() -> None:
+    caller = Caller("app", roles=frozenset(), tenants=TenantScope([*(f"eu{n}-*" for n in range(20)), "shop"]))
+    for refuse in (lambda: caller.require_tenant("t1"), lambda: caller.require_role(Role.READ, "reading")):
+        with pytest.raises(PermissionDenied) as refused:
+            refuse()
+        info = ErrorInfo()
+        rich_status(refused.value).details[0].Unpack(info)
+        tenants = info.metadata["tenants"].split(" ")
+        assert (tenants[:2], len(tenants)) == (["shop", "eu0-*"], 10)

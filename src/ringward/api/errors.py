@@ -39,6 +39,7 @@ log = structlog.get_logger(__name__)
 
 ERROR_DOMAIN = "ringward"
 _MOST_EXPLAINED = 1_000  # characters, of up to four bytes each
+_MAX_TENANTS_NAMED = 10  # of up to 129 bytes each
 
 
 class EdgeStatus(NamedTuple):
@@ -121,6 +122,9 @@ def rich_status(error: AuthzError) -> Status:
         domain=ERROR_DOMAIN,
         metadata={"explanation": shorten(explanation_of(error))},
     )
+    if isinstance(error, PermissionDenied) and error.tenants:
+        ids_first = sorted(error.tenants, key=lambda pattern: (pattern.endswith("*"), pattern))
+        info.metadata["tenants"] = " ".join(ids_first[:_MAX_TENANTS_NAMED])
     details = [_packed(info)]
     if isinstance(error, LimitExceeded) and error.retry_after_s is not None:
         retry = RetryInfo()

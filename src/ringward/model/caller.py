@@ -115,12 +115,14 @@ class Caller:
             held = ", ".join(each for each in Role if each in self.roles) or "none"
             hint = "; insight.keys, insight.scope and authn.keys_file grant it" if role is Role.INSIGHT else ""
             hint += self.roles_hint
-            raise PermissionDenied(f"{action} needs the role '{role}', and the caller {self.name!r} has {held}{hint}")
+            message = f"{action} needs the role '{role}', and the caller {self.name!r} has {held}{hint}"
+            raise PermissionDenied(message, tenants=self.tenants.patterns)
 
     def require_tenant(self, tenant: str) -> None:
         """Raise PermissionDenied, naming the tenant, unless the caller may use it."""
         if not (self.tenants.is_all or tenant in self.tenants):
-            raise PermissionDenied(f"the caller {self.name!r} has no role in the tenant {tenant!r}{self.tenants_hint}")
+            message = f"the caller {self.name!r} has no role in the tenant {tenant!r}{self.tenants_hint}"
+            raise PermissionDenied(message, tenants=self.tenants.patterns)
 
     def require_valid(self) -> None:
         """Raise Unauthenticated if the key or token has lost its validity after the call began."""

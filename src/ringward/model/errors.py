@@ -143,7 +143,11 @@ class Unauthenticated(AuthzError):
 
 
 class PermissionDenied(AuthzError):
-    """The caller is known, and may not do this."""
+    """The caller is known, and may not do this. tenants: the ids and prefixes of those that it may use."""
+
+    def __init__(self, message: str, *, tenants: tuple[str, ...] = ()) -> None:
+        super().__init__(message)
+        self.tenants = tenants
 
 
 class NotFound(AuthzError):
