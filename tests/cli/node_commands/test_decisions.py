@@ -3,10 +3,16 @@ from __future__ import annotations
 import json
 import time
 from collections.abc import Iterator
+from pathlib import Path
+from typing import Any
 
+import grpc
 import pytest
 
+from ringward.node_access.connection import CallFailed, NodeClient
+from ringward.proto.ringward.v1.inspect_pb2 import DescribeClusterResponse
 from tests.support.commands import SCHEMA, Run
+from tests.support.fleet import ClusterNode, fleet_of
 from tests.support.programs import node
 
 
@@ -66,3 +72,47 @@ def test_what_is_not_there_or_makes_no_sense_is_exit_code_2(logged: Run) -> None
     assert "has no record 'x'" in logged("decisions", "show", "x", code=2).stderr
     assert "expected nothing or 'show ID'" in logged("decisions", "shw", code=2).stderr
     assert "expected a time such as" in logged("decisions", "--since", "yesterday", code=2).stderr
+
+
+@pytest.mark.extended
+async def test_a_file_on_a_cluster_is_said_to_be_partial(run: Run, database: str, tmp_path: Path) -> None:
+    options = (f"--database-uri={database}", "--decisions-enabled")
+    nodes = [ClusterNode(name, tmp_path, *options, f"--decisions-path={tmp_path / name}") for name in "ab"]
+    with fleet_of(nodes) as fleet:
+        await fleet.begins_anew("ab")
+        for words, code in [((), 0), (("--output", "jsonl"), 0), (("show", "x"), 2)]:
+            result = run("decisions", *words, "--address", fleet["a"].client_address)
+            assert (result.exit_code, result.stdout) == (code, "")
+            assert f"sent to the node {fleet['a'].address}. Other nodes ({fleet['b'].address})" in result.stderr
+            assert "decisions.sink: postgres" in result.stderr
+
+
+@pytest.mark.parametrize("has_the_call", [False, True])
+def test_an_older_node_gives_no_warning(logged: Run, monkeypatch: pytest.MonkeyPatch, has_the_call: bool) -> None:
+    call = NodeClient.call
+
+    def older(client: NodeClient, method: str, *rest: Any) -> Any:
+        if not method.endswith("/DescribeCluster"):
+            return call(client, method, *rest)
+        if has_the_call:
+            return DescribeClusterResponse(distributed=True, nodes=[{"address": "a:1"}, {"address": "b:1"}])
+        raise CallFailed("unknown method", grpc.StatusCode.UNIMPLEMENTED)
+
+    monkeypatch.setattr(NodeClient, "call", older)
+    result = logged("decisions")
+    assert (len(result.stdout.splitlines()), result.stderr) == (3, "")
+
+
+def test_sampling_is_named_only_when_it_may_explain_missing_checks(logged: Run, run: Run, tmp_path: Path) -> None:
+    assert logged("decisions", "--subject", "user:nobody").stderr == ""
+    options = ("--decisions-enabled", "--decisions-durable", "--decisions-sample-allowed=0.5")
+    with node(tmp_path, *options, f"--decisions-path={tmp_path / 'log'}") as (_, address):
+        at = ("--address", address)
+        assert "by default only 1 in 100" in run("decisions", *at).stderr
+        assert run("decisions", "--denied", *at).stderr == ""
+        run("schema", "write", "-", *at, stdin=SCHEMA)
+        run("data", "write", "document:plan#owner@user:ann", *at)
+        while not (found := run("decisions", *at)).stdout:
+            assert run("check", "document:plan#view@user:ann", *at).exit_code == 0
+        assert found.stderr == ""
+        assert "only 1 in 2 is logged" in run("decisions", "--subject", "user:nobody", *at).stderr

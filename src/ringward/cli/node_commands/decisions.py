@@ -15,19 +15,21 @@ from ringward.cli.arguments import TIME
 from ringward.cli.node_commands.command import FAILED, ClientCommand
 from ringward.cli.node_commands.explain import say_explanation
 from ringward.cli.node_commands.output import output_option, print_each, print_one
-from ringward.cli.terminal import give_up, say, say_line
+from ringward.cli.terminal import give_up, say, say_line, warn
 from ringward.model.errors import InvalidRequest
 from ringward.model.tuples import EntityRef, SubjectRef
 from ringward.node_access.connection import DEPTH, CallFailed, NodeClient
 from ringward.node_access.retries import TRANSIENT
 from ringward.proto.base.v1 import base_pb2, service_pb2
 from ringward.proto.ringward.v1 import insight_pb2 as pb
+from ringward.proto.ringward.v1 import inspect_pb2
 
 _USUAL_LIMIT = 20
 _RECONNECT_S = 1.0
 _MOST_ATTEMPTS = 60
 _OVERLAP = timedelta(seconds=5)  # records of other nodes may come so late
 _MOST_REMEMBERED = 50_000
+_MAX_NODES_NAMED = 10
 _RESULTS = {"allowed": base_pb2.CHECK_RESULT_ALLOWED, "denied": base_pb2.CHECK_RESULT_DENIED}
 _WORDS = {base_pb2.CHECK_RESULT_ALLOWED: "ALLOWED", base_pb2.CHECK_RESULT_DENIED: "DENIED"}
 
@@ -38,7 +40,7 @@ Examples:
   ringward decisions --subject user:ann --follow  what Ann is answered from now on
   ringward decisions show 19b4a9d3c1f4c0a2b1      one record, and why it was answered so
 
-The node needs `decisions.enabled`. A log in a file has what this one node was asked."""
+The node needs `decisions.enabled`. A log in a file holds only the checks that were sent to that node."""
 
 
 @click.command(cls=ClientCommand, epilog=_EPILOG, short_help="Search the log of answered checks.")
@@ -99,8 +101,61 @@ def _search(
         request.since.FromDatetime(since)
     if until:
         request.until.FromDatetime(until)
-    found = _followed(node, request) if follow else _stream(node, request)
-    print_each(found, text=_line_of, value=_value_of, output="jsonl" if follow and output == "json" else output)
+    if follow:
+        _warn_of_other_nodes(node)
+        _warn_of_sampling(node, request)
+        output = "jsonl" if output == "json" else output
+        print_each(_followed(node, request), text=_line_of, value=_value_of, output=output)
+        return
+    results: set[int] = set()
+
+    def found() -> Iterator[pb.Decision]:
+        for decision in _stream(node, request):
+            results.add(decision.can)
+            yield decision
+
+    print_each(found(), text=_line_of, value=_value_of, output=output)
+    _warn_of_other_nodes(node)
+    if base_pb2.CHECK_RESULT_ALLOWED not in results:
+        _warn_of_sampling(node, request)
+
+
+def _warn_of_other_nodes(node: NodeClient) -> None:
+    """Warn if the node is one of a cluster and logs to a file. Older nodes don't report that."""
+    try:
+        cluster = node.call(
+            "/ringward.v1.Inspect/DescribeCluster",
+            inspect_pb2.DescribeClusterRequest(),
+            inspect_pb2.DescribeClusterResponse,
+        )
+    except CallFailed:
+        return
+    if not cluster.distributed or cluster.decision_sink != "file":
+        return
+    own, *others = (each.address for each in cluster.nodes)
+    more = f" and {len(others) - _MAX_NODES_NAMED} more" if len(others) > _MAX_NODES_NAMED else ""
+    names = f" ({', '.join(others[:_MAX_NODES_NAMED])}{more})" if others else ""
+    warn(
+        f"this log holds only the checks that were sent to the node {own}. Other nodes{names} log to their own files. "
+        "To search all checks at any node, set `decisions.sink: postgres`."
+    )
+
+
+def _warn_of_sampling(node: NodeClient, request: pb.DecisionsRequest) -> None:
+    """Warn if the request selects allowed checks, unless the newest allowed record shows that all are logged."""
+    if request.failed or request.can == base_pb2.CHECK_RESULT_DENIED:
+        return
+    newest = pb.DecisionsRequest(
+        tenant_id=node.tenant, can=base_pb2.CHECK_RESULT_ALLOWED, permission=request.permission, limit=1
+    )
+    try:
+        rates = [decision.sampling_rate for decision in _stream(node, newest)]
+    except CallFailed:
+        return
+    if not rates:
+        warn("allowed checks may be missing: by default only 1 in 100 is logged (decisions.sample_allowed)")
+    elif 0 < rates[0] < 1:
+        warn(f"allowed checks may be missing: only 1 in {1 / rates[0]:g} is logged (decisions.sample_allowed)")
 
 
 def _stream(node: NodeClient, request: pb.DecisionsRequest) -> Iterator[pb.Decision]:
@@ -137,6 +192,7 @@ def _followed(node: NodeClient, request: pb.DecisionsRequest) -> Iterator[pb.Dec
 
 def _show(node: NodeClient, record_id: str, output: str) -> None:
     found = list(_stream(node, pb.DecisionsRequest(tenant_id=node.tenant, id=record_id)))
+    _warn_of_other_nodes(node)
     if not found:
         give_up(f"tenant {node.tenant!r} has no record {record_id!r} in the decision log", code=FAILED)
     decision = found[0]
