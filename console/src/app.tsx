@@ -54,6 +54,7 @@ function App() {
               id="tenant"
               name="tenant"
               list="tenants"
+              placeholder="tenant"
               defaultValue={tenant}
               title={tenant}
               autocomplete="off"

@@ -83,7 +83,7 @@ export function splitLong(text: string): [head: string, hidden: string, tail: st
   const letters = [...id];
   const at = letters.indexOf("@");
   if (letters.length <= (at > 0 ? LONG_ADDRESS : LONG_ID)) return [text, "", ""];
-  const [head, tail] = at > 0 ? [Math.min(at + 1, 26), 12] : UUID.test(id) ? [8, 6] : [12, 8];
+  const [head, tail] = at > 0 ? [Math.min(at + 1, 28), 10] : UUID.test(id) ? [8, 6] : [12, 8];
   const part = (from: number, to?: number) => letters.slice(from, to).join("");
   return [type + part(0, head), part(head, -tail), part(-tail) + relation];
 }

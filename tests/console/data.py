@@ -10,6 +10,10 @@ KEYS = {
     "support": {"roles": ["check", "read", "insight"], "tenants": ["t1", "odd", "empty"]},
     "reader": {"roles": ["check", "read"], "tenants": ["t1"]},
     "writer": {"roles": ["write-data"], "tenants": ["t1"]},
+    "auditor": {"roles": ["insight"], "tenants": ["eu-*", "odd"]},
+    "regional-auditor": {"roles": ["insight"], "tenants": ["eu-*"]},
+    "regional-reader": {"roles": ["read"], "tenants": ["od*"]},
+    "newcomer": {"roles": ["read"], "tenants": ["unused"]},
 }
 MARKUP = "<img src=x onerror=alert(1)>"
 FORMULA = f'=HYPERLINK("x","{MARKUP}")'

@@ -18,8 +18,14 @@ async def press(page, name):
     await page.get_by_role("button", name=name, exact=True).click()
 
 
-async def downloaded(page, button):
-    async with page.expect_download() as download:
+async def saved_file(page, button):
+    """The name and the rows of the CSV file that a button saves."""
+    async with page.expect_download() as started:
         await press(page, button)
-    with (await (await download.value).path()).open(encoding="utf-8-sig", newline="") as file:
-        return list(csv.DictReader(file))
+    download = await started.value
+    with (await download.path()).open(encoding="utf-8-sig", newline="") as file:
+        return download.suggested_filename, list(csv.DictReader(file))
+
+
+async def downloaded(page, button):
+    return (await saved_file(page, button))[1]

@@ -99,7 +99,15 @@ export function SignIn() {
     <Notice kind="forbidden" title={hasKey() ? "The key was not accepted" : "Sign in"}>
       <p>Enter your key or access token. It is kept for this tab only, and you see only what it may read.</p>
       <form class="inline" onSubmit={submit}>
-        <input name="key" type="password" aria-label="Key" autocomplete="off" pattern="[ -~]+" required />
+        <input
+          name="key"
+          type="password"
+          aria-label="Key"
+          placeholder="Key or token"
+          autocomplete="off"
+          pattern="[ -~]+"
+          required
+        />
         <button type="submit" class="primary">
           Sign in
         </button>

@@ -6,7 +6,7 @@ import { pause, useFeed, useLoad, usePages } from "../loading";
 import { ALLOWED, type ClusterState, DENIED, type Decision } from "../messages";
 import { type CsvFile, Download, type Progress } from "../parts/download";
 import { Choice, Field, Form, requireOption } from "../parts/fields";
-import { Card, Id, LiveSwitch, Muted, Pager, Table, Time, Verdict, WithIds } from "../parts/layout";
+import { Card, Id, LiveSwitch, Muted, Pager, Table, Time, Verdict } from "../parts/layout";
 import { isOngoing, PeriodFields, periodName, periodOf } from "../parts/period";
 import { Await, Notice } from "../parts/states";
 import { go, href, type Params, type Route } from "../route";
@@ -105,8 +105,8 @@ function DecisionList({ tenant, params }: Route) {
       <Await loaded={loaded}>
         {(decisions) => (
           <>
-            {nodes.value && <Note tone="warn" text={nodes.value} />}
-            {Boolean(nodes.error) && <Note tone="warn" text={NODES_UNKNOWN} />}
+            {nodes.value && <Note look="banner warn" text={nodes.value} />}
+            {Boolean(nodes.error) && <Note look="banner warn" text={NODES_UNKNOWN} />}
             <Sampling tenant={tenant} params={params} shown={decisions} />
             {decisions.length ? (
               <DecisionTable tenant={tenant} params={params} decisions={decisions} />
@@ -140,21 +140,16 @@ function DecisionTable({ tenant, params, decisions }: { tenant: string; params: 
   );
   const all: [name: string, cell: (decision: Decision) => preact.ComponentChildren][] = [
     ["Time", ({ time }) => <Time time={time} />],
-    ["Result", ({ can }) => <Verdict can={can} />],
-    ["Subject", ({ subject }) => code(subject)],
     [
-      "Permission",
-      ({ permission, error }) => (
-        <>
-          <code class="nowrap">{permission}</code>
-          {error && (
-            <div class="muted brief" title={error}>
-              <WithIds text={error.replace(/^ERROR_CODE_\w+: /, "")} />
-            </div>
-          )}
-        </>
+      "Result",
+      ({ can, error }) => (
+        <span title={error || undefined}>
+          <Verdict can={can} />
+        </span>
       ),
     ],
+    ["Subject", ({ subject }) => code(subject)],
+    ["Permission", ({ permission }) => <code class="nowrap">{permission}</code>],
     ["Entity", ({ entity }) => code(entity)],
     ["Caller", ({ caller }) => (caller?.key_id ? <Id text={caller.key_id} /> : <Muted>anonymous</Muted>)],
     [
@@ -183,8 +178,8 @@ function DecisionTable({ tenant, params, decisions }: { tenant: string; params: 
 }
 
 /** Text between backticks is shown as code. */
-const Note = ({ text, tone = "" }: { text: string; tone?: string }) => (
-  <p class={`banner ${tone}`} role="note">
+const Note = ({ text, look }: { text: string; look: string }) => (
+  <p class={look} role="note">
     {text.split("`").map((part, index) => (index % 2 ? <code>{part}</code> : part))}
   </p>
 );
@@ -223,7 +218,7 @@ function Sampling({ tenant, params, shown }: { tenant: string; params: Params; s
     const share = `1 in ${[...rates].join(" or ")}`;
     sentences.push(`Some ${word} checks may be missing: only ${share} is logged (\`decisions.sample_${word}\`).`);
   }
-  return sentences.length ? <Note text={sentences.join(" ")} /> : null;
+  return sentences.length ? <Note text={sentences.join(" ")} look={shown.length ? "muted" : "banner"} /> : null;
 }
 
 function filterOf(params: Params) {

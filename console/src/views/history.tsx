@@ -96,7 +96,9 @@ function ChangeList({ tenant, params, entities }: Route & { entities: Entities }
                 <Time time={entry.time} />,
                 <Change entry={entry} />,
                 <Item entry={entry} named={involving} />,
-                <By author={entry.author} />,
+                <div class="author">
+                  <By author={entry.author} />
+                </div>,
                 link(tenant, entry, entities),
               ])}
             />
@@ -163,7 +165,7 @@ function Item({ entry, named }: { entry: HistoryEntry; named?: string }) {
     <>
       <FactCode fact={entry} named={named} />
       {(start || end) && (
-        <div class="muted">
+        <div class="muted small">
           {start && ["from ", <Time time={start} />, " "]}
           {end && ["until ", <Time time={end} />]}
         </div>
