@@ -7,6 +7,7 @@ from ringward.proto.ringward.v1 import (
     backup_pb2,
     bundles_pb2,
     changes_pb2,
+    erasure_pb2,
     feed_pb2,
     insight_pb2,
     inspect_pb2,
@@ -24,4 +25,5 @@ SERVICE_FILES = (
     feed_pb2.DESCRIPTOR,
     relationships_pb2.DESCRIPTOR,
     inspect_pb2.DESCRIPTOR,
+    erasure_pb2.DESCRIPTOR,
 )

@@ -20,6 +20,7 @@ from enum import Enum
 from typing import NamedTuple, Protocol
 
 from ringward.model.attributes import Attribute, EntityAttribute
+from ringward.model.erasure import ErasureReport, SubjectMentions
 from ringward.model.errors import Conflict, ErrorCode, NotFound, SnapshotExpired
 from ringward.model.history import UNKNOWN_AUTHOR, Author, HistoryEntry, HistoryFilter
 from ringward.model.periods import Period, Relationship
@@ -398,7 +399,7 @@ class BundleStore(Protocol):
 class HistoryStore(Protocol):
     """Keeps an entry for each item that a transaction changed. Garbage collection does not remove entries.
 
-    Deleting a tenant removes its entries, except those of the kind TENANT.
+    Deleting a tenant removes its entries, except those of the kinds TENANT and ERASURE.
     """
 
     async def read(self, tenant: str, where: HistoryFilter, page: PageRequest) -> Page[HistoryEntry]:
@@ -410,7 +411,8 @@ class HistoryStore(Protocol):
     async def remove(self, retention_s: float) -> int:
         """Remove the entries of all tenants that are older than so many seconds; return how many there were.
 
-        The deletions of tenants are kept.
+        Kept are the deletions of tenants, and the writes of relationships and values that are still stored or pending.
+        Once these are deleted, their old entries may stay for another day, or for the retention if that is shorter.
         """
 
 
@@ -450,6 +452,15 @@ class Storage(SnapshotReader, VersionReader, DataWriter, Protocol):
     async def collect_garbage(self, window_s: float) -> CollectionReport:
         """Move the horizon to the newest commit older than ``window_s`` seconds, then remove the rows that no later
         snapshot can see. Reads and writes may run at the same time. The horizon never moves back.
+        """
+
+    async def erase(
+        self, tenant: str, mentions: SubjectMentions, deletion: Snapshot, *, author: Author = UNKNOWN_AUTHOR
+    ) -> ErasureReport:
+        """Remove the deleted rows, the history and the decisions of a subject, and redact its id in those of others.
+
+        deletion: returned by the write that deleted the subject's data. Snapshots that don't see it are refused for
+        this tenant from now on, in the feed too. Adds an entry of the kind ERASURE. After an error, a part may be done.
         """
 
     async def ping(self) -> None:

@@ -7,7 +7,7 @@ does not cover are tested in windows of a limited number of rows. A page ends af
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import AsyncIterator, Mapping, Sequence
 from dataclasses import replace
 from datetime import UTC, datetime, timedelta
 from typing import Any, NamedTuple, Protocol
@@ -17,22 +17,44 @@ from ringward.model.history import Author, HistoryEntry, HistoryFilter, ItemKind
 from ringward.model.tuples import RelationTuple
 from ringward.storage.encoding import decode_value
 from ringward.storage.reads import Page, PageRequest
+from ringward.storage.scans import Sql, SqlRunner, windows
 from ringward.storage.schedule import decode_period
 from ringward.storage.tables import TUPLES
 from ringward.storage.tokens import bad_token, lower_bound_of, token_of
 
-ROWS_PER_REMOVAL = 1000
+KIND = f"(CASE WHEN kind = {ItemKind.TENANT:d} AND relation <> '' THEN {ItemKind.ERASURE:d} ELSE kind END)"
+"""SQL for the kind of a row. An erasure is stored as a write of the tenant, a kind that earlier releases can read."""
 
-IS_REMOVABLE = f"NOT (kind = {ItemKind.TENANT:d} AND is_deletion)"
-"""SQL for the rows that the retention applies to. A tenant's deletion must outlast its records in the decision log."""
+# OFFSET keeps PostgreSQL from hashing the whole table for each window.
+_IS_STORED = f"""EXISTS (
+    SELECT 1 FROM ringward.{{}} AS stored
+    WHERE stored.expired = '{2**63 - 1}' AND stored.tenant = history.tenant AND {{}} LIMIT 1 OFFSET 0
+)"""  # noqa: S608 - a number
+_SAME_TUPLE = " AND ".join(f"stored.{column} = history.{column}" for column in TUPLES.columns)
+_SAME_VALUE = """stored.entity_type = history.entity_type AND stored.entity_id = history.entity_id
+    AND stored.name = history.relation AND stored.value = history.value"""
 
+IS_REMOVABLE = f"""CASE
+    WHEN is_deletion THEN kind <> {ItemKind.TENANT:d}
+    WHEN kind = {ItemKind.RELATIONSHIP:d}
+        THEN NOT {_IS_STORED.format("tuples", _SAME_TUPLE)} AND NOT {_IS_STORED.format("schedule", _SAME_TUPLE)}
+    WHEN kind = {ItemKind.ATTRIBUTE:d} THEN NOT {_IS_STORED.format("attributes", _SAME_VALUE)}
+    ELSE true
+END"""
+"""SQL for the rows that the retention applies to.
+
+The writes of what is still stored say who granted it. A tenant's deletion must outlast its records in the decision log.
+"""
+
+_FULL_PASS_S = 86_400
+_BUNDLE_MARK = "\x1e\x1e"  # between the reason and the bundle; a new column would stop logical subscribers
 _MAX_SCANNED_ROWS = 100_000  # for one page and index
 _SCANNED_ROWS_PER_ENTRY = 400  # so that a small page costs little
 _EPOCH = datetime(1970, 1, 1, tzinfo=UTC)
 _MAX_TIME_US = 250_000_000_000_000_000  # in the year 9892
 _MAX_ID = 2**63 - 1
 _COLUMNS = (
-    f"changed_at, id, kind, is_deletion, caller, request_id, reason, value_kind, value, {', '.join(TUPLES.columns)}"
+    f"changed_at, id, {KIND}, is_deletion, caller, request_id, reason, value_kind, value, {', '.join(TUPLES.columns)}"
 )
 _DATA_KINDS = frozenset({ItemKind.RELATIONSHIP, ItemKind.ATTRIBUTE})
 
@@ -88,6 +110,40 @@ async def read_history(table: HistoryTable, tenant: str, where: HistoryFilter, p
     return Page(entries, token_of(str(rest)) if rest else "")
 
 
+def stored_author(author: Author) -> tuple[str, str, str]:
+    """Return the columns ``caller``, ``request_id`` and ``reason`` for an author."""
+    caller, request_id, reason, bundle = author
+    if bundle or _BUNDLE_MARK in reason:
+        reason += _BUNDLE_MARK + bundle.replace(_BUNDLE_MARK[0], " ")
+    return caller, request_id, reason
+
+
+class RetentionProgress:
+    """Remembers up to when old entries were examined, since those that are kept may be millions.
+
+    All are examined again once a day, or after the retention if that is shorter. Times are microseconds since 1970.
+    """
+
+    def __init__(self) -> None:
+        self._examined_us = self._full_pass_us = 0
+
+    def start_of_pass(self, end_us: int, retention_s: float) -> int:
+        """Return the time from which a pass has to examine entries."""
+        is_due = abs(end_us - self._full_pass_us) >= min(retention_s, _FULL_PASS_S) * 1e6
+        return 0 if is_due else self._examined_us
+
+    def finish_pass(self, start_us: int, end_us: int) -> None:
+        """Record a complete pass."""
+        self._examined_us = end_us
+        if not start_us:
+            self._full_pass_us = end_us
+
+
+def windows_between(runner: SqlRunner, tenant: str, start: object, end: object) -> AsyncIterator[Sql]:
+    """Yield the windows of a tenant's entries between two times, given as the store has them; the end is exclusive."""
+    return windows(runner, "history", tenant, after=(start, 0), until=(end, 0))  # ids begin at 1
+
+
 def microseconds_of(time: datetime) -> int:
     """Return a time as microseconds since 1970."""
     return (time - _EPOCH) // timedelta(microseconds=1)
@@ -124,11 +180,11 @@ class _Scan:
         self._source = table.source(index)
         self._key = {"tenant": tenant, **{column: wanted.pop(column) for column in key}}
         self._others = wanted
-        self._tests = [f"kind IN ({', '.join(f'{kind:d}' for kind in sorted(where.kinds))})"] if where.kinds else []
+        self._tests = [f"{KIND} IN ({', '.join(f'{kind:d}' for kind in sorted(where.kinds))})"] if where.kinds else []
         if where.relation:
             self._tests.append(f"kind <= {ItemKind.ATTRIBUTE:d}")  # the column also holds versions and bundle names
         if where.is_deletion is not None:
-            self._tests.append("is_deletion" if where.is_deletion else "NOT is_deletion")
+            self._tests.append(f"{'' if where.is_deletion else 'NOT '}(is_deletion OR {KIND} = {ItemKind.ERASURE:d})")
 
     async def run(self, start: _Position, limit: int) -> _Found:
         """Return up to ``limit`` rows from a position on."""
@@ -207,10 +263,12 @@ def _entry_of(tenant: str, row: Sequence[Any]) -> HistoryEntry:
             item = RelationTuple(*key)
         case ItemKind.ATTRIBUTE:
             item = Attribute(key[0], key[1], key[2], decode_value(value_kind, value))
-        case ItemKind.SCHEMA | ItemKind.BUNDLE:
+        case ItemKind.SCHEMA | ItemKind.BUNDLE | ItemKind.ERASURE:
             item = key[2]
         case ItemKind.TENANT:
             item = tenant
-    author = Author(caller, request_id, reason)
+    reason, mark, bundle = reason.rpartition(_BUNDLE_MARK)
+    author = Author(caller, request_id, reason, bundle) if mark else Author(caller, request_id, bundle)
+    is_deletion = bool(is_deletion) or kind is ItemKind.ERASURE
     period = decode_period(value if kind is ItemKind.RELATIONSHIP else None)
-    return HistoryEntry(str(_Position(time, id_)), time, kind, bool(is_deletion), item, author, period)
+    return HistoryEntry(str(_Position(time, id_)), time, kind, is_deletion, item, author, period)

@@ -54,10 +54,10 @@ class StoreHead(NamedTuple):
 class TenantUpdate(NamedTuple):
     """The state of one tenant at a head.
 
-    schema_version: the latest; empty if there is none. deleted_by: the newest transaction that deleted the tenant; 0 if
-    there is none or the horizon has passed it. changes: the versions whose creation or expiry the head sees and the
-    given snapshot does not, in any order. None if no snapshot was given, it has expired or is not covered by the head,
-    the tenant was deleted after it, the timeline is not that of the previous head, or there are too many.
+    schema_version: the latest; empty if there is none. deleted_by: the newest transaction that deleted the tenant or an
+    erased subject; 0 if there is none or the horizon has passed it. changes: the versions whose creation or expiry the
+    head sees and the given snapshot does not, in any order. None if no snapshot was given, it has expired, is not
+    covered by the head or misses ``deleted_by``, the timeline is not that of the previous head, or there are too many.
 
     due_at: the Unix time of the earliest start or end that the head does not show. timed_by: the newest transaction
     that applied, replaced or deleted times; 0 if there is none or it has been collected.

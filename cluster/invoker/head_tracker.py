@@ -347,8 +347,8 @@ class HeadTracker:
             tenant.written_at = self._written_at
             self._tenants[name], changes = tenant, Versions()
         has_changed = bool(changes.tuples or changes.attributes)
-        known = tenant.schema_version, tenant.reading.head.horizon, tenant.timed_by
-        if has_changed or known != (update.schema_version, head.horizon, update.timed_by):
+        known = tenant.schema_version, tenant.reading.head.horizon, tenant.timed_by, tenant.deleted_by
+        if has_changed or known != (update.schema_version, head.horizon, update.timed_by, update.deleted_by):
             tenant.revision = object()
         tenant.reading, tenant.schema_version, tenant.deleted_by = reading, update.schema_version, update.deleted_by
         tenant.due_at, tenant.timed_by = update.due_at, update.timed_by

@@ -204,7 +204,8 @@ class SnapshotResolver:
                 return token, None, None
             snapshot = token
         if not snapshot.covers(head.horizon) or (tenant.deleted_by and not snapshot.sees(tenant.deleted_by)):
-            cause = "the tenant was deleted since" if snapshot.covers(head.horizon) else "its state has been collected"
+            deleted = "the tenant was deleted since, or a subject was erased"
+            cause = deleted if snapshot.covers(head.horizon) else "its state has been collected"
             raise SnapshotExpired(f"the snap token for transaction {snapshot.xmax - 1} is too old: {cause}")
         return snapshot, tenant, tenant.log.step if snapshot.covers(tenant.changed_at) and not snapshot.time else None
 

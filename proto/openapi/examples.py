@@ -186,6 +186,7 @@ EXAMPLES: Mapping[str, Any] = {
     "ringward.v1.Inspect.DescribeCluster": {},
     "ringward.v1.Inspect.ValidateSchema": {"schema": _SCHEMA},
     "ringward.v1.Inspect.ListIds": {"type": "user", "prefix": "a", "page_size": 10},
+    "ringward.v1.Erasure.EraseSubject": {"subject": {"type": "user", "id": "zoe"}},
     "ringward.v1.Backup.ListTenants": {"page_size": 50},
     "ringward.v1.Backup.ReadTenant": {},
     "ringward.v1.Backup.WriteTenant": {"name": "Drive", "created_at": "2024-01-15T09:30:00Z"},

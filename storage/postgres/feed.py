@@ -122,7 +122,7 @@ class PostgresChangeReader:
         if row["deletion"] is not None:
             raise SnapshotExpired(
                 f"the snap token for transaction {since.xmax - 1} is too old: tenant {tenant!r} was deleted in"
-                f" transaction {row['deletion'] + id_offset}, and its history with it"
+                f" transaction {row['deletion'] + id_offset}, or a subject of it was erased"
             )
         view = raised(snapshot_of(row["view"]), id_offset)
         ensure_readable(since, view=view, horizon=raised(snapshot_of(row["horizon"]), id_offset))

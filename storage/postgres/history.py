@@ -8,9 +8,19 @@ from datetime import timedelta
 from typing import Any
 
 from ringward.model.history import UNKNOWN_AUTHOR, Author, HistoryEntry, HistoryFilter
-from ringward.storage.history import IS_REMOVABLE, ROWS_PER_REMOVAL, read_history
+from ringward.storage.history import (
+    IS_REMOVABLE,
+    RetentionProgress,
+    microseconds_of,
+    read_history,
+    stored_author,
+    time_of,
+    windows_between,
+)
+from ringward.storage.postgres.changes import USE_INDEXES
 from ringward.storage.postgres.pools import Pool
 from ringward.storage.reads import Page, PageRequest
+from ringward.storage.scans import SqlRunner
 
 # Steps from each tenant's oldest row to the next tenant's, so that no index by time alone is needed.
 _TENANTS_WITH_OLD_ROWS = """
@@ -21,16 +31,15 @@ WITH RECURSIVE oldest AS (
         SELECT tenant, changed_at FROM ringward.history WHERE tenant > oldest.tenant ORDER BY tenant, changed_at LIMIT 1
     ) AS next
 )
-SELECT tenant FROM oldest WHERE changed_at < now() - $1::interval
+SELECT tenant FROM oldest WHERE changed_at < $2 AND (
+    SELECT changed_at FROM ringward.history WHERE tenant = oldest.tenant AND changed_at >= $1
+    ORDER BY changed_at LIMIT 1
+) < $2
 """
 _TRY_LOCK = "SELECT pg_try_advisory_xact_lock(x'72776764'::int, 2)"  # beside the lock of garbage collection
 # Skips what the deletion of a tenant has locked, so that the two cannot deadlock.
-_REMOVE = f"""
-DELETE FROM ringward.history WHERE ctid = ANY (ARRAY(
-    SELECT ctid FROM ringward.history WHERE tenant = $1 AND changed_at < now() - $2::interval AND {IS_REMOVABLE}
-    ORDER BY changed_at LIMIT $3 FOR UPDATE SKIP LOCKED
-))
-"""  # noqa: S608 - a constant
+_REMOVE = "DELETE FROM ringward.history WHERE ctid = ANY (ARRAY(SELECT ctid FROM ringward.history WHERE"
+_UNLESS_LOCKED = f"AND {IS_REMOVABLE} FOR UPDATE SKIP LOCKED))"
 
 
 def author_statement(author: Author) -> str:
@@ -40,7 +49,8 @@ def author_statement(author: Author) -> str:
     """
     if author == UNKNOWN_AUTHOR:
         return ""
-    return f"SET LOCAL ringward.author = '{json.dumps(author, ensure_ascii=False).encode(errors='replace').hex()}';"
+    text = json.dumps(stored_author(author), ensure_ascii=False)
+    return f"SET LOCAL ringward.author = '{text.encode(errors='replace').hex()}';"
 
 
 class PostgresHistory:
@@ -49,8 +59,10 @@ class PostgresHistory:
     window_rows = 20_000  # about 10 ms of the server
     max_rows = 1000
 
-    def __init__(self, pool: Pool) -> None:
+    def __init__(self, pool: Pool, runner: SqlRunner) -> None:
         self._pool = pool
+        self._runner = runner
+        self._progress = RetentionProgress()
 
     def source(self, index: str) -> str:  # noqa: ARG002 - the planner chooses
         """See HistoryTable."""
@@ -66,15 +78,15 @@ class PostgresHistory:
 
     async def remove(self, retention_s: float) -> int:
         """See HistoryStore. Stops when it finds another node at the same work."""
-        retention = timedelta(seconds=retention_s)
+        ((end,),) = await self._pool.fetch("SELECT now() - $1::interval", timedelta(seconds=retention_s))
+        start_us = self._progress.start_of_pass(microseconds_of(end), retention_s)
         removed = 0
-        for (tenant,) in await self._pool.fetch(_TENANTS_WITH_OLD_ROWS, retention):
-            step = ROWS_PER_REMOVAL
-            while step == ROWS_PER_REMOVAL:
-                async with self._pool.transaction() as connection:
+        for (tenant,) in await self._pool.fetch(_TENANTS_WITH_OLD_ROWS, time_of(start_us), end):
+            async for window in windows_between(self._runner, tenant, time_of(start_us), end):
+                text, arguments = window.after(_REMOVE).then(_UNLESS_LOCKED)
+                async with self._pool.transaction(USE_INDEXES) as connection:
                     if not await connection.fetchval(_TRY_LOCK):
                         return removed
-                    status = await connection.execute(_REMOVE, tenant, retention, ROWS_PER_REMOVAL)
-                step = int(status.rpartition(" ")[2])
-                removed += step
+                    removed += int((await connection.execute(text, *arguments)).rpartition(" ")[2])
+        self._progress.finish_pass(start_us, microseconds_of(end))
         return removed

@@ -124,5 +124,5 @@ def ensure_readable(snapshot: Snapshot, *, view: Snapshot, horizon: Snapshot) ->
     if not snapshot.covers(horizon):
         raise SnapshotExpired(
             f"the snap token for transaction {snapshot.xmax - 1} is too old: history before transaction {horizon.xmax}"
-            " has been collected"
+            " has been collected or erased"
         )

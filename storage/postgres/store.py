@@ -10,7 +10,9 @@ from functools import partial
 from typing import Self
 
 from ringward.model.attributes import Attribute
+from ringward.model.erasure import ErasureReport, SubjectMentions
 from ringward.model.errors import ErrorCode, StorageFailed, Unavailable
+from ringward.model.history import UNKNOWN_AUTHOR, Author
 from ringward.model.snapshot import Snapshot
 from ringward.model.tuples import RelationTuple
 from ringward.storage.base import (
@@ -24,6 +26,7 @@ from ringward.storage.base import (
     TimeReader,
 )
 from ringward.storage.encoding import attribute_of
+from ringward.storage.erasure import SubjectEraser
 from ringward.storage.postgres import pages
 from ringward.storage.postgres.catalog import PostgresBundles, PostgresSchemas, PostgresTenants
 from ringward.storage.postgres.collection import Collector
@@ -39,6 +42,7 @@ from ringward.storage.postgres.pools import PoolCounts, Pools
 from ringward.storage.postgres.readiness import ensure_counter, ensure_ready, open_connection
 from ringward.storage.postgres.reading import SnapshotReads
 from ringward.storage.postgres.replica import ReplicaLag, ReplicaReader
+from ringward.storage.postgres.scans import PostgresRunner
 from ringward.storage.postgres.schedule import PostgresSchedule
 from ringward.storage.postgres.settings import PostgresSettings
 from ringward.storage.postgres.snapshots import raised
@@ -90,6 +94,7 @@ class PostgresStorage:
         self._heads = heads = HeadReader(pools.writer)
         self._notifier = PostgresCommitNotifier(pools.writer, connect=partial(open_connection, settings))
         self._writer = writer = PostgresWriter(pools.writer, settings, announce=self._notifier.announce)
+        self._runner = PostgresRunner(pools.writer, writer)
         self._collector = Collector(writer)
         self._reads = reads = SnapshotReads(pools, heads)
         self._lag = ReplicaLag(heads, reads.replica) if reads.replica else None
@@ -101,7 +106,7 @@ class PostgresStorage:
         self.schemas: SchemaStore = PostgresSchemas(pools, heads, writer, clock)
         self.tenants: TenantStore = PostgresTenants(pools, heads, writer)
         self.bundles: BundleStore = PostgresBundles(pools, heads, writer)
-        self.history: HistoryStore = PostgresHistory(pools.writer)
+        self.history: HistoryStore = PostgresHistory(pools.writer, self._runner)
         self.decisions = PostgresDecisions(pools.writer)
 
         self.head, self.read_head = heads.read, heads.read_head
@@ -150,6 +155,17 @@ class PostgresStorage:
         await self._heads.ensure_usable()
         report = await self._collector.collect(window_s)
         return replace(report, horizon=raised(report.horizon, self._heads.id_offset))
+
+    async def erase(
+        self, tenant: str, mentions: SubjectMentions, deletion: Snapshot, *, author: Author = UNKNOWN_AUTHOR
+    ) -> ErasureReport:
+        """See Storage."""
+        await self._heads.ensure_usable()
+        eraser = SubjectEraser(self._runner, tenant, mentions)
+        await eraser.erase_decisions()
+        # After a failover that lost the deletion, its id may be one of the future.
+        await eraser.erase(deletion.xmax - 1 - self._heads.id_offset, author, set_number="id = least(id, $2)")
+        return eraser.report
 
     async def ping(self) -> None:
         """See Storage. The replica is not checked, since the writer can answer without it."""

@@ -10,6 +10,7 @@ from typing import TypeVar
 from ringward.model.history import SCHEDULE_AUTHOR, UNKNOWN_AUTHOR, Author
 from ringward.model.snapshot import Snapshot
 from ringward.storage.base import AppliedChange, AtomicChange, Changeset, RequiredSchema
+from ringward.storage.history import stored_author
 from ringward.storage.reads import AttributeFilter, TupleFilter
 from ringward.storage.schedule import NothingDue, TransitionsDue
 from ringward.storage.sqlite import changes
@@ -122,7 +123,8 @@ class SqliteCommitter:
         """As ``SqliteWriter.run``; the history's triggers record the changes under the author."""
 
         def as_author(connection: Connection) -> T:
-            connection.execute("INSERT INTO author VALUES (?, ?, ?, ?)", (microseconds(self.clock()), *author))
+            row = (microseconds(self.clock()), *stored_author(author))
+            connection.execute("INSERT INTO author VALUES (?, ?, ?, ?)", row)
             result = work(connection)
             connection.execute("DELETE FROM author")
             return result

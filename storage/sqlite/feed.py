@@ -4,7 +4,7 @@ Changes are read from the rows themselves, each of which knows the commit that c
 Commits after a snapshot that can still be read have all their rows: a row is removed only after the horizon has reached
 the commit that expired it, and then no snapshot before that commit can be read. The exception is a deleted tenant: its
 rows are removed at once, and changes before the deletion are lost. So snapshots from before it are rejected as if they
-were behind the horizon.
+were behind the horizon. An erasure is recorded as such a deletion (``storage/erasure.py``).
 """
 
 from __future__ import annotations
@@ -86,8 +86,8 @@ class SqliteChangeReader:
         """Raise SnapshotExpired if changes after a commit may have been removed. Call it after reading the rows."""
         if number := self.deletion_after(tenant, first):
             raise SnapshotExpired(
-                f"the snap token for commit {first} is too old: tenant {tenant!r} was deleted in commit {number}, and"
-                " its history with it"
+                f"the snap token for commit {first} is too old: tenant {tenant!r} was deleted in commit {number}, or"
+                " a subject of it was erased"
             )
         self._commit_range.ensure_readable(first)  # last, since a deletion is forgotten once the horizon has passed it
 

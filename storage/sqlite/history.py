@@ -8,19 +8,22 @@ from typing import Any
 
 from ringward.model.history import HistoryEntry, HistoryFilter
 from ringward.model.turns import give_way
-from ringward.storage.history import IS_REMOVABLE, ROWS_PER_REMOVAL, microseconds_of, read_history, time_of
+from ringward.storage.history import (
+    IS_REMOVABLE,
+    RetentionProgress,
+    microseconds_of,
+    read_history,
+    time_of,
+    windows_between,
+)
 from ringward.storage.reads import Page, PageRequest
+from ringward.storage.scans import SqlRunner
 from ringward.storage.sqlite.layout import microseconds
 from ringward.storage.sqlite.reader import Reader
-from ringward.storage.sqlite.writer import SqliteWriter
 
 _NEXT_TENANT = "SELECT tenant, changed_at FROM history WHERE tenant > ? ORDER BY tenant, changed_at LIMIT 1"
-_REMOVE = f"""
-DELETE FROM history WHERE rowid IN (
-    SELECT rowid FROM history INDEXED BY history_by_time WHERE tenant = ? AND changed_at < ? AND {IS_REMOVABLE}
-    ORDER BY changed_at LIMIT ?
-)
-"""  # noqa: S608 - a constant
+_HAS_ENTRY = "SELECT 1 FROM history WHERE tenant = ? AND changed_at >= ? AND changed_at < ? LIMIT 1"
+_REMOVE = f"DELETE FROM history WHERE {IS_REMOVABLE} AND"  # noqa: S608 - a constant
 
 
 class SqliteHistory:
@@ -29,10 +32,11 @@ class SqliteHistory:
     window_rows = 1000  # about a millisecond
     max_rows = 200
 
-    def __init__(self, reader: Reader, writer: SqliteWriter, clock: Callable[[], float]) -> None:
+    def __init__(self, reader: Reader, runner: SqlRunner, clock: Callable[[], float]) -> None:
         self._clock = clock
         self._reader = reader
-        self._writer = writer
+        self._runner = runner
+        self._progress = RetentionProgress()
 
     def source(self, index: str) -> str:
         """See HistoryTable."""
@@ -50,15 +54,14 @@ class SqliteHistory:
 
     async def remove(self, retention_s: float) -> int:
         """See HistoryStore."""
-        before_us = microseconds(self._clock() - retention_s)
+        end_us = microseconds(self._clock() - retention_s)
+        start_us = self._progress.start_of_pass(end_us, retention_s)
         removed, tenant = 0, ""
         while rows := self._reader.rows(_NEXT_TENANT, (tenant,)):
             ((tenant, oldest_us),) = rows
-            while oldest_us < before_us and (step := await self._remove_some(tenant, before_us)):
-                removed += step
+            if oldest_us < end_us and self._reader.rows(_HAS_ENTRY, (tenant, start_us, end_us)):
+                async for window in windows_between(self._runner, tenant, start_us, end_us):
+                    removed += await self._runner.execute(window.after(_REMOVE))
             await give_way()
+        self._progress.finish_pass(start_us, end_us)
         return removed
-
-    async def _remove_some(self, tenant: str, before_us: int) -> int:
-        arguments = (tenant, before_us, ROWS_PER_REMOVAL)
-        return await self._writer.run(lambda connection: connection.execute(_REMOVE, arguments).rowcount)

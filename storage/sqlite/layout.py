@@ -16,7 +16,7 @@ import sqlite3
 from collections.abc import Iterator, Mapping
 
 from ringward.model.errors import ErrorCode, StorageFailed
-from ringward.model.history import Author, ItemKind
+from ringward.model.history import ItemKind
 from ringward.storage.tables import TUPLES
 
 LIVE = 2**63 - 1
@@ -148,6 +148,7 @@ _HISTORY = (
     # has a row only within a transaction
     "CREATE TABLE IF NOT EXISTS author (changed_at INTEGER, caller TEXT, request_id TEXT, reason TEXT)",
 )
+_AUTHOR = ("caller", "request_id", "reason")
 _NOW = "CAST((julianday('now') - 2440587.5) * 86400e6 AS INTEGER)"
 _COMMIT_TIME = "(SELECT created_at_us FROM commits ORDER BY number DESC LIMIT 1)"
 _TUPLE = {column: column for column in ("tenant", *TUPLES.columns)}
@@ -161,7 +162,7 @@ _ATTRIBUTE = {
 def _record(kind: ItemKind, row: str, columns: Mapping[str, str], *, is_deletion: bool = False) -> str:
     """Return the statement that records a trigger's ``new`` or ``old`` row. columns: the row's, by the history's."""
     time = _COMMIT_TIME if kind <= ItemKind.ATTRIBUTE else f"coalesce((SELECT changed_at FROM author), {_NOW})"  # noqa: S608
-    author = ", ".join(f"coalesce((SELECT {column} FROM author), '')" for column in Author._fields)  # noqa: S608
+    author = ", ".join(f"coalesce((SELECT {column} FROM author), '')" for column in _AUTHOR)  # noqa: S608
     return f"""
     INSERT INTO history (id, changed_at, kind, is_deletion, caller, request_id, reason, {", ".join(columns)})
     VALUES (coalesce((SELECT max(rowid) FROM history), 0) + 1, {time}, {kind:d}, {is_deletion:d}, {author},

@@ -54,12 +54,12 @@ class CommitRange:
 
     @property
     def deletion(self) -> int:
-        """The newest commit that may have deleted a tenant, whose rows are removed at once."""
+        """The newest commit that may have deleted a tenant or an erased subject, whose rows are removed at once."""
         return self._deletion
 
     def announce_deletion(self, number: int) -> None:
-        """Record that a commit is about to delete a tenant. Must be called before its rows disappear."""
-        self._deletion = number
+        """Record that a commit deletes a tenant or an erased subject. Must be called before rows disappear."""
+        self._deletion = max(self._deletion, number)
 
     def publish_head(self, number: int) -> None:
         """Make a finished commit visible."""

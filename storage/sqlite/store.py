@@ -9,6 +9,9 @@ from pathlib import Path
 from typing import Self
 
 from ringward.model.attributes import Attribute
+from ringward.model.erasure import ErasureReport, SubjectMentions
+from ringward.model.errors import StorageFailed, Unavailable
+from ringward.model.history import UNKNOWN_AUTHOR, Author
 from ringward.model.snapshot import Snapshot
 from ringward.model.tuples import RelationTuple
 from ringward.storage.base import (
@@ -23,6 +26,7 @@ from ringward.storage.base import (
     TimeReader,
 )
 from ringward.storage.encoding import attribute_of
+from ringward.storage.erasure import SubjectEraser
 from ringward.storage.reads import AttributeFilter, EntityRead, Facts, IdRange, Listing, Page, PageRequest, TupleFilter
 from ringward.storage.sqlite import changes, pages
 from ringward.storage.sqlite.catalog import SqliteBundles, SqliteSchemas, SqliteTenants
@@ -34,6 +38,7 @@ from ringward.storage.sqlite.history import SqliteHistory
 from ringward.storage.sqlite.layout import microseconds
 from ringward.storage.sqlite.lists import SqliteListReader
 from ringward.storage.sqlite.reader import Reader
+from ringward.storage.sqlite.scans import SqliteRunner
 from ringward.storage.sqlite.schedule import SqliteSchedule
 from ringward.storage.sqlite.settings import SqliteSettings
 from ringward.storage.sqlite.times import SqliteTimeReader
@@ -74,6 +79,7 @@ class SqliteStorage:
         self._notifier = SqliteCommitNotifier()
         self._feed = feed = SqliteChangeReader(reader, commit_range, self._notifier)
         committer = SqliteCommitter(self._writer, commit_range, self._notifier, clock)
+        self._runner = SqliteRunner(reader, self._writer, committer)
         self._schemas = SqliteSchemas(reader, commit_range, committer)
         versions = SqliteVersionReader(reader, commit_range, feed, clock)
         schedule = SqliteSchedule(reader, commit_range, feed, clock)
@@ -84,7 +90,7 @@ class SqliteStorage:
         self.schemas: SchemaStore = self._schemas
         self.tenants: TenantStore = SqliteTenants(reader, commit_range, committer)
         self.bundles: BundleStore = SqliteBundles(reader, committer)
-        self.history: HistoryStore = SqliteHistory(reader, self._writer, clock)
+        self.history: HistoryStore = SqliteHistory(reader, self._runner, clock)
 
         self.read_head = versions.read_head
         self.count_versions, self.scan_versions, self.read_versions = versions.count, versions.scan, versions.read
@@ -175,6 +181,21 @@ class SqliteStorage:
             tuples_removed += removed.tuples
             attributes_removed += removed.attributes
         return CollectionReport(Snapshot.at_commit(horizon), tuples_removed, attributes_removed)
+
+    async def erase(
+        self, tenant: str, mentions: SubjectMentions, deletion: Snapshot, *, author: Author = UNKNOWN_AUTHOR
+    ) -> ErasureReport:
+        """See Storage. Also rewrites the file, whose free space and log still have the bytes; writes wait for that."""
+        number = deletion.xmax - 1
+        self._commit_range.announce_deletion(number)
+        eraser = SubjectEraser(self._runner, tenant, mentions)
+        await eraser.erase(number, author, set_number="number = $2")
+        try:
+            if self._ownership is not None:
+                await self._writer.rewrite_file()
+        except (StorageFailed, Unavailable) as error:
+            eraser.report.remaining.append(f"the free space of the database file has the id: {error}; erase again")
+        return eraser.report
 
     async def ping(self) -> None:
         """See Storage. Waits for its turn among the writes."""

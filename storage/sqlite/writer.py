@@ -57,6 +57,11 @@ class SqliteWriter:
         with waiting_for("store"):
             return await asyncio.wrap_future(job)
 
+    async def rewrite_file(self) -> None:
+        """Rebuild the file and empty its log, so that no bytes of deleted rows are left. Raises as ``run``."""
+        self.ensure_open()
+        await asyncio.wrap_future(self._thread.submit(self._rewrite_file))
+
     def ensure_open(self) -> None:
         """Raise Unavailable once ``stop`` was called."""
         if self._stopped is not None:
@@ -87,6 +92,21 @@ class SqliteWriter:
             if publish is not None:
                 publish(result)
         return result
+
+    def _rewrite_file(self) -> None:
+        execute = self._connection.execute
+        with self._gate:
+            try:
+                execute("PRAGMA temp_store = FILE")  # the copy is as large as the database
+                try:
+                    execute("VACUUM")
+                finally:
+                    execute("PRAGMA temp_store = MEMORY")
+                ((is_busy, _, _),) = execute("PRAGMA wal_checkpoint(TRUNCATE)").fetchall()
+            except DRIVER_ERRORS as error:
+                raise translated(error, place=self._place, code=ErrorCode.DATASTORE) from error
+        if is_busy:
+            raise Unavailable(f"the store {self._place} is being read by another process", ErrorCode.DATASTORE)
 
     def _roll_back(self) -> None:
         with suppress(sqlite3.Error):  # the caller gets the first error; the next BEGIN reports a broken connection

@@ -9,6 +9,7 @@ import pytest
 
 from ringward.model.errors import Conflict, InvalidRequest, NotFound
 from ringward.model.history import Author, HistoryFilter, ItemKind
+from ringward.model.periods import Period
 from ringward.storage import history
 from ringward.storage.base import Bundle, Changeset, RequiredSchema, SchemaRecord, Tenant
 from ringward.storage.postgres.history import PostgresHistory
@@ -139,8 +140,28 @@ async def test_history_outlives_garbage_collection_until_its_retention_ends(stor
     assert (await store.collect_garbage(0)).tuples_removed == 600
     assert await store.history.remove(3600) == 0
     assert (len(await entries(store)), len(await entries(store, "u"))) == (1200, 1)
-    assert await store.history.remove(0) == 1201
+    await store.delete("u", TupleFilter(), None)
+    assert await store.history.remove(0) == 1202
     assert await entries(store) == await entries(store, "u") == []
+
+
+async def test_retention_keeps_the_writes_of_what_is_still_stored(store):
+    held, pending, revoked = rows = tuples(*(f"doc:1#viewer@user:{name}" for name in ("held", "pending", "revoked")))
+    await store.write("t", [Changeset(rows, attributes("doc:1$n|integer:1"), periods={pending: Period(2**33, None)})])
+    await store.write("t", [Changeset((), attributes("doc:1$n|integer:2"), [revoked])])
+    await store.write("u", [Changeset([revoked])])
+    assert await store.history.remove(0) == 4
+    assert sorted(await changes(store)) == [f"+{held}", f"+{pending}", "+doc:1$n|integer:2"]
+    await store.write("t", [Changeset(tuples_deleted=[held])])
+    assert await store.history.remove(0) == 2
+
+
+@pytest.mark.parametrize("reason", ["", "OPS-12", "a\x1e\x1eb", "ends with \x1e"])
+@pytest.mark.parametrize("bundle", ["", "onboard"])
+async def test_an_entry_names_its_bundle_apart_from_the_reason(store, reason, bundle):
+    author = Author("ann", "r1", reason, bundle)
+    await store.write("t", [Changeset(tuples("doc:1#viewer@user:1"))], author=author)
+    assert [entry.author for entry in await entries(store)] == [author]
 
 
 async def test_a_deleted_tenant_leaves_only_the_record_of_its_life(store):
@@ -165,3 +186,15 @@ async def test_the_deletion_of_a_tenant_outlasts_the_retention(store):
     await store.history.remove(0)
     page = await store.history.read("t", HistoryFilter(), PageRequest(10))
     assert [(entry.kind, entry.is_deletion) for entry in page.items] == [(ItemKind.TENANT, True)]
+
+
+async def test_later_passes_of_the_retention_skip_the_entries_that_were_kept(store, monkeypatch):
+    await store.write("t", [Changeset(tuples("doc:1#viewer@user:1"))])
+    progress = store.history._progress
+    assert await store.history.remove(0) == 0
+    await store.write("t", [Changeset(tuples_deleted=tuples("doc:1#viewer@user:1"))])
+    with monkeypatch.context() as patch:  # as within a day of a full pass
+        patch.setattr(progress, "start_of_pass", lambda end_us, _: type(progress).start_of_pass(progress, end_us, 1e9))
+        assert await store.history.remove(0) == 1
+    assert await changes(store) == ["+doc:1#viewer@user:1"]
+    assert await store.history.remove(0) == 1

@@ -46,7 +46,8 @@ class IndexReader:
             return _not_in_memory if at.step is None else partial(self._indexes.hot.record, at.tenant.log, at.step)
         if at.step == at.tenant.log.step:
             return loaded.index.record
-        if loaded.horizon is not None and at.snapshot.covers(loaded.horizon):
+        # An index that was loaded while the request waited may lack the rows of an erased subject.
+        if loaded.horizon is not None and at.snapshot.covers(loaded.horizon) and at.snapshot.sees(at.tenant.deleted_by):
             return partial(loaded.index.record_at, at.snapshot)
         return _not_in_memory
 

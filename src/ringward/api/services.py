@@ -32,7 +32,7 @@ from ringward.telemetry.spans import current_span
 REMEMBERED = 10_000  # requests of an RPC, about 1 KiB each
 MOST_BYTES_REMEMBERED = 512  # of one that is remembered; larger ones bring contexts along, which hardly come again
 MOST_BYTES_AT_ONCE = 16 * 1024  # read without a thread, in five milliseconds at most
-_VERBS_OF_WRITES = ("Write", "PartialWrite", "Delete", "Run", "Create", "Apply", "Add")
+_VERBS_OF_WRITES = ("Write", "PartialWrite", "Delete", "Run", "Create", "Apply", "Add", "Erase")
 
 F = TypeVar("F", bound=Callable[..., Any])
 T = TypeVar("T")

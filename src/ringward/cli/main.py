@@ -45,6 +45,7 @@ _COMMANDS = {  # where each is, in the order in which help lists them
     "shadow": "ringward.cli.shadow:shadow",
     "decisions": "ringward.cli.node_commands.decisions:decisions",
     "history": "ringward.cli.node_commands.history:history",
+    "erase": "ringward.cli.node_commands.erase:erase",
     "tenant": "ringward.cli.node_commands.tenant:tenant",
     "key": "ringward.cli.keys:key",
     "context": "ringward.cli.node_commands.contexts:context",

@@ -46,7 +46,7 @@ def entry_to_proto(entry: HistoryEntry) -> pb.HistoryEntry:
 
 def author_to_proto(author: Author) -> pb.Author:
     """Return the message of an author."""
-    return pb.Author(caller=author.caller, request_id=author.request_id, reason=author.reason)
+    return pb.Author(caller=author.caller, request_id=author.request_id, reason=author.reason, bundle=author.bundle)
 
 
 def _filter_of(request: pb.HistoryRequest) -> HistoryFilter:

@@ -21,11 +21,12 @@ MAX_REASON_BYTES = 1000  # three times as many when encoded; gRPC allows 8 KiB o
 
 
 class Author(NamedTuple):
-    """Who made a change, in which request, and why. Each part is empty if it is unknown. None contains NUL."""
+    """Who made a change, in which request, why, and by running which bundle. A part may be empty; none contains NUL."""
 
     caller: str = ""
     request_id: str = ""
     reason: str = ""
+    bundle: str = ""
 
 
 UNKNOWN_AUTHOR = Author()
@@ -35,20 +36,22 @@ SCHEDULE_AUTHOR = Author("(schedule)")
 
 
 class ItemKind(IntEnum):
-    """What a change applies to. The numbers are stored."""
+    """What a change applies to. The numbers up to TENANT are stored."""
 
     RELATIONSHIP = 1
     ATTRIBUTE = 2
     SCHEMA = 3
     BUNDLE = 4
     TENANT = 5
+    ERASURE = 6
 
 
 class HistoryEntry(NamedTuple):
     """One item that was written or deleted. A replaced attribute value is a deletion and a write.
 
-    id: unique within the tenant. item: the relationship, the attribute, the schema version, the name of the bundle or
-    the id of the tenant. period: the times that a relationship got, or had when it was deleted.
+    id: unique within the tenant. item: the relationship, the attribute, the schema version, the name of the bundle, the
+    id of the tenant or the type of the erased subject. period: the times that a relationship got, or had when it was
+    deleted.
     """
 
     id: str

@@ -3,12 +3,13 @@
 
 from __future__ import annotations
 
+import asyncio
 import json
 import socket
 import sys
 from collections.abc import AsyncIterator, Awaitable, Callable, Mapping, Sequence
-from contextlib import AsyncExitStack, asynccontextmanager
-from dataclasses import dataclass
+from contextlib import AsyncExitStack, asynccontextmanager, suppress
+from dataclasses import astuple, dataclass
 from typing import TYPE_CHECKING
 
 import structlog
@@ -17,14 +18,16 @@ from ringward.api.settings import DecisionLogSettings, DecisionSink, WhenFull
 from ringward.cluster.task_group import kept_running
 from ringward.insight.decision_log.group_commit import GroupCommit
 from ringward.insight.decision_log.streams import DecisionStreams
+from ringward.model.erasure import ErasureReport, SubjectMentions
 from ringward.node.cluster import address_of
 from ringward.node.exporting import ExportQueues, export_running
 from ringward.node.settings import NodeSettings
 from ringward.storage.base import Storage
-from ringward.telemetry.export_queue import ExportQueue, ExportQueueSettings, RejectedItems
+from ringward.telemetry.export_queue import CountedQueue, ExportQueue, ExportQueueSettings, RejectedItems
 from ringward.telemetry.settings import LogSettings
 
 if TYPE_CHECKING:
+    from ringward.insight.decision_log.file import DecisionFile
     from ringward.insight.decision_log.recorder import DecisionRecorder
     from ringward.insight.decision_log.search import DecisionSearch
     from ringward.insight.decision_log.table import DecisionTable
@@ -43,12 +46,27 @@ _Send = Callable[[Sequence[str]], Awaitable[RejectedItems | None]]
 class DecisionLog:
     """The decision log of a node. recorder: None if nothing is recorded. streams: answer clients that search it.
 
-    reopen: reopens its file without waiting; None if it has none.
+    file, collector: the sink, if it is one of these. queue: has the records that are not written yet.
     """
 
     recorder: DecisionRecorder | None
     streams: DecisionStreams
-    reopen: Callable[[], None] | None = None
+    file: DecisionFile | None = None
+    collector: str = ""
+    queue: CountedQueue | None = None
+
+    async def erase(
+        self, tenant: str, mentions: SubjectMentions, report: ErasureReport, *, other_nodes: Callable[[], Sequence[str]]
+    ) -> None:
+        """Erase a subject from the files, and report the sinks that can't be reached. The store erases its table."""
+        if self.queue is not None and not await _is_written_soon(self.queue):
+            report.remaining.append("this node has decisions that it could not write yet; erase again once it has")
+        if self.collector:
+            report.remaining.append(f"decisions were sent to {self.collector}; erase them there")
+        if self.file is not None:
+            await self.file.erase(tenant, mentions, report)
+            if others := ", ".join(other_nodes()):
+                report.remaining.append(f"the decision files of other nodes; erase at each of these too: {others}")
 
 
 NO_DECISION_LOG = DecisionLog(None, DecisionStreams(None, "there is no decision log; decisions.enabled switches it on"))
@@ -69,7 +87,7 @@ async def opened_decision_log(
     encoder = DecisionEncoder(address_of(settings) if settings.cluster else socket.gethostname(), storage.mark)
     async with AsyncExitStack() as stack:
         search: DecisionSearch | None = None
-        reopen = None
+        file, collector = None, ""
         send: _Send
         if decisions.sink is DecisionSink.FILE:
             from ringward.insight.decision_log.file import DecisionFile
@@ -81,19 +99,30 @@ async def opened_decision_log(
                 is_durable=decisions.is_durable,
             )
             file.prepare()
-            place, send, reopen = str(decisions.path), file.write, file.reopen
+            place, send = str(decisions.path), file.write
         elif decisions.sink is DecisionSink.POSTGRES:
             search = table = _table_of(storage, decisions)
             await stack.enter_async_context(kept_running(table.remove_old))
             place, send = "the database", table.write
         else:
             place, send = await stack.enter_async_context(_collector(settings, decisions))
+            collector = place
         queue = await stack.enter_async_context(_running_queue(decisions, place, send))
         export_queues["decisions"] = queue
         recorder = DecisionRecorder(decisions, encoder, queue)
-        yield DecisionLog(
-            recorder, DecisionStreams(search, f"the decision log is sent to {place}: search it there"), reopen
-        )
+        streams = DecisionStreams(search, f"the decision log is sent to {place}: search it there")
+        yield DecisionLog(recorder, streams, file, collector, queue)
+
+
+async def _is_written_soon(queue: CountedQueue) -> bool:
+    """Wait until the records that are queued now are written or lost; False if that takes too long."""
+    queued = sum(astuple(queue.counts))
+    with suppress(TimeoutError):
+        async with asyncio.timeout(_LAST_WORDS_S):
+            while queue.counts.sent + queue.counts.lost < queued:  # noqa: ASYNC110 - queues have no event for it
+                await asyncio.sleep(_LINGER_S / 5)
+            return True
+    return False
 
 
 @asynccontextmanager

@@ -20,7 +20,6 @@ from ringward.api.rest.host import RestHost
 from ringward.api.rpc.backup import BackupService
 from ringward.api.rpc.bundle import BundleListService, BundleService
 from ringward.api.rpc.data import ChangesService, DataService
-from ringward.api.rpc.forwarding import Forwarder
 from ringward.api.rpc.inspect import InspectService
 from ringward.api.rpc.permission import LookupService, PermissionService
 from ringward.api.rpc.relationships import RelationshipService
@@ -34,6 +33,7 @@ from ringward.api.traces import CallTraces
 from ringward.cluster.invoker.invoker import Invoker
 from ringward.cluster.task_group import kept_running
 from ringward.cluster.watch.tails import Tails
+from ringward.insight.erasure import ErasureService
 from ringward.insight.explain.explainer import Explainer
 from ringward.insight.replay.replayer import Replayer
 from ringward.insight.service import InsightService
@@ -45,7 +45,7 @@ from ringward.node.housekeeping import CollectionCounts, garbage_collected, remo
 from ringward.node.load import LoadReporter
 from ringward.node.metrics.parts import MeasuredParts
 from ringward.node.operating import measurements_of, measuring, operations_served, profiles_served
-from ringward.node.settings import NodeSettings
+from ringward.node.settings import DatabaseEngine, NodeSettings
 from ringward.node.stores import opened_storage, storage_place, warning_about
 from ringward.node.transports import Transports
 from ringward.storage.base import Storage
@@ -63,7 +63,7 @@ class Node:
     grpc_address: ``host:port`` for clients on this machine. storage_place: where the data is. rest_url: where REST is
     served, empty for nowhere. is_grpc_encrypted and asks_for_tokens: what clients must know to be let in. drained: set
     when people have it leave the cluster. operations_url and profiler_url: where metrics and health are served, and
-    where profiles; empty for nowhere. reopen_decision_log: see ``DecisionLog.reopen``. console_url: where the
+    where profiles; empty for nowhere. reopen_decision_log: see ``DecisionFile.reopen``. console_url: where the
     console is served, empty for nowhere.
     """
 
@@ -147,10 +147,7 @@ async def open_node(settings: NodeSettings, log_tap: LogTap | None = None) -> As
             cluster=cluster.admin if cluster else None,
             decision_sink=settings.decisions.sink if settings.decisions else None,
         )
-        forwarder = cluster.forwarder if cluster else None
-        services = _services(
-            settings, storage, invoker, tails, inspect=inspect, decisions=decisions, forwarder=forwarder
-        )
+        services = _services(settings, storage, invoker, tails, inspect=inspect, decisions=decisions, cluster=cluster)
         admission = AdmissionControl(authenticator, settings.limits, cluster_limit, settings.staleness)
         edge = ApiContext(services, health, admission, _observation(settings, services, tracer, measured))
         host = transports.clients(settings, edge, tls.get("grpc"))
@@ -191,7 +188,7 @@ async def open_node(settings: NodeSettings, log_tap: LogTap | None = None) -> As
                 drained=drained,
                 operations_url=operations_url,
                 profiler_url=profiler_url,
-                reopen_decision_log=decisions.reopen,
+                reopen_decision_log=decisions.file.reopen if decisions.file else None,
                 console_url=f"{rest_host.url}/console" if rest_host and settings.http and settings.http.console else "",
             )
 
@@ -279,8 +276,11 @@ def _services(
     *,
     inspect: InspectService,
     decisions: DecisionLog = NO_DECISION_LOG,
-    forwarder: Forwarder | None = None,
+    cluster: Cluster | None = None,
 ) -> Services:
+    forwarder = cluster.forwarder if cluster else None
+    erase_decisions = partial(decisions.erase, other_nodes=cluster.admin.other_nodes if cluster else tuple)
+    is_postgres = settings.database.engine is DatabaseEngine.POSTGRES
     data = DataService(storage, invoker, settings.database.max_data_per_write)
     return Services.of(
         {
@@ -294,6 +294,7 @@ def _services(
             "Bundles": BundleListService(storage.bundles),
             "Backup": BackupService(storage, invoker),
             "Inspect": inspect,
+            "Erasure": ErasureService(storage, invoker, erase_decisions, is_postgres=is_postgres),
             "Tenancy": TenancyService(storage.tenants, invoker),
             "Watch": WatchService(tails, settings.watch, storage.mark),
             "Feed": WatchService(tails, settings.watch, storage.mark, is_feed=True),

@@ -50,7 +50,7 @@ async def little_work(connection):
 
 @pytest.mark.parametrize("analysed", ["never", "empty", "full"])
 async def test_a_write_and_a_page_cost_the_same_in_a_large_tenant(connection, analysed):
-    table = PostgresHistory(connection)
+    table = PostgresHistory(connection, runner=None)
     filters = [
         HistoryFilter(),
         HistoryFilter(involving=("doc", "7")),
@@ -88,7 +88,8 @@ async def test_a_role_from_before_the_migration_needs_no_new_grant(database, con
     store = await PostgresStorage.open(PostgresSettings(database.replace("//postgres@", f"//{role}@")))
     await store.write("t", [Changeset(tuples("doc:1#viewer@user:1"))], author=Author("ann"))
     assert await changes(store, caller="ann") == ["+doc:1#viewer@user:1"]
-    assert await store.history.remove(0) == 1
+    await store.write("t", [Changeset(tuples_deleted=tuples("doc:1#viewer@user:1"))])
+    assert await store.history.remove(0) == 2
     await store.close()
 
 

@@ -135,11 +135,11 @@ class DataService:
         changesets = changes_of(bundle, request.arguments)
 
         async def commit(schema: CompiledSchema, required: RequiredSchema) -> str:
-            return await self._commit(tenant, _admitted(schema, changesets), required)
+            return await self._commit(tenant, _admitted(schema, changesets), required, bundle=bundle.name)
 
         if any(changes.tuples_written or changes.attributes_written for changes in changesets):
             return BundleRunResponse(snap_token=await self._under_schema(tenant, "", commit))
-        return BundleRunResponse(snap_token=await self._commit(tenant, changesets, None))
+        return BundleRunResponse(snap_token=await self._commit(tenant, changesets, None, bundle=bundle.name))
 
     async def apply(self, request: ApplyRequest) -> ApplyResponse:
         """Test preconditions, delete by filter and write, in one transaction.
@@ -256,9 +256,12 @@ class DataService:
         version = self._latest_versions[tenant] = latest_version(tenant, head)
         return version
 
-    async def _commit(self, tenant: str, changesets: Sequence[Changeset], schema: RequiredSchema | None) -> str:
+    async def _commit(
+        self, tenant: str, changesets: Sequence[Changeset], schema: RequiredSchema | None, *, bundle: str = ""
+    ) -> str:
+        author = current_author()._replace(bundle=bundle)
         async with self._invoker.writing(tenant):
-            snapshot = await self._storage.write(tenant, changesets, schema=schema, author=current_author())
+            snapshot = await self._storage.write(tenant, changesets, schema=schema, author=author)
         return self._token_of(snapshot)
 
     def _token_of(self, snapshot: Snapshot) -> str:

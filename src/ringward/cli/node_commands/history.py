@@ -24,7 +24,12 @@ from ringward.proto.ringward.v1 import insight_pb2 as pb
 
 _DEFAULT_LIMIT = 50
 _KINDS = {kind.name.lower(): f"HISTORY_KIND_{kind.name}" for kind in ItemKind}
-_PREFIXES = {pb.HISTORY_KIND_SCHEMA: "schema ", pb.HISTORY_KIND_BUNDLE: "bundle ", pb.HISTORY_KIND_TENANT: "tenant "}
+_PREFIXES = {
+    pb.HISTORY_KIND_SCHEMA: "schema ",
+    pb.HISTORY_KIND_BUNDLE: "bundle ",
+    pb.HISTORY_KIND_TENANT: "tenant ",
+    pb.HISTORY_KIND_ERASURE: "erased a subject of the type ",
+}
 
 _EPILOG = """\b
 Examples:
@@ -118,4 +123,6 @@ def _line_of(entry: pb.HistoryEntry) -> str:
     sign = "-" if entry.operation == pb.HISTORY_OPERATION_DELETE else "+"
     item = f"{_PREFIXES.get(entry.kind, '')}{entry.item} {period_from_proto(entry)}".rstrip()
     line = f"{time}Z  {sign} {item}  by {entry.author.caller or 'an unknown caller'}"
+    if entry.author.bundle:
+        line += f" through the bundle {entry.author.bundle}"
     return f"{line}: {entry.author.reason}" if entry.author.reason else line

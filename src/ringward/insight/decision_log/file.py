@@ -22,8 +22,10 @@ from typing import NamedTuple, TypeVar
 import structlog
 from google.protobuf.json_format import ParseError
 
+from ringward.insight.decision_log.erasing import erase_from_files
 from ringward.insight.decision_log.search import LineFilter, as_decision
 from ringward.model.decision_log import DecisionQuery
+from ringward.model.erasure import ErasureReport, SubjectMentions
 from ringward.model.errors import InvalidRequest, Misconfigured, StorageFailed
 from ringward.model.turns import give_way
 from ringward.proto.ringward.v1.insight_pb2 import Decision
@@ -57,6 +59,7 @@ class DecisionFile:
         self._is_regular = True
         self._last_end: tuple[int, int] | None = None  # inode and size after the last successful write
         self._writing: _Writing | None = None
+        self._erasing = asyncio.Lock()
 
     def __repr__(self) -> str:
         return f"<DecisionFile {self._path}>"
@@ -111,6 +114,14 @@ class DecisionFile:
             self._writing = None
             raise NotTaken((error.strerror or str(error)).lower(), may_come_again=True) from error
         self._writing = None
+
+    async def erase(self, tenant: str, mentions: SubjectMentions, report: ErasureReport) -> None:
+        """Erase a subject from all files, and add the result to a report."""
+        if not self._is_regular:
+            report.remaining.append(f"decisions are written to {self._path}; erase them where that is collected")
+            return
+        async with self._erasing:  # two that redact one record would undo each other
+            await _on_thread(lambda: erase_from_files(self._path, tenant, mentions, report))
 
     async def search(self, query: DecisionQuery) -> AsyncGenerator[Decision | None]:
         """See ``DecisionSearch``."""

@@ -9,6 +9,7 @@ from typing import Any, NamedTuple, TextIO
 
 from google.protobuf import json_format
 
+from ringward.model.erasure import ERASED_RECORD
 from ringward.model.errors import InvalidRequest
 from ringward.proto.base.v1 import base_pb2
 from ringward.proto.ringward.v1 import insight_pb2 as pb
@@ -140,7 +141,7 @@ def _values(text: TextIO) -> Iterator[tuple[int, str, bool]]:
                 spread = []
         elif content == "{":
             spread, begins, end = [line], number, line.rstrip().replace("{", "}")
-        elif content not in _AROUND:
+        elif content not in _AROUND and content != ERASED_RECORD:
             yield number, content, not line.endswith(("\n", "\r"))
     if spread:
         yield begins, "".join(spread), True

@@ -1,0 +1,36 @@
+from ringward.proto.base.v1 import base_pb2 as _base_pb2
+from google.protobuf.internal import containers as _containers
+from google.protobuf import descriptor as _descriptor
+from google.protobuf import message as _message
+from collections.abc import Iterable as _Iterable, Mapping as _Mapping
+from typing import ClassVar as _ClassVar, Optional as _Optional, Union as _Union
+
+DESCRIPTOR: _descriptor.FileDescriptor
+
+class EraseSubjectRequest(_message.Message):
+    __slots__ = ("tenant_id", "subject")
+    TENANT_ID_FIELD_NUMBER: _ClassVar[int]
+    SUBJECT_FIELD_NUMBER: _ClassVar[int]
+    tenant_id: str
+    subject: _base_pb2.Entity
+    def __init__(self, tenant_id: _Optional[str] = ..., subject: _Optional[_Union[_base_pb2.Entity, _Mapping[str, object]]] = ...) -> None: ...
+
+class EraseSubjectResponse(_message.Message):
+    __slots__ = ("snap_token", "deleted", "rows", "history_entries", "decisions", "redacted", "remaining", "out_of_reach")
+    SNAP_TOKEN_FIELD_NUMBER: _ClassVar[int]
+    DELETED_FIELD_NUMBER: _ClassVar[int]
+    ROWS_FIELD_NUMBER: _ClassVar[int]
+    HISTORY_ENTRIES_FIELD_NUMBER: _ClassVar[int]
+    DECISIONS_FIELD_NUMBER: _ClassVar[int]
+    REDACTED_FIELD_NUMBER: _ClassVar[int]
+    REMAINING_FIELD_NUMBER: _ClassVar[int]
+    OUT_OF_REACH_FIELD_NUMBER: _ClassVar[int]
+    snap_token: str
+    deleted: int
+    rows: int
+    history_entries: int
+    decisions: int
+    redacted: int
+    remaining: _containers.RepeatedScalarFieldContainer[str]
+    out_of_reach: _containers.RepeatedScalarFieldContainer[str]
+    def __init__(self, snap_token: _Optional[str] = ..., deleted: _Optional[int] = ..., rows: _Optional[int] = ..., history_entries: _Optional[int] = ..., decisions: _Optional[int] = ..., redacted: _Optional[int] = ..., remaining: _Optional[_Iterable[str]] = ..., out_of_reach: _Optional[_Iterable[str]] = ...) -> None: ...

@@ -1,0 +1,80 @@
+"""Scans a tenant's rows in windows, with SQL that both stores accept. Erasure and the history's retention use it."""
+
+from __future__ import annotations
+
+from collections.abc import AsyncIterator, Mapping, Sequence
+from typing import Any, NamedTuple, Protocol
+
+from ringward.model.history import Author
+
+_KEYS: Mapping[str, Sequence[str]] = {  # what follows the tenant in a unique index
+    "tuples": ("id",),
+    "schedule": ("id",),
+    "attributes": ("id",),
+    "history": ("changed_at", "id"),
+    "decisions": ("decided_at", "id"),
+    "schemas": ("version",),
+    "bundles": ("name",),
+}
+
+
+class Sql(NamedTuple):
+    """A statement or a condition. It names tables as ``ringward.TABLE``, and its arguments as ``$1``, ``$2`` …"""
+
+    text: str
+    arguments: Sequence[object] = ()
+
+    def then(self, text: str, *arguments: object) -> Sql:
+        """Return this followed by more text, in which ``{0}``, ``{1}`` … stand for further arguments."""
+        names = (f"${len(self.arguments) + place}" for place in range(1, len(arguments) + 1))
+        return Sql(f"{self.text} {text.format(*names)}", (*self.arguments, *arguments))
+
+    def after(self, text: str, *arguments: object) -> Sql:
+        """As ``then``, with the text in front."""
+        added = Sql("", self.arguments).then(text, *arguments)
+        return Sql(f"{added.text} {self.text}", added.arguments)
+
+
+class SqlRunner(Protocol):
+    """Runs statements on the database of a store. Values keep the types of its driver.
+
+    window_rows: how many rows one statement may scan.
+    """
+
+    window_rows: int
+
+    def contains(self, column: str) -> str:
+        """Return the condition that a column contains the lower-case ASCII text ``{0}``, in any case."""
+
+    async def fetch(self, statement: Sql) -> Sequence[Sequence[Any]]:
+        """Return the rows of a query."""
+
+    async def execute(self, statement: Sql) -> int:
+        """Run a statement in a transaction of its own; return how many rows it changed."""
+
+    async def commit(self, tenant: str, statements: Sequence[Sql], author: Author) -> Sequence[int]:
+        """Run statements as one commit that has the tenant to itself; return how many rows each changed."""
+
+
+async def windows(
+    runner: SqlRunner, table: str, tenant: str, *, after: Sequence[object] = (), until: Sequence[object] = ()
+) -> AsyncIterator[Sql]:
+    """Yield conditions that divide a tenant's rows into windows, in the order of an index.
+
+    after, until: keys that bound the scan, if given; the second is inclusive.
+    """
+    key = ", ".join(_KEYS[table])
+
+    def between(*bounds: Sequence[object]) -> Sql:  # with a second bound on one side, an index may use the wider
+        condition = Sql("tenant = $1", (tenant,))
+        for operator, bound in zip((">", "<="), bounds, strict=True):
+            if values := ", ".join(f"{{{place}}}" for place in range(len(bound))):
+                condition = condition.then(f"AND ({key}) {operator} ({values})", *bound)
+        return condition
+
+    select = f"SELECT {key} FROM ringward.{table} WHERE"  # noqa: S608 - names are constants
+    last = f"ORDER BY {key} LIMIT 1 OFFSET {runner.window_rows - 1:d}"
+    while ends := await runner.fetch(between(after, until).after(select).then(last)):
+        yield between(after, ends[0])
+        after = ends[0]
+    yield between(after, until)

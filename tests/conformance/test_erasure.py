@@ -1,0 +1,100 @@
+"""Erasing a subject: what goes, what stays, and which snapshots can still be read."""
+
+import pytest
+
+from ringward.model.erasure import SubjectMentions
+from ringward.model.errors import SnapshotExpired
+from ringward.model.history import Author, HistoryFilter, ItemKind
+from ringward.model.periods import Period
+from ringward.model.tuples import EntityRef
+from ringward.storage.base import AtomicChange, Bundle, BundleOperation, Changeset
+from ringward.storage.reads import AttributeFilter, PageRequest, TupleFilter
+from tests.support.store_examples import attributes, tuples
+
+ZOE = SubjectMentions(EntityRef("user", "zoe"))
+DELETION = AtomicChange(
+    deletes=[
+        TupleFilter("user", ["zoe"]),
+        TupleFilter(subject_type="user", subject_ids=["zoe"]),
+        AttributeFilter("user", ["zoe"]),
+    ]
+)
+PAGE = PageRequest(1000)
+
+
+async def erase(store, **more):
+    return await store.erase("t", ZOE, (await store.apply("t", DELETION)).snapshot, **more)
+
+
+async def entries(store, tenant="t", **where):
+    return (await store.history.read(tenant, HistoryFilter(**where), PAGE)).items
+
+
+async def test_rows_and_entries_of_the_subject_go_and_those_of_others_stay(store):
+    hers = tuples("doc:1#viewer@user:zoe", "doc:2#viewer@user:zoe", "user:zoe#manager@user:ann", "doc:3#a@user:zoe#b")
+    others = tuples("doc:1#viewer@user:ann", "doc:1#viewer@user:zoey", "doc:2#viewer@user:ann")
+    periods = {hers[1]: Period(2**33, None), others[2]: Period(None, 2**33)}
+    for tenant in "tu":
+        await store.write(tenant, [Changeset([*hers, *others], attributes("user:zoe$age|integer:30"), periods=periods)])
+    await store.write("t", [Changeset((), attributes("user:zoe$age|integer:31"), hers[:1])])
+    report = await erase(store, author=Author("dpo", "r1", "asked for by Zoe."))
+    assert (report.rows, report.history_entries, report.remaining) == (6, 12, [])
+    erasure, *rest = await entries(store)
+    assert erasure[2:6] == (ItemKind.ERASURE, True, "user", Author("dpo", "r1", "asked for by (erased)."))
+    assert sorted(entry.item for entry in rest) == sorted(others)
+    assert await entries(store, kinds=frozenset({ItemKind.ERASURE}), is_deletion=True) == [erasure]
+    assert await entries(store, kinds=frozenset({ItemKind.TENANT})) == []
+    assert len(await entries(store, "u")) == 8
+    head = (await store.head("t")).snapshot
+    scanned = [row[:6] async for page in store.scan_versions("t", head) for row in (*page.tuples, *page.attributes)]
+    assert sorted(map(tuple, scanned)) == sorted(others)
+
+
+async def test_only_snapshots_that_see_the_deletion_can_be_read(store):
+    await store.write("u", [Changeset(tuples("doc:1#blocked@user:zoe"))])
+    before = await store.write("t", [Changeset(tuples("doc:1#viewer@user:*", "doc:1#blocked@user:zoe"))])
+    deletion = (await store.apply("t", DELETION)).snapshot
+    await store.write("t", [Changeset(tuples("doc:2#viewer@user:ann"))])
+    await store.erase("t", ZOE, deletion)
+    with pytest.raises(SnapshotExpired):
+        await store.read_tuples("t", before, TupleFilter(), PAGE)
+    with pytest.raises(SnapshotExpired, match="erased"):
+        await store.feed.commits_since("t", before, 10)
+    assert [*(await store.read_tuples("t", deletion, TupleFilter(), PAGE)).items] == [*tuples("doc:1#viewer@user:*")]
+    assert [len(commit.changes) for commit in await store.feed.commits_since("t", deletion, 10)] == [1, 0]
+    assert len((await store.read_tuples("u", before, TupleFilter(), PAGE)).items) == 1
+    update = (await store.read_head(None, {"t": deletion})).tenants["t"]
+    assert (before.sees(update.deleted_by), deletion.sees(update.deleted_by)) == (False, True)
+    assert len(update.changes.tuples) == 1
+
+
+async def test_the_id_is_redacted_in_entries_about_others(store, monkeypatch):
+    monkeypatch.setattr(store._runner, "window_rows", 3)
+    rows = tuples(*(f"doc:{number}#viewer@user:ann" for number in range(10)))
+    await store.write("t", [Changeset(rows[:8])], author=Author("zoe", "r1", "replaces ZOE, not zoey", "onboard"))
+    await store.write("t", [Changeset(rows[8:], attributes("doc:1$owner|string:zoe"))], author=Author("zoey"))
+    await store.write("t", [Changeset((), attributes("doc:1$owner|string:ann"))])
+    report = await erase(store)
+    assert (report.rows, report.redacted, report.remaining) == (1, 10, [])
+    found = await entries(store, entity_type="doc")
+    redacted = Author("(erased)", "r1", "replaces (erased), not zoey", "onboard")
+    assert {entry.author for entry in found} == {redacted, Author("zoey"), Author()}
+    values = [entry.item.value[1] for entry in found if entry.kind is ItemKind.ATTRIBUTE]
+    assert values == ["ann", "(erased)", "(erased)"]
+
+
+async def test_what_would_change_the_answers_for_others_is_reported(store):
+    await store.write("t", [Changeset(tuples("profile:zoe#viewer@user:ann"), attributes("doc:1$owner|string:zoe"))])
+    version = await store.schemas.write("t", "rule r(owner string) { owner == 'zoe' }")
+    await store.bundles.write("t", [Bundle("b", (), [BundleOperation(["doc:1#viewer@user:zoe"])])])
+    deletion = (await store.apply("t", DELETION)).snapshot
+    late = await store.write("t", [Changeset(tuples("doc:1#viewer@user:zoe"))])
+    report = await store.erase("t", ZOE, deletion)
+    assert [text.partition(";")[0] for text in report.remaining] == [
+        "values of the attribute doc$owner contain the id",
+        "the subject was written again during the erasure",
+        "the id is part of 1 of the ids of the type profile",
+        f"the schema version {version} contains the id",
+        "the bundle b contains the id",
+    ]
+    assert len((await store.read_tuples("t", late, TupleFilter(), PAGE)).items) == 2
