@@ -126,6 +126,14 @@ class IdRange(NamedTuple):
     through: str | None
 
 
+def just_before(prefix: str) -> str:
+    """Return the ``beyond`` from which a list starts at a prefix. No id lies between: none has the last code point."""
+    if not prefix:
+        return ""
+    before = "\ud7ff" if prefix[-1] == "\ue000" else chr(ord(prefix[-1]) - 1)  # surrogates cannot be encoded
+    return f"{prefix[:-1]}{before}\U0010ffff"
+
+
 # --- pages of tuples and attributes, for the data API ---
 
 

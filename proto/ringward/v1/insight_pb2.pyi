@@ -18,6 +18,21 @@ class Paths(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
     PATHS_SHORTEST: _ClassVar[Paths]
     PATHS_ALL: _ClassVar[Paths]
 
+class EventKind(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
+    __slots__ = ()
+    EVENT_KIND_UNSPECIFIED: _ClassVar[EventKind]
+    EVENT_KIND_REVOKED: _ClassVar[EventKind]
+    EVENT_KIND_CANCELLED: _ClassVar[EventKind]
+    EVENT_KIND_EXPIRED: _ClassVar[EventKind]
+    EVENT_KIND_STARTS: _ClassVar[EventKind]
+    EVENT_KIND_ENDS: _ClassVar[EventKind]
+
+class OtherPaths(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
+    __slots__ = ()
+    OTHER_PATHS_UNSPECIFIED: _ClassVar[OtherPaths]
+    OTHER_PATHS_NONE: _ClassVar[OtherPaths]
+    OTHER_PATHS_SOME: _ClassVar[OtherPaths]
+
 class HistoryKind(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
     __slots__ = ()
     HISTORY_KIND_UNSPECIFIED: _ClassVar[HistoryKind]
@@ -26,6 +41,7 @@ class HistoryKind(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
     HISTORY_KIND_SCHEMA: _ClassVar[HistoryKind]
     HISTORY_KIND_BUNDLE: _ClassVar[HistoryKind]
     HISTORY_KIND_TENANT: _ClassVar[HistoryKind]
+    HISTORY_KIND_ERASURE: _ClassVar[HistoryKind]
 
 class HistoryOperation(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
     __slots__ = ()
@@ -35,12 +51,22 @@ class HistoryOperation(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
 PATHS_UNSPECIFIED: Paths
 PATHS_SHORTEST: Paths
 PATHS_ALL: Paths
+EVENT_KIND_UNSPECIFIED: EventKind
+EVENT_KIND_REVOKED: EventKind
+EVENT_KIND_CANCELLED: EventKind
+EVENT_KIND_EXPIRED: EventKind
+EVENT_KIND_STARTS: EventKind
+EVENT_KIND_ENDS: EventKind
+OTHER_PATHS_UNSPECIFIED: OtherPaths
+OTHER_PATHS_NONE: OtherPaths
+OTHER_PATHS_SOME: OtherPaths
 HISTORY_KIND_UNSPECIFIED: HistoryKind
 HISTORY_KIND_RELATIONSHIP: HistoryKind
 HISTORY_KIND_ATTRIBUTE: HistoryKind
 HISTORY_KIND_SCHEMA: HistoryKind
 HISTORY_KIND_BUNDLE: HistoryKind
 HISTORY_KIND_TENANT: HistoryKind
+HISTORY_KIND_ERASURE: HistoryKind
 HISTORY_OPERATION_UNSPECIFIED: HistoryOperation
 HISTORY_OPERATION_WRITE: HistoryOperation
 HISTORY_OPERATION_DELETE: HistoryOperation
@@ -70,7 +96,7 @@ class ExplainRequest(_message.Message):
     def __init__(self, tenant_id: _Optional[str] = ..., metadata: _Optional[_Union[_service_pb2.PermissionCheckRequestMetadata, _Mapping[str, object]]] = ..., entity: _Optional[_Union[_base_pb2.Entity, _Mapping[str, object]]] = ..., permission: _Optional[str] = ..., subject: _Optional[_Union[_base_pb2.Subject, _Mapping[str, object]]] = ..., context: _Optional[_Union[_base_pb2.Context, _Mapping[str, object]]] = ..., arguments: _Optional[_Iterable[_Union[_base_pb2.Argument, _Mapping[str, object]]]] = ..., paths: _Optional[_Union[Paths, str]] = ..., at: _Optional[_Union[datetime.datetime, _timestamp_pb2.Timestamp, _Mapping[str, object]]] = ..., without: _Optional[_Iterable[_Union[_base_pb2.Tuple, _Mapping[str, object]]]] = ...) -> None: ...
 
 class ExplainResponse(_message.Message):
-    __slots__ = ("can", "sentence", "evidence", "changes", "obstacle", "tree", "schema_version", "snap_token", "at", "cost", "text", "latest_schema_version", "revoked")
+    __slots__ = ("can", "sentence", "evidence", "changes", "obstacle", "tree", "schema_version", "snap_token", "at", "cost", "text", "latest_schema_version", "revoked", "events", "until", "until_unknown", "other_paths", "unknown_ids")
     CAN_FIELD_NUMBER: _ClassVar[int]
     SENTENCE_FIELD_NUMBER: _ClassVar[int]
     EVIDENCE_FIELD_NUMBER: _ClassVar[int]
@@ -84,6 +110,11 @@ class ExplainResponse(_message.Message):
     TEXT_FIELD_NUMBER: _ClassVar[int]
     LATEST_SCHEMA_VERSION_FIELD_NUMBER: _ClassVar[int]
     REVOKED_FIELD_NUMBER: _ClassVar[int]
+    EVENTS_FIELD_NUMBER: _ClassVar[int]
+    UNTIL_FIELD_NUMBER: _ClassVar[int]
+    UNTIL_UNKNOWN_FIELD_NUMBER: _ClassVar[int]
+    OTHER_PATHS_FIELD_NUMBER: _ClassVar[int]
+    UNKNOWN_IDS_FIELD_NUMBER: _ClassVar[int]
     can: _base_pb2.CheckResult
     sentence: str
     evidence: _containers.RepeatedCompositeFieldContainer[Evidence]
@@ -97,10 +128,37 @@ class ExplainResponse(_message.Message):
     text: str
     latest_schema_version: str
     revoked: _containers.RepeatedCompositeFieldContainer[HistoryEntry]
-    def __init__(self, can: _Optional[_Union[_base_pb2.CheckResult, str]] = ..., sentence: _Optional[str] = ..., evidence: _Optional[_Iterable[_Union[Evidence, _Mapping[str, object]]]] = ..., changes: _Optional[_Iterable[_Union[ChangeSet, _Mapping[str, object]]]] = ..., obstacle: _Optional[str] = ..., tree: _Optional[_Union[Step, _Mapping[str, object]]] = ..., schema_version: _Optional[str] = ..., snap_token: _Optional[str] = ..., at: _Optional[_Union[datetime.datetime, _timestamp_pb2.Timestamp, _Mapping[str, object]]] = ..., cost: _Optional[_Union[Cost, _Mapping[str, object]]] = ..., text: _Optional[str] = ..., latest_schema_version: _Optional[str] = ..., revoked: _Optional[_Iterable[_Union[HistoryEntry, _Mapping[str, object]]]] = ...) -> None: ...
+    events: _containers.RepeatedCompositeFieldContainer[Event]
+    until: _timestamp_pb2.Timestamp
+    until_unknown: bool
+    other_paths: OtherPaths
+    unknown_ids: _containers.RepeatedCompositeFieldContainer[UnknownId]
+    def __init__(self, can: _Optional[_Union[_base_pb2.CheckResult, str]] = ..., sentence: _Optional[str] = ..., evidence: _Optional[_Iterable[_Union[Evidence, _Mapping[str, object]]]] = ..., changes: _Optional[_Iterable[_Union[ChangeSet, _Mapping[str, object]]]] = ..., obstacle: _Optional[str] = ..., tree: _Optional[_Union[Step, _Mapping[str, object]]] = ..., schema_version: _Optional[str] = ..., snap_token: _Optional[str] = ..., at: _Optional[_Union[datetime.datetime, _timestamp_pb2.Timestamp, _Mapping[str, object]]] = ..., cost: _Optional[_Union[Cost, _Mapping[str, object]]] = ..., text: _Optional[str] = ..., latest_schema_version: _Optional[str] = ..., revoked: _Optional[_Iterable[_Union[HistoryEntry, _Mapping[str, object]]]] = ..., events: _Optional[_Iterable[_Union[Event, _Mapping[str, object]]]] = ..., until: _Optional[_Union[datetime.datetime, _timestamp_pb2.Timestamp, _Mapping[str, object]]] = ..., until_unknown: _Optional[bool] = ..., other_paths: _Optional[_Union[OtherPaths, str]] = ..., unknown_ids: _Optional[_Iterable[_Union[UnknownId, _Mapping[str, object]]]] = ...) -> None: ...
+
+class Event(_message.Message):
+    __slots__ = ("kind", "tuple", "time", "author", "until")
+    KIND_FIELD_NUMBER: _ClassVar[int]
+    TUPLE_FIELD_NUMBER: _ClassVar[int]
+    TIME_FIELD_NUMBER: _ClassVar[int]
+    AUTHOR_FIELD_NUMBER: _ClassVar[int]
+    UNTIL_FIELD_NUMBER: _ClassVar[int]
+    kind: EventKind
+    tuple: _base_pb2.Tuple
+    time: _timestamp_pb2.Timestamp
+    author: Author
+    until: _timestamp_pb2.Timestamp
+    def __init__(self, kind: _Optional[_Union[EventKind, str]] = ..., tuple: _Optional[_Union[_base_pb2.Tuple, _Mapping[str, object]]] = ..., time: _Optional[_Union[datetime.datetime, _timestamp_pb2.Timestamp, _Mapping[str, object]]] = ..., author: _Optional[_Union[Author, _Mapping[str, object]]] = ..., until: _Optional[_Union[datetime.datetime, _timestamp_pb2.Timestamp, _Mapping[str, object]]] = ...) -> None: ...
+
+class UnknownId(_message.Message):
+    __slots__ = ("entity", "similar_ids")
+    ENTITY_FIELD_NUMBER: _ClassVar[int]
+    SIMILAR_IDS_FIELD_NUMBER: _ClassVar[int]
+    entity: _base_pb2.Entity
+    similar_ids: _containers.RepeatedScalarFieldContainer[str]
+    def __init__(self, entity: _Optional[_Union[_base_pb2.Entity, _Mapping[str, object]]] = ..., similar_ids: _Optional[_Iterable[str]] = ...) -> None: ...
 
 class Evidence(_message.Message):
-    __slots__ = ("tuple", "attribute", "contextual", "since", "since_or_earlier", "author", "until")
+    __slots__ = ("tuple", "attribute", "contextual", "since", "since_or_earlier", "author", "until", "rescheduled", "redundant")
     TUPLE_FIELD_NUMBER: _ClassVar[int]
     ATTRIBUTE_FIELD_NUMBER: _ClassVar[int]
     CONTEXTUAL_FIELD_NUMBER: _ClassVar[int]
@@ -108,6 +166,8 @@ class Evidence(_message.Message):
     SINCE_OR_EARLIER_FIELD_NUMBER: _ClassVar[int]
     AUTHOR_FIELD_NUMBER: _ClassVar[int]
     UNTIL_FIELD_NUMBER: _ClassVar[int]
+    RESCHEDULED_FIELD_NUMBER: _ClassVar[int]
+    REDUNDANT_FIELD_NUMBER: _ClassVar[int]
     tuple: _base_pb2.Tuple
     attribute: _base_pb2.Attribute
     contextual: bool
@@ -115,7 +175,9 @@ class Evidence(_message.Message):
     since_or_earlier: bool
     author: Author
     until: _timestamp_pb2.Timestamp
-    def __init__(self, tuple: _Optional[_Union[_base_pb2.Tuple, _Mapping[str, object]]] = ..., attribute: _Optional[_Union[_base_pb2.Attribute, _Mapping[str, object]]] = ..., contextual: _Optional[bool] = ..., since: _Optional[_Union[datetime.datetime, _timestamp_pb2.Timestamp, _Mapping[str, object]]] = ..., since_or_earlier: _Optional[bool] = ..., author: _Optional[_Union[Author, _Mapping[str, object]]] = ..., until: _Optional[_Union[datetime.datetime, _timestamp_pb2.Timestamp, _Mapping[str, object]]] = ...) -> None: ...
+    rescheduled: HistoryEntry
+    redundant: bool
+    def __init__(self, tuple: _Optional[_Union[_base_pb2.Tuple, _Mapping[str, object]]] = ..., attribute: _Optional[_Union[_base_pb2.Attribute, _Mapping[str, object]]] = ..., contextual: _Optional[bool] = ..., since: _Optional[_Union[datetime.datetime, _timestamp_pb2.Timestamp, _Mapping[str, object]]] = ..., since_or_earlier: _Optional[bool] = ..., author: _Optional[_Union[Author, _Mapping[str, object]]] = ..., until: _Optional[_Union[datetime.datetime, _timestamp_pb2.Timestamp, _Mapping[str, object]]] = ..., rescheduled: _Optional[_Union[HistoryEntry, _Mapping[str, object]]] = ..., redundant: _Optional[bool] = ...) -> None: ...
 
 class ChangeSet(_message.Message):
     __slots__ = ("changes", "effects", "effects_complete", "broad", "summary")
@@ -146,14 +208,18 @@ class Effect(_message.Message):
     def __init__(self, entity: _Optional[_Union[_base_pb2.Entity, _Mapping[str, object]]] = ..., permission: _Optional[str] = ..., granted: _Optional[bool] = ..., others: _Optional[bool] = ..., certain: _Optional[bool] = ...) -> None: ...
 
 class Change(_message.Message):
-    __slots__ = ("add", "tuple", "attribute")
+    __slots__ = ("add", "tuple", "attribute", "replaces_start", "ends_at")
     ADD_FIELD_NUMBER: _ClassVar[int]
     TUPLE_FIELD_NUMBER: _ClassVar[int]
     ATTRIBUTE_FIELD_NUMBER: _ClassVar[int]
+    REPLACES_START_FIELD_NUMBER: _ClassVar[int]
+    ENDS_AT_FIELD_NUMBER: _ClassVar[int]
     add: bool
     tuple: _base_pb2.Tuple
     attribute: _base_pb2.Attribute
-    def __init__(self, add: _Optional[bool] = ..., tuple: _Optional[_Union[_base_pb2.Tuple, _Mapping[str, object]]] = ..., attribute: _Optional[_Union[_base_pb2.Attribute, _Mapping[str, object]]] = ...) -> None: ...
+    replaces_start: _timestamp_pb2.Timestamp
+    ends_at: _timestamp_pb2.Timestamp
+    def __init__(self, add: _Optional[bool] = ..., tuple: _Optional[_Union[_base_pb2.Tuple, _Mapping[str, object]]] = ..., attribute: _Optional[_Union[_base_pb2.Attribute, _Mapping[str, object]]] = ..., replaces_start: _Optional[_Union[datetime.datetime, _timestamp_pb2.Timestamp, _Mapping[str, object]]] = ..., ends_at: _Optional[_Union[datetime.datetime, _timestamp_pb2.Timestamp, _Mapping[str, object]]] = ...) -> None: ...
 
 class Step(_message.Message):
     __slots__ = ("entity", "name", "can", "error", "excluded", "definition", "line", "evidence", "values", "steps", "left_out")

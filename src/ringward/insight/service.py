@@ -10,6 +10,7 @@ from ringward.api.convert import (
     VERDICTS,
     attribute_to_proto,
     context_from_proto,
+    period_to_proto,
     time_from_proto,
     time_to_proto,
     tuple_from_proto,
@@ -22,6 +23,7 @@ from ringward.cluster.invoker.invoker import Invoker
 from ringward.insight.decision_log.streams import DecisionStreams
 from ringward.insight.explain.explainer import Explainer
 from ringward.insight.explain.explanation import (
+    Event,
     Evidence,
     ExplainRequest,
     Explanation,
@@ -36,12 +38,15 @@ from ringward.insight.replay.replayer import MaskedContextNeeded, RecordedCheck,
 from ringward.model.check import Question, Verdict
 from ringward.model.context_mask import EVERYTHING
 from ringward.model.errors import AuthzError, InvalidRequest
+from ringward.model.history import SCHEDULE_AUTHOR, UNKNOWN_AUTHOR, HistoryEntry
+from ringward.model.periods import ALWAYS, Period
 from ringward.model.tuples import EntityRef, RelationTuple, SubjectRef
 from ringward.proto.base.v1 import base_pb2
 from ringward.proto.ringward.v1 import insight_pb2 as pb
 from ringward.storage.base import Storage
 
 _USUAL_DEPTH = 100  # of a recorded check that does not tell how deep it was allowed to go
+_OTHER_PATHS = {None: pb.OTHER_PATHS_UNSPECIFIED, False: pb.OTHER_PATHS_NONE, True: pb.OTHER_PATHS_SOME}
 
 
 def _explain_request(request: pb.ExplainRequest) -> ExplainRequest:
@@ -168,14 +173,38 @@ def _explanation_to_proto(explanation: Explanation) -> pb.ExplainResponse:
             check_count=cost.check_count,
         ),
         text=text_of(explanation),
-        revoked=map(entry_to_proto, explanation.revoked),
+        revoked=map(_deletion_to_proto, explanation.revoked),
+        events=map(_event_to_proto, explanation.events),
+        until=time_to_proto(explanation.forecast.until) if explanation.forecast.until else None,
+        until_unknown=not explanation.forecast.is_complete,
+        other_paths=_OTHER_PATHS[explanation.has_other_paths],
+        unknown_ids=[
+            pb.UnknownId(entity=base_pb2.Entity(type=entity.type, id=entity.id), similar_ids=similar)
+            for entity, similar in explanation.unknown_ids
+        ],
+    )
+
+
+def _deletion_to_proto(entry: HistoryEntry) -> pb.HistoryEntry:
+    return entry_to_proto(entry._replace(author=UNKNOWN_AUTHOR) if entry.author == SCHEDULE_AUTHOR else entry)
+
+
+def _event_to_proto(event: Event) -> pb.Event:
+    return pb.Event(
+        kind=f"EVENT_KIND_{event.kind.name}",
+        tuple=tuple_to_proto(event.relationship),
+        time=time_to_proto(event.time),
+        author=author_to_proto(event.author) if event.author else None,
+        until=time_to_proto(event.until) if event.until else None,
     )
 
 
 def _evidence_to_proto(evidence: Iterable[Evidence]) -> list[pb.Evidence]:
     found = []
     for one in evidence:
-        message = pb.Evidence(contextual=one.is_contextual, since_or_earlier=one.since_at_latest)
+        message = pb.Evidence(
+            contextual=one.is_contextual, since_or_earlier=one.since_at_latest, redundant=one.is_redundant
+        )
         if isinstance(one.fact, RelationTuple):
             message.tuple.CopyFrom(tuple_to_proto(one.fact))
         else:
@@ -186,13 +215,15 @@ def _evidence_to_proto(evidence: Iterable[Evidence]) -> list[pb.Evidence]:
             message.until.CopyFrom(time_to_proto(one.until))
         if one.author is not None:
             message.author.CopyFrom(author_to_proto(one.author))
+        if one.rescheduled is not None:
+            message.rescheduled.CopyFrom(entry_to_proto(one.rescheduled))
         found.append(message)
     return found
 
 
 def _proposal_to_proto(proposal: Proposal, subject: SubjectRef) -> pb.ChangeSet:
     return pb.ChangeSet(
-        changes=map(_change_to_proto, proposal.changes),
+        changes=[_change_to_proto(one, proposal.periods.get(one.fact, ALWAYS)) for one in proposal.changes],
         effects=[
             pb.Effect(
                 entity=base_pb2.Entity(type=one.entity.type, id=one.entity.id),
@@ -209,9 +240,10 @@ def _proposal_to_proto(proposal: Proposal, subject: SubjectRef) -> pb.ChangeSet:
     )
 
 
-def _change_to_proto(change: FactChange) -> pb.Change:
+def _change_to_proto(change: FactChange, period: Period) -> pb.Change:
     if isinstance(change.fact, RelationTuple):
-        return pb.Change(add=change.adds, tuple=tuple_to_proto(change.fact))
+        starts_at, ends_at = period_to_proto(period)
+        return pb.Change(add=change.adds, tuple=tuple_to_proto(change.fact), replaces_start=starts_at, ends_at=ends_at)
     return pb.Change(add=change.adds, attribute=attribute_to_proto(change.fact))
 
 

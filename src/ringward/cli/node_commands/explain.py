@@ -27,7 +27,13 @@ from ringward.proto.ringward.v1 import insight_pb2 as pb
 
 _METHOD = "/ringward.v1.Insight/Explain"
 _PATHS = {"shortest": pb.Paths.PATHS_SHORTEST, "all": pb.Paths.PATHS_ALL}
-_STYLES = (("ALLOWED", "bold green"), ("DENIED", "bold red"), ("To allow", "bold"), (" Broader", "yellow"))
+_STYLES = (
+    ("ALLOWED", "bold green"),
+    ("DENIED", "bold red"),
+    ("To allow", "bold"),
+    (" Broader", "yellow"),
+    (" Unknown", "yellow"),
+)
 
 _EPILOG = """\b
 Examples:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator, Sequence
+from contextlib import suppress
 from dataclasses import replace
 from functools import partial
 from time import perf_counter
@@ -16,7 +17,15 @@ from ringward.insight.explain.changes import candidate_changes, confirmed_change
 from ringward.insight.explain.dependents import MAX_ENTITIES, ListIds
 from ringward.insight.explain.effects import ranked_proposals
 from ringward.insight.explain.evaluation import Evaluation
-from ringward.insight.explain.explanation import Evidence, ExplainRequest, Explanation, ExplanationCost, Fact, Paths
+from ringward.insight.explain.explanation import (
+    Evidence,
+    ExplainRequest,
+    Explanation,
+    ExplanationCost,
+    Fact,
+    FactChange,
+    Paths,
+)
 from ringward.insight.explain.members import (
     AllOf,
     AnyOf,
@@ -36,9 +45,13 @@ from ringward.insight.explain.steps import Steps
 from ringward.insight.explain.witness import Proof, known_witness_of, rank_of_proof, read_proofs, witness_of
 from ringward.model.attributes import Attribute, EntityAttribute
 from ringward.model.check import CheckRequest, Question, Verdict
+from ringward.model.errors import LimitExceeded
 from ringward.model.snapshot import Snapshot
+from ringward.model.turns import give_way
 from ringward.schema.compiled import RelationTarget
 from ringward.storage.reads import GraphReader
+
+_MAX_REMOVALS = 16  # facts of a witness that are left out in turn; each costs two checks
 
 
 async def explain(reader: GraphReader, plan: Plan, snapshot: Snapshot, request: ExplainRequest) -> Explanation:
@@ -54,6 +67,30 @@ async def explain(reader: GraphReader, plan: Plan, snapshot: Snapshot, request: 
 async def sentence_of(reader: FactReader, plan: Plan, snapshot: Snapshot, request: CheckRequest) -> str:
     """The sentence of a check's explanation, without the cost of its proposals. Raises as ``explain``."""
     return (await _explain(Evaluation(reader, plan, snapshot, request), ExplainRequest(request), None)).sentence
+
+
+async def with_other_paths(evaluation: Evaluation, allowed: Explanation) -> Explanation:
+    """Mark the stored facts without which a check is still allowed, and tell whether it has another path."""
+    place = (allowed.question.entity, allowed.question.permission)
+    stored = [one.fact for one in allowed.witness if not one.is_contextual]
+    redundant: set[Fact] = set()
+    found: list[bool | None] = []  # for each fact: whether another path leads around it
+    with suppress(LimitExceeded):
+        for fact in stored[:_MAX_REMOVALS]:
+            await give_way()
+            outcome = (await evaluation.changed([FactChange(adds=False, fact=fact)]).answer_about(place)).outcome
+            if outcome is not Verdict.ALLOWED:
+                found.append(False if outcome is Verdict.DENIED else None)
+                continue
+            redundant.add(fact)
+            rest = await evaluation.reduced_to([one for one in stored if one != fact]).answer_about(place)
+            found.append(None if rest.outcome is Verdict.ALLOWED else True)  # a rule may also hold without a value
+    is_only_path = bool(stored) and found == [False] * len(allowed.witness)
+    return replace(
+        allowed,
+        witness=[one._replace(is_redundant=one.fact in redundant) for one in allowed.witness],
+        has_other_paths=True if any(found) else False if is_only_path else None,
+    )
 
 
 async def _explain(evaluation: Evaluation, request: ExplainRequest, list_ids: ListIds | None) -> Explanation:

@@ -1,4 +1,4 @@
-"""Explains checks: resolves the moment and the schema version, and adds when and by whom facts were changed."""
+"""Explains checks: resolves the moment and the schema version, and adds what the history and the schedule tell."""
 
 from __future__ import annotations
 
@@ -10,13 +10,14 @@ from typing import NamedTuple
 from ringward.cluster.invoker.invoker import Invoker
 from ringward.engine.plan import Plan
 from ringward.insight.explain.evaluation import Evaluation
-from ringward.insight.explain.explain import explain
-from ringward.insight.explain.explanation import Evidence, ExplainRequest, Explanation, Fact, Step
-from ringward.insight.explain.provenance import entry_of_write, revocations_of
+from ringward.insight.explain.explain import explain, with_other_paths
+from ringward.insight.explain.explanation import Evidence, ExplainRequest, Explanation, Fact, Step, entities_in
+from ringward.insight.explain.forecast import forecast_of
+from ringward.insight.explain.provenance import entry_of_times, event_of, evidence_of, revocations_of
+from ringward.insight.explain.unknown_ids import unknown_ids
 from ringward.model.check import Verdict
 from ringward.model.errors import ErrorCode, InvalidRequest, NotFound
-from ringward.model.history import HistoryEntry
-from ringward.model.periods import time_at
+from ringward.model.periods import ALWAYS, time_at
 from ringward.model.snapshot import Snapshot, encode_snap_token
 from ringward.model.tuples import RelationTuple
 from ringward.schema.admission import admit_tuple
@@ -28,13 +29,17 @@ _MAX_AUTHORS = 100  # of one explanation; each is a search of the history
 
 
 class _Moment(NamedTuple):
-    """What a check is explained at. latest_version: set if the moment selected an older schema version."""
+    """What a check is explained at. latest_version: set if the moment selected an older schema version.
+
+    past: the time, unless it is the present; the node's clock is not that of the history.
+    """
 
     snapshot: Snapshot
     schema_version: str
     plan: Plan
     time: datetime | None
     latest_version: str = ""
+    past: datetime | None = None
 
 
 class Explainer:
@@ -60,12 +65,16 @@ class Explainer:
         moment = await self._moment_of(request)
         await self._ensure_stored(request, moment)
         explanation = await explain(self._store, moment.plan, moment.snapshot, request)
-        dated = await self._dated_facts(request.check.tenant, moment.snapshot, explanation)
+        if request.question.permission not in moment.plan.schema.rules:
+            explanation = await self._with_causes(request, moment, explanation)
+        dated = await self._dated_facts(request.check.tenant, moment, explanation)
+        known = {entity for one in _evidence_in(explanation) for entity in entities_in(one.fact)}
+        known.update(entity for event in explanation.events for entity in entities_in(event.relationship))
         return replace(
             explanation,
             witness=_dated(explanation.witness, dated),
             tree=_dated_step(explanation.tree, dated),
-            revoked=await self._revocations(request, moment, explanation),
+            unknown_ids=await unknown_ids(self._store, moment.snapshot, request, known=known, until=moment.past),
             schema_version=moment.schema_version,
             latest_schema_version=moment.latest_version,
             snap_token=encode_snap_token(moment.snapshot, self._store.mark),
@@ -86,6 +95,7 @@ class Explainer:
             moment = moment._replace(time=await self._store.times.time_of(resolved.snapshot))
         else:
             return moment
+        moment = moment._replace(past=moment.time)
         if check.schema_version or moment.time is None:
             return moment
         version = await self._store.schemas.version_at(check.tenant, moment.time)
@@ -113,33 +123,59 @@ class Explainer:
                 raise InvalidRequest(f"cannot leave out {row}: {error}") from error
             raise InvalidRequest(f"cannot leave out {row}: it is not stored at the explained moment; check its ids")
 
-    async def _dated_facts(self, tenant: str, snapshot: Snapshot, explanation: Explanation) -> Mapping[Fact, Evidence]:
+    async def _with_causes(self, request: ExplainRequest, moment: _Moment, explanation: Explanation) -> Explanation:
+        """Add the other paths of an allowed check or the removals behind a denial, and the forecast."""
+        tenant, history = request.check.tenant, self._store.history
+        evaluation = Evaluation(self._store, moment.plan, moment.snapshot, request.check, request.without)
+        if explanation.verdict is Verdict.ALLOWED:
+            explanation = await with_other_paths(evaluation, explanation)
+        else:
+            revoked = await revocations_of(history, evaluation, request, explanation, until=moment.past)
+            events = [await event_of(history, tenant, entry) for entry in revoked]
+            explanation = replace(explanation, revoked=revoked, events=events)
+        if not await self._store.has_times(tenant, moment.snapshot):
+            return explanation
+        return await self._with_forecast(request, moment, explanation)
+
+    async def _with_forecast(self, request: ExplainRequest, moment: _Moment, explanation: Explanation) -> Explanation:
+        """Add the starts and ends that will change the verdict, and the times that proposals would replace."""
+        tenant, snapshot = request.check.tenant, moment.snapshot
+        forecast, coming = await forecast_of(self._store, moment.plan, snapshot, request, explanation.verdict)
+        added = [change.fact for proposal in explanation.proposals for change in proposal.changes if change.adds]
+        rows = [*(one.relationship for one in coming), *(fact for fact in added if isinstance(fact, RelationTuple))]
+        periods = await self._store.schedule.read_periods(tenant, snapshot, rows)
+        events = list(explanation.events)
+        for event in coming:
+            row = event.relationship
+            write = await entry_of_times(self._store.history, tenant, row, periods[row].ends_at, moment.past)
+            events.append(event._replace(author=write.author if write else None))
+        proposals = [
+            replace(one, periods={row: times for row, times in periods.items() if (True, row) in one.changes})
+            for one in explanation.proposals
+        ]
+        return replace(explanation, forecast=forecast, events=events, proposals=proposals)
+
+    async def _dated_facts(self, tenant: str, moment: _Moment, explanation: Explanation) -> Mapping[Fact, Evidence]:
         """Return the stored facts of an explanation with their times and authors, as far as these are known."""
         facts = list(dict.fromkeys(one.fact for one in _evidence_in(explanation) if not one.is_contextual))
-        times = await self._store.times.stored_since(tenant, snapshot, facts) if facts else ()
+        times = await self._store.times.stored_since(tenant, moment.snapshot, facts) if facts else ()
+        tuples = [fact for fact in facts if isinstance(fact, RelationTuple)]
+        periods = await self._store.schedule.read_periods(tenant, moment.snapshot, tuples)
         dated: dict[Fact, Evidence] = {}
         for fact, since in zip(facts, times, strict=True):
-            if since is None:
+            period = periods.get(fact, ALWAYS) if isinstance(fact, RelationTuple) else ALWAYS
+            if since is None and period.starts_at is not None:  # it is due, and its start has not been applied
+                write = await entry_of_times(self._store.history, tenant, fact, period.ends_at, moment.past)
+                found = Evidence(fact, since=time_at(period.starts_at), author=write.author if write else None)
+            elif since is None:
                 continue
-            if len(dated) < _MAX_AUTHORS and (entry := await entry_of_write(self._store.history, tenant, fact, since)):
-                dated[fact] = Evidence(fact, since=entry.time, author=entry.author)
+            elif len(dated) < _MAX_AUTHORS:
+                history = self._store.history
+                found = await evidence_of(history, tenant, fact, since=since, period=period, until=moment.past)
             else:
-                dated[fact] = Evidence(fact, since=since.time, since_at_latest=since.is_at_latest)
-        tuples = [fact for fact in dated if isinstance(fact, RelationTuple)]
-        for fact, period in (await self._store.schedule.read_periods(tenant, snapshot, tuples)).items():
-            if period.ends_at is not None:
-                dated[fact] = dated[fact]._replace(until=time_at(period.ends_at))
+                found = Evidence(fact, since=since.time, since_at_latest=since.is_at_latest)
+            dated[fact] = found._replace(until=None if period.ends_at is None else time_at(period.ends_at))
         return dated
-
-    async def _revocations(
-        self, request: ExplainRequest, moment: _Moment, explanation: Explanation
-    ) -> Sequence[HistoryEntry]:
-        if explanation.verdict is Verdict.ALLOWED or request.question.permission in moment.plan.schema.rules:
-            return ()
-        evaluation = Evaluation(self._store, moment.plan, moment.snapshot, request.check, request.without)
-        is_past = request.at is not None or bool(request.check.snap_token)  # the node's clock is not the database's
-        until = moment.time if is_past else None
-        return await revocations_of(self._store.history, evaluation, request, explanation, until=until)
 
 
 def _evidence_in(explanation: Explanation) -> Iterator[Evidence]:
@@ -149,7 +185,10 @@ def _evidence_in(explanation: Explanation) -> Iterator[Evidence]:
 
 
 def _dated(evidence: Sequence[Evidence], dated: Mapping[Fact, Evidence]) -> Sequence[Evidence]:
-    return [one if one.is_contextual else dated.get(one.fact, one) for one in evidence]
+    return [
+        one if one.is_contextual else dated.get(one.fact, one)._replace(is_redundant=one.is_redundant)
+        for one in evidence
+    ]
 
 
 def _dated_step(step: Step, dated: Mapping[Fact, Evidence]) -> Step:

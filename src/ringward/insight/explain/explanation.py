@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
-from dataclasses import dataclass
+from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import dataclass, field
 from datetime import datetime
 from enum import Enum
 from typing import NamedTuple
@@ -11,9 +11,16 @@ from typing import NamedTuple
 from ringward.model.attributes import Attribute
 from ringward.model.check import CheckRequest, Question, Verdict
 from ringward.model.history import Author, HistoryEntry
+from ringward.model.periods import Period
 from ringward.model.tuples import WILDCARD, EntityRef, RelationTuple, SubjectRef
 
 Fact = RelationTuple | Attribute
+
+
+def entities_in(fact: Fact) -> Sequence[EntityRef]:
+    """Return the entity of a fact, and for a relationship also that of its subject."""
+    entity = EntityRef(*fact[:2])
+    return [entity, EntityRef(*fact.subject[:2])] if isinstance(fact, RelationTuple) else [entity]
 
 
 class Paths(Enum):
@@ -76,20 +83,23 @@ class Proposal:
     """Changes that together allow a denied check.
 
     is_complete: False if there may be more effects than those listed. is_broad: it changes an attribute, or a
-    relationship that does not name the subject.
+    relationship that does not name the subject. periods: of the added relationships that are stored with times. A write
+    without their end would make them permanent.
     """
 
     changes: Sequence[FactChange]
     effects: Sequence[Effect]
     is_complete: bool
     is_broad: bool
+    periods: Mapping[Fact, Period] = field(default_factory=dict)
 
 
 class Evidence(NamedTuple):
     """A fact that counted. is_contextual: the request brought it. since: when it was stored, if that is known.
 
     since_at_latest: True if it may have been stored earlier than ``since``. author: who wrote it, if the history tells.
-    until: when it ends, if it does.
+    until: when it ends, if it does. rescheduled: the last later write that changed its times. is_redundant: the check
+    is allowed without it too.
     """
 
     fact: Fact
@@ -98,6 +108,45 @@ class Evidence(NamedTuple):
     since_at_latest: bool = False
     author: Author | None = None
     until: datetime | None = None
+    rescheduled: HistoryEntry | None = None
+    is_redundant: bool = False
+
+
+class EventKind(Enum):
+    """What happened to a relationship, or will happen. CANCELLED: it was deleted before its start."""
+
+    REVOKED = "Revoked"
+    CANCELLED = "Cancelled"
+    EXPIRED = "Expired"
+    STARTS = "Starts"
+    ENDS = "Ends"
+
+
+class Event(NamedTuple):
+    """The removal, start or end of a relationship. author: who removed it, or set that time. until: a start's end."""
+
+    kind: EventKind
+    relationship: RelationTuple
+    time: datetime
+    author: Author | None = None
+    until: datetime | None = None
+
+
+class Forecast(NamedTuple):
+    """How long an answer holds if nothing is written. until: None if no start or end changes it.
+
+    is_complete: False if it is only known to hold that long, or without ``until`` only now.
+    """
+
+    until: datetime | None = None
+    is_complete: bool = True
+
+
+class UnknownId(NamedTuple):
+    """A subject or entity that occurs nowhere. similar: stored ids of its type that may have been meant."""
+
+    entity: EntityRef
+    similar: Sequence[str]
 
 
 @dataclass(frozen=True, slots=True)
@@ -147,7 +196,9 @@ class Explanation:
     sentence: the reason in one sentence. witness: the facts that decided; for ALLOWED they alone allow it. proposals:
     each would turn DENIED into ALLOWED, the least privilege first. obstacle: what is needed instead, if there are none
     or only broad ones. tree: what was looked at. latest_schema_version: set if a past moment selected an older one.
-    revoked: deletions of relationships that together would allow a denied check.
+    revoked: deletions of relationships that together would allow a denied check. events: the same, then the starts and
+    ends that will change the verdict. has_other_paths: whether an allowed check has a path besides the witness; None if
+    that is unknown.
     """
 
     question: Question
@@ -163,3 +214,7 @@ class Explanation:
     at: datetime | None = None
     cost: ExplanationCost = ExplanationCost()
     revoked: Sequence[HistoryEntry] = ()
+    events: Sequence[Event] = ()
+    forecast: Forecast = field(default_factory=Forecast)
+    has_other_paths: bool | None = None
+    unknown_ids: Sequence[UnknownId] = ()

@@ -6,12 +6,23 @@ from collections.abc import Iterable, Sequence
 from contextlib import suppress
 from dataclasses import replace
 from datetime import datetime
+from itertools import dropwhile, pairwise, takewhile
+from typing import cast
 
 from ringward.engine.decisions import ALLOWED
 from ringward.insight.explain.evaluation import Evaluation
-from ringward.insight.explain.explanation import ExplainRequest, Explanation, Fact, FactChange
+from ringward.insight.explain.explanation import (
+    Event,
+    EventKind,
+    Evidence,
+    ExplainRequest,
+    Explanation,
+    Fact,
+    FactChange,
+)
 from ringward.model.errors import InvalidRequest, LimitExceeded, NotFound
-from ringward.model.history import HistoryEntry, HistoryFilter, ItemKind
+from ringward.model.history import SCHEDULE_AUTHOR, HistoryEntry, HistoryFilter, ItemKind
+from ringward.model.periods import Period, time_at
 from ringward.model.tuples import WILDCARD, RelationTuple
 from ringward.schema.admission import admit_tuple
 from ringward.storage.base import HistoryStore, StoredSince
@@ -22,21 +33,89 @@ _MAX_ENTITIES = 16  # whose revocations are read
 _MAX_CANDIDATES = 24  # each costs up to three checks
 
 
-async def entry_of_write(store: HistoryStore, tenant: str, fact: Fact, since: StoredSince) -> HistoryEntry | None:
-    """Return the entry of the write that stored a fact; None if the history does not have it."""
-    where = HistoryFilter(
-        fact[0], fact[1], fact[2], is_deletion=False, since=None if since.is_at_latest else since.time, until=since.time
-    )
+async def evidence_of(
+    store: HistoryStore, tenant: str, fact: Fact, *, since: StoredSince, period: Period, until: datetime | None
+) -> Evidence:
+    """Return a stored fact with who wrote it and who last changed its times, as far as the history has that.
+
+    period: its times at the explained moment. until: that moment; None for the present.
+    """
+    earliest = None if since.is_at_latest else since.time
+    writes = await _last_writes(store, tenant, fact, since=earliest, until=since.time)
+    if not writes:
+        evidence = Evidence(fact, since=since.time, since_at_latest=since.is_at_latest)
+    elif writes[0].author != SCHEDULE_AUTHOR:
+        evidence = Evidence(fact, since=writes[0].time, author=writes[0].author)
+    else:
+        start = writes[0].period.starts_at
+        began = writes[0].time if start is None else time_at(start)  # the entry has the time when it was applied
+        writes = _while_pending(_of_callers(await _last_writes(store, tenant, fact, until=writes[0].time, whole=True)))
+        evidence = Evidence(fact, since=began, author=writes[-1].author if writes else None)
+        evidence = evidence._replace(rescheduled=writes[0] if len(writes) > 1 else None)
+    if writes and writes[0].period.ends_at != period.ends_at:
+        evidence = evidence._replace(rescheduled=await entry_of_times(store, tenant, fact, period.ends_at, until))
+    return evidence
+
+
+async def entry_of_times(
+    store: HistoryStore, tenant: str, fact: Fact, ends_at: int | None, until: datetime | None
+) -> HistoryEntry | None:
+    """Return the last write of a caller, up to a time, that gave a relationship its times. ends_at: the end it gave."""
+    writes = _of_callers(await _last_writes(store, tenant, fact, until=until))
+    return next((entry for entry in writes if entry.period.ends_at == ends_at), None)
+
+
+async def event_of(store: HistoryStore, tenant: str, deletion: HistoryEntry) -> Event:
+    """Return whether a deleted relationship was revoked, was cancelled or expired, and who decided that."""
+    row, (starts_at, ends_at) = cast(RelationTuple, deletion.item), deletion.period
+    if deletion.author == SCHEDULE_AUTHOR and ends_at is not None:
+        write = await entry_of_times(store, tenant, row, ends_at, deletion.time)
+        return Event(EventKind.EXPIRED, row, time_at(ends_at), write.author if write else None)
+    was_pending = starts_at is not None and time_at(starts_at) > deletion.time
+    return Event(EventKind.CANCELLED if was_pending else EventKind.REVOKED, row, deletion.time, deletion.author)
+
+
+async def _last_writes(
+    store: HistoryStore,
+    tenant: str,
+    fact: Fact,
+    *,
+    until: datetime | None,
+    since: datetime | None = None,
+    whole: bool = False,
+) -> Sequence[HistoryEntry]:
+    """Return the writes of a fact from the newest one back to the deletion before it, or to the end of a page.
+
+    whole: whether the older ones are worth a second search.
+    """
+    where = HistoryFilter(fact[0], fact[1], fact[2], since=since, until=until)
     searches = [where]
     if isinstance(fact, RelationTuple):  # the second is by subject, for an entity with too many changes to scan
         where = replace(where, subject_type=fact.subject_type, subject_id=fact.subject_id)
         searches = [where, replace(where, entity_id="")]
+    writes: list[HistoryEntry] = []
     for search in searches:
         page = await store.read(tenant, search, _PAGE)
-        found = next((entry for entry in page.items if entry.item == fact), None)
-        if found or not page.next_token:
-            return found
-    return None
+        entries = list(dropwhile(lambda entry: entry.is_deletion, (one for one in page.items if one.item == fact)))
+        writes = max(writes, list(takewhile(lambda entry: not entry.is_deletion, entries)), key=len)
+        if not page.next_token or len(writes) < len(entries) or (_of_callers(writes) and not whole):
+            break
+    return writes
+
+
+def _while_pending(writes: Sequence[HistoryEntry]) -> Sequence[HistoryEntry]:
+    """Return the newest write, and those before it that were replaced before their start.
+
+    Older ones are of an earlier grant, whose deletion the history may no longer have.
+    """
+    for count, (later, earlier) in enumerate(pairwise(writes), 1):
+        if earlier.period.starts_at is None or time_at(earlier.period.starts_at) <= later.time:
+            return writes[:count]
+    return writes
+
+
+def _of_callers(entries: Iterable[HistoryEntry]) -> Sequence[HistoryEntry]:
+    return [entry for entry in entries if entry.author != SCHEDULE_AUTHOR]
 
 
 async def revocations_of(

@@ -7,11 +7,22 @@ from datetime import UTC, datetime, timedelta
 from itertools import chain
 from typing import NamedTuple
 
-from ringward.insight.explain.explanation import Effect, Evidence, Explanation, FactChange, Proposal, Step
+from ringward.insight.explain.explanation import (
+    Effect,
+    Event,
+    EventKind,
+    Evidence,
+    Explanation,
+    Fact,
+    FactChange,
+    Proposal,
+    Step,
+    UnknownId,
+)
 from ringward.model.attributes import Attribute
 from ringward.model.check import Verdict
-from ringward.model.history import SCHEDULE_AUTHOR, UNKNOWN_AUTHOR, Author
-from ringward.model.periods import time_at
+from ringward.model.history import UNKNOWN_AUTHOR, Author
+from ringward.model.periods import ALWAYS, Period
 from ringward.model.tuples import EntityRef, SubjectRef
 
 _WIDEST_COLUMN = 60
@@ -36,17 +47,15 @@ def text_of(explanation: Explanation) -> str:
         rows = [_Row(f"  {_mark(tree)} {tree.name}", *_evidence(tree.evidence[:1], at))]
     rows += chain.from_iterable(_rows(tree, "  ", at))
     lines = [f"{explanation.verdict.name}  {explanation.sentence}", *_aligned(rows)]
-    for number, entry in enumerate(explanation.revoked):
-        if entry.author == SCHEDULE_AUTHOR and entry.period.ends_at is not None:
-            lines.append(f" Expired: {entry.item} on {_minute(time_at(entry.period.ends_at))} UTC")
-            continue
-        label = "     and" if number and not lines[-1].startswith(" Expired") else " Revoked"
-        lines.append(f"{label}: {entry.item} on {_minute(entry.time)} UTC{_by(entry.author)}")
+    lines += map(_unknown_line, explanation.unknown_ids)
+    shown = {one.fact for one in explanation.witness}  # the tree has their ends
+    lines += (_event_line(event) for event in explanation.events if event.relationship not in shown)
+    lines += _forecast_lines(explanation)
     if explanation.obstacle:
         lines.append(f"To allow: {explanation.obstacle}")
     for number, proposal in enumerate(explanation.proposals):
         label = " Broader" if proposal.is_broad else "      or" if number else "To allow"
-        lines.append(f"{label}: {', '.join(map(str, proposal.changes))}")
+        lines.append(f"{label}: {', '.join(_change_text(one, proposal) for one in proposal.changes)}")
         lines += (_INDENT + line for line in effect_lines(proposal, explanation.question.subject))
     if explanation.latest_schema_version:
         lines.append(f"The schema has changed since; checks now use version {explanation.latest_schema_version}")
@@ -68,7 +77,55 @@ def effect_lines(proposal: Proposal, subject: SubjectRef) -> list[str]:
     lines += (f"{start} {_effects_text(effects)}" for start, effects in groups.items())
     if not proposal.is_complete:
         lines.append("and possibly more: not everything that depends on it was examined")
-    return [*map(_printable, lines)] or ["grants and removes nothing else"]
+    times = (
+        _replaced_times(fact, period, is_named=len(proposal.changes) > 1) for fact, period in proposal.periods.items()
+    )
+    return [*map(_printable, (*times, *(lines or ["grants and removes nothing else"])))]
+
+
+def _replaced_times(fact: Fact, period: Period, *, is_named: bool) -> str:
+    stored = f"{fact if is_named else 'it'} is already stored"
+    if period.ends_at is None:
+        return f"{stored} with a start; this write makes it hold from now on, without an end"
+    return f"{stored} with times; write it with its end, or it becomes permanent"
+
+
+def _change_text(change: FactChange, proposal: Proposal) -> str:
+    """The change in the form that ``ringward data write`` takes, with the end that the relationship has."""
+    return f"{change} {Period(None, proposal.periods.get(change.fact, ALWAYS).ends_at)}".rstrip()
+
+
+def _unknown_line(unknown: UnknownId) -> str:
+    similar = " or ".join(f"{unknown.entity.type}:{one}" for one in unknown.similar)
+    return (
+        f" Unknown: {unknown.entity} occurs in no relationship or attribute{similar and f'; did you mean {similar}?'}"
+    )
+
+
+def _event_line(event: Event) -> str:
+    until = f" until {_minute(event.until)} UTC" if event.until else ""
+    by = _by(event.author)
+    if by and event.kind not in (EventKind.REVOKED, EventKind.CANCELLED):
+        by = f", as written{by}"
+    return f"{event.kind.value:>8}: {event.relationship} on {_minute(event.time)} UTC{until}{by}"
+
+
+def _forecast_lines(explanation: Explanation) -> Iterator[str]:
+    """When the verdict changes, unless it never does and no fact suggests otherwise; and if there are other paths."""
+    until, is_complete = explanation.forecast
+    is_allowed = explanation.verdict is Verdict.ALLOWED
+    parts = []
+    if not is_complete:
+        since = f", but not before {_minute(until)} UTC" if until else ""
+        parts.append(f"{'its end is unknown' if is_allowed else 'it is unknown whether it begins later'}{since}")
+    elif until is not None:
+        parts.append(f"{'ends' if is_allowed else 'begins'} on {_minute(until)} UTC")
+    elif is_allowed and any(one.until for one in explanation.witness):
+        parts.append("has no end")
+    if explanation.has_other_paths:
+        parts.append("there are other paths")
+    if parts:
+        yield f"  Access: {'; '.join(parts)}"
 
 
 def _scope(change: FactChange) -> str:
@@ -134,15 +191,16 @@ def _evidence(evidence: Sequence[Evidence], at: datetime | None) -> tuple[str, s
             is_recent = at is not None and at - one.since < _RECENT
             since = f"{_minute(one.since)} UTC" if is_recent else _day(one.since)
             until = f" until {_minute(one.until)} UTC" if one.until else ""
-            return str(one.fact), f"since {'before ' if one.since_at_latest else ''}{since}{until}{_by(one.author)}"
+            note = f"since {'before ' if one.since_at_latest else ''}{since}{until}{_by(one.author)}"
+            return str(one.fact), note + (f"; times changed{_by(one.rescheduled.author)}" if one.rescheduled else "")
         return str(one.fact), ""
     return "", ""
 
 
 def _by(author: Author | None) -> str:
-    """Return `` by CALLER: REASON``, without the parts that are unknown."""
-    caller, _, reason = author or UNKNOWN_AUTHOR
-    return (caller and f" by {caller}") + (reason and f": {reason}")
+    """Return `` by CALLER through the bundle NAME: REASON``, without the parts that are unknown."""
+    caller, _, reason, bundle = author or UNKNOWN_AUTHOR
+    return (caller and f" by {caller}") + (bundle and f" through the bundle {bundle}") + (reason and f": {reason}")
 
 
 def _day(moment: datetime) -> str:

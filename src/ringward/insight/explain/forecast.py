@@ -1,0 +1,214 @@
+"""Finds when the stored starts and ends of relationships change the answer of a check.
+
+An answer depends only on what its evaluation read, so it holds until the next start or end among those relationships.
+The check is evaluated again as of that time, and so on until the answer differs or no start or end is left.
+"""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from collections.abc import Collection, Iterator, Mapping, Sequence
+from contextlib import suppress
+from dataclasses import dataclass, field
+from typing import Protocol
+
+from ringward.engine.plan import Plan
+from ringward.insight.explain.evaluation import Evaluation
+from ringward.insight.explain.explanation import Event, EventKind, ExplainRequest, Forecast
+from ringward.model.check import Verdict
+from ringward.model.errors import LimitExceeded
+from ringward.model.periods import Period, Relationship, time_at
+from ringward.model.snapshot import Snapshot
+from ringward.model.tuples import EntityRef, RelationTuple, SubjectRef
+from ringward.model.turns import give_way
+from ringward.storage.base import ScheduleStore
+from ringward.storage.reads import EntityRead, Facts, GraphReader, PageRequest, TupleFilter
+
+MAX_TIMES = 200
+"""Times at which a check is evaluated."""
+
+MAX_PENDING = 5_000
+"""Pending relationships of the entities that are read."""
+
+_MAX_WORK = 100_000  # entities and relationships, summed over all evaluations
+_MAX_EVENTS = 24  # each costs an evaluation
+
+
+class ScheduledData(GraphReader, Protocol):
+    """The part of ``Storage`` that a forecast needs."""
+
+    schedule: ScheduleStore
+
+
+async def forecast_of(
+    store: ScheduledData, plan: Plan, snapshot: Snapshot, request: ExplainRequest, verdict: Verdict
+) -> tuple[Forecast, Sequence[Event]]:
+    """Return how long a verdict holds if nothing is written, and the starts and ends that then change it.
+
+    The forecast is incomplete if a limit is reached, or if the check cannot be decided at some time.
+    """
+    timeline = _Timeline(store, plan, snapshot, request)
+    time = snapshot.time
+    with suppress(LimitExceeded):
+        for _ in range(MAX_TIMES):
+            outcome, periods = await timeline.evaluate(time)
+            if outcome is None:
+                break
+            if outcome is not verdict:
+                return Forecast(time_at(time)), await _deciding_events(timeline, time, outcome)
+            later = [bound for period in periods for bound in period if bound is not None and bound > time]
+            if not later:
+                return Forecast(), ()
+            time = min(later)
+    return Forecast(time_at(time) if time > snapshot.time else None, is_complete=False), ()
+
+
+async def _deciding_events(timeline: _Timeline, time: int, verdict: Verdict) -> Sequence[Event]:
+    """Return the starts and ends up to a time that its verdict needs, earliest first. The others are undone."""
+    passed = sorted(
+        (max(bounds), row)
+        for row, period in timeline.periods.items()
+        if (bounds := [bound for bound in period if bound is not None and bound <= time])
+    )
+    events: list[Event] = []
+    undone: set[RelationTuple] = set()
+    with suppress(LimitExceeded):
+        for bound, row in passed[-_MAX_EVENTS:]:
+            outcome, _ = await timeline.evaluate(time, inverted={*undone, row})
+            period = timeline.periods[row]
+            if outcome is verdict:
+                undone.add(row)
+            elif bound == period.ends_at:
+                events.append(Event(EventKind.ENDS, row, time_at(bound)))
+            else:
+                until = None if period.ends_at is None else time_at(period.ends_at)
+                events.append(Event(EventKind.STARTS, row, time_at(bound), until=until))
+    return events
+
+
+class _Timeline:
+    """Evaluates one check at later times. Reads each entity from the store once.
+
+    periods: the times of the relationships read so far, without the starts that the snapshot shows.
+    """
+
+    def __init__(self, store: ScheduledData, plan: Plan, snapshot: Snapshot, request: ExplainRequest) -> None:
+        self.periods: dict[RelationTuple, Period] = {}
+        self._store = store
+        self._plan = plan
+        self._snapshot = snapshot
+        self._request = request
+        self._tenant = request.check.tenant
+        self._facts: dict[EntityRead, Facts] = {}
+        self._pending: dict[EntityRef, list[RelationTuple]] = {}
+        self._pending_count = 0
+        self._work = 0
+
+    async def evaluate(
+        self, time: int, inverted: Collection[RelationTuple] = ()
+    ) -> tuple[Verdict | None, Collection[Period]]:
+        """Return the verdict at a Unix time, None if it fails, and the periods that it may depend on.
+
+        inverted: timed relationships that count as absent if they hold, and the reverse. Raises LimitExceeded.
+        """
+        await give_way()
+        reader, question = _ReaderAtTime(self, time, inverted), self._request.question
+        evaluation = Evaluation(reader, self._plan, self._snapshot, self._request.check, self._request.without)
+        outcome = (await evaluation.answer_about((question.entity, question.permission))).outcome
+        return outcome if isinstance(outcome, Verdict) else None, reader.periods
+
+    async def read(self, reads: Sequence[EntityRead]) -> Sequence[tuple[Facts, Collection[RelationTuple]]]:
+        """Return the stored facts of each read, and the timed relationships that it selects, pending ones included."""
+        if unknown := [read for read in dict.fromkeys(reads) if read not in self._facts]:
+            await self._load(unknown)
+        found = []
+        for read in reads:
+            facts = self._facts[read]
+            rows = [*_rows_in(read, facts), *self._pending[EntityRef(read.entity_type, read.entity_id)]]
+            self._spend(1 + len(rows))
+            found.append((facts, {row for row in rows if row in self.periods and _selects(read, row)}))
+        return found
+
+    async def _load(self, reads: Sequence[EntityRead]) -> None:
+        self._spend(len(reads))
+        facts = dict(zip(reads, await self._store.read(self._tenant, self._snapshot, reads), strict=True))
+        rows = list({row for read, found in facts.items() for row in _rows_in(read, found)})
+        self._spend(len(rows))
+        for row, period in (await self._store.schedule.read_periods(self._tenant, self._snapshot, rows)).items():
+            if period.ends_at is not None:
+                self.periods[row] = Period(None, period.ends_at)
+        ids: dict[str, set[str]] = defaultdict(set)
+        for entity_type, entity_id, _, _ in reads:
+            if (entity_type, entity_id) not in self._pending:
+                ids[entity_type].add(entity_id)
+        for entity_type, entity_ids in ids.items():
+            pending = await self._read_pending(TupleFilter(entity_type, sorted(entity_ids)))
+            self._pending.update({EntityRef(entity_type, entity_id): [] for entity_id in entity_ids})
+            for row, period in pending:
+                if period.starts_at is not None and period.starts_at > self._snapshot.time:
+                    self._pending[row.entity].append(row)
+                    self.periods[row] = period
+        self._facts.update(facts)
+
+    async def _read_pending(self, where: TupleFilter) -> Sequence[Relationship]:
+        size = MAX_PENDING - self._pending_count + 1
+        page = await self._store.schedule.read_pending(self._tenant, self._snapshot, where, PageRequest(size))
+        if len(page.items) == size:
+            raise LimitExceeded(f"the forecast would read more than {MAX_PENDING} pending relationships")
+        self._pending_count += len(page.items)
+        return page.items
+
+    def _spend(self, work: int) -> None:
+        self._work += work
+        if self._work > _MAX_WORK:
+            raise LimitExceeded(f"the forecast would examine more than {_MAX_WORK} entities and relationships")
+
+
+@dataclass(frozen=True, slots=True)
+class _ReaderAtTime:
+    """Shows the relationships that hold at a time. periods: of the timed ones that its reads selected."""
+
+    timeline: _Timeline
+    time: int
+    inverted: Collection[RelationTuple]
+    periods: set[Period] = field(default_factory=set)
+
+    async def read(self, tenant: str, snapshot: Snapshot, reads: Sequence[EntityRead]) -> Sequence[Facts]:  # noqa: ARG002
+        """As ``GraphReader.read``."""
+        found = zip(reads, await self.timeline.read(reads), strict=True)
+        return [self._edited(read, facts, timed) if timed else facts for read, (facts, timed) in found]
+
+    def _edited(self, read: EntityRead, facts: Facts, timed: Collection[RelationTuple]) -> Facts:
+        periods = self.timeline.periods
+        self.periods.update(periods[row] for row in timed)
+        rows = {row for row in _rows_in(read, facts) if row not in timed}
+        rows.update(row for row in timed if periods[row].holds_at(self.time) != (row in self.inverted))
+        return Facts(
+            memberships={row.relation for row in rows if row.subject == read.subject} & {*read.wanted.memberships},
+            usersets=_by_relation([row for row in rows if row.subject_relation], read.wanted.usersets),
+            subjects=_by_relation(rows, read.wanted.subjects),
+            attributes=facts.attributes,
+        )
+
+
+def _rows_in(read: EntityRead, facts: Facts) -> Iterator[RelationTuple]:
+    entity = (read.entity_type, read.entity_id)
+    yield from (RelationTuple(*entity, relation, *read.subject) for relation in facts.memberships)
+    for relation, subjects in (*facts.usersets.items(), *facts.subjects.items()):
+        yield from (RelationTuple(*entity, relation, *subject) for subject in subjects)
+
+
+def _selects(read: EntityRead, row: RelationTuple) -> bool:
+    return (
+        row.relation in read.wanted.subjects
+        or (row.relation in read.wanted.usersets and bool(row.subject_relation))
+        or (row.relation in read.wanted.memberships and row.subject == read.subject)
+    )
+
+
+def _by_relation(rows: Collection[RelationTuple], relations: Collection[str]) -> Mapping[str, Sequence[SubjectRef]]:
+    subjects: dict[str, list[SubjectRef]] = {}
+    for row in sorted(rows, key=lambda row: (row.subject_relation, row.subject_type, row.subject_id)):
+        if row.relation in relations:
+            subjects.setdefault(row.relation, []).append(row.subject)
+    return subjects
