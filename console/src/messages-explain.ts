@@ -1,12 +1,41 @@
 // The messages of Explain.
 import type { Author, Fact, HistoryEntry, Ref } from "./messages";
 
+export const SOME_PATHS = "OTHER_PATHS_SOME";
+
 export interface Evidence extends Fact {
   contextual: boolean;
   since: string | null;
   since_or_earlier: boolean;
   until: string | null;
   author: Author | null;
+  rescheduled: HistoryEntry | null;
+  redundant: boolean;
+}
+
+export interface Event {
+  kind: string;
+  tuple: NonNullable<Fact["tuple"]>;
+  time: string;
+  author: Author | null;
+  until: string | null;
+}
+
+export interface Change extends Fact {
+  add: boolean;
+  replaces_start: string | null;
+  ends_at: string | null;
+}
+
+export interface UnknownId {
+  entity: Ref;
+  similar_ids: string[];
+}
+
+/** When the answer changes. until_unknown: it is only known to hold that long. */
+export interface Forecast {
+  until: string | null;
+  until_unknown: boolean;
 }
 
 export interface Step {
@@ -22,13 +51,15 @@ export interface Step {
   left_out: number;
 }
 
-export interface Explanation {
+export interface Explanation extends Forecast {
   can: string;
   sentence: string;
   evidence: Evidence[];
-  changes: { changes: (Fact & { add: boolean })[]; broad: boolean; summary: string[] }[];
+  changes: { changes: Change[]; broad: boolean; summary: string[] }[];
   obstacle: string;
   tree: Step;
   schema_version: string;
-  revoked: HistoryEntry[];
+  events: Event[];
+  other_paths: string;
+  unknown_ids: UnknownId[];
 }

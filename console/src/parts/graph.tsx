@@ -1,6 +1,7 @@
 // Draws a directed graph as SVG, laid out by dagre: from left to right, or downwards where that does not fit.
 import dagre from "@dagrejs/dagre";
 import { useId, useLayoutEffect, useMemo, useRef, useState } from "preact/hooks";
+import { shortened } from "../format";
 
 export interface GraphNode {
   id: string;
@@ -83,7 +84,7 @@ export function Graph({ label, ...props }: { label: string; nodes: GraphNode[]; 
                 {cut(node.caption)}
               </text>
               <text class="title" x="12" y="37">
-                {cut(node.title)}
+                {shortened(node.title)}
               </text>
               {node.lines?.map((line, row) => (
                 <text key={line} x="12" y={58 + row * 17}>
@@ -112,7 +113,7 @@ function layOut(nodes: GraphNode[], edges: GraphEdge[], rankdir: "LR" | "TB") {
   const graph = new dagre.graphlib.Graph({ multigraph: true });
   graph.setGraph({ rankdir, nodesep: 26, edgesep: 16, ranksep: 52, marginx: 12, marginy: 12 });
   for (const { id, caption, title, lines = [] } of nodes) {
-    const width = 24 + Math.max(44, textWidth(title) * 1.1, ...[caption, ...lines].map(textWidth));
+    const width = 24 + Math.max(44, widthOf(shortened(title)) * 1.1, ...[caption, ...lines].map(textWidth));
     graph.setNode(id, { width, height: 48 + (lines.length ? lines.length * 17 + 5 : 0) });
   }
   edges.forEach(({ from, to, label }, index) => {
@@ -128,7 +129,9 @@ function cut(text: string): string {
 }
 
 /** In a monospaced font of 12 pixels, where East Asian characters take two columns. */
-const textWidth = (text: string) => [...cut(text)].reduce((sum, each) => sum + (each > "\u2e7f" ? 14.6 : 7.3), 0);
+const widthOf = (text: string) => [...text].reduce((sum, each) => sum + (each > "\u2e7f" ? 14.6 : 7.3), 0);
+
+const textWidth = (text: string) => widthOf(cut(text));
 
 /** A Catmull-Rom spline, which passes through all points and so through the label. */
 function curve(points: Point[]): string {

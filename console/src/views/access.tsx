@@ -1,14 +1,17 @@
 // The view "Access": who can reach an entity, and what a subject can reach.
 import { useState } from "preact/hooks";
 import { hasStatus, Status } from "../api";
-import { countText, downloadCsv, factText, typeOf } from "../format";
+import { csvName, factText, typeOf } from "../format";
 import { useFeed, useLoad, usePages } from "../loading";
-import type { Evidence } from "../messages";
+import { type Evidence, SOME_PATHS } from "../messages";
+import { Download } from "../parts/download";
 import { Field, Form } from "../parts/fields";
-import { By, Card, FactCode, Muted, Pager, Table, Tabs, Time } from "../parts/layout";
+import { By, Card, Id, Muted, Pager, Table, Tabs, Time } from "../parts/layout";
 import { Await, Failure, Notice } from "../parts/states";
 import { go, href, type Route } from "../route";
 import { useSuggestions } from "../schema";
+import { End, Events, eventsBesides } from "./causes";
+import { ByInline, FactWords, Named, PathLine } from "./facts";
 import { type AccessPage, type AccessQuery, accessRows, explainPage, type Grant, listAccess } from "./grants";
 
 const PAGE_SIZE = 20;
@@ -17,8 +20,8 @@ export function Access({ tenant, params }: Route) {
   const { refs, members, types, version } = useSuggestions(tenant);
   const given = params.of === "subject" ? "subject" : "entity";
   const isOfEntity = given === "entity";
-  const { permission, type } = params;
-  const query = params[given] && permission && type ? { tenant, permission, type, [given]: params[given] } : null;
+  const { permission, type, data } = params;
+  const query = params[given] && permission && type ? { tenant, permission, type, data, [given]: params[given] } : null;
   return (
     <>
       <Tabs
@@ -53,6 +56,7 @@ export function Access({ tenant, params }: Route) {
               version={version}
               {...bind("permission")}
             />
+            <Field label="Context data" placeholder="JSON, optional" {...bind("data")} />
           </>
         )}
       </Form>
@@ -87,21 +91,30 @@ function AccessList({ query }: { query: AccessQuery }) {
       title={entity ? `Who has ${permission} on ${entity}` : `Where ${subject} has ${permission}`}
       actions={actions}
     >
-      {download && <Download query={query} {...download} onEnd={() => setDownload(undefined)} />}
+      {download && (
+        <Download
+          collect={async (signal, progress) => ({
+            name: csvName("access", query.tenant, entity ?? subject ?? "", permission),
+            rows: await accessRows(query, download.withPaths, signal, progress),
+          })}
+          onEnd={() => setDownload(undefined)}
+        />
+      )}
       <Await loaded={loaded}>
         {(page) => (
           <>
             {page.everyone && (
               <p class="banner">
-                Every {type} has this permission{page.pairs.length ? ", except those below." : "."}
+                Every {type} has this permission
+                {page.rows.every((row) => row.isAllowed) ? "." : ", except those marked as excluded."}
               </p>
             )}
-            {page.pairs.length > 0 && <Grants key={pages.token} query={query} page={page} />}
-            {!page.pairs.length && !page.everyone && (
+            {page.rows.length > 0 && <Grants key={pages.token} query={query} page={page} />}
+            {!page.rows.length && !page.everyone && (
               <Notice title={pages.number > 1 ? "No more access" : "No access"}>
                 <p>
                   No {pages.number > 1 && "other "}
-                  {type} is found. Rules are evaluated without context data here.
+                  {type} is found.
                 </p>
               </Notice>
             )}
@@ -121,32 +134,33 @@ function Grants({ query, page }: { query: AccessQuery; page: AccessPage }) {
       publish([...found]);
     });
   });
-  const rows = page.pairs.map((pair, index): [string, ...preact.ComponentChildren[]] => {
+  const rows = page.rows.map(({ isAllowed, ...pair }, index): [string, ...preact.ComponentChildren[]] => {
     const name = query.entity ? pair.subject : pair.entity;
+    const check = { ...pair, permission: query.permission, data: query.data };
     const grant = grants.value?.[index];
-    const authors = distinctAuthors(grant?.facts ?? []);
+    const isEveryone = page.everyone && isAllowed;
     return [
       name,
-      <a class="mono" href={href("why", query.tenant, { ...pair, permission: query.permission })}>
-        {name}
-      </a>,
+      <>
+        <a class="mono" href={href("why", query.tenant, check)}>
+          {isEveryone ? `every ${query.type}` : <Id text={name} />}
+        </a>
+        {!isAllowed && [" ", <span class="badge bad">excluded</span>]}
+      </>,
       grant ? (
-        (grant.problem ??
-        grant.facts.map((fact) => (
-          <div key={factText(fact)} class="block">
-            <FactCode fact={fact} />
-          </div>
-        )))
+        <Named.Provider value={pair}>
+          {grant.problem ?? <Path grant={grant} allPaths={href("why", query.tenant, { ...check, paths: "all" })} />}
+        </Named.Provider>
       ) : (
         <Muted>…</Muted>
       ),
-      [...authors].map(([key, author]) => <By key={key} author={author} />),
-      grant && !grant.problem && !page.everyone && (grant.until ? <Time time={grant.until} /> : <Muted>no end</Muted>),
+      grant && <Grantor facts={grant.facts} />,
+      grant && <End forecast={grant} isExcluded={!isAllowed} />,
     ];
   });
-  const details = page.everyone ? ["Excluded through", "Written by"] : ["Shortest path", "Granted by", "Path ends"];
+  const details = ["Path", page.everyone ? "Written by" : "Granted by", "Access ends"];
   return (
-    <>
+    <div class="access stack">
       {hasStatus(grants.error, Status.forbidden) ? (
         <p class="banner">
           To see paths, authors and ends, your key needs the role <code>insight</code>.
@@ -155,35 +169,62 @@ function Grants({ query, page }: { query: AccessQuery; page: AccessPage }) {
         Boolean(grants.error) && <Failure error={grants.error} retry={grants.reload} />
       )}
       <Table columns={[query.entity ? "Subject" : "Entity", ...(grants.error ? [] : details)]} rows={rows} />
-    </>
+    </div>
   );
 }
 
-/** One for each caller and reason. A caller who gave a reason for some fact is not listed without one too. */
-function distinctAuthors(facts: Evidence[]) {
-  const all = facts.map(({ author }) => author);
-  const telling = all.filter(
-    (one) => one?.reason || !all.some((other) => other?.reason && other.caller === one?.caller),
-  );
-  return new Map(telling.map((author) => [JSON.stringify([author?.caller, author?.reason]), author]));
-}
-
-/** Saves the file only once it is complete. */
-function Download({ query, withPaths, onEnd }: { query: AccessQuery; withPaths: boolean; onEnd: () => void }) {
-  const progress = useFeed<number>("", async (publish, signal) => {
-    const rows = await accessRows(query, withPaths, signal, publish);
-    downloadCsv(`access-${query.tenant}-${query.permission}.csv`, rows);
-    onEnd();
-  });
+/** One line, which opens to every fact with its author and times. */
+function Path({ grant: { facts, events, other_paths: otherPaths }, allPaths }: { grant: Grant; allPaths: string }) {
+  if (!facts.length) return <Muted>no stored fact</Muted>;
+  const hasOthers = otherPaths === SOME_PATHS;
   return (
-    <>
-      <p class="banner inline" role="status">
-        {progress.error ? "No file was saved." : `Collecting: ${countText(progress.value ?? 0, "row")} so far.`}
-        <button type="button" onClick={onEnd}>
-          Cancel
-        </button>
-      </p>
-      {Boolean(progress.error) && <Failure error={progress.error} retry={progress.reload} />}
-    </>
+    <details>
+      <summary>
+        <span class="one-line">
+          <PathLine facts={facts} />
+        </span>
+        {hasOthers && <span class="badge">+ other paths</span>}
+      </summary>
+      <ul>
+        {facts.map((fact) => (
+          <li key={factText(fact)}>
+            <FactWords fact={fact} />
+            <div class="muted">
+              {fact.since && ["since ", <Time time={fact.since} />, fact.since_or_earlier && " or earlier"]}
+              {fact.until && [" until ", <Time time={fact.until} />]}
+            </div>
+            <div class="muted">
+              <ByInline author={fact.author} lead="written " />
+              {fact.rescheduled && ["; times changed", <ByInline author={fact.rescheduled.author} />]}
+            </div>
+          </li>
+        ))}
+        <Events events={eventsBesides(events, facts)} />
+        {hasOthers && (
+          <li>
+            <a href={allPaths}>Show all paths</a>
+          </li>
+        )}
+      </ul>
+    </details>
+  );
+}
+
+/** The author of the fact that is nearest to the subject, and how many others have written the path. */
+function Grantor({ facts: [first, ...rest] }: { facts: Evidence[] }) {
+  if (!first) return null;
+  const others = new Set(rest.flatMap(({ author }) => author?.caller || []));
+  others.delete(first.author?.caller ?? "");
+  return (
+    <div class="grantor">
+      <div class="by one-line" title={first.author?.reason}>
+        <By author={first.author && { ...first.author, request_id: "" }} />
+      </div>
+      {others.size > 0 && (
+        <span class="muted" title={`The rest of the path was written by ${[...others].join(", ")}`}>
+          +{others.size}
+        </span>
+      )}
+    </div>
   );
 }

@@ -1,38 +1,69 @@
 // Lists who has access, page by page, and finds out through what. Used for the table and for its CSV.
-import { call, DEPTH, hasStatus, Status, tenantPath } from "../api";
+import { ApiError, call, DEPTH, hasStatus, Status, tenantPath } from "../api";
 import { factText, parseRef } from "../format";
-import { ALLOWED, type Evidence, type Explanation, type Paged } from "../messages";
+import {
+  ALLOWED,
+  type Event,
+  type Evidence,
+  type Explanation,
+  type Forecast,
+  type Paged,
+  SOME_PATHS,
+} from "../messages";
+import type { Pair } from "./facts";
 import { orderedEvidence } from "./path";
 
-/** Either the entity or the subject is given; `type` is that of the other. */
+/** Either the entity or the subject is given; `type` is that of the other. data: context data as JSON. */
 export interface AccessQuery {
   tenant: string;
   permission: string;
   type: string;
   entity?: string;
   subject?: string;
+  data?: string;
 }
 
-export interface Pair {
-  subject: string;
-  entity: string;
+export interface AccessRow extends Pair {
+  isAllowed: boolean;
 }
 
-/** everyone: all subjects of the type have access, and the pairs are the exceptions. */
+/** everyone: all subjects of the type have access. The first row is then `type:*`, and the others are the exceptions. */
 export interface AccessPage {
-  pairs: Pair[];
+  rows: AccessRow[];
   everyone: boolean;
   next: string;
 }
 
-/** The shortest path of a pair. until: the earliest end of its facts. problem: why there is no path. */
-export interface Grant {
+/** The shortest path of a row, and when its answer ends over all paths. problem: why these are unknown. */
+export interface Grant extends Forecast {
   facts: Evidence[];
-  until?: string;
+  events: Event[];
+  other_paths: string;
   problem?: string;
 }
 
 const EXPLAINED_AT_ONCE = 3;
+const UNEXPLAINED: Grant = { facts: [], events: [], until: null, until_unknown: true, other_paths: "" };
+const OTHER_PATHS: Record<string, string> = { [SOME_PATHS]: "yes", OTHER_PATHS_NONE: "no" };
+const PATH_COLUMNS = ["through", "granted_by", "reason", "until", "problem", "other_paths", "times_changed_by"];
+
+/** Reads the field for context data. Throws an ApiError unless it is empty or a JSON object. */
+export function parseData(text?: string): object | undefined {
+  if (!text) return undefined;
+  try {
+    const data = JSON.parse(text);
+    if (data && typeof data === "object" && !Array.isArray(data)) return data;
+  } catch {
+    // reported below
+  }
+  throw new ApiError(Status.invalid, `Write context data as a JSON object such as {"hour": 10}, not as ${text}`);
+}
+
+const commonFields = ({ permission, data }: AccessQuery) => ({
+  metadata: { depth: DEPTH },
+  permission,
+  context: { data: parseData(data) },
+});
 
 export async function listAccess(
   query: AccessQuery,
@@ -40,17 +71,16 @@ export async function listAccess(
   size: number,
   signal: AbortSignal,
 ): Promise<AccessPage> {
-  const { tenant, permission, type, entity, subject = "" } = query;
-  const common = { metadata: { depth: DEPTH }, permission, page_size: size, continuous_token: token };
+  const { tenant, type, entity, subject = "" } = query;
+  const common = { ...commonFields(query), page_size: size, continuous_token: token };
   if (entity) {
     type Subjects = Paged & { everyone: boolean; subject_ids: string[]; excluded_ids: string[] };
     const body = { ...common, entity: parseRef(entity, "entity"), subject_reference: { type } };
     const page = await call<Subjects>(tenantPath(tenant, "permissions/subjects"), body, signal);
-    const pairs = (page.everyone ? page.excluded_ids : page.subject_ids).map((id) => ({
-      subject: `${type}:${id}`,
-      entity,
-    }));
-    return { pairs, everyone: page.everyone, next: page.continuous_token };
+    const ids = page.everyone ? page.excluded_ids : page.subject_ids;
+    const rows = ids.map((id) => ({ subject: `${type}:${id}`, entity, isAllowed: !page.everyone }));
+    if (page.everyone && !token) rows.unshift({ subject: `${type}:*`, entity, isAllowed: true });
+    return { rows, everyone: page.everyone, next: page.continuous_token };
   }
   const body = { ...common, subject: parseRef(subject, "subject"), entity_type: type };
   const page = await call<Paged & { entity_ids: string[] }>(
@@ -58,41 +88,39 @@ export async function listAccess(
     body,
     signal,
   );
-  const pairs = page.entity_ids.map((id) => ({ subject, entity: `${type}:${id}` }));
-  return { pairs, everyone: false, next: page.continuous_token };
+  const rows = page.entity_ids.map((id) => ({ subject, entity: `${type}:${id}`, isAllowed: true }));
+  return { rows, everyone: false, next: page.continuous_token };
 }
 
-/** Explains the pairs of a page, a few at a time so that checks are not held up. */
+/** Explains the rows of a page, a few at a time so that checks are not held up. */
 export async function explainPage(
   query: AccessQuery,
   page: AccessPage,
   signal: AbortSignal,
   found: (index: number, grant: Grant) => void,
 ) {
-  const queue = page.pairs.entries();
+  const queue = page.rows.entries();
   const work = async () => {
-    for (const [index, pair] of queue) found(index, await explainPair(query, pair, !page.everyone, signal));
+    for (const [index, row] of queue) found(index, await explainRow(query, row, signal));
   };
   await Promise.all(Array.from({ length: EXPLAINED_AT_ONCE }, work));
 }
 
-async function explainPair(query: AccessQuery, pair: Pair, isAllowed: boolean, signal: AbortSignal): Promise<Grant> {
+async function explainRow(query: AccessQuery, row: AccessRow, signal: AbortSignal): Promise<Grant> {
   const body = {
-    metadata: { depth: DEPTH },
-    permission: query.permission,
-    entity: parseRef(pair.entity, "entity"),
-    subject: parseRef(pair.subject, "subject"),
+    ...commonFields(query),
+    entity: parseRef(row.entity, "entity"),
+    subject: parseRef(row.subject, "subject"),
   };
   try {
     const explanation = await call<Explanation>(tenantPath(query.tenant, "permissions/explain"), body, signal);
-    const evidence = orderedEvidence(explanation);
-    if ((explanation.can === ALLOWED) !== isAllowed)
-      return { facts: [], problem: "The answer has changed since the list was read." };
-    const ends = evidence.flatMap((each) => each.until ?? []).sort();
-    return { facts: evidence, until: isAllowed ? ends[0] : undefined };
+    if ((explanation.can === ALLOWED) !== row.isAllowed)
+      return { ...UNEXPLAINED, problem: "The answer has changed since the list was read." };
+    const { events, until, until_unknown, other_paths } = explanation;
+    return { facts: orderedEvidence(explanation), events, until, until_unknown, other_paths };
   } catch (error) {
     if (!hasStatus(error, Status.exhausted) && !hasStatus(error, Status.invalid)) throw error;
-    return { facts: [], problem: (error as Error).message };
+    return { ...UNEXPLAINED, problem: (error as Error).message };
   }
 }
 
@@ -103,38 +131,38 @@ export async function accessRows(
   signal: AbortSignal,
   progress: (rows: number) => void,
 ) {
-  const rows = [
-    [
-      "subject",
-      "permission",
-      "entity",
-      "access",
-      ...(withPaths ? ["through", "granted_by", "reason", "until", "problem"] : []),
-    ],
-  ];
+  const { permission, data } = query;
+  const rows: string[][] = [];
   let token = "";
   do {
     const page = await listAccess(query, token, withPaths ? 100 : 1000, signal);
-    if (page.everyone && !token) {
-      const everyone = [`${query.type}:*`, query.permission, query.entity ?? "", "allowed"];
-      rows.push(withPaths ? [...everyone, "", "", "", "", ""] : everyone);
-    }
-    const added = page.pairs.map(({ subject, entity }) => [
-      subject,
-      query.permission,
-      entity,
-      page.everyone ? "denied" : "allowed",
-    ]);
-    if (withPaths) await explainPage(query, page, signal, (index, grant) => added[index]?.push(...grantCells(grant)));
-    rows.push(...added);
-    progress(rows.length - 1);
+    const grants = new Map<number, Grant>();
+    if (withPaths) await explainPage(query, page, signal, (index, grant) => grants.set(index, grant));
+    page.rows.forEach(({ subject, entity, isAllowed }, index) => {
+      const grant = grants.get(index);
+      const details = [...(grant ? grantCells(grant, isAllowed) : []), ...(data ? [data] : [])];
+      rows.push([subject, permission, entity, isAllowed ? "allowed" : "denied", ...details]);
+    });
+    progress(rows.length);
     token = page.next;
   } while (token);
-  return rows;
+  const details = [...(withPaths ? PATH_COLUMNS : []), ...(data ? ["context_data"] : [])];
+  return [["subject", "permission", "entity", "access", ...details], ...rows];
 }
 
-function grantCells({ facts, until = "", problem = "" }: Grant): string[] {
-  const distinct = (field: "caller" | "reason") =>
-    [...new Set(facts.flatMap(({ author }) => author?.[field] || []))].join("\n");
-  return [facts.map(factText).join("\n"), distinct("caller"), distinct("reason"), until, problem];
+function grantCells(grant: Grant, isAllowed: boolean): string[] {
+  const { facts, until, until_unknown: isUnknown, other_paths: otherPaths, problem = "" } = grant;
+  const distinct = (text: (fact: Evidence) => string | undefined) =>
+    [...new Set(facts.flatMap((fact) => text(fact) || []))].join("\n");
+  return [
+    distinct(factText),
+    distinct(({ author }) => author?.caller),
+    distinct(({ author }) => author?.reason),
+    isUnknown ? "unknown" : (until ?? ""),
+    problem,
+    isAllowed ? (OTHER_PATHS[otherPaths] ?? "unknown") : "",
+    distinct(({ rescheduled }) =>
+      [rescheduled?.author?.caller, rescheduled?.author?.reason].filter(Boolean).join(": "),
+    ),
+  ];
 }

@@ -4,6 +4,15 @@ import { ALLOWED, type Evidence, type Explanation, type Fact, type Ref, type Ste
 import type { GraphEdge, GraphNode } from "../parts/graph";
 
 const MAX_EDGES = 60;
+const MAX_BLOCKING = 3;
+
+/** Why a relationship that a path would need does not hold, by the kind of its event. */
+export const ABSENCES: Record<string, string> = {
+  EVENT_KIND_REVOKED: "removed",
+  EVENT_KIND_CANCELLED: "cancelled",
+  EVENT_KIND_EXPIRED: "expired",
+  EVENT_KIND_STARTS: "starts later",
+};
 
 /** Every step, and whether it speaks against the permission if it holds. */
 export function* stepsOf(step: Step, isAgainst = false): Generator<[Step, boolean]> {
@@ -18,7 +27,18 @@ export function orderedEvidence({ tree, evidence }: Explanation): Evidence[] {
   return evidence.toSorted((a, b) => visited.indexOf(factText(b)) - visited.indexOf(factText(a)));
 }
 
-export function pathOf({ can, tree, evidence, changes }: Explanation, subjectText: string) {
+/** The first facts that exclude the subject of a denial. */
+export function blockingFacts(explanation: Explanation): Evidence[] {
+  if (explanation.can === ALLOWED) return [];
+  const steps = [...stepsOf(explanation.tree)].filter(([step, isAgainst]) => isAgainst && step.can === ALLOWED);
+  const against = new Set(steps.flatMap(([step]) => step.evidence.map(factText)));
+  return orderedEvidence(explanation)
+    .filter((fact) => against.has(factText(fact)))
+    .slice(0, MAX_BLOCKING);
+}
+
+/** restored: the facts of the path that a denial had before its removals, or will have after its starts. */
+export function pathOf({ can, tree, evidence, changes, events }: Explanation, subjectText: string, restored: Fact[]) {
   const nodes = new Map<string, GraphNode>();
   const edges = new Map<string, GraphEdge>();
   let isCut = false;
@@ -27,13 +47,13 @@ export function pathOf({ can, tree, evidence, changes }: Explanation, subjectTex
     if (!nodes.has(id)) nodes.set(id, { id, caption: ref.type, title: ref.id, isMarked });
     return id;
   };
-  const add = (fact: Fact, kind: GraphEdge["kind"]) => {
+  const add = (fact: Fact, kind: GraphEdge["kind"], absence = "missing") => {
     const [id, { tuple, attribute }] = [factText(fact), fact];
     if (edges.has(id)) return;
     if (edges.size >= MAX_EDGES) {
       isCut = true;
     } else if (tuple) {
-      const label = kind === "missing" ? `${tuple.relation} (missing)` : tuple.relation;
+      const label = kind === "missing" ? `${tuple.relation} (${absence})` : tuple.relation;
       edges.set(id, { from: node(tuple.subject), to: node(tuple.entity), label, kind });
     } else if (attribute) {
       nodes.set(id, { id, caption: attribute.attribute, title: JSON.stringify(attribute.value.data) ?? "" });
@@ -52,7 +72,10 @@ export function pathOf({ can, tree, evidence, changes }: Explanation, subjectTex
     for (const fact of step.evidence) add(fact, step.can !== ALLOWED ? "plain" : isAgainst ? "bad" : "good");
   }
   for (const fact of evidence) add(fact, can === ALLOWED ? "good" : "plain");
-  for (const change of changes[0]?.changes ?? []) if (change.add) add(change, "missing");
+  const absent = can === ALLOWED ? [] : events.filter(({ kind }) => ABSENCES[kind]);
+  for (const event of absent) add(event, "missing", ABSENCES[event.kind]);
+  for (const fact of restored) add(fact, "plain");
+  if (!absent.length) for (const change of changes[0]?.changes ?? []) if (change.add) add(change, "missing");
   const everyone = `${subject.type}:*`;
   if (nodes.has(everyone) && subject.id !== "*") {
     edges.set(everyone, { from: node(subject), to: everyone, label: "is one of", kind: "plain" });

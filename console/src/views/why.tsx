@@ -1,20 +1,32 @@
 // The view "Why?": asks a check and shows its explanation.
-import { useMemo, useState } from "preact/hooks";
+import { useEffect, useMemo, useState } from "preact/hooks";
 import { ApiError, call, collect, DEPTH, Status, tenantPath } from "../api";
 import { entityText, factText, parseRef, typeOf } from "../format";
 import { useLoad } from "../loading";
-import { ALLOWED, type Decision, type Explanation, type Step } from "../messages";
+import { ALLOWED, type Change, type Decision, type Explanation, type Fact, type Step } from "../messages";
 import { Choice, Field, Form } from "../parts/fields";
 import { Graph } from "../parts/graph";
-import { By, Card, FactCode, Muted, Table, Time, Verdict } from "../parts/layout";
+import { Card, Muted, Table, Time, Verdict } from "../parts/layout";
 import { Await, Notice } from "../parts/states";
 import { go, href, type Params, type Route } from "../route";
-import { definitionLines, findVersion, useSuggestions } from "../schema";
-import { orderedEvidence, pathOf, stepsOf } from "./path";
+import { findVersion, useSuggestions } from "../schema";
+import { Causes, Outlook } from "./causes";
+import { usedDefinitions } from "./definitions";
+import { FactWords, Name, Named, Prose, Writer } from "./facts";
+import { parseData } from "./grants";
+import { ABSENCES, orderedEvidence, pathOf } from "./path";
+
+const QUESTION = ["subject", "permission", "entity"];
 
 export function Why({ tenant, params }: Route) {
   const { refs, members, version } = useSuggestions(tenant);
-  const isAsked = Boolean(params.subject && params.permission && params.entity);
+  const missing = QUESTION.filter((field) => !params[field]);
+  const isAsked = !missing.length;
+  const isPartial = !isAsked && missing.length < QUESTION.length;
+  useEffect(() => {
+    const fields = document.querySelectorAll<HTMLInputElement>("form.query input[required]");
+    if (isPartial) fields[QUESTION.indexOf(missing[0] ?? "")]?.focus();
+  }, [JSON.stringify(params)]);
   const loaded = useLoad([tenant, params], async (signal) => (isAsked ? explain(tenant, params, signal) : null));
   const ask = (values: Params) => {
     const before = location.hash;
@@ -63,7 +75,13 @@ export function Why({ tenant, params }: Route) {
       <Await loaded={loaded}>
         {(found) =>
           found ? (
-            <Answer {...{ tenant, params }} {...found} />
+            <Named.Provider value={{ subject: params.subject ?? "", entity: params.entity ?? "" }}>
+              <Answer {...{ tenant, params }} {...found} />
+            </Named.Provider>
+          ) : isPartial ? (
+            <Notice title="Complete the question">
+              <p>Choose the {missing.join(" and the ")} to see the answer and its reasons.</p>
+            </Notice>
           ) : (
             <Notice title="Ask why someone has access, or why not">
               <p>
@@ -89,7 +107,16 @@ async function explain(tenant: string, params: Params, signal: AbortSignal) {
     arguments: record?.arguments.map((name) => ({ computed_attribute: { name } })),
     paths: params.paths === "all" ? "PATHS_ALL" : "PATHS_SHORTEST",
   };
-  return { explanation: await call<Explanation>(tenantPath(tenant, "permissions/explain"), body, signal), record };
+  const path = tenantPath(tenant, "permissions/explain");
+  const explanation = await call<Explanation>(path, body, signal);
+  const absent = explanation.events.filter(({ kind }) => ABSENCES[kind]).map(({ tuple }) => tuple);
+  if (explanation.can === ALLOWED || !absent.length) return { explanation, record, restored: [] };
+  const context = { ...body.context, tuples: [...(record?.context?.tuples ?? []), ...absent] };
+  const restored = await call<Explanation>(path, { ...body, context, paths: "PATHS_SHORTEST" }, signal).then(
+    ({ can, evidence }) => (can === ALLOWED ? evidence : []),
+    () => [], // it only completes the picture
+  );
+  return { explanation, record, restored };
 }
 
 async function findDecision(tenant: string, id: string, signal: AbortSignal): Promise<Decision> {
@@ -98,35 +125,31 @@ async function findDecision(tenant: string, id: string, signal: AbortSignal): Pr
   return found.decision;
 }
 
-function parseData(text?: string): object | undefined {
-  if (!text) return undefined;
-  try {
-    const data = JSON.parse(text);
-    if (data && typeof data === "object" && !Array.isArray(data)) return data;
-  } catch {
-    // reported below
-  }
-  throw new ApiError(Status.invalid, `Write context data as a JSON object such as {"hour": 10}, not as ${text}`);
+interface AnswerProps {
+  tenant: string;
+  params: Params;
+  explanation: Explanation;
+  record?: Decision;
+  restored: Fact[];
 }
 
-function Answer(props: { tenant: string; params: Params; explanation: Explanation; record?: Decision }) {
-  const { tenant, params, explanation, record } = props;
+function Answer({ tenant, params, explanation, record, restored }: AnswerProps) {
   const { can, sentence, tree } = explanation;
   const evidence = orderedEvidence(explanation);
-  const path = useMemo(() => pathOf(explanation, params.subject ?? ""), [explanation, params.subject]);
-  const [isCopied, setCopied] = useState(false);
-  const copy = () => navigator.clipboard.writeText(location.href).then(() => setCopied(true));
+  const path = useMemo(() => pathOf(explanation, params.subject ?? "", restored), [explanation, params.subject]);
   return (
     <>
       <section class={`card verdict ${can === ALLOWED ? "good" : "bad"}`} aria-label="Verdict">
         <header>
           <Verdict can={can} />
-          <p role="status">{sentence}</p>
-          {isSecureContext && (
-            <button type="button" onClick={copy}>
-              {isCopied ? "Copied" : "Copy link"}
-            </button>
-          )}
+          <div class="reasons" role="status">
+            <Causes {...{ tenant, params, explanation }} />
+            <p>
+              <Prose text={sentence} />
+            </p>
+            <Outlook {...{ tenant, params, explanation }} />
+          </div>
+          <Copy label="Copy link" text={location.href} />
         </header>
         {record?.masked && (
           <p class="banner">Part of the context was not recorded, so the verdict may differ from the recorded one.</p>
@@ -151,8 +174,8 @@ function Answer(props: { tenant: string; params: Params; explanation: Explanatio
             columns={["Fact", "Written by", "Since", "Until"]}
             rows={evidence.map((each) => [
               factText(each),
-              <FactCode fact={each} />,
-              each.contextual ? <Muted>sent with the check</Muted> : <By author={each.author} />,
+              <FactWords fact={each} />,
+              <Writer fact={each} />,
               each.since && (
                 <>
                   <Time time={each.since} />
@@ -173,19 +196,28 @@ function Answer(props: { tenant: string; params: Params; explanation: Explanatio
   );
 }
 
-function Changes({ explanation: { can, changes, obstacle, revoked, evidence } }: { explanation: Explanation }) {
+function Copy({ label, text }: { label: string; text: string }) {
+  const [copied, setCopied] = useState("");
+  const copy = () => navigator.clipboard.writeText(text).then(() => setCopied(text));
+  return isSecureContext ? (
+    <button type="button" title={text} onClick={copy}>
+      {copied === text ? "Copied" : label}
+    </button>
+  ) : null;
+}
+
+function Changes({ explanation: { can, changes, obstacle, evidence } }: { explanation: Explanation }) {
   if (can === ALLOWED) {
-    return evidence.length ? (
-      <>
-        <p class="muted">This path ends if one of these facts is removed or changed. Other paths may remain.</p>
-        <ul class="list">
-          {evidence.map((each) => (
-            <li key={factText(each)}>
-              <FactCode fact={each} />
-            </li>
-          ))}
-        </ul>
-      </>
+    const stored = evidence.filter((each) => !each.contextual);
+    return stored.length ? (
+      <ul class="list">
+        {stored.map((each) => (
+          <li key={factText(each)}>
+            <ChangeLine change={{ ...each, add: false, replaces_start: null, ends_at: null }} />
+            {each.redundant && <div class="muted">This alone would not end the access.</div>}
+          </li>
+        ))}
+      </ul>
     ) : (
       <p class="muted">It rests on no stored fact; only another context or schema would change it.</p>
     );
@@ -195,25 +227,36 @@ function Changes({ explanation: { can, changes, obstacle, revoked, evidence } }:
       {changes.map((set) => (
         <li key={set.changes.map(factText).join()}>
           {set.changes.map((change) => (
-            <div key={factText(change)}>
-              <span class="badge">{change.add ? "Add" : "Remove"}</span> <FactCode fact={change} />
-            </div>
+            <ChangeLine key={factText(change)} change={change} />
           ))}
           {[...(set.broad ? ["This affects others too."] : []), ...set.summary].map((line) => (
             <div key={line} class="muted">
-              {line}
+              <Prose text={line} />
             </div>
           ))}
         </li>
       ))}
-      {obstacle && <li>{obstacle}</li>}
-      {revoked.map((entry) => (
-        <li key={entry.id}>
-          <span class="badge warn">Ended</span> <code>{entry.item}</code> <Time time={entry.time} />
-          <By author={entry.author} />
+      {obstacle && (
+        <li>
+          <Prose text={obstacle} />
         </li>
-      ))}
+      )}
     </ul>
+  );
+}
+
+/** A relationship is copied as `ringward data write` takes it, with its end. */
+function ChangeLine({ change }: { change: Change }) {
+  const { add, tuple, replaces_start: start, ends_at: end } = change;
+  return (
+    <div class="change">
+      <div>
+        <span class={start ? "badge warn" : "badge"}>{start ? "Start now" : add ? "Add" : "Remove"}</span>{" "}
+        <FactWords fact={change} verb="as" />
+        {end && [" until ", <Time time={end} />]}
+      </div>
+      {tuple && <Copy label="Copy" text={factText(change) + (end ? ` until ${end}` : "")} />}
+    </div>
   );
 }
 
@@ -223,28 +266,16 @@ function SchemaLines({ tenant, explanation }: { tenant: string; explanation: Exp
   return (
     <Await loaded={loaded}>
       {(found) => {
-        if (!found) return <Muted>Version {version} is too old to be shown here.</Muted>;
-        const [texts, lines] = [found.schema.split("\n"), definitionLines(found.schema)];
-        const used = new Map<number, string>();
-        for (const [{ name, entity, evidence }] of stepsOf(tree)) {
-          const keys = [
-            name.includes("(") ? `#${name.split("(")[0]}` : `${entity.type}#${name.split(".").pop()}`,
-            ...evidence.map(({ tuple }) => `${tuple?.entity.type}#${tuple?.relation}`),
-          ];
-          for (const key of keys) used.set(lines.get(key) ?? 0, key.split("#")[0] ?? "");
-        }
-        used.delete(0);
+        if (!found) return <Muted>Version {version} is no longer stored.</Muted>;
         return (
-          <div class="lines">
-            {[...used]
-              .sort(([a], [b]) => a - b)
-              .map(([line, type]) => (
-                <div key={line}>
-                  <Muted>{line}</Muted>
-                  <Muted>{type}</Muted>
-                  <code>{texts[line - 1]?.trim()}</code>
-                </div>
-              ))}
+          <div class="lines definitions">
+            {usedDefinitions(found.schema, tree).map(({ line, type, text }) => (
+              <div key={line}>
+                <Muted>{line}</Muted>
+                <Muted>{type}</Muted>
+                <code>{text}</code>
+              </div>
+            ))}
           </div>
         );
       }}
@@ -260,7 +291,7 @@ function StepItem({ step }: { step: Step }) {
       <span class={`badge ${tone}`}>{step.error ? "undecided" : holds ? "yes" : "no"}</span>{" "}
       <code class="strong">{step.name}</code>{" "}
       <Muted>
-        on {entityText(step.entity)}
+        on <Name text={entityText(step.entity)} />
         {step.excluded && ", an exclusion"}
         {step.definition && <code> = {step.definition}</code>}
         {step.values.map(({ name, value }) => `, ${name} is ${value}`)} {step.error}

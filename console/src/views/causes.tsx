@@ -1,0 +1,169 @@
+// The causes of a verdict: unknown ids, removals, exclusions, and the starts and ends that will change it.
+import { useContext } from "preact/hooks";
+import { entityText, factText, refText } from "../format";
+import {
+  ALLOWED,
+  type Event,
+  type Explanation,
+  type Fact,
+  type Forecast,
+  SOME_PATHS,
+  type UnknownId,
+} from "../messages";
+import { Muted, Time } from "../parts/layout";
+import { href, type Params } from "../route";
+import { ByInline, FactWords, Name, Named, Subject } from "./facts";
+import { blockingFacts } from "./path";
+
+interface CausesProps {
+  tenant: string;
+  params: Params;
+  explanation: Explanation;
+}
+
+/** What stands above the sentence of a verdict. */
+export function Causes({ tenant, params, explanation }: CausesProps) {
+  const { can, events, unknown_ids: unknownIds, until, until_unknown: isUnknown } = explanation;
+  const blocking = blockingFacts(explanation);
+  const others = can === ALLOWED ? [] : eventsBesides(events, blocking);
+  const isComing = ({ kind }: Event) => kind === "EVENT_KIND_STARTS" || kind === "EVENT_KIND_ENDS";
+  return (
+    <ul class="causes" aria-label="Causes">
+      {unknownIds.map((unknown) => (
+        <li key={entityText(unknown.entity)}>
+          <Unknown {...{ tenant, params, unknown }} />
+        </li>
+      ))}
+      {blocking.map((fact, index) => (
+        <li key={factText(fact)}>
+          {index ? "and" : <strong>Blocked:</strong>} <FactWords fact={fact} />
+          {fact.until && [" until ", <Time time={fact.until} />]}
+          <ByInline author={fact.author} lead=", as written " />
+        </li>
+      ))}
+      <Events events={others.filter((event) => !isComing(event))} />
+      {can !== ALLOWED && until && !isUnknown && (
+        <li>
+          <strong>
+            Will be allowed from <Time time={until} />
+          </strong>
+        </li>
+      )}
+      <Events events={others.filter(isComing)} />
+    </ul>
+  );
+}
+
+/** What stands below it: when an access ends, and whether there are other paths. */
+export function Outlook({ tenant, params, explanation }: CausesProps) {
+  const { can, events, until, until_unknown: isUnknown, other_paths: otherPaths } = explanation;
+  const isAllowed = can === ALLOWED;
+  if (!isAllowed && !isUnknown) return null;
+  return (
+    <ul class="outlook" aria-label="Outlook">
+      <li>
+        {isUnknown ? (
+          <>
+            When access {isAllowed ? "ends" : "begins"} is <End forecast={explanation} />.
+          </>
+        ) : until ? (
+          <strong>
+            Access ends on <Time time={until} />.
+          </strong>
+        ) : (
+          "Access has no end."
+        )}
+        {otherPaths === SOME_PATHS && [
+          " There are other paths. ",
+          params.paths !== "all" && <a href={href("why", tenant, { ...params, paths: "all" })}>Show all paths</a>,
+        ]}
+      </li>
+      {isAllowed && <Events events={events} />}
+    </ul>
+  );
+}
+
+/** When an access ends; for an excluded subject, when it begins. */
+export function End({ forecast, isExcluded }: { forecast: Forecast; isExcluded?: boolean }) {
+  const { until, until_unknown: isUnknown } = forecast;
+  if (isUnknown) {
+    return (
+      <span title="A limit was reached, or a later check cannot be decided">
+        unknown{until && [", not before ", <Time time={until} />]}
+      </span>
+    );
+  }
+  if (!until) return <Muted>{isExcluded ? "stays denied" : "no end"}</Muted>;
+  return (
+    <>
+      {isExcluded && "allowed from "}
+      <Time time={until} />
+    </>
+  );
+}
+
+export const eventsBesides = (events: Event[], facts: Fact[]) =>
+  events.filter((event) => !facts.some((fact) => factText(fact) === factText(event)));
+
+export function Events({ events }: { events: Event[] }) {
+  return (
+    <>
+      {events.map((event) => (
+        <li key={event.kind + factText(event)}>
+          <EventWords event={event} />
+        </li>
+      ))}
+    </>
+  );
+}
+
+const WORDS: Record<string, [label: string, verb: string, when: string, lead: string]> = {
+  EVENT_KIND_CANCELLED: ["Cancelled", "was to become", ", but that was withdrawn on", " "],
+  EVENT_KIND_EXPIRED: ["Expired", "was", " until", ", as written "],
+  EVENT_KIND_STARTS: ["Starts", "becomes", " on", ", as written "],
+  EVENT_KIND_ENDS: ["Ends", "is", " until", ", as written "],
+};
+
+function EventWords({ event }: { event: Event }) {
+  const { kind, tuple, time, until, author } = event;
+  const isOwn = refText(tuple.subject) === useContext(Named).subject;
+  const words = WORDS[kind];
+  if (!words) {
+    return (
+      <>
+        <strong>Removed</strong> {!isOwn && [<Subject subject={tuple.subject} />, " "]}from{" "}
+        <Name text={entityText(tuple.entity)} /> as <b>{tuple.relation}</b> on <Time time={time} />
+        <ByInline author={author} />
+      </>
+    );
+  }
+  const [label, verb, when, lead] = words;
+  return (
+    <>
+      <strong>{label}:</strong> <FactWords fact={event} verb={verb} />
+      {when} <Time time={time} />
+      {until && [" until ", <Time time={until} />]}
+      <ByInline {...{ author, lead }} />
+    </>
+  );
+}
+
+function Unknown({ tenant, params, unknown }: { tenant: string; params: Params; unknown: UnknownId }) {
+  const text = entityText(unknown.entity);
+  const [field, relation] = params.entity === text ? ["entity", ""] : ["subject", params.subject?.slice(text.length)];
+  return (
+    <>
+      <strong>Unknown {field}:</strong> <Name text={text} /> occurs in no relationship or attribute.
+      {unknown.similar_ids.map((id, index, { length }) => {
+        const similar = `${unknown.entity.type}:${id}`;
+        return [
+          index ? " or " : " Did you mean ",
+          <a class="mono" href={href("why", tenant, { ...params, decision: "", [field]: similar + relation })}>
+            {similar}
+          </a>,
+          index === length - 1 && "?",
+        ];
+      })}
+    </>
+  );
+}
