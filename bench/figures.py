@@ -46,7 +46,8 @@ FIGURES: Mapping[str, Figure] = {
 """All figures, under the names that targets use.
 
 CPU time is for each completed request, or for each item of it. Memory is the maximum so far; the database's is shared
-by all systems. Ringward itself counts round trips and hits; reads of the head, which checks share, are not included.
+by all systems. Systems count their own hits, and peers include those of sub-checks. Ringward also counts its round
+trips, without the reads of the head, which checks share.
 """
 
 _PERCENTILES = {"p50_ms": 50.0, "p90_ms": 90.0, "p99_ms": 99.0, "p99_9_ms": 99.9, "max_ms": 100.0}
@@ -113,7 +114,8 @@ def _figures(sample: Sample, items: int) -> Mapping[str, float]:
     if servers:
         figures["cpu_us"] = _cpu_us(sample.processes) / sample.completed / items
     if sample.checks and sample.checks.asked:
-        figures["round_trips"] = sample.checks.rounds / sample.checks.asked
+        if sample.checks.rounds is not None:
+            figures["round_trips"] = sample.checks.rounds / sample.checks.asked
         figures["hit_ratio"] = 1 - sample.checks.evaluated / sample.checks.asked
     return figures
 

@@ -1,4 +1,4 @@
-"""Reads the metrics of Ringward's nodes."""
+"""Reads the metrics of Ringward's nodes and of peers."""
 
 from __future__ import annotations
 
@@ -30,6 +30,16 @@ async def read_check_counts(addresses: Sequence[str]) -> CheckCounts:
         evaluated=round(sum(_sum(text, "ringward_check_rounds_count", {}) for text in texts)),
         rounds=round(sum(_sum(text, "ringward_check_rounds_sum", {}) for text in texts)),
     )
+
+
+async def read_cache_counts(address: str, *, lookups: str, hits: str) -> CheckCounts:
+    """The counters of a peer's cache, by the names of their metrics. Raises MetricsUnavailable if it has none."""
+    text = await _read(address)
+    values = dict(line.rpartition(" ")[::2] for line in text.splitlines() if line.startswith((lookups, hits)))
+    if missing := {lookups, hits} - values.keys():
+        raise MetricsUnavailable(f"the metrics at {address} lack {min(missing)}, so cache hits cannot be confirmed")
+    asked = round(float(values[lookups]))
+    return CheckCounts(asked, asked - round(float(values[hits])))
 
 
 async def _read(address: str) -> str:

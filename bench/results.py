@@ -26,15 +26,19 @@ class ProcessUse:
 
 @dataclass(frozen=True, slots=True)
 class CheckCounts:
-    """Counters of Ringward. asked: checks of clients. evaluated: those not answered from a cache. rounds: of reads."""
+    """Counters of a system. asked: checks of clients; for a peer, lookups in its cache of checks and sub-checks.
+
+    evaluated: those not answered from a cache. rounds: of reads; None for a peer.
+    """
 
     asked: int
     evaluated: int
-    rounds: int
+    rounds: int | None = None
 
     def since(self, before: CheckCounts) -> CheckCounts:
         """What was counted after an earlier reading."""
-        return CheckCounts(self.asked - before.asked, self.evaluated - before.evaluated, self.rounds - before.rounds)
+        rounds = None if self.rounds is None else self.rounds - (before.rounds or 0)
+        return CheckCounts(self.asked - before.asked, self.evaluated - before.evaluated, rounds)
 
 
 @dataclass(frozen=True, slots=True)

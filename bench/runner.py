@@ -19,7 +19,7 @@ from ringward.bench.generator import GeneratorFailed, LoadGenerator
 from ringward.bench.h2load import H2load, H2loadFailed, h2load_version
 from ringward.bench.latency import encode_latencies
 from ringward.bench.load import WRONG, Schedule
-from ringward.bench.node_metrics import MetricsUnavailable, read_check_counts
+from ringward.bench.node_metrics import MetricsUnavailable
 from ringward.bench.operations import Answer, BenchEndpoint, Check, Operation, RequestFailed
 from ringward.bench.options import BenchOptions
 from ringward.bench.postgres_server import PostgresMissing, PostgresServer
@@ -208,11 +208,11 @@ class Runner:
         running = self._running[system]
         await generator.warm_up(schedule, self._options.warm_up)
         await wait_until_loaded(running)
-        before = await read_check_counts(running.metrics)
+        before = await running.check_counts()
         meter = CpuMeter(running.processes)
         result = await generator.measure()
         processes = meter.read()
-        after = await read_check_counts(running.metrics)
+        after = await running.check_counts()
         return Sample(
             sent=result.sent,
             completed=result.completed,
@@ -222,7 +222,7 @@ class Runner:
             latency=encode_latencies(result.latencies_s),
             lateness_p99_ms=sorted(result.delays_s)[len(result.delays_s) * 99 // 100] * 1e3 if result.delays_s else 0.0,
             processes=processes,
-            checks=after.since(before) if running.metrics else None,
+            checks=after.since(before) if before and after else None,
         )
 
     def _row(self, workload: Workload, system: BenchSystem) -> ResultRow:

@@ -2,7 +2,7 @@
 
 ``ringward-postgres`` is one node over PostgreSQL. The database of systems named ``-away`` is some milliseconds away;
 those named ``-baseline`` run another build of the program. ``ringward-no-ring`` is several nodes that don't know each
-other.
+other. ``spicedb-stale`` is a second SpiceDB with its default consistency, measured only if it is named.
 """
 
 from __future__ import annotations
@@ -27,6 +27,7 @@ RINGWARD = (
 )
 PEERS = ("permify", "spicedb", "openfga")
 
+_STALE_SPICEDB = "spicedb-stale"
 _SINGLE_NODES = RINGWARD[:3]
 _ADDRESS = re.compile(r"[^/\s]+:[0-9]+")
 
@@ -43,11 +44,11 @@ def choose_systems(options: BenchOptions) -> Sequence[BenchSystem]:
 
 
 def _systems(name: str, options: BenchOptions) -> Sequence[BenchSystem]:
-    if name in PEERS:
+    if name in (*PEERS, _STALE_SPICEDB):
         return (_peer(name, options),)
     kind = name.removesuffix("-baseline")
     if kind not in RINGWARD:
-        raise ValueError(f"there is no system {name!r}; there are {', '.join((*RINGWARD, *PEERS))}")
+        raise ValueError(f"there is no system {name!r}; there are {', '.join((*RINGWARD, *PEERS, _STALE_SPICEDB))}")
     if kind != name and options.baseline is None:
         raise ValueError(f"{name} needs the program of another build: --baseline")
     transport = (f"--grpc-transport={options.transport}",) if options.transport else ()
@@ -66,18 +67,20 @@ def _systems(name: str, options: BenchOptions) -> Sequence[BenchSystem]:
 
 def _peer(name: str, options: BenchOptions) -> BenchSystem:
     """Their clients are imported only if needed: they may not be installed."""
-    if not (given := getattr(options, name)):
+    if not (given := getattr(options, name.removesuffix("-stale"))):
         raise ValueError(f"{name} is measured if its program or its address is given")
     where = given if _ADDRESS.fullmatch(given) else Path(given)
+    if name == _STALE_SPICEDB and isinstance(where, str):
+        raise ValueError(f"{name} needs a server of its own: give the program, not the address {where}")
     try:
         if name == "openfga":
             from ringward.bench.systems.openfga import openfga  # noqa: PLC0415
 
             return openfga(where)
-        if name == "spicedb":
+        if name in ("spicedb", _STALE_SPICEDB):
             from ringward.bench.systems.spicedb import spicedb  # noqa: PLC0415
 
-            return spicedb(where, options.spicedb_key)
+            return spicedb(where, options.spicedb_key, is_exact=name == "spicedb")
     except ModuleNotFoundError as error:
         raise ValueError(f"{name} needs {error.name}: {install_command('bench')}") from error
     from ringward.bench.systems.permify import permify  # noqa: PLC0415

@@ -38,15 +38,21 @@ from ringward.schema.compiler import compile_schema
 _SETTINGS = {
     "OPENFGA_LOG_LEVEL": "error",
     "OPENFGA_PLAYGROUND_ENABLED": "false",
-    "OPENFGA_METRICS_ENABLED": "false",
+    "OPENFGA_METRICS_ADDR": "127.0.0.1:{metrics_port}",
     "OPENFGA_DATASTORE_ENGINE": "postgres",
     "OPENFGA_DATASTORE_URI": "{uri}",
     "OPENFGA_DATASTORE_MAX_OPEN_CONNS": "20",
     "OPENFGA_DATASTORE_MAX_IDLE_CONNS": "20",
+    "OPENFGA_DATASTORE_MIN_OPEN_CONNS": "10",
+    "OPENFGA_DATASTORE_MIN_IDLE_CONNS": "5",
     "OPENFGA_MAX_TUPLES_PER_WRITE": "500",
     "OPENFGA_CHECK_QUERY_CACHE_ENABLED": "true",
     "OPENFGA_CHECK_CACHE_LIMIT": "200000",
     "OPENFGA_CHECK_QUERY_CACHE_TTL": "600s",
+    "OPENFGA_CHECK_ITERATOR_CACHE_ENABLED": "true",
+    "OPENFGA_CHECK_ITERATOR_CACHE_TTL": "600s",
+    "OPENFGA_LIST_OBJECTS_ITERATOR_CACHE_ENABLED": "true",
+    "OPENFGA_LIST_OBJECTS_ITERATOR_CACHE_TTL": "600s",
     "OPENFGA_MAX_CONCURRENT_READS_FOR_CHECK": "20",
     "OPENFGA_LIST_OBJECTS_MAX_RESULTS": "0",
     "OPENFGA_LIST_OBJECTS_DEADLINE": "60s",
@@ -60,12 +66,13 @@ def openfga(where: Path | str) -> PeerProgram:
     return PeerProgram(
         name="openfga",
         where=where,
-        note="over HTTP; answers may be 600 s old: 200 000 are cached; PostgreSQL, 20 connections, 20 reads a check",
+        note="over HTTP; answers may be 600 s old: 200 000 checks and reads are cached; PostgreSQL, 20 connections",
         module="github.com/openfga/openfga",
         migrate=("migrate",),
         serve=("run", "--http-addr=127.0.0.1:{port}", f"--grpc-addr=127.0.0.1:{free_port()}"),
         environment=_SETTINGS,
         connect=_connect,
+        cache_metrics=("openfga_check_cache_total_count", "openfga_check_cache_hit_count"),
     )
 
 

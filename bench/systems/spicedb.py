@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import sys
 from collections.abc import AsyncIterator, Iterator, Mapping, Sequence
 from contextlib import AbstractAsyncContextManager, asynccontextmanager
@@ -41,39 +42,43 @@ from authzed.api import v1  # noqa: E402
 
 KEY = "the-key-of-a-benchmark"
 
+_QUANTIZATION_S = 5.5  # its default interval, and the tenth by which it spreads the change to a new revision
 _PERMISSIONS = "/authzed.api.v1.PermissionsService/"
 _HAS = v1.CheckPermissionResponse.PERMISSIONSHIP_HAS_PERMISSION
 _HAS_NOT = v1.CheckPermissionResponse.PERMISSIONSHIP_NO_PERMISSION
 _SIGNS = {Operator.UNION: "+", Operator.INTERSECTION: "&", Operator.EXCLUSION: "-"}
 
 
-def spicedb(where: Path | str, key: str = "") -> PeerProgram:
-    """SpiceDB, by program or address. key: its preshared key."""
+def spicedb(where: Path | str, key: str = "", *, is_exact: bool = True) -> PeerProgram:
+    """SpiceDB, by program or address. key: its preshared key. is_exact: False for its default, ``minimize_latency``."""
     key = key or KEY
+    consistency = "every answer fully consistent" if is_exact else f"answers may be {_QUANTIZATION_S} s old"
     store_options = ("--datastore-engine=postgres", "--datastore-conn-uri={uri}")
     return PeerProgram(
-        name="spicedb",
+        name="spicedb" if is_exact else "spicedb-stale",
         where=where,
-        note="every answer fully consistent; PostgreSQL, 20 connections; caches as by default",
+        note=f"{consistency}; PostgreSQL, 20 connections; default caches, and the watching schema cache",
         module="github.com/authzed/spicedb",
         migrate=("migrate", "head", *store_options),
         serve=(
             *("serve", *store_options, "--grpc-addr=127.0.0.1:{port}", f"--grpc-preshared-key={key}"),
             *("--datastore-conn-pool-read-max-open=20", "--datastore-conn-pool-write-max-open=20"),
             *("--dispatch-max-depth=100", "--dispatch-cluster-enabled=false"),
-            *("--metrics-enabled=false", "--telemetry-endpoint=", "--log-level=error", "--skip-release-check"),
+            *("--enable-experimental-watchable-schema-cache", "--metrics-addr=127.0.0.1:{metrics_port}"),
+            *("--telemetry-endpoint=", "--log-level=error", "--skip-release-check"),
         ),
-        connect=partial(_connect, key),
+        connect=partial(_connect, key, is_exact),
+        cache_metrics=("spicedb_dispatch_client_check_total", "spicedb_dispatch_client_check_from_cache_total"),
     )
 
 
 @asynccontextmanager
-async def _connect(key: str, address: str, database: BenchDatabase | None) -> AsyncIterator[Load]:
+async def _connect(key: str, is_exact: bool, address: str, database: BenchDatabase | None) -> AsyncIterator[Load]:
     """Load each dataset in place of the one before: there is one schema, which can't change under stored data.
 
     Only what was loaded here is deleted. A server that was not started here is empty again at the end.
     """
-    endpoint = SpiceDbEndpoint((address,), key)
+    endpoint = SpiceDbEndpoint((address,), key, is_exact)
     stored: list[str] = []
 
     async def delete() -> None:
@@ -92,6 +97,7 @@ async def _connect(key: str, address: str, database: BenchDatabase | None) -> As
             await connection.call(Request("/authzed.api.v1.SchemaService/WriteSchema", schema.SerializeToString()))
             stored.extend(compile_schema(dataset.schema).entities)
             await store(endpoint, connection, dataset, database)
+        await asyncio.sleep(0 if is_exact else 2 * _QUANTIZATION_S)  # until its answers have all of the data
         return endpoint
 
     try:
@@ -107,6 +113,7 @@ class SpiceDbEndpoint:
 
     addresses: Sequence[str]
     key: str
+    is_exact: bool = True
     transport: Literal["grpc", "http"] = "grpc"
 
     @property
@@ -120,7 +127,8 @@ class SpiceDbEndpoint:
 
     def request(self, operation: Operation) -> Request:
         """Encode an operation."""
-        method, message = _message(operation)
+        consistency = v1.Consistency(fully_consistent=True) if self.is_exact else v1.Consistency(minimize_latency=True)
+        method, message = _message(operation, consistency)
         return Request(f"{_PERMISSIONS}{method}", message.SerializeToString())
 
     def answer(self, operation: Operation, reply: Reply) -> Answer:
@@ -144,8 +152,7 @@ class SpiceDbEndpoint:
             raise ValueError(f"expected a response of {type(operation).__name__}") from error
 
 
-def _message(operation: Operation) -> tuple[str, Message]:
-    consistency = v1.Consistency(fully_consistent=True)
+def _message(operation: Operation, consistency: v1.Consistency) -> tuple[str, Message]:
     match operation:
         case Check(question):
             return "CheckPermission", v1.CheckPermissionRequest(

@@ -17,11 +17,13 @@ from contextlib import (
     suppress,
 )
 from dataclasses import dataclass, field
+from functools import partial
 from itertools import islice
 from pathlib import Path
 from typing import Protocol, TypeAlias, TypeVar
 
 from ringward import die_with_parent
+from ringward.bench.node_metrics import read_cache_counts, read_check_counts
 from ringward.bench.operations import (
     BATCH,
     BenchConnection,
@@ -34,7 +36,7 @@ from ringward.bench.operations import (
 )
 from ringward.bench.postgres_server import PostgresServer, postgres_server
 from ringward.bench.processes import free_port, port_open
-from ringward.bench.results import Parameter
+from ringward.bench.results import CheckCounts, Parameter
 
 _CALLERS = 4
 _BATCHES_BEFORE_ANALYSIS = 4
@@ -67,7 +69,8 @@ class RunningSystem:
     note: its consistency, caches and other settings that matter for a comparison. load: stores a dataset in place of
     the one before; raises CallFailed. processes: ids of server and database, empty if they run elsewhere. measures:
     figures of its start. metrics: addresses of Ringward's metrics. restart: starts the nodes again at the same
-    addresses, with limits for their index and their cache if given, and updates ``processes``.
+    addresses, with limits for their index and their cache if given, and updates ``processes``. peer_counts: reads the
+    counters of a peer.
     """
 
     version: str
@@ -78,6 +81,13 @@ class RunningSystem:
     metrics: Sequence[str] = ()
     features: frozenset[Feature] = frozenset()
     restart: Restart | None = None
+    peer_counts: Callable[[], Awaitable[CheckCounts]] | None = None
+
+    async def check_counts(self) -> CheckCounts | None:
+        """Its counters now; None if it has none. Raises MetricsUnavailable."""
+        if self.peer_counts:
+            return await self.peer_counts()
+        return await read_check_counts(self.metrics) if self.metrics else None
 
 
 class BenchSystem(Protocol):
@@ -114,7 +124,12 @@ class BenchDatabase:
 def durable_server() -> AbstractContextManager[PostgresServer]:
     """Run a PostgreSQL server with the durability and memory of one in production."""
     return postgres_server(
-        shared_buffers="1GB", max_wal_size="4GB", fsync="on", synchronous_commit="on", full_page_writes="on"
+        shared_buffers="1GB",
+        max_wal_size="4GB",
+        fsync="on",
+        synchronous_commit="on",
+        full_page_writes="on",
+        track_commit_timestamp="on",  # for SpiceDB's schema cache
     )
 
 
@@ -245,7 +260,8 @@ class PeerProgram:
 
     where: the program, or the address ``host:port``. module: the Go module, whose version the program has in it.
     migrate, serve: arguments, and environment: variables, in which ``{uri}`` is the database and ``{port}`` the port.
-    connect: the function that loads datasets through an address, while its context lasts.
+    connect: the function that loads datasets through an address, while its context lasts. cache_metrics: the
+    names of the counters of lookups and hits that it serves on the port ``{metrics_port}``.
     """
 
     name: str
@@ -258,6 +274,7 @@ class PeerProgram:
     environment: Mapping[str, str] = field(default_factory=dict)
     parameters: Mapping[str, Parameter] = field(default_factory=dict)
     features: frozenset[Feature] = frozenset()
+    cache_metrics: tuple[str, str] | None = None
 
     @asynccontextmanager
     async def start(self, folder: Path, start_postgres: StartPostgres) -> AsyncIterator[RunningSystem]:
@@ -266,11 +283,11 @@ class PeerProgram:
             async with self.connect(self.where, None) as load:
                 yield RunningSystem("unknown", f"at {self.where}, with unknown settings", load, features=self.features)
             return
-        server, port = start_postgres(), free_port()
+        server, port, metrics_port = start_postgres(), free_port(), free_port()
         with new_database(server, self.name) as database:
 
             def fill(template: str) -> str:
-                return template.format(uri=f"{database.uri}?sslmode=disable", port=port)
+                return template.format(uri=f"{database.uri}?sslmode=disable", port=port, metrics_port=metrics_port)
 
             environment = {name: fill(value) for name, value in self.environment.items()}
             if self.migrate:
@@ -282,9 +299,11 @@ class PeerProgram:
                 self.connect(f"127.0.0.1:{port}", database) as load,
             ):
                 processes = {"server": pid, "database": server.pid}
-                yield RunningSystem(
-                    _go_version(self.where, self.module), self.note, load, processes, features=self.features
-                )
+                version, counts = _go_version(self.where, self.module), None
+                if self.cache_metrics:
+                    lookups, hits = self.cache_metrics
+                    counts = partial(read_cache_counts, f"127.0.0.1:{metrics_port}", lookups=lookups, hits=hits)
+                yield RunningSystem(version, self.note, load, processes, features=self.features, peer_counts=counts)
 
 
 def _go_version(program: Path, module: str) -> str:

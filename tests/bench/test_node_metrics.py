@@ -8,7 +8,7 @@ from threading import Thread
 
 import pytest
 
-from ringward.bench.node_metrics import MetricsUnavailable, read_check_counts, read_metric
+from ringward.bench.node_metrics import MetricsUnavailable, read_cache_counts, read_check_counts, read_metric
 from ringward.bench.processes import free_port
 from ringward.bench.results import CheckCounts
 
@@ -20,6 +20,9 @@ ringward_requests_total{code="OK",rpc="base.v1.Data/Write",transport="grpc"} 7.0
 ringward_check_rounds_bucket{le="1.0"} 3.0
 ringward_check_rounds_count 10.0
 ringward_check_rounds_sum 1.05e+02
+peer_lookups 1.2e+06
+peer_lookups_invalid 5
+peer_hits 900000
 """
 
 
@@ -54,6 +57,13 @@ async def test_a_metric_is_the_sum_of_its_series_or_of_those_with_a_label(addres
 async def test_checks_are_counted_over_all_nodes(address: str) -> None:
     assert await read_check_counts([address, address]) == CheckCounts(asked=84, evaluated=20, rounds=210)
     assert await read_check_counts([]) == CheckCounts(0, 0, 0)
+
+
+async def test_the_cache_of_a_peer_is_counted_and_a_missing_counter_is_an_error(address):
+    counts = await read_cache_counts(address, lookups="peer_lookups", hits="peer_hits")
+    assert counts.since(CheckCounts(200_000, 100_000)) == CheckCounts(1_000_000, 200_000, None)
+    with pytest.raises(MetricsUnavailable, match="lack peer_renamed"):
+        await read_cache_counts(address, lookups="peer_lookups", hits="peer_renamed")
 
 
 async def test_a_node_without_metrics_is_an_error_that_names_it() -> None:

@@ -103,3 +103,9 @@ def test_a_peer_needs_its_client(peer: str, client: str, monkeypatch: pytest.Mon
     monkeypatch.setitem(sys.modules, client, None)
     with pytest.raises(ValueError, match=rf"{peer} needs {client}.*: .*pip install .*\[bench\]'"):
         chosen(**{peer: "somewhere:1"})
+
+
+def test_spicedb_is_measured_with_stale_answers_only_if_named_and_as_a_program():
+    assert names("spicedb-stale", spicedb="./spicedb") == ["spicedb-stale", "spicedb"]
+    with pytest.raises(ValueError, match="needs a server of its own"):
+        chosen("spicedb-stale", spicedb="localhost:50051")
