@@ -10,8 +10,7 @@ Hash Tables, 2005 (the linear method).
 
 uhashring computes the points of each member. Its own weights are not used, since they multiply the points: a member of
 weight 100 would have 204 800, which take 0.1 to 0.2 s to compute. And where two points are equal, the member
-added last would win, so owners would depend on the order of joining. Figures: docs/design/scaling.md; reasons:
-docs/adr/0009-the-ring-and-who-is-in-it.md.
+added last would win, so owners would depend on the order of joining. See docs/adr/0009-ring-and-membership.md.
 """
 
 from __future__ import annotations

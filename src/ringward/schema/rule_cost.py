@@ -6,7 +6,7 @@ may cost it does not bound, nor can an evaluation be interrupted. So the bound i
 followed through the tree, as upper estimates, in units of about 20 ns and 16 bytes.
 
 Sizes: a scalar is 1, a string 1 and another for every eight characters, a list or map the sum of its parts.
-Source: cel-spec, language definition, "Performance"; measurements in docs/adr/0002-cel-library.md.
+Source: cel-spec, language definition, "Performance"; see also docs/adr/0002-cel-library.md.
 """
 
 from __future__ import annotations

@@ -1,6 +1,6 @@
 """The writer is stopped under load: checks and lookups go on from caches and a replica, and say how old they are.
 
-WRITER_LOST_S=60 stops it for a minute; with ``-s`` there are figures for docs/design/consistency.md.
+WRITER_LOST_S=60 stops it for a minute; ``-s`` prints the figures.
 """
 
 from __future__ import annotations
