@@ -5,6 +5,9 @@
 # The application sends a todo's owner as the property `ownerID`, an email address, and stores nothing about todos here.
 # Users have other ids; their addresses and roles are stored. AuthZEN hands the property to rules as
 # `context.data.resource_ownerID`, and `@user.NAME` tests the user who asks.
+#
+# The types and actions are those of the AuthZEN working group's Todo scenario. `admin` stands for both of its roles that
+# may change the todos of others.
 
 schema: |
   entity user {
@@ -14,6 +17,7 @@ schema: |
     attribute viewer boolean
 
     permission is_owner = owns(email)
+    permission can_read_user = @user.viewer or @user.editor or @user.admin
   }
 
   entity todo {
@@ -38,6 +42,13 @@ attributes:
   - user:u4$email|string:dan@example.com
 
 scenarios:
+  - name: every role reads any user's profile
+    checks:
+      - {entity: "user:ben@example.com", subject: "user:u1", assertions: {can_read_user: true}}
+      - {entity: "user:ben@example.com", subject: "user:u3", assertions: {can_read_user: true}}
+      - {entity: "user:ben@example.com", subject: "user:u4", assertions: {can_read_user: true}}
+      - {entity: "user:ben@example.com", subject: "user:stranger", assertions: {can_read_user: false}}
+
   - name: owners and admins change a todo
     checks:
       - entity: todo:1
