@@ -139,8 +139,42 @@ def test_the_page_of_a_gist_stands_for_the_text_on_it(page: str, raw: str) -> No
     assert documents._raw_address(page) == raw
 
 
-@pytest.mark.parametrize("path", ["/etc/passwd", "../x", "a/../../x", "file:///etc/passwd"])
-@pytest.mark.parametrize("place", ["dir/file.yaml", "http://127.0.0.1:1/dir/file.yaml"])
-def test_a_neighbour_stays_in_the_folder(path: str, place: str) -> None:
+@pytest.fixture
+def project(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
+    """The working folder, with a file in it, one above it, and a link to that."""
+    for name in ("outside", "project/inside", "project/dir/-", "other/near"):
+        (tmp_path / name).parent.mkdir(parents=True, exist_ok=True)
+        (tmp_path / name).write_text(name)
+    (tmp_path / "project/link").symlink_to(tmp_path / "outside")
+    monkeypatch.chdir(tmp_path / "project")
+    return tmp_path / "project"
+
+
+@pytest.mark.usefixtures("project")
+@pytest.mark.parametrize(
+    ("place", "path", "text"),
+    [
+        ("dir/file.yaml", "../inside", "project/inside"),
+        ("dir/file.yaml", "inside", "project/inside"),
+        ("../other/file.yaml", "../other/near", "other/near"),
+    ],
+)
+def test_a_named_file_is_below_the_folder_of_the_document_or_the_working_one(place: str, path: str, text: str) -> None:
+    assert read_beside(SourceDocument(place, ""), path).text == text
+
+
+@pytest.mark.parametrize("path", ["../../outside", "../dir/../../outside", "../link", "{}/inside", "file://{}/inside"])
+def test_a_named_file_elsewhere_is_refused(project: Path, path: str) -> None:
+    with pytest.raises(UnusableFile, match=r"must be a relative path|outside the working folder"):
+        read_beside(SourceDocument("dir/file.yaml", ""), path.format(project))
+
+
+@pytest.mark.parametrize("path", ["../inside", "{}/inside", "file://{}/inside", "file:{}/inside", " file:{}/inside"])
+def test_a_document_from_the_web_names_no_local_file(project: Path, web: str, path: str) -> None:
     with pytest.raises(UnusableFile, match="must be a relative path"):
-        read_beside(SourceDocument(place, ""), path)
+        read_beside(SourceDocument(f"{web}/a/file.yaml", ""), path.format(project))
+
+
+def test_a_named_file_is_never_standard_input(project: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.chdir(project / "dir")
+    assert read_beside(SourceDocument("file.yaml", ""), "-").text == "project/dir/-"

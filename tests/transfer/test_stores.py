@@ -132,8 +132,22 @@ def test_wildcards_are_restored_from_an_export(empty, run, address):
 
 
 @pytest.mark.extended
-def test_a_schema_file_may_be_above_the_store_but_not_above_the_working_folder(empty, monkeypatch):
-    file("definition user {}", "a.zed")
-    empty("import", file("schemaFile: ../a.zed", "stores/a.yaml"))
+@pytest.mark.parametrize(
+    ("store", "named"),
+    [
+        ("schemaFile: ../named", "definition user {}"),
+        ("model_file: ../named", "model\n  schema 1.1\ntype user"),
+        ("model: |\n  model\n    schema 1.1\n  type user\ntuple_file: ../named", "[]"),
+        ("schema: ../named", "entity user {}"),
+    ],
+)
+def test_import_and_validate_read_a_file_above_the_store_but_not_above_the_working_folder(
+    empty, run, monkeypatch, store, named
+):
+    file(named, "named")
+    empty("import", file(store, "stores/a.yaml"))
+    assert run("validate", "stores/a.yaml").exit_code == 0
     monkeypatch.chdir("stores")
-    assert "outside the working folder" in empty("import", "a.yaml", code=2).stderr
+    problem = f"'../named' is outside the working folder; run the command in {Path.cwd().parent}"
+    assert problem in empty("import", "a.yaml", code=2).stderr
+    assert problem in run("validate", "a.yaml").stderr

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import http.client
+import os
 import sys
 import time
 import urllib.error
@@ -66,14 +67,29 @@ def read_beside(document: SourceDocument, relative: str) -> SourceDocument:
 
 
 def place_beside(document: SourceDocument, relative: str) -> str:
-    """Return the path or address that ``read_beside`` reads. Raises UnusableFile for paths that it refuses."""
+    """Return the path or address that ``read_beside`` reads. Raises UnusableFile for paths that it refuses.
+
+    Every file that a document names is found here. The document may be a stranger's, and what it names may be sent to a
+    node, so a path stays below the document's folder or the working folder, and a web document names no local file.
+    """
     path = PurePosixPath(relative)
-    if path.is_absolute() or ".." in path.parts or "://" in relative:
-        raise UnusableFile(f"{document.place}: {relative!r} must be a relative path without '..'")
+    if path.is_absolute() or "://" in relative or "\0" in relative:
+        raise UnusableFile(f"{document.place}: {relative!r} must be a relative path")
     if is_web_address(document.place):
+        if ".." in path.parts or ":" in relative.partition("/")[0]:  # urljoin takes `file:/x` for a whole address
+            raise UnusableFile(f"{document.place}: {relative!r} must be a relative path without '..'")
         return urljoin(_raw_address(document.place), relative)
-    beside = Path(document.place).parent / relative
-    return str(beside) if beside.exists() or not Path(relative).exists() else relative
+    folder = Path(document.place).parent
+    found = folder / relative
+    if ".." in path.parts:
+        real = Path(os.path.realpath(found))
+        if not (real.is_relative_to(folder.resolve()) or real.is_relative_to(Path.cwd())):
+            above = os.path.commonpath([real, folder.resolve()])
+            problem = f"{relative!r} is outside the working folder; run the command in {above} to allow it"
+            raise UnusableFile(f"{document.place}: {problem}")
+    elif not os.path.exists(found) and os.path.exists(relative):
+        found = Path(relative)
+    return str(found.absolute() if str(found) == STANDARD_INPUT else found)
 
 
 def _read_standard_input() -> bytes:

@@ -5,17 +5,9 @@ from __future__ import annotations
 import json
 import re
 from collections.abc import Callable, Iterator, Mapping, Sequence
-from pathlib import Path
 
 from ringward.model.errors import InvalidRequest
-from ringward.text.documents import (
-    SourceDocument,
-    UnusableFile,
-    is_web_address,
-    place_beside,
-    read_beside,
-    read_document,
-)
+from ringward.text.documents import SourceDocument, UnusableFile, place_beside, read_beside
 from ringward.text.field_reader import Field, FieldReader
 from ringward.text.located_yaml import YamlList, YamlMap, YamlNode, YamlScalar, read_yaml
 from ringward.transfer.foreign.openfga import translate_modules, translate_openfga
@@ -55,7 +47,7 @@ class _StoreFile(FileReader):
             if file:
                 self._context.warnings.add(f"{file_key} is not read, because the file has a {key} of its own")
             return SourceDocument(self._document.place, text), node.line + ("\n" in text)
-        return (_read_schema_file(self._document, _text(self._document, file, file_key)), 1) if file else None
+        return (read_beside(self._document, _text(self._document, file, file_key)), 1) if file else None
 
     def _reported(self, schema: Translated) -> Sequence[str]:
         """Return the text of a translated schema, and record the names that have changed."""
@@ -163,16 +155,6 @@ def parse_yaml(document: SourceDocument) -> YamlNode:
         return read_yaml(document.text, name=document.place)
     except InvalidRequest as error:
         raise UnusableFile(str(error)) from error
-
-
-def _read_schema_file(document: SourceDocument, relative: str) -> SourceDocument:
-    """As ``read_beside``, but ``..`` may lead to a file below the working folder, which a plain path can name too."""
-    if ".." in Path(relative).parts and not is_web_address(document.place):
-        path, folder = (Path(document.place).parent / relative).resolve(), Path.cwd().resolve()
-        if not path.is_relative_to(folder):
-            raise UnusableFile(f"{document.place}: {relative!r} is outside the working folder; run from one above it")
-        return read_document(str(path))
-    return read_beside(document, relative)
 
 
 def _required(document: SourceDocument, key: str) -> YamlNode:
