@@ -20,6 +20,10 @@ def test_a_mark_tells_the_encoding_and_is_no_part_of_the_text(encoding: str) -> 
         (b"a: 1\n\nzone: K\xf6ln\n", "not UTF-8 text: see line 3"),
         (b"\xff\xfea\0\n\0b", "not UTF-16 text: see line 2"),
         (TEXT.encode("utf-16-le"), "UTF-16 without a byte-order mark"),
+        (TEXT.encode("utf-16-be"), "UTF-16 without a byte-order mark"),
+        (b"a: 1\nb: x\0y\n", r"not text: line 2 has a NUL character \(U\+0000\) in column 5"),
+        ("a\r\0".encode("utf-16"), "line 2 has a NUL character"),
+        (b"PK\3\4\x14\0\xff", "line 1 has a NUL character"),
     ],
 )
 def test_other_bytes_are_refused_with_their_place(content: bytes, cause: str) -> None:

@@ -247,3 +247,14 @@ def test_schema_file_is_followed(empty: Run, prefix: str) -> None:
     file(prefix + "  definition user {}\n  definition doc { relation viewer: user; }", "stores/doc")
     empty("import", file(f"schemaFile: ./doc\nrelationships: {ANN}", "stores/zed.yaml"))
     empty("check", ANN)
+
+
+def test_a_nul_in_a_cell_rejects_only_its_row(tenant: Run) -> None:
+    rows = file(f"{HEADER}\ndoc:1,viewer,user:b\0b\ndoc:1,viewer,user:ann\n", "nul.csv")
+    assert "2 read, 1 written, 1 rejected" in tenant("import", rows, code=1).stderr
+    assert reasons(rows) == r"'b\x00b' has U+0000, which an id cannot have"
+    assert stored(tenant) == [ANN]
+
+
+def test_a_binary_file_is_refused(tenant: Run) -> None:
+    assert "not text: line 1 has a NUL" in tenant("import", file("PK\3\4\x14\0\6\0", "a.xlsx"), code=2).stderr

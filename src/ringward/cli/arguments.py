@@ -9,14 +9,19 @@ from typing import TYPE_CHECKING, Any, TypeVar
 
 import click
 
+from ringward.model.attributes import Attribute
 from ringward.model.errors import InvalidRequest
+from ringward.model.identifiers import id_fault, name_fault
+from ringward.model.periods import Relationship
+from ringward.model.tuples import RelationTuple
 from ringward.text.documents import STANDARD_INPUT, read_document
+from ringward.text.encoding import LINE_BREAK
 from ringward.text.value_forms import parse_duration
 
 DOCUMENT_PATH = click.Path(allow_dash=True, readable=False)
 """The type of arguments for ``read_document``: shells complete file names for it."""
 
-_T = TypeVar("_T")
+_T = TypeVar("_T", bound=Relationship | RelationTuple | Attribute)
 
 if TYPE_CHECKING:
     _ParamType = click.ParamType[Any]
@@ -44,17 +49,37 @@ class TextForm(_ParamType):
 def texts_to(parse: Callable[[str], _T], texts: Iterable[str]) -> Iterator[_T]:
     """What a function reads from each text, and from each line of standard input in the place of ``-``.
 
-    Ends the command for a text that is malformed.
+    Ends the command for a text that is malformed or has an invalid name or id, and names its line.
     """
     for text in texts:
-        lines = [text]
+        place = ""
         try:
-            if text == STANDARD_INPUT:
-                lines = [line for line in read_document(text).text.splitlines() if line.strip()]
-            for line in lines:
-                yield parse(line)
+            if text != STANDARD_INPUT:
+                yield _valid_item(parse, text)
+                continue
+            for number, line in enumerate(LINE_BREAK.split(read_document(text).text), 1):
+                place = f"standard input:{number}: "
+                if line.strip():
+                    yield _valid_item(parse, line)
         except InvalidRequest as error:
-            raise click.UsageError(str(error)) from error
+            raise click.UsageError(f"{place}{error}") from error
+
+
+def _valid_item(parse: Callable[[str], _T], text: str) -> _T:
+    """Parse a text and check its names and ids, for which a node's error would name only a field of the request."""
+    if text.lstrip().startswith(('"', "'", "“", "„")):
+        raise InvalidRequest(f"{text!r}: remove the quotes")
+    item = parse(text)
+    key = item.key if isinstance(item, Relationship) else item
+    if isinstance(key, RelationTuple):
+        names = [key.entity_type, key.relation, key.subject_type, key.subject_relation]
+        ids = [key.entity_id, key.subject_id]
+    else:
+        names, ids = [key.entity_type, key.name], [key.entity_id]
+    for fault in (*map(name_fault, filter(None, names)), *map(id_fault, ids)):
+        if fault:
+            raise InvalidRequest(f"{text!r}: {fault}")
+    return item
 
 
 def _time(text: str) -> datetime:

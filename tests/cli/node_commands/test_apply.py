@@ -56,3 +56,25 @@ def test_invalid_change_exits_2_and_changes_nothing(ringward, words, message):
     ringward("data", "write", ANN)
     assert message in ringward("data", "apply", *words, code=2).stderr
     assert stored(ringward) == [ANN]
+
+
+@pytest.mark.parametrize("command", [("data", "apply", "--write"), ("data", "write"), ("check",)])
+@pytest.mark.parametrize(
+    ("line", "problem"),
+    [
+        (f'"{BOB}"', f"""'"{BOB}"': remove the quotes"""),
+        ("document:1#owner@user:b b", "'document:1#owner@user:b b': 'b b' has U+0020 SPACE"),
+        ("document:1#own-er@user:b", "'document:1#own-er@user:b': 'own-er' is not a name"),
+        ("document:1", "expected type:id#relation@type:id[#relation], got 'document:1'"),
+    ],
+)
+def test_a_bad_line_of_input_is_named_with_its_number(ringward, command, line, problem):
+    refused = ringward(*command, "-", stdin=f"{ANN}\r\n\r\n{line}\r\n", code=2)
+    assert f"standard input:3: {problem}" in refused.stderr
+    assert stored(ringward) == []
+
+
+def test_only_a_line_break_ends_a_line_of_input(ringward):
+    refused = ringward("data", "apply", "--write", "-", stdin=f"{ANN}\u2028{BOB}", code=2)
+    assert "standard input:1: " in refused.stderr
+    assert stored(ringward) == []
