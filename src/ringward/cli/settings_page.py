@@ -11,7 +11,7 @@ from pathlib import Path
 
 from ringward.cli.setting_options import SECTIONS, section_of
 from ringward.config.setting import Setting
-from ringward.config.settings_table import SETTINGS
+from ringward.config.settings_table import SETTINGS, UNUSED_KEYS
 from ringward.config.sources import COMPATIBLE_ENV_PREFIX, ENV_PREFIX
 
 PAGE = Path(__file__).resolve().parents[3] / "docs" / "reference" / "configuration.md"
@@ -21,9 +21,8 @@ _INTRODUCTION = f"""\
 
 <!-- made by python -m ringward.cli.settings_page from config/settings_table.py -->
 
-Every setting has a key in the configuration file, a flag and an environment variable. If several are given, a flag wins
-over a variable, a variable over the file, and the file over the default. `ringward config` takes the same options as
-`ringward serve` and shows each value with its source.
+Every setting has a key in the configuration file, a flag and an environment variable. A flag overrides a variable, and
+a variable the file. `ringward config` takes the options of `ringward serve` and shows each value with its source.
 
 ```yaml
 server:
@@ -34,22 +33,32 @@ database:
 ```
 
 - **File**: `--config FILE`, or `config/config.yaml` in the working directory. An unknown key is an error.
-- **Environment**: Permify's variables, which begin with `{COMPATIBLE_ENV_PREFIX}`, work too; `{ENV_PREFIX}` wins.
-  An empty variable counts as not set.
+- **Environment**: an unknown `{ENV_PREFIX}` variable is an error, and an empty one counts as not set. The prefix
+  `{COMPATIBLE_ENV_PREFIX}` works too, with lower priority. Telemetry also reads
+  [the `OTEL_*` variables](../guides/tracing.md#the-otel_-variables).
 - **Durations** have units: `30s`, `15m`, `1h30m`.
 - **Sizes** are `10MiB`, `512kB` or a number of bytes; `5%` is a share of the memory that the process may use.
 - **Switches** are `true` or `false`; a flag without a value means `true`.
 - **Lists** are separated by commas. In the file they may be YAML lists, and a flag may be repeated.
 """
 
+_WITHOUT_EFFECT = """\
+## Without effect
+
+These keys are accepted so that Permify's files load:
+
+"""
+
 
 def settings_page() -> str:
-    """The text of the page: an introduction, and a table for each group of settings."""
+    """The text of the page: an introduction, a table for each group of settings, and the keys without effect."""
     parts = [_INTRODUCTION]
+    heading = ["| key | flag | environment variable | default | what it does |", "|--|--|--|--|--|"]
     for prefix, title in SECTIONS.items():
-        rows = [_row(setting) for setting in SETTINGS if section_of(setting) == prefix]
-        heading = ["| key | flag | environment variable | default | what it does |", "|--|--|--|--|--|"]
-        parts.append("\n".join([f"## {title}", "", *heading, *rows, ""]))
+        if rows := [_row(setting) for setting in SETTINGS if setting.has_effect and section_of(setting) == prefix]:
+            parts.append("\n".join([f"## {title}", "", *heading, *rows, ""]))
+    unused = sorted(UNUSED_KEYS | {setting.key for setting in SETTINGS if not setting.has_effect})
+    parts.append(_WITHOUT_EFFECT + "".join(f"- `{key}`\n" for key in unused))
     return "\n".join(parts)
 
 
@@ -66,8 +75,6 @@ def main() -> None:
 def _row(setting: Setting) -> str:
     default = f"`{setting.default}`" if setting.default else ""
     help_text = re.sub(r"(?<![\w`])(\S+://\S*?)(?=[,;]? |[,;.]$)", r"`\1`", setting.help)
-    if not setting.has_effect and "without effect" not in help_text:
-        help_text += " Accepted for compatibility, without effect."
     names = f"`{setting.key}` | `--{setting.flag_name}` | `{ENV_PREFIX}{setting.env_suffix}`"
     return f"| {names} | {default} | {help_text} |"
 

@@ -41,7 +41,7 @@ SETTINGS: tuple[Setting, ...] = (
     ),
     Setting(
         "server.max_concurrent_streams",
-        "Most streams (watch, lookup streams) open at once; 0 means no limit.",
+        "Most streams (Watch, lookups, decisions) open at once; 0 means no limit.",
         ValueKind.INTEGER,
         "10000",
     ),
@@ -120,13 +120,13 @@ SETTINGS: tuple[Setting, ...] = (
     ),
     Setting(
         "server.http.cors_allowed_headers",
-        "Request headers that browsers may send from there; * means all.",
+        "Request headers that those origins may send; * means all.",
         ValueKind.LIST,
         "*",
     ),
     Setting(
         "server.http.public_url",
-        "URL at which clients reach the REST API, for AuthZEN's discovery document; if empty, only localhost gets it.",
+        "Public URL of the REST API, for AuthZEN's discovery document; if empty, that is served only to localhost.",
     ),
     Setting(
         "server.http.console",
@@ -169,7 +169,7 @@ SETTINGS: tuple[Setting, ...] = (
     ),
     Setting(
         "logger.slow_calls",
-        "Log calls that take this long, and where their time went; 0s means none.",
+        "Log calls that take at least this long, with the time of each stage; 0s means none.",
         ValueKind.DURATION,
         "1s",
     ),
@@ -200,7 +200,7 @@ SETTINGS: tuple[Setting, ...] = (
         "Claim that lists a token's roles, such as scope or realm_access.roles; empty gives all roles but insight.",
     ),
     Setting("authn.oidc.tenants_claim", "Claim that lists a token's tenants, such as org_id; empty allows all."),
-    Setting("authn.oidc.role_prefix", "What precedes the name of a role in its claim.", default="ringward:"),
+    Setting("authn.oidc.role_prefix", "Prefix of the role names in that claim.", default="ringward:"),
     Setting(
         "authn.oidc.enforce_expiry",
         "Refuse tokens without exp, and end streams when their token expires.",
@@ -216,7 +216,7 @@ SETTINGS: tuple[Setting, ...] = (
     ),
     Setting(
         "authn.oidc.backoff_max_retries",
-        "How many more fetches than one are allowed in that period.",
+        "How many fetches may follow the first in that period.",
         ValueKind.INTEGER,
         "5",
         env="AUTHN_OIDC_BACKOFF_RETRIES",
@@ -251,9 +251,9 @@ SETTINGS: tuple[Setting, ...] = (
         default="file",
         choices=("file", "otlp", "postgres"),
     ),
-    Setting("decisions.path", "File of the decision log, another one for each node.", default="decisions.jsonl"),
+    Setting("decisions.path", "File of the decision log; each node needs its own.", default="decisions.jsonl"),
     Setting(
-        "decisions.max_size_mb", "Size at which a new file is begun, in megabytes.", ValueKind.INTEGER, "100", least=1
+        "decisions.max_size_mb", "Size at which the file is rotated, in megabytes.", ValueKind.INTEGER, "100", least=1
     ),
     Setting("decisions.max_files", "Most files that are kept.", ValueKind.INTEGER, "10", least=1),
     Setting("decisions.keep", "How long the table keeps records.", ValueKind.DURATION, "720h0m0s"),
@@ -268,7 +268,7 @@ SETTINGS: tuple[Setting, ...] = (
     ),
     Setting(
         "decisions.rules",
-        "Fractions for some checks, TENANT:PERMISSION:FRACTION each, * for any; the first that fits counts.",
+        "Fractions for particular checks, as TENANT:PERMISSION:FRACTION with * for any; the first match applies.",
         ValueKind.LIST,
     ),
     Setting(
@@ -278,7 +278,7 @@ SETTINGS: tuple[Setting, ...] = (
     ),
     Setting(
         "decisions.queue_size",
-        "Most records that wait to be written, about 1 kB each.",
+        "Most records that wait to be written.",
         ValueKind.INTEGER,
         "10000",
         least=1,
@@ -312,7 +312,7 @@ SETTINGS: tuple[Setting, ...] = (
     ),
     Setting(
         "tracer.sample_ratio",
-        "Fraction of calls that is traced, 0 to 1; 0.01 is enough at many calls per second.",
+        "Fraction of calls that is traced, 0 to 1.",
         ValueKind.NUMBER,
         "1",
     ),
@@ -402,13 +402,14 @@ SETTINGS: tuple[Setting, ...] = (
     ),
     Setting(
         "service.snap_tokens",
-        "What a snap token of a check or lookup means: exact, the data of its write; at-least-as-new, the newest data.",
+        "What a check or lookup with a snap token sees: exact, the data as of that write, without later revocations; "
+        "at-least-as-new, the newest data.",
         default="exact",
         choices=("exact", "at-least-as-new"),
     ),
     Setting(
         "service.max_staleness",
-        "How old an answer may be if the call does not say so (ringward-max-staleness); 0s means exact.",
+        "How old an answer may be for calls without a snap token or the header ringward-max-staleness; 0s means exact.",
         ValueKind.DURATION,
         "0s",
         least=0,
@@ -439,7 +440,7 @@ SETTINGS: tuple[Setting, ...] = (
     ),
     Setting(
         "database.reader.uri",
-        "PostgreSQL replica for the reads that it is recent enough for; needs database.writer.uri.",
+        "PostgreSQL replica, used for reads whose snapshot it has; needs database.writer.uri.",
         secrecy=Secrecy.ADDRESS,
     ),
     Setting("database.auto_migrate", "Migrate PostgreSQL's tables when a node starts.", ValueKind.SWITCH, "true"),
@@ -508,7 +509,7 @@ SETTINGS: tuple[Setting, ...] = (
     ),
     Setting(
         "database.max_retries",
-        "How often a write that conflicts with another is tried again.",
+        "How many times a write that conflicts with another is retried.",
         ValueKind.INTEGER,
         "10",
         least=0,
@@ -560,18 +561,16 @@ SETTINGS: tuple[Setting, ...] = (
     Setting("distributed.port", "Port for calls between nodes.", ValueKind.PORT, "5000"),
     Setting("distributed.advertise", "host:port at which other nodes reach this one; also its name in the cluster."),
     Setting("distributed.zone", "Availability zone of this node."),
-    Setting(
-        "distributed.weight", "This node's share of the keys relative to the others'.", ValueKind.INTEGER, "1", least=1
-    ),
+    Setting("distributed.weight", "This node's relative share of the keys, 1 to 100.", ValueKind.INTEGER, "1", least=1),
     Setting(
         "distributed.scope",
-        "Which nodes share the keys: all of the cluster, or those of each zone.",
+        "Which nodes form a ring: cluster (all of them) or zone (those of each zone).",
         default="cluster",
         choices=("cluster", "zone"),
     ),
     Setting(
         "distributed.forward",
-        "Which checks go to their owner: all, or only those that cost more to answer here than to forward.",
+        "Which checks go to their owner: all, or costly (those that cost more to answer here than to forward).",
         default="all",
         choices=("all", "costly"),
     ),
@@ -583,7 +582,7 @@ SETTINGS: tuple[Setting, ...] = (
     ),
     Setting(
         "distributed.cluster_key",
-        "Secret that all nodes know and no client does; without it, the first preshared key is used.",
+        "Secret with which nodes authenticate each other; without it, the first preshared key is used.",
         secrecy=Secrecy.WHOLE,
     ),
     Setting("distributed.tls.enabled", "Encrypt calls between nodes with TLS.", ValueKind.SWITCH, "false"),
