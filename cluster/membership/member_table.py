@@ -108,7 +108,7 @@ class MemberTable:
     def absent(self, now_s: float) -> Mapping[str, Absence]:
         """The nodes that are expected in the ring and are neither in it nor refused, each once, by address."""
         found = {
-            member.address: Absence(member, f"no answer for {_duration(now_s - at_s)}; it did not leave the cluster")
+            member.address: Absence(member, f"no answer for {_duration(now_s - at_s)}; it announced no shutdown")
             for member, at_s in self._vanished.values()
             if now_s < at_s + _VANISHED_S
         }

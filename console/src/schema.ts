@@ -30,10 +30,11 @@ export async function findVersion(tenant: string, version: string, signal: Abort
 /** The line, from 1, of each `type#member` and of each `#rule`. */
 export function definitionLines(text: string): Map<string, number> {
   const lines = new Map<string, number>();
-  const tokens =
-    /\/\/.*|\/\*[\s\S]*?\*\/|"(?:\\.|[^"\\\n])*"|'(?:\\.|[^'\\\n])*'|\b(entity|rule|relation|permission|action|attribute)\s+(\w+)/g;
+  const skipped = /\/\/[^\n]*|\/\*.*?(?:\*\/|$)|""".*?"""|'''.*?'''|"(?:\\.|[^"\\\n])*"|'(?:\\.|[^'\\\n])*'/gs;
+  const code = text.replace(skipped, (found) => found.replace(/[^\n]/g, " "));
+  const tokens = /(?<![.\w])(entity|rule|relation|permission|action|attribute)\s+(\w+)/g;
   let [type, line, offset] = ["", 1, 0];
-  for (const { 1: keyword, 2: name = "", index } of text.matchAll(tokens)) {
+  for (const { 1: keyword, 2: name = "", index } of code.matchAll(tokens)) {
     line += text.slice(offset, index).split("\n").length - 1;
     offset = index;
     if (keyword === "entity") type = name;

@@ -262,7 +262,7 @@ def test_a_killed_node_is_shown_after_it_has_left_the_ring(database: str, tmp_pa
             asyncio.run(_use(nodes))  # failed forwarding has the node probed
         (absent,) = view["absent"]
         assert (absent["address"], absent["zone"], absent["state"]) == (killed.peer, "west", None)
-        assert "did not leave the cluster" in absent["silence"]
+        assert "announced no shutdown" in absent["silence"]
         assert nodes.told("members").splitlines()[3].split() == [killed.peer, "west", "-", "-", "-", "no", "answer"]
         assert [node["address"] for node in nodes.known("status") if "silence" in node] == [killed.peer]
 

@@ -31,12 +31,14 @@ async def test_schema_as_text_graph_and_differences(show, page):
 
 async def test_a_draft_shows_faults_in_place_and_whose_access_changes(show, page):
     await show("schema?tab=draft")
+    await page.locator(".cm-line").first.click()
+    await page.keyboard.press("Control+End")  # only lines near the visible ones are drawn
     await page.locator(".cm-line", has_text="permission export").click()
     for key in ("End", "Shift+Home"):
         await page.keyboard.press(key)
     await page.keyboard.insert_text("permission export = veiw")
     await expect(page.locator(".cm-lintRange-error")).to_have_text("veiw")
-    await expect(card(page, "Validation")).to_contain_text("Line 36")
+    await expect(card(page, "Validation")).to_contain_text("Line 40")
     for key in ("Backspace", "Backspace", "Backspace", "i", "e", "w"):
         await page.keyboard.press(key)
     await press(page, "Compare")

@@ -1,12 +1,10 @@
 from __future__ import annotations
 
 import pytest
-from hypothesis import given
 
 from ringward.api.convert_schema import schema_to_proto
 from ringward.node_access.schema_text import print_definition
 from ringward.schema.compiler import compile_schema
-from tests.schema.generated import schemas
 
 MEMBERS = """
 entity user {}
@@ -60,8 +58,3 @@ def test_a_rule_reads_as_it_was_written(body: str) -> None:
 def test_names_are_in_order_and_sections_set_apart() -> None:
     document = "entity document {\n  relation group @group @group#member\n  relation owner @user\n\n  attribute public"
     assert text_of(MEMBERS % ("owner", "size > 3")).startswith(document)
-
-
-@given(schemas())
-def test_the_printed_permissions_compile_to_the_same(text: str) -> None:
-    assert compile_schema(text_of(text)).entities == compile_schema(text).entities

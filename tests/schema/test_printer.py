@@ -7,6 +7,8 @@ from dataclasses import replace
 import pytest
 from hypothesis import given
 
+from ringward.api.convert_schema import schema_to_proto
+from ringward.node_access.schema_text import print_definition
 from ringward.schema.ast import EntityNode, SchemaNode
 from ringward.schema.compiled import text_of
 from ringward.schema.compiler import compile_schema
@@ -128,3 +130,9 @@ def test_a_definition_is_one_line_without_comments() -> None:
         "rule r(s string) {\n  s == 'a  // b' // why\n  || false\n}"
     ).lines
     assert lines == {("e", "a"): (2, ""), ("e", "p"): (3, "(a) or a not a"), ("", "r"): (6, "s == 'a  // b' || false")}
+
+
+@given(schemas())
+def test_the_print_of_the_compiled_form_has_the_same_entities(text: str) -> None:
+    schema = compile_schema(text)
+    assert compile_schema(print_definition(schema_to_proto(schema))).entities == schema.entities

@@ -79,8 +79,8 @@ function Findings({ fault, warnings, orphans, truncated }: Validation) {
       ) : orphans.length ? (
         <li>
           <span class="badge bad">Orphans data</span> The draft compiles, but{" "}
-          <strong>{orphanText(orphans, truncated)}</strong> would stop counting. That ends the access which a row
-          grants, and lifts the ban which it imposes.
+          <strong>{orphanText(orphans, truncated)}</strong> would stop counting. Grants among them would end, and bans
+          would be lifted.
         </li>
       ) : (
         !truncated && (

@@ -121,9 +121,9 @@ def _with_progress(rows: Iterator[DataItem]) -> Iterator[DataItem]:
 
 def _write_yaml(state: TenantState, emit: Emit) -> None:
     """A validation file. Raises InvalidRequest for an attribute that its text form cannot express."""
-    schema = shown_text(state.versions[-1].text).strip() if state.versions else ""
+    schema = shown_text(state.versions[-1].text).rstrip() if state.versions else ""
     if schema.replace("\n", "").replace("\t", "").isprintable():
-        emit("schema: |\n")
+        emit("schema: |2\n" if schema.lstrip("\n").startswith((" ", "\t")) else "schema: |\n")
         for line in schema.splitlines():
             emit(f"  {line}\n" if line else "\n")
     else:  # YAML refuses control characters, or takes them for line ends, which would end a comment

@@ -80,7 +80,7 @@ def test_a_changed_comment_is_a_new_text_with_the_same_definitions(ringward: Run
 
 @pytest.mark.parametrize("character", ["\u2028", "\x0c", "\x85", "\x1b", "é"])
 def test_a_comment_stays_a_comment_in_a_validation_file(ringward: Run, tmp_path: Path, character: str) -> None:
-    text, file = f'// "\\ 😀{character}entity hidden {{}}\n{COMMENTED}', tmp_path / "export.yaml"
+    text, file = f'\n  // "\\ 😀{character}entity hidden {{}}\n{COMMENTED}', tmp_path / "export.yaml"
     ringward("schema", "write", "-", stdin=text)
     ringward("export", str(file))
     assert schema_of(read_document(str(file))) == text

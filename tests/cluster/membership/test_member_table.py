@@ -460,7 +460,7 @@ def test_a_crashed_node_is_absent_for_as_long_as_it_is_listed(stage: Stage) -> N
     stage.hush("a")
     stage.wait(100.0)
     assert stage.names == "b me"
-    assert absent(stage) == {"a": "no answer for 41 s; it did not leave the cluster"}
+    assert absent(stage) == {"a": "no answer for 41 s; it announced no shutdown"}
     stage.wait(4000.0)
     assert absent(stage) == {"a": "it is listed, but does not answer"}
     stage.say(card("a"))
@@ -474,7 +474,7 @@ def test_a_node_that_vanishes_from_the_list_is_absent_for_an_hour(stage: Stage, 
     stage.hush("a")
     stage.see(listed("b"))
     stage.wait(3000.0)
-    assert absent(stage) == {"a": "no answer for 50 min; it did not leave the cluster"}
+    assert absent(stage) == {"a": "no answer for 50 min; it announced no shutdown"}
     stage.gather("a", "b") if returns else stage.wait(601.0)
     assert absent(stage) == {}
 

@@ -1,12 +1,14 @@
 """What explanations say about examples that people can check."""
 
+from dataclasses import replace
 from datetime import UTC, datetime
 
 import pytest
 
-from ringward.insight.explain.explanation import Evidence, Explanation, Paths, Step
+from ringward.insight.explain.explanation import Event, EventKind, Evidence, Explanation, Paths, Step
 from ringward.insight.explain.text import text_of
 from ringward.model.check import Context, Question, Verdict
+from ringward.model.history import Author
 from ringward.model.tuples import EntityRef, RelationTuple, SubjectRef
 from tests.insight.explain.explaining import DATA, explained
 
@@ -21,7 +23,7 @@ def test_who_is_blocked_hears_so_and_what_would_help():
     explanation = explained("user:ann view document:plan")
     assert text_of(explanation) == (
         "DENIED  ann is owner of document plan, but is blocked on it\n"
-        "  view = (owner or public or parent.view) not blocked      schema:14\n"
+        "  view = (owner or public or parent.view) not blocked      schema:22\n"
         "  ├─ ✓ owner     document:plan#owner@user:ann\n"
         "  └─ ✗ blocked   document:plan#blocked@user:ann\n"
         "To allow: remove document:plan#blocked@user:ann\n"
@@ -328,3 +330,10 @@ def test_a_cycle_through_an_exclusion_gives_no_proposal_that_does_not_help():
     for proposal in proposals:
         rows = {*data.split()} ^ {str(change.fact) for change in proposal.changes}
         assert explained("user:ben view doc:b", " ".join(sorted(rows)), schema=schema).verdict is Verdict.ALLOWED
+
+
+def test_text_names_the_bundle_of_a_change():
+    row, time = RelationTuple.parse("document:plan#owner@user:zoe"), datetime(2027, 5, 3, tzinfo=UTC)
+    event = Event(EventKind.REVOKED, row, time, Author("hr-sync", "r-1", "left", "offboard"))
+    text = text_of(replace(explained("user:zoe own document:plan"), events=[event]))
+    assert f" Revoked: {row} on 3 May 2027 00:00 UTC by hr-sync through the bundle offboard: left\n" in text

@@ -73,7 +73,7 @@ def write(
         _compare(node, source, text, version="", output=output)
         return
     latest = read_latest_version(node) if skip_unchanged else None
-    if latest and compiled and latest.text in (compiled.text, print_schema(parse_schema(text))):  # or as once stored
+    if latest and compiled and _is_unchanged(latest.text, compiled.text):
         say("the text is that of the latest version; nothing is stored", is_error=True)
         version = latest.version
     else:
@@ -127,6 +127,11 @@ def diff(node: NodeClient, source: str, version: str, output: str) -> None:
     text = schema_text_in(source)
     _compile_and_warn(node, text)
     _compare(node, source, text, version=version, output=output)
+
+
+def _is_unchanged(stored: str, text: str) -> bool:
+    """Whether a stored text is the given one, or the form in which an earlier release stores that."""
+    return stored.strip() == text.strip() or stored == print_schema(parse_schema(text))
 
 
 def _compile_and_warn(node: NodeClient, text: str) -> CompiledSchema | None:
