@@ -5,17 +5,17 @@ from __future__ import annotations
 import json
 import shlex
 import sys
-from importlib.metadata import PackageNotFoundError, distribution, version
+from importlib.metadata import PackageNotFoundError, distribution
 from pathlib import Path
 from urllib.parse import unquote, urlsplit
 
+# Not read from the metadata, which is stale in an editable installation after a `git pull`.
+_VERSION = "0.2.0"
+
 
 def installed_version() -> str:
-    """The version of the installed package; ``unknown`` when run from a source tree that is not installed."""
-    try:
-        return version("ringward")
-    except PackageNotFoundError:
-        return "unknown"
+    """The version of this code."""
+    return _VERSION
 
 
 def install_command(extra: str) -> str:

@@ -10,6 +10,7 @@ from typing import Any
 import pytest
 
 from ringward.node.settings import ClusterSettings, NodeSettings
+from ringward.version import installed_version
 from tests.support.chart import RELEASE, ROOT, Rendered, container, environment, rendered, tools
 
 pytestmark = pytest.mark.extended
@@ -193,7 +194,7 @@ def test_config_wins_over_the_size() -> None:
 
 
 def test_the_image_is_that_of_the_chart_unless_told_otherwise() -> None:
-    assert rendered("one-node").node["image"] == "ringward:0.1.0"
+    assert rendered("one-node").node["image"] == f"ringward:{installed_version()}"
     digest = "sha256:" + "a" * 64
     given = rendered("three-az", image={"repository": "registry.example/r", "tag": "9", "digest": digest})
     assert {each["image"] for each in containers(given)} == {f"registry.example/r@{digest}"}
@@ -205,7 +206,7 @@ def test_the_serf_agent_is_in_the_image_of_the_nodes_or_in_another() -> None:
         engine = {"engine": "serf", "serf": {"image": name}}
         return str(container(rendered(**DATABASE, cluster__membership=engine).pod, "serf")["image"])
 
-    assert image("") == "ringward:0.1.0"
+    assert image("") == f"ringward:{installed_version()}"
     assert image("registry.example/serf:1") == "registry.example/serf:1"
 
 

@@ -4,5 +4,5 @@ description: An application with a node beside it, as README.md of the chart sho
 version: 0.0.0
 dependencies:
   - name: ringward
-    version: 0.1.0
+    version: ">=0.2.0"
     repository: file://../../../helm/ringward
