@@ -1,29 +1,15 @@
 """Installs the package in each way pip knows: site-packages gets `ringward` alone, and the program works anywhere."""
 
-import os
-import shutil
 import subprocess
 import sys
 from pathlib import Path
 
 import pytest
 
-_ROOT = Path(__file__).parents[2]
+from tests.support.installing import committed_copy, pip, run
+from tests.support.programs import ROOT
 
 pytestmark = [pytest.mark.extended, pytest.mark.timeout(900)]  # downloads and builds
-
-
-def _run(*command, **environment):
-    done = subprocess.run(command, capture_output=True, text=True, env=os.environ | environment, cwd="/", check=False)
-    assert done.returncode == 0, done.stdout + done.stderr
-    return done.stdout
-
-
-def _pip(*arguments, python=sys.executable, native=False):
-    built = {"RINGWARD_NATIVE": "1" if native else "0"}
-    built |= {"CARGO_TARGET_DIR": str(_ROOT / "native" / "target"), "PYO3_PYTHON": sys.executable}  # as of `make setup`
-    path = {"PATH": f"{os.environ['PATH']}:{Path.home()}/.cargo/bin"}
-    _run(python, "-m", "pip", "--quiet", "--disable-pip-version-check", *arguments, **built, **path)
 
 
 def _installed(folder):
@@ -32,18 +18,7 @@ def _installed(folder):
 
 @pytest.fixture(scope="module")
 def repository(tmp_path_factory):
-    """The working tree as a repository of its own, with what is not committed yet."""
-    folder = tmp_path_factory.mktemp("source") / "ringward"
-    files = _run("git", "-C", str(_ROOT), "ls-files", "--cached", "--others", "--exclude-standard", "-z").split("\0")
-    for name in filter(None, files):
-        if (_ROOT / name).is_symlink() or (_ROOT / name).exists():
-            (folder / name).parent.mkdir(parents=True, exist_ok=True)
-            shutil.copy2(_ROOT / name, folder / name, follow_symlinks=False)
-    git = ("git", "-C", str(folder), "-c", "user.name=test", "-c", "user.email=test@example.com")
-    _run(*git, "init", "--quiet")
-    _run(*git, "add", "--all")
-    _run(*git, "commit", "--quiet", "--no-verify", "--message", "all")
-    return folder
+    return committed_copy(tmp_path_factory.mktemp("source") / "ringward")
 
 
 @pytest.fixture(scope="module")
@@ -59,24 +34,24 @@ def sdist(repository, tmp_path_factory):
 def environment(tmp_path_factory):
     """A new environment with what Ringward depends on, and without Ringward."""
     folder = tmp_path_factory.mktemp("environment")
-    _run(sys.executable, "-m", "venv", str(folder))
+    run(sys.executable, "-m", "venv", str(folder))
     python = str(folder / "bin" / "python")
-    needed = ("--quiet", "--no-deps", "--require-hashes", "-r", str(_ROOT / "requirements.txt"))
+    needed = ("--quiet", "--no-deps", "--require-hashes", "-r", str(ROOT / "requirements.txt"))
     uv = [Path(sys.executable).with_name("uv"), "pip", "install", "--python", python, *needed]
     if subprocess.run(uv, capture_output=True, check=False).returncode != 0:  # its settings may name no registry here
-        _run(python, "-m", "pip", "install", "--disable-pip-version-check", *needed)
+        run(python, "-m", "pip", "install", "--disable-pip-version-check", *needed)
     return folder
 
 
 def test_a_wheel_installs_ringward_alone(repository, tmp_path):
-    _pip("wheel", "--no-deps", "--no-build-isolation", "--wheel-dir", str(tmp_path / "wheels"), str(repository))
+    pip("wheel", "--no-deps", "--no-build-isolation", "--wheel-dir", str(tmp_path / "wheels"), str(repository))
     [wheel] = (tmp_path / "wheels").iterdir()
-    _pip("install", "--no-deps", "--target", str(tmp_path / "site"), str(wheel))
+    pip("install", "--no-deps", "--target", str(tmp_path / "site"), str(wheel))
     assert _installed(tmp_path / "site") == {"ringward"}
 
 
 def test_a_git_url_installs_ringward_alone(repository, tmp_path):
-    _pip(
+    pip(
         "install",
         "--no-deps",
         "--no-build-isolation",
@@ -88,13 +63,13 @@ def test_a_git_url_installs_ringward_alone(repository, tmp_path):
 
 
 def test_an_editable_checkout_installs_nothing_but_where_it_is(repository, tmp_path):
-    _run(sys.executable, "-m", "venv", str(tmp_path))
+    run(sys.executable, "-m", "venv", str(tmp_path))
     python = str(tmp_path / "bin" / "python")
     [site] = tmp_path.glob("lib/*/site-packages")
     before = _installed(site)
-    _pip("install", "--no-deps", "--editable", str(repository), python=python)
+    pip("install", "--no-deps", "--editable", str(repository), python=python)
     assert _installed(site) == before
-    assert _run(python, "-c", "import ringward; print(ringward.__file__)").strip() == str(
+    assert run(python, "-c", "import ringward; print(ringward.__file__)").strip() == str(
         repository / "src" / "ringward" / "__init__.py"
     )
 
@@ -102,7 +77,7 @@ def test_an_editable_checkout_installs_nothing_but_where_it_is(repository, tmp_p
 def test_a_source_archive_installs_a_program_that_answers_on_the_native_transport(sdist, environment):
     [site] = environment.glob("lib/*/site-packages")
     before = _installed(site)
-    _pip("install", "--no-deps", str(sdist), python=str(environment / "bin" / "python"), native=True)
+    pip("install", "--no-deps", str(sdist), python=str(environment / "bin" / "python"), native=True)
     assert _installed(site) - before == {"ringward"}
-    answered = _run(str(environment / "bin" / "ringward"), "quickstart", "--once", RINGWARD_GRPC_TRANSPORT="native")
+    answered = run(str(environment / "bin" / "ringward"), "quickstart", "--once", RINGWARD_GRPC_TRANSPORT="native")
     assert "all 20 sample questions are answered as expected" in answered

@@ -19,6 +19,7 @@ from packaging.utils import canonicalize_name
 from tests.support.programs import ROOT
 
 WORKFLOWS = sorted((ROOT / ".github" / "workflows").glob("*.yml"))
+RELEASE = ROOT / ".github" / "workflows" / "release.yml"
 ACTION = ROOT / ".github" / "actions" / "validate" / "action.yml"
 DOCKERFILE = ROOT / "deploy" / "Dockerfile"
 
@@ -34,7 +35,7 @@ def jobs_of(file: Path) -> dict[str, Any]:
 
 def steps_of(file: Path) -> Iterator[dict[str, Any]]:
     for job in jobs_of(file).values():
-        yield from job["steps"]
+        yield from job.get("steps", ())
 
 
 def valid(schema: str, *files: Path) -> None:
@@ -44,7 +45,7 @@ def valid(schema: str, *files: Path) -> None:
 
 def test_changes_run_the_quick_tests_and_a_schedule_runs_all() -> None:
     files = {file.stem: file for file in WORKFLOWS}
-    assert list(files) == ["chart", "extended", "image", "test"]
+    assert list(files) == ["chart", "extended", "image", "release", "test"]
     commands = {name: [step.get("run") for step in steps_of(file)] for name, file in files.items()}
     assert "make test" in commands["test"]
     assert [name for name in files if 'make test-all ARGS="--examples 1"' in commands[name]] == ["extended"]
@@ -69,10 +70,24 @@ def test_actionlint_has_nothing_against_them() -> None:
 def test_a_workflow_may_read_and_a_job_that_publishes_says_what_more_it_needs(file: Path) -> None:
     assert yaml.safe_load(file.read_text(encoding="utf-8"))["permissions"] == {"contents": "read"}
     for name, job in jobs_of(file).items():
-        assert ("permissions" in job) is (name == "publish")
-        assert job["timeout-minutes"] <= 120
-        if name == "publish":
-            assert job["if"] == "startsWith(github.ref, 'refs/tags/v')"
+        assert ("permissions" in job) is (file == RELEASE and name.startswith("publish-"))
+        assert "uses" in job or job["timeout-minutes"] <= 120
+
+
+def test_only_a_tag_publishes_and_only_after_all_tests_and_builds() -> None:
+    triggers = yaml.safe_load(RELEASE.read_text(encoding="utf-8"))[True]
+    assert triggers == {"push": {"tags": ["v[0-9]+.[0-9]+.[0-9]+"]}}
+    jobs = jobs_of(RELEASE)
+
+    def before(name: str) -> set[str]:
+        needs = jobs[name].get("needs", [])
+        return {job for need in ([needs] if isinstance(needs, str) else needs) for job in (need, *before(need))}
+
+    publishing = {name for name in jobs if name.startswith("publish-")}
+    assert len(publishing) == 3
+    for name in publishing:
+        assert before(name) >= jobs.keys() - publishing
+        assert "if" not in jobs[name]
 
 
 @workflows()
@@ -130,6 +145,8 @@ def test_shell_scripts_have_no_slip() -> None:
     scripts = [
         ROOT / "deploy/image/build",
         ROOT / "deploy/rehearse",
+        ROOT / "deploy/release",
+        ROOT / "helm/package",
         *(ROOT / ".ci").iterdir(),
         *(ACTION.parent / n for n in ("install", "validate")),
     ]

@@ -1,0 +1,145 @@
+# Tests, builds and publishes a tag vX.Y.Z. How actions are pinned: see test.yml.
+name: release
+on:
+  push:
+    tags: ["v[0-9]+.[0-9]+.[0-9]+"]
+permissions:
+  contents: read
+jobs:
+  version:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 5
+    steps:
+      - uses: actions/checkout@v5
+        with: {persist-credentials: false}
+      - run: deploy/release check "$GITHUB_REF_NAME"
+      - run: deploy/release notes "$GITHUB_REF_NAME" "$URL" >notes.md
+        env: {URL: "${{ github.event.repository.html_url }}"}
+      - uses: actions/upload-artifact@v4
+        with: {name: notes, path: notes.md}
+  test:
+    needs: version
+    uses: ./.github/workflows/test.yml
+  image:
+    needs: version
+    uses: ./.github/workflows/image.yml
+  chart:
+    needs: version
+    uses: ./.github/workflows/chart.yml
+  wheels:
+    needs: version
+    strategy:
+      matrix:
+        runner: [ubuntu-24.04, ubuntu-24.04-arm, macos-15]
+    runs-on: ${{ matrix.runner }}
+    timeout-minutes: 30
+    steps:
+      - uses: actions/checkout@v5
+        with: {persist-credentials: false}
+      - uses: actions/setup-python@v6
+        with: {python-version: "3.11"}
+      - run: deploy/release wheel dist
+      - uses: actions/upload-artifact@v4
+        with: {name: "dist-${{ matrix.runner }}", path: dist}
+  packages:
+    needs: version
+    runs-on: ubuntu-24.04
+    timeout-minutes: 10
+    steps:
+      - uses: actions/checkout@v5
+        with: {persist-credentials: false}
+      - uses: actions/setup-python@v6
+        with: {python-version: "3.11"}
+      - uses: azure/setup-helm@1a275c3b69536ee54be43f2070a358922e12c8d4 # v4.3.1
+      - run: deploy/release packages dist
+      - run: helm/package "ghcr.io/${GITHUB_REPOSITORY,,}" "${GITHUB_REF_NAME#v}" dist
+      - uses: actions/upload-artifact@v4
+        with: {name: dist-packages, path: dist}
+  publish-image:
+    needs: [test, image, chart, wheels, packages]
+    runs-on: ubuntu-24.04
+    timeout-minutes: 120
+    permissions:
+      contents: read
+      packages: write
+      id-token: write # signs as this workflow, without a key
+      attestations: write
+    steps:
+      - uses: actions/checkout@v5
+        with: {persist-credentials: false}
+      - uses: docker/setup-qemu-action@c7c53464625b32c7a7e944ae62b3e17d2b600130 # v3.7.0
+      - uses: docker/setup-buildx-action@e468171a9de216ec08956ac3ada2f0791b6bd435 # v3.11.1
+      - uses: docker/login-action@5e57cd118135c172c3672efd75eb46360885c0ef # v3.6.0
+        with:
+          registry: ghcr.io
+          username: ${{ github.actor }}
+          password: ${{ secrets.GITHUB_TOKEN }}
+      - id: image # a repository's name may have capitals, an image's may not
+        run: echo "name=ghcr.io/${GITHUB_REPOSITORY,,}" >>"$GITHUB_OUTPUT"
+      - id: about
+        uses: docker/metadata-action@c299e40c65443455700f0fdfc63efafe5b349051 # v5.10.0
+        with:
+          images: ${{ steps.image.outputs.name }}
+          tags: |
+            type=semver,pattern={{version}}
+            type=semver,pattern={{major}}.{{minor}}
+      - id: push
+        uses: docker/build-push-action@263435318d21b8e681c14492fe198d362a7d2c83 # v6.18.0
+        with:
+          context: .
+          file: deploy/Dockerfile
+          platforms: linux/amd64,linux/arm64
+          push: true
+          tags: ${{ steps.about.outputs.tags }}
+          labels: ${{ steps.about.outputs.labels }}
+          build-args: |
+            VERSION=${{ steps.about.outputs.version }}
+            REVISION=${{ github.sha }}
+          sbom: true
+          provenance: mode=max
+      - uses: actions/attest-build-provenance@v3
+        with:
+          subject-name: ${{ steps.image.outputs.name }}
+          subject-digest: ${{ steps.push.outputs.digest }}
+          push-to-registry: true
+      - uses: sigstore/cosign-installer@7e8b541eb2e61bf99390e1afd4be13a184e9ebc5 # v3.10.1
+      - name: Sign what was pushed
+        env:
+          IMAGE: ${{ steps.image.outputs.name }}@${{ steps.push.outputs.digest }}
+        run: cosign sign --yes "$IMAGE"
+  publish-chart:
+    needs: publish-image # the chart names it
+    runs-on: ubuntu-24.04
+    timeout-minutes: 10
+    permissions:
+      packages: write
+    steps:
+      - uses: actions/download-artifact@v5
+        with: {name: dist-packages}
+      - uses: azure/setup-helm@1a275c3b69536ee54be43f2070a358922e12c8d4 # v4.3.1
+      - name: Push the chart
+        env:
+          TOKEN: ${{ secrets.GITHUB_TOKEN }}
+          OWNER: ${{ github.repository_owner }}
+        run: |
+          helm registry login ghcr.io --username "$OWNER" --password-stdin <<<"$TOKEN"
+          helm push "ringward-${GITHUB_REF_NAME#v}.tgz" "oci://ghcr.io/${OWNER,,}/charts"
+  publish-release:
+    needs: publish-chart
+    runs-on: ubuntu-24.04
+    timeout-minutes: 10
+    permissions:
+      contents: write
+    steps:
+      - uses: actions/download-artifact@v5
+        with: {name: notes}
+      - uses: actions/download-artifact@v5
+        with: {pattern: dist-*, merge-multiple: true, path: dist}
+      - name: Create the release with its files
+        working-directory: dist
+        env:
+          GH_TOKEN: ${{ secrets.GITHUB_TOKEN }}
+          GH_REPO: ${{ github.repository }}
+        run: |
+          sha256sum ringward* >SHA256SUMS
+          gh release create "$GITHUB_REF_NAME" ./* --verify-tag --title "Ringward ${GITHUB_REF_NAME#v}" --notes-file ../notes.md
