@@ -71,3 +71,9 @@ def test_anchors_cannot_multiply_without_end(monkeypatch: pytest.MonkeyPatch) ->
 def test_what_is_refused_is_refused_with_its_line(text: str, complaint: str) -> None:
     with pytest.raises(InvalidRequest, match=complaint):
         read_yaml(text, name="f")
+
+
+@pytest.mark.parametrize("character", ["\0", "\x1a"])
+def test_a_control_character_is_refused_with_its_line(character: str) -> None:
+    with pytest.raises(InvalidRequest, match=rf"^f:3: not valid YAML: .* U\+{ord(character):04X}$"):
+        read_yaml(f"a: ü\nb: 2\nc: x{character}\n", name="f")

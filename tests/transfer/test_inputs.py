@@ -251,7 +251,9 @@ def test_schema_file_is_followed(empty: Run, prefix: str) -> None:
 
 def test_a_nul_in_a_cell_rejects_only_its_row(tenant: Run) -> None:
     rows = file(f"{HEADER}\ndoc:1,viewer,user:b\0b\ndoc:1,viewer,user:ann\n", "nul.csv")
-    assert "2 read, 1 written, 1 rejected" in tenant("import", rows, code=1).stderr
+    report = tenant("import", rows, code=1).stderr
+    assert "2 read, 1 written, 1 rejected" in report
+    assert "a row has a NUL character" in report
     assert reasons(rows) == r"'b\x00b' has U+0000, which an id cannot have"
     assert stored(tenant) == [ANN]
 

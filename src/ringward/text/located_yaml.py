@@ -11,6 +11,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
 
 import yaml
+from yaml.reader import Reader
 
 from ringward.model.errors import InvalidRequest
 
@@ -57,6 +58,9 @@ def read_yaml(text: str, *, name: str) -> YamlNode:
     Raises InvalidRequest, starting with ``name:line:``, for text that is not YAML, for a key given twice, for a
     value that contains itself and for more than four million values, anchors followed.
     """
+    if found := Reader.NON_PRINTABLE.search(text):  # the parser's error has only an offset
+        line = text.count("\n", 0, found.start()) + 1
+        raise InvalidRequest(f"{name}:{line}: not valid YAML: it cannot have the character U+{ord(found[0]):04X}")
     loader = _Loader(text)
     try:
         root = loader.get_single_node()

@@ -135,8 +135,7 @@ class TableFile(FileReader):
             cells += [""] * (width - len(cells))  # Excel leaves out empty cells at the end
         if line < layout.header_line:
             return self._row_above_header(line, cells, layout)
-        if cells[0].lower() in _TOTALS:
-            self._context.warnings.add("a row looks like a total, not like data", line, cells[0])
+        self._warn_if_suspect(line, cells, text)
         if len(cells) > width and any(cells[width:]):
             fault = f"has more cells than columns ({len(cells)} for {width}); quote cells with {layout.delimiter!r}"
         elif cells == layout.columns:
@@ -146,6 +145,12 @@ class TableFile(FileReader):
         else:
             return Row(line, layout.items(cells, line), cells)
         return Row(line, [Rejected(fault)], cells)
+
+    def _warn_if_suspect(self, line: int, cells: Cells, text: str) -> None:
+        if cells[0].lower() in _TOTALS:
+            self._context.warnings.add("a row looks like a total, not like data", line, cells[0])
+        if "\0" in text:  # a string attribute may have one, but more likely the file is damaged
+            self._context.warnings.add("a row has a NUL character", line, next(cell for cell in cells if "\0" in cell))
 
     def _row_above_header(self, line: int, cells: list[str], layout: _Layout) -> Row | None:
         if any(not isinstance(item, Rejected) for item in layout.items(cells, line)):
