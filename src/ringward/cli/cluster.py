@@ -92,12 +92,12 @@ def access_of(given: dict[str, Any]) -> ClusterAccess:
         give_up(*error.problems)
 
 
-@click.group(epilog=_EPILOG, short_help="Look at a cluster, and take nodes out of it.")
+@click.group(epilog=_EPILOG, short_help="Inspect a cluster, and drain nodes.")
 def cluster() -> None:
     """Look at a cluster, and take nodes out of it; any of its nodes is asked."""
 
 
-@cluster.command(cls=ClusterCommand, short_help="Who is in the ring, and with which share of the keys.")
+@cluster.command(cls=ClusterCommand, short_help="List the members and their shares of the ring.")
 def members(output: str, **given: Any) -> None:
     """Show who is in the ring, with which share of the keys, and who is missing or kept out, and why."""
     found = _asked(given, lambda node: node.describe(with_others=True))
@@ -107,14 +107,14 @@ def members(output: str, **given: Any) -> None:
     _print(members_table(found), refusals_table(found), silences_table(found))
 
 
-@cluster.command(cls=ClusterCommand, short_help="Where the nodes stand.")
+@cluster.command(cls=ClusterCommand, short_help="List the zones and their shares of the ring.")
 def zones(output: str, **given: Any) -> None:
-    """Show how many nodes stand in each zone, and which share of the keys they have together."""
+    """Show how many nodes are in each zone, and which share of the keys they have together."""
     found = _asked(given, lambda node: node.describe(with_others=False))
     say_json(zones_json(found)) if output == "json" else zones_table(found).print()
 
 
-@cluster.command(cls=ClusterCommand, short_help="Who owns a question.")
+@cluster.command(cls=ClusterCommand, short_help="Show the owner of a check.")
 @click.argument("tenant")
 @click.argument("entity")
 @click.argument("permission")
@@ -132,7 +132,7 @@ def owner(
     say_json(owners_json(ownership)) if output == "json" else owners_table(ownership).print()
 
 
-@cluster.command(cls=ClusterCommand, short_help="What each node has in its cache and does for the others.")
+@cluster.command(cls=ClusterCommand, short_help="Show cache and forwarding counts of each node.")
 def status(output: str, **given: Any) -> None:
     """Show for each node what it has cached, how often that helps, and how it stands with its peers."""
     found = _asked(given, lambda node: node.describe(with_others=True))

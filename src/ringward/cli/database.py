@@ -82,7 +82,7 @@ A node migrates at its start by itself, unless database.auto_migrate is false. A
 migrate at once: one does, the others wait for it."""
 
 
-@click.group(epilog=_MIGRATE_EPILOG, short_help="Bring PostgreSQL's tables from version to version.")
+@click.group(epilog=_MIGRATE_EPILOG, short_help="Apply and revert PostgreSQL migrations.")
 def migrate() -> None:
     """Bring the tables of a PostgreSQL database from version to version."""
 
@@ -96,7 +96,7 @@ def up(config: Path | None, database_engine: str | None, database_uri: str | Non
     _tell(_run(lambda: migrations.up(target)), "applied")
 
 
-@migrate.command(short_help="Take back the newest migration, with its data.")
+@migrate.command(short_help="Revert the newest migration, with its data.")
 @database_options
 @click.option("--target", type=click.IntRange(0), default=0, help="The last one to keep; 0 takes one step back.")
 @click.option("--yes", is_flag=True, help="Do not ask; nothing is asked either where no terminal answers.")
@@ -107,7 +107,7 @@ def down(config: Path | None, database_engine: str | None, database_uri: str | N
     _tell(_run(lambda: migrations.down(target)), "taken back")
 
 
-@migrate.command(short_help="Take back all migrations, with all data.")
+@migrate.command(short_help="Revert all migrations, with all data.")
 @database_options
 @click.option("--yes", is_flag=True, help="Do not ask; nothing is asked either where no terminal answers.")
 def reset(config: Path | None, database_engine: str | None, database_uri: str | None, yes: bool) -> None:
@@ -173,12 +173,12 @@ logical replication, as blue/green upgrades do: nodes refuse to serve and name t
 pg_basebackup, pg_upgrade or a snapshot of the disk, which keep the counter."""
 
 
-@click.group(epilog=_REPAIR_EPILOG, short_help="Mend a database restored from a dump.")
+@click.group(epilog=_REPAIR_EPILOG, short_help="Repair a database restored from a dump.")
 def repair() -> None:
     """Mend a PostgreSQL database that was restored from a dump or filled by logical replication."""
 
 
-@repair.command(epilog=_REPAIR_EPILOG, short_help="Bring the counter of transactions beyond those stored.")
+@repair.command(epilog=_REPAIR_EPILOG, short_help="Make stored transaction ids valid on this server.")
 @database_options
 @click.option(
     "--batch-size", type=click.IntRange(1), default=_IDS_PER_S, help="Transactions per statement. [default: 100000]"

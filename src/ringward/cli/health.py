@@ -73,7 +73,7 @@ def _seconds(_context: click.Context, _option: click.Parameter, text: str) -> fl
 _FILE = click.Path(path_type=Path)
 
 
-@click.command(epilog=_EPILOG, short_help="Ask a node whether it takes requests.")
+@click.command(epilog=_EPILOG, short_help="Check whether a node is ready.")
 @click.option("--address", default="", metavar="HOST:PORT", help="gRPC port of a node; else the one on this machine.")
 @click.option("--tls", is_flag=True, help="The node at --address encrypts gRPC.")
 @click.option("--ca", type=_FILE, metavar="FILE", help="CA that signed its certificate; else one this system trusts.")

@@ -97,7 +97,7 @@ def save_contexts(contexts: SavedContexts) -> None:
         give_up(f"cannot write {file}: {(error.strerror or '').lower()}", code=UNUSABLE)
 
 
-@click.group(epilog=_EPILOG, short_help="Keep the nodes that commands call under names.")
+@click.group(epilog=_EPILOG, short_help="Save connections under names.")
 def context() -> None:
     """Keep addresses, tenants and tokens of nodes under names, for all commands that call a node."""
 

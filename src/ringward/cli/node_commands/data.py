@@ -92,7 +92,7 @@ def write(
 
 @data.command(cls=ClientCommand, short_help="Print relationships and attributes.")
 @click.argument("patterns", nargs=-1, type=_PATTERN, metavar="[PATTERN]...")
-@click.option("--at", "snap_token", default="", metavar="TOKEN", help="Read at least as new a state as of this token.")
+@click.option("--at", "snap_token", default="", metavar="TOKEN", help="Read the state of this snap token.")
 @output_option
 def read(node: NodeClient, patterns: Sequence[DataPattern], snap_token: str, output: str) -> None:
     """Print the relationships and attributes that match a pattern, or all of them.

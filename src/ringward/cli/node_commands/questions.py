@@ -94,7 +94,7 @@ def context_of(added: Sequence[Stored], data: dict[str, Any]) -> Context:
 def _question_options(command: _F) -> _F:
     """The options that checks and lookups share."""
     version = click.option("--schema-version", default="", metavar="VERSION", help="Else the latest.")
-    at = click.option("--at", "snap_token", default="", metavar="TOKEN", help="Answer from this state or a newer one.")
+    at = click.option("--at", "snap_token", default="", metavar="TOKEN", help="Answer at the state of this snap token.")
     return context_options(version(at(output_option(command))))
 
 

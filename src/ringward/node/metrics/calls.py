@@ -42,7 +42,7 @@ def declare_admission(metrics: Metrics, admission: AdmissionControl) -> None:
     """Metrics of admission control: rejected calls and calls in progress."""
     metrics.counters(
         "ringward_requests_refused_total",
-        "Calls turned away before they were read.",
+        "Calls refused before they were read.",
         ("reason",),
         lambda: {
             ("unauthenticated",): admission.unauthenticated,
@@ -60,7 +60,7 @@ def declare_admission(metrics: Metrics, admission: AdmissionControl) -> None:
     )
     metrics.gauge(
         "ringward_rate_limit_calls_per_second",
-        "What the rate limit of this node allows; 0 for no limit.",
+        "The rate limit of this node; 0 for no limit.",
         lambda: max(0, admission.bucket.per_s),
     )
     places = {("calls",): admission.calls, ("streams",): admission.streams}
@@ -72,7 +72,7 @@ def declare_admission(metrics: Metrics, admission: AdmissionControl) -> None:
     )
     metrics.gauges(
         "ringward_concurrency_limit",
-        "How many may be in progress; 0 for no limit.",
+        "The limit of calls and streams in progress; 0 for no limit.",
         ("kind",),
         lambda: {kind: max(0, some.most) for kind, some in places.items()},
     )
@@ -83,7 +83,7 @@ def declare_admission(metrics: Metrics, admission: AdmissionControl) -> None:
 def _declare_cluster_limit(metrics: Metrics, limit: ClusterLimit) -> None:
     metrics.gauge(
         "ringward_cluster_rate_limit_kept",
-        "1 if the nodes keep the rate limit together, 0 while its Redis is away.",
+        "1 while the rate limit is shared through Redis, 0 while Redis is unreachable.",
         lambda: not limit.is_away,
     )
 
@@ -129,35 +129,35 @@ def _declare_cache(metrics: Metrics, answering: CheckStack) -> None:
         missed = counts.asked - counts.given - counts.closed
         return {("hit",): counts.given, ("closed",): counts.closed, ("miss",): missed}
 
-    metrics.counters(
-        "ringward_cache_lookups_total", "How often the cache was asked, by what it had.", ("result",), lookups
-    )
-    metrics.counter(
-        "ringward_cache_evictions_total", "Answers that made room for others.", lambda: cache.counts.evicted
-    )
-    metrics.gauge("ringward_cache_entries", "Answers held.", lambda: cache.counts.answers)
-    metrics.gauge("ringward_cache_sub_checks", "Answers to sub-checks held.", lambda: cache.counts.sub_checks)
+    metrics.counters("ringward_cache_lookups_total", "Lookups of checks in the cache, by result.", ("result",), lookups)
+    metrics.counter("ringward_cache_evictions_total", "Answers evicted from the cache.", lambda: cache.counts.evicted)
+    metrics.gauge("ringward_cache_entries", "Answers in the cache.", lambda: cache.counts.answers)
+    metrics.gauge("ringward_cache_sub_checks", "Answers to sub-checks in the cache.", lambda: cache.counts.sub_checks)
     metrics.counters(
         "ringward_sub_check_lookups_total",
-        "How often an evaluation looked for the answer to a sub-check, by what the cache had.",
+        "Lookups of sub-checks in the cache, by result.",
         ("result",),
         lambda: {("hit",): cache.counts.sub_checks_given, ("miss",): cache.counts.sub_checks_missed},
     )
-    metrics.gauge("ringward_cache_bytes", "Memory the answers take, about.", lambda: cache.counts.size_bytes)
-    metrics.gauge("ringward_cache_limit_entries", "The most answers held.", lambda: cache.max_entries)
-    metrics.gauge("ringward_cache_limit_bytes", "The most memory answers may take.", lambda: cache.max_bytes)
+    metrics.gauge("ringward_cache_bytes", "Estimated memory of the cache.", lambda: cache.counts.size_bytes)
+    metrics.gauge(
+        "ringward_cache_limit_entries", "The maximum number of answers in the cache.", lambda: cache.max_entries
+    )
+    metrics.gauge("ringward_cache_limit_bytes", "The memory budget of the cache.", lambda: cache.max_bytes)
 
 
 def _declare_sharing(metrics: Metrics, answering: CheckStack) -> None:
     flights, heads, catalog = answering.single_flight.flights, answering.resolver, answering.catalog
-    metrics.counter("ringward_flights_total", "Questions looked into on their own.", lambda: flights.flown)
-    metrics.counter("ringward_flights_joined_total", "Questions that waited for an equal one.", lambda: flights.joined)
+    metrics.counter("ringward_flights_total", "Single-flight evaluations started.", lambda: flights.flown)
+    metrics.counter(
+        "ringward_flights_joined_total", "Checks that joined an evaluation in progress.", lambda: flights.joined
+    )
     metrics.counter("ringward_sub_checks_joined_total", "Always 0; kept for existing dashboards.", lambda: 0)
-    metrics.gauge("ringward_flights_in_progress", "Questions being looked into.", lambda: len(flights))
+    metrics.gauge("ringward_flights_in_progress", "Single-flight evaluations in progress.", lambda: len(flights))
     metrics.counter("ringward_head_requests_total", "Requests that needed the newest snapshot.", lambda: heads.requests)
     metrics.counters(
         "ringward_stale_head_requests_total",
-        "Those of them answered at a snapshot known before, by why that was accepted.",
+        "Requests answered at an older snapshot, by reason.",
         ("reason",),
         lambda: {("allowed",): heads.reused, ("outage",): heads.reused_in_outage},
     )

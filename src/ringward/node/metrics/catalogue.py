@@ -76,11 +76,11 @@ def _lines_lost() -> int:
 def declare_watching(metrics: Metrics, tails: Tails[Any]) -> None:
     """Streams of changes."""
     metrics.gauge("ringward_watchers", "Streams that follow changes.", lambda: tails.followers)
-    metrics.gauge("ringward_watch_tails", "Tenants somebody follows.", lambda: len(tails))
-    metrics.counter("ringward_watch_commits_total", "Commits read for those who follow.", lambda: tails.commits)
+    metrics.gauge("ringward_watch_tails", "Tenants that are being watched.", lambda: len(tails))
+    metrics.counter("ringward_watch_commits_total", "Commits read for watchers.", lambda: tails.commits)
     metrics.gauge(
         "ringward_watch_tail_lag_seconds",
-        "For how long the tail that is furthest behind has known of commits it has not read.",
+        "The longest time for which a watched tenant has had unread commits.",
         lambda: tails.lag_s,
     )
 
@@ -89,12 +89,12 @@ def declare_health(metrics: Metrics, health: Health) -> None:
     """How it stands with the node."""
     metrics.gauge(
         "ringward_ready",
-        "1 if the node was ready when last somebody looked.",
+        "1 if the node was ready at its last health check.",
         lambda: health.last_seen.is_ready,
     )
     metrics.gauges(
         "ringward_standing",
-        "1 for how it stands with the node, 0 for the others.",
+        "1 for the present state of the node, 0 for the others.",
         ("standing",),
         lambda: {(standing.name.lower(),): health.last_seen is standing for standing in NodeStatus},
     )
@@ -107,17 +107,15 @@ def declare_health(metrics: Metrics, health: Health) -> None:
 
 def declare_loop(metrics: Metrics, lags_s: Histogram) -> None:
     """The event loop."""
-    metrics.histogram(
-        "ringward_event_loop_lag_seconds", "How much later than planned the node got a turn.", lambda: lags_s
-    )
-    metrics.gauge("ringward_event_loop_tasks", "Tasks there are.", lambda: len(asyncio.all_tasks()))
+    metrics.histogram("ringward_event_loop_lag_seconds", "Delay of the event loop.", lambda: lags_s)
+    metrics.gauge("ringward_event_loop_tasks", "Tasks of the event loop.", lambda: len(asyncio.all_tasks()))
 
 
 def declare_build(metrics: Metrics, *, version: str, transport: str, zone: str) -> None:
     """What runs, and where."""
     metrics.gauges(
         "ringward_build_info",
-        "1; what runs, and where.",
+        "Always 1; the labels name the version, the transport and the zone.",
         ("version", "transport", "zone"),
         lambda: {(version, transport, zone): 1},
     )
@@ -128,13 +126,13 @@ def declare_listeners(metrics: Metrics, host: GrpcHost, tls: Mapping[str, Listen
     metrics.gauge("ringward_grpc_connections", "Connections of gRPC clients.", lambda: host.connections)
     metrics.counters(
         "ringward_grpc_refused_total",
-        "Connections and calls of gRPC refused before any handler heard of them.",
+        "Connections and calls that the gRPC transport refused.",
         ("reason",),
         lambda: {(reason,): count for reason, count in host.refused.items()},
     )
     metrics.gauges(
         "ringward_certificate_expiry_timestamp_seconds",
-        "Until when certificates are valid, in Unix time.",
+        "When the certificate expires, in Unix time.",
         ("listener",),
         lambda: {(name,): some.expires.timestamp() for name, some in tls.items()},
     )
@@ -151,13 +149,13 @@ def declare_telemetry(metrics: Metrics, export_queues: ExportQueues, lines_lost:
 
     metrics.counters(
         "ringward_telemetry_items_total",
-        "Spans, events and states that left for a collector.",
+        "Telemetry items and decisions that were sent or lost.",
         ("signal", "outcome"),
         items,
     )
     metrics.gauges(
         "ringward_telemetry_items_waiting",
-        "Those that wait to be sent.",
+        "Telemetry items and decisions that wait to be sent.",
         ("signal",),
         lambda: {(signal,): queue.counts.waiting + queue.counts.sending for signal, queue in export_queues.items()},
     )

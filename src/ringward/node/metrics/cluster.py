@@ -23,15 +23,15 @@ def _declare_routing(metrics: Metrics, cluster: Cluster) -> None:
         counts = cluster.checks.counts
         return {("own",): counts.owned, ("near",): counts.near, ("passed_on",): counts.passed_on}
 
-    metrics.counters("ringward_checks_routed_total", "Checks of clients, by where they went.", ("route",), routed)
+    metrics.counters("ringward_checks_routed_total", "Checks of clients, by route.", ("route",), routed)
     metrics.counter(
         "ringward_checks_fallen_back_total",
-        "Checks answered here since their owner gave no answer.",
+        "Checks answered locally because their owner did not answer.",
         lambda: cluster.checks.counts.unanswered,
     )
     metrics.counters(
         "ringward_warm_up_answers_total",
-        "Answers taken over from others when joining, and given to others.",
+        "Cached answers received from peers when joining, and sent to joining peers.",
         ("direction",),
         lambda: {("taken",): cluster.warm_up.taken, ("given",): cluster.warm_up.given},
     )
@@ -40,7 +40,7 @@ def _declare_routing(metrics: Metrics, cluster: Cluster) -> None:
 def _declare_membership(metrics: Metrics, cluster: Cluster) -> None:
     member_tracker = cluster.member_tracker
     metrics.gauge(
-        "ringward_ring_members", "Nodes that share the keys with this one, and it.", lambda: len(member_tracker.ring)
+        "ringward_ring_members", "Nodes in this node's ring, including itself.", lambda: len(member_tracker.ring)
     )
     metrics.gauge(
         "ringward_ring_own_share_ratio", "The part of the keys this node owns.", lambda: cluster.own_share_ratio
@@ -53,21 +53,23 @@ def _declare_membership(metrics: Metrics, cluster: Cluster) -> None:
     )
     metrics.counters(
         "ringward_membership_changes_total",
-        "Members that came and went.",
+        "Members that joined or left.",
         ("change",),
         lambda: {("joined",): member_tracker.counts.joined, ("left",): member_tracker.counts.left},
     )
     metrics.counter(
         "ringward_membership_engine_losses_total",
-        "How often the membership engine was lost.",
+        "Lost connections to the membership backend.",
         lambda: member_tracker.counts.engine_losses,
     )
     metrics.gauge(
         "ringward_membership_engine_connected",
-        "1 while the membership engine is heard.",
+        "1 while the membership backend is reachable.",
         lambda: member_tracker.is_engine_connected,
     )
-    metrics.gauge("ringward_membership_refused", "Nodes that are kept out.", lambda: len(member_tracker.refused))
+    metrics.gauge(
+        "ringward_membership_refused", "Nodes that are refused as members.", lambda: len(member_tracker.refused)
+    )
 
 
 def _declare_peers(metrics: Metrics, cluster: Cluster) -> None:
@@ -83,30 +85,33 @@ def _declare_peers(metrics: Metrics, cluster: Cluster) -> None:
         }
         return {(peer, outcome): count for peer, found in outcomes.items() for outcome, count in found.items()}
 
-    metrics.counters("ringward_peer_asks_total", "Checks asked of a peer.", ("peer", "outcome"), asks)
+    metrics.counters("ringward_peer_asks_total", "Checks forwarded to a peer.", ("peer", "outcome"), asks)
     metrics.histograms(
         "ringward_peer_ask_duration_seconds",
-        "From asking a peer to its answer, or until it was waited for no longer.",
+        "Time from forwarding to the answer or the timeout.",
         ("peer",),
         lambda: {(address,): durations_s for address, durations_s in peers.durations_s.items()},
     )
     metrics.gauges(
-        "ringward_peer_asks_in_flight", "Asked, not answered yet.", ("peer",), of_each(lambda peer: peer.in_flight)
+        "ringward_peer_asks_in_flight",
+        "Forwarded checks that are not answered yet.",
+        ("peer",),
+        of_each(lambda peer: peer.in_flight),
     )
     metrics.gauges(
         "ringward_peer_connected",
-        "1 if the stream to the peer stands.",
+        "1 while the stream to the peer is connected.",
         ("peer",),
         of_each(lambda peer: peer.is_connected),
     )
     metrics.gauges(
         "ringward_peer_breaker_open",
-        "1 while the peer is not asked.",
+        "1 while the circuit breaker of the peer is open.",
         ("peer",),
         of_each(lambda peer: peer.breaker is BreakerState.OPEN),
     )
     metrics.counter(
         "ringward_peer_answered_total",
-        "Asks of other nodes this one has answered.",
+        "Forwarded checks that this node answered.",
         lambda: cluster.counts().answered_for_peers,
     )

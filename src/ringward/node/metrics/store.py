@@ -20,7 +20,7 @@ def declare_store(metrics: Metrics, health: Health) -> None:
     """What any store tells."""
     metrics.gauge(
         "ringward_store_ping_seconds",
-        "How long the store took to answer when last it was asked whether it works.",
+        "Duration of the last health check of the store.",
         lambda: health.ping_s,
     )
 
@@ -33,16 +33,18 @@ def declare_collection(metrics: Metrics, counts: CollectionCounts) -> None:
         ("outcome",),
         lambda: {("completed",): counts.completed, ("failed",): counts.failed},
     )
-    metrics.counter("ringward_garbage_collection_seconds_total", "Time they took.", lambda: counts.taken_s)
+    metrics.counter(
+        "ringward_garbage_collection_seconds_total", "Time spent in garbage collection.", lambda: counts.taken_s
+    )
     metrics.counters(
         "ringward_garbage_collection_rows_total",
-        "Rows they removed.",
+        "Rows removed by garbage collection.",
         ("kind",),
         lambda: {("tuples",): counts.tuples, ("attributes",): counts.attributes},
     )
     metrics.gauge(
         "ringward_garbage_collection_last_success_timestamp_seconds",
-        "When the last one ended well, in Unix time; the start of the node if none has.",
+        "When garbage collection last succeeded, in Unix time; the start of the node if it has not.",
         lambda: counts.succeeded_at_s,
     )
 
@@ -55,7 +57,7 @@ def declare_postgres(metrics: Metrics, store: PostgresStorage, lag_s: ReadLatest
         lambda: store.counts.head_reads,
     )
     metrics.counter(
-        "ringward_head_read_seconds_total", "How long those statements took.", lambda: store.counts.head_reads_s
+        "ringward_head_read_seconds_total", "Time spent reading the newest snapshot.", lambda: store.counts.head_reads_s
     )
     _declare_pools(metrics, store)
     if "reader" in store.counts.pools:
@@ -95,6 +97,6 @@ def _declare_replica(metrics: Metrics, store: PostgresStorage, lag_s: ReadLatest
     metrics.counters("ringward_replica_reads_total", "Statements tried on the replica.", ("outcome",), reads)
     metrics.gauge(
         "ringward_replica_lag_seconds",
-        "Age of the oldest state clients may ask for that the replica does not show yet.",
+        "Age of the oldest snapshot that the replica does not show yet.",
         lag_s,
     )
