@@ -82,7 +82,7 @@ async def test_why_shows_the_path_the_schema_lines_and_the_changes(show, page):
     await expect(card(page, "What would change")).to_contain_text("Remove user:ana as blocked on document:budget")
     await expect(page.get_by_label("Causes")).to_contain_text("Blocked: user:ana is blocked on document:budget")
     await show(f"{WHY}intern")
-    await expect(page.locator(".edge.missing text")).to_have_text(["viewer (removed)"])
+    await expect(page.locator(".edge.missing text")).to_have_text(["member (removed)"])
     await expect(page.get_by_label("Causes")).to_contain_text(re.compile("^Removed from .*The internship has ended"))
 
 
@@ -124,7 +124,7 @@ async def test_access_of_everyone_lists_the_exceptions(show, page):
     await expect(page.get_by_text("Every user has this permission, except")).to_be_visible()
     saved = await downloaded(page, "Download CSV")
     assert [(row["subject"], row["access"]) for row in saved] == [("user:*", "allowed"), ("user:troll", "denied")]
-    await expect(rows(page).first).to_contain_text(re.compile("every user is viewer.*admin"))
+    await expect(rows(page).first).to_contain_text(re.compile("^every userviewer.*admin"))
     everyone, _ = await downloaded(page, "CSV with paths")
     assert (everyone["through"], everyone["granted_by"]) == ("doc:open#viewer@user:*", "admin")
 

@@ -121,6 +121,9 @@ function AccessList({ query }: { query: AccessQuery }) {
           </>
         )}
       </Await>
+      {!query.data && String(loaded.error).includes("context.data") && (
+        <p class="banner">A rule of this permission needs context data. Enter it above, as a JSON object.</p>
+      )}
       <Pager pages={pages} next={loaded.value?.next} />
     </Card>
   );

@@ -61,8 +61,11 @@ export function Prose({ text }: { text: string }) {
   );
 }
 
+/** If `type:*` itself is asked about, it may be an ordinary id. */
+const isWildcard = (subject: Ref, asked: string) => subject.id === "*" && entityText(subject) !== asked;
+
 export function Subject({ subject }: { subject: Ref }) {
-  if (subject.id === "*") return <>every {subject.type}</>;
+  if (isWildcard(subject, useContext(Named).subject)) return <>every {subject.type}</>;
   return (
     <>
       <Name text={entityText(subject)} />
@@ -119,7 +122,7 @@ export function Writer({ fact: { contextual, author, rescheduled } }: { fact: Ev
 
 /** A path on one line, without its two ends: "member of group:sales › editor of folder:plans › parent". */
 export function PathLine({ facts }: { facts: Fact[] }) {
-  const { entity } = useContext(Named);
+  const { subject, entity } = useContext(Named);
   return (
     <>
       {facts.map((fact, index) => {
@@ -128,7 +131,7 @@ export function PathLine({ facts }: { facts: Fact[] }) {
         return (
           <span key={factText(fact)}>
             {index > 0 && <Muted> › </Muted>}
-            {tuple?.subject.id === "*" && `every ${tuple.subject.type} is `}
+            {tuple && isWildcard(tuple.subject, subject) && `every ${tuple.subject.type} is `}
             {tuple?.relation ?? `${attribute?.attribute} = ${JSON.stringify(attribute?.value.data)}`}
             {owner && entityText(owner) !== entity && (
               <>

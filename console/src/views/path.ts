@@ -73,7 +73,7 @@ export function pathOf({ can, tree, evidence, changes, events }: Explanation, su
   }
   for (const fact of evidence) add(fact, can === ALLOWED ? "good" : "plain");
   const absent = can === ALLOWED ? [] : events.filter(({ kind }) => ABSENCES[kind]);
-  for (const event of absent) add(event, "missing", ABSENCES[event.kind]);
+  for (const event of absent.toReversed()) add(event, "missing", ABSENCES[event.kind]);
   for (const fact of restored) add(fact, "plain");
   if (!absent.length) for (const change of changes[0]?.changes ?? []) if (change.add) add(change, "missing");
   const everyone = `${subject.type}:*`;

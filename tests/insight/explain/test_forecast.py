@@ -110,3 +110,10 @@ async def test_forecast_is_incomplete_at_a_limit(monkeypatch, limit, value, unti
     rows = {OWNER: (None, 10), PARENT: (10, None), VIEWER: (), MEMBER: (), BLOCKED: (20, None)}
     found, events = await forecast_for(rows)
     assert (found, events) == (Forecast(until, is_complete=False), [])
+
+
+async def test_ends_that_cannot_matter_are_not_evaluated(monkeypatch):
+    monkeypatch.setattr(forecast, "MAX_TIMES", 1)
+    rows = {PARENT: (), **{f"folder:work#viewer@group:g{number}#member": (None, number) for number in range(1, 9)}}
+    assert await forecast_for(rows, Verdict.DENIED) == (Forecast(), [])
+    assert await forecast_for({**rows, VIEWER: (), MEMBER: ()}) == (Forecast(), [])

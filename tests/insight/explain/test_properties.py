@@ -13,8 +13,8 @@ from ringward.insight.explain.causes import causes_of
 from ringward.insight.explain.changes import candidate_changes
 from ringward.insight.explain.dependents import place_of
 from ringward.insight.explain.evaluation import Evaluation
-from ringward.insight.explain.explain import explain
-from ringward.insight.explain.explanation import ExplainRequest, Paths
+from ringward.insight.explain.explain import explain, with_other_paths
+from ringward.insight.explain.explanation import ExplainRequest, FactChange, Paths
 from ringward.insight.explain.members import MemberOf, Members
 from ringward.model.attributes import Attribute
 from ringward.model.check import CheckRequest, Question, Verdict
@@ -117,6 +117,22 @@ def test_what_a_denial_names_as_missing_is_missing(runner, case):
         for missing in (*causes.relations, *causes.attributes, *causes.unread):
             assert _naive(case, Question(*missing, question.subject), case.tuples, case.attributes) == DENIED
         assert not {(row.entity, row.relation) for row in (*admitted, *case.context.tuples)} & set(causes.links)
+
+
+@settings(max_examples=100, deadline=None)
+@given(case=cases())
+def test_other_paths_are_those_that_survive_a_removal(runner, case):
+    for question in case.questions:
+        if _naive(case, question, case.tuples, case.attributes) != ALLOWED:
+            continue
+        request = ExplainRequest(CheckRequest("t1", (question,), DEEP, context=case.context))
+        reader = MemoryReader(case.tuples, case.attributes)
+        evaluation = Evaluation(reader, Plan(_compiled(case.schema)), Snapshot.at_commit(1), request.check)
+        found = runner.run(with_other_paths(evaluation, runner.run(_explained(case, request))))
+        for one in found.witness:
+            without = _naive(case, question, *_changed(case, [FactChange(adds=False, fact=one.fact)]))
+            assert one.is_redundant == (without == ALLOWED and not one.is_contextual)
+        assert found.has_other_paths in (None, any(one.is_redundant for one in found.witness))
 
 
 def _denied(case):

@@ -8,17 +8,17 @@ import grpc
 import pytest
 
 from ringward.insight.explain.provenance import evidence_of
-from ringward.model.history import Author
+from ringward.model.history import CHANGE_REASON, Author
 from ringward.model.periods import ALWAYS
 from ringward.model.tuples import RelationTuple
 from ringward.node.node import open_node
 from ringward.node.settings import DatabaseEngine, DatabaseSettings, NodeSettings
+from ringward.proto.base.v1.service_pb2 import DataDeleteRequest
 from ringward.proto.ringward.v1 import insight_pb2 as pb
 from ringward.storage.postgres.settings import PostgresSettings
 from ringward.storage.sqlite import SqliteStorage
-from tests.api.insight_calls import client_of, explain
 from tests.integration.timed.grants import ANN, BAN, SCHEMA, apply, changeset, timed
-from tests.support.client import tuple_message
+from tests.support.client import Client, tuple_message
 from tests.support.database_clock import START
 
 VIEW, MEMBER, GROUP = "doc:1#view@user:ann", "group:a#member@user:ann", "doc:1#viewer@group:a#member"
@@ -33,8 +33,20 @@ async def because(clock, monkeypatch):
     monkeypatch.setattr(SqliteStorage, "open", partial(SqliteStorage.open, clock=clock))
     settings = NodeSettings(host="127.0.0.1", grpc_port=0, database=database, grace_s=0.1)
     async with open_node(settings) as node, grpc.aio.insecure_channel(node.grpc_address) as channel:
-        await client_of(channel).write_schema(SCHEMA.replace("viewer @user", "viewer @user @user:*"))
-        yield lambda reason="": client_of(channel, reason=reason)
+        await Client(channel).write_schema(SCHEMA.replace("viewer @user", "viewer @user @user:*"))
+        yield partial(client_of, channel)
+
+
+def client_of(channel, reason=""):
+    client = Client(channel)
+    client._metadata += ((CHANGE_REASON, reason),)
+    return client
+
+
+async def explain(client, question, without=()):
+    row = tuple_message(question)
+    asked = {"entity": row.entity, "permission": row.relation, "subject": row.subject, "without": without}
+    return await client.call("Insight.Explain", pb.ExplainRequest(tenant_id="t1", metadata={"depth": 20}, **asked))
 
 
 def events(explained):
@@ -141,3 +153,13 @@ async def test_unknown_id_is_named_with_its_near_match(because):
     explained = await explain(because(), "doc:1#view@user:Ann")
     assert [(one.entity.id, one.similar_ids) for one in explained.unknown_ids] == [("Ann", ["ann"])]
     assert " Unknown: user:Ann occurs in no relationship or attribute; did you mean user:ann?\n" in explained.text
+
+
+async def test_cancelled_start_is_told_from_a_revocation(because, clock):
+    await apply(because("hired"), timed(ANN, 100))
+    clock.set(5)
+    where = {"entity": {"type": "doc", "ids": ["1"]}}
+    await because("withdrew").call(
+        "Data.Delete", DataDeleteRequest(tenant_id="t1", tuple_filter=where, attribute_filter={})
+    )
+    assert events(await explain(because(), VIEW)) == [(pb.EVENT_KIND_CANCELLED, tuple_message(ANN), 5, "withdrew")]

@@ -2,19 +2,24 @@
 
 An answer depends only on what its evaluation read, so it holds until the next start or end among those relationships.
 The check is evaluated again as of that time, and so on until the answer differs or no start or end is left.
+
+A relation that stands behind no ``not`` can only add access. So its ends cannot change a denial, and its starts cannot
+change an allowed check; nor can its ends, if the check is allowed without them.
 """
 
 from __future__ import annotations
 
 from collections import defaultdict
-from collections.abc import Collection, Iterator, Mapping, Sequence
+from collections.abc import Collection, Iterator, Mapping, Sequence, Set
 from contextlib import suppress
 from dataclasses import dataclass, field
 from typing import Protocol
 
+from ringward.engine.overlay import overlay_of
 from ringward.engine.plan import Plan
 from ringward.insight.explain.evaluation import Evaluation
 from ringward.insight.explain.explanation import Event, EventKind, ExplainRequest, Forecast
+from ringward.insight.explain.witness import exclusions_of
 from ringward.model.check import Verdict
 from ringward.model.errors import LimitExceeded
 from ringward.model.periods import Period, Relationship, time_at
@@ -51,16 +56,31 @@ async def forecast_of(
     time = snapshot.time
     with suppress(LimitExceeded):
         for _ in range(MAX_TIMES):
-            outcome, periods = await timeline.evaluate(time)
+            outcome, rows = await timeline.evaluate(time)
             if outcome is None:
                 break
             if outcome is not verdict:
                 return Forecast(time_at(time)), await _deciding_events(timeline, time, outcome)
-            later = [bound for period in periods for bound in period if bound is not None and bound > time]
+            later = await _next_times(timeline, time, verdict, rows)
             if not later:
                 return Forecast(), ()
             time = min(later)
     return Forecast(time_at(time) if time > snapshot.time else None, is_complete=False), ()
+
+
+async def _next_times(timeline: _Timeline, time: int, verdict: Verdict, rows: Set[RelationTuple]) -> Sequence[int]:
+    """Return the later starts and ends that may change a verdict. rows: the timed relationships that it read."""
+    periods = timeline.periods
+    ending = {row for row in rows if timeline.only_grants(row) and periods[row].ends_at and periods[row].holds_at(time)}
+    if verdict is Verdict.ALLOWED and ending:
+        outcome, others = await timeline.evaluate(time, inverted=ending)
+        if outcome is verdict:
+            rows = others - ending
+    bounds: list[int | None] = []
+    for row in rows:
+        start, end = periods[row]
+        bounds += [end if verdict is Verdict.ALLOWED else start] if timeline.only_grants(row) else [start, end]
+    return [bound for bound in bounds if bound is not None and bound > time]
 
 
 async def _deciding_events(timeline: _Timeline, time: int, verdict: Verdict) -> Sequence[Event]:
@@ -103,11 +123,18 @@ class _Timeline:
         self._pending: dict[EntityRef, list[RelationTuple]] = {}
         self._pending_count = 0
         self._work = 0
+        question = request.question
+        self._excluding = exclusions_of(plan.schema, (question.entity.type, question.permission)).members
+        self._fits_schema = overlay_of(request.check.context, plan.schema).fits_schema
+
+    def only_grants(self, row: RelationTuple) -> bool:
+        """Whether the schema shows that a relationship cannot count against the check."""
+        return self._fits_schema and (row.entity_type, row.relation) not in self._excluding
 
     async def evaluate(
         self, time: int, inverted: Collection[RelationTuple] = ()
-    ) -> tuple[Verdict | None, Collection[Period]]:
-        """Return the verdict at a Unix time, None if it fails, and the periods that it may depend on.
+    ) -> tuple[Verdict | None, Set[RelationTuple]]:
+        """Return the verdict at a Unix time, None if it fails, and the timed relationships that it read.
 
         inverted: timed relationships that count as absent if they hold, and the reverse. Raises LimitExceeded.
         """
@@ -115,7 +142,7 @@ class _Timeline:
         reader, question = _ReaderAtTime(self, time, inverted), self._request.question
         evaluation = Evaluation(reader, self._plan, self._snapshot, self._request.check, self._request.without)
         outcome = (await evaluation.answer_about((question.entity, question.permission))).outcome
-        return outcome if isinstance(outcome, Verdict) else None, reader.periods
+        return outcome if isinstance(outcome, Verdict) else None, reader.timed
 
     async def read(self, reads: Sequence[EntityRead]) -> Sequence[tuple[Facts, Collection[RelationTuple]]]:
         """Return the stored facts of each read, and the timed relationships that it selects, pending ones included."""
@@ -166,12 +193,12 @@ class _Timeline:
 
 @dataclass(frozen=True, slots=True)
 class _ReaderAtTime:
-    """Shows the relationships that hold at a time. periods: of the timed ones that its reads selected."""
+    """Shows the relationships that hold at a time. timed: the timed ones that its reads selected."""
 
     timeline: _Timeline
     time: int
     inverted: Collection[RelationTuple]
-    periods: set[Period] = field(default_factory=set)
+    timed: set[RelationTuple] = field(default_factory=set)
 
     async def read(self, tenant: str, snapshot: Snapshot, reads: Sequence[EntityRead]) -> Sequence[Facts]:  # noqa: ARG002
         """As ``GraphReader.read``."""
@@ -180,7 +207,7 @@ class _ReaderAtTime:
 
     def _edited(self, read: EntityRead, facts: Facts, timed: Collection[RelationTuple]) -> Facts:
         periods = self.timeline.periods
-        self.periods.update(periods[row] for row in timed)
+        self.timed.update(timed)
         rows = {row for row in _rows_in(read, facts) if row not in timed}
         rows.update(row for row in timed if periods[row].holds_at(self.time) != (row in self.inverted))
         return Facts(

@@ -31,7 +31,7 @@ async def unknown_ids(
     known: entities that need no search.
     """
     tenant, context, question = request.check.tenant, request.check.context, request.question
-    known = known.union(*map(entities_in, (*context.tuples, *context.attributes)))
+    known = known.union(*map(entities_in, context.tuples), *map(entities_in, context.attributes))
     found = []
     for ref in dict.fromkeys((EntityRef(*question.subject[:2]), question.entity)):
         if ref in known or ref.id == WILDCARD or ref.id in (await _ids_from(store, tenant, snapshot, ref, 1)).ids:
