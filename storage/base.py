@@ -411,8 +411,8 @@ class HistoryStore(Protocol):
     async def remove(self, retention_s: float) -> int:
         """Remove the entries of all tenants that are older than so many seconds; return how many there were.
 
-        Kept are the deletions of tenants, and the writes of relationships and values that are still stored or pending.
-        Once these are deleted, their old entries may stay for another day, or for the retention if that is shorter.
+        Kept are the deletions of tenants, the entries of relationships that hold or are pending, and the writes of
+        stored values. Once these are deleted, their old entries may stay for a day, or for the retention if shorter.
         """
 
 

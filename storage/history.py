@@ -35,15 +35,16 @@ _SAME_VALUE = """stored.entity_type = history.entity_type AND stored.entity_id =
     AND stored.name = history.relation AND stored.value = history.value"""
 
 IS_REMOVABLE = f"""CASE
-    WHEN is_deletion THEN kind <> {ItemKind.TENANT:d}
     WHEN kind = {ItemKind.RELATIONSHIP:d}
         THEN NOT {_IS_STORED.format("tuples", _SAME_TUPLE)} AND NOT {_IS_STORED.format("schedule", _SAME_TUPLE)}
+    WHEN is_deletion THEN kind <> {ItemKind.TENANT:d}
     WHEN kind = {ItemKind.ATTRIBUTE:d} THEN NOT {_IS_STORED.format("attributes", _SAME_VALUE)}
     ELSE true
 END"""
 """SQL for the rows that the retention applies to.
 
-The writes of what is still stored say who granted it. A tenant's deletion must outlast its records in the decision log.
+The writes of what is still stored say who granted it, and a relationship's deletions tell its earlier grants apart. A
+tenant's deletion must outlast its records in the decision log.
 """
 
 _FULL_PASS_S = 86_400

@@ -1,6 +1,4 @@
 // The JSON forms of the API's messages, as far as the console reads them. 64-bit integers arrive as strings.
-export * from "./messages-explain";
-export * from "./messages-inspect";
 
 export const ALLOWED = "CHECK_RESULT_ALLOWED";
 export const DENIED = "CHECK_RESULT_DENIED";
@@ -61,4 +59,128 @@ export interface HistoryEntry extends Fact {
 
 export interface Paged {
   continuous_token: string;
+}
+
+export const SOME_PATHS = "OTHER_PATHS_SOME";
+
+export interface Evidence extends Fact {
+  contextual: boolean;
+  since: string | null;
+  since_or_earlier: boolean;
+  until: string | null;
+  author: Author | null;
+  rescheduled: HistoryEntry | null;
+  redundant: boolean;
+}
+
+export interface Event {
+  kind: string;
+  tuple: NonNullable<Fact["tuple"]>;
+  time: string;
+  author: Author | null;
+  until: string | null;
+}
+
+export interface Change extends Fact {
+  add: boolean;
+  replaces_start: string | null;
+  ends_at: string | null;
+}
+
+export interface UnknownId {
+  entity: Ref;
+  similar_ids: string[];
+}
+
+/** When the answer changes. until_unknown: it is only known to hold that long. */
+export interface Forecast {
+  until: string | null;
+  until_unknown: boolean;
+}
+
+export interface Step {
+  entity: Ref;
+  name: string;
+  can: string;
+  error: string;
+  excluded: boolean;
+  definition: string;
+  evidence: Evidence[];
+  values: { name: string; value: string }[];
+  steps: Step[];
+  left_out: number;
+}
+
+export interface Explanation extends Forecast {
+  can: string;
+  sentence: string;
+  evidence: Evidence[];
+  changes: { changes: Change[]; broad: boolean; summary: string[] }[];
+  obstacle: string;
+  tree: Step;
+  schema_version: string;
+  events: Event[];
+  other_paths: string;
+  unknown_ids: UnknownId[];
+}
+
+export interface Replayed {
+  can: string;
+  error: string;
+  sentence: string;
+}
+
+export interface EntityDefinition {
+  relations: Record<string, { relation_references: { type: string; relation: string }[] }>;
+  permissions: Record<string, unknown>;
+  attributes: Record<string, unknown>;
+}
+
+export interface SchemaVersion {
+  version: string;
+  schema: string;
+  created_at: string;
+}
+
+export interface Validation {
+  fault: { line: number; column: number; message: string; hint: string } | null;
+  warnings: string[];
+  orphans: OrphanedRows[];
+  truncated: boolean;
+}
+
+export interface OrphanedRows {
+  pattern: string;
+  count: number;
+  pending: number;
+  truncated: boolean;
+  examples: string[];
+}
+
+export interface NodeLoad {
+  health: string;
+  uptime_s: number;
+  bounds_s: number[];
+  calls: string[];
+  cache_lookups: string;
+  cache_hits: string;
+  tenants: { tenant_id: string; relationships: string; size_bytes: string; loading: boolean }[];
+  tenant_count: number;
+}
+
+export interface ClusterNode {
+  address: string;
+  zone: string;
+  release: string;
+  share: number;
+  state: string;
+  problem: string;
+  load: NodeLoad | null;
+}
+
+export interface ClusterState {
+  nodes: ClusterNode[];
+  distributed: boolean;
+  zonal: boolean;
+  decision_sink: string;
 }

@@ -156,6 +156,14 @@ async def test_retention_keeps_the_writes_of_what_is_still_stored(store):
     assert await store.history.remove(0) == 2
 
 
+async def test_retention_keeps_the_deletion_between_two_grants(store):
+    (row,) = tuples("doc:1#viewer@user:1")
+    for change in (Changeset([row]), Changeset(tuples_deleted=[row]), Changeset([row])):
+        await store.write("t", [change])
+    assert await store.history.remove(0) == 0
+    assert await changes(store) == [f"+{row}", f"-{row}", f"+{row}"]
+
+
 @pytest.mark.parametrize("reason", ["", "OPS-12", "a\x1e\x1eb", "ends with \x1e"])
 @pytest.mark.parametrize("bundle", ["", "onboard"])
 async def test_an_entry_names_its_bundle_apart_from_the_reason(store, reason, bundle):
