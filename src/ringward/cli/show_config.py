@@ -20,7 +20,9 @@ Examples:
 Takes the same options as `ringward serve`. Exit code 1 if no node could start with this configuration."""
 
 
-@click.command("config", cls=SettingsCommand, epilog=_EPILOG, short_help="Show the effective settings and their sources.")
+@click.command(
+    "config", cls=SettingsCommand, epilog=_EPILOG, short_help="Show the effective settings and their sources."
+)
 def show_config(config: Path | None, **given: Sequence[str]) -> None:
     """Show every setting, its value and who decided it; of secrets only the first and last character."""
     configuration = configuration_of(config, given)
