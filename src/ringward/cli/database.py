@@ -192,7 +192,7 @@ def datastore(
     database_uri: str | None,
     **given: int,
 ) -> None:
-    """Bring the server's counter of transactions and its sequences beyond what is stored; stop all nodes before.
+    """Bring the server's counter of transactions and its sequences beyond what is stored. No node may write.
 
     Up to ten million missing ids are used up, and the data stays as it is. If more are missing, the stored ids are
     lowered, which takes a user that owns the tables. Relationships and recent snap tokens are kept either way.

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 import logging
+import traceback
 from argparse import ArgumentParser, Namespace
 from collections.abc import Callable
 from typing import NoReturn
@@ -53,6 +54,9 @@ def run(delivery: Delivery, options: Namespace, *, out: Print, err: Print) -> in
         count, status = delivery.deliver(), delivery.status()
     except (CallFailed, InvalidDeclaration, TooManyDeletions) as error:
         err(str(error))
+        return 2
+    except Exception:  # such as of the application's database; Python's own exit code would mean "differs"
+        err(traceback.format_exc().rstrip())
         return 2
     for reason in status.refused.values():
         err(f"refused: {_printable(reason)}")
