@@ -15,7 +15,7 @@ from tests.support.programs import ROOT
 pytestmark = [pytest.mark.extended, pytest.mark.timeout(900)]  # downloads and builds
 
 
-@pytest.fixture(scope="module")
+@pytest.fixture
 def released(tmp_path_factory):
     """The folder with the packages of a release."""
     repository = committed_copy(tmp_path_factory.mktemp("source") / "ringward")
@@ -25,7 +25,7 @@ def released(tmp_path_factory):
     return folder
 
 
-@pytest.fixture(scope="module")
+@pytest.fixture
 def released_programs(released, tmp_path_factory):
     """A PATH with the released client in one new environment, and the released server in another."""
     folder = tmp_path_factory.mktemp("installed")
@@ -35,11 +35,12 @@ def released_programs(released, tmp_path_factory):
     wanted = {"client": [f"{client}[fastapi]", "sqlmodel", "uvicorn"], "server": [str(server)]}
     for name, packages in wanted.items():
         run(sys.executable, "-m", "venv", "--without-pip", str(folder / name))
-        pip("--python", str(folder / name), "install", "--constraint", str(folder / "pins.txt"), *packages)
+        pip("--python", str(folder / name), "install", "--no-compile", "-c", str(folder / "pins.txt"), *packages)
     return os.pathsep.join([*(str(folder / name / "bin") for name in wanted), os.defpath])
 
 
-def test_a_release_has_a_wheel_for_all_pythons_and_sources_and_the_client(released):
+def test_the_packages_of_a_release_run_the_tutorials(released, released_programs, tmp_path_factory):
+    """One test, so that parallel workers don't each build the packages."""
     version = installed_version()
     wheel, *others = sorted(path.name for path in released.iterdir())
     assert re.fullmatch(rf"ringward-{version}-cp311-abi3-(manylinux|macosx)[\w.]+\.whl", wheel)
@@ -48,12 +49,9 @@ def test_a_release_has_a_wheel_for_all_pythons_and_sources_and_the_client(releas
         f"ringward_client-{version}-py3-none-any.whl",
         f"ringward_client-{version}.tar.gz",
     ]
-
-
-@pytest.mark.parametrize("page", ["tutorial.md", "tutorial-python.md"])
-def test_the_released_wheels_run_the_tutorial(released_programs, page, tmp_path):
     variables = {"PATH": released_programs, "PYTHONPATH": "", "RINGWARD_GRPC_TRANSPORT": "native"}
-    with Session(tmp_path, variables) as session:
-        session.do(Command("ringward version", f"v{installed_version()}"))
-        for step in steps_of((ROOT / "docs" / page).read_text("utf-8")):
-            session.do(step)
+    for page in ("tutorial.md", "tutorial-python.md"):
+        with Session(tmp_path_factory.mktemp("page"), variables) as session:
+            session.do(Command("ringward version", f"v{version}"))
+            for step in steps_of((ROOT / "docs" / page).read_text("utf-8")):
+                session.do(step)
