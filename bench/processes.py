@@ -13,11 +13,11 @@ import threading
 import time
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
-from importlib.metadata import version
 from itertools import islice
 from pathlib import Path
 
 from ringward.bench.results import ProcessUse
+from ringward.version import installed_version
 
 _PORTS = range(12_000, 32_000)  # below the default ephemeral ranges of Linux and macOS
 _BLOCK_SIZE = 50
@@ -28,7 +28,7 @@ _ROOT = Path(__file__).resolve().parents[1]
 
 def machine() -> str:
     """Version, processor, cores and Python, on one line. In a checkout the version is the commit."""
-    name = f"version {version('ringward')}"
+    name = f"version {installed_version()}"
     if (_ROOT / ".git").exists():
         command = ["git", "-C", str(_ROOT), "describe", "--always", "--dirty", "--abbrev=10"]
         found = subprocess.run(command, capture_output=True, text=True, check=False)  # noqa: S603 - a fixed command

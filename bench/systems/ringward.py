@@ -8,7 +8,6 @@ import time
 from collections.abc import AsyncIterator, Mapping
 from contextlib import AsyncExitStack, asynccontextmanager
 from dataclasses import dataclass, replace
-from importlib.metadata import version
 from pathlib import Path
 from typing import Literal
 
@@ -27,6 +26,7 @@ from ringward.bench.systems.system import (
     run_program,
     run_server,
 )
+from ringward.version import installed_version
 
 _CLUSTER_KEY = "the key of a benchmark"
 _CLUSTER_START_S = 60.0
@@ -123,7 +123,7 @@ class RingwardSystem:
                 measures["start to ready, s"] = time.monotonic() - began_s
                 measures["memory when idle, MB"] = resident_bytes(family(processes["server"])) / 1e6
             yield RunningSystem(
-                version("ringward"), self._note(), load, processes, measures, metrics, features, restart
+                installed_version(), self._note(), load, processes, measures, metrics, features, restart
             )
 
     async def _features(self, folder: Path) -> frozenset[Feature]:

@@ -42,7 +42,8 @@ from authzed.api import v1  # noqa: E402
 
 KEY = "the-key-of-a-benchmark"
 
-_QUANTIZATION_S = 5.5  # its default interval, and the tenth by which it spreads the change to a new revision
+_QUANTIZATION_S = 30  # each new revision empties its cache, by default every 5 s
+_MAX_STALENESS_S = _QUANTIZATION_S * 1.1  # it spreads the change to a new revision over a tenth of the interval
 _PERMISSIONS = "/authzed.api.v1.PermissionsService/"
 _HAS = v1.CheckPermissionResponse.PERMISSIONSHIP_HAS_PERMISSION
 _HAS_NOT = v1.CheckPermissionResponse.PERMISSIONSHIP_NO_PERMISSION
@@ -52,18 +53,19 @@ _SIGNS = {Operator.UNION: "+", Operator.INTERSECTION: "&", Operator.EXCLUSION: "
 def spicedb(where: Path | str, key: str = "", *, is_exact: bool = True) -> PeerProgram:
     """SpiceDB, by program or address. key: its preshared key. is_exact: False for its default, ``minimize_latency``."""
     key = key or KEY
-    consistency = "every answer fully consistent" if is_exact else f"answers may be {_QUANTIZATION_S} s old"
+    consistency = "every answer fully consistent" if is_exact else f"answers may be {_MAX_STALENESS_S:.0f} s old"
     store_options = ("--datastore-engine=postgres", "--datastore-conn-uri={uri}")
     return PeerProgram(
         name="spicedb" if is_exact else "spicedb-stale",
         where=where,
-        note=f"{consistency}; PostgreSQL, 20 connections; default caches, and the watching schema cache",
+        note=f"{consistency}; PostgreSQL, 20 connections; quantization {_QUANTIZATION_S} s, schema watch",
         module="github.com/authzed/spicedb",
         migrate=("migrate", "head", *store_options),
         serve=(
             *("serve", *store_options, "--grpc-addr=127.0.0.1:{port}", f"--grpc-preshared-key={key}"),
             *("--datastore-conn-pool-read-max-open=20", "--datastore-conn-pool-write-max-open=20"),
             *("--dispatch-max-depth=100", "--dispatch-cluster-enabled=false"),
+            f"--datastore-revision-quantization-interval={_QUANTIZATION_S}s",
             *("--enable-experimental-watchable-schema-cache", "--metrics-addr=127.0.0.1:{metrics_port}"),
             *("--telemetry-endpoint=", "--log-level=error", "--skip-release-check"),
         ),
@@ -97,7 +99,7 @@ async def _connect(key: str, is_exact: bool, address: str, database: BenchDataba
             await connection.call(Request("/authzed.api.v1.SchemaService/WriteSchema", schema.SerializeToString()))
             stored.extend(compile_schema(dataset.schema).entities)
             await store(endpoint, connection, dataset, database)
-        await asyncio.sleep(0 if is_exact else 2 * _QUANTIZATION_S)  # until its answers have all of the data
+        await asyncio.sleep(0 if is_exact else _MAX_STALENESS_S + 1)  # until its answers have all of the data
         return endpoint
 
     try:
