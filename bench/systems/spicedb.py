@@ -66,6 +66,7 @@ def spicedb(where: Path | str, key: str = "", *, is_exact: bool = True) -> PeerP
             *("--datastore-conn-pool-read-max-open=20", "--datastore-conn-pool-write-max-open=20"),
             *("--dispatch-max-depth=100", "--dispatch-cluster-enabled=false"),
             f"--datastore-revision-quantization-interval={_QUANTIZATION_S}s",
+            "--grpc-max-conn-age=24h",  # by default it closes connections after 30 s, for load balancing
             *("--enable-experimental-watchable-schema-cache", "--metrics-addr=127.0.0.1:{metrics_port}"),
             *("--telemetry-endpoint=", "--log-level=error", "--skip-release-check"),
         ),
