@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import pytest
 
+from ringward.version import installed_version
 from tests.kubernetes.cluster import MARKS, until
 from tests.kubernetes.load import Load
 from tests.kubernetes.release import Release
@@ -40,7 +41,7 @@ def test_upgrade_from_the_first_release_and_rollback_fail_no_call(release: Relea
 
 @pytest.mark.parametrize("start", ["first chart", "this chart"])
 def test_failed_upgrades_leave_the_old_revision_able_to_start_pods(release: Release, start: str) -> None:
-    values = SMALL | {"replicas": 1, "shutdown__drainSeconds": 3}
+    values = SMALL | {"replicas": 1, "shutdown__drainSeconds": 3, "image__tag": installed_version()}
     release.deploy("--wait", chart=release.cluster.first_chart if start == "first chart" else CHART, **values)
     (old,) = release.wait_for_pods(1)
     for level in ("warn", "error"):
