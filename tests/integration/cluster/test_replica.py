@@ -9,32 +9,62 @@ import grpc
 import pytest
 
 from ringward.proto.base.v1 import base_pb2 as base
-from tests.support.client import Client, check_request
-from tests.support.cluster_load import load_on
+from ringward.proto.ringward.v1.erasure_pb2 import EraseSubjectRequest
+from ringward.proto.ringward.v1.insight_pb2 import HistoryRequest
+from tests.support.client import TENANT, Client, check_request
+from tests.support.cluster_load import client_of, load_on
 from tests.support.fleet import ClusterNode, addresses, fleet_of
+from tests.support.patience import PATIENCE_S
 from tests.support.postgres import migrate, postgres_server, replica_of
 
 CHECK = "Permission.Check"
 
 
-@pytest.mark.extended
-async def test_a_node_whose_replica_lags_answers_as_the_others_do(tmp_path: Path) -> None:
+@pytest.fixture
+async def lagging(tmp_path):
+    """Two nodes, of which b reads from a replica; and that replica."""
     with postgres_server() as primary:
         migrate(primary.uri())
         with replica_of(primary) as replica:
             uri = f"--database-uri={primary.uri()}"
-            lagging = (f"--database-writer-uri={primary.uri()}", f"--database-reader-uri={replica.uri()}")
-            nodes = [ClusterNode("a", tmp_path, uri), ClusterNode("b", tmp_path, *lagging)]
-            with fleet_of(nodes) as fleet:
+            both = (f"--database-writer-uri={primary.uri()}", f"--database-reader-uri={replica.uri()}")
+            with fleet_of([ClusterNode("a", tmp_path, uri), ClusterNode("b", tmp_path, *both)]) as fleet:
                 await fleet.begins_anew("ab")
-                async with load_on(addresses(fleet, "ab")) as load:
-                    await load.goes_on("a", "b")
-                    replica.execute("SELECT pg_wal_replay_pause()")
-                    await load.goes_on("a", "b", more=200)
-                    replica.execute("SELECT pg_wal_replay_resume()")
-                    await load.goes_on("a", "b")
-                load.ensure_exact()
+                yield addresses(fleet, "ab"), replica
                 assert not fleet.troubles()
+
+
+@pytest.mark.extended
+async def test_a_node_whose_replica_lags_answers_as_the_others_do(lagging):
+    nodes, replica = lagging
+    async with load_on(nodes) as load:
+        await load.goes_on("a", "b")
+        replica.execute("SELECT pg_wal_replay_pause()")
+        await load.goes_on("a", "b", more=200)
+        replica.execute("SELECT pg_wal_replay_resume()")
+        await load.goes_on("a", "b")
+    load.ensure_exact()
+
+
+@pytest.mark.extended
+async def test_an_erasure_under_load_fails_no_call_and_holds_where_the_replica_lags(lagging):
+    nodes, replica = lagging
+    grant = "doc:hers#viewer@user:zoe"
+    erasure = EraseSubjectRequest(tenant_id=TENANT, subject={"type": "user", "id": "zoe"})
+    async with load_on(nodes) as load, client_of(nodes["a"]) as a, client_of(nodes["b"]) as b:
+        token = await a.write(grant)
+        await load.goes_on("a", "b")
+        assert await b.can(grant, snap_token=token)
+        replica.execute("SELECT pg_wal_replay_pause()")
+        assert (await a.within(PATIENCE_S).call("Erasure.EraseSubject", erasure)).remaining == []
+        assert [await node.can(grant, snap_token=at) for node in (a, b) for at in (token, "")] == [False] * 4
+        history = await b.call("Insight.History", HistoryRequest(tenant_id=TENANT, involving="user:zoe"))
+        assert history.entries == []
+        await load.goes_on("a", "b")
+        replica.execute("SELECT pg_wal_replay_resume()")
+        await load.goes_on("a", "b")
+    load.wrong = [answer for answer in load.wrong if " at " not in answer]  # older tokens are answered at the present
+    load.ensure_exact()
 
 
 @pytest.mark.extended  # tests/integration/postgres/test_writer_lost.py has this for one node

@@ -8,14 +8,16 @@ import pytest
 from ringward.cluster.invoker.index import tenant_index, versioned_records
 from ringward.cluster.invoker.index.reader import IndexReader
 from ringward.model.attributes import Attribute
+from ringward.model.erasure import SubjectMentions
+from ringward.model.errors import SnapshotExpired
 from ringward.model.snapshot import encode_snap_token
-from ringward.model.tuples import RelationTuple, SubjectRef
+from ringward.model.tuples import EntityRef, RelationTuple, SubjectRef
 from ringward.storage.base import Changeset
 from ringward.storage.postgres.settings import PostgresSettings
 from ringward.storage.postgres.store import PostgresStorage
 from ringward.storage.reads import EntitiesHolding, EntityRead, KnownEntities, SubjectsHeld, Wanted, WithAttribute
 from ringward.storage.sqlite import SqliteStorage
-from tests.support.pipeline import SCHEMA, Pipeline
+from tests.support.pipeline import SCHEMA, Pipeline, write
 
 IDS = ("a", "a:b", "a-", "B", "10", "9")
 TARGETS = (("user", ""), ("group", "member"))
@@ -93,3 +95,17 @@ async def test_reads_and_paged_listings_equal_those_of_the_store(storage, monkey
                 is_indexed = head is heads[-1] and not isinstance(listing, KnownEntities)
                 assert not (is_indexed and "list_ids" in pipeline.store.calls)
         assert ("read" not in pipeline.store.calls) is keeps_history
+
+
+async def test_a_request_older_than_an_erasure_does_not_read_an_index_loaded_after_it(storage):
+    grant = "doc:a#viewer@user:a"
+    await storage.schemas.write("t1", SCHEMA)
+    await write(storage, grant)
+    pipeline = Pipeline(storage)
+    at = await pipeline.invoker.resolve("t1", "", "")
+    deletion = await storage.write("t1", [Changeset((), (), [RelationTuple.parse(grant)])])
+    await pipeline.invoker.resolve("t1", "", "")
+    await storage.erase("t1", SubjectMentions(EntityRef("user", "a")), deletion)
+    assert await pipeline.load()
+    with pytest.raises(SnapshotExpired):
+        await IndexReader(pipeline.store, pipeline.indexes, at).read("t1", at.snapshot, READS)
