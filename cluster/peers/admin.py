@@ -56,7 +56,7 @@ class NodeReport:
     without it.
     """
 
-    card: NodeInfo
+    info: NodeInfo
     is_zonal: bool
     places: tuple[MemberShare, ...]
     refused: Mapping[str, str]
@@ -67,7 +67,7 @@ class NodeReport:
     @property
     def address(self) -> str:
         """Where peers reach it."""
-        return self.card.member.address
+        return self.info.member.address
 
 
 @dataclass(frozen=True, slots=True)
@@ -230,7 +230,7 @@ def owners_from_proto(response: pb.OwnerResponse) -> KeyOwners:
 
 def _report_to_proto(report: NodeReport) -> pb.Description:
     return pb.Description(
-        card=node_info_to_proto(report.card),
+        card=node_info_to_proto(report.info),
         is_zonal=report.is_zonal,
         places=map(_place_to_proto, report.places),
         refused=report.refused,
@@ -242,7 +242,7 @@ def _report_to_proto(report: NodeReport) -> pb.Description:
 
 def _report_from_proto(message: pb.Description) -> NodeReport:
     return NodeReport(
-        card=node_info_from_proto(message.card),
+        info=node_info_from_proto(message.card),
         is_zonal=message.is_zonal,
         places=tuple(MemberShare(_member_from_proto(place), place.share_ratio) for place in message.places),
         refused=dict(message.refused),

@@ -15,7 +15,7 @@ PING_S = 10.0
 
 PONG_S = 5.0
 
-_STREAMS_PER_CONNECTION = 16  # a peer needs one, and some for cards and for warming up
+_STREAMS_PER_CONNECTION = 16  # a peer needs one, and some for node info and for warming up
 _METADATA_BYTES = 8 * 1024
 _CONNECTIONS = 10_000
 
@@ -28,8 +28,9 @@ class PeerSettings:
     not read costs, with most_waiting_bytes, of asks not yet sent. most_asks_per_frame and most_frame_bytes: what goes
     into one frame, unless a single ask or answer is larger. Larger frames cost less per ask, and make those behind them
     wait. most_message_bytes: of one ask or one answer; larger ones do not travel. connecting_s: how long opening a
-    stream, or a card, may take. refused_pause_s: between attempts to reach a peer that is none of ours. stream_age_s:
-    after about this time a stream to a peer is replaced, so that its name is resolved and certificates are shown again.
+    stream, or reading a node's info, may take. refused_pause_s: between attempts to reach a peer of another cluster.
+    stream_age_s: after about this time a stream to a peer is replaced, so that its name is resolved and certificates
+    are shown again.
     """
 
     most_asks: int = 4_096

@@ -74,9 +74,9 @@ async def test_a_renewed_certificate_is_shown_to_peers_that_listen_and_to_those_
     address = f"127.0.0.1:{free_port()}"
     peers = Transports(transport).peers(QUICK, settings, address, tls)
     handshake = Handshake(address, KEY, PROTOCOLS)
-    card = NodeInfo(KEY.digest, PROTOCOLS, Member(handshake.address), NodeState.SERVING)
+    info = NodeInfo(KEY.digest, PROTOCOLS, Member(handshake.address), NodeState.SERVING)
     service = PeerService(
-        FakeOwn().new_call, handshake, QUICK, info=lambda: card, on_leave=lambda _: None, hot_entries=gives_nothing
+        FakeOwn().new_call, handshake, QUICK, info=lambda: info, on_leave=lambda _: None, hot_entries=gives_nothing
     )
     listener = peers.listener(service.methods())
     await listener.listen(address)
@@ -84,7 +84,7 @@ async def test_a_renewed_certificate_is_shown_to_peers_that_listen_and_to_those_
     try:
         async with peers.client.running():
             for _ in range(2):
-                assert await client.fetch_node_info(address) == card
+                assert await client.fetch_node_info(address) == info
                 async with client.open_stream(address) as (_stream, peer):
                     assert peer.address == handshake.address
                 renew()

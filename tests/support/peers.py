@@ -171,10 +171,10 @@ async def serving(
     port = port or free_port()
     own_address = advertise or f"127.0.0.1:{port}"
     farewells: list[str] = []
-    card = NodeInfo(key.digest, protocols, Member(own_address, "north", 3, "1.2"), state)
+    info = NodeInfo(key.digest, protocols, Member(own_address, "north", 3, "1.2"), state)
     handshake = Handshake(own_address, key, protocols)
     service = PeerService(
-        own.new_call, handshake, settings, info=lambda: card, on_leave=farewells.append, hot_entries=gives_nothing
+        own.new_call, handshake, settings, info=lambda: info, on_leave=farewells.append, hot_entries=gives_nothing
     )
     listener = CARRIERS.serving.transport.listener(service.methods(), settings.bounds)
     if tls:

@@ -52,7 +52,7 @@ def members_json(found: Found) -> object:
         {
             **asdict(place.member),
             "share_ratio": place.share_ratio,
-            "state": described[place.member.address].card.state.value if place.member.address in described else None,
+            "state": described[place.member.address].info.state.value if place.member.address in described else None,
             "silence": silences.get(place.member.address),
         }
         for place in _asked(found).places
@@ -64,7 +64,7 @@ def members_json(found: Found) -> object:
             {
                 "address": address,
                 "zone": zone,
-                "state": described[address].card.state.value if address in described else None,
+                "state": described[address].info.state.value if address in described else None,
                 "silence": silences.get(address),
             }
             for address, zone in _absent(found).items()
@@ -151,7 +151,7 @@ def _status_json(one: NodeReport) -> Mapping[str, object]:
     cache, routing, roll = one.counts.cache, one.counts.routing, one.counts.roll
     return {
         "address": one.address,
-        "state": one.card.state.value,
+        "state": one.info.state.value,
         "members": [place.member.address for place in one.places],
         "cache": {**asdict(cache), "hit_ratio": _hit_ratio(one)},
         "requests": {**asdict(routing), "answered_for_peers": one.counts.answered_for_peers},
@@ -168,7 +168,7 @@ def _work(one: NodeReport | UnreachableNode) -> tuple[str, ...]:
     figures = (routing.owned, routing.near, routing.passed_on, routing.unanswered, one.counts.answered_for_peers)
     return (
         one.address,
-        one.card.state.value,
+        one.info.state.value,
         str(len(one.places)),
         str(cache.answers),
         f"{cache.size_bytes / 2**20:.1f}",
@@ -199,12 +199,12 @@ def _silences(found: Found) -> Mapping[str, str]:
 def _absent(found: Found) -> Mapping[str, str]:
     """The zone of each node that is expected in the ring and is not in it."""
     members = {place.member.address for place in _asked(found).places}
-    zones = {one.address: one.card.member.zone if isinstance(one, NodeReport) else one.zone for one in found}
+    zones = {one.address: one.info.member.zone if isinstance(one, NodeReport) else one.zone for one in found}
     return {address: zone for address, zone in zones.items() if address not in members}
 
 
 def _states(found: Found) -> Mapping[str, str]:
-    told = {one.address: one.card.state.value for one in _descriptions(found)}
+    told = {one.address: one.info.state.value for one in _descriptions(found)}
     unheard = dict.fromkeys((place.member.address for place in _asked(found).places), "not asked")
     return {**unheard, **told, **dict.fromkeys(_silences(found), _NO_ANSWER)}
 

@@ -86,9 +86,9 @@ class Cluster:
         self._reach = reach
         self.own_share_ratio = 1.0
         self._state = NodeState.JOINING
-        self._card = NodeInfo(key.digest, PROTOCOLS, me, NodeState.SERVING)
+        self._info = NodeInfo(key.digest, PROTOCOLS, me, NodeState.SERVING)
         self._peer_client = PeerClient(handshake, PEER_SETTINGS, transport.client)
-        self.member_tracker = MemberTracker(engine, self._peer_client, self._card, is_zonal=settings.is_zonal)
+        self.member_tracker = MemberTracker(engine, self._peer_client, self._info, is_zonal=settings.is_zonal)
         self.peers = Peers(
             self._peer_client,
             PEER_SETTINGS,
@@ -111,7 +111,7 @@ class Cluster:
         local, count_received = answering.invoker(), self.checks.placement.count_received
         calls = PeerCalls(local, answering.heads, me=me.address, count_received=count_received, tracer=tracer)
         self.admin = NodeClusterAdmin(
-            card=self._shown_card,
+            info=self._current_info,
             counts=self.counts,
             load=load.report,
             member_tracker=self.member_tracker,
@@ -127,7 +127,7 @@ class Cluster:
             calls.new_call,
             handshake,
             PEER_SETTINGS,
-            info=self._shown_card,
+            info=self._current_info,
             on_leave=self.member_tracker.member_left,
             hot_entries=self._give,
             admin=self.admin,
@@ -139,7 +139,7 @@ class Cluster:
     @property
     def address(self) -> str:
         """Where peers reach this node."""
-        return self._card.member.address
+        return self._info.member.address
 
     @asynccontextmanager
     async def running(self) -> AsyncIterator[None]:
@@ -223,13 +223,13 @@ class Cluster:
 
     async def _fetch(self, address: str, most: int) -> HotEntries:
         try:
-            return await self._peer_client.fetch_hot_entries(address, self._card.member, most)
+            return await self._peer_client.fetch_hot_entries(address, self._info.member, most)
         except NoAnswer as error:
             log.warning("no answers were taken over", peer=address, reason=str(error))
             return HotEntries([], [])
 
     async def _give(self, newcomer: Member, most: int) -> HotEntries:
-        ring, me, placement = self.member_tracker.ring, self._card.member, self.checks.placement
+        ring, me, placement = self.member_tracker.ring, self._info.member, self.checks.placement
         if self._settings.is_zonal and newcomer.zone != me.zone:
             return HotEntries([], [])
         others = [member for member in ring.members if member.address != newcomer.address]
@@ -255,8 +255,8 @@ class Cluster:
             self.own_share_ratio = shares.get(self.address, 0.0)
             ring = await self.member_tracker.changed(ring)
 
-    def _shown_card(self) -> NodeInfo:
-        return replace(self._card, state=self._state)
+    def _current_info(self) -> NodeInfo:
+        return replace(self._info, state=self._state)
 
     def counts(self) -> NodeCounts:
         """What it has counted since it started."""

@@ -36,13 +36,13 @@ _ASKED_AT_ONCE = 64
 class NodeClusterAdmin:
     """Fulfils ``ClusterAdmin`` for one node.
 
-    card, counts and load: what it says of itself now. stop: has it leave the cluster and end, as a signal would.
+    info, counts and load: what it says of itself now. stop: has it leave the cluster and end, as a signal would.
     """
 
     def __init__(  # noqa: PLR0913 - all that people may want to know
         self,
         *,
-        card: Callable[[], NodeInfo],
+        info: Callable[[], NodeInfo],
         counts: Callable[[], NodeCounts],
         load: Callable[[Sequence[str]], NodeLoad],
         member_tracker: MemberTracker,
@@ -53,7 +53,7 @@ class NodeClusterAdmin:
         is_zonal: bool,
         stop: Callable[[], None],
     ) -> None:
-        self._card = card
+        self._info = info
         self._counts = counts
         self._load = load
         self._member_tracker = member_tracker
@@ -65,13 +65,13 @@ class NodeClusterAdmin:
         self._stop = stop
 
     def __repr__(self) -> str:
-        return f"<Overseeing of {self._card().member.address}>"
+        return f"<NodeClusterAdmin of {self._info().member.address}>"
 
     async def describe(
         self, *, with_others: bool, tenants: Sequence[str] = ()
     ) -> Sequence[NodeReport | UnreachableNode]:
         """As the port promises."""
-        members, me = self._member_tracker.members, self._card().member
+        members, me = self._member_tracker.members, self._info().member
         others = {member.address: Absence(member, "") for member in members if member.address != me.address}
         others = {**self._member_tracker.absent, **others} if with_others else {}
         places = await asyncio.to_thread(places_of, members, is_zonal=self._is_zonal)
@@ -79,7 +79,7 @@ class NodeClusterAdmin:
         async with asyncio.TaskGroup() as group:
             asked = [group.create_task(self._description_of(others[key], tenants, room)) for key in sorted(others)]
         mine = NodeReport(
-            card=self._card(),
+            info=self._info(),
             is_zonal=self._is_zonal,
             places=places,
             refused=dict(self._member_tracker.refused),
@@ -99,7 +99,7 @@ class NodeClusterAdmin:
 
     async def drain(self, address: str) -> None:
         """As the port promises."""
-        me = self._card().member.address
+        me = self._info().member.address
         if address in ("", me):
             log.info("told to leave the cluster and stop", address=me)
             self._stop()
@@ -117,7 +117,7 @@ class NodeClusterAdmin:
         return sorted({*self._others(), *self._member_tracker.absent})
 
     def _others(self) -> Sequence[str]:
-        me = self._card().member.address
+        me = self._info().member.address
         return sorted(member.address for member in self._member_tracker.members if member.address != me)
 
     async def _description_of(

@@ -13,7 +13,7 @@ Answer = NodeInfo | PeerRefused | str
 """What a node says when asked who it is; a string for nothing."""
 
 
-def card(name: str, state: NodeState = NodeState.SERVING, *, zone: str = "", weight: int = 1) -> NodeInfo:
+def info(name: str, state: NodeState = NodeState.SERVING, *, zone: str = "", weight: int = 1) -> NodeInfo:
     return NodeInfo("here", PROTOCOLS, Member(f"{name}:5000", zone, weight), state)
 
 
@@ -29,10 +29,10 @@ class Stage:
     """
 
     def __init__(self, me: str = "me") -> None:
-        self.table = MemberTable(card(me), lambda: 0.5)
+        self.table = MemberTable(info(me), lambda: 0.5)
         self.now_s = 0.0
         self.answers: dict[str, Answer] = {}
-        self.members = frozenset({card(me).member})
+        self.members = frozenset({info(me).member})
         self.published: list[tuple[float, frozenset[Member]]] = []
         self.asked: list[tuple[float, str]] = []
         self._wake_at_s: float | None = None
@@ -42,8 +42,8 @@ class Stage:
         """Of those in the set, in order."""
         return " ".join(sorted(member.address.split(":")[0] for member in self.members))
 
-    def say(self, *cards: NodeInfo) -> None:
-        for one in cards:
+    def say(self, *infos: NodeInfo) -> None:
+        for one in infos:
             self.answers[one.member.address] = one
 
     def hush(self, *names: str) -> None:
@@ -90,7 +90,7 @@ class Stage:
 
     def gather(self, *names: str) -> None:
         """All of these serve, are listed, and are in."""
-        self.say(*map(card, names))
+        self.say(*map(info, names))
         self.see(listed(*names))
         self.wait(1.0)
         assert set(names) <= set(self.names.split())

@@ -1,4 +1,4 @@
-"""Any history of views, cards, silences, farewells and outages: two nodes that know the same end with the same ring."""
+"""After any history of views, answers, farewells and outages, two nodes that know the same have the same ring."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from hypothesis.stateful import RuleBasedStateMachine, invariant, rule
 from ringward.cluster.hashring.ring import Ring
 from ringward.cluster.member import Member
 from ringward.cluster.peers.node_info import NodeInfo, NodeState, PeerRefused
-from tests.cluster.membership.stage import SILENT, Answer, Stage, card, listed
+from tests.cluster.membership.stage import SILENT, Answer, Stage, info, listed
 
 NAMES = "abcde"
 CALM_S = 300.0
@@ -29,16 +29,16 @@ class Histories(RuleBasedStateMachine):
     def __init__(self) -> None:
         super().__init__()
         self.world: dict[str, Answer] = {f"{name}:5000": SILENT for name in NAMES}
-        self.ever_served: set[Member] = {card("p").member, card("q").member}
+        self.ever_served: set[Member] = {info("p").member, info("q").member}
         self.stages = [Stage("p"), Stage("q")]
         for stage in self.stages:
             stage.answers = self.world
-            stage.say(card("p"), card("q"))
+            stage.say(info("p"), info("q"))
         self.kept_while_lost: dict[str, set[str]] = {}
 
     @rule(name=nodes, state=st.sampled_from(NodeState), weight=st.sampled_from([1, 1, 2]))
     def speak(self, name: str, state: NodeState, weight: int) -> None:
-        shown = card(name, state, weight=weight)
+        shown = info(name, state, weight=weight)
         self.world[shown.member.address] = shown
         if state is NodeState.SERVING:
             self.ever_served.add(shown.member)
@@ -106,7 +106,7 @@ class Histories(RuleBasedStateMachine):
     @invariant()
     def a_node_is_always_among_its_own_members_and_all_have_once_served(self) -> None:
         for me, stage in zip("pq", self.stages, strict=True):
-            assert card(me).member in stage.members
+            assert info(me).member in stage.members
             assert stage.members <= self.ever_served
             assert len({member.address for member in stage.members}) == len(stage.members)
 

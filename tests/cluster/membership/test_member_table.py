@@ -9,7 +9,7 @@ import pytest
 from ringward.cluster.member import Member
 from ringward.cluster.membership.member_table import MemberTable
 from ringward.cluster.peers.node_info import NodeInfo, NodeState, PeerRefused, Protocols
-from tests.cluster.membership.stage import SILENT, Stage, card, listed
+from tests.cluster.membership.stage import SILENT, Stage, info, listed
 
 JOINING, LEAVING = NodeState.JOINING, NodeState.LEAVING
 
@@ -23,12 +23,12 @@ def stage() -> Stage:
 
 
 def test_a_listed_node_enters_once_its_card_says_that_it_serves(stage: Stage) -> None:
-    stage.say(card("a"))
+    stage.say(info("a"))
     stage.see(listed("me", "a"))
     assert stage.names == "me"
     stage.wait(0.3)
     assert stage.names == "a me"
-    assert stage.published == [(0.3, frozenset({card("a").member, card("me").member}))]
+    assert stage.published == [(0.3, frozenset({info("a").member, info("me").member}))]
 
 
 def test_a_listed_node_that_does_not_answer_stays_out_and_is_asked_less_and_less_often(stage: Stage) -> None:
@@ -36,36 +36,36 @@ def test_a_listed_node_that_does_not_answer_stays_out_and_is_asked_less_and_less
     stage.wait(30.0)
     assert stage.names == "me"
     assert stage.times_asked("a") == [0.0, 0.5, 1.5, 3.5, 7.5, 12.5, 17.5, 22.5, 27.5]
-    stage.say(card("a"))
+    stage.say(info("a"))
     stage.wait(6.0)
     assert stage.names == "a me"
 
 
 def test_a_joining_node_is_asked_again_until_it_serves(stage: Stage) -> None:
-    stage.say(card("a", JOINING))
+    stage.say(info("a", JOINING))
     stage.see(listed("a"))
     stage.wait(1.9)
     assert stage.times_asked("a") == [0.0, 0.5, 1.0, 1.5]
     assert stage.names == "me"
-    stage.say(card("a"))
+    stage.say(info("a"))
     stage.wait(0.5)
     assert stage.names == "a me"
 
 
 def test_the_card_speaks_where_it_and_the_engine_differ(stage: Stage) -> None:
-    stage.say(card("a", zone="here", weight=3))
+    stage.say(info("a", zone="here", weight=3))
     stage.see({Member("a:5000", zone="there", weight=7, release="0.1")})
     stage.wait(1.0)
-    assert card("a", zone="here", weight=3).member in stage.members
+    assert info("a", zone="here", weight=3).member in stage.members
 
 
 @pytest.mark.parametrize(
     ("stranger", "reason"),
     [
-        (replace(card("a"), cluster="there"), "it is of cluster there, this node of cluster here"),
-        (replace(card("a"), protocols=Protocols(7, 9)), "it speaks peer protocol 7 to 9, this node speaks 1 to 2"),
-        (card("a", weight=101), "its weight is 101, not 1 to 100"),
-        (card("me", weight=5), "it says that peers reach it at me:5000, as this node does"),
+        (replace(info("a"), cluster="there"), "it is of cluster there, this node of cluster here"),
+        (replace(info("a"), protocols=Protocols(7, 9)), "it speaks peer protocol 7 to 9, this node speaks 1 to 2"),
+        (info("a", weight=101), "its weight is 101, not 1 to 100"),
+        (info("me", weight=5), "it says that peers reach it at me:5000, as this node does"),
         (
             PeerRefused("a:5000 and me:5000 have different cluster keys"),
             "a:5000 and me:5000 have different cluster keys",
@@ -81,7 +81,7 @@ def test_a_stranger_is_refused_with_the_reason_and_asked_again_rarely(
     assert stage.names == "me"
     assert stage.table.refused == {"a:5000": reason}
     assert stage.times_asked("a") == [0.0]
-    stage.say(card("a"))
+    stage.say(info("a"))
     stage.wait(2.0)
     assert stage.names == "a me"
     assert not stage.table.refused
@@ -105,7 +105,7 @@ def test_a_member_whose_address_a_stranger_took_over_is_out(stage: Stage) -> Non
 
 
 def test_this_node_is_not_asked_and_not_met_twice_under_another_name(stage: Stage) -> None:
-    stage.answers["10.0.0.1:5000"] = card("me")
+    stage.answers["10.0.0.1:5000"] = info("me")
     stage.see({*listed("me"), Member("10.0.0.1:5000")})
     stage.wait(10.0)
     assert stage.names == "me"
@@ -114,8 +114,8 @@ def test_this_node_is_not_asked_and_not_met_twice_under_another_name(stage: Stag
 
 
 def test_a_node_listed_under_two_names_is_one_member_by_the_name_it_gives_itself(stage: Stage) -> None:
-    stage.say(card("a"))
-    stage.answers["10.0.0.2:5000"] = card("a")
+    stage.say(info("a"))
+    stage.answers["10.0.0.2:5000"] = info("a")
     stage.see({*listed("a"), Member("10.0.0.2:5000")})
     stage.wait(1.0)
     assert stage.names == "a me"
@@ -129,7 +129,7 @@ def test_a_node_listed_under_two_names_is_one_member_by_the_name_it_gives_itself
 
 
 def test_a_burst_of_views_makes_one_new_set(stage: Stage) -> None:
-    stage.say(*map(card, "abcd"))
+    stage.say(*map(info, "abcd"))
     for size in range(1, 5):
         stage.see(listed(*"abcd"[:size]))
         stage.wait(0.1)
@@ -141,7 +141,7 @@ def test_a_burst_of_views_makes_one_new_set(stage: Stage) -> None:
 
 def test_a_burst_without_end_becomes_effective_within_a_second(stage: Stage) -> None:
     names = [f"n{number}" for number in range(20)]
-    stage.say(*map(card, names))
+    stage.say(*map(info, names))
     for size in range(1, 20):
         stage.see(listed(*names[:size]))
         stage.wait(0.1)
@@ -151,10 +151,10 @@ def test_a_burst_without_end_becomes_effective_within_a_second(stage: Stage) -> 
 def test_who_leaves_and_comes_back_before_it_is_effective_changes_nothing(stage: Stage) -> None:
     stage.gather("a", "b")
     so_far = len(stage.published)
-    stage.say(card("a", JOINING))
+    stage.say(info("a", JOINING))
     stage.see({*listed("b"), Member("a:5000", release="2")})
     stage.wait(0.2)
-    stage.say(card("a"))
+    stage.say(info("a"))
     stage.see({*listed("b"), Member("a:5000", release="3")})
     stage.wait(5.0)
     assert len(stage.published) == so_far
@@ -179,7 +179,7 @@ def test_one_lost_answer_does_not_cost_a_member_its_place(stage: Stage) -> None:
     stage.gather("a")
     stage.hush("a")
     stage.see(listed())
-    stage.say(card("a"))
+    stage.say(info("a"))
     stage.wait(20.0)
     assert stage.names == "a me"
 
@@ -198,7 +198,7 @@ def test_a_member_gone_from_the_view_that_serves_stays_and_is_asked_again_each_f
 
 def test_a_member_gone_from_the_view_that_says_it_leaves_is_out(stage: Stage) -> None:
     stage.gather("a", "b")
-    stage.say(card("a", LEAVING))
+    stage.say(info("a", LEAVING))
     stage.see(listed("b"))
     stage.wait(0.3)
     assert stage.names == "b me"
@@ -206,9 +206,9 @@ def test_a_member_gone_from_the_view_that_says_it_leaves_is_out(stage: Stage) ->
 
 def test_a_farewell_takes_effect_at_once_and_alone(stage: Stage) -> None:
     stage.gather("a", "b")
-    stage.say(card("c"))
+    stage.say(info("c"))
     stage.see(listed("a", "b", "c"))
-    stage.say(card("a", LEAVING))
+    stage.say(info("a", LEAVING))
     stage.farewell("a")
     assert stage.names == "b me", "the newcomer's entry has yet to settle"
     stage.wait(0.3)
@@ -220,7 +220,7 @@ def test_a_card_from_before_the_farewell_counts_nothing(stage: Stage) -> None:
     stage.table.suspect("a:5000", stage.now_s)
     assert stage.table.advance(stage.now_s).probe == {"a:5000"}
     stage.farewell("a")
-    stage.table.answered("a:5000", card("a"), stage.now_s + 0.1)
+    stage.table.answered("a:5000", info("a"), stage.now_s + 0.1)
     stage.hush("a")
     stage.wait(10.0)
     assert stage.names == "me"
@@ -244,18 +244,18 @@ def test_an_unknown_farewell_changes_nothing(stage: Stage) -> None:
 
 def test_a_restarted_member_is_asked_when_its_announcement_changes(stage: Stage) -> None:
     stage.gather("a")
-    stage.say(card("a", weight=4))
+    stage.say(info("a", weight=4))
     stage.see({Member("a:5000", weight=4)})
     stage.wait(0.3)
-    assert card("a", weight=4).member in stage.members
+    assert info("a", weight=4).member in stage.members
 
 
 def test_a_member_is_asked_again_now_and_then_even_if_the_engine_tells_nothing_new(stage: Stage) -> None:
     stage.gather("a")
-    stage.say(card("a", weight=4))
+    stage.say(info("a", weight=4))
     stage.wait(61.0)
     assert stage.times_asked("a") == [0.0, 60.0]
-    assert card("a", weight=4).member in stage.members
+    assert info("a", weight=4).member in stage.members
 
 
 # Silence of those the engine has alive
@@ -269,7 +269,7 @@ def test_a_listed_member_that_is_doubted_and_silent_leaves_at_the_third_silence(
     assert stage.names == "a b me", "two silences are borne"
     stage.wait(0.5)
     assert stage.names == "b me"
-    stage.say(card("a"))
+    stage.say(info("a"))
     stage.wait(6.0)
     assert stage.names == "a b me"
 
@@ -280,7 +280,7 @@ def test_when_nobody_answers_it_is_rather_we_who_are_cut_off(stage: Stage) -> No
     stage.table.suspect("a:5000", stage.now_s)
     stage.wait(600.0)
     assert stage.names == "a b me"
-    stage.say(card("b"))
+    stage.say(info("b"))
     stage.wait(10.0)
     assert stage.names == "b me", "one that is heard is proof that the other is not"
 
@@ -319,14 +319,14 @@ def test_a_member_missing_when_the_engine_is_lost_stays_until_it_is_back(stage: 
 
 def test_without_the_engine_nodes_still_speak_for_themselves(stage: Stage) -> None:
     stage.gather("a", "b")
-    stage.say(card("c", JOINING))
+    stage.say(info("c", JOINING))
     stage.see(listed("a", "b", "c"))
     stage.lose()
-    stage.say(card("a", LEAVING), card("c"))
+    stage.say(info("a", LEAVING), info("c"))
     stage.farewell("a")
     stage.wait(1.0)
     assert stage.names == "b c me"
-    stage.say(card("a"))
+    stage.say(info("a"))
     stage.wait(5.0)
     assert stage.names == "a b c me"
 
@@ -412,7 +412,7 @@ def test_we_leave_at_once_and_own_everything_again_if_nobody_else_does(stage: St
 
 
 def test_who_retires_alone_stays() -> None:
-    table = MemberTable(card("me"), lambda: 0.5)
+    table = MemberTable(info("me"), lambda: 0.5)
     table.leave()
     assert table.advance(0.0).members is None
 
@@ -420,7 +420,7 @@ def test_who_retires_alone_stays() -> None:
 def test_settled_means_that_everyone_was_asked_and_the_rest_is_effective(stage: Stage) -> None:
     assert not stage.table.is_settled
     stage.answers |= {"b:5000": SILENT, "c:5000": PeerRefused("another key")}
-    stage.say(card("a"))
+    stage.say(info("a"))
     stage.table.listed(listed("a", "b", "c"), 0.0)
     assert not stage.table.is_settled
     stage.turn()
@@ -430,11 +430,11 @@ def test_settled_means_that_everyone_was_asked_and_the_rest_is_effective(stage: 
 
 
 def test_an_answer_nobody_asked_for_changes_nothing(stage: Stage) -> None:
-    stage.table.answered("x:5000", card("x"), 0.0)
+    stage.table.answered("x:5000", info("x"), 0.0)
     stage.table.timed_out("x:5000", 0.0)
     stage.table.rejected("x:5000", "why not", 0.0)
     stage.gather("a")
-    stage.table.answered("a:5000", card("a", LEAVING), stage.now_s)
+    stage.table.answered("a:5000", info("a", LEAVING), stage.now_s)
     stage.wait(1.0)
     assert stage.names == "a me"
     assert not stage.table.refused
@@ -448,8 +448,8 @@ def absent(stage: Stage) -> dict[str, str]:
 
 
 def test_listed_nodes_outside_the_ring_are_absent_unless_refused(stage: Stage) -> None:
-    stage.say(card("a"), card("starting", JOINING))
-    stage.answers |= {"alias:5000": card("me"), "twin:5000": card("a"), "stranger:5000": PeerRefused("another key")}
+    stage.say(info("a"), info("starting", JOINING))
+    stage.answers |= {"alias:5000": info("me"), "twin:5000": info("a"), "stranger:5000": PeerRefused("another key")}
     stage.see(listed("me", "a", "starting", "down", "alias", "twin", "stranger"))
     stage.wait(1.0)
     assert absent(stage) == {"starting": "", "down": "it is listed, but does not answer"}
@@ -463,7 +463,7 @@ def test_a_crashed_node_is_absent_for_as_long_as_it_is_listed(stage: Stage) -> N
     assert absent(stage) == {"a": "no answer for 41 s; it announced no shutdown"}
     stage.wait(4000.0)
     assert absent(stage) == {"a": "it is listed, but does not answer"}
-    stage.say(card("a"))
+    stage.say(info("a"))
     stage.wait(6.0)
     assert absent(stage) == {}
 

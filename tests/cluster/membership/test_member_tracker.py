@@ -16,7 +16,7 @@ from ringward.cluster.member import Member
 from ringward.cluster.membership.member_tracker import MemberTracker
 from ringward.cluster.peers.node_info import NodeInfo, NodeState, PeerRefused
 from ringward.model.errors import Misconfigured, Unavailable
-from tests.cluster.membership.stage import SILENT, Answer, card, listed
+from tests.cluster.membership.stage import SILENT, Answer, info, listed
 from tests.support.leaping_loop import leaping
 
 
@@ -32,7 +32,7 @@ class ScriptedEngine:
         self.announcement_failure: Exception | None = None
 
     async def announce(self, me: Member) -> None:
-        assert me == card("me").member
+        assert me == info("me").member
         self.announced_at_s.append(now_s())
         if self.announcement_failure is not None:
             raise self.announcement_failure
@@ -56,7 +56,7 @@ class ScriptedEngine:
         self.script.put_nowait(listed(*names))
 
 
-class ScriptedCards:
+class ScriptedPeers:
     """Answers as told, each after so long; notes who was asked and how many were at once."""
 
     def __init__(self) -> None:
@@ -80,15 +80,15 @@ class ScriptedCards:
             raise NoAnswer(f"nobody answers at {address}")
         return answer
 
-    def say(self, *cards: NodeInfo) -> None:
-        self.answers |= {one.member.address: one for one in cards}
+    def say(self, *infos: NodeInfo) -> None:
+        self.answers |= {one.member.address: one for one in infos}
 
 
 class Scene:
     def __init__(self, *, is_zonal: bool = False, zone: str = "") -> None:
-        self.engine, self.cards = ScriptedEngine(), ScriptedCards()
+        self.engine, self.peers = ScriptedEngine(), ScriptedPeers()
         self.tracker = MemberTracker(
-            self.engine, self.cards, card("me", zone=zone), is_zonal=is_zonal, chance=lambda: 1.0
+            self.engine, self.peers, info("me", zone=zone), is_zonal=is_zonal, chance=lambda: 1.0
         )
 
     @property
@@ -105,7 +105,7 @@ class Scene:
                 task.cancel()
 
     async def gather(self, *names: str) -> None:
-        self.cards.say(*map(card, names))
+        self.peers.say(*map(info, names))
         self.engine.tell(*names)
         await asyncio.sleep(2.0)
         assert set(names) <= set(self.names.split())
@@ -129,18 +129,18 @@ def played(story: Callable[[Scene], Awaitable[None]], **scene: str | bool) -> Sc
 
 def test_before_anything_is_known_we_own_everything() -> None:
     scene = Scene()
-    assert scene.tracker.ring == Ring.of([card("me").member])
+    assert scene.tracker.ring == Ring.of([info("me").member])
     assert scene.tracker.ring.owner(b"any") == "me:5000"
 
 
 def test_members_of_views_enter_the_ring_with_what_their_cards_say() -> None:
     async def story(scene: Scene) -> None:
-        scene.cards.say(card("a", weight=3), card("b", NodeState.JOINING))
+        scene.peers.say(info("a", weight=3), info("b", NodeState.JOINING))
         scene.engine.tell("me", "a", "b", "silent")
         await asyncio.sleep(2.0)
-        assert scene.tracker.ring == Ring.of([card("me").member, card("a", weight=3).member])
-        assert scene.tracker.members == {card("me").member, card("a", weight=3).member}
-        scene.cards.say(card("b"))
+        assert scene.tracker.ring == Ring.of([info("me").member, info("a", weight=3).member])
+        assert scene.tracker.members == {info("me").member, info("a", weight=3).member}
+        scene.peers.say(info("b"))
         await asyncio.sleep(2.0)
         assert scene.names == "a b me"
 
@@ -162,8 +162,8 @@ def test_who_waits_for_another_ring_gets_it_as_soon_as_it_is_published() -> None
 
 def test_settled_waits_for_the_answers_of_all_and_for_the_ring_of_them() -> None:
     async def story(scene: Scene) -> None:
-        scene.cards.takes_s = 1.5
-        scene.cards.say(card("a"))
+        scene.peers.takes_s = 1.5
+        scene.peers.say(info("a"))
         scene.engine.tell("a", "silent")
         async with asyncio.timeout(10.0):
             await scene.tracker.settled()
@@ -198,7 +198,7 @@ def test_a_farewell_takes_a_member_out_before_time_passes() -> None:
 def test_a_doubted_member_is_asked_at_once_and_leaves_if_it_stays_silent() -> None:
     async def story(scene: Scene) -> None:
         await scene.gather("a", "b")
-        scene.cards.answers["a:5000"] = SILENT
+        scene.peers.answers["a:5000"] = SILENT
         scene.tracker.suspect("a:5000")
         await asyncio.sleep(3.0)
         assert scene.names == "b me"
@@ -208,7 +208,7 @@ def test_a_doubted_member_is_asked_at_once_and_leaves_if_it_stays_silent() -> No
 
 def test_the_ring_of_a_zone_holds_those_of_the_zone_and_members_holds_all() -> None:
     async def story(scene: Scene) -> None:
-        scene.cards.say(card("a", zone="east"), card("b", zone="west"))
+        scene.peers.say(info("a", zone="east"), info("b", zone="west"))
         scene.engine.tell("a", "b")
         await asyncio.sleep(2.0)
         assert scene.names == "a me"
@@ -230,7 +230,7 @@ def test_losing_the_engine_keeps_the_ring_and_is_told_once_as_is_its_return() ->
     async def story(scene: Scene) -> None:
         await scene.gather("a", "b")
         ring = scene.tracker.ring
-        scene.cards.answers.clear()
+        scene.peers.answers.clear()
         for _ in range(6):
             scene.engine.script.put_nowait(Unavailable("consul at :8500 is away"))
         with capture_logs() as logs:
@@ -311,12 +311,12 @@ def test_who_retires_takes_the_announcement_back_and_leaves_the_ring_to_the_othe
 
 def test_the_refused_are_told_once_each_with_the_reason() -> None:
     async def story(scene: Scene) -> None:
-        scene.cards.answers["a:5000"] = PeerRefused("a:5000 has another key")
+        scene.peers.answers["a:5000"] = PeerRefused("a:5000 has another key")
         with capture_logs() as logs:
             scene.engine.tell("a")
             await asyncio.sleep(200.0)
         assert scene.tracker.refused == {"a:5000": "a:5000 has another key"}
-        assert len(scene.cards.asked) == 7
+        assert len(scene.peers.asked) == 7
         told = [entry for entry in logs if entry["event"] == "a node is kept out"]
         assert told == [
             {
@@ -347,8 +347,8 @@ def test_changes_are_logged_with_who_came_and_who_went() -> None:
 
 def test_a_card_that_breaks_whoever_reads_it_counts_as_silence() -> None:
     async def story(scene: Scene) -> None:
-        scene.cards.answers["a:5000"] = KeyError("a bug of ours")
-        scene.cards.say(card("b"))
+        scene.peers.answers["a:5000"] = KeyError("a bug of ours")
+        scene.peers.say(info("b"))
         with capture_logs() as logs:
             scene.engine.tell("a", "b")
             await asyncio.sleep(2.0)
@@ -361,12 +361,12 @@ def test_a_card_that_breaks_whoever_reads_it_counts_as_silence() -> None:
 def test_so_many_nodes_are_asked_at_once_and_no_more() -> None:
     async def story(scene: Scene) -> None:
         names = [f"n{number}" for number in range(80)]
-        scene.cards.takes_s = 0.1
-        scene.cards.say(*map(card, names))
+        scene.peers.takes_s = 0.1
+        scene.peers.say(*map(info, names))
         scene.engine.tell(*names)
         await asyncio.sleep(5.0)
         assert len(scene.tracker.ring) == 81
-        assert scene.cards.most_at_once == 32
+        assert scene.peers.most_at_once == 32
 
     played(story)
 
@@ -374,9 +374,9 @@ def test_so_many_nodes_are_asked_at_once_and_no_more() -> None:
 def test_stopping_takes_back_the_announcement_and_closes_the_views() -> None:
     async def story(scene: Scene) -> None:
         await scene.gather("a")
-        scene.cards.takes_s = 1e6
+        scene.peers.takes_s = 1e6
         scene.tracker.suspect("a:5000")
         await asyncio.sleep(1.0)
 
     scene = played(story)
-    assert (scene.engine.taken_back, scene.engine.views_closed, scene.cards.at_once) == (1, 1, 0)
+    assert (scene.engine.taken_back, scene.engine.views_closed, scene.peers.at_once) == (1, 1, 0)

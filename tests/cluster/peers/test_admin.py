@@ -36,7 +36,7 @@ MEMBERS = (Member("a:1", "east", 1, "1.0"), Member("b:1", "east", 3, "1.1"), Mem
 def description(member: Member) -> NodeReport:
     """One in which no two figures are equal, so that none can stand for another."""
     return NodeReport(
-        card=NodeInfo("digest", PROTOCOLS, member, NodeState.LEAVING),
+        info=NodeInfo("digest", PROTOCOLS, member, NodeState.LEAVING),
         is_zonal=True,
         places=places_of(MEMBERS, is_zonal=True),
         refused={"d:1": "another key", "e:1": "an old one"},

@@ -310,8 +310,8 @@ async def test_an_error_of_whoever_uses_the_peers_comes_out_as_it_is() -> None:
 @pytest.mark.parametrize("state", NodeState)
 async def test_a_card_tells_who_is_there(state: NodeState) -> None:
     async with serving(FakeOwn(), state=state) as there, asking() as peers:
-        card = await peers.fetch_node_info(there.address)
-        assert card == NodeInfo(KEY.digest, PROTOCOLS, Member(there.address, "north", 3, "1.2"), state)
+        info = await peers.fetch_node_info(there.address)
+        assert info == NodeInfo(KEY.digest, PROTOCOLS, Member(there.address, "north", 3, "1.2"), state)
 
 
 @pytest.mark.parametrize(
@@ -375,10 +375,10 @@ async def test_an_opening_serves_once() -> None:
     handshake = Handshake("asking:1", KEY, PROTOCOLS)
     async with serving(FakeOwn()) as there, grpc.aio.insecure_channel(there.address) as channel:
         opening = handshake.request_metadata(handshake.nonce("n1", method=CARD, callee=there.address))
-        show_card: grpc.aio.UnaryUnaryMultiCallable[bytes, bytes] = channel.unary_unary(CARD)
-        assert await show_card(b"", metadata=opening)
+        read_info: grpc.aio.UnaryUnaryMultiCallable[bytes, bytes] = channel.unary_unary(CARD)
+        assert await read_info(b"", metadata=opening)
         with pytest.raises(grpc.aio.AioRpcError, match="asking:1 opens a call with a nonce that was used before"):
-            await show_card(b"", metadata=opening)
+            await read_info(b"", metadata=opening)
 
 
 async def test_farewells_reach_both_ends_and_asks_go_on() -> None:
@@ -492,7 +492,7 @@ async def test_asking_for_a_card_may_be_cancelled_at_any_moment() -> None:
             task = asyncio.ensure_future(peers.fetch_node_info(there.address))
             for _ in range(count):
                 await asyncio.sleep(0)
-            if task.cancel():  # else it has its card already
+            if task.cancel():  # else it has its info already
                 with pytest.raises(asyncio.CancelledError):
                     await task
         assert (await peers.fetch_node_info(there.address)).member.address == there.address

@@ -41,8 +41,8 @@ def test_errors_keep_their_kind_code_and_text(sent, kind):
 
 @pytest.mark.parametrize("state", NodeState)
 def test_node_information_arrives_unchanged(state):
-    card = NodeInfo("0123456789abcdef", Protocols(1, 3), Member("a:5000", "north", 7, "1.2.3"), state)
-    assert node_info_from_proto(node_info_to_proto(card)) == card
+    info = NodeInfo("0123456789abcdef", Protocols(1, 3), Member("a:5000", "north", 7, "1.2.3"), state)
+    assert node_info_from_proto(node_info_to_proto(info)) == info
 
 
 def test_an_unknown_state_is_refused():

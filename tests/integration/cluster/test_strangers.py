@@ -79,13 +79,13 @@ async def test_a_node_of_another_protocol_is_kept_out_and_asked_nothing(fleet: F
     newer = Protocols(3, 4)
     address = fleet["d"].address
     key = ClusterKey(KEY)
-    card = NodeInfo(key.digest, newer, Member(address), NodeState.SERVING)
+    info = NodeInfo(key.digest, newer, Member(address), NodeState.SERVING)
     own = FakeOwn()
     service = PeerService(
         own.new_call,
         Handshake(address, key, newer),
         PeerSettings(),
-        info=lambda: card,
+        info=lambda: info,
         on_leave=lambda _: None,
         hot_entries=gives_nothing,
     )

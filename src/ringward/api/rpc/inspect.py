@@ -69,8 +69,8 @@ class InspectService:
         response = pb.DescribeClusterResponse(distributed=True, zonal=own.is_zonal, decision_sink=self._decision_sink)
         for report in reports:
             if isinstance(report, NodeReport):
-                node = response.nodes.add(address=report.address, state=report.card.state.value, load=report.load)
-                node.zone, node.release = report.card.member.zone, report.card.member.release
+                node = response.nodes.add(address=report.address, state=report.info.state.value, load=report.load)
+                node.zone, node.release = report.info.member.zone, report.info.member.release
             else:
                 node = response.nodes.add(address=report.address, state="unreachable", problem=report.reason)
                 node.zone = report.zone
