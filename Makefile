@@ -72,12 +72,13 @@ rust-tests:
 ready-all: setup extended-programs rust-tests
 	@:
 
-# Tests wait for servers much of their time, so two cores carry four at once.
+# Tests wait for servers much of their time, so two cores carry four at once. Only an extended test needs the
+# plugin of schemathesis, which is slow to import.
 PYTEST = $(BIN)/python -m pytest -n 4 --dist worksteal
 
 test: ## run the tests, on real PostgreSQL and real clusters; ARGS="tests/cli -k config" runs some
 	@$(MAKE) --no-print-directory -j 2 ready
-	@$(PYTEST) --quick $(ARGS)
+	@$(PYTEST) --quick -p no:schemathesis $(ARGS)
 
 test-all: ## the same and the extended tests: third-party servers, Kubernetes, long histories; takes ARGS too
 	@$(MAKE) --no-print-directory -j 2 ready-all

@@ -3,6 +3,7 @@
 import asyncio
 import contextvars
 from dataclasses import replace
+from functools import cache
 from itertools import count
 
 import pytest
@@ -53,12 +54,17 @@ async def storage():
     await storage.close()
 
 
+@cache
+def ring_of_five(name):
+    return Ring.of([Member(ME), *(Member(f"{name}-{n}:5000") for n in range(4))])
+
+
 @pytest.fixture
 async def node(storage):
     """A node on which the tenant is not placed."""
     async with TwoStacks(storage).connected() as node:
-        for first in count():
-            node.ring = Ring.of([Member(ME), *(Member(f"{first}-{n}:5000") for n in range(4))])
+        for name in count():
+            node.ring = ring_of_five(name)
             if not node.routed.placement.is_placed_here("t1", me=ME):
                 break
         await node.invoker.plan("t1", "")
