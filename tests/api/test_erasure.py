@@ -21,7 +21,7 @@ from ringward.storage.postgres.settings import PostgresSettings
 from tests.support.client import TENANT, Client, check_request, context, explanation, tuple_message
 from tests.support.patience import PATIENCE_S
 from tests.support.processes import free_ports
-from tests.support.releases import old_node, program_of
+from tests.support.releases import node_running, program_of
 
 ZOE = "zoe.quist@example.com"
 SCHEMA = """
@@ -181,7 +181,7 @@ async def test_the_wildcard_and_an_unknown_tenant_are_refused(client, id_, tenan
 async def test_a_node_of_the_last_release_follows_an_erasure(database, tmp_path):
     async with (
         node_with(on_postgres(database)) as (new, _),
-        old_node(program_of("e3069bc"), tmp_path, "postgres", database) as old,
+        node_running(program_of("e3069bc"), tmp_path, "postgres", database) as old,
     ):
         await new.write_schema(SCHEMA)
         token = await new.write(f"doc:1#viewer@user:{ZOE}", "doc:1#viewer@user:ann")

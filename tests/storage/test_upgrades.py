@@ -16,7 +16,7 @@ from ringward.storage.postgres.readiness import open_connection
 from ringward.storage.postgres.settings import PostgresSettings
 from ringward.storage.postgres.store import PostgresStorage
 from ringward.storage.sqlite import SqliteStorage
-from tests.support.releases import FIRST_RELEASE, PREVIOUS_RELEASE, old_node, program_of
+from tests.support.releases import FIRST_RELEASE, PREVIOUS_RELEASE, node_running, program_of
 from tests.support.store_examples import attributes_at, head_of, tuples, tuples_at
 from tests.support.store_reads import changes, entries
 
@@ -67,12 +67,12 @@ async def verify_history(store, version):
 
 async def test_a_sqlite_file_is_upgraded_and_can_be_rolled_back(release, tmp_path):
     path = tmp_path / "store.db"
-    async with old_node(release, tmp_path, "sqlite", path) as old:
+    async with node_running(release, tmp_path, "sqlite", path) as old:
         token = await fill(old)
     store = await SqliteStorage.open(path)
     await verify_and_write(store, token)
     await store.close()
-    async with old_node(release, tmp_path, "sqlite", path) as old:
+    async with node_running(release, tmp_path, "sqlite", path) as old:
         version = await change_everything(old)
     store = await SqliteStorage.open(path)
     await verify_history(store, version)
@@ -84,15 +84,15 @@ async def test_postgres_is_upgraded_under_a_running_node(release, tmp_path, data
     databases.server.execute("DROP SCHEMA ringward CASCADE", name)
     settings = PostgresSettings(databases.server.uri(name))
     migrations = Migrations(partial(open_connection, settings))
-    async with old_node(release, tmp_path, "postgres", settings.writer_uri) as old:
+    async with node_running(release, tmp_path, "postgres", settings.writer_uri) as old:
         token = await fill(old)
-        applied = await migrations.up()
+        assert await migrations.up()
         store = await PostgresStorage.open(settings)
         await verify_and_write(store, token)
         await verify_history(store, await change_everything(old))
         await store.close()
-    if [step.number for step in applied] == [4, 5]:  # the previous release also starts again, as in a rollback
-        async with old_node(release, tmp_path, "postgres", settings.writer_uri) as old:
+    if release == program_of(PREVIOUS_RELEASE):  # it also starts again, as in a rollback
+        async with node_running(release, tmp_path, "postgres", settings.writer_uri) as old:
             await old.write(OLD)
             assert not await migrations.up()
             await migrations.down(3)

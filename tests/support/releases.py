@@ -45,7 +45,7 @@ def program_of(commit: str) -> str:
 
 
 @asynccontextmanager
-async def old_node(release, home, engine, uri):
+async def node_running(release, home, engine, uri):
     options = ("--grpc-port=0", "--http-enabled=false", "--server-host=127.0.0.1", "--log-level=error")
     database = (f"--database-engine={engine}", f"--database-uri={uri}")
     with started("serve", *options, *database, home=home, code=release) as process:

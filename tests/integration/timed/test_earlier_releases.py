@@ -1,4 +1,4 @@
-"""The first timed relationship shuts out the released programs, which would take it for permanent."""
+"""Stores with timed relationships move between releases that know times, and shut out the older ones."""
 
 from functools import partial
 from sqlite3 import connect
@@ -7,6 +7,8 @@ import grpc
 import pytest
 
 from ringward.model.errors import StorageFailed
+from ringward.proto.ringward.v1.insight_pb2 import HistoryRequest
+from ringward.proto.ringward.v1.relationships_pb2 import ReadRelationshipsRequest
 from ringward.storage.postgres.migrating import Migrations
 from ringward.storage.postgres.readiness import open_connection
 from ringward.storage.postgres.settings import PostgresSettings
@@ -16,8 +18,8 @@ from ringward.storage.sqlite import SqliteStorage
 from tests.integration.timed.grants import ANN, BAN, BEN, SCHEMA, apply, grant, timed
 from tests.support.patience import PATIENCE_S
 from tests.support.pipeline import Pipeline
-from tests.support.programs import started
-from tests.support.releases import FIRST_RELEASE, LAST_RELEASE, PREVIOUS_RELEASE, old_node, program_of
+from tests.support.programs import RINGWARD, started
+from tests.support.releases import FIRST_RELEASE, LAST_RELEASE, PREVIOUS_RELEASE, node_running, program_of
 
 VIEW = "doc:1#view@user:ann"
 
@@ -58,7 +60,7 @@ async def test_postgres_shuts_out_the_previous_release_until_the_times_are_gone(
     settings = PostgresSettings(database)
     migrations = Migrations(partial(open_connection, settings))
     store = await PostgresStorage.open(settings)
-    async with old_node(previous, tmp_path, "postgres", database) as old:
+    async with node_running(previous, tmp_path, "postgres", database) as old:
         await ensure_shut_out(old, store)
         assert "the database is at migration 5" in refusal(previous, tmp_path, "postgres", database)
         assert not await migrations.up()
@@ -68,7 +70,7 @@ async def test_postgres_shuts_out_the_previous_release_until_the_times_are_gone(
         await store.delete("t1", TupleFilter(relation="banned"), None)
         await store.close()
         await migrations.down(4)
-    async with old_node(previous, tmp_path, "postgres", database) as old:
+    async with node_running(previous, tmp_path, "postgres", database) as old:
         await old.write(BEN)
         assert await old.can(VIEW)
 
@@ -78,7 +80,7 @@ async def test_postgres_shuts_out_a_running_node_of_the_first_release(tmp_path, 
     name = databases.new()
     databases.server.execute("DROP SCHEMA ringward CASCADE", name)
     settings = PostgresSettings(databases.server.uri(name))
-    async with old_node(program_of(FIRST_RELEASE), tmp_path, "postgres", settings.writer_uri) as old:
+    async with node_running(program_of(FIRST_RELEASE), tmp_path, "postgres", settings.writer_uri) as old:
         await Migrations(partial(open_connection, settings)).up()
         store = await PostgresStorage.open(settings)
         await ensure_shut_out(old, store)
@@ -86,16 +88,45 @@ async def test_postgres_shuts_out_a_running_node_of_the_first_release(tmp_path, 
     databases.remove(name)
 
 
+async def contents(node, token=""):
+    """Return the relationships with their times, and the history."""
+    rows = await node.call("Relationships.Read", ReadRelationshipsRequest(tenant_id="t1", snap_token=token))
+    history = await node.call("Insight.History", HistoryRequest(tenant_id="t1"))
+    return list(rows.relationships), list(history.entries)
+
+
+@pytest.mark.parametrize("engine", ["sqlite", "postgres"])
+async def test_times_and_history_survive_an_upgrade_and_a_rollback(engine, tmp_path, databases, database):
+    databases.server.execute("DROP SCHEMA ringward CASCADE", database.rpartition("/")[2])
+    place = (tmp_path, engine, database if engine == "postgres" else tmp_path / "store.db")
+    async with node_running(program_of(LAST_RELEASE), *place) as old:
+        await old.write_schema(SCHEMA)
+        token = await apply(old, timed(ANN, end=10), timed(BAN, start=5))
+        rows, history = await contents(old)
+    assert {(row.pending, row.HasField("ends_at")) for row in rows} == {(False, True), (True, False)}
+    assert {ANN, BAN} <= {entry.item for entry in history}
+
+    async with node_running(RINGWARD, *place) as new:
+        assert await contents(new) == await contents(new, token) == (rows, history)
+        assert await new.can(VIEW)
+        token = await apply(new, timed(BAN, end=5), timed(BEN, end=10))
+        upgraded = await contents(new)
+
+    async with node_running(program_of(LAST_RELEASE), *place) as old:
+        assert await contents(old, token) == upgraded
+        assert not await old.can(VIEW)
+
+
 @pytest.mark.extended
 async def test_the_release_that_knows_times_runs_on_the_newer_tables(tmp_path, database):
-    async with old_node(program_of(LAST_RELEASE), tmp_path, "postgres", database) as old:
+    async with node_running(program_of(LAST_RELEASE), tmp_path, "postgres", database) as old:
         await old.write_schema(SCHEMA)
         await apply(old, timed(ANN, end=10))
     store = await PostgresStorage.open(PostgresSettings(database))
     assert await Pipeline(store).can("ann") == [True]
     await grant(store, BAN, end=10)
     await store.close()
-    async with old_node(program_of(LAST_RELEASE), tmp_path, "postgres", database) as old:
+    async with node_running(program_of(LAST_RELEASE), tmp_path, "postgres", database) as old:
         assert not await old.can(VIEW)
 
 
@@ -112,5 +143,5 @@ async def test_a_sqlite_file_shuts_out_the_previous_release(previous, tmp_path):
     connection = connect(path)
     connection.execute("PRAGMA user_version = 1")  # the documented way back
     connection.close()
-    async with old_node(previous, tmp_path, "sqlite", path) as old:
+    async with node_running(previous, tmp_path, "sqlite", path) as old:
         assert await old.can(VIEW)
