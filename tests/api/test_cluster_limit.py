@@ -252,7 +252,7 @@ async def test_clusters_of_other_names_have_buckets_of_their_own(redis: OwnRedis
 async def add_leased(redis: OwnRedis, tokens: int, per_s: int = 100) -> LeasedTokens:
     server = RedisServer.of(redis.url())
     async with server.connected(5.0) as client:
-        return await RedisTokens(server, client, per_s).lease(tokens, within_s=5.0)
+        return await RedisTokens(server, client, per_s).lease(tokens, within_s=PATIENCE_S)
 
 
 async def test_a_bucket_nobody_asks_is_forgotten_when_it_would_be_full(redis: OwnRedis) -> None:
@@ -266,9 +266,9 @@ async def test_a_script_that_redis_forgot_is_told_again(redis: OwnRedis) -> None
     server = RedisServer.of(redis.url())
     async with server.connected(5.0) as client:
         tokens = RedisTokens(server, client, 100)
-        assert (await tokens.lease(1, within_s=5.0)).tokens == 1
+        assert (await tokens.lease(1, within_s=PATIENCE_S)).tokens == 1
         redis.command("SCRIPT", "FLUSH")
-        assert (await tokens.lease(1, within_s=5.0)).tokens == 1
+        assert (await tokens.lease(1, within_s=PATIENCE_S)).tokens == 1
 
 
 async def test_a_clock_that_goes_backwards_gives_nothing_and_takes_nothing(redis: OwnRedis) -> None:

@@ -9,6 +9,7 @@ from structlog.testing import capture_logs
 
 from ringward.api.health import Health, NodeStatus
 from ringward.model.errors import StorageFailed, Unavailable
+from tests.support.patience import NEVER_S, PATIENCE_S
 
 
 class Store:
@@ -77,10 +78,10 @@ async def test_a_node_that_may_give_older_answers_is_ready_without_its_store() -
 
 async def test_such_a_node_says_so_before_a_probe_gives_up(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("ringward.api.health.DEGRADED_PATIENCE_S", 0.01)
-    store, health = Store(), Health(patience_s=3600.0)
+    store, health = Store(), Health(patience_s=NEVER_S)
     store.answers.clear()
     health.serve(store.ping, lambda: 1.0)
-    async with asyncio.timeout(30.0):
+    async with asyncio.timeout(PATIENCE_S):
         assert await health.standing() is NodeStatus.DEGRADED
 
 

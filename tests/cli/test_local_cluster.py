@@ -108,7 +108,7 @@ async def test_a_process_that_ends_early_is_quoted(tmp_path: Path) -> None:
     port = free_port()
     async with running("noisy", ["/bin/sh", "-c", "echo no room; exit 3"], tmp_path) as noisy:
         with pytest.raises(Unavailable, match="noisy has ended: no room"):
-            await noisy.wait_until_listening(port, within_s=30)
+            await noisy.wait_until_listening(port, within_s=PATIENCE_S)
     with pytest.raises(Unavailable, match="noisy has failed: no room"):
         await run_to_end("noisy", ["/bin/sh", "-c", "echo no room; exit 3"], tmp_path)
 

@@ -11,6 +11,8 @@ from pathlib import Path
 from threading import Thread
 from typing import Any
 
+from tests.support.patience import PATIENCE_S
+
 API_PORT = 6443
 
 Object = dict[str, Any]
@@ -31,7 +33,7 @@ class Api:
     def call(self, method: str, path: str, body: Object | None = None) -> Object:
         """Return the response. A PATCH is a strategic merge patch. Raises OSError."""
         kind = "application/strategic-merge-patch+json" if method == "PATCH" else "application/json"
-        with closing(self._connect(timeout_s=60)) as connection:
+        with closing(self._connect(timeout_s=PATIENCE_S)) as connection:
             connection.request(method, path, body and json.dumps(body), self._headers | {"content-type": kind})
             response = connection.getresponse()
             text = response.read()

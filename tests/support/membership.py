@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import AsyncIterator, Callable
+from collections.abc import AsyncIterator
 from contextlib import aclosing, asynccontextmanager
 
 from ringward.cluster.member import Member
@@ -39,13 +39,6 @@ async def following(membership: Membership) -> AsyncIterator[list[frozenset[Memb
             yield gathered
         finally:
             task.cancel()
-
-
-async def wait_until(claim: Callable[[], bool], *, within_s: float = PATIENCE_S) -> None:
-    """Return once the claim is true; fails if it does not become so."""
-    async with asyncio.timeout(within_s):
-        while not claim():  # noqa: ASYNC110 - it is another process that brings it about
-            await asyncio.sleep(0.02)
 
 
 async def wait_for_members(membership: Membership, *members: Member, within_s: float = PATIENCE_S) -> None:

@@ -21,9 +21,8 @@ from ringward.api.rest.request import ClientLeft, HttpRequest
 from ringward.api.rest.server import HttpServer
 from tests.support.certificates import issue
 from tests.support.eventually import eventually
-from tests.support.patience import PATIENCE_S
+from tests.support.patience import NEVER_S, PATIENCE_S
 
-NEVER_S = 2 * PATIENCE_S
 LARGE = 8 * 2**20  # more than the sockets hold
 CHUNKS = b"1\r\na\r\n0\r\n\r\n"
 

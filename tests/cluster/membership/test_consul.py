@@ -23,7 +23,8 @@ from ringward.cluster.membership.consul_agent import ConsulAgent
 from ringward.cluster.service_url import ServiceUrl
 from ringward.model.errors import Misconfigured, Unavailable
 from tests.support.consul import OwnConsul, consul_server
-from tests.support.membership import announced, following, wait_for_members, wait_until
+from tests.support.eventually import wait_until
+from tests.support.membership import announced, following, wait_for_members
 
 ANN = Member("10.0.0.1:5000", zone="a", weight=3, release="0.1.0")
 BEN = Member("[fd00::1]:5000")
@@ -125,6 +126,7 @@ async def test_a_consul_that_says_nothing_is_lost(consul: OwnConsul) -> None:
                 await anext(one.views())
 
 
+@pytest.mark.alone
 @pytest.mark.extended
 async def test_leaving_a_consul_that_says_nothing_takes_a_second(consul: OwnConsul) -> None:
     one = node_of(consul)

@@ -18,8 +18,9 @@ from ringward.cluster.membership.base import Membership
 from ringward.model.errors import Unavailable
 from tests.cluster.membership.engine import Engine, Place
 from tests.cluster.membership.factories import ENGINES
+from tests.support.eventually import wait_until
 from tests.support.forking import python
-from tests.support.membership import announced, following, wait_for_members, wait_until
+from tests.support.membership import announced, following, wait_for_members
 from tests.support.patience import PATIENCE_S
 
 ANN = Member("10.0.0.1:5000", zone="eu west/1", weight=3, release="0.1.0")

@@ -14,7 +14,8 @@ from ringward.cluster.member import Member
 from ringward.cluster.membership.redis import RedisMembership
 from ringward.cluster.redis_server import RedisServer
 from ringward.model.errors import Misconfigured, Unavailable
-from tests.support.membership import announced, following, wait_for_members, wait_until
+from tests.support.eventually import wait_until
+from tests.support.membership import announced, following, wait_for_members
 from tests.support.patience import PATIENCE_S
 from tests.support.redis import OwnRedis, redis_cluster, redis_server
 
@@ -54,8 +55,8 @@ async def test_a_message_tells_long_before_the_next_look(redis: OwnRedis) -> Non
     async with following(one) as views:
         await wait_until(lambda: views == [frozenset()])
         async with announced(node_of(redis), ANN):
-            await wait_until(lambda: views[-1] == {ANN}, within_s=5)
-        await wait_until(lambda: views[-1] == frozenset(), within_s=5)
+            await wait_until(lambda: views[-1] == {ANN})
+        await wait_until(lambda: views[-1] == frozenset())
 
 
 async def test_what_no_message_told_of_is_seen_at_the_next_look(redis: OwnRedis) -> None:
@@ -70,7 +71,7 @@ async def test_any_two_nodes_of_a_redis_cluster_tell_of_each_other() -> None:
         async with following(node_of(one, poll_s=3600)) as views:
             await wait_until(lambda: views == [frozenset()])
             async with announced(node_of(other), ANN):
-                await wait_until(lambda: views[-1] == {ANN}, within_s=5)
+                await wait_until(lambda: views[-1] == {ANN})
             async with announced(node_of(one), ANN):
                 await wait_for_members(node_of(other), ANN)
 

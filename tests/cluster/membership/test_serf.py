@@ -16,8 +16,9 @@ from ringward.cluster.membership import serf_rpc
 from ringward.cluster.membership.serf import SerfMembership, serf_settings
 from ringward.cluster.service_url import ServiceUrl
 from ringward.model.errors import Unavailable
+from tests.support.eventually import wait_until
 from tests.support.loopback import serving
-from tests.support.membership import announced, following, wait_for_members, wait_until
+from tests.support.membership import announced, following, wait_for_members
 from tests.support.patience import PATIENCE_S
 from tests.support.serf import OwnAgent, OwnAgents, serf_agents
 

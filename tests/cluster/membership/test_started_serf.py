@@ -18,9 +18,10 @@ from ringward.cluster.member import Member
 from ringward.cluster.membership.serf import SerfMembership, serf_settings
 from ringward.cluster.service_url import ServiceUrl
 from ringward.model.errors import Misconfigured, Unavailable
+from tests.support.eventually import wait_until
 from tests.support.forking import python
 from tests.support.loopback import serving
-from tests.support.membership import announced, wait_for_members, wait_until
+from tests.support.membership import announced, wait_for_members
 from tests.support.patience import PATIENCE_S
 from tests.support.processes import free_port
 from tests.support.serf import serf_agents

@@ -21,6 +21,7 @@ from ringward.proto.dispatch.v1 import dispatch_pb2 as pb
 from ringward.transport.calls import BidiStream
 from tests.cluster.peers.peer_process import peer_process
 from tests.support.eventually import eventually, wait_until
+from tests.support.patience import NEVER_S
 from tests.support.peers import (
     QUICK,
     FakeOwn,
@@ -34,7 +35,6 @@ from tests.support.peers import (
 )
 
 PEER_TIMEOUT_S = 0.8
-FOREVER_S = 3600.0  # a call that waits for this runs into the timeout of the test
 IMPATIENT = replace(QUICK, connecting_s=0.5)
 
 pytestmark = pytest.mark.usefixtures("carriers")
@@ -67,14 +67,14 @@ async def is_answered(peers: Peers, address: str) -> bool:
 async def assert_fails_fast(peers: Peers, address: str) -> None:
     """The open breaker refuses the call without sending it."""
     with pytest.raises(NoAnswer, match="is not asked now"):
-        await ask(peers, address, timeout_s=FOREVER_S)
+        await ask(peers, address, timeout_s=NEVER_S)
 
 
 async def test_killing_a_peer_releases_all_waiters() -> None:
     with peer_process() as there:
         async with asking() as peers:
             await ask(peers, there.address)
-            waiting = asyncio.ensure_future(ask_many(peers, there.address, 500, "wait", FOREVER_S))
+            waiting = asyncio.ensure_future(ask_many(peers, there.address, 500, "wait", NEVER_S))
             await wait_until(lambda: peers.states[0].asked == 501)
             there.signal(signal.SIGKILL)
             assert all(isinstance(each, NoAnswer) for each in await waiting)
@@ -145,7 +145,7 @@ async def test_later_calls_fail_with_the_first_timeout() -> None:
             first = asyncio.ensure_future(outcome(ask(peers, there.address, timeout_s=PEER_TIMEOUT_S)))
             await wait_until(lambda: peers.states[0].asked == 2)
             with pytest.raises(NoAnswer, match=r"no answer within 0\.8 s"):
-                await ask(peers, there.address, timeout_s=FOREVER_S)
+                await ask(peers, there.address, timeout_s=NEVER_S)
             await first
 
 

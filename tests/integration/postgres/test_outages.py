@@ -12,6 +12,7 @@ import pytest
 from ringward.storage.postgres.settings import PostgresSettings
 from tests.integration.postgres.load import ensure_kept, failure_of, load_on, some_done
 from tests.integration.postgres.serving import SCHEMA, is_serving, serving, until_not_serving, until_serving
+from tests.support.patience import PATIENCE_S
 from tests.support.postgres import PostgresServer
 
 UNAVAILABLE = grpc.StatusCode.UNAVAILABLE
@@ -154,7 +155,7 @@ async def test_without_a_connection_left_the_node_says_so_and_serves_again_when_
 async def all_that_there_are(server: PostgresServer, uri: str) -> list[asyncpg.Connection]:
     """Every connection there is for those who are no superusers, the node's taken from it."""
     taken: list[asyncpg.Connection] = []
-    async with asyncio.timeout(30):
+    async with asyncio.timeout(PATIENCE_S):
         while len(taken) < PLACES:
             await asyncio.to_thread(server.execute, f"SELECT pg_terminate_backend(pid) {_OURS}")
             with suppress(asyncpg.TooManyConnectionsError):

@@ -9,19 +9,32 @@ import pytest
 from ringward.storage.postgres.pools import Pool
 from ringward.storage.postgres.settings import PostgresSettings
 from ringward.storage.postgres.store import PostgresStorage
+from tests.support.patience import NEVER_S, PATIENCE_S
 from tests.support.postgres import PostgresServer, migrate, postgres_server
 
 
 @pytest.fixture
 def acquire_timeout_s() -> float:
     """How long ``pool`` waits for a connection; tests of that timeout override it."""
-    return 30.0
+    return PATIENCE_S
 
 
 @pytest.fixture
-async def pool(database: str, acquire_timeout_s: float) -> AsyncIterator[Pool]:
+def statement_timeout_s() -> float:
+    """So long that the timeout cannot stand in for a cancellation that a test expects."""
+    return NEVER_S
+
+
+@pytest.fixture
+async def pool(database: str, acquire_timeout_s: float, statement_timeout_s: float) -> AsyncIterator[Pool]:
     """Five connections at most, three may wait."""
-    settings = PostgresSettings(database, most_connections=5, most_waiting=3, acquire_timeout_s=acquire_timeout_s)
+    settings = PostgresSettings(
+        database,
+        most_connections=5,
+        most_waiting=3,
+        acquire_timeout_s=acquire_timeout_s,
+        statement_timeout_s=statement_timeout_s,
+    )
     opened = await Pool.open(database, place="PostgreSQL", settings=settings)
     yield opened
     await opened.close()

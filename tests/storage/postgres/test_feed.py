@@ -23,12 +23,10 @@ from ringward.storage.postgres.settings import PostgresSettings
 from ringward.storage.postgres.store import PostgresStorage
 from ringward.storage.reads import AttributeFilter, TupleFilter
 from tests.storage.postgres.transactions import SlowWriter
-from tests.support.patience import PATIENCE_S
+from tests.support.patience import NEVER_S, PATIENCE_S
 from tests.support.store_examples import attributes, head_of, tuples
 from tests.support.store_model import State
 from tests.support.store_reads import changes_since, commits_of, texts
-
-_NEVER_S = 1000.0
 
 
 async def _refuse() -> asyncpg.Connection:
@@ -205,7 +203,7 @@ async def test_feed_of_a_concurrently_deleted_tenant_is_complete_or_refused(stor
 @pytest.fixture
 async def notifier(pool: Pool, database: str) -> AsyncIterator[PostgresCommitNotifier]:
     """Woken by notifications alone."""
-    made = PostgresCommitNotifier(pool, connect=partial(open_connection, PostgresSettings(database)), poll_s=_NEVER_S)
+    made = PostgresCommitNotifier(pool, connect=partial(open_connection, PostgresSettings(database)), poll_s=NEVER_S)
     yield made
     await made.close()
 
@@ -253,7 +251,7 @@ async def test_tenants_of_any_name_are_notified_of(
 
 
 async def test_a_commit_of_this_node_wakes_at_once_without_any_notification(pool: Pool, store: PostgresStorage) -> None:
-    notifier = PostgresCommitNotifier(pool, connect=_refuse, poll_s=_NEVER_S)
+    notifier = PostgresCommitNotifier(pool, connect=_refuse, poll_s=NEVER_S)
     start = await head_of(store)
     async with asyncio.timeout(PATIENCE_S), asyncio.TaskGroup() as group:
         waiting = group.create_task(PostgresChangeReader(HeadReader(pool), pool, notifier).wait_for_commit("t1", start))

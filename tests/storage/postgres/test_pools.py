@@ -16,6 +16,7 @@ from ringward.storage.postgres.idle_connections import IdleConnections
 from ringward.storage.postgres.pools import Pool
 from ringward.storage.postgres.settings import PostgresSettings
 from tests.support.eventually import eventually, wait_until
+from tests.support.patience import NEVER_S, PATIENCE_S
 
 SLEEP = "SELECT pg_sleep($1)"
 
@@ -171,10 +172,10 @@ async def test_those_who_leave_the_queue_make_room_in_it(pool: Pool) -> None:
 
 async def test_a_cancelled_statement_is_cancelled_on_the_server_and_its_connection_used_again(pool: Pool) -> None:
     ((pid,),) = await pool.fetch("SELECT pg_backend_pid()")
-    task = asyncio.create_task(pool.fetch(SLEEP, 60))
+    task = asyncio.create_task(pool.fetch(SLEEP, NEVER_S))
     await until_sleeping(pool, pid)
     task.cancel()
-    await asyncio.wait([task], timeout=20)
+    await asyncio.wait([task], timeout=PATIENCE_S)
     assert task.cancelled()
     await until_nothing_runs(pool)
     assert "0 in use, 1 idle" in repr(pool) or "0 in use, 2 idle" in repr(pool)
@@ -184,16 +185,16 @@ async def test_a_cancelled_statement_is_cancelled_on_the_server_and_its_connecti
 
 @pytest.mark.extended
 async def test_five_hundred_cancelled_statements_leave_a_usable_pool(database: str) -> None:
-    settings = PostgresSettings(database, most_connections=5, acquire_timeout_s=25.0)
+    settings = PostgresSettings(database, most_connections=5, acquire_timeout_s=PATIENCE_S, statement_timeout_s=NEVER_S)
     pool = await Pool.open(database, place="PostgreSQL", settings=settings)
     for round_ in range(50):
-        tasks = [asyncio.create_task(pool.fetch(SLEEP, 60)) for _ in range(10)]
+        tasks = [asyncio.create_task(pool.fetch(SLEEP, NEVER_S)) for _ in range(10)]
         await asyncio.sleep(0.0005 * round_)
         for task in tasks:
             task.cancel()
         await asyncio.wait(tasks)
         assert all(task.cancelled() for task in tasks)
-    async with asyncio.timeout(25), asyncio.TaskGroup() as group:
+    async with asyncio.timeout(PATIENCE_S), asyncio.TaskGroup() as group:
         answers = [group.create_task(pool.fetch("SELECT $1::int", n)) for n in range(100)]
     assert [task.result()[0][0] for task in answers] == list(range(100))
     await until_nothing_runs(pool)
@@ -228,7 +229,7 @@ async def test_a_transaction_cancelled_at_any_await_happens_whole_or_not_at_all(
 async def test_cancelled_twice_a_statement_still_ends_on_the_server(pool: Pool) -> None:
     async def sleep() -> None:
         async with pool.transaction() as connection:
-            await connection.execute("SELECT pg_sleep(60)")
+            await connection.execute(f"SELECT pg_sleep({NEVER_S})")
 
     for _ in range(10):
         task = asyncio.create_task(sleep())
@@ -236,7 +237,7 @@ async def test_cancelled_twice_a_statement_still_ends_on_the_server(pool: Pool) 
         task.cancel()
         await asyncio.sleep(0)
         task.cancel()
-        await asyncio.wait([task], timeout=20)
+        await asyncio.wait([task], timeout=PATIENCE_S)
         assert task.cancelled()
     await until_nothing_runs(pool)
     assert "0 in use" in repr(pool)
@@ -375,6 +376,7 @@ async def test_a_server_that_cannot_be_used_is_told_from_one_that_cannot_be_reac
     assert caught.value.__cause__ is not None
 
 
+@pytest.mark.parametrize("statement_timeout_s", [PostgresSettings("").statement_timeout_s])
 async def test_the_server_gives_up_transactions_that_nobody_goes_on_with(pool: Pool) -> None:
     """Were the node to vanish, its locks would stay for hours. Nothing of it is left for who comes next."""
     shown = "SELECT current_setting('idle_in_transaction_session_timeout'), current_setting('statement_timeout')"
