@@ -46,7 +46,7 @@ def call(rpc: str = CHECK, key: str = KEY) -> CallOrigin:
     return CallOrigin(rpc, f"Bearer {key}")
 
 
-async def test_a_place_is_held_as_long_as_the_call_and_no_longer() -> None:
+async def test_slot_is_held_only_during_the_call() -> None:
     admission = admission_control(LimitSettings(calls_at_once=1))
     with suppress(ZeroDivisionError):
         async with admission.admitted(call()):
@@ -58,7 +58,7 @@ async def test_a_place_is_held_as_long_as_the_call_and_no_longer() -> None:
     assert "0 of 1 calls" in repr(admission)
 
 
-async def test_streams_and_calls_have_places_of_their_own() -> None:
+async def test_streams_and_calls_have_separate_slots() -> None:
     admission = admission_control(LimitSettings(calls_at_once=1, streams_at_once=1))
     for watching in (STREAM, "/base.v1.Watch/Watch"):
         async with admission.admitted(call(watching)), admission.admitted(call()):
@@ -66,7 +66,7 @@ async def test_streams_and_calls_have_places_of_their_own() -> None:
                 await admission.admitted(call(STREAM)).__aenter__()
 
 
-async def test_whoever_has_no_key_takes_neither_tokens_nor_places_from_those_who_have_one() -> None:
+async def test_unauthenticated_calls_use_no_tokens_or_slots() -> None:
     admission = admission_control(LimitSettings(calls_per_s=1, calls_at_once=1))
     for _ in range(100):
         with pytest.raises(Unauthenticated):
@@ -76,7 +76,7 @@ async def test_whoever_has_no_key_takes_neither_tokens_nor_places_from_those_who
     assert (admission.unauthenticated, admission.bucket.refused, admission.calls.refused) == (100, 0, 0)
 
 
-async def test_a_call_over_the_rate_takes_no_place() -> None:
+async def test_rate_limited_call_takes_no_slot() -> None:
     admission = admission_control()
     for _ in range(3):
         async with admission.admitted(call()):
@@ -100,7 +100,7 @@ class Doubt(Authenticator):
     async def keep_current(self) -> None: ...
 
 
-async def test_a_call_given_up_while_it_is_looked_at_holds_no_place() -> None:
+async def test_call_cancelled_during_authentication_holds_no_slot() -> None:
     admission = AdmissionControl(Doubt(), LIMITS)
     waiting = asyncio.ensure_future(admission.admitted(call()).__aenter__())
     await asyncio.sleep(0)
@@ -122,7 +122,7 @@ def retry_delay_s(error: grpc.aio.AioRpcError) -> float:
     return float(retry.retry_delay.ToNanoseconds() / 1e9)
 
 
-async def test_over_the_rate_a_node_says_when_to_come_again(node_settings: NodeSettings) -> None:
+async def test_rate_limited_call_gets_a_retry_delay(node_settings: NodeSettings) -> None:
     settings = replace(node_settings, limits=LIMITS)
     async with open_node(settings) as node, grpc.aio.insecure_channel(node.grpc_address) as channel:
         client = Client(channel)
@@ -154,7 +154,7 @@ async def test_health_is_open_and_unlimited(node_settings: NodeSettings) -> None
 
 
 @pytest.mark.parametrize("version", ["v1", "v1alpha"])
-async def test_reflection_answers_only_those_who_may_ask(node_settings: NodeSettings, version: str) -> None:
+async def test_reflection_requires_authentication(node_settings: NodeSettings, version: str) -> None:
     async with (
         open_node(replace(node_settings, auth=AUTH)) as node,
         grpc.aio.insecure_channel(node.grpc_address) as channel,

@@ -40,7 +40,7 @@ async def caller(settings: NodeSettings, connector: aiohttp.TCPConnector | None 
         yield call
 
 
-async def test_keys_are_asked_for_and_health_is_open() -> None:
+async def test_key_is_required_except_for_health() -> None:
     async with caller(replace(TOLD, auth=PresharedSettings((KEY,)))) as call:
         assert (await call(f"bearer {KEY}"))[0] == 200
         for authorization, message in (
@@ -56,14 +56,14 @@ async def test_keys_are_asked_for_and_health_is_open() -> None:
         assert (await call(path="/healthz"))[0] == 200
 
 
-async def test_tokens_of_an_issuer_open_the_door() -> None:
+async def test_oidc_token_authenticates() -> None:
     async with running_issuer(RSA) as issuer, caller(replace(TOLD, auth=oidc(issuer))) as call:
         assert (await call(f"Bearer {RSA.sign(issuer.claims())}"))[0] == 200
         status, _, body = await call(f"Bearer {RSA.sign_with_the_public_half(issuer.claims())}")
         assert (status, body["message"]) == (401, "ERROR_CODE_INVALID_BEARER_TOKEN")
 
 
-async def test_over_the_rate_a_caller_learns_when_to_come_again() -> None:
+async def test_rate_limited_call_gets_retry_after() -> None:
     async with caller(replace(TOLD, limits=LimitSettings(calls_per_s=1))) as call:
         assert (await call())[0] == 200
         status, headers, body = await call()
@@ -84,7 +84,7 @@ async def test_a_renewed_certificate_is_shown_to_new_connections(tmp_path: Path)
             await asyncio.sleep(0.01)
 
 
-async def test_a_client_certificate_is_asked_for(tmp_path: Path) -> None:
+async def test_client_certificate_is_required(tmp_path: Path) -> None:
     ca = trustme.CA()
     files = Files(tmp_path)
     files.write(issue(ca))

@@ -1,4 +1,4 @@
-"""Calls that arrive together are answered together, and each as if it had come alone."""
+"""Concurrent calls are batched without changing their results."""
 
 from __future__ import annotations
 
@@ -61,7 +61,7 @@ async def test_calls_of_all_tenants_share_a_head_read_and_its_task() -> None:
     assert admission.calls.taken == 0
 
 
-async def test_a_reading_that_another_task_has_cancelled_leaves_no_call_without_an_answer() -> None:
+async def test_externally_cancelled_head_read_leaves_no_call_unanswered() -> None:
     pipeline = FakePipeline()
     pipeline.error = asyncio.CancelledError()
     async with serving(pipeline) as (wire, _, admission):
@@ -92,7 +92,7 @@ async def test_the_rate_limit_counts_each_call_once_and_turns_away_the_rest() ->
     assert sorted(onlooker.codes) == ["OK"] * 3 + ["RESOURCE_EXHAUSTED"] * 3
 
 
-async def test_places_are_held_while_a_batch_waits() -> None:
+async def test_slots_are_held_while_a_batch_waits() -> None:
     pipeline = FakePipeline()
     pipeline.may_read.clear()
     admission = AdmissionControl(limits=LimitSettings(calls_per_s=0, calls_at_once=2))
@@ -105,7 +105,7 @@ async def test_places_are_held_while_a_batch_waits() -> None:
         assert admission.calls.taken == 0
 
 
-async def test_whoever_has_no_key_is_refused_and_the_others_are_answered() -> None:
+async def test_unauthenticated_call_does_not_fail_the_batch() -> None:
     pipeline = FakePipeline()
     admission = AdmissionControl(Keys([KEY]), NO_LIMITS)
     good, bad = ((b"authorization", f"Bearer {key}".encode()) for key in (KEY, "none"))
@@ -117,7 +117,7 @@ async def test_whoever_has_no_key_is_refused_and_the_others_are_answered() -> No
     assert sorted(onlooker.codes) == ["OK", "OK", "UNAUTHENTICATED", "UNAUTHENTICATED"]
 
 
-async def test_authentication_that_has_to_wait_holds_up_its_own_call_only() -> None:
+async def test_slow_authentication_delays_only_its_own_call() -> None:
     may_answer = asyncio.Event()
 
     class Doubt(Authenticator):
@@ -149,7 +149,7 @@ async def test_io_has_the_deadline_of_its_call_and_delays_no_other() -> None:
     assert (onlooker.codes, admission.calls.taken) == (["OK", "CANCELLED"], 0)
 
 
-async def test_what_is_no_request_fails_by_itself() -> None:
+async def test_malformed_request_fails_only_its_own_call() -> None:
     async with serving(FakePipeline()) as (wire, onlooker, admission):
         await wire.send(check(1, "cached"), http2.call(3, CHECK, b"\xff\xff"), check(5, "cached"))
         assert [(await wire.answer(stream)).code for stream in (1, 3, 5)] == [OK, INVALID, OK]
@@ -171,7 +171,7 @@ async def test_a_call_whose_client_leaves_while_the_batch_waits_ends_at_once() -
     assert onlooker.codes == ["CANCELLED", "OK"]
 
 
-async def test_a_reading_that_nobody_waits_for_any_more_is_cancelled() -> None:
+async def test_head_read_without_waiters_is_cancelled() -> None:
     pipeline = FakePipeline()
     pipeline.may_read.clear()
     async with serving(pipeline) as (wire, onlooker, admission):
@@ -185,7 +185,7 @@ async def test_a_reading_that_nobody_waits_for_any_more_is_cancelled() -> None:
     assert pipeline.submitted == []
 
 
-async def test_calls_that_come_while_a_head_is_read_share_the_next_reading() -> None:
+async def test_calls_during_a_head_read_share_the_next_read() -> None:
     pipeline = FakePipeline()
     pipeline.may_read.clear()
     async with serving(pipeline) as (wire, _, admission):
@@ -198,7 +198,7 @@ async def test_calls_that_come_while_a_head_is_read_share_the_next_reading() -> 
     assert pipeline.readings == [{"t0"}, {"t1", "t2", "t3", "t4"}]
 
 
-async def test_a_batch_that_is_given_up_while_it_waits_for_its_turn_harms_no_other() -> None:
+async def test_cancelling_a_queued_batch_does_not_affect_others() -> None:
     pipeline = FakePipeline()
     pipeline.may_read.clear()
     async with serving(pipeline) as (wire, onlooker, admission):
@@ -278,7 +278,7 @@ async def test_cancelling_a_call_before_its_task_starts_cleans_up() -> None:
     assert (onlooker.codes, admission.calls.taken, transport.taskless) == (["CANCELLED"], 0, {})
 
 
-async def test_the_end_of_the_node_ends_batches_too() -> None:
+async def test_shutdown_ends_batches() -> None:
     pipeline = FakePipeline()
     pipeline.may_read.clear()
     async with serving(pipeline) as (wire, onlooker, admission):
@@ -295,7 +295,7 @@ turns = st.lists(st.lists(st.tuples(st.sampled_from(sorted(KINDS)), st.sampled_f
 @pytest.mark.extended
 @settings(max_examples=60, deadline=None, suppress_health_check=[HealthCheck.too_slow])
 @given(turns, st.booleans(), st.sampled_from((Onlooker, Counter)))
-async def test_whatever_comes_together_each_call_ends_once_and_as_it_would_alone(
+async def test_each_call_in_a_random_batch_ends_once_with_its_own_status(
     turns: Sequence[Sequence[tuple[str, str]]], reads_at_once: bool, onlooker_type: type[Onlooker]
 ) -> None:
     pipeline = FakePipeline()

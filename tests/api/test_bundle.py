@@ -52,7 +52,7 @@ async def test_writing_no_bundle_gives_no_name(client: Client) -> None:
         (base.DataBundle(name="b", operations=[{"attributes_write": ["doc:1$x"]}]), "VALIDATION", "doc:1$x"),
     ],
 )
-async def test_one_bundle_that_cannot_be_stored_keeps_all_from_being_stored(
+async def test_one_invalid_bundle_fails_the_whole_write(
     client: Client, bundle: base.DataBundle, code: str, quoted: str
 ) -> None:
     with pytest.raises(grpc.aio.AioRpcError) as refusal:
@@ -96,7 +96,7 @@ async def test_a_run_writes_and_deletes_at_once_and_its_token_sees_it(client: Cl
     assert await client.can("doc:1#view@user:ann", snap_token=owned)
 
 
-async def test_inside_an_operation_what_is_written_is_deleted_after(client: Client) -> None:
+async def test_operation_applies_deletes_after_writes(client: Client) -> None:
     both = base.Operation()
     both.MergeFrom(OWN)
     both.MergeFrom(DISOWN)
@@ -141,9 +141,7 @@ async def test_deleting_an_attribute_ignores_the_value(client: Client) -> None:
         (base.Operation(attributes_write=["doc:1$colour|string:x"]), "ERROR_CODE_ATTRIBUTE_DEFINITION_NOT_FOUND"),
     ],
 )
-async def test_one_bad_text_in_the_last_operation_keeps_all_from_being_changed(
-    client: Client, last: base.Operation, code: str
-) -> None:
+async def test_invalid_last_operation_fails_the_whole_run(client: Client, last: base.Operation, code: str) -> None:
     await client.write("doc:old#owner@user:ann")
     delete = base.Operation(relationships_delete=["doc:old#owner@user:ann"])
     await _write(client, _bundle("b", OWN, delete, last))
@@ -163,7 +161,7 @@ async def test_one_bad_text_in_the_last_operation_keeps_all_from_being_changed(
         ("g", ""),
     ],
 )
-async def test_a_value_cannot_say_more_than_it_is_asked(client: Client, argument: str, value: str) -> None:
+async def test_argument_injection_is_rejected(client: Client, argument: str, value: str) -> None:
     await _write(client, _bundle("b", base.Operation(relationships_write=["doc:{{.id}}#viewer@group:{{.g}}"])))
     with pytest.raises(grpc.aio.AioRpcError) as refusal:
         await _run(client, "b", **{"id": "1", "g": "g", argument: value})
@@ -178,7 +176,7 @@ async def test_a_value_is_not_expanded_as_a_template(client: Client) -> None:
     assert await _stored(client) == ["doc:1#viewer@user:u}}{{.id}}"]
 
 
-async def test_what_is_deleted_need_not_fit_the_schema(client: Client) -> None:
+async def test_deletes_need_not_match_the_schema(client: Client) -> None:
     texts = base.Operation(relationships_delete=["boat:1#sails@crew:2"], attributes_delete=["boat:1$size|string:x"])
     await _write(client, _bundle("b", texts), tenant="bare")
     request = pb.BundleRunRequest(tenant_id="bare", name="b")
@@ -193,7 +191,7 @@ async def test_writing_needs_a_schema(client: Client) -> None:
     assert refusal.value.details() == "ERROR_CODE_SCHEMA_NOT_FOUND"
 
 
-async def test_declared_arguments_must_be_given_and_others_may(client: Client) -> None:
+async def test_declared_arguments_are_required_and_extra_ones_allowed(client: Client) -> None:
     await _write(client, _bundle("b", OWN, arguments=["id", "uid", "n"]))
     with pytest.raises(grpc.aio.AioRpcError) as refusal:
         await _run(client, "b", id="1", n="5")
@@ -202,12 +200,12 @@ async def test_declared_arguments_must_be_given_and_others_may(client: Client) -
     assert await _run(client, "b", id="1", uid="ann", n="5", more="x")
 
 
-async def test_running_nothing_gives_a_token_too(client: Client) -> None:
+async def test_empty_run_returns_a_token(client: Client) -> None:
     await _write(client, _bundle("b"))
     assert await _run(client, "b")
 
 
-async def test_a_refusal_of_something_huge_still_arrives(client: Client) -> None:
+async def test_error_for_a_huge_value_reaches_the_client(client: Client) -> None:
     await _write(client, _bundle("b", OWN))
     with pytest.raises(grpc.aio.AioRpcError) as refusal:
         await _run(client, "b", id="x" * 1_000_000, uid="ann", n="1")

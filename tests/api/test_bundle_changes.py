@@ -1,4 +1,4 @@
-"""What a bundle changes: texts to changesets, and values that try to be more than values."""
+"""Expansion of bundles into changesets, and rejection of argument injection."""
 
 from __future__ import annotations
 
@@ -74,7 +74,7 @@ def test_no_value_alters_what_an_attribute_template_fixes(id_: str, value: str) 
 
 @pytest.mark.parametrize("value", ["ann#member", "ann#...", "ann#", "", "a b", "b$c", "<a>", "a\u200b"])
 @pytest.mark.parametrize("list_name", ["relationships_write", "relationships_delete"])
-def test_a_value_that_is_no_id_is_refused_quoting_it(value: str, list_name: str) -> None:
+def test_invalid_id_is_rejected_and_quoted(value: str, list_name: str) -> None:
     bundle = _bundle(BundleOperation(**{list_name: ("doc:1#viewer@user:{{.uid}}",)}))
     with pytest.raises(InvalidRequest, match=re.escape(repr(f"doc:1#viewer@user:{value}"))) as refusal:
         changes_of(bundle, {"uid": value})
@@ -83,14 +83,14 @@ def test_a_value_that_is_no_id_is_refused_quoting_it(value: str, list_name: str)
 
 
 @pytest.mark.parametrize("value", ["ann#member", "1$size|integer:1", "1$x"])
-def test_an_attribute_to_delete_is_held_to_its_template_too(value: str) -> None:
+def test_attribute_delete_rejects_argument_injection(value: str) -> None:
     bundle = _bundle(BundleOperation(attributes_delete=("doc:{{.id}}$size|integer:0",)))
     with pytest.raises(InvalidRequest):
         changes_of(bundle, {"id": value})
 
 
 @pytest.mark.parametrize("uid", ["ann@example.com", "urn:ann", "a:b@c:d", "auth0|5f7c8e", "uid=ann,ou=people", "a/b"])
-def test_an_id_may_have_any_sign_that_the_contract_accepts(uid: str) -> None:
+def test_id_may_contain_any_character_the_contract_accepts(uid: str) -> None:
     bundle = _bundle(BundleOperation(("doc:{{.uid}}#viewer@user:{{.uid}}", "doc:1#viewer@team:{{.uid}}#member")))
     (changes,) = changes_of(bundle, {"uid": uid})
     assert changes.tuples_written == (
@@ -107,7 +107,7 @@ def test_an_argument_is_one_value_of_an_attribute(value: str) -> None:
     assert values == [value, (value,), ("a", value, f"<{value}>")]
 
 
-def test_a_template_may_have_part_of_such_an_id() -> None:
+def test_template_literal_may_contain_special_id_characters() -> None:
     rows = ("user:{{.n}}@example.com#friend@user:auth0|{{.n}}",)
     bundle = _bundle(BundleOperation(rows, (), ("user:auth0|{{.n}}$open|boolean:True",), ()))
     check_bundle(bundle)
@@ -116,12 +116,12 @@ def test_a_template_may_have_part_of_such_an_id() -> None:
     assert list(map(str, changes.attributes_written)) == ["user:auth0|ann$open|boolean:true"]
 
 
-def test_an_open_subject_may_have_such_an_id_too() -> None:
+def test_open_subject_may_contain_special_id_characters() -> None:
     (changes,) = changes_of(_bundle(BundleOperation(("doc:1#viewer@{{.who}}",))), {"who": "user:ann@example.com"})
     assert changes.tuples_written == (RelationTuple("doc", "1", "viewer", "user", "ann@example.com"),)
 
 
-def test_blanks_around_a_text_are_dropped_and_those_of_strings_kept() -> None:
+def test_whitespace_is_trimmed_except_in_string_values() -> None:
     texts = (" doc:{{.id}}$tags|string[]:red, blue", "doc:{{.id}}$sizes|integer[]:1, 2")
     (changes,) = changes_of(_bundle(BundleOperation((" doc:{{.id}}#owner@user:1 ",), (), texts)), {"id": "1"})
     assert changes.tuples_written == (RelationTuple("doc", "1", "owner", "user", "1"),)
@@ -143,7 +143,7 @@ def test_a_list_without_any_text_is_empty() -> None:
         ("{{.x}}|integer:1", "doc:1"),
     ],
 )
-def test_a_value_that_does_not_fit_its_place_is_refused(text: str, value: str) -> None:
+def test_value_invalid_for_its_placeholder_is_rejected(text: str, value: str) -> None:
     with pytest.raises(InvalidRequest) as refusal:
         changes_of(_bundle(BundleOperation(attributes_write=(text,))), {"x": value})
     assert refusal.value.code is ErrorCode.VALIDATION
@@ -156,12 +156,12 @@ def test_a_relation_that_is_left_out_is_refused(text: str) -> None:
         changes_of(_bundle(BundleOperation((text,))), {"x": ""})
 
 
-def test_the_legacy_relation_of_a_subject_means_none() -> None:
+def test_ellipsis_subject_relation_means_no_relation() -> None:
     (changes,) = changes_of(_bundle(BundleOperation(("doc:1#viewer@user:{{.uid}}#...",))), {"uid": "ann"})
     assert changes.tuples_written == (RelationTuple.parse("doc:1#viewer@user:ann"),)
 
 
-def test_declared_arguments_must_be_given_and_others_may() -> None:
+def test_declared_arguments_are_required_and_extra_ones_allowed() -> None:
     bundle = _bundle(BundleOperation(("doc:{{.id}}#owner@user:ann",)), arguments=("id", "uid"))
     with pytest.raises(InvalidRequest, match="missing 'uid'") as refusal:
         changes_of(bundle, {"id": "1"})
@@ -198,7 +198,7 @@ def test_a_long_result_is_quoted_in_part() -> None:
         BundleOperation(attributes_delete=("doc:1$size",)),
     ],
 )
-def test_a_text_that_no_argument_can_mend_is_refused_when_stored(operation: BundleOperation) -> None:
+def test_template_invalid_for_all_arguments_is_rejected_when_stored(operation: BundleOperation) -> None:
     with pytest.raises(InvalidRequest) as refusal:
         check_bundle(_bundle(operation))
     assert refusal.value.code is ErrorCode.VALIDATION
@@ -213,11 +213,11 @@ def test_a_text_that_no_argument_can_mend_is_refused_when_stored(operation: Bund
         BundleOperation(attributes_delete=("doc:{{.a}}$tags|string[]:", "doc:1$public|boolean:true")),
     ],
 )
-def test_a_text_that_some_argument_makes_right_is_stored(operation: BundleOperation) -> None:
+def test_template_valid_for_some_argument_is_stored(operation: BundleOperation) -> None:
     check_bundle(_bundle(operation))
 
 
-def test_an_argument_brings_the_separators_that_a_template_has_not() -> None:
+def test_argument_may_supply_separators_missing_from_the_template() -> None:
     rows = ("{{.row}}", "doc:2#viewer@{{.who}}", "{{.what}}#owner@{{.team}}#member", "{{.relation}}@user:ann")
     given = {"row": "doc:1#owner@user:ann", "who": "group:g#member", "what": "doc:3", "team": "team:t"}
     bundle = _bundle(BundleOperation(rows, (), ("{{.all}}", "{{.what}}$size|integer:1", "{{.size}}|integer:2"), ()))
@@ -240,7 +240,7 @@ def test_an_argument_brings_the_separators_that_a_template_has_not() -> None:
 @pytest.mark.parametrize(
     "list_name", ["relationships_write", "relationships_delete", "attributes_write", "attributes_delete"]
 )
-def test_a_text_stands_once_in_a_list(list_name: str) -> None:
+def test_duplicate_template_in_a_list_is_rejected(list_name: str) -> None:
     text = "doc:1#owner@user:ann" if list_name.startswith("r") else "doc:1$public|boolean:true"
     with pytest.raises(InvalidRequest, match=re.escape(f"{list_name} has {text!r} twice")) as refusal:
         check_bundle(_bundle(BundleOperation(**{list_name: (text, text)})))

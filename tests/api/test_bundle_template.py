@@ -1,4 +1,4 @@
-"""Templates: what is a place, what fills it, and what is refused."""
+"""Bundle templates: placeholder syntax, substitution and errors."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ def places(draw: st.DrawFn) -> tuple[str, str]:
 
 
 @given(parts=st.lists(literals | places(), max_size=8), arguments=st.dictionaries(names, values))
-def test_every_place_is_filled_as_it_is_and_everything_else_stays(
+def test_placeholders_are_substituted_verbatim_and_literals_kept(
     parts: list[str | tuple[str, str]], arguments: dict[str, str]
 ) -> None:
     text = "".join(part if isinstance(part, str) else part[0] for part in parts)
@@ -34,13 +34,13 @@ def test_every_place_is_filled_as_it_is_and_everything_else_stays(
 
 
 @given(text=st.text())
-def test_a_text_without_braces_gives_itself(text: str) -> None:
+def test_text_without_braces_is_unchanged(text: str) -> None:
     assume("{{" not in text)
     assert Template.parse(text).fill({"a": "x"}) == text
 
 
 @given(text=st.text(alphabet="{}.a -|\n", max_size=30))
-def test_any_text_is_read_or_refused_and_what_is_read_has_no_place_left(text: str) -> None:
+def test_random_text_is_rejected_or_split_into_literals_and_placeholders(text: str) -> None:
     try:
         template = Template.parse(text)
     except InvalidRequest:
@@ -62,7 +62,7 @@ def test_a_value_is_not_escaped() -> None:
     assert Template.parse("{{.a}}").fill({"a": "<a & 'b' \"c\">"}) == "<a & 'b' \"c\">"
 
 
-def test_a_missing_name_leaves_nothing() -> None:
+def test_missing_argument_renders_as_empty() -> None:
     assert Template.parse("doc:{{.id}}#owner").fill({}) == "doc:#owner"
 
 
@@ -87,7 +87,7 @@ def test_a_missing_name_leaves_nothing() -> None:
         ("doc:{{ {{.x}}", "doc:{{ {{.x}}"),
     ],
 )
-def test_what_is_not_a_name_is_refused_and_quoted(text: str, quoted: str) -> None:
+def test_invalid_placeholder_is_rejected_and_quoted(text: str, quoted: str) -> None:
     with pytest.raises(InvalidRequest) as refusal:
         Template.parse(text)
     assert refusal.value.code is ErrorCode.VALIDATION
@@ -99,5 +99,5 @@ def test_closing_braces_alone_are_text() -> None:
 
 
 @given(text=st.text())
-def test_a_quotation_is_short(text: str) -> None:
+def test_quoted_text_in_errors_is_truncated(text: str) -> None:
     assert clipped(text, 5) == (repr(text) if len(text) <= 5 else repr(text[:5]) + "…")

@@ -1,4 +1,4 @@
-"""The limit all nodes share: what it admits, what it costs, and what is left of it without Redis.
+"""The cluster-wide rate limit: admission, round trips and Redis outages.
 
 How much is admitted depends on time. Tests that say so exactly have a clock that leaps, and a bucket that does what
 the one in Redis does; with a real Redis, the time that has passed is part of what is expected.
@@ -185,7 +185,7 @@ def trips(redis: OwnRedis) -> int:
 
 @pytest.mark.parametrize("per_s", [20, 500])
 @leaps
-async def test_two_nodes_admit_a_burst_and_the_rate_and_no_more_than_a_lease_beside(per_s: int) -> None:
+async def test_two_nodes_admit_at_most_burst_plus_rate_plus_one_lease(per_s: int) -> None:
     bucket = Bucket(per_s)
     async with limit_over(bucket, per_s) as one, limit_over(bucket, per_s) as other, asyncio.TaskGroup() as group:
         counts = [group.create_task(admitted(node, calls_per_s=2_000, for_s=1.5)) for node in (one, other)]
@@ -194,7 +194,7 @@ async def test_two_nodes_admit_a_burst_and_the_rate_and_no_more_than_a_lease_bes
 
 
 @leaps
-async def test_demand_below_the_rate_is_admitted_whole_wherever_it_arrives() -> None:
+async def test_demand_below_the_rate_is_fully_admitted_on_any_node() -> None:
     bucket = Bucket(400)
     async with limit_over(bucket, 400) as one, limit_over(bucket, 400) as other, asyncio.TaskGroup() as group:
         much = group.create_task(admitted(one, calls_per_s=300, for_s=1.5))
@@ -204,7 +204,7 @@ async def test_demand_below_the_rate_is_admitted_whole_wherever_it_arrives() -> 
 
 
 @leaps
-async def test_who_is_refused_learns_when_to_come_again() -> None:
+async def test_rejected_call_gets_a_retry_delay() -> None:
     async with limit_over(Bucket(2), 2) as limit:
         for _ in range(2):
             await limit.take(RPC)
@@ -240,7 +240,7 @@ async def test_thousands_of_calls_cost_few_trips_admitted_or_refused(redis: OwnR
         assert trips(redis) - before <= 250
 
 
-async def test_clusters_of_other_names_have_buckets_of_their_own(redis: OwnRedis) -> None:
+async def test_each_cluster_name_has_its_own_bucket(redis: OwnRedis) -> None:
     async with node_of(redis, 3) as one, node_of(redis, 3, cluster="staging") as other:
         await assert_burst(one, 3)
         await assert_burst(other, 3)
@@ -255,14 +255,14 @@ async def add_leased(redis: OwnRedis, tokens: int, per_s: int = 100) -> LeasedTo
         return await RedisTokens(server, client, per_s).lease(tokens, within_s=PATIENCE_S)
 
 
-async def test_a_bucket_nobody_asks_is_forgotten_when_it_would_be_full(redis: OwnRedis) -> None:
+async def test_idle_bucket_expires_when_it_would_be_full(redis: OwnRedis) -> None:
     began_s = time.monotonic()
     assert (await add_leased(redis, 100)).tokens == 100
     left_ms = int(redis.command("PTTL", KEY))
     assert 2_000 - (time.monotonic() - began_s) * 1_000 - 1 <= left_ms <= 2_000
 
 
-async def test_a_script_that_redis_forgot_is_told_again(redis: OwnRedis) -> None:
+async def test_flushed_script_is_reloaded(redis: OwnRedis) -> None:
     server = RedisServer.of(redis.url())
     async with server.connected(5.0) as client:
         tokens = RedisTokens(server, client, 100)
@@ -271,7 +271,7 @@ async def test_a_script_that_redis_forgot_is_told_again(redis: OwnRedis) -> None
         assert (await tokens.lease(1, within_s=PATIENCE_S)).tokens == 1
 
 
-async def test_a_clock_that_goes_backwards_gives_nothing_and_takes_nothing(redis: OwnRedis) -> None:
+async def test_backward_clock_jump_leaves_tokens_unchanged(redis: OwnRedis) -> None:
     redis.command("HSET", KEY, "tokens", "5", "at", str(time.time() + 3600))
     assert (await add_leased(redis, 10)).tokens == 5
     assert float(redis.command("HGET", KEY, "at")) <= time.time() + 1
@@ -279,12 +279,12 @@ async def test_a_clock_that_goes_backwards_gives_nothing_and_takes_nothing(redis
     assert (await add_leased(redis, 10, per_s=1)).tokens <= time.time() - emptied_at
 
 
-async def test_no_more_flows_in_than_the_bucket_holds(redis: OwnRedis) -> None:
+async def test_refill_is_capped_at_bucket_capacity(redis: OwnRedis) -> None:
     redis.command("HSET", KEY, "tokens", "0", "at", "1")
     assert (await add_leased(redis, 1_000)).tokens == 100
 
 
-async def test_a_draw_says_when_there_is_a_token_again(redis: OwnRedis) -> None:
+async def test_lease_reports_the_time_until_the_next_token(redis: OwnRedis) -> None:
     began_s = time.monotonic()
     assert (await add_leased(redis, 3, per_s=4)).next_in_s == 0
     next_in_s = (await add_leased(redis, 1, per_s=4)).next_in_s
@@ -294,7 +294,7 @@ async def test_a_draw_says_when_there_is_a_token_again(redis: OwnRedis) -> None:
 # --- without Redis ---
 
 
-async def test_while_it_is_away_every_call_goes_by_the_node_alone_and_waits_for_nothing(redis: OwnRedis) -> None:
+async def test_calls_bypass_the_shared_limit_without_waiting_during_an_outage(redis: OwnRedis) -> None:
     with capture_logs() as events:
         async with node_of(redis, 3) as one:
             redis.stop()
@@ -308,7 +308,7 @@ async def test_while_it_is_away_every_call_goes_by_the_node_alone_and_waits_for_
     assert "each node keeps it alone" in events[0]["event"]
 
 
-async def test_a_silent_redis_costs_one_call_its_time_and_no_other(redis: OwnRedis) -> None:
+async def test_unresponsive_redis_delays_only_one_call(redis: OwnRedis) -> None:
     async with node_of(redis, 3, trip_s=0.05) as one:
         with redis.frozen():
             async with asyncio.timeout(PATIENCE_S):
@@ -316,7 +316,7 @@ async def test_a_silent_redis_costs_one_call_its_time_and_no_other(redis: OwnRed
             assert all(passes_at_once(one) for _ in range(100))
 
 
-async def test_a_redis_that_is_not_there_at_the_start_stops_nobody() -> None:
+async def test_redis_down_at_start_does_not_block_calls() -> None:
     tokens = Tokens()
     tokens.failures = math.inf
     async with kept(ClusterLimit(tokens, 3)) as limit:
@@ -337,7 +337,7 @@ async def test_an_outage_is_logged_once_however_long_and_one_slow_trip_not_at_al
                 assert len(events) == words
 
 
-async def test_a_redis_cluster_keeps_the_limit_whichever_of_its_nodes_is_named() -> None:
+async def test_redis_cluster_enforces_the_limit_through_any_node() -> None:
     with redis_cluster() as (one, other):
         async with asyncio.timeout(PATIENCE_S), node_of(one, 3) as here, node_of(other, 3) as there:
             for limit in (here, there):
@@ -346,7 +346,7 @@ async def test_a_redis_cluster_keeps_the_limit_whichever_of_its_nodes_is_named()
         assert other.command("EXISTS", KEY) == "1"
 
 
-async def test_a_key_that_is_something_else_is_an_outage_too(redis: OwnRedis) -> None:
+async def test_key_of_the_wrong_type_counts_as_an_outage(redis: OwnRedis) -> None:
     redis.command("SET", KEY, "a text")
     with capture_logs() as events:
         async with opened_cluster_limit(LimitSettings(3, shared_in=RedisServer.of(redis.url()))) as limit:
@@ -370,7 +370,7 @@ async def waiting(limit: ClusterLimit, tokens: Tokens, count: int) -> list[async
 
 
 @leaps
-async def test_those_who_wait_together_share_a_trip() -> None:
+async def test_concurrent_waiters_share_a_round_trip() -> None:
     tokens = Tokens(5)
     async with limit_over(tokens) as limit:
         tasks = await waiting(limit, tokens, 5)
@@ -380,7 +380,7 @@ async def test_those_who_wait_together_share_a_trip() -> None:
 
 
 @leaps
-async def test_the_first_who_came_get_the_tokens_there_are() -> None:
+async def test_tokens_go_to_waiters_in_arrival_order() -> None:
     tokens = Tokens(2)
     async with limit_over(tokens) as limit:
         tasks = await waiting(limit, tokens, 4)
@@ -389,7 +389,7 @@ async def test_the_first_who_came_get_the_tokens_there_are() -> None:
 
 
 @leaps
-async def test_who_comes_during_a_trip_gets_one_of_its_own() -> None:
+async def test_call_arriving_during_a_round_trip_is_admitted() -> None:
     tokens = Tokens(2)
     async with limit_over(tokens) as limit:
         first = await waiting(limit, tokens, 1)
@@ -400,7 +400,7 @@ async def test_who_comes_during_a_trip_gets_one_of_its_own() -> None:
 
 
 @leaps
-async def test_the_token_of_a_call_that_gave_up_is_for_the_next() -> None:
+async def test_token_of_a_cancelled_call_goes_to_the_next() -> None:
     tokens = Tokens(1)
     async with limit_over(tokens) as limit:
         gone, stays = await waiting(limit, tokens, 2)
@@ -412,7 +412,7 @@ async def test_the_token_of_a_call_that_gave_up_is_for_the_next() -> None:
 
 
 @leaps
-async def test_those_who_wait_when_it_fails_are_let_through() -> None:
+async def test_waiters_are_admitted_when_the_round_trip_fails() -> None:
     tokens = Tokens(5)
     async with limit_over(tokens) as limit:
         tasks = await waiting(limit, tokens, 3)
@@ -433,7 +433,7 @@ async def let_in(target: AdmissionControl, calls: int) -> int:
     return count
 
 
-async def test_the_node_keeps_its_own_limit_while_the_clusters_is_away() -> None:
+async def test_local_limit_applies_while_the_shared_limit_is_unavailable() -> None:
     tokens = Tokens()
     tokens.failures = math.inf
     async with kept(ClusterLimit(tokens, 3)) as limit:
@@ -449,7 +449,7 @@ async def test_calls_the_cluster_refuses_cost_the_node_no_tokens() -> None:
         assert "<TokenBucket 2 of 3>" in repr(target)
 
 
-async def test_no_redis_or_no_limit_is_no_shared_limit() -> None:
+async def test_shared_limit_requires_redis_and_a_rate() -> None:
     for settings in (LimitSettings(), LimitSettings(0, shared_in=RedisServer.of("redis://127.0.0.1:1"))):
         async with opened_cluster_limit(settings) as limit:
             assert limit is None

@@ -84,7 +84,7 @@ async def callers(dns: OwnDns, port: int) -> AsyncIterator[Counter[str]]:
 
 
 @pytest.mark.extended
-async def test_a_client_that_never_pauses_finds_a_node_that_came_later_and_loses_no_call(
+async def test_busy_client_discovers_a_new_node_and_loses_no_call(
     transport: GrpcTransport,
 ) -> None:
     port = free_port()

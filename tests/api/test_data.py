@@ -17,7 +17,7 @@ from ringward.proto.base.v1 import service_pb2 as pb
 from tests.support.client import TENANT, Client, explanation, tuple_message
 
 
-async def test_what_was_written_is_read_back_in_pages(client: Client) -> None:
+async def test_written_data_is_read_back_in_pages(client: Client) -> None:
     rows = [f"doc:d{n}#owner@user:ann" for n in range(7)]
     await client.write(*rows)
     read, token = [], ""
@@ -29,9 +29,7 @@ async def test_what_was_written_is_read_back_in_pages(client: Client) -> None:
     assert read == rows
 
 
-async def test_a_page_has_a_largest_size_and_goes_on_from_there(
-    client: Client, monkeypatch: pytest.MonkeyPatch
-) -> None:
+async def test_page_size_is_capped_and_paging_continues(client: Client, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(pages, "MOST_ITEMS", 5)
     rows = [f"doc:d{n}#owner@user:ann" for n in range(7)]
     await client.write(*rows)
@@ -68,9 +66,7 @@ async def test_attributes_of_every_kind_come_back_as_they_were(client: Client) -
         ("doc:a#viewer@group:g", "ERROR_CODE_SUBJECT_TYPE_NOT_FOUND"),
     ],
 )
-async def test_one_tuple_the_schema_does_not_admit_keeps_all_from_being_written(
-    client: Client, row: str, code: str
-) -> None:
+async def test_one_invalid_tuple_fails_the_whole_write(client: Client, row: str, code: str) -> None:
     with pytest.raises(grpc.aio.AioRpcError) as refusal:
         await client.write("doc:a#owner@user:ann", row)
     assert refusal.value.details() == code
@@ -135,7 +131,7 @@ async def test_deleting_needs_a_filter_that_restricts_something(client: Client) 
     assert await client.can("doc:a#view@user:ann")
 
 
-async def test_delete_takes_what_either_filter_matches_and_old_tokens_still_see_it(client: Client) -> None:
+async def test_delete_removes_matches_of_either_filter_and_old_tokens_still_see_them(client: Client) -> None:
     before = await client.write(
         "doc:a#owner@user:ann", "doc:b#owner@user:ann", attributes=["doc:b$public|boolean:true"]
     )
@@ -168,7 +164,9 @@ class TestADurableNode:
         database = DatabaseSettings(engine=DatabaseEngine.SQLITE, path=tmp_path / "below" / "ringward.db")
         return replace(node_settings, database=database)
 
-    async def test_keeps_its_data_in_a_file_it_makes(self, client: Client, node_settings: NodeSettings) -> None:
+    async def test_file_store_creates_its_file_and_answers_checks(
+        self, client: Client, node_settings: NodeSettings
+    ) -> None:
         await client.write("doc:a#owner@user:ann")
         assert await client.can("doc:a#view@user:ann")
         assert node_settings.database.path.stat().st_size > 0

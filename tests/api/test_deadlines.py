@@ -1,4 +1,4 @@
-"""When a client's time is up its call ends on the server too: the work stops and everything it holds is let go."""
+"""Deadlines and client cancellation stop the server's work and release its resources."""
 # ruff: noqa: ASYNC110 - what is waited for has no event of its own
 
 from __future__ import annotations
@@ -97,7 +97,7 @@ async def stream(channel: grpc.aio.Channel, timeout_s: float | None) -> None:
 
 @pytest.mark.parametrize("responses_first", [0, 3])
 @pytest.mark.parametrize("use", [call, stream], ids=["call", "stream"])
-async def test_a_deadline_that_passes_stops_the_work_and_gives_back_the_place(
+async def test_expired_deadline_cancels_the_work_and_releases_the_slot(
     use: Use, responses_first: int, transport: GrpcTransport
 ) -> None:
     admission = AdmissionControl(None, LimitSettings(calls_at_once=1, streams_at_once=1))
@@ -113,7 +113,7 @@ async def test_a_deadline_that_passes_stops_the_work_and_gives_back_the_place(
 
 
 @pytest.mark.parametrize("use", [call, stream], ids=["call", "stream"])
-async def test_a_client_that_gives_up_stops_the_work(use: Use, transport: GrpcTransport) -> None:
+async def test_client_cancellation_stops_the_work(use: Use, transport: GrpcTransport) -> None:
     work = Work()
     async with serving(work, AdmissionControl(), transport) as channel:
         task = asyncio.ensure_future(use(channel, None))
@@ -125,7 +125,7 @@ async def test_a_client_that_gives_up_stops_the_work(use: Use, transport: GrpcTr
         await work.ended.wait()
 
 
-async def test_a_client_that_vanishes_stops_the_work(transport: GrpcTransport) -> None:
+async def test_client_disconnect_stops_the_work(transport: GrpcTransport) -> None:
     work = Work()
     async with serving(work, AdmissionControl(), transport) as channel:
         task = asyncio.ensure_future(stream(channel, None))

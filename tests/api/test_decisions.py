@@ -60,7 +60,7 @@ async def channel(
             databases.remove(name)
 
 
-async def test_checks_of_every_kind_are_recorded_with_what_decided(channel: grpc.aio.Channel) -> None:
+async def test_checks_of_every_kind_are_recorded_with_their_evidence(channel: grpc.aio.Channel) -> None:
     client = Client(channel)
     token = await client.write("doc:1#owner@user:ann", "doc:1#owner@user:bob", "doc:1#blocked@user:bob")
     assert await client.can("doc:1#view@user:ann")
@@ -94,7 +94,7 @@ async def test_checks_of_every_kind_are_recorded_with_what_decided(channel: grpc
     assert (dict(found[5].context.data), found[5].masked) == ({"limit": 5.0}, True)
 
 
-async def test_checks_that_come_again_and_again_are_each_recorded(channel: grpc.aio.Channel) -> None:
+async def test_repeated_checks_are_each_recorded(channel: grpc.aio.Channel) -> None:
     client = Client(channel)
     await client.write("doc:1#owner@user:ann")
     for _ in range(4):
@@ -136,7 +136,7 @@ async def test_records_can_be_searched(channel: grpc.aio.Channel) -> None:
         assert not await records(channel, **nothing)
 
 
-async def test_the_reason_of_a_check_comes_in_a_header_for_those_who_may_know() -> None:
+async def test_reason_header_requires_the_insight_right() -> None:
     settings = replace(
         NODE,
         http=RestSettings(port=0),

@@ -1,4 +1,4 @@
-"""What calls get that still name a tenant's past after it was deleted, on the node that deleted it and on another."""
+"""Calls with tokens or schema versions of a deleted tenant, on the deleting node and on another."""
 
 from __future__ import annotations
 

@@ -106,7 +106,7 @@ async def test_no_row_of_postgres_has_the_id(database):
 
 
 @pytest.mark.parametrize("index_bytes", [0, NodeSettings().index_bytes])
-async def test_an_old_token_is_never_evaluated_without_her_rows(any_store, index_bytes):
+async def test_old_token_is_never_evaluated_without_the_erased_rows(any_store, index_bytes):
     """At the token's snapshot without her block she would have access, which she never had."""
     async with AsyncExitStack() as stack:
         count = 2 if any_store.engine is DatabaseEngine.POSTGRES else 1

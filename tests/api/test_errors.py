@@ -21,19 +21,19 @@ from ringward.model.errors import (
 
 
 @pytest.mark.parametrize("code", [code for code in ErrorCode if code.value < 2000 or code is ErrorCode.INVALID_KEY])
-def test_who_is_not_known_is_told_so_by_status_whatever_the_number_of_the_code(code: ErrorCode) -> None:
+def test_unauthenticated_status_does_not_depend_on_the_error_code(code: ErrorCode) -> None:
     error = Unauthenticated("no", code)
     assert status_of(error) == (StatusCode.UNAUTHENTICATED, 401)
     assert message_of(error) == code.wire_name
     assert rich_status(error).code == 16
 
 
-def test_a_code_of_the_contract_decides_over_the_type() -> None:
+def test_error_code_overrides_the_exception_type() -> None:
     assert status_of(InvalidRequest("x", ErrorCode.SUBJECT_TYPE_NOT_FOUND)) == (StatusCode.NOT_FOUND, 404)
     assert status_of(NotFound("x", ErrorCode.VALIDATION)) == (StatusCode.INVALID_ARGUMENT, 400)
 
 
-def test_a_limit_tells_when_to_come_again_if_waiting_helps() -> None:
+def test_limit_error_has_a_retry_delay_only_if_retryable() -> None:
     info, retry = ErrorInfo(), RetryInfo()
     first, second = rich_status(LimitExceeded("slow down", retry_after_s=1.25)).details
     assert first.Unpack(info)
@@ -54,7 +54,7 @@ def test_a_write_whose_outcome_is_unknown_has_a_reason_and_a_status_that_clients
     assert info.reason == "OutcomeUnknown"
 
 
-def test_a_node_that_is_told_nonsense_is_no_fault_of_a_client() -> None:
+def test_misconfiguration_is_an_internal_error() -> None:
     assert status_of(Misconfigured("x")) == (StatusCode.INTERNAL, 500)
 
 

@@ -49,7 +49,7 @@ async def ask(client):
     return ask
 
 
-async def test_columns_are_tested_and_the_rest_is_named_by_id(client, ask):
+async def test_filter_uses_columns_and_falls_back_to_ids(client, ask):
     token = await client.write("folder:f#viewer@user:ann", "doc:1#parent@folder:f", "doc:2#viewer@user:*")
     await client.write("team:t#member@user:ann", "doc:3#viewer@team:t#member", "doc:4#banned@user:ann")
     assert await ask() == "id in [1, 2, 3] and not id in [4]"

@@ -109,7 +109,7 @@ async def test_a_batch_is_forwarded_without_a_task_for_any_call(node):
     assert (len(node.sent), is_idle(node)) == (31, True)
 
 
-async def test_the_bytes_of_a_client_travel_as_they_are_if_the_method_fits(node):
+async def test_request_bytes_are_forwarded_unchanged_if_the_method_matches(node):
     item = {"entity": DOC._asdict(), "permission": "view", "subject": ANN._asdict()}
     fields = {"tenant_id": "t1", "metadata": {"depth": 20}}
     for handler, message, is_same in (
@@ -124,7 +124,7 @@ async def test_the_bytes_of_a_client_travel_as_they_are_if_the_method_fits(node)
     assert is_idle(node)
 
 
-async def test_a_call_without_a_task_is_answered_here_if_the_owner_is_gone(node):
+async def test_call_without_a_task_is_answered_locally_if_the_owner_is_gone(node):
     node.fails = NoAnswer("gone")
     call = Check(node.permission.check, request("ann"))
     await wait_until(lambda: call.outcome)
@@ -140,7 +140,7 @@ async def test_cancelling_a_call_stops_it_at_the_owner(node):
     assert (call.outcome, node.connection.state.given_up) == (None, 1)
 
 
-async def test_contexts_and_reasons_travel(node):
+async def test_contexts_and_reasons_are_forwarded(node):
     set_wants_reasons(True)
     asked = CheckRequest("t1", (question("doc:9#open@user:ann"), question("doc:8#view@user:ann")), 20, context=CONTEXT)
     forwarded, again = await node.invoker.check(asked), await node.invoker.check(asked)
@@ -151,14 +151,14 @@ async def test_contexts_and_reasons_travel(node):
     assert (forwarded.cached, again.cached) == ([False, False], [True, True])
 
 
-async def test_the_error_of_one_item_is_found_here(node):
+async def test_forwarded_batch_keeps_the_error_of_a_single_item(node):
     asked = CheckRequest("t1", (question("doc:1#view@user:ann"), question("doc:1#fly@user:ann")), 20)
     allowed, unknown = (await node.invoker.check(asked)).answers
     assert (allowed.outcome, type(unknown.outcome), len(node.sent)) == (Verdict.ALLOWED, NotFound, 1)
 
 
 @pytest.mark.parametrize("levels", [200, 100_000])
-async def test_a_context_that_no_message_holds_is_answered_here(node, levels):
+async def test_deeply_nested_context_is_answered_without_opening_the_breaker(node, levels):
     data = {}
     for _ in range(levels):
         data = {"a": data}
@@ -169,7 +169,7 @@ async def test_a_context_that_no_message_holds_is_answered_here(node, levels):
 @pytest.mark.parametrize(
     "response", [b"\xff", b"", pb.PermissionBulkCheckResponse(results=[{"can": 1}]).SerializeToString()]
 )
-async def test_a_response_that_does_not_fit_is_not_used(node, monkeypatch, response):
+async def test_invalid_peer_response_is_ignored(node, monkeypatch, response):
     monkeypatch.setattr(type(node.permission.bulk_check), "encode", lambda *_: response)
     answers = (await node.invoker.check(request("eve", "ann"))).answers
     assert [each.outcome for each in answers] == [Verdict.DENIED, Verdict.ALLOWED]
@@ -268,7 +268,9 @@ async def test_a_read_stays_on_a_node_that_holds_its_tenant(node, name, asked):
 
 @pytest.mark.parametrize("size", [1, 4, 5, 100])
 @pytest.mark.parametrize("answered_parts", [0, 1, 100])
-async def test_a_stream_is_fetched_in_parts_and_goes_on_here_if_the_peer_fails(node, monkeypatch, size, answered_parts):
+async def test_stream_is_fetched_in_parts_and_continues_locally_if_the_peer_fails(
+    node, monkeypatch, size, answered_parts
+):
     monkeypatch.setattr(permission, "MOST_ITEMS", 2)
     asked = pb.PermissionLookupEntityRequest(
         tenant_id="t1",
@@ -288,7 +290,7 @@ async def test_a_stream_is_fetched_in_parts_and_goes_on_here_if_the_peer_fails(n
     assert responses == [each async for each in PermissionService(node.local.invoker()).lookup_entity_stream(asked)]
 
 
-async def test_a_read_tells_of_a_token_that_the_peer_has_replaced(node, storage):
+async def test_read_reports_a_token_replaced_by_the_peer(node, storage):
     foreign = encode_snap_token(Snapshot.at_commit(1), storage.mark + 1)
     await node.permission.expand(ExpandRequest("t1", DOC, "view", snap_token=foreign))
     assert (is_token_replaced(), is_idle(node)) == (True, True)

@@ -1,4 +1,4 @@
-"""Right after a write is acknowledged, no check on any connection is answered as if it had not been."""
+"""Checks on every connection see a write as soon as it is acknowledged."""
 
 from __future__ import annotations
 

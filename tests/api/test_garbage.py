@@ -1,4 +1,4 @@
-"""Calls leave no circles of objects: only Python's garbage collection would free them, while every other call waits."""
+"""Calls create no reference cycles, which only a garbage collection pause would free."""
 
 from __future__ import annotations
 
@@ -85,9 +85,7 @@ async def ask_over_rest(session: aiohttp.ClientSession, url: str, user: str) -> 
             await response.read()
 
 
-async def test_calls_leave_nothing_to_the_garbage_collection(
-    any_store: DatabaseSettings, transport: GrpcTransport
-) -> None:
+async def test_calls_create_no_reference_cycles(any_store: DatabaseSettings, transport: GrpcTransport) -> None:
     settings = NodeSettings(
         "127.0.0.1", grpc_port=0, grpc_transport=transport, grace_s=0.1, database=any_store, http=RestSettings(port=0)
     )

@@ -1,4 +1,4 @@
-"""Whatever bytes and messages come, a node answers with a status that is the client's business, and goes on serving."""
+"""Fuzzed bytes and messages cause no server errors, and the node keeps serving."""
 
 from __future__ import annotations
 
@@ -170,7 +170,7 @@ async def send(address: str, text: bytes) -> None:
 
 @pytest.mark.both_transports
 @pytest.mark.parametrize("name", CUT)
-async def test_frames_that_are_cut_or_wrong_harm_nobody_else(address: str, name: str) -> None:
+async def test_malformed_frames_do_not_affect_other_clients(address: str, name: str) -> None:
     async with asyncio.TaskGroup() as group:
         for _ in range(10):
             group.create_task(send(address, CUT[name]))
@@ -179,6 +179,6 @@ async def test_frames_that_are_cut_or_wrong_harm_nobody_else(address: str, name:
 @pytest.mark.both_transports
 @settings(bounded, max_examples=40)
 @given(tail=st.binary(max_size=300))
-async def test_any_bytes_on_the_wire_harm_nobody_else(address: str, tail: bytes) -> None:
+async def test_random_bytes_on_the_wire_do_not_affect_other_clients(address: str, tail: bytes) -> None:
     await send(address, tail)
     await send(address, WELL_BEGUN + tail)

@@ -1,4 +1,4 @@
-"""What the gRPC server does with clients of every sort."""
+"""The gRPC server: invalid requests, reflection and health."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ from tests.support.patience import PATIENCE_S
 pytestmark = pytest.mark.both_transports
 
 
-async def test_bytes_that_are_no_message_are_refused_and_the_server_goes_on(client: Client) -> None:
+async def test_malformed_message_is_rejected_and_the_server_keeps_serving(client: Client) -> None:
     with pytest.raises(grpc.aio.AioRpcError) as refusal:
         await client.raw("/base.v1.Permission/Check", b"\xff\xff\xff")
     assert refusal.value.code() is grpc.StatusCode.INVALID_ARGUMENT
@@ -38,13 +38,13 @@ async def test_a_message_over_the_limit_is_refused_and_the_server_goes_on(client
     assert not await client.can("doc:a#view@user:ann")
 
 
-async def test_an_rpc_that_is_not_served_says_so(client: Client) -> None:
+async def test_unknown_rpc_is_unimplemented(client: Client) -> None:
     with pytest.raises(grpc.aio.AioRpcError) as refusal:
         await client.raw("/base.v1.Permission/Ponder", b"")
     assert refusal.value.code() is grpc.StatusCode.UNIMPLEMENTED
 
 
-async def test_a_call_given_up_by_its_client_leaves_the_server_well(client: Client) -> None:
+async def test_server_keeps_serving_after_a_cancelled_call(client: Client) -> None:
     rows = [f"group:g{n}#member@group:g{n + 1}#member" for n in range(5_000)]
     given = context("doc:a#viewer@group:g0#member", *rows)
     for _ in range(5):
@@ -56,7 +56,7 @@ async def test_a_call_given_up_by_its_client_leaves_the_server_well(client: Clie
     assert not await client.can("doc:a#view@user:ann")
 
 
-async def test_a_port_in_use_is_named(node_settings: NodeSettings) -> None:
+async def test_port_in_use_is_named_in_the_error(node_settings: NodeSettings) -> None:
     async with open_node(node_settings) as node:
         port = int(node.grpc_address.rpartition(":")[2])
         with pytest.raises(Unavailable, match=str(port)):
@@ -65,7 +65,7 @@ async def test_a_port_in_use_is_named(node_settings: NodeSettings) -> None:
 
 
 @pytest.mark.parametrize("version", ["v1", "v1alpha"])
-async def test_reflection_describes_what_is_served(channel: grpc.aio.Channel, version: str) -> None:
+async def test_reflection_describes_the_served_services(channel: grpc.aio.Channel, version: str) -> None:
     call = channel.stream_stream(
         f"/grpc.reflection.{version}.ServerReflection/ServerReflectionInfo",
         request_serializer=ServerReflectionRequest.SerializeToString,
@@ -92,7 +92,7 @@ async def test_reflection_describes_what_is_served(channel: grpc.aio.Channel, ve
         ("nothing", ""),
     ],
 )
-async def test_reflection_knows_members_by_name(channel: grpc.aio.Channel, symbol: str, file: str) -> None:
+async def test_reflection_resolves_members_by_name(channel: grpc.aio.Channel, symbol: str, file: str) -> None:
     call = channel.stream_stream(
         "/grpc.reflection.v1.ServerReflection/ServerReflectionInfo",
         request_serializer=ServerReflectionRequest.SerializeToString,
@@ -108,20 +108,20 @@ async def test_reflection_knows_members_by_name(channel: grpc.aio.Channel, symbo
     "service",
     ["", "base.v1.Permission", "base.v1.Watch", "grpc.health.v1.Health", "grpc.reflection.v1.ServerReflection"],
 )
-async def test_health_is_told_of_the_node_and_of_each_service(channel: grpc.aio.Channel, service: str) -> None:
+async def test_health_is_reported_for_the_node_and_each_service(channel: grpc.aio.Channel, service: str) -> None:
     stub: Any = HealthStub(channel)
     response = await stub.Check(HealthCheckRequest(service=service))
     assert response.status == HealthCheckResponse.SERVING
 
 
-async def test_the_health_of_what_is_not_served_is_not_found(channel: grpc.aio.Channel) -> None:
+async def test_health_of_an_unknown_service_is_not_found(channel: grpc.aio.Channel) -> None:
     stub: Any = HealthStub(channel)
     with pytest.raises(grpc.aio.AioRpcError, match="whatever") as refusal:
         await stub.Check(HealthCheckRequest(service="whatever"))
     assert refusal.value.code() is grpc.StatusCode.NOT_FOUND
 
 
-async def test_who_watches_what_is_not_served_is_told_so_once(channel: grpc.aio.Channel) -> None:
+async def test_health_watch_reports_an_unknown_service_once(channel: grpc.aio.Channel) -> None:
     stub: Any = HealthStub(channel)
     call = stub.Watch(HealthCheckRequest(service="whatever"))
     told = await anext(aiter(call))
@@ -131,7 +131,7 @@ async def test_who_watches_what_is_not_served_is_told_so_once(channel: grpc.aio.
             await anext(aiter(call))
 
 
-async def test_a_watched_health_tells_the_state_at_once(channel: grpc.aio.Channel) -> None:
+async def test_health_watch_sends_the_current_status_immediately(channel: grpc.aio.Channel) -> None:
     stub: Any = HealthStub(channel)
     call = stub.Watch(HealthCheckRequest())
     async with asyncio.timeout(PATIENCE_S):

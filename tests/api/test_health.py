@@ -1,4 +1,4 @@
-"""Health: the way of a node, what its store says, and what people are told of it."""
+"""Node health: startup stages, store pings and status reporting."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ class Store:
             raise self.trouble
 
 
-async def test_a_node_is_ready_at_the_end_of_its_way_and_not_before() -> None:
+async def test_status_follows_the_startup_stages_to_serving() -> None:
     store, health = Store(), Health()
     seen = [await health.standing()]
     for stage in (NodeStatus.JOINING, NodeStatus.WARMING_UP):
@@ -51,7 +51,7 @@ async def test_a_node_is_ready_at_the_end_of_its_way_and_not_before() -> None:
         (StorageFailed("disk full"), NodeStatus.FAILING),
     ],
 )
-async def test_a_node_stands_as_its_store_does(trouble: Exception, standing: NodeStatus) -> None:
+async def test_status_follows_store_health(trouble: Exception, standing: NodeStatus) -> None:
     store = Store()
     health = Health(store.ping)
     assert await health.is_serving()
@@ -62,7 +62,7 @@ async def test_a_node_stands_as_its_store_does(trouble: Exception, standing: Nod
     assert await health.is_serving()
 
 
-async def test_a_node_that_may_give_older_answers_is_ready_without_its_store() -> None:
+async def test_node_that_allows_stale_answers_is_ready_without_its_store() -> None:
     store, health = Store(), Health()
     age_s: list[float | None] = [12.5]
     health.serve(store.ping, lambda: age_s[0])
@@ -76,7 +76,7 @@ async def test_a_node_that_may_give_older_answers_is_ready_without_its_store() -
     assert await health.standing() is NodeStatus.FAILING
 
 
-async def test_such_a_node_says_so_before_a_probe_gives_up(monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_hanging_store_reports_degraded_after_the_short_timeout(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("ringward.api.health.DEGRADED_PATIENCE_S", 0.01)
     store, health = Store(), Health(patience_s=NEVER_S)
     store.answers.clear()
@@ -86,11 +86,11 @@ async def test_such_a_node_says_so_before_a_probe_gives_up(monkeypatch: pytest.M
 
 
 @pytest.mark.parametrize("standing", NodeStatus)
-def test_how_it_stands_is_said_in_a_few_plain_words(standing: NodeStatus) -> None:
+def test_status_text_has_only_letters_and_spaces(standing: NodeStatus) -> None:
     assert standing.value.replace(" ", "").isalpha()
 
 
-async def test_what_is_the_matter_is_logged_once_and_when_it_is_over() -> None:
+async def test_failure_and_recovery_are_each_logged_once() -> None:
     store = Store()
     health = Health(store.ping)
     store.trouble = Unavailable("10.0.0.1:5432 refuses connections")
@@ -106,7 +106,7 @@ async def test_what_is_the_matter_is_logged_once_and_when_it_is_over() -> None:
     ]
 
 
-async def test_a_store_that_does_not_answer_is_none_that_works() -> None:
+async def test_unresponsive_store_is_unhealthy() -> None:
     store = Store()
     store.answers.clear()
     health = Health(store.ping, patience_s=0.01)
@@ -114,7 +114,7 @@ async def test_a_store_that_does_not_answer_is_none_that_works() -> None:
     assert health.ping_s >= 0.01
 
 
-async def test_who_asks_while_the_store_is_asked_shares_its_answer() -> None:
+async def test_concurrent_probes_share_one_store_ping() -> None:
     store = Store()
     store.answers.clear()
     health = Health(store.ping)
@@ -126,7 +126,7 @@ async def test_who_asks_while_the_store_is_asked_shares_its_answer() -> None:
     assert store.asked == 1
 
 
-async def test_who_leaves_while_the_store_is_asked_does_not_take_the_answer_from_others() -> None:
+async def test_cancelled_probe_does_not_cancel_the_shared_ping() -> None:
     store = Store()
     store.answers.clear()
     health = Health(store.ping)
@@ -139,7 +139,7 @@ async def test_who_leaves_while_the_store_is_asked_does_not_take_the_answer_from
     assert second.result()
 
 
-async def test_a_leaving_node_is_not_ready_whatever_its_store_says() -> None:
+async def test_leaving_node_is_not_ready_regardless_of_its_store() -> None:
     store = Store()
     health = Health(store.ping)
     health.leave()
@@ -148,7 +148,7 @@ async def test_a_leaving_node_is_not_ready_whatever_its_store_says() -> None:
     assert store.asked == 0
 
 
-async def test_a_node_that_leaves_while_its_store_is_asked_is_leaving() -> None:
+async def test_leave_during_a_store_ping_reports_leaving() -> None:
     store = Store()
     store.answers.clear()
     health = Health(store.ping)
@@ -160,7 +160,7 @@ async def test_a_node_that_leaves_while_its_store_is_asked_is_leaving() -> None:
     assert asking.result() is NodeStatus.LEAVING
 
 
-async def test_how_it_stood_last_is_known_without_asking() -> None:
+async def test_last_status_is_available_without_a_ping() -> None:
     store = Store()
     health = Health(store.ping)
     store.trouble = StorageFailed("disk full")

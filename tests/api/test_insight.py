@@ -79,7 +79,7 @@ async def test_every_field_of_a_denial_is_filled(client: Client) -> None:
     assert "To allow: remove doc:1#blocked@user:ann" in found.text
 
 
-async def test_what_the_request_brings_counts_and_is_marked(client: Client) -> None:
+async def test_contextual_data_is_used_and_marked(client: Client) -> None:
     brought = context("doc:1#viewer@user:ann", attributes=["doc:1$size|integer:3"], data={"limit": 5})
     found = await explain(client, "doc:1#download@user:ann", context=brought)
     assert found.can == ALLOWED
@@ -94,7 +94,7 @@ async def test_relationships_can_be_left_out(client: Client) -> None:
     assert (await explain(client, "doc:1#view@user:ann", without=left_out)).can == ALLOWED
 
 
-async def test_all_ways_or_the_shortest(client: Client) -> None:
+async def test_all_paths_give_more_steps_than_the_shortest(client: Client) -> None:
     await client.write(
         "doc:1#owner@user:ann", "doc:1#viewer@user:ann", "doc:1#parent@folder:1", "folder:1#viewer@user:ann"
     )
@@ -134,7 +134,7 @@ async def test_a_later_schema_does_not_apply_to_an_earlier_moment(client: Client
     assert (found.can, found.schema_version, found.latest_schema_version) == (DENIED, new, "")
 
 
-async def test_without_must_name_stored_relationships(client: Client) -> None:
+async def test_without_option_must_name_stored_relationships(client: Client) -> None:
     stored = tuple_message("doc:1#viewer@group:a#member")
     await client.write("doc:1#blocked@user:ann", "doc:1#viewer@group:a#member")
     for row, reason in (
@@ -221,7 +221,7 @@ async def test_checks_of_many_moments_are_answered_in_one_call(client: Client) -
     assert [one.can for one in await replay(client, *checks)] == [ALLOWED, DENIED] * 40
 
 
-async def test_a_record_that_cannot_be_answered_leaves_the_others_alone(client: Client) -> None:
+async def test_failed_record_does_not_affect_the_others(client: Client) -> None:
     await client.write("doc:1#owner@user:ann")
     found = await replay(
         client,
@@ -242,7 +242,7 @@ async def test_contexts_and_equal_checks_are_kept_apart(client: Client) -> None:
     assert [one.can for one in await replay(client, *checks)] == [DENIED, ALLOWED] * 2
 
 
-async def test_a_candidate_with_a_fault_is_refused_with_its_place(client: Client) -> None:
+async def test_invalid_candidate_schema_is_rejected_with_the_error_position(client: Client) -> None:
     request = pb.ReplayRequest(tenant_id="t1", decisions=[decision("doc:1#view@user:ann")], schema="entity doc {")
     code, text = await refusal(client, "Insight.Replay", request)
     assert code is StatusCode.INVALID_ARGUMENT

@@ -37,7 +37,7 @@ def pipeline() -> FakePipeline:
     return FakePipeline()
 
 
-async def test_an_answer_is_searched_once_while_nothing_changes(pipeline: FakePipeline) -> None:
+async def test_repeated_request_is_evaluated_once_while_nothing_changes(pipeline: FakePipeline) -> None:
     async with serving(pipeline, onlooker=Counter()) as (wire, onlooker, admission):
         for stream in range(1, 21, 4):
             await wire.send(check(stream, "cached"), check(stream + 2, "cached", tenant="t2", entity=2))
@@ -61,7 +61,7 @@ async def test_a_single_call_after_a_burst_is_answered_at_the_newest_state(pipel
     assert len(pipeline.submitted) == 2
 
 
-async def test_after_a_change_it_is_searched_again(pipeline: FakePipeline) -> None:
+async def test_request_is_evaluated_again_after_a_change(pipeline: FakePipeline) -> None:
     async with serving(pipeline, onlooker=Counter()) as (wire, onlooker, admission):
         await wire.send(check(1, "cached"))
         await wire.answer(1)
@@ -75,7 +75,7 @@ async def test_after_a_change_it_is_searched_again(pipeline: FakePipeline) -> No
     assert (onlooker.begun, onlooker.codes, admission.calls.taken) == (4, ["OK"] * 4, 0)
 
 
-async def test_a_client_that_leaves_ends_its_call_only(pipeline: FakePipeline) -> None:
+async def test_client_cancellation_ends_only_its_own_call(pipeline: FakePipeline) -> None:
     async with serving(pipeline, onlooker=Counter()) as (wire, onlooker, admission):
         await wire.send(check(1, "cached"))
         await wire.answer(1)
@@ -90,7 +90,7 @@ async def test_a_client_that_leaves_ends_its_call_only(pipeline: FakePipeline) -
     assert (onlooker.begun, onlooker.codes) == (3, ["OK", "CANCELLED", "OK"])
 
 
-async def test_the_end_of_the_node_ends_them(pipeline: FakePipeline) -> None:
+async def test_shutdown_cancels_calls_waiting_for_replay(pipeline: FakePipeline) -> None:
     async with serving(pipeline, onlooker=Counter()) as (wire, onlooker, admission):
         await wire.send(check(1, "cached"))
         await wire.answer(1)
@@ -111,7 +111,7 @@ async def test_nothing_is_replayed_after_a_failed_head_read(pipeline: FakePipeli
     assert (onlooker.begun, onlooker.codes, admission.calls.taken) == (3, ["OK"] * 3, 0)
 
 
-async def test_limits_count_each_of_them(pipeline: FakePipeline) -> None:
+async def test_limits_count_each_replayed_call(pipeline: FakePipeline) -> None:
     admission = AdmissionControl(limits=LimitSettings(calls_per_s=5, calls_at_once=100))
     async with serving(pipeline, admission, Counter()) as (wire, onlooker, _):
         await wire.send(check(1, "cached"))
@@ -122,7 +122,7 @@ async def test_limits_count_each_of_them(pipeline: FakePipeline) -> None:
     assert (onlooker.begun, admission.bucket.refused, admission.calls.taken) == (7, 2, 0)
 
 
-async def test_what_a_caller_may_know_depends_on_the_caller(pipeline: FakePipeline) -> None:
+async def test_replay_requires_authentication(pipeline: FakePipeline) -> None:
     admission = AdmissionControl(Keys([KEY]), NO_LIMITS)
     good, bad = ((b"authorization", f"Bearer {key}".encode()) for key in (KEY, "none"))
     async with serving(pipeline, admission, Counter()) as (wire, _, _):
@@ -134,7 +134,7 @@ async def test_what_a_caller_may_know_depends_on_the_caller(pipeline: FakePipeli
     assert pipeline.replayed == ["t1"]
 
 
-async def test_a_bound_that_is_no_number_is_refused_by_itself(pipeline: FakePipeline) -> None:
+async def test_invalid_staleness_bound_fails_only_its_own_call(pipeline: FakePipeline) -> None:
     async with serving(pipeline, onlooker=Counter()) as (wire, _, _):
         await wire.send(check(1, "cached"))
         await wire.answer(1)
@@ -142,7 +142,7 @@ async def test_a_bound_that_is_no_number_is_refused_by_itself(pipeline: FakePipe
         assert [(await wire.answer(stream)).code for stream in (3, 5)] == [INVALID, OK]
 
 
-async def test_as_many_are_traced_as_if_each_had_come_alone(pipeline: FakePipeline) -> None:
+async def test_replay_keeps_the_trace_sampling_rate(pipeline: FakePipeline) -> None:
     """Of calls without a trace by a random number for each, and all that belong to a trace that is recorded."""
     spans = list[Any]()
     draws = iter([0.9, *[0.9, 0.9, 0.001, 0.9, 0.9], *[0.9] * 20])

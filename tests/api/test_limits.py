@@ -1,4 +1,4 @@
-"""So many calls a second, and so many at once."""
+"""Rate limits and concurrency limits."""
 
 from __future__ import annotations
 
@@ -41,7 +41,7 @@ def test_a_full_bucket_lets_a_burst_in_and_then_one_at_a_time() -> None:
 
 
 @given(per_s=st.integers(1, 1_000), steps=st.lists(st.floats(0, 0.5), min_size=1, max_size=300))
-def test_no_span_sees_more_calls_than_a_bucket_and_what_flowed_in(per_s: int, steps: list[float]) -> None:
+def test_calls_in_any_interval_are_bounded_by_burst_plus_refill(per_s: int, steps: list[float]) -> None:
     clock = Clock()
     bucket = TokenBucket(per_s, clock)
     passed = 0
@@ -53,7 +53,7 @@ def test_no_span_sees_more_calls_than_a_bucket_and_what_flowed_in(per_s: int, st
 
 
 @given(per_s=st.integers(1, 1_000), wait_s=st.floats(0, 1))
-def test_after_the_time_it_names_the_call_passes_and_not_before(per_s: int, wait_s: float) -> None:
+def test_call_passes_only_after_the_retry_delay(per_s: int, wait_s: float) -> None:
     clock = Clock()
     bucket = TokenBucket(per_s, clock)
     while took(bucket):
@@ -70,7 +70,7 @@ def test_after_the_time_it_names_the_call_passes_and_not_before(per_s: int, wait
 
 
 @pytest.mark.parametrize("per_s", [0, -1])
-def test_no_limit_is_no_limit(per_s: int) -> None:
+def test_disabled_rate_limit_admits_all_calls(per_s: int) -> None:
     bucket = TokenBucket(per_s, Clock())
     assert all(took(bucket) for _ in range(100))
 
@@ -81,14 +81,14 @@ def test_tokens_for_several_calls_are_taken_together_or_not_at_all() -> None:
     assert TokenBucket(0, Clock()).take_all(1_000)
 
 
-def test_places_for_several_calls_are_taken_together_or_not_at_all() -> None:
+def test_slots_for_several_calls_are_acquired_atomically() -> None:
     places = ConcurrencyLimit(5, "calls")
     assert [places.take_all(calls) for calls in (3, 3, 2, 1)] == [True, False, True, False]
     assert places.taken == 5
     assert ConcurrencyLimit(0, "calls").take_all(1_000)
 
 
-def test_places_are_taken_and_given_back() -> None:
+def test_slots_are_acquired_and_released() -> None:
     places = ConcurrencyLimit(2, "streams")
     places.take(RPC)
     places.take(RPC)
@@ -102,14 +102,14 @@ def test_places_are_taken_and_given_back() -> None:
 
 
 @pytest.mark.parametrize("most", [0, -5])
-def test_without_a_limit_there_is_always_a_place(most: int) -> None:
+def test_disabled_concurrency_limit_always_has_a_slot(most: int) -> None:
     places = ConcurrencyLimit(most, "calls")
     for _ in range(100):
         places.take(RPC)
     assert places.taken == 100
 
 
-def test_who_found_no_place_is_counted() -> None:
+def test_concurrency_rejections_are_counted() -> None:
     places = ConcurrencyLimit(1, "calls")
     places.take(RPC)
     for _ in range(3):

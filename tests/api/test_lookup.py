@@ -72,7 +72,7 @@ def stream(channel: grpc.aio.Channel, request: pb.PermissionLookupEntityRequest,
     return call(request, **options)
 
 
-async def test_entities_are_found_whatever_leads_to_them(client: Client) -> None:
+async def test_entities_are_found_through_every_path(client: Client) -> None:
     await client.write(
         "group:staff#member@user:ann",
         "folder:root#viewer@group:staff#member",
@@ -90,14 +90,14 @@ async def test_entities_are_found_whatever_leads_to_them(client: Client) -> None
     assert await entities(client, permission="download", context=small) == ("a b d", "")
 
 
-async def test_subjects_are_found_whatever_leads_from_them(client: Client) -> None:
+async def test_subjects_are_found_through_every_path(client: Client) -> None:
     await client.write("group:staff#member@user:ann", "doc:a#viewer@group:staff#member", "doc:a#owner@user:bob")
     await client.write("doc:a#blocked@user:bob")
     assert await subjects(client) == ("ann", "")
     assert await subjects(client, sort="group#member") == ("staff", "")
 
 
-async def test_pages_join_up_at_the_snapshot_of_the_first_whatever_is_written_between(client: Client) -> None:
+async def test_pages_keep_the_first_snapshot_despite_writes(client: Client) -> None:
     await client.write(*(f"doc:{name}#owner@user:ann" for name in "abcde"))
     first, token = await entities(client, page_size=2)
     await client.write("doc:bb#owner@user:ann", "doc:d#blocked@user:ann")
@@ -107,7 +107,7 @@ async def test_pages_join_up_at_the_snapshot_of_the_first_whatever_is_written_be
     assert (first, second, third, token) == ("a b", "c d", "e", "")
 
 
-async def test_pages_of_subjects_join_up_too(client: Client) -> None:
+async def test_subject_pages_make_up_the_whole_list(client: Client) -> None:
     await client.write("doc:a#viewer@group:g#member", *(f"group:g#member@user:{name}" for name in "abcd"))
     first, token = await subjects(client, page_size=3)
     await client.write("group:g#member@user:cc")
@@ -120,7 +120,7 @@ async def test_a_full_last_page_has_no_token(client: Client) -> None:
     assert await subjects(client, entity="doc:a", page_size=1) == ("ann", "")
 
 
-async def test_a_page_has_a_thousand_ids_unless_asked_otherwise(client: Client) -> None:
+async def test_default_page_size_is_1000(client: Client) -> None:
     for start in range(0, 1500, 500):
         await client.write(*(f"doc:{number:04}#owner@user:ann" for number in range(start, start + 500)))
     ids, token = await entities(client)
@@ -135,7 +135,7 @@ async def test_old_snapshots_are_looked_up_in_exactly(client: Client) -> None:
     assert await entities(client, snap_token=before) == ("a", "")
 
 
-async def test_a_stream_gives_the_same_ids_and_each_token_goes_on_behind_its_own(
+async def test_stream_returns_the_same_ids_and_each_token_resumes_after_its_id(
     client: Client, channel: grpc.aio.Channel
 ) -> None:
     await client.write(*(f"doc:{name}#owner@user:ann" for name in "abcd"))
@@ -150,7 +150,7 @@ async def test_a_stream_gives_the_same_ids_and_each_token_goes_on_behind_its_own
     assert some[-1].continuous_token == whole[1].continuous_token
 
 
-async def test_a_client_that_leaves_a_stream_leaves_nothing_behind(client: Client, channel: grpc.aio.Channel) -> None:
+async def test_client_cancellation_frees_the_stream(client: Client, channel: grpc.aio.Channel) -> None:
     await client.write(*(f"doc:{number}#owner@user:ann" for number in range(900)))
     before = len(asyncio.all_tasks())
     call = stream(channel, entities_request())
@@ -165,7 +165,7 @@ async def test_a_client_that_leaves_a_stream_leaves_nothing_behind(client: Clien
 @pytest.mark.parametrize(
     "token", ["?", "YQ==", base64.b64encode(b"a b").decode(), base64.b64encode(b"a b ").decode(), "/w=="]
 )
-async def test_a_token_that_is_not_ours_is_refused(client: Client, method: str, token: str) -> None:
+async def test_foreign_token_is_rejected(client: Client, method: str, token: str) -> None:
     make = entities_request if method.endswith("Entity") else subjects_request
     with pytest.raises(grpc.aio.AioRpcError) as refusal:
         await client.call(method, make(continuous_token=token))

@@ -1,4 +1,4 @@
-"""The one place every call passes: who looks on learns of each beginning and each end, whatever brought the call."""
+"""Observers are notified of the start and end of every call, on every transport."""
 
 from __future__ import annotations
 
@@ -174,7 +174,7 @@ ENDS: list[tuple[Callable[[], AuthzError | Exception | None], str, str]] = [
 @pytest.mark.parametrize("transport", ON_BOTH)
 @pytest.mark.parametrize("method", [LIST, STREAM])
 @pytest.mark.parametrize(("trouble", "code", "error"), ENDS)
-async def test_each_call_over_grpc_is_seen_with_how_it_ended(
+async def test_grpc_call_is_observed_with_its_status(
     transport: GrpcTransport, method: str, trouble: Callable[[], Exception | None], code: str, error: str
 ) -> None:
     onlooker = Onlooker()
@@ -187,7 +187,7 @@ async def test_each_call_over_grpc_is_seen_with_how_it_ended(
 
 @pytest.mark.parametrize(("path", "method"), [(LIST_PATH, LIST), (WATCH_PATH, WATCH)])
 @pytest.mark.parametrize(("trouble", "code", "error"), ENDS)
-async def test_each_call_over_http_is_seen_with_how_it_ended(
+async def test_http_call_is_observed_with_its_status(
     path: str, method: str, trouble: Callable[[], Exception | None], code: str, error: str
 ) -> None:
     onlooker = Onlooker()
@@ -198,7 +198,7 @@ async def test_each_call_over_http_is_seen_with_how_it_ended(
 
 
 @pytest.mark.parametrize("transport", ON_BOTH)
-async def test_calls_that_are_turned_away_are_seen_too(transport: GrpcTransport) -> None:
+async def test_rejected_calls_are_observed(transport: GrpcTransport) -> None:
     onlooker, work = Onlooker(), Work()
     async with serving(transport, work, onlooker, AdmissionControl(NobodyIsKnown())) as host:
         await ask(host, LIST)
@@ -211,7 +211,7 @@ async def test_calls_that_are_turned_away_are_seen_too(transport: GrpcTransport)
     assert [code for _, _, code, _ in onlooker.seen[2:]] == ["OK", "RESOURCE_EXHAUSTED"]
 
 
-async def test_calls_turned_away_over_http_are_seen_too() -> None:
+async def test_rejected_http_calls_are_observed() -> None:
     onlooker = Onlooker()
     async with served(*Work().over_http, admission=AdmissionControl(NobodyIsKnown()), observer=onlooker) as rest:
         await visit(rest, LIST_PATH)
@@ -224,7 +224,7 @@ async def test_calls_turned_away_over_http_are_seen_too() -> None:
 
 
 @pytest.mark.parametrize("transport", ON_BOTH)
-async def test_health_and_reflection_are_seen(transport: GrpcTransport) -> None:
+async def test_health_and_reflection_are_observed(transport: GrpcTransport) -> None:
     onlooker = Onlooker()
     async with serving(transport, Work(), onlooker) as host:
         await ask(host, HEALTH, HealthCheckRequest().SerializeToString())
@@ -263,7 +263,7 @@ async def test_a_call_over_http_whose_client_leaves_ends_as_cancelled(path: str,
 
 
 @pytest.mark.parametrize("transport", ON_BOTH)
-async def test_a_call_is_done_in_the_context_its_beginning_has_set(transport: GrpcTransport) -> None:
+async def test_call_runs_in_the_context_set_by_the_observer(transport: GrpcTransport) -> None:
     onlooker, work = Onlooker(), Work()
     async with serving(transport, work, onlooker) as host:
         for method in (LIST, STREAM, LIST):
@@ -271,7 +271,7 @@ async def test_a_call_is_done_in_the_context_its_beginning_has_set(transport: Gr
     assert work.contexts == ["call 1", "call 2", "call 3"]
 
 
-async def test_a_call_over_http_is_done_in_the_context_its_beginning_has_set() -> None:
+async def test_http_call_runs_in_the_context_set_by_the_observer() -> None:
     onlooker, work = Onlooker(), Work()
     async with served(*work.over_http, observer=onlooker) as rest:
         for path in (LIST_PATH, WATCH_PATH, LIST_PATH):
@@ -280,7 +280,7 @@ async def test_a_call_over_http_is_done_in_the_context_its_beginning_has_set() -
 
 
 @pytest.mark.parametrize("transport", ON_BOTH)
-async def test_headers_are_known_at_the_beginning(transport: GrpcTransport) -> None:
+async def test_observer_gets_headers_at_call_start(transport: GrpcTransport) -> None:
     onlooker = Onlooker()
     async with serving(transport, Work(), onlooker) as host:
         await ask(host, LIST)
@@ -307,7 +307,7 @@ class NoHead:
         return None
 
 
-def test_who_is_told_first_of_the_beginning_is_told_last_of_the_end() -> None:
+def test_observers_end_in_reverse_order() -> None:
     notes: list[str] = []
     observed = Observation(Ordered("outer", notes), Ordered("inner", notes)).of(EdgeTransport.GRPC, LIST)
     with observed(NoHead()):
@@ -315,7 +315,7 @@ def test_who_is_told_first_of_the_beginning_is_told_last_of_the_end() -> None:
     assert notes == ["outer began", "inner began", "done", "inner OK", "outer OK"]
 
 
-def test_a_status_that_was_told_stands_whatever_ends_the_call() -> None:
+def test_recorded_status_survives_a_later_exception() -> None:
     notes: list[str] = []
     observed = Observation(Ordered("it", notes)).of(EdgeTransport.GRPC, LIST)
 

@@ -28,7 +28,7 @@ async def test_groups_folders_and_exclusion_decide_together(client: Client) -> N
     assert await client.can("folder:root#view@group:staff#member")
 
 
-async def test_a_userset_is_in_itself_and_a_star_is_an_id_like_any_other(client: Client) -> None:
+async def test_userset_contains_itself_and_star_is_a_plain_id(client: Client) -> None:
     await client.write("doc:a#viewer@user:*")
     assert await client.can("group:g#member@group:g#member")
     assert await client.can("doc:a#view@user:*")
@@ -47,7 +47,7 @@ async def test_a_missing_attribute_counts_as_zero_in_a_rule_and_as_false_alone(c
     assert not await client.can("doc:a#view@user:eve")
 
 
-async def test_the_context_counts_before_a_stored_attribute_in_a_rule_and_alone(client: Client) -> None:
+async def test_contextual_attribute_overrides_the_stored_one(client: Client) -> None:
     await client.write("doc:a#owner@user:ann", attributes=["doc:a$size|integer:5", "doc:a$public|boolean:false"])
     small = context(attributes=["doc:a$size|integer:1"], data={"limit": 3})
     assert await client.can("doc:a#download@user:ann", context=small)
@@ -132,7 +132,7 @@ async def test_a_cycle_contributes_nothing_and_costs_no_depth(client: Client) ->
     assert not await client.can("folder:a#view@user:eve", depth=5)
 
 
-async def test_the_answer_counts_what_was_looked_at(client: Client) -> None:
+async def test_response_reports_the_check_count(client: Client) -> None:
     await client.write("doc:a#owner@user:ann")
     response = await client.call("Permission.Check", check_request("doc:a#owner@user:ann"))
     assert response.metadata.check_count == 1
@@ -140,7 +140,7 @@ async def test_the_answer_counts_what_was_looked_at(client: Client) -> None:
     assert response.metadata.check_count > 1
 
 
-async def test_bulk_check_answers_in_order_and_denies_what_cannot_be_decided(client: Client) -> None:
+async def test_bulk_check_keeps_order_and_denies_failed_items(client: Client) -> None:
     await client.write("doc:a#owner@user:ann", "doc:b#owner@user:bob")
     questions = ["doc:a#view@user:ann", "doc:b#view@user:ann", "doc:b#fly@user:bob", "doc:b#view@user:bob"]
     response = await client.call("Permission.BulkCheck", _bulk(questions))
@@ -181,7 +181,7 @@ async def test_foreign_token_is_refused(client: Client, token: str) -> None:
     assert refusal.value.code() is grpc.StatusCode.INVALID_ARGUMENT
 
 
-async def test_fields_out_of_their_pattern_are_named(client: Client) -> None:
+async def test_pattern_violation_names_the_field(client: Client) -> None:
     with pytest.raises(grpc.aio.AioRpcError) as refusal:
         await client.call("Permission.Check", check_request("doc:a#view@user:ann", depth=2))
     assert refusal.value.details() == (
@@ -202,7 +202,7 @@ async def test_subject_permission_answers_every_permission_and_relation_but_no_a
     }
 
 
-async def test_a_type_without_members_has_no_permissions_to_tell_of(client: Client) -> None:
+async def test_type_without_members_has_no_subject_permissions(client: Client) -> None:
     for only_permission in (False, True):
         assert await _subject_permission(client, "user:ann", entity="user:bob", only_permission=only_permission) == {}
     assert await _subject_permission(client, "user:ann", entity="group:g", only_permission=True) == {}
@@ -215,7 +215,7 @@ async def test_a_name_that_cannot_be_decided_fails_the_whole_subject_permission(
     assert (await _subject_permission(client, "user:bob"))["download"] == DENIED
 
 
-async def test_expand_shows_how_a_permission_comes_about(client: Client) -> None:
+async def test_expand_returns_the_permission_tree(client: Client) -> None:
     await client.write("doc:a#owner@user:ann", "doc:a#viewer@group:g#member", "group:g#member@user:bob")
     request = pb.PermissionExpandRequest(
         tenant_id=TENANT,

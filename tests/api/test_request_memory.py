@@ -48,7 +48,7 @@ async def test_large_requests_wait_in_order_and_small_ones_pass():
     assert repr(memory) == IDLE
 
 
-async def test_a_request_is_refused_if_its_bytes_have_no_room_unless_it_is_alone():
+async def test_request_over_the_budget_is_rejected_unless_it_is_the_only_one():
     memory, running, done = RequestBudget(900 * KB), [], asyncio.Event()
     first, second = await started(memory, [2000 * KB, 5 * KB], running, done)
     done.set()

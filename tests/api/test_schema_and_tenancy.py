@@ -28,7 +28,7 @@ async def test_a_written_schema_is_read_back_in_compiled_form(client: Client) ->
     assert rule.expression.expr.call_expr.function == "_<_"
 
 
-async def test_a_fault_in_a_schema_is_refused_with_its_place_and_nothing_is_stored(client: Client) -> None:
+async def test_invalid_schema_is_rejected_with_the_error_position_and_not_stored(client: Client) -> None:
     before = (await _list(client)).head
     with pytest.raises(grpc.aio.AioRpcError) as refusal:
         await client.write_schema("entity doc {\n  relation owner @user\n}")
@@ -66,7 +66,7 @@ async def test_partial_writes_change_members_and_leave_the_rest(client: Client) 
     assert not await client.can("doc:a#view@user:ann")
 
 
-async def test_partial_writes_made_at_once_are_all_kept(client: Client) -> None:
+async def test_concurrent_partial_writes_are_all_kept(client: Client) -> None:
     async with asyncio.TaskGroup() as group:
         for name in "abcdefgh":
             group.create_task(_partial_write(client, "doc", write=[f"permission extra_{name} = owner"]))
@@ -85,7 +85,7 @@ async def test_partial_writes_made_at_once_are_all_kept(client: Client) -> None:
         ("doc", {"delete": ["nothing"]}, "ERROR_CODE_REFERENCE_NOT_FOUND"),
     ],
 )
-async def test_a_partial_write_that_does_not_fit_is_refused(
+async def test_invalid_partial_write_is_rejected(
     client: Client, entity: str, change: dict[str, list[str]], code: str
 ) -> None:
     before = (await _list(client)).head

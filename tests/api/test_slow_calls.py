@@ -13,7 +13,7 @@ from ringward.model.current_call import CurrentCall, note_origin, set_call, wait
 WRITE, WATCH = "/base.v1.Data/Write", "/base.v1.Watch/Watch"
 
 
-def test_a_line_says_whose_call_it_was_and_where_the_time_went(monkeypatch):
+def test_log_line_has_the_caller_and_phase_timings(monkeypatch):
     now_s = 0.0
     monkeypatch.setattr(current_call, "perf_counter", lambda: now_s)
     on_end = SlowCalls(1.0, ()).of(EdgeTransport.HTTP, WRITE).began(None)

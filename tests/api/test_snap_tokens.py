@@ -32,7 +32,7 @@ def coded(parts: str) -> str:
     return base64.b64encode(parts.encode()).decode()
 
 
-def test_a_store_knows_its_tokens_and_those_of_the_first_release() -> None:
+def test_store_recognizes_its_own_and_first_release_tokens() -> None:
     snapshot = Snapshot(5, 9, frozenset({5, 7}))
     marked = encode_snap_token(snapshot, MARK)
     assert decode_snap_token(marked) == snapshot
@@ -42,7 +42,7 @@ def test_a_store_knows_its_tokens_and_those_of_the_first_release() -> None:
     assert is_of_store(coded("8:5:9:5,7"), MARK)
 
 
-def test_tokens_of_permify_are_known_by_their_own_transaction() -> None:
+def test_permify_tokens_are_recognized_as_foreign() -> None:
     for alone, beside_others in (("700:700:700:", "700:698:704:698,702"), ("12:12:12:", "12:12:14:")):
         assert not is_of_store(coded(alone), MARK)
         assert not is_of_store(coded(beside_others), MARK)
@@ -66,7 +66,7 @@ async def replaced(client: Client, token: str, question: str = ANN) -> tuple[boo
     return answer.can == base.CHECK_RESULT_ALLOWED, headers.get("ringward-snap-token") == "replaced"
 
 
-async def test_a_token_that_is_kept_gives_its_very_state(client: Client) -> None:
+async def test_retained_token_gives_its_exact_snapshot(client: Client) -> None:
     granted = await client.write("doc:a#owner@user:ann")
     await client.write("doc:a#blocked@user:ann")
     first_release = encode_snap_token(decode_snap_token(granted))
@@ -114,7 +114,7 @@ async def test_a_token_that_is_too_old_gives_the_newest_state(collecting: Client
     assert not (await collecting.call("Permission.LookupEntity", asked)).entity_ids
 
 
-async def test_a_list_goes_on_only_at_its_very_state(client: Client) -> None:
+async def test_continuous_token_of_another_store_is_rejected(client: Client) -> None:
     request = pb.PermissionLookupEntityRequest(
         tenant_id=TENANT,
         metadata=pb.PermissionLookupEntityRequestMetadata(depth=20),

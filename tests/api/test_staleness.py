@@ -1,4 +1,4 @@
-"""A call may accept an older answer, by the same header over gRPC and HTTP, and is told how old it is."""
+"""The staleness request header and the age response header, over gRPC and HTTP."""
 
 from __future__ import annotations
 
@@ -43,25 +43,25 @@ class Headers:
 @pytest.mark.parametrize(
     ("text", "seconds"), [("5", 5.0), ("0.5", 0.5), ("5s", 5.0), (" 2.25s ", 2.25), ("0", 0.0), ("0s", 0.0)]
 )
-def test_the_header_gives_seconds_that_count_in_an_outage_too(text: str, seconds: float) -> None:
+def test_header_sets_the_normal_and_the_outage_bound(text: str, seconds: float) -> None:
     assert staleness_bound_of(Headers(ringward_max_staleness=text), DEFAULT) == (seconds, seconds)
 
 
-def test_without_the_header_the_default_counts() -> None:
+def test_default_applies_without_the_header() -> None:
     assert staleness_bound_of(Headers(), DEFAULT) == DEFAULT
 
 
 @pytest.mark.parametrize(
     "text", ["", "-1", "soon", "nan", "inf", "1e3", "5m", "1,5", "\u0665", "5 s", "1" * 10, "s" * 10_000]
 )
-def test_what_is_no_number_of_seconds_is_refused_and_quoted(text: str) -> None:
+def test_invalid_seconds_are_rejected_and_quoted(text: str) -> None:
     with pytest.raises(InvalidRequest) as refusal:
         staleness_bound_of(Headers(ringward_max_staleness=text), DEFAULT)
     assert str(refusal.value).startswith(f"{MAX_STALENESS}: expected seconds, as in 5, 0.5 or 5s, got {text[:100]!r}")
     assert len(str(refusal.value)) < 200
 
 
-def test_the_age_is_told_rounded_up() -> None:
+def test_age_is_rounded_up() -> None:
     assert staleness_headers() == ()
     with CallStaleness(DEFAULT):
         assert staleness_headers() == ()
@@ -134,7 +134,7 @@ REQUESTS: Mapping[str, Message] = {
 
 @pytest.mark.both_transports
 @pytest.mark.parametrize("method", REQUESTS)
-async def test_an_answer_at_a_head_known_before_says_how_old_it_is(client: Client, method: str) -> None:
+async def test_answer_at_a_cached_head_reports_its_age(client: Client, method: str) -> None:
     request = REQUESTS[method]
     exact = await client.answer("Permission.Check", check_request(ANN))  # from here on a head is known
     assert exact.age_s is None
@@ -165,7 +165,7 @@ async def test_a_stream_opens_with_its_age(client: Client, node: Node) -> None:
         assert float(dict(await stream.initial_metadata())["ringward-staleness"]) > 0
 
 
-async def test_a_header_that_is_no_number_is_refused_with_its_value(client: Client) -> None:
+async def test_non_numeric_header_is_rejected_with_its_value(client: Client) -> None:
     with pytest.raises(grpc.aio.AioRpcError) as refusal:
         await client.answer("Permission.Check", check_request(ANN), max_staleness="-5")
     assert refusal.value.code() is grpc.StatusCode.INVALID_ARGUMENT

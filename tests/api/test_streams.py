@@ -1,4 +1,4 @@
-"""How responses are poured: when the stream stands, and what becomes of a client that takes nothing."""
+"""Response streaming: opening a stream and handling stalled clients."""
 
 from __future__ import annotations
 
@@ -67,7 +67,7 @@ async def test_the_stream_is_opened_before_the_first_message_and_once() -> None:
     assert (client.heard, handler.ended_by) == (["open", "a", "b", "c"], "itself")
 
 
-async def test_a_handler_that_says_nothing_of_itself_is_bounded_all_the_same(monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_default_stall_timeout_applies_if_the_handler_sets_none(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(ringward.api.streams, "STALL_TIMEOUT_S", SOON_S)
     client, handler = Client(takes=1), Handler(stall_timeout_s=None)
     with pytest.raises(LimitExceeded, match="has taken no message"):
@@ -75,14 +75,14 @@ async def test_a_handler_that_says_nothing_of_itself_is_bounded_all_the_same(mon
     assert (client.heard, handler.ended_by) == (["a", "b"], "StreamStalled")
 
 
-async def test_a_handler_hears_of_a_client_that_takes_nothing() -> None:
+async def test_stalled_client_raises_in_the_handler() -> None:
     client, handler = Client(takes=1), Handler()
     with pytest.raises(LimitExceeded, match=r"has taken no message for 0\.01 s"):
         await pour(handler.watch(pb.WatchRequest()), client)
     assert (client.heard, handler.ended_by) == (["open", "a"], "StreamStalled")
 
 
-async def test_a_handler_may_say_more_and_may_not_go_on() -> None:
+async def test_handler_may_replace_the_stall_error_but_not_suppress_it() -> None:
     async def explains() -> Responses:
         try:
             yield StreamOpened(SOON_S)
@@ -117,7 +117,7 @@ async def test_a_stream_that_is_answered_at_an_older_head_opens_with_its_age(fou
     assert client.heard == ["open {'ringward-staleness': '1.500'}", *"ab"[:found]]
 
 
-async def test_a_transport_that_times_out_by_itself_is_no_stalled_client() -> None:
+async def test_transport_timeout_is_not_treated_as_a_stall() -> None:
     class Broken(Client):
         async def send(self, response: Message) -> None:
             await super().send(response)
@@ -129,7 +129,7 @@ async def test_a_transport_that_times_out_by_itself_is_no_stalled_client() -> No
             await pour(responses, Broken())
 
 
-async def test_an_endpoint_validates_before_it_pours_and_closes_the_handler_when_it_is_cancelled() -> None:
+async def test_endpoint_validates_before_streaming_and_closes_the_handler_on_cancel() -> None:
     handler = Handler(stall_timeout_s=60.0)
     endpoint = StreamEndpoint(WATCH, handler.watch)
     with pytest.raises(InvalidRequest):
@@ -143,7 +143,7 @@ async def test_an_endpoint_validates_before_it_pours_and_closes_the_handler_when
     assert handler.ended_by == "GeneratorExit"
 
 
-def test_what_goes_to_many_streams_is_serialized_once() -> None:
+def test_shared_message_is_serialized_once() -> None:
     serialize = SharedSerializer()
     first, equal = MESSAGES[0], pb.WatchResponse.FromString(MESSAGES[0].SerializeToString())
     raw = serialize(first)

@@ -103,7 +103,7 @@ async def test_a_client_that_trusts_the_ca_is_served(told: Told, files: Files, c
         assert await answers(client)
 
 
-async def test_a_client_that_trusts_another_or_speaks_plainly_is_not(
+async def test_client_with_another_ca_or_plaintext_is_not_served(
     told: Told, files: Files, other_ca: trustme.CA
 ) -> None:
     async with open_node(told(files)) as node:
@@ -113,7 +113,7 @@ async def test_a_client_that_trusts_another_or_speaks_plainly_is_not(
             assert not await answers(Client(channel))
 
 
-async def test_where_clients_need_a_certificate_only_one_of_the_client_ca_will_do(
+async def test_mutual_tls_accepts_only_certificates_of_the_client_ca(
     told: Told, files: Files, ca: trustme.CA, other_ca: trustme.CA
 ) -> None:
     async with open_node(told(files, asks_clients=True)) as node:
@@ -122,7 +122,7 @@ async def test_where_clients_need_a_certificate_only_one_of_the_client_ca_will_d
                 assert await answers(client) is expected
 
 
-async def test_nothing_older_than_tls_1_2_is_spoken(told: Told, files: Files) -> None:
+async def test_minimum_version_is_tls_1_2(told: Told, files: Files) -> None:
     old = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
     old.check_hostname, old.verify_mode = False, ssl.CERT_NONE
     old.set_ciphers("ALL:@SECLEVEL=0")
@@ -188,9 +188,7 @@ async def test_a_node_with_a_key_of_another_certificate_does_not_start(
 # --- the files change ---
 
 
-async def test_files_that_cannot_be_used_leave_the_old_in_place_and_are_complained_of_once(
-    files: Files, ca: trustme.CA
-) -> None:
+async def test_invalid_files_keep_the_old_certificate_and_are_logged_once(files: Files, ca: trustme.CA) -> None:
     tls = ListenerTls(files.settings())
     before = repr(tls), tls._identity
     renewed = issue(ca)
@@ -216,7 +214,9 @@ async def test_an_expired_certificate_is_used_with_a_warning(files: Files, ca: t
     assert [(entry["log_level"], entry["event"]) for entry in logs] == [("warning", "the certificate has expired")]
 
 
-async def test_the_watch_outlives_a_bug(files: Files, ca: trustme.CA, monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_file_watcher_survives_an_unexpected_error(
+    files: Files, ca: trustme.CA, monkeypatch: pytest.MonkeyPatch
+) -> None:
     def broken(_: TlsSettings) -> Identity:
         raise RuntimeError("a bug")
 
@@ -288,9 +288,7 @@ async def test_http_shows_a_certificate_from_files_with_byte_order_marks(
         assert await greeting(address, ca) == b"hello"
 
 
-async def test_http_asks_for_certificates_of_the_client_ca_of_today(
-    files: Files, ca: trustme.CA, other_ca: trustme.CA
-) -> None:
+async def test_http_verifies_clients_against_the_current_ca(files: Files, ca: trustme.CA, other_ca: trustme.CA) -> None:
     tls = ListenerTls(files.settings(asks_clients=True))
     clients = (issue(ca), issue(other_ca), None)
     async with handshake(tls) as address:

@@ -1,4 +1,4 @@
-"""What the certificate files of a listener must say, and how a node complains."""
+"""Validation of a listener's certificate files, and its error messages."""
 
 from __future__ import annotations
 
@@ -38,7 +38,7 @@ def complaint(files: Files) -> str:
     return str(refused.value)
 
 
-def test_files_that_fit_are_read(files: Files, ca: trustme.CA) -> None:
+def test_valid_files_are_read(files: Files, ca: trustme.CA) -> None:
     identity = Identity.read(files.settings(asks_clients=True))
     assert (identity.cert, identity.key) == (files.cert.read_bytes(), files.key.read_bytes())
     assert identity.client_ca == ca.cert_pem.bytes()
@@ -58,7 +58,7 @@ def test_the_repr_shows_no_key(files: Files) -> None:
 
 
 @pytest.mark.parametrize("name", ["cert", "key", "client_ca"])
-def test_a_file_that_is_missing_a_folder_or_nonsense_is_named(files: Files, name: str) -> None:
+def test_missing_or_invalid_file_is_named_in_the_error(files: Files, name: str) -> None:
     path: Path = getattr(files, name)
     path.write_bytes(b"nonsense")
     assert complaint(files).startswith(f"{path} holds no ")
@@ -84,14 +84,14 @@ def test_an_encrypted_key_is_refused_and_no_password_asked_for(files: Files) -> 
     assert complaint(files).startswith(f"the key {files.key} is encrypted")
 
 
-def test_certificate_and_key_in_each_others_place_are_refused(files: Files) -> None:
+def test_swapped_certificate_and_key_are_rejected(files: Files) -> None:
     cert, key = files.cert.read_bytes(), files.key.read_bytes()
     files.cert.write_bytes(key)
     files.key.write_bytes(cert)
     assert complaint(files) == f"{files.cert} holds no certificate in PEM form"
 
 
-def test_an_expired_certificate_is_read_and_says_so(files: Files, ca: trustme.CA) -> None:
+def test_expired_certificate_is_read_and_reported_as_expired(files: Files, ca: trustme.CA) -> None:
     expired = datetime(2020, 1, 1, tzinfo=UTC)
     files.write(issue(ca, expires=expired))
     assert Identity.read(files.settings()).expires == expired

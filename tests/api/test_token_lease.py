@@ -1,4 +1,4 @@
-"""Tokens drawn ahead: they end soon, follow the demand, and their bucket is left alone where it has none."""
+"""Leased rate limit tokens: expiry, prefetch by demand, and backoff when the bucket is empty."""
 
 from __future__ import annotations
 
@@ -15,19 +15,19 @@ def stocked(tokens: int, *, at_s: float = 0.0, per_s: int = 1_000) -> TokenLease
     return stock
 
 
-def test_as_many_calls_find_a_token_as_were_drawn() -> None:
+def test_each_leased_token_admits_one_call() -> None:
     stock = stocked(3)
     assert [stock.ask(0.01) for _ in range(5)] == [True] * 3 + [False] * 2
 
 
-def test_a_token_ends_a_lease_after_it_was_asked_for_whenever_it_came() -> None:
+def test_token_expiry_counts_from_the_lease_request() -> None:
     stock = TokenLease(1_000, 0.0)
     stock.add_leased(2, asked=2, leased_at_s=1.0, next_in_s=0.0, now_s=1.04)
     assert stock.take(1.0 + LEASE_S - 1e-9)
     assert not stock.take(1.0 + LEASE_S)
 
 
-def test_the_oldest_are_taken_first() -> None:
+def test_oldest_tokens_are_used_first() -> None:
     stock = stocked(1)
     stock.add_leased(1, asked=1, leased_at_s=0.05, next_in_s=0.0, now_s=0.05)
     assert stock.take(0.09)
@@ -35,14 +35,14 @@ def test_the_oldest_are_taken_first() -> None:
     assert not stock.take(0.12)
 
 
-def test_who_asks_seldom_draws_what_is_needed_and_no_more() -> None:
+def test_low_demand_leases_only_the_needed_tokens() -> None:
     stock = TokenLease(1_000, 0.0)
     for second in range(1, 10):
         assert not stock.ask(float(second))
         assert stock.tokens_to_lease(1, float(second)) == 1
 
 
-def test_the_demand_of_a_moment_is_drawn_ahead_refused_calls_included() -> None:
+def test_prefetch_follows_demand_including_rejected_calls() -> None:
     stock = TokenLease(1_000, 0.0)
     for call in range(1, 101):
         stock.ask(call * 0.001)
@@ -50,14 +50,14 @@ def test_the_demand_of_a_moment_is_drawn_ahead_refused_calls_included() -> None:
     assert "1000 asked for per second" in repr(stock)
 
 
-def test_no_demand_makes_a_node_draw_more_than_could_flow_in() -> None:
+def test_prefetch_is_capped_by_the_refill_rate() -> None:
     stock = TokenLease(100, 0.0)
     for _ in range(100_000):
         stock.ask(0.1)
     assert stock.tokens_to_lease(0, 0.1) == 100 * AHEAD_S
 
 
-def test_what_is_there_is_not_drawn_again() -> None:
+def test_held_tokens_reduce_the_next_lease() -> None:
     stock = TokenLease(1_000, 0.0)
     for call in range(1, 101):
         stock.ask(call * 0.001)
@@ -65,7 +65,7 @@ def test_what_is_there_is_not_drawn_again() -> None:
     assert stock.tokens_to_lease(0, 0.1) == pytest.approx(20, abs=1)
 
 
-def test_it_is_low_before_it_is_empty() -> None:
+def test_lease_reports_low_before_it_is_empty() -> None:
     stock = TokenLease(1_000, 0.0)
     for call in range(1, 101):
         stock.ask(call * 0.001)
@@ -77,7 +77,7 @@ def test_it_is_low_before_it_is_empty() -> None:
     assert stock.ask(0.11)
 
 
-def test_where_fewer_were_given_there_is_a_pause() -> None:
+def test_partial_grant_pauses_leasing() -> None:
     stock = TokenLease(1_000, 0.0)
     stock.add_leased(1, asked=2, leased_at_s=0.0, next_in_s=0.0, now_s=0.01)
     assert stock.pause_s(0.01) == pytest.approx(PAUSE_S)
@@ -109,7 +109,7 @@ class FairBucket:
     nodes=st.integers(1, 4),
     steps=st.lists(st.tuples(st.floats(0, 0.3), st.integers(0, 3), st.integers(0, 100)), min_size=1, max_size=40),
 )
-def test_no_span_sees_more_calls_than_a_burst_what_flowed_in_and_a_lease(
+def test_calls_in_any_interval_are_bounded_by_burst_plus_refill_plus_lease(
     per_s: int, nodes: int, steps: list[tuple[float, int, int]]
 ) -> None:
     bucket, now_s = FairBucket(per_s), 0.0

@@ -1,4 +1,4 @@
-"""What clients can tell of a transport, and must not: each behaves as the other."""
+"""Both gRPC transports behave the same for clients."""
 
 from __future__ import annotations
 
@@ -156,7 +156,7 @@ async def test_malformed_deadline_is_an_error(transport: GrpcTransport, text: by
 
 
 @pytest.mark.parametrize("text", [b"99999999H", b"10S", b"99999999m", b"9999999u"])
-async def test_deadlines_in_any_unit_are_kept(transport: GrpcTransport, text: bytes) -> None:
+async def test_deadlines_in_any_unit_are_enforced(transport: GrpcTransport, text: bytes) -> None:
     async with serving(transport) as host:
         answer = await answered(host, http2.call(1, LIST, b"", (b"grpc-timeout", text)))
         assert answer.code == 0
@@ -234,7 +234,7 @@ async def test_messages_of_any_size_are_answered(transport: GrpcTransport) -> No
 # --- streams and connections ---
 
 
-async def test_a_slow_reader_holds_its_stream_back(transport: GrpcTransport) -> None:
+async def test_slow_reader_applies_backpressure(transport: GrpcTransport) -> None:
     poured = 0
 
     async def pour(_: Message) -> Responses:
@@ -315,7 +315,7 @@ async def test_unauthenticated_services_accept_only_small_requests(transport: Gr
 
 
 @pytest.mark.parametrize("method", [LIST, STREAM])
-async def test_a_call_that_waits_for_what_another_task_has_cancelled_gets_a_status(
+async def test_call_awaiting_an_externally_cancelled_future_gets_a_status(
     transport: GrpcTransport, method: str
 ) -> None:
     async def wait_in_vain(_: Message) -> Message:
@@ -330,7 +330,7 @@ async def test_a_call_that_waits_for_what_another_task_has_cancelled_gets_a_stat
         assert (await answered(host, http2.call(1, method, b""))).code == grpc.StatusCode.UNAVAILABLE.value[0]
 
 
-async def test_open_reflection_streams_take_no_places_of_calls(transport: GrpcTransport) -> None:
+async def test_open_reflection_streams_use_no_call_slots(transport: GrpcTransport) -> None:
     admission = AdmissionControl(limits=LimitSettings(calls_at_once=1))
     async with serving(transport, admission=admission) as host, open_channel(host) as channel:
         streams = [await reflecting(channel) for _ in range(2)]
@@ -348,9 +348,7 @@ async def reflecting(channel: grpc.aio.Channel) -> Any:
     return stream
 
 
-async def test_a_reflection_stream_ends_when_nothing_is_asked_for_a_while(
-    transport: GrpcTransport, monkeypatch: pytest.MonkeyPatch
-) -> None:
+async def test_idle_reflection_stream_times_out(transport: GrpcTransport, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("ringward.api.reflection.IDLE_S", 0.05)
     async with serving(transport) as host, open_channel(host) as channel:
         assert await (await reflecting(channel)).code() is grpc.StatusCode.OK
@@ -381,9 +379,7 @@ async def test_idle_streams_do_not_delay_shutdown(transport: GrpcTransport) -> N
 
 
 @pytest.mark.parametrize("method", [LIST, STREAM])
-async def test_a_call_that_was_given_up_is_freed_without_the_garbage_collector(
-    transport: GrpcTransport, method: str
-) -> None:
+async def test_cancelled_call_is_freed_without_the_garbage_collector(transport: GrpcTransport, method: str) -> None:
     begun: asyncio.Future[weakref.ref[Any]] = asyncio.get_running_loop().create_future()
 
     async def wait(_: Message) -> Message:
@@ -445,7 +441,7 @@ async def is_refused(address: str) -> bool:
         return isinstance(error, ConnectionRefusedError)
 
 
-async def test_a_server_that_stops_ends_what_is_running_and_takes_nothing_new(transport: GrpcTransport) -> None:
+async def test_stopping_server_finishes_running_calls_and_rejects_new_ones(transport: GrpcTransport) -> None:
     begun, may_answer = asyncio.Event(), asyncio.Event()
 
     async def wait(_: Message) -> Message:

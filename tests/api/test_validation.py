@@ -1,4 +1,4 @@
-"""Requests that break a rule of the contract are refused, in the words clients know, at the first field that does."""
+"""Request validation reports the first invalid field with the contract's error message."""
 
 from __future__ import annotations
 
@@ -96,23 +96,23 @@ def test_an_attribute_may_hold_anything() -> None:
 # What is wrong, in the contract's words
 
 
-def test_a_broken_rule_has_no_code_of_the_contract() -> None:
+def test_validation_error_has_no_error_code() -> None:
     with pytest.raises(InvalidRequest) as caught:
         check_fields(check_request(tenant_id=""))
     assert caught.value.code is None
 
 
-def test_a_name_out_of_its_pattern() -> None:
+def test_name_violating_its_pattern_is_rejected() -> None:
     wanted = f"invalid PermissionCheckRequest.Permission: value does not match regex pattern {NAME_PATTERN}"
     assert failure_of(check_request(permission="2view")) == wanted
 
 
-def test_an_id_out_of_its_pattern_shows_the_pattern_with_doubled_backslashes() -> None:
+def test_id_pattern_error_shows_doubled_backslashes() -> None:
     wanted = f"invalid PermissionCheckRequest.TenantId: value does not match regex pattern {ID_PATTERN}"
     assert failure_of(check_request(tenant_id="")) == wanted
 
 
-def test_size_speaks_before_the_pattern_and_counts_bytes() -> None:
+def test_size_is_checked_in_bytes_before_the_pattern() -> None:
     wanted = "invalid PermissionCheckRequest.Permission: value length must be at most 64 bytes"
     assert failure_of(check_request(permission="1" * 65)) == wanted
     assert failure_of(check_request(permission="é" * 33)) == wanted
@@ -120,19 +120,19 @@ def test_size_speaks_before_the_pattern_and_counts_bytes() -> None:
     assert failure_of(check_request(tenant_id="a" * 129)) == wanted
 
 
-def test_a_missing_message() -> None:
+def test_missing_required_message_is_rejected() -> None:
     assert failure_of(check_request(entity=None)) == "invalid PermissionCheckRequest.Entity: value is required"
 
 
 @pytest.mark.parametrize("depth", [-(2**31), -1, 0, 2])
-def test_a_shallow_depth(depth: int) -> None:
+def test_depth_below_the_minimum_is_rejected(depth: int) -> None:
     assert failure_of(check_request(metadata={"depth": depth})) == (
         "invalid PermissionCheckRequest.Metadata: embedded message failed validation | caused by: "
         "invalid PermissionCheckRequestMetadata.Depth: value must be greater than or equal to 3"
     )
 
 
-def test_a_fault_two_levels_down_in_a_list() -> None:
+def test_nested_error_in_a_list_reports_its_path() -> None:
     context = {"tuples": [_tuple(), _tuple(subject={"type": "user"})]}
     assert failure_of(check_request(context=context)) == (
         "invalid PermissionCheckRequest.Context: embedded message failed validation | caused by: "
@@ -142,25 +142,25 @@ def test_a_fault_two_levels_down_in_a_list() -> None:
     )
 
 
-def test_a_list_too_short() -> None:
+def test_too_short_list_is_rejected() -> None:
     request = service_pb2.RelationshipWriteRequest(tenant_id="t1", metadata={})
     assert failure_of(request) == "invalid RelationshipWriteRequest.Tuples: value must contain at least 1 item(s)"
 
 
 @pytest.mark.parametrize(("items", "right"), [(0, False), (1, True), (100, True), (101, False)])
-def test_a_bulk_check_asks_1_to_100_questions(items: int, *, right: bool) -> None:
+def test_bulk_check_takes_1_to_100_items(items: int, *, right: bool) -> None:
     item = {"entity": {"type": "doc", "id": "1"}, "permission": "view", "subject": {"type": "user", "id": "7"}}
     request = service_pb2.PermissionBulkCheckRequest(tenant_id="t1", metadata={"depth": 3}, items=[item] * items)
     wanted = "invalid PermissionBulkCheckRequest.Items: value must contain between 1 and 100 items, inclusive"
     assert failure_of(request) == (None if right else wanted)
 
 
-def test_the_number_of_items_speaks_before_the_items() -> None:
+def test_item_count_is_checked_before_the_items() -> None:
     request = service_pb2.PermissionBulkCheckRequest(tenant_id="t1", metadata={"depth": 3}, items=[{}] * 101)
     assert (failure_of(request) or "").endswith("between 1 and 100 items, inclusive")
 
 
-def test_an_argument_is_looked_into() -> None:
+def test_arguments_are_validated() -> None:
     assert failure_of(check_request(arguments=[{}, {"computed_attribute": {"name": "a.b"}}])) == (
         "invalid PermissionCheckRequest.Arguments[1]: embedded message failed validation | caused by: "
         "invalid Argument.ComputedAttribute: embedded message failed validation | caused by: "
@@ -168,7 +168,7 @@ def test_an_argument_is_looked_into() -> None:
     )
 
 
-def test_a_oneof_that_must_be_set_and_a_type_that_contains_itself() -> None:
+def test_required_oneof_is_validated_in_a_recursive_type() -> None:
     assert failure_of(base_pb2.Child()) == "invalid Child.Type: value is required"
     leaf = base_pb2.Child(leaf={"computed_user_set": {"relation": "owner"}})
     assert failure_of(leaf) is None
@@ -179,7 +179,7 @@ def test_a_oneof_that_must_be_set_and_a_type_that_contains_itself() -> None:
     )
 
 
-def test_the_first_field_by_number_speaks() -> None:
+def test_invalid_field_with_the_lowest_number_is_reported() -> None:
     request = check_request(tenant_id="t 1", metadata=None, permission="")
     assert "invalid PermissionCheckRequest.TenantId: " in str(failure_of(request))
     request.tenant_id = "t1"
@@ -190,7 +190,7 @@ def test_the_first_field_by_number_speaks() -> None:
     assert failure_of(request) is None
 
 
-def test_values_of_a_map_are_looked_into_in_the_order_of_the_keys() -> None:
+def test_map_values_are_validated_in_key_order() -> None:
     right, wrong = base_pb2.EntityDefinition(name="doc"), base_pb2.EntityDefinition(name="1")
     schema = base_pb2.SchemaDefinition(entity_definitions=dict.fromkeys("hgfedcb", wrong) | {"a": right})
     assert failure_of(schema) == (
@@ -216,26 +216,26 @@ def test_ids_as_identity_providers_issue_them_pass(user: str) -> None:
     at=st.integers(0, 64),
     character=st.characters(exclude_characters=NAME_CHARACTERS + "0123456789", codec="utf-8"),
 )
-def test_any_other_character_spoils_a_name(text: str, at: int, character: str) -> None:
+def test_name_with_a_disallowed_character_is_rejected(text: str, at: int, character: str) -> None:
     kept = text[:60]
     failure = failure_of(check_request(permission=kept[:at] + character + kept[at:]))
     assert failure == f"invalid PermissionCheckRequest.Permission: value does not match regex pattern {NAME_PATTERN}"
 
 
 @given(text=ids, at=st.integers(0, 128), character=st.characters(exclude_characters=ID_CHARACTERS, codec="utf-8"))
-def test_any_other_character_spoils_an_id(text: str, at: int, character: str) -> None:
+def test_id_with_a_disallowed_character_is_rejected(text: str, at: int, character: str) -> None:
     kept = text[:120].replace("*", "a")
     failure = failure_of(check_request(tenant_id=kept[:at] + character + kept[at:]))
     assert failure == f"invalid PermissionCheckRequest.TenantId: value does not match regex pattern {ID_PATTERN}"
 
 
 @pytest.mark.parametrize("spoilt", ["view\n", "\nview", "vie\u0301w", "\u0430dmin", "view\x00", " view", "view\u0663"])
-def test_a_newline_at_the_end_and_letters_that_only_look_latin_spoil_a_name(spoilt: str) -> None:
+def test_name_with_trailing_newline_or_homoglyphs_is_rejected(spoilt: str) -> None:
     assert failure_of(check_request(permission=spoilt)) is not None
 
 
 @pytest.mark.parametrize("spoilt", ["1\n", "*\n", "**", "*a", "a*", "\u0661", "\uff11", "a/b", "a b", "a,b", "a\\b"])
-def test_ids_that_are_nearly_right(spoilt: str) -> None:
+def test_nearly_valid_tenant_ids_are_rejected(spoilt: str) -> None:
     assert failure_of(check_request(tenant_id=spoilt)) is not None
 
 
@@ -245,7 +245,7 @@ def test_a_new_tenant_needs_only_one_letter_digit_dash_or_comma(tenant: str) -> 
 
 
 @pytest.mark.parametrize("tenant", ["", "_", "ü", "\n"])
-def test_a_new_tenant_without_any_of_them_is_refused(tenant: str) -> None:
+def test_new_tenant_without_a_letter_digit_dash_or_comma_is_rejected(tenant: str) -> None:
     failure = failure_of(service_pb2.TenantCreateRequest(id=tenant))
     assert failure == 'invalid TenantCreateRequest.Id: value does not match regex pattern "[a-zA-Z0-9-,]+"'
 
@@ -301,12 +301,12 @@ BREAKS = [
 
 
 @pytest.mark.parametrize("message", sorted({row["message"] for row in ROWS}))
-def test_every_message_of_the_contract_can_be_checked_and_has_a_right_form(message: str) -> None:
+def test_every_contract_message_has_a_valid_instance(message: str) -> None:
     assert failure_of(right_form(message)) is None
 
 
 @pytest.mark.parametrize(("row", "value", "words"), BREAKS)
-def test_every_rule_of_the_contract_is_kept(row: dict[str, str], value: object, words: str) -> None:
+def test_every_contract_rule_is_enforced(row: dict[str, str], value: object, words: str) -> None:
     message = right_form(row["message"])
     if value is None:
         message.ClearField(row["name"])
@@ -381,7 +381,7 @@ def test_classes_in_a_pattern_are_those_of_ascii() -> None:
     assert (failure_of(outer) or "").endswith(r'value does not match regex pattern "^\\w\\d$"')
 
 
-def test_a_rule_the_contract_uses_is_kept_in_any_message() -> None:
+def test_supported_rule_is_enforced_in_any_message() -> None:
     outer: Any = invented("INT32", "int32 { gte: -1 }")()
     outer.part.field = -1
     check_fields(outer)

@@ -151,7 +151,7 @@ async def test_a_tenant_never_written_to_is_watched_like_any_other(channel: grpc
         assert await watcher.changes() == ["+doc:a#viewer@user:1"]
 
 
-async def test_a_message_of_many_changes_is_made_in_turns() -> None:
+async def test_building_a_large_message_yields_to_the_event_loop() -> None:
     rows = [RelationTuple("doc", str(i), "viewer", "user", "1") for i in range(1000)]
     commit = Commit(Snapshot.at_commit(7), [Change(ChangeKind.CREATE, row) for row in rows])
     making, turns = asyncio.ensure_future(messages_of(commit, mark=1)), 0

@@ -1,4 +1,4 @@
-"""``ringward bench`` as a user runs it: against real nodes, to the end or until interrupted, and nothing left of it."""
+"""``ringward bench`` against real nodes: full runs, interrupts and cleanup."""
 
 from __future__ import annotations
 
@@ -46,7 +46,7 @@ def left_over(mark: str) -> Sequence[str]:
 
 
 @pytest.mark.extended  # a whole benchmark run
-def test_a_run_to_its_end_measures_a_real_node_and_leaves_a_report_and_nothing_else(tmp_path: Path) -> None:
+def test_full_run_measures_a_real_node_and_leaves_only_a_report(tmp_path: Path) -> None:
     place = tmp_path / "place"
     place.mkdir()
     options = (CACHED, "--workload=nesting depth=2", "--runs=2", "--duration=0.4")
@@ -85,7 +85,7 @@ def test_a_run_to_its_end_measures_a_real_node_and_leaves_a_report_and_nothing_e
 
 
 @pytest.mark.extended  # a whole benchmark run
-def test_an_interrupt_ends_all_that_was_started_and_what_was_measured_is_written(tmp_path: Path) -> None:
+def test_interrupt_stops_all_processes_and_writes_partial_results(tmp_path: Path) -> None:
     place = tmp_path / "place"
     place.mkdir()
     options = ("--workload=cached", "--runs=1", "--duration=1.0", "-o", "out")
@@ -120,7 +120,7 @@ def test_an_interrupt_before_anything_was_measured_leaves_an_older_report_alone(
 
 
 @pytest.mark.extended  # a whole benchmark run
-def test_a_check_tells_what_was_missed_and_fails(tmp_path: Path) -> None:
+def test_check_reports_missed_targets_and_fails(tmp_path: Path) -> None:
     targets = tmp_path / "targets.toml"
     targets.write_text(
         "[[target]]\nworkload = 'cached'\nsystem = 'ringward'\nat_most = { p50_ms = 60_000 }\nsource = 'here'\n"
@@ -151,12 +151,12 @@ def test_a_list_shows_workloads_load_and_systems_and_starts_nothing() -> None:
     assert all(row.endswith("ringward, ringward-postgres") for row in rows)
 
 
-def test_a_peer_that_is_given_takes_part_also_beside_systems_that_are_named() -> None:
+def test_given_peer_is_added_to_the_selected_systems() -> None:
     result = invoke("--list", "--workload=nesting", "--depth=1", "--system=ringward", "--openfga=127.0.0.1:1")
     assert result.output.splitlines()[1].endswith("ringward, openfga")
 
 
-def test_run_may_be_named_and_need_not_be() -> None:
+def test_run_is_the_default_subcommand() -> None:
     named, unnamed = invoke("run", "--list", "-w", "nesting"), invoke("--list", "-w", "nesting")
     assert named.output == unnamed.output
     assert named.exit_code == unnamed.exit_code == 0
@@ -173,7 +173,7 @@ def test_run_may_be_named_and_need_not_be() -> None:
         pytest.param(("--openfga=/no/such/program",), "error: /no/such/program", marks=pytest.mark.extended),  # a run
     ],
 )
-def test_what_cannot_be_done_is_said_in_a_line(arguments: tuple[str, ...], complaint: str, tmp_path: Path) -> None:
+def test_invalid_run_exits_1_without_a_traceback(arguments: tuple[str, ...], complaint: str, tmp_path: Path) -> None:
     result = finished(*SMALL, *arguments, home=tmp_path)
     assert result.returncode == 1
     assert complaint in result.stderr
@@ -181,7 +181,7 @@ def test_what_cannot_be_done_is_said_in_a_line(arguments: tuple[str, ...], compl
     assert not (tmp_path / "bench-results").exists()
 
 
-def test_a_row_is_told_with_what_went_wrong() -> None:
+def test_row_text_includes_the_failure_rate() -> None:
     latency = encode_latencies([0.0025])
     sample = Sample(2, 1, {"UNAVAILABLE": 1}, 0, 0.5, latency, 0.0, [ProcessUse("server", 0.0001, 0)])
     row = ResultRow("w", "ringward", {"depth": 3}, "open", 4.0, 0, 1, "ringward bench", [sample])
@@ -210,14 +210,14 @@ def test_results_that_cannot_be_read_are_all_named(tmp_path: Path) -> None:
     assert f"{other / 'results.json'}: " in result.stderr
 
 
-def test_the_rest_of_the_program_does_without_what_measures() -> None:
+def test_cli_import_does_not_load_bench_modules() -> None:
     code = "import ringward.cli.main, sys; print([n for n in sys.modules if n.startswith(('ringward.bench', 'hdrh'))])"
     found = subprocess.run([sys.executable, "-c", code], cwd=ROOT, capture_output=True, text=True, check=True)
     assert found.stdout == "[]\n"
 
 
 @pytest.mark.extended
-def test_where_the_extra_is_not_installed_that_is_said(tmp_path: Path) -> None:
+def test_missing_extra_is_reported(tmp_path: Path) -> None:
     code = "import sys; sys.modules['hdrh'] = None; from ringward.cli.main import main; main()"
     with started("bench", home=tmp_path, code=code) as process:
         _, errors = process.communicate(timeout=PATIENCE_S)

@@ -1,4 +1,4 @@
-"""``ringward cluster`` asks real nodes, three processes over one PostgreSQL: any of them, for all of them."""
+"""``ringward cluster`` against three node processes that share one PostgreSQL."""
 
 from __future__ import annotations
 
@@ -124,7 +124,7 @@ async def _use(nodes: Nodes) -> None:
 
 
 @pytest.mark.extended
-def test_members_are_shown_with_their_shares_whomever_one_asks(shared: Nodes) -> None:
+def test_every_node_lists_all_members_with_their_shares(shared: Nodes) -> None:
     peers = sorted(node.peer for node in shared.running)
     views = [shared.known("members", at=peer) for peer in peers]
     for peer, view in zip(peers, views, strict=True):
@@ -140,7 +140,7 @@ def test_members_are_shown_with_their_shares_whomever_one_asks(shared: Nodes) ->
     assert all(line.endswith("serving") for line in table[1:])
 
 
-def test_zones_are_shown_with_what_their_nodes_have_together(shared: Nodes) -> None:
+def test_zones_are_shown_with_their_totals(shared: Nodes) -> None:
     east, west = shared.known("zones")
     assert (east["zone"], len(east["members"]), east["weight"]) == ("east", 2, 2)
     assert (west["zone"], west["members"], west["weight"]) == ("west", [shared.running[2].peer], 1)
@@ -171,15 +171,13 @@ def test_all_nodes_agree_on_who_owns_a_question(shared: Nodes) -> None:
         (("t1", "doc:1", "view", "user:ann", "--schema-version=nonsense"), "nonsense", 1),
     ],
 )
-def test_a_question_nobody_can_own_is_named(
-    shared: Nodes, arguments: tuple[str, ...], complaint: str, code: int
-) -> None:
+def test_invalid_owner_query_is_reported(shared: Nodes, arguments: tuple[str, ...], complaint: str, code: int) -> None:
     result = shared.ask("owner", *arguments)
     assert result.exit_code == code
     assert complaint in result.stderr
 
 
-def test_status_tells_what_each_has_cached_and_done_for_others(shared: Nodes) -> None:
+def test_status_reports_cache_and_peer_statistics_per_node(shared: Nodes) -> None:
     asked, *others = shared.known("status")
     assert asked["address"] == shared.running[0].peer
     requests = asked["requests"]
@@ -201,7 +199,7 @@ def test_status_tells_what_each_has_cached_and_done_for_others(shared: Nodes) ->
 
 
 @pytest.mark.extended
-def test_whoever_has_another_key_is_told_so_and_nothing_else(shared: Nodes) -> None:
+def test_wrong_cluster_key_is_rejected_without_output(shared: Nodes) -> None:
     for arguments in (("members",), ("status",), ("drain", shared.running[1].peer)):
         result = shared.ask(*arguments, key="another key")
         assert (result.exit_code, result.stdout) == (1, "")
@@ -210,7 +208,7 @@ def test_whoever_has_another_key_is_told_so_and_nothing_else(shared: Nodes) -> N
     assert shared.running[1].process.poll() is None
 
 
-def test_where_nobody_listens_that_is_said_in_a_line() -> None:
+def test_unreachable_node_is_reported_in_one_line() -> None:
     (port,) = free_ports(1)
     result = CliRunner().invoke(main, ["cluster", "members", f"--address=127.0.0.1:{port}"])
     assert result.exit_code == 1
@@ -227,7 +225,7 @@ def test_key_and_port_come_from_the_configuration_of_a_node(shared: Nodes, tmp_p
     assert "west" in result.stdout
 
 
-def test_a_node_nobody_knows_is_not_drained(shared: Nodes) -> None:
+def test_drain_of_an_unknown_node_fails(shared: Nodes) -> None:
     result = shared.ask("drain", "127.0.0.1:1")
     assert result.exit_code == 1
     assert "127.0.0.1:1 is none of the members" in result.stderr
@@ -235,7 +233,7 @@ def test_a_node_nobody_knows_is_not_drained(shared: Nodes) -> None:
 
 
 @pytest.mark.extended
-def test_a_node_that_stands_still_is_shown_as_giving_no_answer(database: str, tmp_path: Path) -> None:
+def test_paused_node_is_shown_as_not_answering(database: str, tmp_path: Path) -> None:
     with three_nodes(database, tmp_path) as nodes:
         nodes.settle()
         paused = nodes.running[2]
@@ -268,7 +266,7 @@ def test_a_killed_node_is_shown_after_it_has_left_the_ring(database: str, tmp_pa
 
 
 @pytest.mark.extended
-def test_a_drained_node_ends_in_good_order_while_calls_to_the_others_go_on(database: str, tmp_path: Path) -> None:
+def test_drained_node_exits_cleanly_while_others_keep_serving(database: str, tmp_path: Path) -> None:
     with three_nodes(database, tmp_path, "--server-drain-delay=500ms") as nodes:
         nodes.settle()
         drained = nodes.running[1]
@@ -324,7 +322,7 @@ def test_a_node_may_be_asked_to_drain_itself(database: str, tmp_path: Path) -> N
 
 
 @pytest.mark.extended
-def test_the_program_needs_no_terminal_to_print_whole_lines(shared: Nodes) -> None:
+def test_lines_are_not_truncated_without_a_terminal(shared: Nodes) -> None:
     """As wide as it is, also where a terminal would be narrow."""
     command = [sys.executable, "-c", RINGWARD, "cluster", "status", f"--address={shared.running[0].peer}"]
     environment = {"PYTHONPATH": str(ROOT), "HOME": str(shared.home), "COLUMNS": "40"}

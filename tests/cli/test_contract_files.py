@@ -74,7 +74,7 @@ def test_a_node_runs_with_the_configuration_of_a_single_node(tmp_path: Path) -> 
 
 
 @pytest.mark.extended
-def test_of_the_configuration_of_a_cluster_everything_is_understood_and_secrets_are_kept(tmp_path: Path) -> None:
+def test_cluster_configuration_is_fully_parsed_and_secrets_are_hidden(tmp_path: Path) -> None:
     result = finished("config", "-c", str(CONFIGURATIONS / "cluster.yaml"), home=tmp_path)
 
     assert result.returncode == 0, result.stderr
@@ -88,7 +88,7 @@ def test_of_the_configuration_of_a_cluster_everything_is_understood_and_secrets_
 
 
 @pytest.mark.extended
-def test_validation_files_hold_as_paths_and_as_file_addresses(tmp_path: Path) -> None:
+def test_validation_files_pass_as_paths_and_file_urls(tmp_path: Path) -> None:
     paths = [SCENARIOS / f"{name}.yaml" for name in VALIDATION_FILES]
     sources = [*map(str, paths[:2]), *(path.as_uri() for path in paths[2:])]
     result = finished("validate", *sources, home=tmp_path)
@@ -100,9 +100,7 @@ def test_validation_files_hold_as_paths_and_as_file_addresses(tmp_path: Path) ->
 
 
 @pytest.mark.extended
-def test_a_validation_file_holds_from_the_web_and_fails_where_an_answer_differs(
-    scenarios_on_the_web: str, tmp_path: Path
-) -> None:
+def test_validation_file_over_http_passes_or_fails_by_its_assertions(scenarios_on_the_web: str, tmp_path: Path) -> None:
     result = finished("validate", f"{scenarios_on_the_web}/bank_rules.yaml", home=tmp_path)
     assert result.returncode == 0, result.stdout + result.stderr
 
@@ -141,7 +139,7 @@ def test_a_schema_may_lie_beside_the_file_on_disk_and_on_the_web(tmp_path: Path)
 
 
 @pytest.mark.extended
-def test_coverage_of_a_validation_file_is_told(tmp_path: Path) -> None:
+def test_coverage_of_a_validation_file_is_reported(tmp_path: Path) -> None:
     path = str(SCENARIOS / "notion_like.yaml")
     result = finished("coverage", path, "--coverage-relationships=70", "--output=json", home=tmp_path)
 

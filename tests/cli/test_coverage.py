@@ -43,7 +43,7 @@ def report(folder: Path, *options: str, text: str = SMALL) -> Any:
     return json.loads(result.stdout)
 
 
-def test_it_validates_then_tells_what_each_entity_lacks_and_the_totals(tmp_path: Path) -> None:
+def test_validates_then_prints_coverage_per_entity_and_totals(tmp_path: Path) -> None:
     result = run(tmp_path)
 
     assert result.exit_code == 0, result.output
@@ -56,14 +56,14 @@ def test_it_validates_then_tells_what_each_entity_lacks_and_the_totals(tmp_path:
     assert told.endswith("total\n  relationships: 25%\n  attributes: 50%\n  assertions: 75%\n\nSUCCESS\n")
 
 
-def test_an_entity_without_permissions_is_told_once_whatever_the_scenarios(tmp_path: Path) -> None:
+def test_entity_without_permissions_is_reported_once(tmp_path: Path) -> None:
     told = run(tmp_path, text=SMALL + "  - name: second\n").stdout
     assert told.count("    assertions: 100%\n") == 1
     assert told.count("assertions of ") == 2
 
 
 @pytest.mark.parametrize(("kind", "percent"), [("relationships", 25), ("attributes", 50), ("assertions", 75)])
-def test_a_threshold_fails_above_what_is_covered_and_not_at_it(tmp_path: Path, kind: str, percent: int) -> None:
+def test_threshold_fails_only_above_the_actual_coverage(tmp_path: Path, kind: str, percent: int) -> None:
     assert run(tmp_path, f"--coverage-{kind}", str(percent)).exit_code == 0
 
     result = run(tmp_path, f"--coverage-{kind}", str(percent + 1))
@@ -71,7 +71,7 @@ def test_a_threshold_fails_above_what_is_covered_and_not_at_it(tmp_path: Path, k
     assert result.stdout.endswith(f"\n{kind} coverage < {percent + 1}%\n\nFAILED\n")
 
 
-def test_all_missed_thresholds_are_told(tmp_path: Path) -> None:
+def test_all_missed_thresholds_are_reported(tmp_path: Path) -> None:
     options = [f"--coverage-{kind}=90" for kind in ("relationships", "attributes", "assertions")]
     assert report(tmp_path, *options)["failures"] == [
         "relationships coverage < 90%",
@@ -80,7 +80,7 @@ def test_all_missed_thresholds_are_told(tmp_path: Path) -> None:
     ]
 
 
-def test_full_coverage_of_a_wrong_answer_fails(tmp_path: Path) -> None:
+def test_failed_assertion_fails_despite_full_coverage(tmp_path: Path) -> None:
     wrong = SMALL.replace("view: true", "view: false")
     result = run(tmp_path, text=wrong)
 
@@ -89,7 +89,7 @@ def test_full_coverage_of_a_wrong_answer_fails(tmp_path: Path) -> None:
     assert result.stdout.endswith("\n1 of 1 assertions do not hold\n\nFAILED\n")
 
 
-def test_machines_get_one_object_and_nothing_else(tmp_path: Path) -> None:
+def test_json_output_is_a_single_object(tmp_path: Path) -> None:
     told = report(tmp_path, "--coverage-assertions=75")
 
     assert told["result"] == "SUCCESS"

@@ -1,4 +1,4 @@
-"""Beginnings that fail and ends at any moment, of the real program: soon, in order, and with a word about why."""
+"""Startup failures and shutdown of the real process: signals, exit codes and messages."""
 
 from __future__ import annotations
 
@@ -102,7 +102,7 @@ def test_signal_stops_a_node_during_a_migration(server: PostgresServer, database
 
 
 @pytest.mark.extended
-def test_killed_in_the_midst_of_a_migration(server: PostgresServer, database: str, tmp_path: Path) -> None:
+def test_node_starts_after_a_kill_during_a_migration(server: PostgresServer, database: str, tmp_path: Path) -> None:
     server.execute(
         "CREATE FUNCTION rest() RETURNS event_trigger LANGUAGE plpgsql AS 'BEGIN PERFORM pg_sleep(1); END'", database
     )
@@ -204,7 +204,7 @@ def test_no_log_line_is_lost_if_output_is_read(tmp_path: Path) -> None:
 
 
 @pytest.mark.extended
-def test_a_database_that_grants_nothing_is_one_line_and_exit_code_1(
+def test_missing_database_privileges_exit_1_with_one_line(
     server: PostgresServer, database: str, tmp_path: Path
 ) -> None:
     server.execute("DO $$ BEGIN CREATE ROLE guest LOGIN; EXCEPTION WHEN duplicate_object THEN NULL; END $$")
@@ -238,7 +238,7 @@ def test_tables_of_a_newer_version_are_one_line_and_exit_code_1(
         ("postgres://db/x?sslmode=no", "the address of the database cannot be read"),
     ],
 )
-def test_an_address_of_no_database_is_one_line_and_exit_code_1(uri: str, word: str, tmp_path: Path) -> None:
+def test_invalid_database_address_exits_1_with_one_line(uri: str, word: str, tmp_path: Path) -> None:
     result = finished("serve", *LISTENERS, "--database-engine=postgres", f"--database-uri={uri}", home=tmp_path)
     assert result.returncode == 1
     assert result.stderr.startswith(f"error: {word}")

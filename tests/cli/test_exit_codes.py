@@ -35,7 +35,7 @@ def ended(words: tuple[str, ...], *, stdout: int) -> tuple[int, str]:
 @pytest.mark.extended
 @pytest.mark.skipif(not Path("/dev/full").exists(), reason="there is no /dev/full")
 @pytest.mark.parametrize("words", COMMANDS, ids=" ".join)
-def test_on_a_full_disk_it_says_so(words: tuple[str, ...]) -> None:
+def test_full_disk_exits_74_with_a_message(words: tuple[str, ...]) -> None:
     with Path("/dev/full").open("wb") as full:
         assert ended(words, stdout=full.fileno()) == (
             74,
@@ -45,7 +45,7 @@ def test_on_a_full_disk_it_says_so(words: tuple[str, ...]) -> None:
 
 @pytest.mark.extended
 @pytest.mark.parametrize("words", COMMANDS, ids=" ".join)
-def test_if_nobody_reads_it_is_silent(words: tuple[str, ...]) -> None:
+def test_broken_pipe_exits_141_silently(words: tuple[str, ...]) -> None:
     reading, writing = os.pipe()
     os.close(reading)
     try:
@@ -54,7 +54,7 @@ def test_if_nobody_reads_it_is_silent(words: tuple[str, ...]) -> None:
         os.close(writing)
 
 
-def test_for_ctrl_c_it_ends_as_shells_expect(tmp_path: Path) -> None:
+def test_ctrl_c_exits_130(tmp_path: Path) -> None:
     interrupted = (
         "import signal; from ringward.text import documents; "
         "documents._read_standard_input = lambda: signal.raise_signal(signal.SIGINT); "

@@ -1,4 +1,4 @@
-"""``ringward health`` asks real nodes: what it says and ends with, and how it finds the node of its machine."""
+"""``ringward health`` against real nodes: output, exit codes and discovery of the local node."""
 
 from __future__ import annotations
 
@@ -56,19 +56,19 @@ def encrypted(tmp_path_factory: pytest.TempPathFactory, files: Files) -> Iterato
         yield found
 
 
-def test_a_node_that_serves_is_one_line_and_exit_code_0(address: str, tmp_path: Path) -> None:
+def test_serving_node_exits_0_with_one_line(address: str, tmp_path: Path) -> None:
     result = finished("health", "--address", address, home=tmp_path)
     assert (result.returncode, result.stdout, result.stderr) == (0, f"{address} serving\n", "")
 
 
-def test_json_says_the_same(address: str, tmp_path: Path) -> None:
+def test_json_output_reports_the_status(address: str, tmp_path: Path) -> None:
     result = finished("health", "--address", address, "--output", "json", home=tmp_path)
     assert result.returncode == 0
     assert json.loads(result.stdout) == {"address": address, "state": "serving"}
 
 
 @pytest.mark.extended
-def test_a_node_on_its_way_out_is_exit_code_1(tmp_path: Path) -> None:
+def test_leaving_node_exits_1(tmp_path: Path) -> None:
     with node(tmp_path, "--server-drain-delay=1m") as (process, address):
         process.send_signal(signal.SIGTERM)
         read_until(process, "stopping", from_stderr=True)
@@ -76,7 +76,7 @@ def test_a_node_on_its_way_out_is_exit_code_1(tmp_path: Path) -> None:
     assert (result.returncode, result.stdout) == (1, f"{address} not serving\n")
 
 
-def test_where_nobody_listens_is_one_line_and_exit_code_2(tmp_path: Path) -> None:
+def test_unreachable_node_exits_2_with_one_line(tmp_path: Path) -> None:
     (port,) = free_ports(1)
     result = finished("health", "--address", f"127.0.0.1:{port}", home=tmp_path)
     assert result.returncode == 2
@@ -85,7 +85,7 @@ def test_where_nobody_listens_is_one_line_and_exit_code_2(tmp_path: Path) -> Non
     assert result.stderr.count("\n") == 1
 
 
-def test_one_that_says_nothing_is_given_up_in_time(tmp_path: Path) -> None:
+def test_unresponsive_node_times_out(tmp_path: Path) -> None:
     with socket.create_server(("127.0.0.1", 0)) as mute:
         port = mute.getsockname()[1]
         result = finished("health", "--address", f"127.0.0.1:{port}", "--timeout", "200ms", home=tmp_path)
@@ -111,7 +111,7 @@ def test_the_node_of_this_machine_is_found_by_its_configuration_file(address: st
     assert asked(tmp_path, "--config", str(named)).stdout == f"{address} serving\n"
 
 
-def test_settings_it_does_not_need_are_not_judged(address: str, tmp_path: Path) -> None:
+def test_unrelated_settings_are_not_validated(address: str, tmp_path: Path) -> None:
     port = address.rpartition(":")[2]
     assert asked(tmp_path, RINGWARD_GRPC_PORT=port, RINGWARD_LOG_LEVEL="loud", RINGWARD_NEW="1").returncode == 0
 
@@ -150,7 +150,7 @@ def test_another_node_is_trusted_by_its_ca_and_name(encrypted: str, files: Files
 
 
 @pytest.mark.extended
-def test_a_node_that_asks_for_certificates_is_shown_one(files: Files, ca: trustme.CA, tmp_path: Path) -> None:
+def test_client_certificate_is_sent_for_mutual_tls(files: Files, ca: trustme.CA, tmp_path: Path) -> None:
     caller = Files(tmp_path)
     caller.write(issue(ca))
     options = (f"--grpc-tls-cert-path={files.cert}", f"--grpc-tls-key-path={files.key}")
@@ -174,13 +174,13 @@ def test_a_node_that_asks_for_certificates_is_shown_one(files: Files, ca: trustm
         (("--address", "127.0.0.1:1", "--ca", "nowhere.pem"), "cannot read nowhere.pem: no such file or directory"),
     ],
 )
-def test_what_cannot_be_meant_is_exit_code_2(options: tuple[str, ...], word: str, tmp_path: Path) -> None:
+def test_invalid_options_exit_2(options: tuple[str, ...], word: str, tmp_path: Path) -> None:
     result = finished("health", *options, home=tmp_path)
     assert result.returncode == 2
     assert word in result.stderr
 
 
-def test_it_loads_nothing_that_it_can_do_without(address: str, tmp_path: Path) -> None:
+def test_imports_no_unneeded_modules(address: str, tmp_path: Path) -> None:
     with started("health", "--address", address, home=tmp_path, code=ASKED) as process:
         _, loaded = process.communicate()
     assert {"ringward.cli.health", "grpc"} <= {*loaded.split()}

@@ -1,4 +1,4 @@
-"""``make cluster`` as a new user would try it: all of it for real, and nothing left of it."""
+"""``make cluster`` end to end, including cleanup."""
 
 from __future__ import annotations
 
@@ -83,7 +83,7 @@ def test_make_cluster_shows_a_check_and_the_ring_and_leaves_nothing_behind(place
 
 
 @pytest.mark.extended
-def test_an_interrupt_while_it_starts_ends_all_that_was_started(place: Path, tmp_path: Path) -> None:
+def test_interrupt_during_startup_stops_all_processes(place: Path, tmp_path: Path) -> None:
     with started("local-cluster", home=tmp_path, environment={"TMPDIR": str(place)}) as process:
         read_until(process, "starting PostgreSQL")
         for _ in range(200):
@@ -104,7 +104,7 @@ def test_all_programs_that_are_missing_are_named_at_once(monkeypatch: pytest.Mon
         Programs.found()
 
 
-async def test_a_process_that_ends_early_is_quoted(tmp_path: Path) -> None:
+async def test_early_exit_error_includes_the_process_output(tmp_path: Path) -> None:
     port = free_port()
     async with running("noisy", ["/bin/sh", "-c", "echo no room; exit 3"], tmp_path) as noisy:
         with pytest.raises(Unavailable, match="noisy has ended: no room"):
@@ -113,7 +113,7 @@ async def test_a_process_that_ends_early_is_quoted(tmp_path: Path) -> None:
         await run_to_end("noisy", ["/bin/sh", "-c", "echo no room; exit 3"], tmp_path)
 
 
-async def test_a_process_that_never_listens_is_not_waited_for_for_ever(tmp_path: Path) -> None:
+async def test_process_that_never_listens_times_out(tmp_path: Path) -> None:
     port = free_port()
     async with running("mute", ["/bin/sleep", "60"], tmp_path) as mute:
         with pytest.raises(Unavailable, match=r"mute is not there after 0\.1 s: it has said nothing"):
@@ -121,5 +121,5 @@ async def test_a_process_that_never_listens_is_not_waited_for_for_ever(tmp_path:
     assert mute.process.returncode == -signal.SIGINT
 
 
-def test_it_is_no_command_that_users_are_shown() -> None:
+def test_command_is_hidden_from_help() -> None:
     assert "local-cluster" not in main.get_help(click.Context(main))

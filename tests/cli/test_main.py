@@ -13,7 +13,7 @@ from tests.support.programs import ROOT
 COMMANDS = ["serve", "health", "quickstart", "validate", "ast", "config", "version", "completion"]
 
 
-def test_alone_it_prints_its_help_with_all_commands_and_first_steps() -> None:
+def test_no_arguments_print_help_with_all_commands_and_first_steps() -> None:
     result = CliRunner().invoke(main, [])
     assert result.exit_code == 0
     assert "First steps" in result.output
@@ -22,13 +22,13 @@ def test_alone_it_prints_its_help_with_all_commands_and_first_steps() -> None:
 
 
 @pytest.mark.parametrize("command", COMMANDS)
-def test_every_command_explains_itself(command: str) -> None:
+def test_every_command_has_help(command: str) -> None:
     result = CliRunner().invoke(main, [command, "--help"])
     assert result.exit_code == 0
     assert result.output.startswith(f"Usage: main {command} ")
 
 
-def test_every_command_of_the_table_is_where_it_says_under_its_own_name() -> None:
+def test_every_listed_command_loads_under_its_name() -> None:
     context = click.Context(main)
     for name in main.list_commands(context):
         command = main.get_command(context, name)
@@ -50,7 +50,7 @@ def test_a_mistyped_command_gets_a_suggestion(words: list[str], near: str) -> No
     assert f"Did you mean '{near}'?" in result.stderr
 
 
-def test_a_command_like_no_other_is_an_error() -> None:
+def test_unknown_command_exits_2() -> None:
     result = CliRunner().invoke(main, ["xyz"])
     assert result.exit_code == 2
     assert "No such command 'xyz'." in result.stderr
@@ -71,10 +71,10 @@ def test_completion_prints_a_script_for_the_shell(shell: str) -> None:
     assert "_RINGWARD_COMPLETE" in result.output
 
 
-def test_completion_knows_three_shells() -> None:
+def test_completion_supports_three_shells() -> None:
     assert CliRunner().invoke(main, ["completion", "tcsh"]).exit_code == 2
 
 
-def test_every_command_has_its_place_in_the_manual() -> None:
+def test_every_command_is_in_the_manual() -> None:
     manual = (ROOT / "docs" / "reference" / "commands.md").read_text("utf-8")
     assert [name for name in main.list_commands(click.Context(main)) if f"`ringward {name}" not in manual] == []

@@ -84,7 +84,7 @@ def test_up_status_down_and_reset_say_what_they_did(uri: str) -> None:
 
 
 @pytest.mark.extended
-def test_wait_ends_once_somebody_else_has_migrated(uri: str, tmp_path: Path) -> None:
+def test_wait_ends_after_a_concurrent_migration(uri: str, tmp_path: Path) -> None:
     with started("migrate", "wait", f"--database-uri={uri}", home=tmp_path) as waiting:
         with pytest.raises(subprocess.TimeoutExpired):
             waiting.wait(timeout=3)
@@ -94,7 +94,7 @@ def test_wait_ends_once_somebody_else_has_migrated(uri: str, tmp_path: Path) -> 
 
 
 @pytest.mark.extended
-def test_wait_gives_up_in_time_and_has_changed_nothing(uri: str) -> None:
+def test_wait_times_out_without_changes(uri: str) -> None:
     gave_up = run("migrate", "wait", f"--database-uri={uri}", "--timeout=0.1")
     assert (gave_up.exit_code, gave_up.stderr) == (
         1,
@@ -103,13 +103,13 @@ def test_wait_gives_up_in_time_and_has_changed_nothing(uri: str) -> None:
     assert pending(f"--database-uri={uri}") == list(STEPS)
 
 
-def test_wait_says_that_nobody_answers() -> None:
+def test_wait_reports_an_unreachable_database() -> None:
     nowhere = run("migrate", "wait", f"--database-uri=postgres://localhost:{free_port()}/x", "--timeout=0.1")
     assert nowhere.exit_code == 1
     assert "cannot be reached" in nowhere.stderr
 
 
-def test_the_database_may_come_from_where_a_nodes_comes_from(uri: str, tmp_path: Path) -> None:
+def test_database_uri_may_come_from_file_or_environment(uri: str, tmp_path: Path) -> None:
     file = tmp_path / "c.yaml"
     file.write_text(f"database:\n  engine: postgres\n  writer:\n    uri: {uri}\n", encoding="utf-8")
 
@@ -130,7 +130,7 @@ def test_the_database_may_come_from_where_a_nodes_comes_from(uri: str, tmp_path:
         (("--database-uri=postgres://me:hush@127.0.0.1:1/d?sslmode=no",), "the address of the database cannot be read"),
     ],
 )
-def test_what_cannot_be_is_one_line_and_exit_code_1(arguments: tuple[str, ...], told: str) -> None:
+def test_invalid_database_options_exit_1_with_one_error(arguments: tuple[str, ...], told: str) -> None:
     for command in (("migrate", "up"), ("migrate", "status"), ("repair", "datastore")):
         result = run(*command, *arguments)
         assert result.exit_code == 1
@@ -139,7 +139,7 @@ def test_what_cannot_be_is_one_line_and_exit_code_1(arguments: tuple[str, ...], 
         assert "hush" not in result.output
 
 
-def test_a_number_there_is_not_is_told_with_those_there_are(uri: str) -> None:
+def test_unknown_target_error_gives_the_valid_range(uri: str) -> None:
     result = run("migrate", "up", f"--database-uri={uri}", "--target=77")
     assert result.exit_code == 1
     assert "no migration 77; they go from 1 to" in result.stderr
@@ -195,7 +195,7 @@ def restored(server: PostgresServer, uri: str, *, ahead: int) -> str:
     return f"--database-uri={uri}"
 
 
-def test_what_needs_no_repair_says_so(uri: str) -> None:
+def test_repair_reports_when_it_is_not_needed(uri: str) -> None:
     run("migrate", "up", f"--database-uri={uri}")
     result = run("repair", "datastore", f"--database-uri={uri}")
     assert result.exit_code == 0
@@ -203,7 +203,7 @@ def test_what_needs_no_repair_says_so(uri: str) -> None:
 
 
 @pytest.mark.extended
-def test_a_dry_run_tells_what_is_missing_and_changes_nothing(server: PostgresServer, uri: str) -> None:
+def test_dry_run_reports_the_gap_and_changes_nothing(server: PostgresServer, uri: str) -> None:
     at = restored(server, uri, ahead=250_000)
 
     for switch in ("--dry-run", "--dry-run=true"):
@@ -227,12 +227,12 @@ def test_a_repair_that_is_not_verbose_leaves_out_the_progress(server: PostgresSe
     assert len(quiet.stdout.splitlines()) == 3
 
 
-def test_of_a_gap_too_wide_to_walk_the_quick_way_is_told(server: PostgresServer, uri: str) -> None:
+def test_large_transaction_id_gap_suggests_pg_resetwal(server: PostgresServer, uri: str) -> None:
     result = run("repair", "datastore", restored(server, uri, ahead=2**33), "--dry-run")
     assert "pg_resetwal --epoch=3" in result.stdout
 
 
-def test_tables_that_are_not_there_cannot_be_repaired(uri: str) -> None:
+def test_repair_fails_without_tables(uri: str) -> None:
     result = run("repair", "datastore", f"--database-uri={uri}")
     assert result.exit_code == 1
     assert "run `ringward migrate up`" in result.stderr

@@ -17,7 +17,7 @@ from tests.support.patience import PATIENCE_S
 from tests.support.programs import ROOT, finished, read_until, started
 
 
-def test_once_it_answers_the_sample_and_stops(tmp_path: Path) -> None:
+def test_once_option_answers_the_sample_and_exits(tmp_path: Path) -> None:
     result = finished("quickstart", "--once", home=tmp_path)
 
     assert result.returncode == 0, result.stderr
@@ -29,7 +29,7 @@ def test_once_it_answers_the_sample_and_stops(tmp_path: Path) -> None:
     assert "serving until" not in result.stdout
 
 
-async def test_where_the_port_is_taken_it_says_so_and_takes_another(capsys: pytest.CaptureFixture[str]) -> None:
+async def test_port_in_use_falls_back_to_a_free_one_with_a_notice(capsys: pytest.CaptureFixture[str]) -> None:
     file = read_validation_file(read_document(str(ROOT / "examples" / "drive.yaml")))
     with socket.create_server(("127.0.0.1", 0)) as taken:
         port = taken.getsockname()[1]
@@ -39,7 +39,7 @@ async def test_where_the_port_is_taken_it_says_so_and_takes_another(capsys: pyte
     assert "the usual ports are taken, so this node uses free ones" in capsys.readouterr().out
 
 
-def test_it_serves_on_until_told_to_stop_on_a_free_port_if_need_be(tmp_path: Path) -> None:
+def test_two_instances_serve_until_interrupted(tmp_path: Path) -> None:
     with (
         started("quickstart", home=tmp_path) as first,
         started("quickstart", home=tmp_path) as second,

@@ -1,4 +1,4 @@
-"""Signals: the first asks for an orderly end, the second ends at once. Errors are lines."""
+"""The first signal stops gracefully and the second immediately; startup errors print one line."""
 
 from __future__ import annotations
 
@@ -32,7 +32,7 @@ print("done", flush=True)
 
 
 @pytest.mark.parametrize("number", [signal.SIGINT, signal.SIGTERM])
-def test_one_signal_ends_in_order(tmp_path: Path, number: signal.Signals) -> None:
+def test_first_signal_stops_gracefully(tmp_path: Path, number: signal.Signals) -> None:
     with started(home=tmp_path, code=STUBBORN.replace("SECONDS", "0")) as process:
         read_until(process, "ready")
         process.send_signal(number)
@@ -80,7 +80,7 @@ def test_a_bug_keeps_its_traceback() -> None:
         run_until_signal(work)
 
 
-def test_the_work_runs_on_the_quicker_loop() -> None:
+def test_work_runs_on_uvloop() -> None:
     loops: list[asyncio.AbstractEventLoop] = []
 
     async def work(stop: asyncio.Event) -> None:  # noqa: ARG001 - what is run takes it
@@ -90,7 +90,7 @@ def test_the_work_runs_on_the_quicker_loop() -> None:
     assert isinstance(loops[0], uvloop.Loop)
 
 
-def test_as_many_files_may_be_open_as_the_system_lets_a_process_have() -> None:
+def test_open_file_limit_is_raised_to_the_maximum() -> None:
     before = resource.getrlimit(resource.RLIMIT_NOFILE)
     _, most = before
     try:

@@ -1,4 +1,4 @@
-"""``ringward serve`` as a process: it starts, says where it is, stops when told, and fails in one line."""
+"""``ringward serve`` as a process: startup output, shutdown and one-line errors."""
 
 from __future__ import annotations
 
@@ -114,7 +114,7 @@ def test_a_node_on_every_interface_is_reachable_at_localhost() -> None:
     assert reachable("10.0.0.1:1") == "10.0.0.1:1"
 
 
-def test_it_says_where_metrics_and_profiles_are(tmp_path: Path) -> None:
+def test_prints_metrics_and_profiler_addresses(tmp_path: Path) -> None:
     arguments = ["--grpc-port=0", "--http-port=0", "--server-host=127.0.0.1", "--database-engine=memory"]
     arguments += ["--metrics-enabled", "--metrics-port=0", "--profiler-enabled", "--profiler-port=0"]
     with started("serve", *arguments, home=tmp_path) as process:

@@ -1,4 +1,4 @@
-"""``ringward serve`` over a real PostgreSQL, as a process: what is written is there for all nodes and for good."""
+"""``ringward serve`` over a real PostgreSQL: writes are durable and visible to all nodes."""
 
 from __future__ import annotations
 
@@ -71,7 +71,7 @@ async def revoke(client: Client, document: str) -> None:
     await client.call("Data.Delete", request)
 
 
-async def test_what_was_acknowledged_is_there_after_kill_and_restart(uri: str, tmp_path: Path) -> None:
+async def test_acknowledged_writes_survive_kill_and_restart(uri: str, tmp_path: Path) -> None:
     with node(uri, tmp_path) as running:
         assert running.place == f"PostgreSQL at {uri.partition('@')[2]}"
         async with client_of(running) as client:
@@ -120,7 +120,7 @@ async def test_nodes_that_start_at_once_on_an_empty_database_see_each_others_wri
 
 
 @pytest.mark.extended
-async def test_without_migration_a_node_serves_from_nothing_but_tables_that_fit(uri: str, tmp_path: Path) -> None:
+async def test_without_auto_migrate_a_node_requires_migrated_tables(uri: str, tmp_path: Path) -> None:
     at = ("--database-engine=postgres", f"--database-uri={uri}")
     refused = finished("serve", *LISTENERS, *at, "--database-auto-migrate=false", home=tmp_path)
     assert refused.returncode == 1
@@ -167,7 +167,9 @@ async def test_a_database_restored_from_a_dump_is_served_from_once_it_is_repaire
 
 
 @pytest.mark.extended
-async def test_behind_pgbouncer_a_node_serves_once_it_is_told(server: PostgresServer, uri: str, tmp_path: Path) -> None:
+async def test_nodes_serve_behind_pgbouncer_with_simple_protocol(
+    server: PostgresServer, uri: str, tmp_path: Path
+) -> None:
     with pooled(server) as by_way:
         address = f"{by_way.uri(uri.rpartition('/')[2])}?default_query_exec_mode=simple_protocol"
         with node(address, tmp_path) as running, node(address, tmp_path) as another:
@@ -191,7 +193,7 @@ async def test_a_node_may_start_before_its_database(tmp_path: Path) -> None:
 
 
 @pytest.mark.extended
-def test_a_database_that_will_never_be_is_one_line_and_exit_code_1(uri: str, tmp_path: Path) -> None:
+def test_nonexistent_database_exits_1_with_one_line(uri: str, tmp_path: Path) -> None:
     at = ("--database-engine=postgres", f"--database-uri={uri}-not")
     result = finished("serve", *LISTENERS, *at, home=tmp_path)
     assert result.returncode == 1

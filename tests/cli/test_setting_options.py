@@ -30,7 +30,7 @@ def configure(*arguments: str) -> Configuration:
 
 
 @pytest.mark.parametrize("setting", SETTINGS, ids=lambda setting: setting.key)
-def test_every_setting_is_reached_by_flag(setting: Setting) -> None:
+def test_every_setting_can_be_set_by_flag(setting: Setting) -> None:
     text = other_text(setting)
     configuration = configure(f"--{setting.flag_name}", text)
 
@@ -42,7 +42,7 @@ def test_every_setting_is_reached_by_flag(setting: Setting) -> None:
 @pytest.mark.parametrize(
     "setting", [each for each in SETTINGS if each.kind is ValueKind.SWITCH], ids=lambda each: each.key
 )
-def test_a_switch_may_stand_alone_or_with_a_value(setting: Setting) -> None:
+def test_boolean_flag_takes_an_optional_value(setting: Setting) -> None:
     assert configure(f"--{setting.flag_name}").is_on(setting.key)
     assert configure(f"--{setting.flag_name}", "--account-id=x").is_on(setting.key)
     assert not configure(f"--{setting.flag_name}=false").is_on(setting.key)
@@ -53,7 +53,7 @@ def test_a_list_may_be_given_in_parts() -> None:
     assert configuration.values["authn.preshared.keys"] == ("a", "b", "c")
 
 
-def test_the_file_is_named_by_config(tmp_path: Path) -> None:
+def test_config_option_selects_the_file(tmp_path: Path) -> None:
     (tmp_path / "x.yaml").write_text("server: {host: 10.0.0.9}", encoding="utf-8")
     assert configure("-c", f"{tmp_path}/x.yaml").text("server.host") == "10.0.0.9"
     assert configure(f"--config={tmp_path}/x.yaml").text("server.host") == "10.0.0.9"

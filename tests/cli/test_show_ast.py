@@ -69,7 +69,7 @@ def test_a_validation_file_is_read_for_its_schema(tmp_path: Path) -> None:
     assert ast_of(tmp_path, "schema: s.perm\nrelationships: []\n") == ast_of(tmp_path, SCHEMA)
 
 
-def test_pretty_is_the_same_over_many_lines(tmp_path: Path) -> None:
+def test_pretty_prints_the_same_json_on_several_lines(tmp_path: Path) -> None:
     short, pretty = ast_of(tmp_path, SCHEMA), ast_of(tmp_path, SCHEMA, "--pretty")
     assert short.count("\n") == 1
     assert pretty.count("\n") > 50
@@ -101,9 +101,7 @@ def test_a_missing_file_is_an_error_without_traceback(tmp_path: Path) -> None:
         ("f", "relationships: []\n", "f: schema is missing"),
     ],
 )
-def test_what_is_wrong_with_a_validation_file_is_told_as_such(
-    tmp_path: Path, name: str, text: str, problem: str
-) -> None:
+def test_invalid_validation_file_is_reported_with_its_path(tmp_path: Path, name: str, text: str, problem: str) -> None:
     path = tmp_path / name
     path.write_text(text, encoding="utf-8")
     result = CliRunner().invoke(show_ast, [str(path)], catch_exceptions=False)

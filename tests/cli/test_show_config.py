@@ -1,4 +1,4 @@
-"""``ringward config`` shows what counts and why, and keeps secrets."""
+"""``ringward config`` shows effective values with their sources, and masks secrets."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Texts of users are printed, never obeyed: not by a terminal, and not by the runner of a workflow."""
+"""Output escapes terminal control sequences and CI workflow commands in user text."""
 
 from __future__ import annotations
 
@@ -29,16 +29,16 @@ hostile = st.lists(st.sampled_from(["::", "error", "##[", "]", " ", "\n", "\r", 
         ("::1:5000  east", "::1:5000  east"),
     ],
 )
-def test_what_a_terminal_or_a_runner_would_obey_is_shown_as_text(text: str, printed: str) -> None:
+def test_terminal_escapes_and_workflow_commands_are_escaped(text: str, printed: str) -> None:
     assert printable(text) == printed
 
 
 @given(hostile.map("".join))
-def test_nothing_printable_is_a_command(text: str) -> None:
+def test_printable_output_contains_no_workflow_command(text: str) -> None:
     assert commands_in(printable(text)) == []
 
 
-def test_all_that_is_printed_is_printable(capsys: pytest.CaptureFixture[str]) -> None:
+def test_all_output_functions_escape_their_text(capsys: pytest.CaptureFixture[str]) -> None:
     say("a\x1b[2J\n::error::b")
     say_line("a\nb", is_error=True)
     say_json({"a": "##[error]b\x1b\x9b\u202eü\n"})

@@ -16,7 +16,7 @@ from tests.support.workflow_commands import commands_in
 SAMPLE = Path(__file__).parents[2] / "examples" / "drive.yaml"
 
 
-def test_the_sample_holds() -> None:
+def test_sample_passes() -> None:
     result = run(SAMPLE)
     assert result.exit_code == 0, result.output
     assert "success: user:ben view document:budget" in result.stdout
@@ -24,7 +24,7 @@ def test_the_sample_holds() -> None:
     assert "\x1b" not in result.stdout
 
 
-def test_a_failed_assertion_tells_question_expectation_and_answer(tmp_path: Path) -> None:
+def test_failed_assertion_prints_query_expected_and_actual(tmp_path: Path) -> None:
     result = run(write(tmp_path, SMALL.replace("view: true", "view: false")))
 
     assert result.exit_code == 1
@@ -40,7 +40,7 @@ def test_a_question_that_cannot_be_answered_fails_with_its_error(tmp_path: Path)
     assert "(broken)" in result.stdout
 
 
-def test_filters_are_answered_whole_however_many_pages_it_takes(tmp_path: Path) -> None:
+def test_filters_read_all_pages(tmp_path: Path) -> None:
     documents = [str(number) for number in range(2500)]
     relationships = "".join(f"  - doc:{number}#viewer@user:1\n  - doc:1#viewer@user:{number}\n" for number in documents)
     filters = (
@@ -52,7 +52,7 @@ def test_filters_are_answered_whole_however_many_pages_it_takes(tmp_path: Path) 
     assert result.exit_code == 0, result.stdout[-2000:]
 
 
-def test_a_filter_that_fails_tells_what_is_missing_and_what_is_too_many(tmp_path: Path) -> None:
+def test_failed_filter_lists_missing_and_unexpected_ids(tmp_path: Path) -> None:
     filters = "    entity_filters:\n      - {entity_type: doc, subject: 'user:1', assertions: {view: ['2']}}\n"
     result = run(write(tmp_path, SMALL + filters))
 
@@ -79,7 +79,7 @@ def test_data_that_does_not_fit_the_schema_makes_the_file_unusable(tmp_path: Pat
     assert result.stdout == ""
 
 
-def test_a_schema_is_told_from_a_validation_file(tmp_path: Path) -> None:
+def test_schema_file_is_rejected_with_a_hint(tmp_path: Path) -> None:
     path = tmp_path / "s.perm"
     path.write_text(
         "// a long schema\n" + "entity user {}\n" + "rule r_a(n integer) { n > 1 }\n" * 50, encoding="utf-8"
@@ -99,7 +99,7 @@ def test_a_file_may_come_on_standard_input() -> None:
     assert "-:15: people: user:1 view doc:1 (failed)" in result.stdout
 
 
-def test_a_tenant_changes_nothing_and_other_keys_warn(tmp_path: Path) -> None:
+def test_tenant_id_is_accepted_and_unknown_keys_warn(tmp_path: Path) -> None:
     result = run(write(tmp_path, f"tenant_id: t7\nvalidation_mode: strict\n{SMALL}"))
     assert result.exit_code == 0, result.output
     assert result.stderr == f"warning: {tmp_path}/f.yaml:2: validation_mode: unknown key, passed over\n"
@@ -120,7 +120,7 @@ def test_an_unusable_file_lists_all_its_problems(tmp_path: Path) -> None:
     assert "Traceback" not in result.output
 
 
-def test_of_several_files_the_worst_decides(tmp_path: Path) -> None:
+def test_worst_result_of_several_files_sets_the_exit_code(tmp_path: Path) -> None:
     result = run(SAMPLE, tmp_path / "missing.yaml")
     assert result.exit_code == 2
     assert "SUCCESS" in result.stdout
@@ -135,7 +135,7 @@ def test_a_file_larger_than_a_write_is_loaded_whole(tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize("name", ["::error::x", "a\n::error::x", "##[error]x", "\x1b]0;x\x07", "a\r::error::x"])
-def test_names_in_a_file_and_of_a_file_command_nobody(name: str, tmp_path: Path) -> None:
+def test_file_names_and_contents_cannot_inject_commands(name: str, tmp_path: Path) -> None:
     """They may come with a pull request, and the output goes to a terminal or to the log of a workflow."""
     folder = tmp_path / name.replace("/", "")
     folder.mkdir()

@@ -1,4 +1,4 @@
-"""What the clients' environments are made of is pinned, by hash, and names no registry: the machine knows its own."""
+"""The clients' lock files pin every package by hash and name no registry."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The official clients, unchanged and in environments of their own, against a node: what they do must work.
+"""Runs the unmodified official clients against a node, each in its own environment.
 
 Their scripts are test programs themselves; here they are run, and held to have run everything in them.
 """
@@ -67,7 +67,7 @@ def reached(script: str, request: pytest.FixtureRequest) -> Reached:
 @pytest.mark.extended
 @pytest.mark.parametrize("script", ["scenario.py", "guarded.py"])
 @pytest.mark.timeout(900)  # downloads and builds
-def test_all_that_the_python_client_does_works(script: str, reached: Reached) -> None:
+def test_python_client_scenarios_pass(script: str, reached: Reached) -> None:
     path = HERE / "python" / script
     result = _run(str(python_client()), str(path), node=reached, PYTHONPATH=str(ROOT))
 
@@ -80,7 +80,7 @@ def test_all_that_the_python_client_does_works(script: str, reached: Reached) ->
 @pytest.mark.extended
 @pytest.mark.parametrize("script", ["scenario.js", "guarded.js"])
 @pytest.mark.timeout(900)  # downloads and builds
-def test_all_that_the_node_client_does_works(script: str, reached: Reached) -> None:
+def test_node_client_scenarios_pass(script: str, reached: Reached) -> None:
     path = HERE / "node" / script
     node, modules = node_client()
     options = ["--test", "--test-reporter=tap", "--test-force-exit"]

@@ -1,4 +1,4 @@
-"""What a node of a cluster is told must make one: others to find, a database with them, a door that closes."""
+"""Validation of cluster settings: discovery, shared database and peer authentication."""
 
 from __future__ import annotations
 
@@ -45,7 +45,7 @@ def cluster_of(given: Mapping[str, str]) -> ClusterSettings:
 
 
 @pytest.mark.parametrize("given", [CLUSTER, CLUSTER | TLS | OIDC | {"distributed.tls.client_ca": "ca"}])
-def test_what_is_whole_has_no_problems(given: dict[str, str]) -> None:
+def test_valid_cluster_settings_have_no_problems(given: dict[str, str]) -> None:
     assert load(given).problems == ()
 
 
@@ -68,7 +68,7 @@ PROBLEMS: list[tuple[dict[str, str], str]] = [
 
 
 @pytest.mark.parametrize(("given", "problem"), PROBLEMS)
-def test_what_makes_no_cluster_is_a_problem(given: dict[str, str], problem: str) -> None:
+def test_invalid_cluster_settings_are_reported(given: dict[str, str], problem: str) -> None:
     assert any(problem in found for found in load(CLUSTER | given).problems)
 
 
@@ -107,7 +107,7 @@ def test_a_cluster_without_a_secret_of_its_own_starts_and_warns(given: dict[str,
         assert not any("distributed" in text for text in load(CLUSTER | given | closed).warnings)
 
 
-def test_everything_reaches_the_node() -> None:
+def test_cluster_settings_reach_the_node() -> None:
     cluster = cluster_of(
         CLUSTER
         | TLS
@@ -137,11 +137,11 @@ def test_everything_reaches_the_node() -> None:
     assert "hush" not in repr(cluster)
 
 
-def test_without_a_secret_of_its_own_a_cluster_has_the_first_preshared_key() -> None:
+def test_cluster_key_defaults_to_the_first_preshared_key() -> None:
     assert cluster_of(CLUSTER | PRESHARED).key == "a-key-of-some-length"
     assert cluster_of(CLUSTER | PRESHARED | {"distributed.cluster_key": "hush"}).key == "hush"
     assert cluster_of(CLUSTER).key == ""
 
 
-def test_a_node_is_alone_unless_told_otherwise() -> None:
+def test_clustering_is_off_by_default() -> None:
     assert node_settings(load({})).cluster is None

@@ -1,4 +1,4 @@
-"""The configuration: who wins, what is refused, and what the node is told."""
+"""Loading the configuration: precedence, validation and the resulting node settings."""
 
 from __future__ import annotations
 
@@ -52,7 +52,7 @@ def write_file(folder: Path, texts: Mapping[str, str | list[str]]) -> Path:
 
 @pytest.mark.parametrize("prefix", ["RINGWARD_", "PERMIFY_"])
 @pytest.mark.parametrize("setting", SETTINGS, ids=lambda setting: setting.key)
-def test_every_setting_is_reached_by_variable(setting: Setting, prefix: str) -> None:
+def test_every_setting_can_be_set_by_variable(setting: Setting, prefix: str) -> None:
     text = other_text(setting)
     configuration = load(environment={f"{prefix}{setting.env_suffix}": text})
 
@@ -61,7 +61,7 @@ def test_every_setting_is_reached_by_variable(setting: Setting, prefix: str) -> 
 
 
 @pytest.mark.parametrize("setting", SETTINGS, ids=lambda setting: setting.key)
-def test_every_setting_is_reached_by_file(setting: Setting, tmp_path: Path) -> None:
+def test_every_setting_can_be_set_by_file(setting: Setting, tmp_path: Path) -> None:
     text = other_text(setting)
     configuration = load(file=write_file(tmp_path, {setting.key: text}))
 
@@ -70,7 +70,7 @@ def test_every_setting_is_reached_by_file(setting: Setting, tmp_path: Path) -> N
     assert configuration.origins[setting.key].place.startswith(f"{tmp_path}/given.yaml:")
 
 
-def test_a_list_in_a_file_may_be_a_list(tmp_path: Path) -> None:
+def test_list_setting_accepts_a_yaml_list(tmp_path: Path) -> None:
     file = write_file(tmp_path, {"authn.oidc.valid_methods": ["A", "B"]})
     assert load(file=file).values["authn.oidc.valid_methods"] == ("A", "B")
 
@@ -103,7 +103,7 @@ def test_config_yaml_is_read_where_no_file_is_named(tmp_path: Path) -> None:
     assert load(folder=tmp_path, file=named).text("server.host") == ""
 
 
-def test_a_folder_that_may_not_be_read_is_no_reason_to_start_without_its_file(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_unreadable_config_folder_is_a_problem(monkeypatch: pytest.MonkeyPatch) -> None:
     def refuse(*_: object, **__: object) -> None:
         raise PermissionError(13, "Permission denied")
 
@@ -113,7 +113,7 @@ def test_a_folder_that_may_not_be_read_is_no_reason_to_start_without_its_file(mo
     assert problem.endswith("config/config.yaml: cannot read the configuration file: Permission denied")
 
 
-def test_without_any_word_a_node_keeps_its_data_in_the_users_data_folder() -> None:
+def test_data_defaults_to_the_user_data_folder() -> None:
     configuration = load()
 
     assert configuration.problems == ()
@@ -132,7 +132,7 @@ def test_without_any_word_a_node_keeps_its_data_in_the_users_data_folder() -> No
     ("data_home", "path"),
     [("/data", "/data/ringward/ringward.db"), ("relative", "/home/me/.local/share/ringward/ringward.db")],
 )
-def test_the_data_folder_may_be_elsewhere(data_home: str, path: str) -> None:
+def test_data_folder_can_be_overridden(data_home: str, path: str) -> None:
     assert node_settings(load(environment={"XDG_DATA_HOME": data_home})).database.path == Path(path)
 
 
@@ -161,7 +161,7 @@ def test_the_database_file_is_a_path_or_an_sqlite_address(uri: str, path: str) -
         ":memory:",
     ],
 )
-def test_the_address_of_another_database_is_refused_without_telling_it(uri: str) -> None:
+def test_uri_of_another_database_is_rejected_without_quoting_it(uri: str) -> None:
     (problem,) = load({"database.uri": uri}).problems
     assert problem.startswith("--database-uri: database.uri: ")
     assert "hush" not in problem
@@ -196,7 +196,7 @@ def test_a_whole_configuration_reaches_the_node() -> None:
     assert settings.max_message_bytes == NodeSettings().max_message_bytes
 
 
-def test_connections_of_clients_grow_old_unless_told_otherwise() -> None:
+def test_client_connections_have_a_maximum_age_by_default() -> None:
     usual = node_settings(load({}))
     assert (usual.connection_age_s, usual.connection_age_grace_s, usual.watch.most_s) == (300, math.inf, math.inf)
     told = node_settings(load({"server.max_connection_age": "1h", "server.max_connection_age_grace": "1m"}))
@@ -211,7 +211,7 @@ def test_idle_rest_connections_outlast_those_of_balancers() -> None:
         assert node_settings(load({"server.http.idle_timeout": text})).http.idle_timeout_s == seconds
 
 
-def test_collection_names_what_it_misses() -> None:
+def test_garbage_collection_reports_its_missing_settings() -> None:
     configuration = load({f"{COLLECTION}.enabled": "true", f"{COLLECTION}.interval": "1h"})
     assert configuration.problems == (
         f"{COLLECTION}.window: must be given and above 0s, since {COLLECTION}.enabled is true",
@@ -224,7 +224,7 @@ def test_authentication_is_never_silently_off() -> None:
     assert problem.startswith("authn.method: expected preshared or oidc, since authn.enabled is true")
 
 
-def test_postgres_needs_an_address_of_its_own_kind_and_no_problem_quotes_it() -> None:
+def test_postgres_requires_a_postgres_uri_and_errors_do_not_quote_it() -> None:
     engine = {"database.engine": "postgres"}
     assert load(engine).problems == (
         "database.uri: must be given (or database.writer.uri), since database.engine is postgres",
@@ -235,7 +235,7 @@ def test_postgres_needs_an_address_of_its_own_kind_and_no_problem_quotes_it() ->
         assert "hush" not in problem
 
 
-def test_postgres_as_it_comes_has_the_contracts_connections() -> None:
+def test_postgres_pool_defaults_match_the_contract() -> None:
     database = node_settings(load({"database.engine": "postgres", "database.uri": "postgres://h/d"})).database
 
     assert database.engine is DatabaseEngine.POSTGRES
@@ -252,7 +252,7 @@ def test_postgres_as_it_comes_has_the_contracts_connections() -> None:
     )
 
 
-def test_postgres_is_told_everything_that_is_configured() -> None:
+def test_all_postgres_settings_reach_the_node() -> None:
     told = {
         "database.engine": "postgres",
         "database.writer.uri": "postgres://w/d?default_query_exec_mode=simple_protocol",
@@ -296,7 +296,7 @@ def test_postgres_is_told_everything_that_is_configured() -> None:
         ({"min_connections": "50", "max_connections": "10"}, 10, 10),
     ],
 )
-def test_numbers_of_connections_stand_in_for_each_other(told: Mapping[str, str], least: int, most: int) -> None:
+def test_pool_size_settings_fall_back_to_each_other(told: Mapping[str, str], least: int, most: int) -> None:
     given_keys = {f"database.{name}": text for name, text in told.items()}
     postgres = node_settings(
         load({"database.engine": "postgres", "database.uri": "postgres://h/d", **given_keys})
@@ -305,7 +305,7 @@ def test_numbers_of_connections_stand_in_for_each_other(told: Mapping[str, str],
     assert (postgres.least_connections, postgres.most_connections) == (least, most)
 
 
-def test_a_lifetime_of_zero_is_for_ever() -> None:
+def test_zero_lifetime_means_unlimited() -> None:
     told = {"database.max_connection_lifetime": "0s", "database.max_connection_idle_time": "0s"}
     postgres = node_settings(
         load({"database.engine": "postgres", "database.uri": "postgres://h/d", **told})
@@ -314,7 +314,7 @@ def test_a_lifetime_of_zero_is_for_ever() -> None:
     assert min(postgres.lifetime_s, postgres.idle_s) > 86400 * 365
 
 
-def test_what_counts_for_another_engine_or_another_address_is_ignored_with_a_warning() -> None:
+def test_settings_for_another_engine_or_address_are_ignored_with_a_warning() -> None:
     assert load({"database.max_connections": "5", "database.auto_migrate": "true"}).warnings == (
         "--database-max-connections: database.max_connections: ignored, since database.engine is sqlite",
     )
@@ -322,7 +322,7 @@ def test_what_counts_for_another_engine_or_another_address_is_ignored_with_a_war
     assert load(both).warnings == ("--database-reader-uri: database.reader.uri: ignored, since database.uri is given",)
 
 
-def test_rest_is_served_as_it_is_told_or_not_at_all() -> None:
+def test_rest_can_be_configured_or_disabled() -> None:
     told = {
         "server.http.port": "1234",
         "server.http.cors_allowed_origins": "https://a.example,https://b.example",
@@ -351,7 +351,7 @@ def test_the_public_url_is_a_plain_http_url() -> None:
         assert "hush" not in problem
 
 
-def test_the_address_of_a_gateway_that_is_not_there_is_ignored_with_a_warning() -> None:
+def test_grpc_target_host_is_ignored_with_a_warning() -> None:
     (warning,) = load({"server.http.grpc_target_host": "127.0.0.1"}).warnings
     assert "server.http.grpc_target_host: ignored" in warning
 
@@ -377,7 +377,7 @@ def test_a_heartbeat_too_slow_for_the_window_of_collection_warns() -> None:
     assert load({**given, "service.watch.enabled": "true", "service.watch.heartbeat_interval": "30s"}).warnings == ()
 
 
-def test_all_problems_are_told_at_once_with_key_value_source_and_what_is_accepted(tmp_path: Path) -> None:
+def test_all_problems_are_reported_with_key_value_source_and_accepted_values(tmp_path: Path) -> None:
     slow = "database.connect_timeout"
     configuration = load(
         flags={"logger.level": "loud"},
@@ -400,7 +400,7 @@ def test_all_problems_are_told_at_once_with_key_value_source_and_what_is_accepte
     assert raised.value.problems == configuration.problems
 
 
-def test_a_bad_secret_is_not_repeated(tmp_path: Path) -> None:
+def test_invalid_secret_is_not_quoted(tmp_path: Path) -> None:
     file = write_file(tmp_path, {"database.uri": ["hush", "hush"]})
     (problem,) = load(file=file).problems
     assert "hush" not in problem
@@ -411,7 +411,7 @@ def test_a_bad_value_does_not_fall_through_to_a_weaker_source() -> None:
     assert configuration.integer("server.grpc.port") == 3478
 
 
-def test_asking_for_a_number_where_there_is_none_is_a_bug() -> None:
+def test_reading_a_non_numeric_setting_as_a_number_raises() -> None:
     with pytest.raises(TypeError, match=r"server\.host"):
         load().integer("server.host")
     assert SETTINGS_BY_KEY["server.host"].kind is ValueKind.TEXT
@@ -420,18 +420,18 @@ def test_asking_for_a_number_where_there_is_none_is_a_bug() -> None:
 # --- operations ---
 
 
-def test_metrics_and_profiles_are_served_only_if_they_are_asked_for() -> None:
+def test_metrics_and_profiler_are_off_by_default() -> None:
     settings = node_settings(load({}))
     assert (settings.operations, settings.profiler) == (None, None)
 
 
-def test_metrics_are_served_where_they_are_wanted() -> None:
+def test_metrics_port_is_configurable() -> None:
     assert node_settings(load({"metrics.enabled": "true"})).operations == OperationsSettings(9464)
     given = load({"metrics.enabled": "true", "metrics.port": "0"})
     assert node_settings(given).operations == OperationsSettings(0)
 
 
-def test_a_profiler_without_a_port_is_where_gos_is() -> None:
+def test_profiler_port_defaults_to_6060() -> None:
     assert node_settings(load({"profiler.enabled": "true"})).profiler == ProfilerSettings(6060, "")
     given = load({"profiler.enabled": "true", "profiler.port": "7000", "profiler.token": "hush-hush"})
     assert node_settings(given).profiler == ProfilerSettings(7000, "hush-hush")
@@ -439,7 +439,7 @@ def test_a_profiler_without_a_port_is_where_gos_is() -> None:
 
 
 @pytest.mark.parametrize("port", ["x", ":6060", "65536", "-1"])
-def test_a_port_of_the_profiler_that_is_none_is_refused(port: str) -> None:
+def test_invalid_profiler_port_is_rejected(port: str) -> None:
     (problem,) = load({"profiler.port": port}).problems
     assert "profiler.port: expected a port from 0 to 65535" in problem
     assert repr(port) in problem
@@ -466,14 +466,14 @@ def test_the_address_of_a_postgres_server_implies_the_engine(name: str, address:
     assert node_settings(configuration).database.engine is DatabaseEngine.POSTGRES
 
 
-def test_an_engine_that_is_named_counts_whatever_the_address() -> None:
+def test_explicit_engine_overrides_the_uri() -> None:
     address = {"database.uri": "postgres://h/d?connect_timeout=5"}
     assert load({**address, "database.engine": "memory"}).text("database.engine") == "memory"
     (problem,) = load({**address, "database.engine": "sqlite"}).problems
     assert "the engine postgres takes postgres://" in problem
 
 
-def test_options_of_the_address_count_where_no_setting_is_given() -> None:
+def test_uri_options_apply_where_no_setting_is_given() -> None:
     options = "connect_timeout=7&pool_max_conns=9&pool_max_conn_idle_time=3m&keepalives=1&channel_binding=require"
     told = {"database.uri": f"postgres://h/d?{options}", "database.max_connection_idle_time": "4m"}
     postgres = node_settings(load(told)).database.postgres
@@ -489,7 +489,7 @@ def test_options_of_the_address_count_where_no_setting_is_given() -> None:
     )
 
 
-def test_blanks_around_a_value_do_not_count() -> None:
+def test_values_are_trimmed() -> None:
     configuration = load(
         {"server.http.enabled": " false"}, {"RINGWARD_GRPC_PORT": "4000\n", "RINGWARD_LOG_LEVEL": "debug "}
     )

@@ -39,7 +39,7 @@ def test_a_clean_address_stays_as_it_is(uri: str) -> None:
 
 
 @pytest.mark.parametrize("mode", ["cache_describe", "describe_exec", "mode_exec", "simple_protocol"])
-def test_every_mode_but_the_usual_keeps_no_statements(mode: str) -> None:
+def test_only_cache_statement_mode_keeps_prepared_statements(mode: str) -> None:
     assert PostgresUri.parse(f"postgres://h/d?default_query_exec_mode={mode}") == PostgresUri("postgres://h/d", False)
     usual = PostgresUri.parse("postgres://h/d?default_query_exec_mode=cache_statement")
     assert usual == PostgresUri("postgres://h/d", True)
@@ -47,13 +47,13 @@ def test_every_mode_but_the_usual_keeps_no_statements(mode: str) -> None:
 
 
 @pytest.mark.parametrize("mode", ["auto", "force_custom_plan", "disable"])
-def test_the_way_to_plan_is_read_and_dropped(mode: str) -> None:
+def test_plan_cache_mode_is_accepted_and_dropped(mode: str) -> None:
     assert PostgresUri.parse(f"postgres://h/d?plan_cache_mode={mode}&sslmode=require").uri == (
         "postgres://h/d?sslmode=require"
     )
 
 
-def test_options_that_have_a_setting_are_handed_on_as_that() -> None:
+def test_uri_options_map_to_settings() -> None:
     options = "connect_timeout=5&pool_max_conns=7&pool_min_conns=2&pool_max_conn_lifetime=1h&keepalives_idle=30"
     assert PostgresUri.parse(f"postgres://h/d?{options}") == PostgresUri(
         "postgres://h/d",
@@ -68,7 +68,7 @@ def test_options_that_have_a_setting_are_handed_on_as_that() -> None:
     assert PostgresUri.parse("postgres://h/d?connect_timeout=0").settings == {}
 
 
-def test_what_is_harmless_is_left_out_and_named() -> None:
+def test_harmless_options_are_dropped_and_listed() -> None:
     found = PostgresUri.parse("postgres://h/d?sslmode=require&channel_binding=require&keepalives=1&gssencmode=prefer")
     assert found == PostgresUri(
         "postgres://h/d?sslmode=require", ignored=("channel_binding", "keepalives", "gssencmode")
@@ -79,14 +79,12 @@ def test_what_is_harmless_is_left_out_and_named() -> None:
     "option",
     ["gssencmode=require", "require_auth=scram-sha-256", "ssl=true", "replication=database", "connect_timeout=soon"],
 )
-def test_what_cannot_be_obeyed_is_refused_by_name(option: str) -> None:
+def test_unsupported_options_are_rejected_by_name(option: str) -> None:
     with pytest.raises(ValueError, match=option.partition("=")[0]):
         PostgresUri.parse(f"postgres://u:hush@h/d?{option}")
 
 
-def test_public_authorities_are_trusted_only_with_the_name_of_the_host(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
+def test_system_cas_require_hostname_verification(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("HOME", str(tmp_path))
     monkeypatch.delenv("PGSSLROOTCERT", raising=False)
     monkeypatch.setenv("SSL_CERT_FILE", str(tmp_path / "public.pem"))
@@ -107,7 +105,7 @@ def test_public_authorities_are_trusted_only_with_the_name_of_the_host(
 @pytest.mark.parametrize(
     "password", ["p@ss", "p@ss:w0rd", "-.$[_", "S3c@ret#Hush/Word", "se/cret", "a?b", "100%", "ü b", "a+b&c=d;e", "]@["]
 )
-def test_a_password_may_stand_as_it_is(password: str) -> None:
+def test_unencoded_password_is_accepted(password: str) -> None:
     for written in (password, quote(password, safe="")):
         assert credentials(f"postgres://app:{written}@127.0.0.1:5432/authz") == ("app", password, "127.0.0.1")
 
@@ -126,7 +124,7 @@ def test_a_password_that_could_be_a_host_must_be_encoded(password: str) -> None:
 
 @settings(deadline=None)
 @given(st.text(st.characters(codec="utf-8", exclude_characters="%"), min_size=1))
-def test_no_part_of_a_password_is_ever_a_host_or_told(password: str) -> None:
+def test_password_is_parsed_intact_or_rejected_as_unencoded(password: str) -> None:
     address = f"postgres://app:{password}@127.0.0.1:5432/authz"
     try:
         found = credentials(address)
@@ -171,7 +169,7 @@ def test_the_form_with_keywords_is_read_too(text: str, uri: str) -> None:
         "postgres://u:hush@h h/d",
     ],
 )
-def test_anything_else_is_refused_without_being_told(text: str) -> None:
+def test_invalid_uri_is_rejected_without_quoting_it(text: str) -> None:
     with pytest.raises(ValueError, match="expected ") as refusal:
         PostgresUri.parse(text)
     assert "hush" not in str(refusal.value)

@@ -1,4 +1,4 @@
-"""A door that was meant to be closed is never open in silence."""
+"""Insecure or invalid security settings produce an error or a warning."""
 
 from __future__ import annotations
 
@@ -32,7 +32,7 @@ COGNITO = OIDC | {"authn.oidc.audience": "", "authn.oidc.client_ids": "web,batch
 
 
 @pytest.mark.parametrize("given", [{}, PRESHARED, OIDC, COGNITO], ids=["open", "preshared", "oidc", "cognito"])
-def test_what_is_whole_has_neither_problems_nor_warnings(given: dict[str, str]) -> None:
+def test_valid_settings_have_no_problems_or_warnings(given: dict[str, str]) -> None:
     configuration = load(given)
     assert (configuration.problems, configuration.warnings) == ((), ())
 
@@ -62,7 +62,7 @@ PROBLEMS: list[tuple[dict[str, str], str]] = [
 
 
 @pytest.mark.parametrize(("given", "problem"), PROBLEMS, ids=lambda value: value if isinstance(value, str) else "")
-def test_a_door_that_would_be_open_or_closed_to_all_is_refused(given: dict[str, str], problem: str) -> None:
+def test_invalid_security_settings_are_rejected_without_quoting_secrets(given: dict[str, str], problem: str) -> None:
     (told,) = load(given).problems
     assert told.startswith(problem)
     assert "hush" not in told
@@ -80,7 +80,7 @@ WARNINGS: list[tuple[dict[str, str], str]] = [
 
 
 @pytest.mark.parametrize(("given", "warning"), WARNINGS, ids=lambda value: value if isinstance(value, str) else "")
-def test_what_permify_starts_with_is_warned_about(given: dict[str, str], warning: str) -> None:
+def test_settings_that_permify_accepts_only_warn(given: dict[str, str], warning: str) -> None:
     configuration = load(given)
     (told,) = configuration.warnings
     assert told.startswith(warning)
@@ -89,7 +89,7 @@ def test_what_permify_starts_with_is_warned_about(given: dict[str, str], warning
 
 
 @pytest.mark.parametrize("issuer", ["http://localhost:8080", "http://127.0.0.1/realm", "http://[::1]:1"])
-def test_an_issuer_on_this_machine_may_speak_plainly(issuer: str) -> None:
+def test_loopback_issuer_may_use_http_without_a_warning(issuer: str) -> None:
     assert load(OIDC | {"authn.oidc.issuer": issuer}).warnings == ()
 
 
@@ -123,7 +123,7 @@ BOTH = {f"{prefix}.{name}": text for prefix in (GRPC, HTTP) for name, text in (T
         (PRESHARED | {"server.host": ""}, ""),
     ],
 )
-def test_a_node_that_anybody_may_use_says_so(given: dict[str, str], listeners: str) -> None:
+def test_node_without_authentication_warns(given: dict[str, str], listeners: str) -> None:
     said = open_to_all(load(given).values)
     assert said.startswith(f"no authentication: whoever reaches {listeners} may") if listeners else not said
 
@@ -131,7 +131,7 @@ def test_a_node_that_anybody_may_use_says_so(given: dict[str, str], listeners: s
 # --- what reaches the node ---
 
 
-def test_without_a_word_anybody_may_ask_within_the_limits() -> None:
+def test_defaults_have_limits_but_no_authentication_or_tls() -> None:
     settings = node_settings(load({}))
     assert settings.auth is None
     assert (settings.grpc_tls, settings.http_tls) == (None, None)
@@ -148,7 +148,7 @@ def test_keys_and_limits_reach_the_node() -> None:
 REDIS = "server.rate_limit_redis"
 
 
-def test_where_nodes_share_their_limit_reaches_the_node() -> None:
+def test_shared_limit_settings_reach_the_node() -> None:
     limits = node_settings(load({REDIS: "redis://:hush-hush@cache:6380/2?cluster=eu"})).limits
     assert limits.shared_in is not None
     assert (limits.shared_in.host, limits.shared_in.port, limits.shared_in.cluster) == ("cache", 6380, "eu")
@@ -156,13 +156,13 @@ def test_where_nodes_share_their_limit_reaches_the_node() -> None:
 
 
 @pytest.mark.parametrize("url", ["cache:6379", "http://me:hush-hush@cache", "redis://me:hush-hush@cache/one"])
-def test_a_place_to_share_the_limit_that_is_none_stops_the_start_without_its_password(url: str) -> None:
+def test_invalid_redis_url_is_rejected_without_its_password(url: str) -> None:
     (problem,) = load({REDIS: url}).problems
     assert problem.startswith(f"{REDIS}: ")
     assert "hush" not in problem
 
 
-def test_to_share_no_limit_warns() -> None:
+def test_redis_without_a_rate_limit_warns() -> None:
     given = {REDIS: "redis://cache", "server.host": "::1"}
     (warning,) = load({**given, "server.rate_limit": "0"}).warnings
     assert warning == f"{REDIS}: ignored, since server.rate_limit says there is no limit"

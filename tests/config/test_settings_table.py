@@ -1,4 +1,4 @@
-"""The table of settings is the contract's, row by row, and each row holds together."""
+"""The settings table matches the contract, and each row is consistent."""
 
 from __future__ import annotations
 
@@ -74,7 +74,7 @@ def test_flags_and_variables_name_one_setting_each() -> None:
     assert len({setting.env_suffix for setting in SETTINGS}) == len(SETTINGS)
 
 
-def test_a_setting_asks_for_its_choices_its_least_and_its_shape() -> None:
+def test_setting_validates_choices_minimum_and_type() -> None:
     with pytest.raises(ValueError, match="expected debug or info or warn or error"):
         SETTINGS_BY_KEY["logger.level"].parse("loud")
     with pytest.raises(ValueError, match="expected at least 2"):

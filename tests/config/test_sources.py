@@ -1,4 +1,4 @@
-"""Each source tells what it was given and where; typos are found, foreign names are left alone."""
+"""Configuration sources record values and origins, report typos and ignore unrelated names."""
 
 from __future__ import annotations
 
@@ -35,7 +35,7 @@ def test_an_empty_variable_counts_as_not_set() -> None:
     assert not from_environment({"RINGWARD_GRPC_PORT": "", "RINGWARD_TYPO": ""}).given
 
 
-def test_a_typo_in_our_variables_is_a_problem_in_the_compatible_ones_a_warning() -> None:
+def test_variable_typo_is_a_problem_with_our_prefix_and_a_warning_with_the_compatible_one() -> None:
     readings = from_environment({"RINGWARD_GRPC_PROT": "1", "PERMIFY_GRPC_PROT": "1", "HOME": "/root"})
 
     assert readings.problems == ["RINGWARD_GRPC_PROT: unknown environment variable; did you mean RINGWARD_GRPC_PORT?"]
@@ -63,20 +63,20 @@ def service_links(service: str, address: str = "10.0.0.7") -> dict[str, str]:
 @pytest.mark.parametrize("address", ["10.0.0.7", "fd00::7"])
 @pytest.mark.parametrize("prefix", ["ringward", "permify"])
 @pytest.mark.parametrize("rest", ["", "-headless", "-grpc", "-http", "-metrics", "-profiler", "-distributed", "-2"])
-def test_what_kubernetes_sets_for_a_service_is_ignored(prefix: str, rest: str, address: str) -> None:
+def test_kubernetes_service_variables_are_ignored(prefix: str, rest: str, address: str) -> None:
     readings = from_environment(service_links(prefix + rest, address))
 
     assert (readings.given, readings.problems, readings.warnings) == ({}, [], [])
 
 
-def test_a_port_beside_service_links_counts() -> None:
+def test_port_variable_applies_beside_service_links() -> None:
     readings = from_environment({**service_links("ringward"), "RINGWARD_HTTP_PORT": "8080", "RINGWARD_HTPP_PORT": "1"})
 
     assert readings.given == {"server.http.port": RawSetting("8080", "RINGWARD_HTTP_PORT")}
     assert readings.problems == ["RINGWARD_HTPP_PORT: unknown environment variable; did you mean RINGWARD_HTTP_PORT?"]
 
 
-def test_a_file_tells_the_line_of_each_setting(tmp_path: Path) -> None:
+def test_file_source_records_the_line_of_each_setting(tmp_path: Path) -> None:
     path = write(
         tmp_path, "server:\n  grpc:\n    port: 4000\nauthn:\n  preshared:\n    keys: [a, b]\ndatabase:\n  uri:\n"
     )
@@ -109,7 +109,7 @@ def test_a_wrong_key_is_named_with_its_line(tmp_path: Path, text: str, complaint
     assert from_file(path).problems == [f"{path}{complaint}"]
 
 
-def test_all_wrong_keys_are_told_at_once(tmp_path: Path) -> None:
+def test_all_invalid_keys_are_reported_together(tmp_path: Path) -> None:
     assert len(from_file(write(tmp_path, "a: 1\nb: 2\nserver:\n  c: 3\n")).problems) == 3
 
 
@@ -137,7 +137,7 @@ def test_a_file_that_cannot_be_read_is_one_problem(tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize("encoding", ["utf-8-sig", "utf-16", "utf-32"])
-def test_a_file_may_be_in_any_encoding_that_its_byte_order_mark_tells(tmp_path: Path, encoding: str) -> None:
+def test_file_encoding_is_detected_by_byte_order_mark(tmp_path: Path, encoding: str) -> None:
     path = tmp_path / "config.yaml"
     path.write_bytes("distributed:\r\n  zone: Köln\r\n".encode(encoding))
 

@@ -1,4 +1,4 @@
-"""Settings of what is sent to collectors: what they become, and what no node should start with."""
+"""Parsing and validation of telemetry export settings."""
 
 from __future__ import annotations
 
@@ -30,12 +30,12 @@ def telemetry_of(group: str, values: Mapping[str, str | list[str]]) -> Telemetry
     return node_settings(load(group, values)).telemetry
 
 
-def test_nothing_is_sent_unless_it_is_asked_for() -> None:
+def test_telemetry_is_off_by_default() -> None:
     configuration = load("tracer", {}, enabled=False)
     assert node_settings(configuration).telemetry == TelemetrySettings(release=installed_version())
 
 
-def test_everything_about_traces_reaches_the_node() -> None:
+def test_trace_settings_reach_the_node() -> None:
     values: dict[str, str | list[str]] = {
         "exporter": "otlp",
         "endpoint": "collector:4317",
@@ -51,13 +51,13 @@ def test_everything_about_traces_reaches_the_node() -> None:
     assert telemetry_of("tracer", values).traces == TraceSettings(there, "shop", Sampler.RATIO, 0.25)
 
 
-def test_an_endpoint_is_all_that_traces_need_and_every_call_is_traced() -> None:
+def test_tracing_needs_only_an_endpoint_and_samples_all_calls_by_default() -> None:
     there = Destination(Wire.OTLP_HTTP, "https://collector:4318/v1/traces", is_encrypted=True, headers={})
     expected = TraceSettings(there, "ringward", Sampler.PARENT, 1.0)
     assert telemetry_of("tracer", {"endpoint": "collector:4318"}).traces == expected
 
 
-def test_metrics_and_logs_have_ways_of_their_own() -> None:
+def test_metrics_and_logs_have_separate_destinations() -> None:
     values: dict[str, str | list[str]] = {"endpoint": "http://c:4318", "service_name": "shop"}
     to_metrics = Destination(Wire.OTLP_HTTP, "http://c:4318/v1/metrics", is_encrypted=False, headers={})
     to_logs = Destination(Wire.OTLP_HTTP, "http://c:4318/my/logs", is_encrypted=False, headers={})
@@ -77,7 +77,7 @@ PROBLEMS: list[tuple[dict[str, Any], str]] = [
 
 @pytest.mark.parametrize("group", GROUPS)
 @pytest.mark.parametrize(("values", "problem"), PROBLEMS)
-def test_a_value_of_no_use_is_named_with_its_place(group: str, values: dict[str, Any], problem: str) -> None:
+def test_invalid_value_is_reported_with_its_key_and_source(group: str, values: dict[str, Any], problem: str) -> None:
     whole = values if not values or "endpoint" in values else values | {"endpoint": "c:4318"}
     (found,) = load(group, whole).problems
     assert f"{group}.{problem}" in found
@@ -88,24 +88,24 @@ def test_a_value_of_no_use_is_named_with_its_place(group: str, values: dict[str,
 
 
 @pytest.mark.parametrize(("group", "signal"), [("meter", "metrics"), ("logger", "logs")])
-def test_google_cloud_gets_traces_alone(group: str, signal: str) -> None:
+def test_google_cloud_exporter_supports_only_traces(group: str, signal: str) -> None:
     (found,) = load(group, {"exporter": "gcp", "endpoint": "c:4318"}).problems
     assert f"{group}.exporter: gcp sends traces only, not {signal}; run an OpenTelemetry collector" in found
 
 
 @pytest.mark.parametrize("ratio", ["-0.1", "1.5"])
-def test_a_ratio_is_a_part_of_the_whole(ratio: str) -> None:
+def test_ratio_must_be_between_0_and_1(ratio: str) -> None:
     (found,) = load("tracer", {"endpoint": "c:4318", "sample_ratio": ratio}).problems
     assert f"tracer.sample_ratio: expected 0 to 1, got {ratio}" in found
 
 
-def test_a_sampler_is_one_of_those_there_are() -> None:
+def test_unknown_sampler_is_rejected() -> None:
     (found,) = load("tracer", {"endpoint": "c:4318", "sampler": "sometimes"}).problems
     assert "tracer.sampler: expected parent or ratio or always or never, got 'sometimes'" in found
 
 
 @pytest.mark.parametrize("group", GROUPS)
-def test_an_endpoint_nothing_is_sent_to_warns(group: str) -> None:
+def test_unused_endpoint_warns(group: str) -> None:
     configuration = load(group, {"endpoint": "c:4318"}, enabled=False)
     assert configuration.problems == ()
     (warning,) = [text for text in configuration.warnings if group in text]
@@ -113,5 +113,5 @@ def test_an_endpoint_nothing_is_sent_to_warns(group: str) -> None:
 
 
 @pytest.mark.parametrize("group", GROUPS)
-def test_what_is_off_may_say_anything(group: str) -> None:
+def test_disabled_exporter_is_not_validated(group: str) -> None:
     assert load(group, {"exporter": "gcp", "headers": ["nonsense"]}, enabled=False).problems == ()

@@ -32,7 +32,7 @@ def test_the_tightest_limit_counts(tmp_path: Path, limits: dict[str, str], own: 
     assert usable_memory_bytes(*cgroups(tmp_path, limits, own)) == expected
 
 
-def test_without_a_limit_it_is_the_machines(tmp_path: Path) -> None:
+def test_without_a_limit_machine_memory_is_used(tmp_path: Path) -> None:
     unlimited = usable_memory_bytes(tmp_path, tmp_path / "nowhere")
     assert unlimited > GIB // 4
     assert usable_memory_bytes(*cgroups(tmp_path, {"memory.max": "max"}, "0::/")) == unlimited

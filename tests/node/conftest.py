@@ -1,4 +1,4 @@
-"""What the nodes under test are told."""
+"""Settings for the nodes under test."""
 
 from __future__ import annotations
 

@@ -34,13 +34,13 @@ async def test_a_loop_that_has_nothing_to_do_may_return() -> None:
         await asyncio.sleep(0)
 
 
-async def test_an_error_inside_comes_out_as_it_is() -> None:
+async def test_error_in_the_context_propagates_unchanged() -> None:
     with pytest.raises(Unavailable, match="port"):
         async with kept_running(_for_ever):
             raise Unavailable("port in use")
 
 
-async def test_cancelling_goes_through() -> None:
+async def test_cancellation_propagates() -> None:
     entered = asyncio.Event()
 
     async def inside() -> None:

@@ -1,4 +1,4 @@
-"""What a node tells collectors, as a real one hears it; and that nobody but the collector notices when it fails."""
+"""Telemetry export to a real collector; collector failures do not affect calls."""
 
 from __future__ import annotations
 
@@ -177,7 +177,7 @@ async def test_batched_calls_have_separate_traces(settings: NodeSettings, collec
 
 @both_transports
 @pytest.mark.parametrize("over", [check_over_grpc, check_over_rest])
-async def test_a_callers_trace_goes_on_if_it_is_sampled(
+async def test_sampled_caller_trace_is_continued(
     settings: NodeSettings, collector: Collector, transport: GrpcTransport, over: Any
 ) -> None:
     traced = tracing(replace(settings, grpc_transport=transport), collector, sample_ratio=0.0)
@@ -359,7 +359,7 @@ def everything(settings: NodeSettings, collector: Collector, protocol: str) -> N
 @both_wires
 @pytest.mark.parametrize("manner", [None, Manner.SILENT, Manner.REFUSING, Manner.BUSY, Manner.GARBAGE])
 @pytest.mark.usefixtures("_short_retries")
-async def test_a_collector_that_fails_costs_one_warning_and_no_answer(
+async def test_failing_collector_warns_once_per_signal_and_fails_no_call(
     settings: NodeSettings, collector: Collector, protocol: str, manner: Manner | None
 ) -> None:
     told = everything(settings, collector, protocol)
@@ -426,7 +426,7 @@ async def test_export_resumes_when_the_collector_returns(
 # --- nothing ---
 
 
-def test_a_node_that_sends_nothing_loads_nothing_for_it() -> None:
+def test_disabled_telemetry_imports_no_exporters() -> None:
     program = """
 import asyncio, sys
 from ringward.node.node import open_node

@@ -1,4 +1,4 @@
-"""The background work of a node: when it is done, and that nothing but the end of the node ends it."""
+"""Background garbage collection runs on schedule until the node stops."""
 
 from __future__ import annotations
 
@@ -41,7 +41,7 @@ async def storage_with(*script: str) -> ScriptedStorage:
 
 
 @pytest.mark.parametrize("script", [(), ("fail",), ("hang",), ("fail", "hang", "fail")])
-async def test_passes_go_on_whatever_became_of_the_last(script: tuple[str, ...]) -> None:
+async def test_passes_continue_after_any_outcome(script: tuple[str, ...]) -> None:
     storage = await storage_with(*script)
     async with asyncio.timeout(PATIENCE_S), garbage_collected(storage, OFTEN, CollectionCounts()):
         windows = [await storage.passes.get() for _ in range(len(script) + 2)]
@@ -80,7 +80,7 @@ async def test_the_first_pass_comes_after_one_interval() -> None:
     await storage.close()
 
 
-async def test_what_becomes_of_passes_is_counted(monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_pass_outcomes_are_counted(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("ringward.node.housekeeping.time.time", lambda: 1000.0)
     storage = await storage_with("succeed", "fail", "hang", "succeed", "hang")
     counts = CollectionCounts(succeeded_at_s=1.0)

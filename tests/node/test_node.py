@@ -58,7 +58,7 @@ async def test_the_folder_of_the_database_is_made(on_file: NodeSettings, path: P
         assert node.storage_place == str(path)
 
 
-async def test_nodes_on_free_ports_stand_side_by_side(in_memory: NodeSettings) -> None:
+async def test_nodes_on_free_ports_run_concurrently(in_memory: NodeSettings) -> None:
     async with open_node(in_memory) as one, open_node(in_memory) as other:
         assert one.grpc_address != other.grpc_address
         assert one.storage_place == other.storage_place == "memory, lost at exit"
@@ -88,7 +88,7 @@ async def test_a_path_that_is_a_folder_is_refused_by_its_name(on_file: NodeSetti
     await assert_does_not_start(on_file, open_node, naming=path)
 
 
-async def test_a_file_that_is_no_database_is_refused_and_left_as_it_is(on_file: NodeSettings, path: Path) -> None:
+async def test_non_database_file_is_rejected_and_unchanged(on_file: NodeSettings, path: Path) -> None:
     path.parent.mkdir(parents=True)
     path.write_bytes(b"precious notes " * 1000)
     await assert_does_not_start(on_file, open_node, naming=path)

@@ -1,4 +1,4 @@
-"""What operators are served: from before the store is open until the node has ended, and why it is not ready."""
+"""A node's operations listeners and readiness reasons, from startup to shutdown."""
 
 from __future__ import annotations
 
@@ -65,14 +65,14 @@ def in_cluster(settings: NodeSettings, engine: str) -> NodeSettings:
     return replace(settings, cluster=cluster)
 
 
-async def test_a_node_that_has_not_heard_of_the_others_is_joining(settings: NodeSettings) -> None:
+async def test_node_with_unreachable_discovery_reports_joining_then_ready(settings: NodeSettings) -> None:
     member = in_cluster(settings, "redis://127.0.0.1:1")
     async with starting(member):
         await until_it_says(member, "joining the cluster")
         await until_it_says(member, "")
 
 
-async def test_a_node_that_takes_answers_over_is_warming_up(
+async def test_node_is_warming_up_during_cache_handover(
     settings: NodeSettings, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     has_time = asyncio.Event()
@@ -88,7 +88,7 @@ async def test_a_node_that_takes_answers_over_is_warming_up(
         await until_it_says(member, "")
 
 
-async def test_a_node_that_is_drained_says_that_it_leaves(settings: NodeSettings) -> None:
+async def test_drained_node_reports_leaving(settings: NodeSettings) -> None:
     slow = replace(settings, drain_s=1.0)
     async with starting(slow) as stop:
         await until_it_says(slow, "")
@@ -96,12 +96,12 @@ async def test_a_node_that_is_drained_says_that_it_leaves(settings: NodeSettings
         await until_it_says(slow, "leaving")
 
 
-async def test_nothing_is_served_unless_it_is_asked_for(in_memory: NodeSettings) -> None:
+async def test_operations_listeners_are_off_by_default(in_memory: NodeSettings) -> None:
     async with open_node(in_memory) as node:
         assert (node.operations_url, node.profiler_url) == ("", "")
 
 
-async def test_profiles_are_served_where_they_are_asked_for(in_memory: NodeSettings) -> None:
+async def test_profiler_is_served_when_configured(in_memory: NodeSettings) -> None:
     async with (
         open_node(replace(in_memory, profiler=ProfilerSettings(port=0))) as node,
         aiohttp.ClientSession() as session,

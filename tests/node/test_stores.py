@@ -1,4 +1,4 @@
-"""The file of the embedded store is for its owner alone, unless it was there and somebody chose its place."""
+"""The embedded store's file is owner-only, unless it already exists at a configured path."""
 # ruff: noqa: ASYNC240 - the loop of a test serves nobody else
 
 from __future__ import annotations
@@ -40,20 +40,20 @@ async def modes_in_use(settings: DatabaseSettings) -> dict[str, int]:
         return {file.name: mode_of(file) for file in settings.path.parent.iterdir() if file.suffix != ".lock"}
 
 
-async def test_a_new_file_and_its_new_folder_are_closed_to_others(tmp_path: Path) -> None:
+async def test_new_file_and_folder_are_owner_only(tmp_path: Path) -> None:
     path = tmp_path / "new" / "store.db"
     assert await modes_in_use(sqlite_at(path)) == {"store.db": 0o600, "store.db-wal": 0o600, "store.db-shm": 0o600}
     assert mode_of(path.parent) == 0o700
 
 
-async def test_a_folder_that_was_there_stays_as_it_is(tmp_path: Path) -> None:
+async def test_existing_folder_keeps_its_mode(tmp_path: Path) -> None:
     tmp_path.chmod(0o755)
     await modes_in_use(sqlite_at(tmp_path / "store.db", is_default_path=True))
     assert mode_of(tmp_path) == 0o755
 
 
 @pytest.mark.parametrize(("is_default_path", "mode"), [(True, 0o600), (False, 0o644)])
-async def test_an_old_file_is_closed_where_nobody_chose_its_place(
+async def test_existing_file_is_made_owner_only_at_the_default_path(
     is_default_path: bool, mode: int, tmp_path: Path
 ) -> None:
     settings = sqlite_at(tmp_path / "store.db", is_default_path=is_default_path)
@@ -64,9 +64,7 @@ async def test_an_old_file_is_closed_where_nobody_chose_its_place(
     assert set((await modes_in_use(settings)).values()) == {mode}
 
 
-async def test_a_file_that_cannot_be_closed_to_others_is_used_all_the_same(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
+async def test_file_is_used_even_if_chmod_fails(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     settings = sqlite_at(tmp_path / "store.db", is_default_path=True)
     await modes_in_use(settings)
     settings.path.chmod(0o644)

@@ -1,4 +1,4 @@
-"""Which transport a node takes, where the native one was built and where it was not; certificates for its peers."""
+"""Transport selection with and without the native build, and renewal of peer certificates."""
 
 from __future__ import annotations
 
@@ -33,12 +33,12 @@ def not_built(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(ringward.node.transports, "find_spec", lambda _: None)
 
 
-def test_the_native_transport_is_taken_where_it_was_built() -> None:
+def test_native_transport_is_used_if_built() -> None:
     assert [chosen(transport) for transport in (AUTO, NATIVE, GRPCIO)] == [NATIVE, NATIVE, GRPCIO]
 
 
 @pytest.mark.usefixtures("not_built")
-async def test_where_it_was_not_built_a_node_says_so_and_serves_by_grpcio() -> None:
+async def test_missing_native_transport_is_logged_and_falls_back_to_grpcio() -> None:
     assert [chosen(transport) for transport in (AUTO, GRPCIO)] == [GRPCIO, GRPCIO]
     with capture_logs() as logs:
         async with (
@@ -50,16 +50,14 @@ async def test_where_it_was_not_built_a_node_says_so_and_serves_by_grpcio() -> N
 
 
 @pytest.mark.usefixtures("not_built")
-async def test_a_node_that_is_told_to_take_it_where_it_was_not_built_does_not_start() -> None:
+async def test_start_fails_if_the_required_native_transport_is_missing() -> None:
     with pytest.raises(Misconfigured, match="the native transport was not built"):
         async with open_node(NodeSettings(host="127.0.0.1", grpc_port=0, grpc_transport=NATIVE)):
             pass
 
 
 @pytest.mark.parametrize("transport", [NATIVE, GRPCIO])
-async def test_a_renewed_certificate_is_shown_to_peers_that_listen_and_to_those_that_are_called(
-    transport: GrpcTransport, tmp_path: Path
-) -> None:
+async def test_peer_calls_work_before_and_after_certificate_renewal(transport: GrpcTransport, tmp_path: Path) -> None:
     files = Files(tmp_path)
 
     def renew() -> None:

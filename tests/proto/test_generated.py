@@ -1,4 +1,4 @@
-"""The generated modules are those of today's .proto files, and live under proto without hiding anybody's google."""
+"""The generated modules match the .proto files and do not shadow the ``google`` package."""
 
 from __future__ import annotations
 
@@ -41,7 +41,7 @@ def test_check_names_the_stale_files_and_writes_nothing(tmp_path: Path, monkeypa
     assert [path.name for path in tmp_path.iterdir()] == ["small.proto"]
 
 
-def test_generating_writes_what_is_missing_and_removes_what_is_left_over(
+def test_generation_writes_missing_files_and_removes_obsolete_ones(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(generate, "SOURCES", tmp_path)
@@ -68,7 +68,7 @@ def test_our_own_imports_get_the_prefix_and_others_stay() -> None:
     )
 
 
-def test_messages_know_the_module_they_live_in() -> None:
+def test_messages_have_the_correct_module_name() -> None:
     entity = base_pb2.Entity(type="doc", id="1")
     assert type(entity).__module__ == "ringward.proto.base.v1.base_pb2"
     assert pickle.loads(pickle.dumps(entity)) == entity

@@ -1,4 +1,4 @@
-"""The OpenAPI document says of every RPC what the .proto files say, and what JSON can be sent and comes back."""
+"""The OpenAPI document matches the .proto files and describes request and response JSON."""
 
 from __future__ import annotations
 
@@ -58,7 +58,7 @@ def test_every_request_has_an_example() -> None:
     assert set(EXAMPLES) <= names
 
 
-def test_every_reference_leads_somewhere_and_no_schema_is_there_for_nothing() -> None:
+def test_every_reference_resolves_and_every_schema_is_used() -> None:
     known = {
         f"#/components/{part}/{name}" for part in ("schemas", "responses") for name in DOCUMENT["components"][part]
     }
@@ -68,7 +68,7 @@ def test_every_reference_leads_somewhere_and_no_schema_is_there_for_nothing() ->
     assert known - used - bodies == set()
 
 
-def test_the_rules_of_the_contract_stand_in_the_schemas() -> None:
+def test_schemas_include_the_contract_rules() -> None:
     check = SCHEMAS["PermissionCheckRequest"]
     assert check["required"] == ["metadata", "entity", "permission", "subject"]
     assert check["properties"]["permission"]["pattern"] == "^[a-zA-Z_][a-zA-Z0-9_]{0,63}$"
@@ -81,7 +81,7 @@ def test_the_rules_of_the_contract_stand_in_the_schemas() -> None:
     assert SCHEMAS["TenantListRequest"]["properties"]["page_size"]["minimum"] == 0
 
 
-def test_what_stands_in_the_path_does_not_stand_in_the_body() -> None:
+def test_path_parameters_are_not_in_the_body() -> None:
     operation = DOCUMENT["paths"]["/v1/tenants/{tenant_id}/permissions/check"]["post"]
     (parameter,) = operation["parameters"]
     assert (parameter["name"], parameter["in"], parameter["required"]) == ("tenant_id", "path", True)
@@ -90,7 +90,7 @@ def test_what_stands_in_the_path_does_not_stand_in_the_body() -> None:
     assert "requestBody" not in DOCUMENT["paths"]["/v1/tenants/{id}"]["delete"]
 
 
-def test_answers_have_every_field_and_messages_may_be_null_unless_they_must_be_there() -> None:
+def test_responses_have_every_field_and_optional_messages_are_nullable() -> None:
     assert SCHEMAS["PermissionCheckResponse"]["required"] == ["can", "metadata"]
     assert SCHEMAS["PermissionCheckResponse"]["properties"]["metadata"]["anyOf"][1] == {"type": "null"}
     assert SCHEMAS["Tuple"]["properties"]["entity"] == {"$ref": "#/components/schemas/Entity"}
@@ -106,7 +106,7 @@ def test_the_value_of_an_attribute_is_one_of_the_eight_kinds() -> None:
 
 
 @pytest.mark.parametrize("operation", OPERATIONS, ids=lambda operation: operation["operationId"])
-def test_every_operation_says_how_it_may_fail(operation: dict[str, Any]) -> None:
+def test_every_operation_documents_its_errors(operation: dict[str, Any]) -> None:
     if operation["operationId"] == "health":
         assert set(operation["responses"]) == {"200", "503"}
     elif operation["operationId"] == "authzenConfiguration":
@@ -118,7 +118,7 @@ def test_every_operation_says_how_it_may_fail(operation: dict[str, Any]) -> None
         assert set(operation["responses"]) == usual | can_be_off | {"403"} | has_preconditions
 
 
-def test_what_nodes_ask_each_other_is_not_in_it() -> None:
+def test_peer_rpcs_are_excluded() -> None:
     assert "Peer" not in {tag["name"] for tag in DOCUMENT["tags"]}
 
 

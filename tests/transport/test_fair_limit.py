@@ -12,7 +12,7 @@ from ringward.model.errors import LimitExceeded
 from ringward.transport.fair_limit import FairLimit
 
 
-def test_one_connection_may_use_all_there_is_and_others_still_get_their_share() -> None:
+def test_one_connection_may_use_the_whole_limit_and_others_still_get_their_share() -> None:
     limit = FairLimit(4, "streams")
     with ExitStack() as opened:
         for connection in ("a", "a", "a", "a", "b", "b"):
@@ -25,9 +25,7 @@ def test_one_connection_may_use_all_there_is_and_others_still_get_their_share() 
 
 
 @given(connections=st.lists(st.sampled_from("abcdef"), max_size=100), most=st.integers(1, 20))
-def test_whoever_has_none_gets_one_and_there_are_never_more_than_twice_as_many(
-    connections: list[str], most: int
-) -> None:
+def test_first_stream_of_a_connection_is_admitted_and_the_total_is_bounded(connections: list[str], most: int) -> None:
     limit, admitted = FairLimit(most, "streams"), list[str]()
     with ExitStack() as opened:
         for connection in connections:

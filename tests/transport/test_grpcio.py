@@ -5,5 +5,5 @@ from __future__ import annotations
 from ringward.transport.grpcio import _texts
 
 
-def test_metadata_in_bytes_is_left_out() -> None:
+def test_binary_metadata_is_omitted() -> None:
     assert _texts((("a", "1"), ("b-bin", b"\0"))) == {"a": "1"}

@@ -30,7 +30,7 @@ def of(call: Call) -> Any:
     return call
 
 
-async def test_messages_are_asked_for_as_they_are_taken() -> None:
+async def test_messages_are_requested_as_they_are_consumed() -> None:
     call = Call()
     received = ReceiveSide(of(call))
     ahead = call.asked
@@ -45,7 +45,7 @@ async def test_messages_are_asked_for_as_they_are_taken() -> None:
     assert [await waiting, await received.next(), await received.next()] == [b"c", None, None]
 
 
-async def test_a_sender_waits_for_room() -> None:
+async def test_sender_waits_for_capacity() -> None:
     call = Call(room=1)
     sent = SendSide(of(call))
     await sent.send(b"a")
@@ -58,7 +58,7 @@ async def test_a_sender_waits_for_room() -> None:
     assert call.sent == [b"a", b"b"]
 
 
-async def test_room_for_a_sender_that_has_just_given_up_is_nothing_to_trip_over() -> None:
+async def test_capacity_signal_after_a_cancelled_send_is_harmless() -> None:
     sent = SendSide(of(Call()))
     sending = asyncio.ensure_future(sent.send(b"a"))
     await asyncio.sleep(0)
@@ -68,7 +68,7 @@ async def test_room_for_a_sender_that_has_just_given_up_is_nothing_to_trip_over(
         await sending
 
 
-async def test_a_message_for_a_reader_that_has_just_given_up_is_kept() -> None:
+async def test_message_for_a_cancelled_reader_is_kept() -> None:
     received = ReceiveSide(of(Call()))
     reading = asyncio.ensure_future(received.next())
     await asyncio.sleep(0)
@@ -79,7 +79,7 @@ async def test_a_message_for_a_reader_that_has_just_given_up_is_kept() -> None:
     assert await received.next() == b"a"
 
 
-async def test_messages_are_handed_on_where_they_arrive_those_that_waited_first() -> None:
+async def test_callback_gets_buffered_messages_first_then_new_ones() -> None:
     call, taken = Call(), list[bytes]()
     received = ReceiveSide(of(call))
     ahead = call.asked
@@ -92,7 +92,7 @@ async def test_messages_are_handed_on_where_they_arrive_those_that_waited_first(
     assert taken[2:] == [b"the end"]
 
 
-async def test_what_comes_while_nothing_is_handed_on_waits_and_no_more_is_asked_for() -> None:
+async def test_paused_receiver_buffers_messages_and_requests_no_more() -> None:
     call, taken = Call(), list[bytes]()
     received = ReceiveSide(of(call))
     received.deliver(taken.append, lambda: taken.append(b"the end"))
@@ -106,7 +106,7 @@ async def test_what_comes_while_nothing_is_handed_on_waits_and_no_more_is_asked_
     assert (taken, call.asked) == ([b"a", b"b", b"the end"], before + 2)
 
 
-async def test_whoever_takes_a_message_may_want_no_more_for_now() -> None:
+async def test_callback_can_pause_delivery() -> None:
     taken = list[bytes]()
 
     def take(message: bytes) -> None:
@@ -122,7 +122,7 @@ async def test_whoever_takes_a_message_may_want_no_more_for_now() -> None:
     assert taken == [b"a", b"b"]
 
 
-async def test_who_sends_without_waiting_is_told_of_room() -> None:
+async def test_nonblocking_sender_is_notified_of_capacity() -> None:
     told = list[int]()
     sent = SendSide(of(Call(room=1)))
     sent.notify = lambda: told.append(1)

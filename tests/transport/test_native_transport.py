@@ -1,4 +1,4 @@
-"""The native transport by itself: what it does with clients that say too little, hold too much, or are too many."""
+"""The native transport in isolation: timeouts, resource limits, framing and cancellation."""
 
 from __future__ import annotations
 
@@ -74,7 +74,7 @@ async def asked(wire: Wire, stream: int, body: bytes) -> bytes:
 # --- the connection ---
 
 
-async def test_whoever_does_not_answer_a_ping_is_hung_up_on() -> None:
+async def test_unanswered_ping_closes_the_connection() -> None:
     async with (
         listening(replace(BOUNDS, ping_s=SOON_S, pong_s=SOON_S)) as (_, address),
         connected(address) as quick,
@@ -91,7 +91,7 @@ async def test_whoever_does_not_answer_a_ping_is_hung_up_on() -> None:
             await quick.take()
 
 
-async def test_who_still_sends_when_its_old_connection_ends_can_read_the_last_answer() -> None:
+async def test_client_still_sending_after_goaway_reads_the_last_response() -> None:
     may_answer = asyncio.Event()
 
     async def wait(call: Call) -> None:
@@ -132,7 +132,7 @@ async def test_connections_beyond_the_bound_are_closed_at_once() -> None:
         await eventually(is_served)
 
 
-async def test_a_name_with_several_addresses_is_listened_to_at_all_of_them() -> None:
+async def test_listens_on_all_addresses_of_a_hostname() -> None:
     first, second = (NativeTransport().listener((Method(ASK, echo),), BOUNDS) for _ in range(2))
     port = await first.listen("localhost:0")
     try:
@@ -146,7 +146,7 @@ async def test_a_name_with_several_addresses_is_listened_to_at_all_of_them() -> 
 
 
 @pytest.mark.extended
-async def test_whoever_has_said_nothing_yet_does_not_hold_up_the_end() -> None:
+async def test_silent_connection_does_not_delay_shutdown() -> None:
     """Clients that must still take their answers get a second. A busy machine may be as slow, but not every time."""
 
     async def ends_sooner() -> bool:
@@ -167,7 +167,7 @@ async def has_connections(server: NativeListener, count: int) -> bool:
 # --- calls ---
 
 
-async def test_a_request_that_ends_inside_a_message_is_no_end() -> None:
+async def test_stream_ending_inside_a_message_is_an_internal_error() -> None:
     async with listening() as (_, address), connected(address) as wire:
         whole = http2.message(b"hello")
         await wire.send(http2.opened(), http2.head(1, http2.request(TALK)), http2.data(1, whole + whole[:7]))
@@ -175,7 +175,7 @@ async def test_a_request_that_ends_inside_a_message_is_no_end() -> None:
         assert answer.code == 13
 
 
-async def test_of_a_request_of_one_message_there_is_one() -> None:
+async def test_unary_request_requires_exactly_one_valid_message() -> None:
     async with listening() as (_, address), connected(address) as wire:
         one = http2.message(b"a")
         wrong = {b"": 13, one[:3]: 13, one[:5]: 13, one + one[:2]: 13, one + one: 12, b"\2" + one[1:]: 13}
@@ -186,7 +186,7 @@ async def test_of_a_request_of_one_message_there_is_one() -> None:
             assert (await wire.answer(stream)).code == code, body
 
 
-async def test_what_is_no_call_is_refused_with_a_line() -> None:
+async def test_non_grpc_request_gets_an_http_error_with_a_message() -> None:
     async with listening() as (_, address), connected(address) as wire:
         got = [(b":method", b"GET"), *http2.request(ASK)[1:]]
         web = [(name, b"application/json" if name == b"content-type" else text) for name, text in http2.request(ASK)]
@@ -215,7 +215,7 @@ async def test_large_messages_come_whole_through_any_window() -> None:
         assert (answer.code, answer.body[5:] == body) == (0, True)
 
 
-async def test_a_call_whose_handler_waits_for_what_another_task_has_cancelled_gets_a_status() -> None:
+async def test_call_awaiting_an_externally_cancelled_future_gets_a_status() -> None:
     async def wait_in_vain(_: Call) -> None:
         shared: asyncio.Future[None] = asyncio.get_running_loop().create_future()
         shared.cancel()
@@ -266,7 +266,7 @@ async def test_a_call_that_times_out_before_the_loop_takes_it_is_counted() -> No
 
 
 @pytest.mark.extended
-async def test_answers_that_nobody_takes_are_bounded_over_all_connections() -> None:
+async def test_unread_responses_are_bounded_across_connections() -> None:
     body = bytes(2**20 - 100)
     async with listening(replace(BOUNDS, calls_per_connection=1_000)) as (_, address), AsyncExitStack() as clients:
         good = await clients.enter_async_context(connected(address))
@@ -289,7 +289,7 @@ async def test_answers_that_nobody_takes_are_bounded_over_all_connections() -> N
             end.cancel()
 
 
-async def test_a_call_that_was_made_ends_with_the_transport() -> None:
+async def test_outgoing_call_is_cancelled_when_the_transport_stops() -> None:
     async with listening() as (_, address):
         caller = NativeTransport()
         caller.use()
@@ -303,7 +303,7 @@ async def test_a_call_that_was_made_ends_with_the_transport() -> None:
         assert failure.code is StatusCode.CANCELLED
 
 
-async def test_one_transport_serves_several_ports_and_calls_and_runs_until_the_last_has_left() -> None:
+async def test_shared_transport_runs_until_its_last_user_leaves() -> None:
     async def shout(call: Call) -> None:
         call.reply((call.take_message() or b"").upper())
 
@@ -333,7 +333,7 @@ async def test_one_transport_serves_several_ports_and_calls_and_runs_until_the_l
 # --- calls that are made ---
 
 
-async def test_calls_on_one_channel_share_its_connection_and_are_answered_each_for_itself() -> None:
+async def test_calls_on_one_channel_share_a_connection_and_get_their_own_responses() -> None:
     async def answer(call: Call) -> None:
         message = call.take_message() or b""
         if message == b"no":
@@ -355,7 +355,7 @@ async def test_calls_on_one_channel_share_its_connection_and_are_answered_each_f
         assert await ask(loop, channel, ASK, large) == ([large * 2], 0, "")
 
 
-async def test_a_channel_whose_connection_has_broken_connects_anew() -> None:
+async def test_channel_reconnects_after_a_broken_connection() -> None:
     async with calling() as loop:
         first = loop.listener((Method(ASK, echo),), BOUNDS)
         port = await first.listen("127.0.0.1:0")
@@ -371,7 +371,7 @@ async def test_a_channel_whose_connection_has_broken_connects_anew() -> None:
 
 
 @pytest.mark.extended
-async def test_who_stops_waiting_for_an_answer_has_the_server_told() -> None:
+async def test_cancelling_a_unary_call_cancels_the_server_handler() -> None:
     began, ended = asyncio.Event(), asyncio.Event()
 
     async def wait(_: Call) -> None:
@@ -391,7 +391,7 @@ async def test_who_stops_waiting_for_an_answer_has_the_server_told() -> None:
             await asking
 
 
-async def test_a_call_that_is_given_up_ends_at_the_server() -> None:
+async def test_cancelled_call_ends_at_the_server() -> None:
     async with listening() as (server, address), calling() as client:
         channel = client.channel(address, BOUNDS)
         made = client.call(channel, TALK)
@@ -406,7 +406,7 @@ async def test_a_call_that_is_given_up_ends_at_the_server() -> None:
         assert server.connections == 1
 
 
-async def test_a_call_that_is_given_up_ends_at_a_server_that_does_not_read_it() -> None:
+async def test_cancelled_call_ends_at_a_server_that_does_not_read_it() -> None:
     async def wait(_: Call) -> None:
         await asyncio.Event().wait()
 

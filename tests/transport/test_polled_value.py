@@ -1,4 +1,4 @@
-"""A value that many follow and one task reads."""
+"""A value that one task polls for many subscribers."""
 
 from __future__ import annotations
 

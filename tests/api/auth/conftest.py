@@ -1,4 +1,4 @@
-"""A node that asks for the tokens of an issuer, and callers of it."""
+"""Fixtures for a node that requires OIDC tokens, and its clients."""
 
 from __future__ import annotations
 

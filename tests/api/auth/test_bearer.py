@@ -1,4 +1,4 @@
-"""The form of the header, and the keys an operator hands out."""
+"""Bearer header parsing and preshared keys."""
 
 from __future__ import annotations
 
@@ -33,7 +33,7 @@ def test_the_token_is_all_that_follows_the_first_space(token: str) -> None:
 
 
 @given(st.text(max_size=40).filter(lambda text: not text.lower().startswith("bearer ")))
-def test_anything_else_is_no_token_and_is_not_quoted(header: str) -> None:
+def test_malformed_header_is_rejected_without_quoting_it(header: str) -> None:
     with pytest.raises(Unauthenticated) as refused:
         bearer_token(header)
     assert refused.value.code is ErrorCode.MISSING_BEARER_TOKEN
@@ -41,7 +41,7 @@ def test_anything_else_is_no_token_and_is_not_quoted(header: str) -> None:
 
 
 @pytest.mark.parametrize("key", KEYS)
-async def test_each_key_opens_the_door(key: str) -> None:
+async def test_each_configured_key_authenticates(key: str) -> None:
     await keys(*KEYS).authenticate(f"Bearer {key}")
     await keys(*KEYS).authenticate(f"bearer {key}")
 
@@ -49,7 +49,7 @@ async def test_each_key_opens_the_door(key: str) -> None:
 @pytest.mark.parametrize(
     "token", [f" {KEYS[0]}", f"{KEYS[0]} ", KEYS[0][:-1], KEYS[0].upper(), ",".join(KEYS), "\udcff"]
 )
-async def test_nothing_but_a_key_opens_the_door(token: str) -> None:
+async def test_unknown_key_is_rejected(token: str) -> None:
     with pytest.raises(Unauthenticated) as refused:
         await keys(*KEYS).authenticate(f"Bearer {token}")
     assert refused.value.code is ErrorCode.INVALID_KEY
@@ -63,7 +63,7 @@ def test_a_preshared_key_has_a_stable_name_that_does_not_reveal_it() -> None:
 
 
 @pytest.mark.parametrize("given", [(), ("",), ("good-key-of-the-node", ""), (" ",)])
-def test_a_lock_without_a_key_is_refused(given: Sequence[str]) -> None:
+def test_at_least_one_key_is_required(given: Sequence[str]) -> None:
     with pytest.raises(Misconfigured, match="at least one key"):
         keys(*given)
 
@@ -74,12 +74,12 @@ def test_no_repr_shows_a_key() -> None:
     assert repr(keys(*KEYS)) == "<Keys 2 only>"
 
 
-async def test_without_authentication_anybody_may_ask() -> None:
+async def test_disabled_authentication_accepts_any_caller() -> None:
     assert await NoAuthentication().authenticate(None) is ANONYMOUS
     assert await NoAuthentication().authenticate("nonsense") is ANONYMOUS
 
 
-async def test_a_node_with_keys_lets_in_who_shows_one() -> None:
+async def test_node_with_keys_requires_a_valid_key() -> None:
     settings = NodeSettings(host="127.0.0.1", grpc_port=0, grace_s=0.1, auth=PresharedSettings(KEYS))
     async with open_node(settings) as node, grpc.aio.insecure_channel(node.grpc_address) as channel:
         assert node.asks_for_tokens

@@ -1,4 +1,4 @@
-"""What a token's claims must say, at every instant."""
+"""Validation of token claims: times, audience and client."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ def check(now_s: float = 1_000.0, **claims: object) -> float:
 
 
 @given(expires_s=st.integers(0, 2**40), now_s=st.floats(0, 2**40))
-def test_a_token_is_good_until_it_expires_give_or_take_the_skew(expires_s: int, now_s: float) -> None:
+def test_token_is_valid_until_expiry_plus_clock_skew(expires_s: int, now_s: float) -> None:
     if now_s < expires_s + 30.0:
         assert check(now_s, exp=expires_s) == expires_s + 30.0
     else:
@@ -32,7 +32,7 @@ def test_a_token_is_good_until_it_expires_give_or_take_the_skew(expires_s: int, 
 
 
 @pytest.mark.parametrize("name", ["nbf", "iat"])
-def test_a_token_is_good_from_its_beginning_give_or_take_the_skew(name: str) -> None:
+def test_token_is_valid_from_its_start_time_minus_clock_skew(name: str) -> None:
     claims: dict[str, Any] = {name: 1_000}
     check(970.0, **claims)
     with pytest.raises(Unauthenticated):
@@ -45,14 +45,14 @@ def test_a_token_without_expiry_does_not_expire() -> None:
 
 @pytest.mark.parametrize("name", ["exp", "nbf", "iat"])
 @pytest.mark.parametrize("time", ["1000", True, [1000], {}, math.nan, math.inf, -math.inf, 10**400, "", 1e300])
-def test_a_time_that_is_none_is_refused(name: str, time: object) -> None:
+def test_invalid_time_claim_is_rejected(name: str, time: object) -> None:
     claims: dict[str, Any] = {name: time}
     with pytest.raises(Unauthenticated, match=f"the claim {name} is not a time"):
         check(**claims)
 
 
 @pytest.mark.parametrize("audience", ["apix", "ap", "", 7, {"api": 1}, [], [["api"]], ["x", None]])
-def test_only_the_whole_name_is_the_audience(audience: object) -> None:
+def test_audience_must_match_exactly(audience: object) -> None:
     with pytest.raises(Unauthenticated) as refused:
         check(aud=audience)
     assert refused.value.code is ErrorCode.INVALID_AUDIENCE
@@ -77,7 +77,7 @@ def test_a_token_without_audience_is_good_if_its_client_is_known() -> None:
     [{}, {"client_id": "we"}, {"client_id": ""}, {"client_id": ["web"]}, {"client_id": None}]
     + [{"client_id": "web", "aud": audience} for audience in ("", "other", [], ["other"], "web")],
 )
-def test_no_other_client_is_let_in_and_an_audience_must_be_ours(claims: dict[str, Any]) -> None:
+def test_unknown_client_or_wrong_audience_is_rejected(claims: dict[str, Any]) -> None:
     for rules in (COGNITO, replace(COGNITO, audience="api"), RULES):
         with pytest.raises(Unauthenticated) as refused:
             check_by(rules, **claims)
@@ -85,13 +85,13 @@ def test_no_other_client_is_let_in_and_an_audience_must_be_ours(claims: dict[str
 
 
 @given(st.binary(max_size=60))
-def test_any_bytes_are_answered(payload: bytes) -> None:
+def test_random_payload_raises_unauthenticated(payload: bytes) -> None:
     with pytest.raises(Unauthenticated):
         RULES.check(payload, 0.0)
 
 
 @pytest.mark.parametrize("payload", [b"[" * 100_000, b'{"a":' * 100_000, b"9" * 10_000])
-def test_claims_beyond_reason_are_no_claims(payload: bytes) -> None:
+def test_malformed_payload_is_rejected_as_invalid_claims(payload: bytes) -> None:
     with pytest.raises(Unauthenticated) as refused:
         RULES.check(payload, 0.0)
     assert refused.value.code is ErrorCode.INVALID_CLAIMS

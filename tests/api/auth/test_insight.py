@@ -1,4 +1,4 @@
-"""The right to insight: who may have checks explained."""
+"""Authorization of the Insight service by key or scope."""
 
 from __future__ import annotations
 
@@ -32,7 +32,7 @@ async def outcome(channel: grpc.aio.Channel, token: str) -> StatusCode:
     return StatusCode.OK
 
 
-async def test_of_preshared_keys_only_those_for_insight_open_it() -> None:
+async def test_only_insight_keys_grant_insight() -> None:
     settings = NodeSettings(host="127.0.0.1", grpc_port=0, grace_s=0.1, auth=PresharedSettings((KEY,)))
     settings = replace(settings, insight=InsightSettings((INSIGHT_KEY,)))
     async with open_node(settings) as node, grpc.aio.insecure_channel(node.grpc_address) as channel:
@@ -45,7 +45,7 @@ async def test_of_preshared_keys_only_those_for_insight_open_it() -> None:
         assert raised.value.code() is StatusCode.UNAUTHENTICATED
 
 
-async def test_tokens_need_the_scope_or_a_key_takes_their_place(issuer: FakeIssuer) -> None:
+async def test_insight_requires_the_scope_or_an_insight_key(issuer: FakeIssuer) -> None:
     settings = NodeSettings(host="127.0.0.1", grpc_port=0, grace_s=0.1, auth=oidc(issuer))
     settings = replace(settings, insight=InsightSettings((INSIGHT_KEY,), "why"))
     sign: Callable[..., str] = lambda **claims: RSA.sign(issuer.claims(**claims))  # noqa: E731
@@ -61,7 +61,7 @@ async def test_tokens_need_the_scope_or_a_key_takes_their_place(issuer: FakeIssu
             assert await outcome(channel, token) is expected
 
 
-async def test_no_scope_gives_the_right_to_no_token(issuer: FakeIssuer) -> None:
+async def test_empty_scope_setting_does_not_grant_insight(issuer: FakeIssuer) -> None:
     settings = NodeSettings(host="127.0.0.1", grpc_port=0, grace_s=0.1, auth=oidc(issuer))
     settings = replace(settings, insight=InsightSettings(scope=""))
     async with open_node(settings) as node, grpc.aio.insecure_channel(node.grpc_address) as channel:

@@ -1,4 +1,4 @@
-"""Starting with an issuer: what it must say of itself, and what a node says when it cannot start."""
+"""OIDC discovery at startup: validation, retries and error messages."""
 
 from __future__ import annotations
 
@@ -29,7 +29,7 @@ async def test_a_slash_at_the_end_of_the_issuer_is_not_doubled(issuer: FakeIssue
     assert issuer.asked == {DISCOVERY: 1, KEYS: 1}
 
 
-async def test_an_issuer_that_is_down_is_asked_again_and_then_named(node_settings: NodeSettings) -> None:
+async def test_unreachable_issuer_is_retried_then_named_in_the_error(node_settings: NodeSettings) -> None:
     async with running_issuer(RSA) as gone:
         settings = replace(node_settings, auth=oidc(gone))
     with capture_logs() as logs, pytest.raises(Unavailable, match=f"cannot start .*{gone.url}"):
@@ -39,7 +39,7 @@ async def test_an_issuer_that_is_down_is_asked_again_and_then_named(node_setting
 
 
 @pytest.mark.parametrize("path", [DISCOVERY, KEYS])
-async def test_an_issuer_that_comes_up_in_time_is_good_enough(issuer: FakeIssuer, path: str) -> None:
+async def test_start_succeeds_if_the_issuer_recovers_in_time(issuer: FakeIssuer, path: str) -> None:
     async def fail_once(_: web.Request) -> web.StreamResponse:
         del issuer.failing[path]
         return web.Response(status=503)
@@ -49,7 +49,7 @@ async def test_an_issuer_that_comes_up_in_time_is_good_enough(issuer: FakeIssuer
     assert issuer.asked[path] == 2
 
 
-async def test_an_issuer_that_does_not_answer_is_not_waited_for(issuer: FakeIssuer) -> None:
+async def test_unresponsive_issuer_times_out(issuer: FakeIssuer) -> None:
     never = asyncio.Event()
 
     async def silent(_: web.Request) -> web.StreamResponse:
@@ -66,7 +66,9 @@ async def test_an_issuer_that_does_not_answer_is_not_waited_for(issuer: FakeIssu
     ("body", "said"), [(b"<html>", "not JSON"), (b"[]", "not a JSON object"), (b" " * 300_000, "longer than")]
 )
 @pytest.mark.parametrize("path", [DISCOVERY, KEYS])
-async def test_an_answer_of_another_kind_is_described(issuer: FakeIssuer, path: str, body: bytes, said: str) -> None:
+async def test_unexpected_response_is_described_in_the_error(
+    issuer: FakeIssuer, path: str, body: bytes, said: str
+) -> None:
     async def answer(_: web.Request) -> web.StreamResponse:
         return web.Response(body=body)
 
@@ -97,7 +99,7 @@ async def test_a_redirect_is_not_followed(issuer: FakeIssuer) -> None:
         ({"jwks_uri": "http://[broken"}, "jwks_uri must be"),
     ],
 )
-async def test_a_discovery_that_does_not_fit_is_not_tried_again(
+async def test_invalid_discovery_document_is_not_retried(
     issuer: FakeIssuer, document: dict[str, Any], said: str
 ) -> None:
     issuer.discovery = document
@@ -106,7 +108,7 @@ async def test_a_discovery_that_does_not_fit_is_not_tried_again(
     assert issuer.asked[DISCOVERY] == 1
 
 
-def test_an_issuer_met_over_https_is_not_left_for_http() -> None:
+def test_https_issuer_cannot_downgrade_to_http() -> None:
     assert _may_follow("https://issuer", "https://keys.example/x")
     assert not _may_follow("https://issuer", "http://issuer/keys")
     assert _may_follow("http://localhost", "http://localhost/keys")
@@ -118,7 +120,7 @@ async def test_proxies_of_the_environment_are_not_used(issuer: FakeIssuer, monke
     await starting(issuer)
 
 
-async def test_the_repr_says_who_is_trusted_and_shows_no_token(issuer: FakeIssuer) -> None:
+async def test_repr_shows_the_issuer_and_no_token(issuer: FakeIssuer) -> None:
     token = RSA.sign(issuer.claims())
     async with opened_authenticator(oidc(issuer)) as authenticator:
         await authenticator.authenticate(f"Bearer {token}")

@@ -1,4 +1,4 @@
-"""Which of the published keys verify what."""
+"""Parsing of JWK sets, and the algorithms that each key verifies."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ def methods(keys: IssuerKeys, key_id: str) -> set[str]:
 
 
 @pytest.mark.parametrize("method", ["ES256", "ES384", "ES512", "EdDSA"])
-def test_a_key_of_a_curve_verifies_the_method_of_the_curve_alone(method: str) -> None:
+def test_curve_key_verifies_only_the_algorithm_of_its_curve(method: str) -> None:
     key = SigningKey(f"key-{method}", method)
     assert methods(parse(key.jwk(alg=None)), key.id) == {method}
 
@@ -69,7 +69,7 @@ def test_a_key_that_cannot_verify_is_left_out_and_the_others_stay(entry: Any) ->
         parse(entry)
 
 
-def test_of_two_keys_with_one_id_each_serves_its_methods_and_the_first_counts() -> None:
+def test_duplicate_key_id_keeps_the_first_key_per_algorithm() -> None:
     ec = SigningKey("ec", "ES256")
     keys = parse(RSA.jwk(), ec.jwk(kid=RSA.id), SigningKey("other").jwk(kid=RSA.id))
     assert methods(keys, RSA.id) == {"RS256", "ES256"}
@@ -81,7 +81,7 @@ def test_of_two_keys_with_one_id_each_serves_its_methods_and_the_first_counts() 
     "document",
     [b"", b"[]", b"{}", b'{"keys": 7}', b'{"keys": {}}', b"\xff", b"[" * 100_000, b'{"keys": [' + b"1," * 200 + b"1]}"],
 )
-def test_what_is_no_set_of_keys_is_refused(document: bytes) -> None:
+def test_invalid_key_set_is_rejected(document: bytes) -> None:
     with pytest.raises(ValueError, match=r"JSON|JWK set"):
         IssuerKeys.parse(document)
 
@@ -96,7 +96,7 @@ def test_what_is_no_set_of_keys_is_refused(document: bytes) -> None:
         max_leaves=12,
     )
 )
-def test_whatever_is_published_is_read_or_refused(entry: Any) -> None:
+def test_random_key_sets_are_parsed_or_rejected(entry: Any) -> None:
     with pytest.raises(ValueError, match="without any key"):
         parse(entry)
 

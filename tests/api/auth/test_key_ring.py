@@ -1,4 +1,4 @@
-"""How often the issuer is asked, who waits, and who knows in the end."""
+"""Fetching issuer keys: rate limits, shared fetches and periodic refresh."""
 # ruff: noqa: ASYNC110 - what is waited for has no event of its own
 
 from __future__ import annotations
@@ -61,7 +61,7 @@ async def ring_of(source: Source, settings: OidcSettings = ALWAYS) -> AsyncItera
 
 
 @given(steps=st.lists(st.integers(0, 20).map(lambda quarters: quarters / 4), max_size=200))
-def test_within_any_window_there_are_no_more_fetches_than_allowed_nor_closer_ones(steps: list[float]) -> None:
+def test_fetches_respect_the_window_limit_and_minimum_interval(steps: list[float]) -> None:
     allowance = FetchAllowance(SETTINGS)
     now_s, made = 0.0, list[float]()
     for step in steps:
@@ -74,7 +74,7 @@ def test_within_any_window_there_are_no_more_fetches_than_allowed_nor_closer_one
         assert len(inside) <= 2 * SETTINGS.unknown_key_tries
 
 
-def test_what_is_spent_is_back_after_the_window_or_when_it_was_worth_it() -> None:
+def test_fetch_allowance_is_restored_after_the_window_or_a_reset() -> None:
     allowance = FetchAllowance(replace(SETTINGS, unknown_key_tries=2, unknown_key_pause_s=1.0))
     assert [allowance.spend(at) for at in (0.0, 0.5, 1.0, 2.0, 11.9, 12.0)] == [True, False, True, False, False, True]
     assert [allowance.spend(at) for at in (13.0, 14.0)] == [True, False]
@@ -85,14 +85,14 @@ def test_what_is_spent_is_back_after_the_window_or_when_it_was_worth_it() -> Non
 # --- the ring ---
 
 
-async def test_a_known_key_is_found_without_asking() -> None:
+async def test_known_key_needs_no_fetch() -> None:
     source = Source()
     async with ring_of(source) as ring:
         assert await ring.find("a")
     assert source.asked == 0
 
 
-async def test_all_who_miss_a_key_share_the_fetch_in_progress_and_the_next() -> None:
+async def test_concurrent_misses_share_the_current_and_next_fetch() -> None:
     source = Source()
     source.may_answer.clear()
     async with ring_of(source) as ring, asyncio.TaskGroup() as group:
@@ -121,14 +121,14 @@ async def test_a_key_published_while_a_fetch_was_under_way_is_found_by_the_next(
     assert source.asked == 2
 
 
-async def test_with_nothing_left_to_spend_an_unknown_key_is_refused_without_asking() -> None:
+async def test_exhausted_allowance_rejects_unknown_key_without_a_fetch() -> None:
     source = Source()
     async with ring_of(source, SETTINGS) as ring:
         assert [await ring.find("b") for _ in range(50)] == [False] * 50
     assert source.asked == 1
 
 
-async def test_a_caller_who_gives_up_takes_the_fetch_from_nobody() -> None:
+async def test_cancelled_caller_does_not_cancel_the_shared_fetch() -> None:
     source = Source()
     source.may_answer.clear()
     async with ring_of(source) as ring, asyncio.TaskGroup() as group:
@@ -143,7 +143,7 @@ async def test_a_caller_who_gives_up_takes_the_fetch_from_nobody() -> None:
     assert "0 waiting" in repr(ring)
 
 
-async def test_no_more_than_so_many_callers_wait(monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_number_of_waiters_is_bounded(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(key_ring, "_MOST_WAITING", 1)
     source = Source()
     source.may_answer.clear()
@@ -158,7 +158,7 @@ async def test_no_more_than_so_many_callers_wait(monkeypatch: pytest.MonkeyPatch
 
 
 @pytest.mark.parametrize("failure", [Unavailable("down"), RuntimeError("a bug")])
-async def test_a_fetch_that_fails_leaves_the_keys_and_the_loop_as_they_are(failure: Exception) -> None:
+async def test_failed_fetch_keeps_the_keys_and_the_refresh_loop(failure: Exception) -> None:
     source = Source()
     source.answer = failure
     with capture_logs() as logs:
@@ -173,7 +173,7 @@ async def test_a_fetch_that_fails_leaves_the_keys_and_the_loop_as_they_are(failu
     assert logs[-1]["event"] == "the token issuer has other keys"
 
 
-async def test_keys_are_fetched_at_intervals_without_anybody_asking() -> None:
+async def test_keys_are_refreshed_periodically() -> None:
     source = Source()
     source.answer = keys("z")
     async with ring_of(source, replace(SETTINGS, refresh_interval_s=0.001)) as ring:
@@ -185,7 +185,7 @@ async def test_keys_are_fetched_at_intervals_without_anybody_asking() -> None:
     assert ring.keys is kept  # the same document makes no new keys, so good tokens stay remembered
 
 
-async def test_the_end_of_the_loop_is_its_cancelling() -> None:
+async def test_refresh_loop_can_be_cancelled_during_a_fetch() -> None:
     source: Any = Source()
     source.may_answer.clear()
     ring = KeyRing(source, keys("a"), replace(SETTINGS, refresh_interval_s=0.001))

@@ -37,7 +37,7 @@ async def refusal(ask: Ask, authorization: str | None) -> grpc.aio.AioRpcError:
 
 
 @pytest.mark.parametrize("key", [RSA, EC], ids=lambda key: key.method)
-async def test_a_token_of_the_issuer_opens_the_door(ask: Ask, issuer: FakeIssuer, key: SigningKey) -> None:
+async def test_valid_token_authenticates(ask: Ask, issuer: FakeIssuer, key: SigningKey) -> None:
     await ask(f"Bearer {key.sign(issuer.claims())}")
 
 
@@ -58,7 +58,7 @@ HOLDING: dict[str, Callable[[int], dict[str, Any]]] = {
 
 
 @pytest.mark.parametrize("name", HOLDING)
-async def test_claims_that_hold_are_enough(ask: Ask, issuer: FakeIssuer, name: str) -> None:
+async def test_valid_claims_are_accepted(ask: Ask, issuer: FakeIssuer, name: str) -> None:
     claims = issuer.claims(**HOLDING[name](int(time.time())))
     await ask(f"Bearer {RSA.sign(claims)}")
 
@@ -110,7 +110,7 @@ def _nested(depth: int) -> str:
 
 
 @pytest.mark.parametrize("name", FORGED)
-async def test_a_token_that_is_not_right_in_every_way_does_not(ask: Ask, issuer: FakeIssuer, name: str) -> None:
+async def test_invalid_token_is_rejected(ask: Ask, issuer: FakeIssuer, name: str) -> None:
     code, forge = FORGED[name]
     token = forge(issuer)
     refused = await refusal(ask, f"Bearer {token}")
@@ -119,7 +119,7 @@ async def test_a_token_that_is_not_right_in_every_way_does_not(ask: Ask, issuer:
     await ask(f"Bearer {RSA.sign(issuer.claims())}")
 
 
-async def test_a_key_good_for_many_methods_verifies_only_those_that_are_accepted(ask: Ask, issuer: FakeIssuer) -> None:
+async def test_multi_algorithm_key_verifies_only_allowed_algorithms(ask: Ask, issuer: FakeIssuer) -> None:
     issuer.keys = [NEW.jwk(alg=None)]
     await ask(f"Bearer {NEW.sign(issuer.claims())}")
     for method in ("RS512", "PS256"):
@@ -128,7 +128,7 @@ async def test_a_key_good_for_many_methods_verifies_only_those_that_are_accepted
 
 
 @pytest.mark.parametrize("authorization", [None, "", "Bearer", "Bearer ", "Basic eDp5", "token"])
-async def test_a_header_without_a_token_is_said_to_be_missing(ask: Ask, authorization: str | None) -> None:
+async def test_header_without_a_token_reports_a_missing_token(ask: Ask, authorization: str | None) -> None:
     refused = await refusal(ask, authorization)
     assert refused.code() is grpc.StatusCode.UNAUTHENTICATED
     assert refused.details() == "ERROR_CODE_MISSING_BEARER_TOKEN"
@@ -139,7 +139,7 @@ async def test_a_token_of_absurd_length_is_refused_unread(ask: Ask) -> None:
     assert (await refusal(ask, f"Bearer {'x' * 17_000}")).details() == INVALID
 
 
-async def test_who_may_not_ask_does_not_learn_whether_the_request_was_good(channel: grpc.aio.Channel) -> None:
+async def test_authentication_precedes_request_validation(channel: grpc.aio.Channel) -> None:
     with pytest.raises(grpc.aio.AioRpcError) as refused:
         await Client(channel).raw("/base.v1.Permission/Check", b"\xff\xff")
     assert refused.value.code() is grpc.StatusCode.UNAUTHENTICATED
@@ -155,7 +155,7 @@ async def test_a_key_published_later_is_found_when_a_token_names_it(ask: Ask, is
     assert issuer.asked[KEYS] == 2
 
 
-async def test_a_token_found_good_is_checked_again_once_its_key_is_withdrawn(ask: Ask, issuer: FakeIssuer) -> None:
+async def test_cached_token_is_reverified_after_its_key_is_withdrawn(ask: Ask, issuer: FakeIssuer) -> None:
     old = f"Bearer {RSA.sign(issuer.claims())}"
     await ask(old)
     issuer.publish(NEW)
@@ -179,7 +179,7 @@ async def test_tokens_with_unknown_keys_cannot_make_the_node_flood_the_issuer(as
     await ask(f"Bearer {RSA.sign(issuer.claims())}")
 
 
-async def test_while_the_issuer_is_slow_only_strangers_wait(ask: Ask, issuer: FakeIssuer) -> None:
+async def test_slow_issuer_delays_only_tokens_with_unknown_keys(ask: Ask, issuer: FakeIssuer) -> None:
     is_asked, may_answer = asyncio.Event(), asyncio.Event()
 
     async def slow(_: web.Request) -> web.StreamResponse:
@@ -227,7 +227,7 @@ async def test_when_the_issuer_fails_known_keys_go_on_working(
     await ask(f"Bearer {RSA.sign(issuer.claims())}")
 
 
-async def test_an_issuer_that_went_away_takes_nothing_with_it() -> None:
+async def test_issuer_outage_fails_only_tokens_with_unknown_keys() -> None:
     async with running_issuer(RSA) as issuer:
         settings = NodeSettings(host="127.0.0.1", grpc_port=0, grace_s=0.1, auth=oidc(issuer))
         async with open_node(settings) as node, grpc.aio.insecure_channel(node.grpc_address) as channel:
@@ -249,7 +249,7 @@ async def cut_off(request: web.Request) -> web.StreamResponse:
 # --- what is remembered ---
 
 
-def test_the_memory_of_good_tokens_is_bounded_and_forgets_when_keys_change() -> None:
+def test_token_cache_is_bounded_and_cleared_when_keys_change() -> None:
     memory = GoodTokens(most=2)
     keys: Any = object()
     for name in (b"a", b"b", b"c"):

@@ -151,7 +151,7 @@ def test_every_rpc_but_the_lists_of_tenants_has_its_tenant_checked():
     }
 
 
-def test_roles_that_only_look_change_nothing():
+def test_read_only_roles_cannot_write():
     looking = (Role.CHECK, Role.READ, Role.INSIGHT)
     assert [rpc.name for rpc in RPCS if rpc.writes == (REQUIREMENTS[rpc.name].role in looking)] == []
 
@@ -233,7 +233,7 @@ async def test_the_tenant_in_the_path_counts_and_not_the_one_in_the_body(tmp_pat
 
 
 @EVERY_WAY
-async def test_what_the_table_lacks_is_denied(tmp_path, monkeypatch, way, grpc_transport):
+async def test_method_missing_from_the_table_is_denied(tmp_path, monkeypatch, way, grpc_transport):
     lacking = {name: each for name, each in REQUIREMENTS.items() if name not in (CHECK.name, "/openapi.json")}
     monkeypatch.setattr(roles, "REQUIREMENTS", lacking)
     async with serving(tmp_path, grpc_transport) as served:

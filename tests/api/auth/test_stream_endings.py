@@ -91,7 +91,7 @@ async def test_a_withdrawn_key_ends_its_streams_with_a_token_to_resume_from(chan
 
 
 @pytest.mark.parametrize("enforces_expiry", [False, True])
-async def test_the_setting_ends_a_stream_with_its_token(channel, issuer, writer, ahead_s, enforces_expiry):
+async def test_setting_ends_a_stream_when_its_token_expires(channel, issuer, writer, ahead_s, enforces_expiry):
     stream = watch(channel, RSA.sign(issuer.claims()), await writer.write())
     await writer.write("doc:1#owner@user:ann")
     assert await next_subject(stream) == "ann"

@@ -1,4 +1,4 @@
-"""The listener for operations: metrics as the node tells them, health as it stands, and nothing for clients."""
+"""The operations listener serves only metrics and health."""
 
 from __future__ import annotations
 
@@ -30,7 +30,7 @@ async def served(health: Health) -> AsyncIterator[Rest]:
         await host.stop(0.1)
 
 
-async def test_metrics_are_shown_in_the_format_that_is_accepted() -> None:
+async def test_metrics_format_follows_the_accept_header() -> None:
     async with served(Health(Works().ping)) as rest:
         answer = await rest.call("GET", "/metrics", headers={"Accept": "application/x"})
     assert (answer.status, answer.body) == (200, "accepted application/x")
@@ -46,7 +46,7 @@ async def test_metrics_are_shown_in_the_format_that_is_accepted() -> None:
         (NodeStatus.LEAVING, "leaving"),
     ],
 )
-async def test_a_node_on_its_way_lives_and_says_why_it_is_not_ready(stage: NodeStatus, reason: str) -> None:
+async def test_starting_node_is_live_and_reports_why_it_is_not_ready(stage: NodeStatus, reason: str) -> None:
     health = Health()
     health.reach(stage)
     async with served(health) as rest:
@@ -62,7 +62,7 @@ async def test_a_node_whose_store_works_is_ready() -> None:
     assert (answer.status, answer.body) == (200, {"status": "SERVING"})
 
 
-async def test_a_ready_node_tells_what_should_be_looked_into() -> None:
+async def test_readiness_response_includes_the_warning() -> None:
     health = Health()
     health.serve(Works().ping, read_warning=lambda: "the replica is not used")
     async with served(health) as rest:
@@ -71,12 +71,12 @@ async def test_a_ready_node_tells_what_should_be_looked_into() -> None:
 
 
 @pytest.mark.parametrize("path", ["/v1/tenants/list", "/docs", "/openapi.json", "/debug/pprof/", "/"])
-async def test_there_is_nothing_else(path: str) -> None:
+async def test_other_paths_return_404(path: str) -> None:
     async with served(Health(Works().ping)) as rest:
         assert (await rest.call("GET", path)).status == 404
 
 
-async def test_a_port_in_use_is_told_by_the_setting_that_names_it() -> None:
+async def test_port_in_use_error_names_the_setting() -> None:
     with socket.create_server(("127.0.0.1", 0)) as taken:
         port = taken.getsockname()[1]
         host = OperationsHost(Health(), shown, OperationsSettings(port=port), host="127.0.0.1")

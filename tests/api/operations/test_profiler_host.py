@@ -1,4 +1,4 @@
-"""Profiles on demand: who gets them, that there is one at a time, and that they show what the node does."""
+"""The profiler listener: authentication, formats and limits."""
 
 from __future__ import annotations
 
@@ -86,7 +86,7 @@ async def busy() -> AsyncIterator[None]:
         {"Authorization": aiohttp.encode_basic_auth("anybody", TOKEN)},
     ],
 )
-async def test_who_shows_the_token_is_let_in(headers: dict[str, str]) -> None:
+async def test_valid_token_is_accepted(headers: dict[str, str]) -> None:
     async with served(TOKEN) as rest:
         assert (await rest.call("GET", INDEX, headers=headers)).status == 200
 
@@ -110,7 +110,7 @@ async def test_requests_without_a_valid_key_are_refused(headers: dict[str, str],
     assert answer.headers["WWW-Authenticate"].startswith("Basic")
 
 
-async def test_without_a_token_only_this_machine_is_listened_to() -> None:
+async def test_without_a_token_it_listens_on_loopback_only() -> None:
     host = ProfilerHost(ProfilerSettings(0), host="")
     await host.start()
     try:
@@ -119,7 +119,7 @@ async def test_without_a_token_only_this_machine_is_listened_to() -> None:
         await host.stop(0.1)
 
 
-async def test_without_a_token_a_page_that_comes_by_another_name_is_refused() -> None:
+async def test_without_a_token_a_foreign_host_header_is_rejected() -> None:
     async with served() as rest:
         assert (await rest.call("GET", INDEX)).status == 200
         assert (await rest.call("GET", INDEX, headers={"Host": "evil.example:6060"})).status == 400
@@ -128,7 +128,7 @@ async def test_without_a_token_a_page_that_comes_by_another_name_is_refused() ->
 # --- what is told ---
 
 
-async def test_the_index_leads_to_all_there_is() -> None:
+async def test_index_lists_all_endpoints() -> None:
     async with served() as rest:
         page = (await rest.call("GET", INDEX)).body
         assert (await rest.call("GET", "/debug/pprof")).headers["Location"] == INDEX
@@ -154,7 +154,7 @@ async def test_a_profile_can_be_opened_in_speedscope() -> None:
 
 
 @pytest.mark.extended
-async def test_a_profile_can_be_read() -> None:
+async def test_text_profile_names_the_busy_function() -> None:
     async with served() as rest, busy():
         assert "keep_busy" in (await fetched(rest, f"{INDEX}profile?seconds=1&format=text")).decode()
 
@@ -162,7 +162,7 @@ async def test_a_profile_can_be_read() -> None:
 @pytest.mark.extended
 @pytest.mark.timeout(900)  # Go compiles pprof when it is first used
 @pytest.mark.skipif(shutil.which("go") is None, reason="go tool pprof is not here")
-async def test_go_opens_what_it_is_given(tmp_path: Path) -> None:
+async def test_go_pprof_opens_the_profile(tmp_path: Path) -> None:
     async with served() as rest, busy():
         file = tmp_path / "profile.pb.gz"
         file.write_bytes(await fetched(rest, f"{INDEX}profile?seconds=1"))
@@ -171,7 +171,7 @@ async def test_go_opens_what_it_is_given(tmp_path: Path) -> None:
     assert "keep_busy" in result.stdout
 
 
-async def test_a_heap_shows_what_is_taken_meanwhile_and_still_held() -> None:
+async def test_heap_profile_shows_new_live_allocations() -> None:
     held: list[bytearray] = []
 
     async def take() -> None:
@@ -188,14 +188,14 @@ async def test_a_heap_shows_what_is_taken_meanwhile_and_still_held() -> None:
     assert __file__ in files
 
 
-async def test_tasks_are_told_with_what_they_wait_for_and_threads_with_where_they_are() -> None:
+async def test_task_dump_shows_task_stacks_and_threads() -> None:
     async with served() as rest, busy():
         text = (await rest.call("GET", f"{INDEX}tasks")).body
     assert "the busy one\n    keep_busy  " in text
     assert "MainThread\n" in text
 
 
-async def test_the_command_is_told_without_values(monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_cmdline_omits_option_values(monkeypatch: pytest.MonkeyPatch) -> None:
     secret = "postgresql://me:hush@db"
     monkeypatch.setattr(sys, "argv", ["ringward", "serve", "--database-uri", secret, f"--writer={secret}", "-c", "x"])
     async with served() as rest:
@@ -208,13 +208,13 @@ async def test_the_command_is_told_without_values(monkeypatch: pytest.MonkeyPatc
 
 @pytest.mark.parametrize("seconds", ["0", "121", "-1", "1.5", "", "x", "٣", "9" * 50])
 @pytest.mark.parametrize("path", ["profile", "heap"])
-async def test_nobody_measures_for_longer_than_allowed(path: str, seconds: str) -> None:
+async def test_invalid_duration_is_rejected(path: str, seconds: str) -> None:
     async with served() as rest:
         answer = await rest.call("GET", f"{INDEX}{path}", params={"seconds": seconds})
     assert (answer.status, "1 to 120" in answer.body) == (400, True)
 
 
-async def test_a_format_nobody_knows_is_refused() -> None:
+async def test_unknown_format_is_rejected() -> None:
     async with served() as rest:
         assert (await rest.call("GET", f"{INDEX}profile?seconds=1&format=x")).status == 400
 
@@ -231,7 +231,7 @@ async def test_one_profile_is_made_at_a_time() -> None:
 
 
 @pytest.mark.usefixtures("no_half_close")
-async def test_a_profile_nobody_waits_for_is_given_up() -> None:
+async def test_client_disconnect_cancels_the_profile() -> None:
     async with served() as rest:
         asking = asyncio.create_task(fetched(rest, f"{INDEX}profile?seconds=100"))
         await wait_until(is_profiling)
@@ -254,12 +254,12 @@ async def test_a_node_that_stops_ends_a_profile_at_once() -> None:
         assert gzip.decompress(await asking)
 
 
-async def test_a_port_in_use_is_told_by_the_setting_that_names_it() -> None:
+async def test_port_in_use_error_names_the_setting() -> None:
     with socket.create_server(("127.0.0.1", 0)) as taken:
         host = ProfilerHost(ProfilerSettings(taken.getsockname()[1]), host="127.0.0.1")
         with pytest.raises(Unavailable, match=r"profiler\.port: cannot listen on"):
             await host.start()
 
 
-def test_the_bound_that_is_told_is_the_one_that_is_kept() -> None:
+def test_index_states_the_maximum_duration() -> None:
     assert f"1 to {profiler_host.MOST_S}" in profiler_host._INDEX

@@ -1,4 +1,4 @@
-"""What a client meets at the door: errors, limits, time, and the headers that go with them."""
+"""REST calls: errors, limits, timeouts and headers."""
 
 from __future__ import annotations
 
@@ -146,7 +146,7 @@ async def test_an_error_has_its_status_its_code_and_an_explanation(expected: tup
     assert answer.headers.get("WWW-Authenticate") == ("Bearer" if status == 401 else None)
 
 
-async def test_a_bug_is_logged_and_shows_nothing() -> None:
+async def test_internal_error_is_logged_and_hidden_from_the_client() -> None:
     async def fail(_request: pb.PermissionCheckRequest) -> pb.PermissionCheckResponse:
         raise ZeroDivisionError("secret")
 
@@ -157,7 +157,7 @@ async def test_a_bug_is_logged_and_shows_nothing() -> None:
     assert [entry["method"] for entry in logs if entry["event"] == "call failed"] == ["/base.v1.Permission/Check"]
 
 
-async def test_what_breaks_the_store_goes_to_the_log_only() -> None:
+async def test_store_error_details_are_only_logged() -> None:
     async def fail(_request: pb.PermissionCheckRequest) -> pb.PermissionCheckResponse:
         raise StorageFailed("/secret/path is full", ErrorCode.DATASTORE)
 
@@ -172,7 +172,7 @@ async def test_what_breaks_the_store_goes_to_the_log_only() -> None:
 # --- admission control ---
 
 
-async def test_who_is_turned_away_is_turned_away_before_the_body_is_read() -> None:
+async def test_admission_rejects_before_the_body_is_read() -> None:
     doorman = Doorman(Unauthenticated("no token"))
 
     async def endless() -> AsyncIterator[bytes]:
@@ -185,7 +185,7 @@ async def test_who_is_turned_away_is_turned_away_before_the_body_is_read() -> No
     assert doorman.came == [CallOrigin("/base.v1.Permission/Check", "Bearer x")]
 
 
-async def test_health_and_paths_that_are_not_there_pass_no_entrance() -> None:
+async def test_health_and_unknown_paths_bypass_admission() -> None:
     doorman = Doorman(Unauthenticated("no token"))
     async with served(check_by(allow), admission=doorman) as rest:
         assert (await rest.call("GET", "/healthz?service=x")).status == 200
@@ -223,7 +223,7 @@ async def test_health_follows_the_store_and_the_node(path: str) -> None:
     assert (head.status, head.body) == (503, "")
 
 
-async def test_a_node_that_is_not_ready_lives() -> None:
+async def test_unready_node_is_live() -> None:
     async with served(health=Health()) as rest:
         assert (await rest.call("GET", "/livez")).status == 200
         not_ready = await rest.call("GET", "/readyz")
@@ -234,7 +234,7 @@ async def test_a_node_that_is_not_ready_lives() -> None:
 
 
 @pytest.mark.parametrize("is_chunked", [False, True])
-async def test_a_body_over_the_limit_is_refused_as_too_much_and_the_next_is_answered(is_chunked: bool) -> None:
+async def test_oversized_body_is_rejected_and_the_next_request_succeeds(is_chunked: bool) -> None:
     async def pieces() -> AsyncIterator[bytes]:
         for _ in range(100):
             yield b" " * 1_000
@@ -247,7 +247,7 @@ async def test_a_body_over_the_limit_is_refused_as_too_much_and_the_next_is_answ
     assert again.status == 200
 
 
-async def test_large_messages_are_read_and_written_beside_the_loop() -> None:
+async def test_large_messages_are_converted_off_the_event_loop() -> None:
     async def echo(request: pb.PermissionBulkCheckRequest) -> pb.PermissionCheckResponse:
         assert len(request.context.tuples) == 500
         return pb.PermissionCheckResponse(can=base.CHECK_RESULT_DENIED)
@@ -261,14 +261,14 @@ async def test_large_messages_are_read_and_written_beside_the_loop() -> None:
 # --- time ---
 
 
-async def test_the_time_a_client_gives_is_kept() -> None:
+async def test_client_timeout_is_enforced() -> None:
     async with served(check_by(never)) as rest:
         answer = await rest.post(CHECK, CAN, headers={"Grpc-Timeout": "20m"})
     assert (answer.status, answer.body["code"]) == (504, 4)
 
 
 @pytest.mark.parametrize("text", ["", "5", "5s", "-5S", "123456789S", "1.5S", "5 S"])
-async def test_a_time_that_cannot_be_read_is_refused(text: str) -> None:
+async def test_malformed_timeout_is_rejected(text: str) -> None:
     async with served(check_by(allow)) as rest:
         answer = await rest.post(CHECK, CAN, headers={"Grpc-Timeout": text})
     assert (answer.status, answer.body["code"]) == (400, 3)
@@ -276,12 +276,12 @@ async def test_a_time_that_cannot_be_read_is_refused(text: str) -> None:
 
 
 @pytest.mark.parametrize("text", ["1H", "1M", "20S", "20000m", "20000000u", "99999999n"])
-async def test_a_time_may_be_in_any_unit(text: str) -> None:
+async def test_timeout_accepts_every_unit(text: str) -> None:
     async with served(check_by(allow)) as rest:
         assert (await rest.post(CHECK, CAN, headers={"Grpc-Timeout": text})).status == 200
 
 
-async def test_a_timeout_within_a_handler_is_a_bug_and_not_the_clients_time() -> None:
+async def test_timeout_error_in_a_handler_returns_500() -> None:
     async def fail(_request: pb.PermissionCheckRequest) -> pb.PermissionCheckResponse:
         raise TimeoutError
 
@@ -296,7 +296,7 @@ def short_waits(monkeypatch: pytest.MonkeyPatch) -> None:
 
 
 @pytest.mark.usefixtures("short_waits")
-async def test_a_body_that_does_not_come_is_not_waited_for_for_ever() -> None:
+async def test_missing_body_times_out() -> None:
     async def endless() -> AsyncIterator[bytes]:
         yield b"{"
         await asyncio.Event().wait()
@@ -309,7 +309,7 @@ async def test_a_body_that_does_not_come_is_not_waited_for_for_ever() -> None:
 
 @pytest.mark.usefixtures("short_waits")
 @pytest.mark.parametrize("sent", [b"", b"POST /v1"])
-async def test_a_connection_that_sends_no_whole_head_is_closed(sent: bytes) -> None:
+async def test_incomplete_request_head_closes_the_connection(sent: bytes) -> None:
     host = host_of(check_by(allow))
     await host.start()
     reader, writer = await asyncio.open_connection("127.0.0.1", int(host.url.rpartition(":")[2]))
@@ -320,7 +320,7 @@ async def test_a_connection_that_sends_no_whole_head_is_closed(sent: bytes) -> N
     await host.stop(0.0)
 
 
-async def test_an_old_connection_ends_with_a_response_that_says_so() -> None:
+async def test_old_connection_ends_with_connection_close() -> None:
     async with served(check_by(allow), connection_age_s=0.1) as rest:
         answers = [await rest.post(CHECK, CAN)]
         async with asyncio.timeout(PATIENCE_S):
@@ -360,7 +360,7 @@ async def test_a_call_that_was_cut_off_is_freed_without_the_garbage_collector(he
 
 
 @pytest.mark.usefixtures("no_half_close")
-async def test_a_client_that_leaves_ends_its_call() -> None:
+async def test_client_disconnect_cancels_the_call() -> None:
     begun, ended = asyncio.Event(), asyncio.Event()
 
     async def wait(_request: pb.PermissionCheckRequest) -> pb.PermissionCheckResponse:
@@ -406,7 +406,7 @@ async def call_without_end(rest: Rest) -> None:
         await rest.call("GET", "/healthz")
 
 
-async def test_a_call_that_takes_longer_than_the_grace_is_told_that_the_node_stops() -> None:
+async def test_call_that_outlasts_the_grace_gets_a_shutdown_error() -> None:
     begun = asyncio.Event()
 
     async def wait(request: pb.PermissionCheckRequest) -> pb.PermissionCheckResponse:
@@ -423,7 +423,7 @@ async def test_a_call_that_takes_longer_than_the_grace_is_told_that_the_node_sto
     assert (answer.status, answer.body["code"], answer.body["message"]) == (503, 14, "the node is stopping")
 
 
-async def test_a_port_in_use_is_named() -> None:
+async def test_port_in_use_is_named_in_the_error() -> None:
     host = host_of()
     await host.start()
     port = int(host.url.rpartition(":")[2])
@@ -443,7 +443,7 @@ PREFLIGHT = {
 }
 
 
-async def test_every_page_may_call_by_default_and_no_credentials_are_lent() -> None:
+async def test_cors_allows_any_origin_by_default() -> None:
     async with served(check_by(allow)) as rest:
         preflight = await rest.call("OPTIONS", CHECK, headers=PREFLIGHT)
         answer = await rest.post(CHECK, CAN, headers={"Origin": "https://app.example.com"})
@@ -457,7 +457,7 @@ async def test_every_page_may_call_by_default_and_no_credentials_are_lent() -> N
 
 
 @pytest.mark.parametrize("origin", ["https://app.example.com", "https://b.pages.example.org"])
-async def test_pages_of_named_origins_may_call_with_credentials(origin: str) -> None:
+async def test_cors_allows_credentials_for_listed_origins(origin: str) -> None:
     settings = RestSettings(
         port=0, cors_origins=("https://app.example.com", "https://*.example.org"), cors_headers=("Authorization",)
     )
@@ -473,7 +473,7 @@ async def test_pages_of_named_origins_may_call_with_credentials(origin: str) -> 
 @pytest.mark.parametrize(
     "origin", ["https://evil.example", "https://example.org.evil.example", "http://app.example.com"]
 )
-async def test_other_pages_may_not_call(origin: str) -> None:
+async def test_cors_denies_unlisted_origins(origin: str) -> None:
     settings = RestSettings(port=0, cors_origins=("https://app.example.com", "https://*.example.org"))
     async with served(check_by(allow), settings=settings) as rest:
         preflight = await rest.call("OPTIONS", CHECK, headers={**PREFLIGHT, "Origin": origin})

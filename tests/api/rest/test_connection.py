@@ -169,7 +169,7 @@ async def test_a_body_that_turns_invalid_gets_exactly_one_response(path: str, st
 
 
 @on_both_loops
-async def test_header_values_lose_their_blanks_and_lists_are_joined() -> None:
+async def test_header_values_are_trimmed_and_lists_joined() -> None:
     lines = ("a: \tb c \t", "tracestate: a=1", "Tracestate: b=2", f"content-length: {'0' * 5_000}1")
     async with connected() as peer:
         await peer.ask(request("/", *lines, body=b"x"))

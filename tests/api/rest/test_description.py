@@ -1,4 +1,4 @@
-"""The API describes itself, to programs and to people, with nothing from elsewhere."""
+"""The node serves its OpenAPI document and a self-contained documentation page."""
 
 from __future__ import annotations
 
@@ -37,6 +37,6 @@ async def test_the_page_loads_nothing_but_files_of_the_same_server() -> None:
 
 
 @pytest.mark.parametrize("path", ["/docs/", "/docs/nothing.js", "/docs/%2e%2e/app.py", "/docs/../../app.py"])
-async def test_there_is_nothing_else_below_the_page(path: str) -> None:
+async def test_unknown_paths_below_the_page_are_not_found(path: str) -> None:
     async with served() as rest:
         assert (await rest.call("GET", path)).status == 404

@@ -1,4 +1,4 @@
-"""Whatever the document allows, and what it does not, is answered as the document says.
+"""Valid and invalid requests get responses that match the OpenAPI document.
 
 Requests are made up by schemathesis, a fixed number for each operation, some that keep the rules and some that break
 them. The node has the schema and the data of the examples.
@@ -88,7 +88,7 @@ def session(url: str) -> Iterator[requests.Session]:
 
 @answering.parametrize()
 @bounded
-def test_whatever_is_sent_is_answered_as_described(case: Any, url: str, session: requests.Session) -> None:
+def test_fuzzed_requests_get_documented_responses(case: Any, url: str, session: requests.Session) -> None:
     is_stream = case.operation.definition.raw["operationId"] == "permissionLookupEntityStream"
     checks = CHECKS[:3] if is_stream else CHECKS  # lines of JSON, which are not one JSON
     response = case.call(base_url=url, session=session, timeout=PATIENCE_S)

@@ -1,4 +1,4 @@
-"""Messages as the contract's gateway writes and reads them, and what is said about what cannot be read."""
+"""JSON encoding and decoding compatible with the contract's gateway, and parse errors."""
 
 from __future__ import annotations
 
@@ -31,14 +31,14 @@ def read(body: str | bytes) -> pb.PermissionCheckRequest:
 # --- writing ---
 
 
-def test_what_is_not_set_is_zero_empty_or_null() -> None:
+def test_unset_fields_are_zero_empty_or_null() -> None:
     assert written(pb.PermissionCheckResponse()) == {"can": "CHECK_RESULT_UNSPECIFIED", "metadata": None}
     assert written(pb.RelationshipReadResponse()) == {"tuples": [], "continuous_token": ""}
     assert written(pb.PermissionSubjectPermissionResponse()) == {"results": {}}
     assert written(base.Tenant(id="x")) == {"id": "x", "name": "", "created_at": None}
 
 
-def test_nulls_stand_in_lists_in_maps_and_however_deep() -> None:
+def test_nulls_are_printed_in_lists_maps_and_nested_messages() -> None:
     permission = base.PermissionDefinition(name="view")
     entity = base.EntityDefinition(permissions={"view": permission})
     schema = pb.SchemaReadResponse(schema=base.SchemaDefinition(entity_definitions={"doc": entity}))
@@ -84,7 +84,7 @@ def test_an_any_names_its_type_and_wide_integers_are_strings() -> None:
 @pytest.mark.parametrize(
     "body", ["", "{}", '{"unknown": {"a": [1]}, "": 1}', '{"entity": null}', ' {"context":null}\n']
 )
-def test_what_says_nothing_is_a_message_without_fields(body: str) -> None:
+def test_empty_body_is_an_empty_message(body: str) -> None:
     assert read(body) == pb.PermissionCheckRequest()
 
 
@@ -146,7 +146,7 @@ REFUSED = {
 
 
 @pytest.mark.parametrize("body", REFUSED, ids=lambda body: body[:60])
-def test_what_cannot_be_read_is_refused_with_its_place_and_without_our_insides(body: str) -> None:
+def test_parse_error_gives_the_location_without_internals(body: str) -> None:
     with pytest.raises(InvalidRequest) as refusal:
         read(body)
     assert REFUSED[body] in str(refusal.value)
@@ -155,7 +155,7 @@ def test_what_cannot_be_read_is_refused_with_its_place_and_without_our_insides(b
     str(refusal.value).encode()
 
 
-def test_bytes_that_are_no_text_are_refused_by_their_place() -> None:
+def test_invalid_encoding_is_rejected_with_its_position() -> None:
     with pytest.raises(InvalidRequest, match="not UTF-8: byte 2 is 0xff"):
         read(b'{"\xff"}')
 
@@ -209,7 +209,7 @@ VALUE_URL = f"{VALUE}IntegerValue"
         ),
     ],
 )
-def test_a_request_that_writes_has_only_fields_there_are(body: str, complaint: str) -> None:
+def test_write_request_rejects_unknown_fields(body: str, complaint: str) -> None:
     from_json(body.encode(), pb.DataWriteRequest)
     with pytest.raises(InvalidRequest) as refusal:
         from_json(body.encode(), pb.DataWriteRequest, is_strict=True)
@@ -221,7 +221,7 @@ def test_a_write_with_an_unpaired_surrogate_in_a_type_url_is_refused() -> None:
         from_json(b'{"attributes": [{"value": {"@type": "\\ud800"}}]}', pb.DataWriteRequest, is_strict=True)
 
 
-def test_a_write_may_bring_names_as_other_json_mappings_write_them() -> None:
+def test_strict_parsing_accepts_both_field_spellings_and_null() -> None:
     value = f'{{"@type": "{VALUE_URL}", "data": "900"}}'
     body = f'{{"tenant_id": "t1", "tenantId": "t1", "attributes": [{{"value": {value}}}], "tuples": null}}'
     assert from_json(body.encode(), pb.DataWriteRequest, is_strict=True).tenant_id == "t1"

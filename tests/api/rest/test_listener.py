@@ -1,4 +1,4 @@
-"""HTTP connections: how many there may be, which give way, and how those that come together are encrypted."""
+"""The HTTP listener: connection limits, eviction and concurrent TLS handshakes."""
 
 from __future__ import annotations
 
@@ -104,7 +104,7 @@ def trusting() -> ssl.SSLContext:
     return context
 
 
-async def test_a_new_connection_takes_the_place_of_the_longest_idle() -> None:
+async def test_new_connection_evicts_the_longest_idle() -> None:
     async with serving(App()) as server, connected(server) as first, connected(server) as second:
         for wire in (second, first):
             await wire.ask()
@@ -118,7 +118,7 @@ async def test_a_new_connection_takes_the_place_of_the_longest_idle() -> None:
                 assert await wire.is_answered()
 
 
-async def test_no_connection_takes_the_place_of_a_busy_one() -> None:
+async def test_busy_connection_is_never_evicted() -> None:
     app = App()
     async with serving(app) as server, connected(server) as a, connected(server) as b, connected(server) as c:
         for wire in (a, b, c):
@@ -149,7 +149,7 @@ def no_more_files() -> Iterator[Callable[[], None]]:
     resource.setrlimit(resource.RLIMIT_NOFILE, (soft, hard))
 
 
-async def test_an_idle_connection_gives_way_where_no_file_can_be_opened(no_more_files: Callable[[], None]) -> None:
+async def test_idle_connection_is_evicted_when_file_descriptors_run_out(no_more_files: Callable[[], None]) -> None:
     async with serving(App()) as server, connected(server) as idle:
         await idle.ask()
         assert await idle.is_answered()
@@ -163,7 +163,7 @@ async def test_an_idle_connection_gives_way_where_no_file_can_be_opened(no_more_
                 assert (await loop.sock_recv(late, 100)).startswith(b"HTTP/1.1 200")
 
 
-async def test_clients_that_begin_no_handshake_keep_nobody_out(
+async def test_clients_without_a_handshake_do_not_block_others(
     encrypted: ssl.SSLContext, trusting: ssl.SSLContext
 ) -> None:
     async with serving(App(), encrypted) as server:
@@ -175,7 +175,7 @@ async def test_clients_that_begin_no_handshake_keep_nobody_out(
                 assert await wire.is_answered()
 
 
-async def test_plain_text_at_an_encrypted_port_is_hung_up_on(encrypted: ssl.SSLContext) -> None:
+async def test_plaintext_on_a_tls_port_is_disconnected(encrypted: ssl.SSLContext) -> None:
     async with serving(App(), encrypted) as server, connected(server) as wire:
         await wire.ask()
         assert b"HTTP" not in await wire.reader.read()
@@ -194,9 +194,7 @@ def greetings(trusting: ssl.SSLContext) -> Iterator[list[bytes]]:
     return messages
 
 
-async def test_handshakes_that_come_together_leave_turns_to_others(
-    encrypted: ssl.SSLContext, greetings: list[bytes]
-) -> None:
+async def test_concurrent_handshakes_yield_to_other_tasks(encrypted: ssl.SSLContext, greetings: list[bytes]) -> None:
     turns = 0
     handshakes: list[int] = []
     encrypted.sni_callback = lambda *_: handshakes.append(turns)

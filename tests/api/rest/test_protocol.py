@@ -1,4 +1,4 @@
-"""HTTP connections: what they bound before a request has arrived."""
+"""Size limits on HTTP request heads."""
 
 from __future__ import annotations
 
@@ -67,7 +67,7 @@ async def answer_to(url: str, request: bytes) -> bytes:
     ],
     ids=["one header", "many headers", "path", "whole head", "trailers", "chunk extension"],
 )
-async def test_a_head_without_end_closes_the_connection(
+async def test_endless_request_head_closes_the_connection(
     listener: int, request_head: bytes, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr("ringward.api.rest.connection.HEAD_TIMEOUT_S", 2 * PATIENCE_S)

@@ -1,4 +1,4 @@
-"""Streams over HTTP: a line for each message, and nothing left when the client has gone."""
+"""Streams over HTTP: one line per message, errors, and cleanup after a disconnect."""
 
 from __future__ import annotations
 
@@ -61,7 +61,7 @@ async def test_each_message_is_a_line_sent_at_once() -> None:
         assert await stream.content.read() == b""
 
 
-async def test_a_stream_that_stands_says_so_before_its_first_message() -> None:
+async def test_opened_stream_sends_its_status_before_the_first_message() -> None:
     async def silent(_request: WatchRequest) -> AsyncGenerator[WatchResponse | StreamOpened]:
         yield StreamOpened(PATIENCE_S)
         await asyncio.Event().wait()
@@ -79,7 +79,7 @@ async def test_a_stream_without_messages_is_an_empty_answer() -> None:
         assert (stream.status, await stream.read()) == (200, b"")
 
 
-async def test_what_fails_before_the_first_message_has_a_status_and_one_line() -> None:
+async def test_error_before_the_first_message_gives_a_status_and_one_line() -> None:
     async def fail(_request: WatchRequest) -> AsyncGenerator[WatchResponse]:
         for token in NOTHING:
             yield response(token)
@@ -92,7 +92,7 @@ async def test_what_fails_before_the_first_message_has_a_status_and_one_line() -
         assert await stream.content.read() == b""
 
 
-async def test_what_breaks_the_rules_has_a_status_and_one_line() -> None:
+async def test_invalid_request_gives_a_status_and_one_line() -> None:
     async def none(_request: WatchRequest) -> AsyncGenerator[WatchResponse]:
         for token in NOTHING:
             yield response(token)
@@ -107,7 +107,7 @@ async def test_what_breaks_the_rules_has_a_status_and_one_line() -> None:
 @pytest.mark.parametrize(
     ("error", "code"), [(InvalidRequest("late"), 3), (Unavailable("gone"), 14), (ZeroDivisionError(), 13)]
 )
-async def test_what_fails_later_is_told_by_the_last_line(error: Exception, code: int) -> None:
+async def test_later_error_is_sent_as_the_last_line(error: Exception, code: int) -> None:
     async def fail(_request: WatchRequest) -> AsyncGenerator[WatchResponse]:
         yield response("1")
         raise error
@@ -120,7 +120,7 @@ async def test_what_fails_later_is_told_by_the_last_line(error: Exception, code:
 
 
 @pytest.mark.usefixtures("no_half_close")
-async def test_a_client_that_leaves_while_nothing_happens_is_noticed_and_nothing_is_left() -> None:
+async def test_disconnect_frees_an_idle_stream() -> None:
     begun, ended = asyncio.Event(), asyncio.Event()
 
     async def silent(_request: WatchRequest) -> AsyncGenerator[WatchResponse]:
@@ -142,7 +142,7 @@ async def test_a_client_that_leaves_while_nothing_happens_is_noticed_and_nothing
     assert len(asyncio.all_tasks()) == before
 
 
-async def test_a_client_that_does_not_read_holds_the_stream_back_until_it_stalls() -> None:
+async def test_unread_stream_applies_backpressure_until_it_stalls() -> None:
     yielded = 0
     stalled = asyncio.Event()
 
@@ -167,7 +167,7 @@ async def test_a_client_that_does_not_read_holds_the_stream_back_until_it_stalls
     assert yielded * 100_000 < 50_000_000
 
 
-async def test_a_stream_that_runs_when_the_node_stops_is_told_so() -> None:
+async def test_running_stream_gets_an_error_at_shutdown() -> None:
     async def silent(_request: WatchRequest) -> AsyncGenerator[WatchResponse]:
         yield response("1")
         await asyncio.Event().wait()

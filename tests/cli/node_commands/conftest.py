@@ -1,4 +1,4 @@
-"""Commands that call a node have one."""
+"""Fixtures that provide a node for commands to call."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Commands reach real nodes: by address, token and certificate; and what they say if they don't."""
+"""Commands connect to real nodes by address, token and certificate, and report failures."""
 
 from __future__ import annotations
 
@@ -63,21 +63,21 @@ def test_a_call_is_answered(address: str, files: Files) -> None:
 
 
 @pytest.mark.extended
-def test_a_refusal_is_one_line_with_its_explanation(address: str, files: Files) -> None:
+def test_rejected_call_prints_one_line_with_its_explanation(address: str, files: Files) -> None:
     tls = ("--tls-ca", str(files.client_ca), "--tls-name", "node.example.com")
     result = run("entity user {}", "--address", address, *tls, "--token", "guess")
     assert result.exit_code == FAILED
     assert result.output == "error: the bearer token is none of the node's keys\n"
 
 
-def test_a_node_that_is_not_there_is_named() -> None:
+def test_unreachable_node_is_named_in_the_error() -> None:
     (port,) = free_ports(1)
     result = run("entity user {}", "--address", f"127.0.0.1:{port}")
     assert result.exit_code == FAILED
     assert result.output.startswith(f"error: 127.0.0.1:{port} cannot be reached: ")
 
 
-def test_options_that_make_no_sense_are_refused(files: Files) -> None:
+def test_invalid_options_are_rejected(files: Files) -> None:
     assert "--tls-cert and --tls-key go together" in run("x", "--tls-cert", str(files.cert)).output
     assert "cannot read nowhere.pem: no such file" in run("x", "--tls-ca", "nowhere.pem").output
     assert "characters that no token has" in run("x", "--token", f"a{os.linesep}b").output

@@ -11,7 +11,7 @@ from tests.support.commands import Run
 from tests.support.processes import free_ports
 
 
-def test_commands_use_the_context_in_use_unless_told_otherwise(run: Run, address: str) -> None:
+def test_commands_default_to_the_current_context(run: Run, address: str) -> None:
     (closed,) = free_ports(1)
     run("context", "set", "good", "--address", address, "--tenant", "contexts")
     run("context", "set", "gone", "--address", f"127.0.0.1:{closed}")
@@ -23,12 +23,12 @@ def test_commands_use_the_context_in_use_unless_told_otherwise(run: Run, address
 
 
 @pytest.mark.extended
-def test_with_an_address_of_its_own_a_command_takes_nothing_of_the_context(run: Run, address: str) -> None:
+def test_explicit_address_ignores_the_context(run: Run, address: str) -> None:
     run("context", "set", "encrypted", "--address", "127.0.0.1:1", "--tls", "--tenant", "other")
     assert run("tenant", "list", "--address", address).exit_code == 0
 
 
-def test_the_file_holds_tokens_and_is_for_its_owner_alone(run: Run) -> None:
+def test_tokens_are_stored_with_mode_600_and_not_listed(run: Run) -> None:
     run("context", "set", "prod", "--address", "a:1", "--token", "-", "--tls-ca", "ca.pem", stdin="secret\n")
     file = contexts_file(os.environ)
     assert file.stat().st_mode & 0o777 == 0o600
@@ -48,7 +48,7 @@ def test_a_context_is_changed_and_deleted(run: Run) -> None:
     assert run("context", "list").output == ""
 
 
-def test_a_file_that_was_spoilt_is_named(run: Run) -> None:
+def test_corrupt_file_is_named_in_the_error(run: Run) -> None:
     file = contexts_file(os.environ)
     file.parent.mkdir(parents=True)
     for content in ("contexts: [a]", "- a", "contexts: {a: {adress: b}}", "{"):

@@ -14,7 +14,7 @@ PLAN = ("document:plan#owner@user:ann", "document:plan#owner@team:a#member", "do
 OTHERS = ("team:a#member@user:bob", "document:b#owner@user:ann")
 
 
-def test_patterns_choose_what_is_read(ringward: Run) -> None:
+def test_patterns_filter_reads(ringward: Run) -> None:
     ringward("data", "write", *PLAN, "-", stdin="\n".join(OTHERS))
 
     def found(*patterns: str) -> set[str]:
@@ -38,21 +38,21 @@ def test_json_has_the_form_of_the_contract(ringward: Run) -> None:
     assert json.loads(ringward("data", "read", "team", "--output", "json").output) == []
 
 
-def test_nothing_is_written_unless_all_texts_can_be(ringward: Run) -> None:
+def test_one_invalid_item_fails_the_whole_write(ringward: Run) -> None:
     assert "has no relation 'ownr'" in ringward("data", "write", PLAN[0], "document:b#ownr@user:c", code=2).stderr
     assert "expected type:id" in ringward("data", "write", PLAN[0], "document:b#owner@ann", code=2).stderr
     assert ringward("data", "read").output == ""
 
 
 @pytest.mark.extended
-def test_what_a_pattern_matches_is_deleted_and_a_dry_run_shows_it(ringward: Run) -> None:
+def test_delete_removes_pattern_matches_and_dry_run_lists_them(ringward: Run) -> None:
     ringward("data", "write", *PLAN, *OTHERS)
     assert ringward("data", "delete", "document:plan", "--dry-run").output.splitlines() == list(PLAN)
     ringward("data", "delete", "document:plan")
     assert set(ringward("data", "read").output.splitlines()) == set(OTHERS)
 
 
-def test_a_deletion_that_would_take_a_userset_along_is_refused(ringward: Run) -> None:
+def test_delete_that_also_matches_a_userset_is_rejected(ringward: Run) -> None:
     ringward("schema", "write", "-", stdin="entity user {}\nentity team { relation member @user @team @team#member }")
     both = ["team:a#member@team:b", "team:a#member@team:b#member"]
     ringward("data", "write", *both)

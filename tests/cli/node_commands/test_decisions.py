@@ -68,14 +68,14 @@ def test_a_record_is_explained_at_its_moment(logged: Run) -> None:
 
 
 @pytest.mark.extended
-def test_what_is_not_there_or_makes_no_sense_is_exit_code_2(logged: Run) -> None:
+def test_missing_record_or_invalid_input_exits_2(logged: Run) -> None:
     assert "has no record 'x'" in logged("decisions", "show", "x", code=2).stderr
     assert "expected nothing or 'show ID'" in logged("decisions", "shw", code=2).stderr
     assert "expected a time such as" in logged("decisions", "--since", "yesterday", code=2).stderr
 
 
 @pytest.mark.extended
-async def test_a_file_on_a_cluster_is_said_to_be_partial(run: Run, database: str, tmp_path: Path) -> None:
+async def test_file_log_on_a_cluster_is_reported_as_partial(run: Run, database: str, tmp_path: Path) -> None:
     options = (f"--database-uri={database}", "--decisions-enabled")
     nodes = [ClusterNode(name, tmp_path, *options, f"--decisions-path={tmp_path / name}") for name in "ab"]
     with fleet_of(nodes) as fleet:

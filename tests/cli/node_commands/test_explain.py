@@ -28,7 +28,7 @@ def test_an_explanation_reads_the_same_however_the_question_is_written(asking: R
     assert "\x1b" not in text
 
 
-def test_a_denial_is_exit_code_1_and_says_what_would_help(asking: Run) -> None:
+def test_denial_exits_1_and_suggests_a_fix(asking: Run) -> None:
     text = asking("explain", "user:bob", "view", "document:plan", code=1).stdout
     assert text.startswith("DENIED  bob is not owner of document plan and public is not set for it\n")
     assert "To allow: add document:plan#owner@user:bob\n" in text
@@ -46,7 +46,7 @@ def test_options_change_what_is_explained(asking: Run) -> None:
     assert "from the request" in asking(*question, "--with", "document:plan#owner@user:ann", "--paths", "all").stdout
 
 
-def test_a_question_that_is_not_answered_is_exit_code_2(asking: Run) -> None:
+def test_failed_explain_exits_2(asking: Run) -> None:
     assert "has no permission 'vew'" in asking("explain", "user:ann", "vew", "document:plan", code=2).stderr
     assert "expected a question such as" in asking("explain", "user:ann", "view", code=2).stderr
     for time in ("1-1", "yesterday", "", "0001-01-01"):

@@ -17,19 +17,19 @@ def asking(ringward: Run) -> Run:
     return ringward
 
 
-def test_the_exit_code_of_a_check_tells_whether_all_are_allowed(asking: Run) -> None:
+def test_check_exit_code_reports_whether_all_are_allowed(asking: Run) -> None:
     assert asking("check", "document:plan", "view", "user:ann").output == "document:plan#view@user:ann  allowed\n"
     result = asking("check", "document:plan#view@user:bob", "-", stdin="document:big#view@user:bob\n", code=1)
     assert result.output == "document:plan#view@user:bob  allowed\ndocument:big#view@user:bob  denied\n"
 
 
-def test_a_question_can_bring_data_of_its_own(asking: Run) -> None:
+def test_check_accepts_contextual_data(asking: Run) -> None:
     asking("check", "document:big#view@user:bob", "--with", "document:big$public|boolean:true")
     asking("check", "document:big#view@user:cy", "--with", "document:big#owner@user:cy", "--data", '{"a": 1}')
     assert "expected a JSON object" in asking("check", "document:big#view@user:cy", "--data", "[1]", code=2).stderr
 
 
-def test_what_is_left_out_of_a_question_is_looked_up(asking: Run) -> None:
+def test_lookup_kind_follows_the_omitted_part_of_the_query(asking: Run) -> None:
     assert asking("lookup", "document#print@user:ann").output == "document:plan\n"
     assert asking("lookup", "document", "view", "user:ann").output == "document:big\ndocument:plan\n"
     assert asking("lookup", "document:plan#view@user").output == "user:ann\nuser:bob\n"
@@ -38,11 +38,11 @@ def test_what_is_left_out_of_a_question_is_looked_up(asking: Run) -> None:
     assert "expected a question such as" in asking("lookup", "document:plan#view@user:ann", code=2).stderr
 
 
-def test_a_call_that_is_refused_is_no_denial(asking: Run) -> None:
+def test_rejected_call_is_not_reported_as_a_denial(asking: Run) -> None:
     assert "has no permission 'vew'" in asking("check", "document:plan#vew@user:ann", code=2).stderr
 
 
-def test_words_may_begin_with_the_subject_or_with_the_entity(asking: Run) -> None:
+def test_arguments_may_begin_with_the_subject_or_the_entity(asking: Run) -> None:
     for words in (["user:ann", "view", "document:plan"], ["document:plan", "view", "user:ann"]):
         assert asking("check", *words).output == "document:plan#view@user:ann  allowed\n"
     assert asking("lookup", "user:ann", "view", "document").output == "document:big\ndocument:plan\n"

@@ -36,7 +36,7 @@ entity doc {
 """
 
 
-def test_what_is_read_can_be_written_again_and_changes_nothing(ringward: Run) -> None:
+def test_read_then_write_leaves_the_schema_unchanged(ringward: Run) -> None:
     text = ringward("schema", "read").output
     assert text.strip() == SCHEMA.strip()
     assert ringward("schema", "diff", "-", stdin=text).output == "nothing changes\n"

@@ -22,7 +22,7 @@ def tenants_seen(api: permify.ApiClient) -> list[str]:
 class Guard(unittest.TestCase):
     """A client with the key, another or none; one that trusts the node's certificate, and one that does not."""
 
-    def test_with_the_key_everything_is_open(self) -> None:
+    def test_valid_key_is_accepted(self) -> None:
         permify.TenancyApi(client()).tenants_create(permify.TenantCreateRequest(id="keyed", name=""))
         self.assertIn("keyed", tenants_seen(client()))
 
@@ -30,7 +30,7 @@ class Guard(unittest.TestCase):
         key = os.environ["TOKEN"]
         self.assertIsInstance(tenants_seen(permify.ApiClient(configuration(), "Authorization", f"bearer {key}")), list)
 
-    def test_a_node_that_is_not_trusted_is_not_told_anything(self) -> None:
+    def test_untrusted_server_certificate_fails_verification(self) -> None:
         key = os.environ["TOKEN"]
         stranger = permify.ApiClient(configuration(trusts=False), "Authorization", f"Bearer {key}")
         with self.assertRaisesRegex(urllib3.exceptions.MaxRetryError, "CERTIFICATE_VERIFY_FAILED"):
@@ -42,7 +42,7 @@ class Guard(unittest.TestCase):
         body = json.loads(caught.exception.body)
         self.assertEqual((body["code"], body["message"]), (16, "ERROR_CODE_INVALID_KEY"))
 
-    def test_without_a_key_nothing_is_answered(self) -> None:
+    def test_missing_key_is_rejected(self) -> None:
         with self.assertRaises(ApiException) as caught:
             tenants_seen(client(""))
         self.assertEqual(json.loads(caught.exception.body)["message"], "ERROR_CODE_MISSING_BEARER_TOKEN")

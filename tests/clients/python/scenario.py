@@ -1,4 +1,4 @@
-"""What users of the official Python client do, each thing in a tenant of its own.
+"""Usage scenarios for the official Python client, each in its own tenant.
 
 Run by test_official_clients.py, in the client's environment. REST_ADDRESS says where a node listens; unless empty,
 TOKEN is what opens it, and CA_FILE has the certificate of who vouches for it.
@@ -123,7 +123,7 @@ class Scenario(unittest.TestCase):
         self.assertEqual(self.check("doc:1#view@team:a#member"), ALLOWED)
         self.assertEqual(self.check("doc:1#view@user:ann", schema_version=self.version), ALLOWED)
 
-    def test_a_check_tells_what_it_looked_at(self) -> None:
+    def test_check_reports_its_check_count(self) -> None:
         body = permify.CheckBody(
             metadata=permify.PermissionCheckRequestMetadata(depth=20),
             entity=entity_of("doc:1"),
@@ -132,12 +132,12 @@ class Scenario(unittest.TestCase):
         )
         self.assertGreater(self.permission.permissions_check(self.tenant, body).metadata.check_count, 0)
 
-    def test_a_snap_token_shows_what_was_known_then(self) -> None:
+    def test_snap_token_pins_the_snapshot(self) -> None:
         later = self.write("doc:2#viewer@user:cem")
         self.assertEqual(self.check("doc:2#view@user:cem", snap_token=later), ALLOWED)
         self.assertEqual(self.check("doc:2#view@user:cem", snap_token=self.first_token), DENIED)
 
-    def test_tuples_attributes_and_data_may_come_with_the_question(self) -> None:
+    def test_check_accepts_contextual_tuples_attributes_and_data(self) -> None:
         given = permify.Context(
             tuples=[tuple_of("doc:9#owner@user:dan")],
             attributes=[attribute_of("doc:9", "level", "Integer", 5)],
@@ -222,7 +222,7 @@ class Scenario(unittest.TestCase):
         self.assertEqual(first.subject_ids, ["ann"])
         self.assertEqual(lookup(first.continuous_token).subject_ids, ["ben"])
 
-    def test_all_permissions_of_a_subject_are_told(self) -> None:
+    def test_all_permissions_of_a_subject_are_returned(self) -> None:
         def results(*, only_permission: bool) -> dict[str, permify.CheckResult]:
             body = permify.SubjectPermissionBody(
                 metadata=permify.PermissionSubjectPermissionRequestMetadata(depth=20, only_permission=only_permission),
@@ -339,14 +339,14 @@ class Scenario(unittest.TestCase):
         self.assertEqual((change.tuple, change.attribute), (tuple_of("doc:5#owner@user:eva"), None))
         self.assertEqual(self.check("doc:5#edit@user:eva", snap_token=first.result.changes.snap_token), ALLOWED)
 
-    def test_what_is_not_found_is_a_404_with_the_contracts_code(self) -> None:
+    def test_not_found_is_a_404_with_the_contracts_code(self) -> None:
         with self.assertRaises(NotFoundException) as caught:
             self.check("doc:1#fly@user:ann")
         body = json.loads(caught.exception.body)
         self.assertEqual((caught.exception.status, body["code"]), (404, 5))
         self.assertTrue(body["message"].startswith("ERROR_CODE_"), body)
 
-    def test_what_is_wrong_is_a_400_that_says_so(self) -> None:
+    def test_invalid_request_is_a_400_with_a_message(self) -> None:
         with self.assertRaises(BadRequestException) as caught:
             self.check("doc:1#view@user:ann", depth=1)
         body = json.loads(caught.exception.body)

@@ -125,7 +125,7 @@ async def two_with_everything(database: str, folder: Path, stack: ExitStack) -> 
 
 
 @pytest.mark.extended
-async def test_a_node_with_everything_exports_exactly_what_is_documented(database: str, tmp_path: Path) -> None:
+async def test_fully_configured_node_exports_exactly_the_documented_metrics(database: str, tmp_path: Path) -> None:
     with ExitStack() as stack:
         async with asyncio.timeout(PATIENCE_S), two_with_everything(database, tmp_path, stack) as node:
             found = await seen(node)
@@ -134,7 +134,7 @@ async def test_a_node_with_everything_exports_exactly_what_is_documented(databas
     ensure_closed(found)
 
 
-async def test_a_node_alone_exports_nothing_else() -> None:
+async def test_single_node_exports_only_documented_metrics() -> None:
     settings = NodeSettings(host="127.0.0.1", grpc_port=0, grace_s=0.1, operations=OperationsSettings(port=0))
     async with open_node(settings) as node:
         await asks(node)
@@ -171,7 +171,7 @@ def test_the_document_says_what_each_metric_is_for() -> None:
         assert (metric.kind == "counter") == metric.name.endswith("_total")
 
 
-async def test_openmetrics_is_given_to_who_accepts_it() -> None:
+async def test_openmetrics_is_served_when_accepted() -> None:
     settings = NodeSettings(host="127.0.0.1", grpc_port=0, grace_s=0.1, operations=OperationsSettings(port=0))
     async with open_node(settings) as node:
         await asks(node)

@@ -1,4 +1,4 @@
-"""The lag of the event loop, of a real one that is held up."""
+"""Measures the lag of a blocked event loop."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from ringward.telemetry.histogram import Histogram
 from tests.support.eventually import eventually
 
 
-async def test_a_loop_that_is_held_up_shows_for_how_long() -> None:
+async def test_blocked_event_loop_is_measured_as_lag() -> None:
     lags_s = Histogram(LAG_BOUNDS_S)
 
     async def has_looked() -> bool:

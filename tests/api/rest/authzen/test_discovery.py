@@ -30,7 +30,7 @@ async def test_a_foreign_host_is_never_reflected(pdp):
     assert document["access_evaluation_endpoint"] == "https://authz.example/acme/access/v1/evaluation"
 
 
-async def test_a_path_without_its_tenant_is_told_the_right_one(pdp):
+async def test_path_without_a_tenant_gets_a_hint(pdp):
     for start in ("/v1/", "/v1/tenants/", "/v1/tenants//"):
         for end in ("permissions/check", "permissions/lookup-entity", "data/write", "schemas/write"):
             answer = await pdp.rest.post(start + end)

@@ -18,7 +18,7 @@ async def test_the_certification_searches(pdp):
     assert await pdp.found("action", ask(ADMIN, None, ARCHIVED)) == ["write"]
 
 
-async def test_what_is_unknown_gives_no_results(pdp):
+async def test_unknown_names_give_no_results(pdp):
     for searched in ("subject", "resource", "action"):
         assert await pdp.ok(f"search/{searched}", ask("user:nobody", "read", "record:none")) == {"results": []}
         assert await pdp.found(searched, ask("robot:alice", "read", "record:record-1")) == []
@@ -46,7 +46,7 @@ async def test_pages_make_up_the_whole_list(pdp):
         assert len(pages) > 1
 
 
-async def test_a_token_fits_only_its_question_and_limit(pdp):
+async def test_page_token_is_bound_to_its_query_and_limit(pdp):
     request = ask("user:alice", "read", "record:record-1")
     token = (await pdp.ok("search/subject", {**request, "page": {"limit": 1}}))["page"]["next_token"]
     assert await pdp.found("subject", {**request, "page": {"token": token, "limit": 1}}) == ["bob"]
@@ -65,7 +65,7 @@ async def test_a_token_fits_only_its_question_and_limit(pdp):
         assert answer.status == 400, change
 
 
-async def test_a_wildcard_is_listed_only_if_nobody_is_excluded(pdp):
+async def test_wildcard_is_listed_only_without_exclusions(pdp):
     await pdp.client.write("doc:open#viewer@user:*", "doc:most#viewer@user:*", "doc:most#banned@user:bob")
     for doc, expected in [("doc:open", ["*", "alice", "bob"]), ("doc:most", ["alice"])]:
         answer = await pdp.ok("search/subject", ask("user", "view", doc))
