@@ -1,4 +1,4 @@
-"""What a node says of itself, written and read."""
+"""Tests the serialization and validation of members."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ GOOD = {"zone": "a", "weight": "3", "release": "1.0"}
 
 
 @given(st.builds(Member, st.just("node-1.example:5000"), st.text(), st.integers(1, 10**9 - 1), st.text()))
-def test_what_was_said_is_read_back(member: Member) -> None:
+def test_a_member_round_trips(member: Member) -> None:
     assert member_from_texts(member.address, {**member_to_texts(member), "more": 1}) == member
 
 
@@ -24,7 +24,7 @@ def test_an_address_is_a_host_and_a_port(address: str) -> None:
 @pytest.mark.parametrize(
     "address", ["", "nowhere", ":5000", "a:0", "a:65536", "a:b", "::1:5000", "a b:5000", "a:5000\n"]
 )
-def test_nothing_else_is_an_address(address: str) -> None:
+def test_invalid_addresses_are_rejected(address: str) -> None:
     with pytest.raises(ValueError, match="expected host:port as address"):
         member_from_texts(address, GOOD)
 
@@ -37,6 +37,6 @@ def test_a_weight_is_a_number_above_zero(weight: str) -> None:
 
 @pytest.mark.parametrize("name", GOOD)
 @pytest.mark.parametrize("value", [None, 3, ["a"]])
-def test_all_that_is_said_are_texts(name: str, value: object) -> None:
+def test_non_string_fields_are_rejected(name: str, value: object) -> None:
     with pytest.raises(ValueError, match=f"expected a text as {name}"):
         member_from_texts("a:5000", {**GOOD, name: value})

@@ -1,4 +1,4 @@
-"""A Redis server as its URL names it: what is read, what is refused, what is never shown."""
+"""Tests Redis URL parsing, secret redaction and connections."""
 
 from __future__ import annotations
 
@@ -51,20 +51,20 @@ def test_a_host_is_enough() -> None:
         "memcached://host",
     ],
 )
-def test_other_forms_are_refused_without_telling_the_password(url: str) -> None:
+def test_malformed_urls_are_rejected_without_leaking_the_password(url: str) -> None:
     with_password = url.replace("://", f"://me:{PASSWORD}@")
     with pytest.raises(Misconfigured) as refused:
         RedisServer.of(with_password)
     assert PASSWORD not in str(refused.value)
 
 
-def test_neither_text_nor_repr_tells_a_secret() -> None:
+def test_str_and_repr_omit_secrets() -> None:
     server = RedisServer.of(f"redis://me:{PASSWORD}@host/0?cluster=x")
     assert PASSWORD not in f"{server} {server!r}"
     assert "host" in str(server)
 
 
-async def test_a_wrong_password_is_told_without_it() -> None:
+async def test_wrong_password_error_omits_the_password() -> None:
     with redis_server("--requirepass", "another") as own:
         for user in (f":{PASSWORD}", f"nobody:{PASSWORD}"):
             with pytest.raises(Unavailable, match=f"127.0.0.1:{own.port}.*password") as refused:
@@ -73,7 +73,7 @@ async def test_a_wrong_password_is_told_without_it() -> None:
         assert await ping(RedisServer.of(own.url(user=":another")))
 
 
-async def test_a_server_that_repeats_what_it_was_sent_tells_no_password() -> None:
+async def test_a_password_echoed_by_the_server_is_not_leaked() -> None:
     async def repeat(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         said = await reader.read(1000)
         writer.write(b"-ERR unknown command " + said.replace(b"\r\n", b" ") + b"\r\n")
@@ -104,7 +104,7 @@ async def test_an_encrypted_server_is_asked_for_a_certificate_of_the_ca(tmp_path
             await ping(RedisServer.of(f"rediss://127.0.0.1:{port}"))
 
 
-async def test_a_server_that_says_nothing_is_given_up_in_time() -> None:
+async def test_an_unresponsive_server_times_out() -> None:
     with redis_server() as own:
         server = RedisServer.of(own.url())
         async with server.connected(5.0) as redis:

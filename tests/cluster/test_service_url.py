@@ -27,7 +27,7 @@ def test_a_password_may_have_an_at_sign() -> None:
     assert (url.user, url.password, url.authority, url.path) == ("ann", "p@ss/w@rd", "host:6379", "0")
 
 
-def test_a_url_tells_neither_user_nor_password_nor_options() -> None:
+def test_a_displayed_url_omits_user_password_and_options() -> None:
     url = ServiceUrl.parse("redis://ann:pass@host:6379/0?token=secret")
 
     assert str(url) == "redis://host:6379/0?…"
@@ -49,7 +49,7 @@ def test_a_url_tells_neither_user_nor_password_nor_options() -> None:
         ("", ""),
     ],
 )
-def test_what_may_be_shown(text: str, shown: str) -> None:
+def test_shown_form_redacts_urls(text: str, shown: str) -> None:
     assert shown_form(text) == shown
 
 
@@ -71,13 +71,13 @@ def test_no_password_and_no_key_is_ever_shown_however_badly_it_is_written(passwo
 @pytest.mark.parametrize(
     "text", ["", "host", "host:5000", "://host", "1x://host", "serf:host", "redis://:se#cret@host", "serf://host#part"]
 )
-def test_another_form_is_misconfigured(text: str) -> None:
+def test_a_malformed_url_is_rejected(text: str) -> None:
     with pytest.raises(Misconfigured, match="expected scheme://address"):
         ServiceUrl.parse(text)
 
 
 @pytest.mark.parametrize("options", ["auth", "=x", "auth=x&y", "A=x"])
-def test_an_option_of_another_form_is_misconfigured_and_not_quoted(options: str) -> None:
+def test_a_malformed_option_is_rejected_and_not_quoted(options: str) -> None:
     with pytest.raises(Misconfigured, match=r"^serf://host\?…: an option is not of the form name=value") as told:
         ServiceUrl.parse(f"serf://host?{options}")
     assert f"{options}" not in str(told.value)
@@ -118,12 +118,12 @@ def test_an_address_is_host_and_port(text: str, address: tuple[str, int]) -> Non
 @pytest.mark.parametrize(
     "text", ["", "host", "host:", "host:0", "host:65536", "host:²", "::1:80", "[::1]", "a b:1", "a:1,b:2", "[x]:1"]
 )
-def test_no_address_is_misconfigured_and_quoted(text: str) -> None:
+def test_an_invalid_address_is_rejected_and_quoted(text: str) -> None:
     with pytest.raises(Misconfigured, match=r"expected (host:port|a port from 1 to 65535), got ") as told:
         ServiceUrl.parse("serf://x").address(text)
     assert repr(text) in str(told.value)
 
 
 @given(st.sampled_from(["host", "10.0.0.1", "fd00::1"]), st.integers(1, 65535))
-def test_an_address_that_was_joined_is_read_again(host: str, port: int) -> None:
+def test_a_joined_address_round_trips(host: str, port: int) -> None:
     assert ServiceUrl.parse("serf://x").address(joined_address(host, port)) == (host, port)

@@ -35,7 +35,7 @@ async def test_writing_replaces_a_bundle_of_the_same_name(store: Storage) -> Non
     assert await store.bundles.read("t1", "share") == _BUNDLE
 
 
-async def test_deleting_tells_if_there_was_one(store: Storage) -> None:
+async def test_delete_returns_whether_the_bundle_existed(store: Storage) -> None:
     await store.bundles.write("t1", [_BUNDLE])
     assert await store.bundles.delete("t1", "share")
     assert not await store.bundles.delete("t1", "share")

@@ -1,4 +1,4 @@
-"""Many callers at once, callers who leave, and the end of a store."""
+"""Tests concurrent callers, cancellation and closing a store."""
 
 from __future__ import annotations
 
@@ -69,7 +69,7 @@ async def test_a_store_that_works_answers_a_ping(store: Storage) -> None:
     await store.ping()
 
 
-async def test_closing_waits_for_what_is_being_written(factory: StoreFactory) -> None:
+async def test_close_waits_for_pending_writes(factory: StoreFactory) -> None:
     store = await factory.open()
     async with asyncio.TaskGroup() as group:
         writes = [group.create_task(store.write("t1", [Changeset(tuples(f"doc:{i}#v@user:1"))])) for i in range(5)]
@@ -82,7 +82,7 @@ async def test_closing_waits_for_what_is_being_written(factory: StoreFactory) ->
         await store.close()
 
 
-async def test_closing_twice_is_closing_once(factory: StoreFactory) -> None:
+async def test_close_is_idempotent(factory: StoreFactory) -> None:
     store = await factory.open()
     async with asyncio.TaskGroup() as group:
         group.create_task(store.close())
@@ -90,7 +90,7 @@ async def test_closing_twice_is_closing_once(factory: StoreFactory) -> None:
     await store.close()
 
 
-async def test_a_closed_store_says_so(factory: StoreFactory) -> None:
+async def test_a_closed_store_raises_unavailable(factory: StoreFactory) -> None:
     store = await factory.open()
     snapshot = await store.write("t1", [])
     await store.close()

@@ -83,7 +83,7 @@ async def test_the_id_is_redacted_in_entries_about_others(store, monkeypatch):
     assert values == ["ann", "(erased)", "(erased)"]
 
 
-async def test_what_would_change_the_answers_for_others_is_reported(store):
+async def test_remaining_occurrences_of_the_id_are_reported(store):
     await store.write("t", [Changeset(tuples("profile:zoe#viewer@user:ann"), attributes("doc:1$owner|string:zoe"))])
     version = await store.schemas.write("t", "rule r(owner string) { owner == 'zoe' }")
     await store.bundles.write("t", [Bundle("b", (), [BundleOperation(["doc:1#viewer@user:zoe"])])])

@@ -172,7 +172,7 @@ async def test_an_entry_names_its_bundle_apart_from_the_reason(store, reason, bu
     assert [entry.author for entry in await entries(store)] == [author]
 
 
-async def test_a_deleted_tenant_leaves_only_the_record_of_its_life(store):
+async def test_a_deleted_tenant_keeps_only_creation_and_deletion_entries(store):
     await store.tenants.create("t", "name", author=ANN)
     await store.schemas.write("t", "text")
     await store.bundles.write("t", [Bundle("b", (), ())])

@@ -86,7 +86,7 @@ async def whole(
         (KnownSubjects("doc", ""), ""),
     ],
 )
-async def test_each_sort_of_listing_gives_what_it_says(store: Storage, listing: Listing, ids: str) -> None:
+async def test_each_listing_kind_returns_the_expected_ids(store: Storage, listing: Listing, ids: str) -> None:
     snapshot = await store.write("t1", [Changeset(tuples(*_TUPLES), attributes(*_ATTRIBUTES))])
     assert await whole(store, snapshot, listing) == list(ids)
     assert await whole(store, snapshot, listing, about=1) == list(ids)

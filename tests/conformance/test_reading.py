@@ -37,7 +37,7 @@ async def test_answers_are_aligned_with_the_reads_which_may_repeat(store: Storag
     assert [facts.memberships for facts in found] == [{"owner"}, {"viewer"}, set(), {"owner"}, set()]
 
 
-async def test_facts_of_every_sort_are_told_apart(store: Storage) -> None:
+async def test_facts_are_grouped_by_kind(store: Storage) -> None:
     written = tuples("doc:1#viewer@user:1", "doc:1#viewer@group:1#member", "doc:1#owner@user:2", "doc:1#parent@doc:2")
     snapshot = await store.write("t1", [Changeset(written, attributes("doc:1$size|integer:7", "doc:1$owner|string:x"))])
     names = ("owner", "parent", "size", "unknown", "viewer")
@@ -62,7 +62,7 @@ async def test_facts_of_every_sort_are_told_apart(store: Storage) -> None:
         (Wanted(attributes=("size",)), Facts(set(), {}, {}, {"size": AttributeValue(AttributeKind.INTEGER, 7)})),
     ],
 )
-async def test_nothing_is_told_but_what_was_wanted(store: Storage, wanted: Wanted, expected: Facts) -> None:
+async def test_only_requested_facts_are_returned(store: Storage, wanted: Wanted, expected: Facts) -> None:
     written = tuples("doc:1#viewer@user:1", "doc:1#viewer@group:1#member", "doc:1#owner@user:1")
     snapshot = await store.write("t1", [Changeset(written, attributes("doc:1$size|integer:7"))])
     assert await facts_of(store, snapshot, wanted) == expected
@@ -76,7 +76,7 @@ async def test_a_membership_is_held_by_exactly_the_subject(store: Storage) -> No
     assert (await facts_of(store, snapshot, wanted, SubjectRef("group", "1", "owner"))).memberships == set()
 
 
-async def test_no_reads_have_no_answers(store: Storage) -> None:
+async def test_an_empty_batch_returns_no_results(store: Storage) -> None:
     assert list(await store.read("t1", await head_of(store), [])) == []
 
 

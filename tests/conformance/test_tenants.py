@@ -40,7 +40,7 @@ async def test_a_registered_tenant_is_given_back(store: Storage) -> None:
 
 
 @pytest.mark.parametrize("tenant_id", ["t1", "acme"])
-async def test_an_id_is_given_once(store: Storage, tenant_id: str) -> None:
+async def test_a_duplicate_tenant_id_conflicts(store: Storage, tenant_id: str) -> None:
     await store.tenants.create("acme", "Acme")
     with pytest.raises(Conflict) as caught:
         await store.tenants.create(tenant_id, "again")

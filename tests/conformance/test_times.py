@@ -91,7 +91,7 @@ async def test_a_fact_counts_from_its_last_writing(store: Storage) -> None:
     ]
 
 
-async def test_what_is_not_stored_has_no_time(store: Storage) -> None:
+async def test_a_missing_fact_has_no_time(store: Storage) -> None:
     fact = tuples("doc:1#viewer@user:1")
     empty = await head_of(store)
     snapshot = await store.write("t1", [Changeset(fact)])
@@ -102,7 +102,7 @@ async def test_what_is_not_stored_has_no_time(store: Storage) -> None:
     assert await store.times.stored_since("t1", snapshot, []) == []
 
 
-async def test_a_fact_of_long_ago_was_written_at_latest_at_the_next_time_on_record(store: Storage) -> None:
+async def test_a_fact_older_than_the_horizon_has_an_upper_bound_time(store: Storage) -> None:
     fact, size = tuples("doc:1#viewer@user:1"), attributes("doc:1$size|integer:1")
     await store.write("t1", [Changeset(fact, size)])
     written = now()
@@ -117,7 +117,7 @@ async def test_a_fact_of_long_ago_was_written_at_latest_at_the_next_time_on_reco
         await store.collect_garbage(0)
 
 
-async def test_a_collected_snapshot_tells_no_times(store: Storage) -> None:
+async def test_times_are_unavailable_at_a_collected_snapshot(store: Storage) -> None:
     fact = tuples("doc:1#viewer@user:1")
     old = await store.write("t1", [Changeset(fact)])
     await store.delete("t1", TupleFilter(), None)

@@ -1,4 +1,4 @@
-"""Questions of many callers asked together: who asks for whom, and what becomes of those whose leader fails."""
+"""The batcher combines concurrent requests into statements and handles failed or cancelled leaders."""
 
 from __future__ import annotations
 
@@ -51,7 +51,7 @@ async def started_one_by_one(joint: StatementBatcher[int, int], *askers: Sequenc
     return callers
 
 
-async def test_who_comes_alone_asks_alone() -> None:
+async def test_a_single_caller_gets_its_own_statement() -> None:
     database = Database()
     joint = StatementBatcher(database.ask, at_once=1, most=10)
     assert await joint.ask([1, 2]) == [10, 20]
@@ -60,7 +60,7 @@ async def test_who_comes_alone_asks_alone() -> None:
     assert joint.is_idle
 
 
-async def test_all_who_come_in_one_turn_of_the_loop_ask_together() -> None:
+async def test_callers_in_one_loop_iteration_share_a_statement() -> None:
     database = Database()
     joint = StatementBatcher(database.ask, at_once=2, most=10)
     callers = [start(joint, n) for n in range(6)]
@@ -69,7 +69,7 @@ async def test_all_who_come_in_one_turn_of_the_loop_ask_together() -> None:
     assert joint.is_idle
 
 
-async def test_who_goes_on_from_an_answer_asks_together_with_those_who_waited() -> None:
+async def test_follow_up_requests_are_batched_with_waiting_ones() -> None:
     database = Database()
     database.open.clear()
     joint = StatementBatcher(database.ask, at_once=1, most=10)
@@ -87,7 +87,7 @@ async def test_who_goes_on_from_an_answer_asks_together_with_those_who_waited() 
     assert [sorted(questions) for questions in database.asked] == [[0, 1, 2], [7, 100, 101, 102]]
 
 
-async def test_who_comes_while_statements_run_is_asked_for_together_with_the_others() -> None:
+async def test_requests_arriving_during_a_statement_are_batched() -> None:
     database = Database()
     database.open.clear()
     joint = StatementBatcher(database.ask, at_once=2, most=10)
@@ -110,7 +110,7 @@ async def test_a_statement_takes_no_more_than_the_bound() -> None:
     assert [len(questions) for questions in database.asked] == [2, 4, 4, 2]
 
 
-async def test_those_for_whom_there_is_no_room_are_asked_for_at_once_if_another_statement_may_run() -> None:
+async def test_overflow_runs_at_once_if_concurrency_allows() -> None:
     database = Database()
     database.open.clear()
     joint = StatementBatcher(database.ask, at_once=2, most=2)
@@ -123,7 +123,7 @@ async def test_those_for_whom_there_is_no_room_are_asked_for_at_once_if_another_
     assert joint.is_idle
 
 
-async def test_the_bound_may_be_of_something_other_than_questions() -> None:
+async def test_the_bound_can_use_a_custom_size_function() -> None:
     database = Database()
     joint: StatementBatcher[int, int] = StatementBatcher(database.ask, at_once=1, most=10, size_of=sum)
     callers = [start(joint, n) for n in (6, 5, 4, 30)]
@@ -131,7 +131,7 @@ async def test_the_bound_may_be_of_something_other_than_questions() -> None:
     assert database.asked == [[6], [5, 4], [30]]
 
 
-async def test_all_who_asked_together_are_told_that_it_failed_and_the_next_may_ask() -> None:
+async def test_a_failure_reaches_the_whole_batch_and_later_calls_work() -> None:
     database = Database()
     database.open.clear()
     joint = StatementBatcher(database.ask, at_once=1, most=10)
@@ -146,7 +146,7 @@ async def test_all_who_asked_together_are_told_that_it_failed_and_the_next_may_a
     assert joint.is_idle
 
 
-async def test_all_who_asked_together_are_told_that_it_is_too_much() -> None:
+async def test_an_oversized_result_returns_none_to_the_whole_batch() -> None:
     database = Database(most=2)
     database.open.clear()
     joint = StatementBatcher(database.ask, at_once=1, most=10)
@@ -158,9 +158,7 @@ async def test_all_who_asked_together_are_told_that_it_is_too_much() -> None:
 @pytest.mark.parametrize("gone", [{0}, {1}, {3}, {0, 1}, {1, 2}, {0, 1, 2, 3}])
 @pytest.mark.parametrize("steps", [0, 1, 2, 3, 4, 5, 6])
 @pytest.mark.parametrize("first", [True, False])
-async def test_whoever_is_cancelled_and_when_the_others_have_their_answers(
-    gone: set[int], steps: int, first: bool
-) -> None:
+async def test_cancelling_any_caller_does_not_affect_the_others(gone: set[int], steps: int, first: bool) -> None:
     database = Database()
     joint = StatementBatcher(database.ask, at_once=1, most=10)
     if first:  # nothing has been asked yet, and all ask together
@@ -179,7 +177,7 @@ async def test_whoever_is_cancelled_and_when_the_others_have_their_answers(
     assert joint.is_idle
 
 
-async def test_a_leader_cancelled_while_it_asks_for_others_leaves_them_to_the_next() -> None:
+async def test_a_cancelled_leader_hands_its_batch_to_the_next_caller() -> None:
     database = Database()
     database.open.clear()
     joint = StatementBatcher(database.ask, at_once=1, most=10)
@@ -194,7 +192,7 @@ async def test_a_leader_cancelled_while_it_asks_for_others_leaves_them_to_the_ne
     assert await callers[2] == [20]
 
 
-async def test_each_key_is_asked_for_apart_and_forgotten_when_nobody_asks() -> None:
+async def test_keys_are_batched_separately_and_dropped_when_idle() -> None:
     asked: list[tuple[str, list[int]]] = []
 
     async def ask(key: str, questions: Sequence[int]) -> list[str]:

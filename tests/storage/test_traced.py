@@ -1,4 +1,4 @@
-"""Reads as spans of the call they are for; and no more than a look for a call that is not traced."""
+"""Reads create spans in traced calls and go straight to the store otherwise."""
 
 from __future__ import annotations
 
@@ -36,7 +36,7 @@ async def everything_of(reads: TracedReads | SqliteStorage, snapshot: Snapshot) 
     ]
 
 
-async def test_what_is_read_is_the_same_and_the_trace_tells_of_it(store: SqliteStorage) -> None:
+async def test_traced_reads_return_the_same_results_and_record_spans(store: SqliteStorage) -> None:
     snapshot = await store.write("t1", [Changeset((ROW,))])
     traces = KeptTraces()
     with traces.call():
@@ -46,7 +46,7 @@ async def test_what_is_read_is_the_same_and_the_trace_tells_of_it(store: SqliteS
     assert [(span.attributes or {}).get("ringward.items") for span in traces.ended] == [2, 1, 3, None]
 
 
-async def test_without_a_trace_the_stores_own_answer_is_awaited(store: SqliteStorage) -> None:
+async def test_untraced_reads_are_not_wrapped(store: SqliteStorage) -> None:
     snapshot = await store.write("t1", [Changeset((ROW,))])
     reads = TracedReads(store)
     assert await everything_of(reads, snapshot) == await everything_of(store, snapshot)
@@ -55,7 +55,7 @@ async def test_without_a_trace_the_stores_own_answer_is_awaited(store: SqliteSto
     await reading
 
 
-async def test_what_fails_fails_in_the_trace_too(store: SqliteStorage) -> None:
+async def test_a_failed_read_sets_the_span_status(store: SqliteStorage) -> None:
     class Expired(SqliteStorage):
         async def read(self, *_: object) -> None:  # type: ignore[override]  # for whatever is asked
             raise SnapshotExpired("too old")

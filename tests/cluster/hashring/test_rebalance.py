@@ -1,4 +1,4 @@
-"""What moves when members come, go and change their weight: as little as can be, and it is all told."""
+"""Membership and weight changes move as few keys as possible, and every move is reported."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ from tests.cluster.hashring.rings import ALL, equal_or_not, fleet, keys, names, 
 PROBES = [number.to_bytes(2, "big") for number in range(60)]
 
 
-def test_moves_are_told_in_order_with_giver_and_taker() -> None:
+def test_moves_are_listed_in_order_with_old_and_new_owner() -> None:
     a, b, c = Member("a:1"), Member("b:1"), Member("c:1")
     before = ring_on({a: [100], b: [200]})
     after = ring_on({a: [100], b: [200], c: [50, 150]})
@@ -45,7 +45,7 @@ def test_a_key_is_in_a_move_exactly_if_its_owner_changes(
         assert covering == ([owners] if owners[0] != owners[1] else [])
 
 
-def test_flows_are_what_each_two_exchange() -> None:
+def test_flows_add_up_to_the_shares_of_new_members() -> None:
     before, after = Ring.of(fleet(3)), Ring.of(fleet(5))
     exchanged = flows(before, after)
     newcomers = {member.address for member in fleet(5)[3:]}

@@ -1,4 +1,4 @@
-"""Who owns what: by the definition, the same everywhere, in proportion to weights."""
+"""Key ownership matches its definition, is deterministic, and is proportional to weights."""
 
 from __future__ import annotations
 
@@ -55,13 +55,13 @@ near_both_ends = st.one_of(st.integers(0, 40), st.integers(SPACE - 40, SPACE - 1
         max_size=5,
     ).filter(lambda points: len({member.address for member in points}) == len(points))
 )
-def test_where_points_meet_or_lie_close_the_definition_still_decides(points: dict[Member, list[int]]) -> None:
+def test_owners_match_the_definition_for_colliding_points(points: dict[Member, list[int]]) -> None:
     ring = ring_on(points)
     for position in (*range(60), *range(SPACE - 60, SPACE), SPACE // 2):
         assert owner_at(ring, position) == owner_by_definition(ring, position)
 
 
-def test_where_two_members_stand_at_one_point_the_first_address_owns_whoever_came_first() -> None:
+def test_the_lowest_address_wins_a_point_collision() -> None:
     one, other = Member("a:1"), Member("b:1")
     for points in ({one: [5], other: [5, 9]}, {other: [5, 9], one: [5]}):
         assert [owner_at(ring_on(points), position) for position in (4, 5, 6)] == ["a:1", "a:1", "b:1"]
@@ -145,7 +145,7 @@ def test_shares_are_those_of_the_arcs_which_cover_the_space_once(some: list[Memb
     assert sum(ring.shares().values()) == pytest.approx(1)
 
 
-def test_shares_are_what_keys_meet() -> None:
+def test_shares_match_the_distribution_of_sampled_keys() -> None:
     ring = Ring.of(fleet(5, weights=(1, 3)))
     owners = [ring.owner(key) for key in SAMPLE]
     for address, share in ring.shares().items():
@@ -162,7 +162,7 @@ def test_a_newcomer_takes_its_part_and_moves_nothing_between_others(weights: tup
         assert sum(exchanged.values()) <= 1.2 / sum(member.weight for member in after.members)
 
 
-def test_known_points_are_taken_over_and_only_unknown_ones_made(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_known_points_are_reused(monkeypatch: pytest.MonkeyPatch) -> None:
     known = Ring.of(fleet(3))
     made: list[str] = []
 
@@ -175,7 +175,7 @@ def test_known_points_are_taken_over_and_only_unknown_ones_made(monkeypatch: pyt
     assert made == ["new:1"]
 
 
-def test_what_is_sorted_at_once_is_bounded_whatever_the_size() -> None:
+def test_sort_batches_are_bounded() -> None:
     points = {member.address: Ring.of([member])._points[member.address] for member in fleet(30)}
     parts = _parts(points)
     whole = [point for some in points.values() for point in some]
@@ -193,17 +193,17 @@ def test_rings_differ_when_their_members_do(some: list[Member]) -> None:
     assert list(ring.members) == sorted(some)
 
 
-def test_a_ring_of_nobody_is_a_mistake() -> None:
+def test_an_empty_ring_is_rejected() -> None:
     with pytest.raises(ValueError, match="a ring has members"):
         Ring.of([])
 
 
-def test_one_address_stands_on_the_ring_once() -> None:
+def test_addresses_on_the_ring_are_unique() -> None:
     with pytest.raises(ValueError, match="two members at a:1"):
         Ring.of([Member("a:1"), Member("b:1"), Member("a:1", zone="z")])
 
 
 @pytest.mark.parametrize("weight", [0, -1, 101])
-def test_a_weight_outside_its_bounds_is_a_mistake(weight: int) -> None:
+def test_an_out_of_range_weight_is_rejected(weight: int) -> None:
     with pytest.raises(ValueError, match=f"the weight of a:1 is {weight}, not 1 to 100"):
         Ring.of([Member("a:1", weight=weight)])

@@ -40,7 +40,7 @@ def test_older_snapshots_have_short_and_distinct_scopes():
     assert max(map(len, scopes)) < 50
 
 
-def test_nothing_brought_along_has_no_digest() -> None:
+def test_an_empty_context_has_no_digest() -> None:
     assert NO_CONTEXT.digest == Context().digest == ""
 
 
@@ -53,7 +53,7 @@ def test_nothing_brought_along_has_no_digest() -> None:
         (Context(data={"a": 1.0, "b": [True]}), Context(data={"b": [True], "a": 1.0})),
     ],
 )
-def test_what_is_equal_to_a_walk_has_one_digest(one: Context, other: Context) -> None:
+def test_equivalent_contexts_have_equal_digests(one: Context, other: Context) -> None:
     assert one.digest == other.digest != ""
 
 
@@ -72,5 +72,5 @@ def test_what_is_equal_to_a_walk_has_one_digest(one: Context, other: Context) ->
         (Context(data={"a": None}), Context(data={})),
     ],
 )
-def test_what_differs_has_digests_that_differ(one: Context, other: Context) -> None:
+def test_different_contexts_have_different_digests(one: Context, other: Context) -> None:
     assert one.digest != other.digest

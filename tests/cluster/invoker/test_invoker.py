@@ -1,4 +1,4 @@
-"""What a request is answered at: the snapshot and the schema version, and what it costs to find them."""
+"""The invoker resolves the snapshot and schema version of a request with few reads."""
 
 from __future__ import annotations
 
@@ -148,7 +148,7 @@ async def test_a_version_of_another_tenant_is_not_found(storage: CountingStorage
         await may_view(invoker, "ann", schema_version=theirs)
 
 
-async def test_a_tenant_without_schema_is_told_so(storage: CountingStorage, invoker: Invoker) -> None:
+async def test_a_tenant_without_schema_raises_not_found(storage: CountingStorage, invoker: Invoker) -> None:
     token = encode_snap_token(await write(storage, ANN_VIEWS))
     for snap_token in ("", token):
         with pytest.raises(NotFound, match="'t1' has no schema") as refusal:

@@ -1,4 +1,4 @@
-"""What calls leave behind that may be done again without the writer."""
+"""Calls that can be retried without the writer leave no reference cycles."""
 
 from __future__ import annotations
 

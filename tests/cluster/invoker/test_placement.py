@@ -1,4 +1,4 @@
-"""A subject decides who owns a question; if it is asked about too often, the entity does, too."""
+"""Checks are placed by subject, and also by entity if the subject is hot."""
 
 from __future__ import annotations
 
@@ -102,7 +102,7 @@ def test_a_newcomer_takes_questions_about_a_busy_subject_and_moves_none_between_
     assert len(moved) < 1.3 * len(DOCUMENTS) / 10
 
 
-def test_a_light_node_bears_less_of_a_subject_before_it_is_spread() -> None:
+def test_a_subject_on_a_low_weight_node_is_spread_sooner() -> None:
     node = Node([Member("heavy:5000", weight=9), Member("light:5000")])
     users = [f"u{number}" for number in range(100)]
     heavy, light = (

@@ -1,4 +1,4 @@
-"""Checks are answered by the node that owns them, or by this one: if it is the owner, has the answer, or must."""
+"""Checks are forwarded to their owner, or answered locally if owned, cached or the owner fails."""
 
 from __future__ import annotations
 
@@ -122,7 +122,7 @@ async def test_an_error_about_the_request_reaches_the_caller(node: TwoStacks, ve
 
 
 @pytest.mark.usefixtures("version")
-async def test_a_hot_answer_is_kept_near_and_stays_exact(storage: SqliteStorage, node: TwoStacks) -> None:
+async def test_a_hot_answer_is_cached_locally_and_stays_exact(storage: SqliteStorage, node: TwoStacks) -> None:
     user = node.user_of(PEER)
     await share(storage, user)
     assert [await may_view(node, user) for _ in range(20)] == [[True]] * 20
@@ -135,7 +135,9 @@ async def test_a_hot_answer_is_kept_near_and_stays_exact(storage: SqliteStorage,
 
 
 @pytest.mark.usefixtures("version")
-async def test_an_answer_near_is_not_used_under_a_newer_schema(storage: SqliteStorage, node: TwoStacks) -> None:
+async def test_a_locally_cached_answer_is_not_used_under_a_newer_schema(
+    storage: SqliteStorage, node: TwoStacks
+) -> None:
     user = node.user_of(PEER)
     await share(storage, user)
     assert [await may_view(node, user) for _ in range(6)] == [[True]] * 6  # kept near by now
@@ -247,9 +249,7 @@ async def test_a_node_without_a_head_refuses_an_answer_older_than_its_write(
 
 
 @pytest.mark.usefixtures("version")
-async def test_the_client_is_told_of_a_token_that_only_the_owner_finds_expired(
-    storage: SqliteStorage, node: TwoStacks
-) -> None:
+async def test_token_expiry_found_by_the_owner_reaches_the_client(storage: SqliteStorage, node: TwoStacks) -> None:
     user = node.user_of(PEER)
     await share(storage, user)
     token = encode_snap_token(await node.invoker.snapshot("t1", ""), storage.mark)
@@ -296,7 +296,7 @@ async def test_the_owner_has_half_of_the_time_that_is_left(node: TwoStacks, vers
     assert short_s <= 0.25
 
 
-async def test_with_costly_only_what_memory_decides_in_few_steps_stays_here(storage: SqliteStorage) -> None:
+async def test_costly_mode_answers_cheap_in_memory_checks_locally(storage: SqliteStorage) -> None:
     await storage.schemas.write("t1", SCHEMA.replace("@user", "@user @doc#viewer"))
     groups = [
         RelationTuple("doc", "wide", "viewer", "doc", str(n), "viewer") for n in range(2 * routed_checker.CHEAP_STEPS)

@@ -1,4 +1,4 @@
-"""Equal questions at the same time are looked into once, and nobody's leaving is anybody else's loss."""
+"""Concurrent equal calls share one execution, and cancelling one does not affect the others."""
 
 from __future__ import annotations
 
@@ -34,7 +34,7 @@ async def under_way(count: int, flights: SingleFlight[str, str], looking: Lookin
     return tasks
 
 
-async def test_all_who_ask_meanwhile_share_one_look() -> None:
+async def test_concurrent_callers_share_one_execution() -> None:
     flights: SingleFlight[str, str] = SingleFlight()
     looking = Looking()
     tasks = await under_way(5, flights, looking)
@@ -44,7 +44,7 @@ async def test_all_who_ask_meanwhile_share_one_look() -> None:
     assert (looking.times, len(flights)) == (1, 0)
 
 
-async def test_other_keys_are_other_flights() -> None:
+async def test_different_keys_run_separately() -> None:
     flights: SingleFlight[str, str] = SingleFlight()
     looking = Looking()
     looking.found("yes")
@@ -53,7 +53,7 @@ async def test_other_keys_are_other_flights() -> None:
     assert looking.times == 2
 
 
-async def test_a_failure_is_everybodys_and_forgotten_at_once() -> None:
+async def test_a_failure_reaches_all_callers_and_is_not_cached() -> None:
     flights: SingleFlight[str, str] = SingleFlight()
     looking = Looking()
     tasks = await under_way(3, flights, looking)
@@ -65,7 +65,7 @@ async def test_a_failure_is_everybodys_and_forgotten_at_once() -> None:
     assert await flights.join("key", again.look) == "yes"
 
 
-async def test_a_bug_is_met_by_everybody_for_himself() -> None:
+async def test_each_caller_reruns_after_an_unexpected_exception() -> None:
     flights: SingleFlight[str, str] = SingleFlight()
     looking = Looking()
     tasks = await under_way(3, flights, looking)
@@ -76,7 +76,7 @@ async def test_a_bug_is_met_by_everybody_for_himself() -> None:
 
 
 @pytest.mark.parametrize("leaving", [0, 1, 2])
-async def test_whoever_leaves_the_others_get_their_answer(leaving: int) -> None:
+async def test_cancelling_one_caller_does_not_affect_the_others(leaving: int) -> None:
     flights: SingleFlight[str, str] = SingleFlight()
     looking = Looking()
     tasks = await under_way(3, flights, looking)
@@ -91,7 +91,7 @@ async def test_whoever_leaves_the_others_get_their_answer(leaving: int) -> None:
     assert len(flights) == 0
 
 
-async def test_when_all_leave_nothing_is_left() -> None:
+async def test_cancelling_all_callers_leaves_no_flight() -> None:
     flights: SingleFlight[str, str] = SingleFlight()
     looking = Looking()
     tasks = await under_way(3, flights, looking)
@@ -101,7 +101,7 @@ async def test_when_all_leave_nothing_is_left() -> None:
     assert len(flights) == 0
 
 
-async def test_who_looks_and_who_waits_is_counted() -> None:
+async def test_leaders_and_waiters_are_counted() -> None:
     flights: SingleFlight[str, str] = SingleFlight()
     looking = Looking()
     tasks = await under_way(5, flights, looking)

@@ -186,7 +186,7 @@ def test_while_the_writer_is_lost_the_known_head_is_used_within_the_bound(way: s
     story(play)
 
 
-def test_all_who_wait_stop_as_soon_as_one_finds_the_writer_lost() -> None:
+def test_stale_tolerant_waiters_are_released_when_the_writer_is_lost() -> None:
     async def play(store: Store) -> None:
         resolver = resolver_of(store)
         await asked(resolver, 0.0)
@@ -205,7 +205,7 @@ def test_all_who_wait_stop_as_soon_as_one_finds_the_writer_lost() -> None:
 
 
 @pytest.mark.parametrize(("bound", "ends_after_s"), [(StalenessBound(0.0, 60.0), PATIENCE_S), (EXACT, 30.0)])
-def test_work_that_waits_for_the_writer_as_it_is_lost_is_done_again(bound: StalenessBound, ends_after_s: float) -> None:
+def test_work_waiting_for_a_lost_writer_is_retried(bound: StalenessBound, ends_after_s: float) -> None:
     """Only where an older head is accepted: an exact call goes on waiting."""
 
     async def play(store: Store) -> None:
@@ -230,7 +230,7 @@ def test_work_that_waits_for_the_writer_as_it_is_lost_is_done_again(bound: Stale
     story(play)
 
 
-def test_what_fails_for_another_reason_is_done_twice_at_most() -> None:
+def test_other_failures_are_retried_once() -> None:
     async def play(store: Store) -> None:
         resolver = resolver_of(store)
         attempts = []
@@ -246,7 +246,7 @@ def test_what_fails_for_another_reason_is_done_twice_at_most() -> None:
     story(play)
 
 
-def test_beyond_the_bound_and_for_who_accepts_none_calls_fail() -> None:
+def test_in_an_outage_exact_calls_and_calls_beyond_the_bound_fail() -> None:
     async def play(store: Store) -> None:
         resolver = resolver_of(store)
         await asked(resolver, 0.0)
@@ -364,7 +364,7 @@ def test_an_answer_shows_all_that_was_acknowledged_before_its_bound(
     steps=steps_of("write", "exact", "check", "check", "look", "lost", "hangs", "back", "restart"),
     reads_s=st.sampled_from([0.0, 0.4]),
 )
-def test_so_it_does_while_the_writer_comes_and_goes(steps: list[Step], reads_s: float) -> None:
+def test_the_staleness_bound_holds_across_writer_outages(steps: list[Step], reads_s: float) -> None:
     async def play(store: Store) -> None:
         store.reads_s = reads_s
         await play_steps(store, steps)

@@ -63,7 +63,7 @@ def test_a_subject_is_merged_again_once_it_is_asked_about_less() -> None:
     assert len(spread) == 0
 
 
-def test_subjects_nobody_asks_about_any_more_are_forgotten() -> None:
+def test_idle_subjects_are_dropped() -> None:
     spread = SubjectSpread(WINDOW)
     for number in range(200):
         for _ in range(WINDOW // 10):

@@ -40,7 +40,7 @@ async def test_busy_tenants_are_in_memory_when_the_loading_returns(storage, pipe
     assert pipeline.indexes.busy == []
 
 
-async def test_a_tenant_placed_elsewhere_takes_free_room_and_evicts_nobody(storage, pipeline):
+async def test_a_tenant_placed_elsewhere_uses_free_memory_without_evicting(storage, pipeline):
     pipeline.indexes.is_placed_here = lambda _: False
     assert await pipeline.load() is None
     pipeline.indexes.fills_room, pipeline.skipped_s = True, 10

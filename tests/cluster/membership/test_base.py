@@ -35,7 +35,7 @@ def test_each_form_that_is_named_is_accepted(form: str) -> None:
 
 
 @pytest.mark.parametrize("url", ["", "host:5000", "etcd://host:2379", "serf:host", "serf:/host"])
-def test_an_unknown_engine_is_misconfigured_with_the_forms_there_are(url: str) -> None:
+def test_unknown_backend_error_lists_the_supported_urls(url: str) -> None:
     with pytest.raises(Misconfigured) as told:
         membership_of(url)
     assert repr(url) in str(told.value)
@@ -45,7 +45,7 @@ def test_an_unknown_engine_is_misconfigured_with_the_forms_there_are(url: str) -
 @pytest.mark.parametrize(
     "url", ["etcd://:pa55@host", "serf://pa55@host", "static://u:pa55@a:1", "dns://u:pa55@x/y:1", "x?pa55"]
 )
-def test_a_secret_that_has_no_place_is_not_told(url: str) -> None:
+def test_url_errors_do_not_leak_secrets(url: str) -> None:
     with pytest.raises(Misconfigured) as told:
         membership_of(url)
     assert "pa55" not in str(told.value)

@@ -1,4 +1,4 @@
-"""Instances of a service in Consul: who may announce them, what a new agent is told, how the index is read."""
+"""Tests the Consul membership backend: registration, ACL tokens and blocking queries."""
 
 from __future__ import annotations
 
@@ -78,7 +78,7 @@ def test_a_url_that_cannot_be_used_is_refused_without_its_token(form: str) -> No
     assert SECRET not in str(refused.value)
 
 
-def test_a_membership_shows_where_it_is_and_no_secret() -> None:
+def test_a_membership_shows_its_address_without_secrets() -> None:
     url = f"consul://consul.example/checks?token={SECRET}&scheme=https&dc=eu"
     assert "consul.example/checks" in repr(ConsulMembership.of(url))
     assert SECRET not in repr(ConsulMembership.of(url)) + repr(ConsulAgent.of(ServiceUrl.parse(url)))
@@ -97,7 +97,7 @@ async def test_an_instance_has_what_consul_users_look_for(consul: OwnConsul) -> 
 
 
 @pytest.mark.extended
-async def test_an_instance_that_is_not_well_is_not_there(consul: OwnConsul) -> None:
+async def test_an_unhealthy_instance_is_not_listed(consul: OwnConsul) -> None:
     one = node_of(consul, check_s=60.0)
     async with announced(one, ANN), following(one) as views:
         await wait_until(lambda: views[-1:] == [frozenset({ANN})])
@@ -106,7 +106,7 @@ async def test_an_instance_that_is_not_well_is_not_there(consul: OwnConsul) -> N
 
 
 @pytest.mark.extended
-async def test_an_agent_that_lost_its_state_is_told_anew(consul: OwnConsul) -> None:
+async def test_a_lost_registration_is_restored(consul: OwnConsul) -> None:
     one = node_of(consul, check_s=1.5)
     async with announced(one, ANN):
         await wait_for_members(one, ANN)
@@ -116,7 +116,7 @@ async def test_an_agent_that_lost_its_state_is_told_anew(consul: OwnConsul) -> N
 
 
 @pytest.mark.extended
-async def test_a_consul_that_says_nothing_is_lost(consul: OwnConsul) -> None:
+async def test_an_unresponsive_consul_is_unavailable(consul: OwnConsul) -> None:
     one = node_of(consul)
     with consul.frozen():
         async with asyncio.timeout(10):
@@ -128,7 +128,7 @@ async def test_a_consul_that_says_nothing_is_lost(consul: OwnConsul) -> None:
 
 @pytest.mark.alone
 @pytest.mark.extended
-async def test_leaving_a_consul_that_says_nothing_takes_a_second(consul: OwnConsul) -> None:
+async def test_leaving_an_unresponsive_consul_takes_a_second(consul: OwnConsul) -> None:
     one = node_of(consul)
     announcing = asyncio.create_task(one.announce(ANN))
     await wait_for_members(one, ANN)
@@ -140,7 +140,7 @@ async def test_leaving_a_consul_that_says_nothing_takes_a_second(consul: OwnCons
 
 
 @pytest.mark.extended
-async def test_what_is_no_member_is_warned_of_once(consul: OwnConsul) -> None:
+async def test_an_invalid_member_is_logged_once(consul: OwnConsul) -> None:
     stranger = {"Name": "ringward", "ID": "stranger", "Address": "10.0.0.9", "Port": 80}
     await asyncio.to_thread(consul.ask, "PUT", "agent/service/register", stranger)
     with capture_logs() as events:
@@ -156,7 +156,7 @@ async def test_what_is_no_member_is_warned_of_once(consul: OwnConsul) -> None:
 
 
 @pytest.mark.extended
-async def test_the_right_token_opens(guarded: OwnConsul, monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_a_valid_token_is_accepted(guarded: OwnConsul, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("CONSUL_HTTP_TOKEN", SECRET)  # what stands in the environment is somebody else's
     rules = 'service "ringward" { policy = "write" } node_prefix "" { policy = "read" }'
     one = node_of(guarded, f"token={await asyncio.to_thread(token_that_may, guarded, rules)}")
@@ -181,7 +181,7 @@ async def test_a_token_need_not_show_the_other_services_of_the_agent(guarded: Ow
 
 @pytest.mark.extended
 @pytest.mark.parametrize("options", [f"token={SECRET}", ""])
-async def test_a_wrong_token_is_told_without_it(guarded: OwnConsul, options: str) -> None:
+async def test_wrong_token_error_omits_the_token(guarded: OwnConsul, options: str) -> None:
     one = node_of(guarded, options)
     with pytest.raises(Unavailable, match=f"127.0.0.1:{guarded.port}") as refused:
         await one.announce(ANN)
@@ -189,7 +189,7 @@ async def test_a_wrong_token_is_told_without_it(guarded: OwnConsul, options: str
 
 
 @pytest.mark.extended
-async def test_a_token_that_does_not_show_all_is_no_empty_cluster(guarded: OwnConsul) -> None:
+async def test_a_token_with_partial_visibility_raises_unavailable(guarded: OwnConsul) -> None:
     half_blind = await asyncio.to_thread(token_that_may, guarded, 'service_prefix "" { policy = "read" }')
     async with announced(node_of(guarded, f"token={ROOT}"), ANN):
         await wait_for_members(node_of(guarded, f"token={ROOT}"), ANN)
@@ -214,7 +214,7 @@ def healthy_port() -> Iterator[tuple[int, health.HealthServicer]]:
 
 
 @pytest.mark.extended
-async def test_consul_may_ask_the_node_itself(consul: OwnConsul) -> None:
+async def test_consul_can_health_check_the_node(consul: OwnConsul) -> None:
     one = node_of(consul, "check=grpc")
     with healthy_port() as (port, servicer):
         me = Member(f"127.0.0.1:{port}")
@@ -240,15 +240,13 @@ def test_an_index_that_goes_backwards_is_forgotten(before: int, given_index: int
 
 
 @pytest.mark.parametrize("text", ["", "many", None])
-async def test_an_index_that_is_none_is_no_answer(text: object) -> None:
+async def test_a_non_numeric_index_is_rejected(text: object) -> None:
     with pytest.raises(ValueError, match="invalid literal"):
         next_index(3, text)
 
 
 @pytest.mark.extended
-async def test_views_wait_for_changes_and_do_not_ask_all_the_time(
-    consul: OwnConsul, monkeypatch: pytest.MonkeyPatch
-) -> None:
+async def test_views_use_blocking_queries(consul: OwnConsul, monkeypatch: pytest.MonkeyPatch) -> None:
     asked: list[int] = []
     list_once = ConsulMembership._list
 

@@ -58,7 +58,7 @@ async def test_srv_records_bring_names_and_ports(server: OwnDns, name: str) -> N
 
 
 @pytest.mark.extended
-async def test_another_name_for_the_name_is_followed(server: OwnDns) -> None:
+async def test_a_cname_is_followed(server: OwnDns) -> None:
     server.serve("host-record=ringward.test,10.0.0.1", "cname=alias.test,ringward.test")
 
     assert await first_view(f"dns://127.0.0.1:{server.port}/alias.test:5000") == {"10.0.0.1:5000"}
@@ -134,7 +134,7 @@ def system_with(server: OwnDns) -> type[dns.asyncresolver.Resolver]:
 
 
 @pytest.mark.extended
-async def test_a_change_is_seen_when_the_records_have_grown_old(server: OwnDns) -> None:
+async def test_a_change_is_seen_after_the_ttl(server: OwnDns) -> None:
     server.serve("host-record=ringward.test,10.0.0.1,1")
     views = DnsMembership.of(f"dns://127.0.0.1:{server.port}/ringward.test:5000").views()
 
@@ -148,7 +148,7 @@ async def test_a_change_is_seen_when_the_records_have_grown_old(server: OwnDns) 
 
 @pytest.mark.extended
 @pytest.mark.parametrize(("ttl_s", "pause_s"), [(0, 1), (1, 1), (7, 7), (3600, 10)])
-async def test_it_asks_again_when_records_are_old_but_within_bounds(
+async def test_refresh_interval_follows_the_ttl_within_bounds(
     server: OwnDns, monkeypatch: pytest.MonkeyPatch, ttl_s: int, pause_s: int
 ) -> None:
     pauses: list[float] = []
@@ -180,7 +180,7 @@ async def test_it_asks_again_when_records_are_old_but_within_bounds(
         ((), "ringward.example:5000"),  # which the server refuses to tell of
     ],
 )
-async def test_an_empty_answer_is_no_view(server: OwnDns, records: tuple[str, ...], name: str) -> None:
+async def test_an_empty_answer_raises_unavailable(server: OwnDns, records: tuple[str, ...], name: str) -> None:
     server.serve(*records)
 
     with pytest.raises(Unavailable, match=rf"^membership backend dns://127\.0\.0\.1:{server.port}/"):
@@ -188,7 +188,7 @@ async def test_an_empty_answer_is_no_view(server: OwnDns, records: tuple[str, ..
 
 
 @pytest.mark.extended
-async def test_a_service_of_kubernetes_without_nodes_is_no_view(server: OwnDns) -> None:
+async def test_an_empty_kubernetes_service_yields_no_view(server: OwnDns) -> None:
     with pytest.raises(Unavailable):
         await first_view(f"kubernetes://127.0.0.1:{server.port}/ringward.test:5000")
 
@@ -227,7 +227,7 @@ async def test_a_server_that_does_not_answer_is_unavailable(
             await first_view(url)
 
 
-async def test_what_is_no_dns_server_is_unavailable(monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_a_non_dns_server_is_unavailable(monkeypatch: pytest.MonkeyPatch) -> None:
     class Parrot(asyncio.DatagramProtocol):
         def connection_made(self, transport: asyncio.BaseTransport) -> None:
             self.transport = transport
@@ -268,7 +268,7 @@ async def test_announcing_waits_to_be_cancelled() -> None:
         ("kubernetes://ringward.default:5000", "no name"),
     ],
 )
-def test_another_form_is_misconfigured(url: str, told: str) -> None:
+def test_a_malformed_url_is_rejected(url: str, told: str) -> None:
     with pytest.raises(Misconfigured) as error:
         DnsMembership.of(url)
     assert told in str(error.value)

@@ -1,4 +1,4 @@
-"""What every engine that carries announcements must do, asked of the real ones."""
+"""Contract tests for membership backends that support announcements, run against real servers."""
 
 from __future__ import annotations
 

@@ -1,6 +1,4 @@
-"""What ends by itself when a node says nothing more, with its process there all the time, and what its clock has to do
-with it.
-"""
+"""The lease of a paused node expires, and leases do not depend on the node's clock."""
 
 from __future__ import annotations
 

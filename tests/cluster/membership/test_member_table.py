@@ -1,4 +1,4 @@
-"""Who is in: by the engine's word and the node's own, whichever way the two disagree."""
+"""The member table combines the backend's view with each node's own reported state."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ def stage() -> Stage:
 # Coming
 
 
-def test_a_listed_node_enters_once_its_card_says_that_it_serves(stage: Stage) -> None:
+def test_a_listed_node_enters_once_it_reports_serving(stage: Stage) -> None:
     stage.say(info("a"))
     stage.see(listed("me", "a"))
     assert stage.names == "me"
@@ -31,7 +31,7 @@ def test_a_listed_node_enters_once_its_card_says_that_it_serves(stage: Stage) ->
     assert stage.published == [(0.3, frozenset({info("a").member, info("me").member}))]
 
 
-def test_a_listed_node_that_does_not_answer_stays_out_and_is_asked_less_and_less_often(stage: Stage) -> None:
+def test_an_unresponsive_node_stays_out_and_is_probed_with_backoff(stage: Stage) -> None:
     stage.see(listed("a"))
     stage.wait(30.0)
     assert stage.names == "me"
@@ -52,7 +52,7 @@ def test_a_joining_node_is_asked_again_until_it_serves(stage: Stage) -> None:
     assert stage.names == "a me"
 
 
-def test_the_card_speaks_where_it_and_the_engine_differ(stage: Stage) -> None:
+def test_node_info_overrides_the_backend(stage: Stage) -> None:
     stage.say(info("a", zone="here", weight=3))
     stage.see({Member("a:5000", zone="there", weight=7, release="0.1")})
     stage.wait(1.0)
@@ -72,7 +72,7 @@ def test_the_card_speaks_where_it_and_the_engine_differ(stage: Stage) -> None:
         ),
     ],
 )
-def test_a_stranger_is_refused_with_the_reason_and_asked_again_rarely(
+def test_a_foreign_node_is_refused_with_a_reason_and_rarely_probed(
     stage: Stage, stranger: NodeInfo | PeerRefused, reason: str
 ) -> None:
     stage.answers["a:5000"] = stranger
@@ -87,7 +87,7 @@ def test_a_stranger_is_refused_with_the_reason_and_asked_again_rarely(
     assert not stage.table.refused
 
 
-def test_who_is_refused_is_forgotten_when_the_engine_lists_it_no_longer(stage: Stage) -> None:
+def test_a_refused_node_is_dropped_once_unlisted(stage: Stage) -> None:
     stage.answers["a:5000"] = PeerRefused("another key")
     stage.see(listed("a"))
     stage.see(listed())
@@ -96,7 +96,7 @@ def test_who_is_refused_is_forgotten_when_the_engine_lists_it_no_longer(stage: S
     assert stage.times_asked("a") == [0.0]
 
 
-def test_a_member_whose_address_a_stranger_took_over_is_out(stage: Stage) -> None:
+def test_a_member_replaced_by_a_foreign_node_is_removed(stage: Stage) -> None:
     stage.gather("a", "b")
     stage.answers["a:5000"] = PeerRefused("another key")
     stage.see(listed("b"))
@@ -148,7 +148,7 @@ def test_a_burst_without_end_becomes_effective_within_a_second(stage: Stage) -> 
     assert stage.published[0][0] == pytest.approx(1.0)
 
 
-def test_who_leaves_and_comes_back_before_it_is_effective_changes_nothing(stage: Stage) -> None:
+def test_a_leave_and_rejoin_within_the_debounce_changes_nothing(stage: Stage) -> None:
     stage.gather("a", "b")
     so_far = len(stage.published)
     stage.say(info("a", JOINING))
@@ -204,7 +204,7 @@ def test_a_member_gone_from_the_view_that_says_it_leaves_is_out(stage: Stage) ->
     assert stage.names == "b me"
 
 
-def test_a_farewell_takes_effect_at_once_and_alone(stage: Stage) -> None:
+def test_a_leave_notice_takes_effect_at_once_and_alone(stage: Stage) -> None:
     stage.gather("a", "b")
     stage.say(info("c"))
     stage.see(listed("a", "b", "c"))
@@ -215,7 +215,7 @@ def test_a_farewell_takes_effect_at_once_and_alone(stage: Stage) -> None:
     assert stage.names == "b c me"
 
 
-def test_a_card_from_before_the_farewell_counts_nothing(stage: Stage) -> None:
+def test_node_info_older_than_a_leave_notice_is_ignored(stage: Stage) -> None:
     stage.gather("a")
     stage.table.suspect("a:5000", stage.now_s)
     assert stage.table.advance(stage.now_s).probe == {"a:5000"}
@@ -226,14 +226,14 @@ def test_a_card_from_before_the_farewell_counts_nothing(stage: Stage) -> None:
     assert stage.names == "me"
 
 
-def test_a_node_that_said_farewell_and_came_back_enters_again(stage: Stage) -> None:
+def test_a_node_can_rejoin_after_a_leave_notice(stage: Stage) -> None:
     stage.gather("a")
     stage.farewell("a")
     stage.wait(3.0)
     assert stage.names == "a me"
 
 
-def test_an_unknown_farewell_changes_nothing(stage: Stage) -> None:
+def test_a_leave_notice_from_an_unknown_node_is_ignored(stage: Stage) -> None:
     stage.gather("a")
     so_far = len(stage.published)
     stage.farewell("x")
@@ -250,7 +250,7 @@ def test_a_restarted_member_is_asked_when_its_announcement_changes(stage: Stage)
     assert info("a", weight=4).member in stage.members
 
 
-def test_a_member_is_asked_again_now_and_then_even_if_the_engine_tells_nothing_new(stage: Stage) -> None:
+def test_members_are_probed_periodically(stage: Stage) -> None:
     stage.gather("a")
     stage.say(info("a", weight=4))
     stage.wait(61.0)
@@ -261,7 +261,7 @@ def test_a_member_is_asked_again_now_and_then_even_if_the_engine_tells_nothing_n
 # Silence of those the engine has alive
 
 
-def test_a_listed_member_that_is_doubted_and_silent_leaves_at_the_third_silence(stage: Stage) -> None:
+def test_a_suspected_member_is_removed_after_three_timeouts(stage: Stage) -> None:
     stage.gather("a", "b")
     stage.hush("a")
     stage.table.suspect("a:5000", stage.now_s)
@@ -274,7 +274,7 @@ def test_a_listed_member_that_is_doubted_and_silent_leaves_at_the_third_silence(
     assert stage.names == "a b me"
 
 
-def test_when_nobody_answers_it_is_rather_we_who_are_cut_off(stage: Stage) -> None:
+def test_no_member_is_removed_while_all_peers_are_unreachable(stage: Stage) -> None:
     stage.gather("a", "b")
     stage.hush("a", "b")
     stage.table.suspect("a:5000", stage.now_s)
@@ -285,7 +285,7 @@ def test_when_nobody_answers_it_is_rather_we_who_are_cut_off(stage: Stage) -> No
     assert stage.names == "b me", "one that is heard is proof that the other is not"
 
 
-def test_a_doubted_member_that_answers_stays(stage: Stage) -> None:
+def test_a_suspected_member_that_answers_stays(stage: Stage) -> None:
     stage.gather("a", "b")
     stage.table.suspect("a:5000", stage.now_s)
     stage.wait(30.0)
@@ -317,7 +317,7 @@ def test_a_member_missing_when_the_engine_is_lost_stays_until_it_is_back(stage: 
     assert stage.names == "b me"
 
 
-def test_without_the_engine_nodes_still_speak_for_themselves(stage: Stage) -> None:
+def test_node_reports_still_apply_while_the_backend_is_lost(stage: Stage) -> None:
     stage.gather("a", "b")
     stage.say(info("c", JOINING))
     stage.see(listed("a", "b", "c"))
@@ -331,7 +331,7 @@ def test_without_the_engine_nodes_still_speak_for_themselves(stage: Stage) -> No
     assert stage.names == "a b c me"
 
 
-def test_an_engine_that_comes_back_with_nobody_empties_nothing(stage: Stage) -> None:
+def test_an_empty_view_after_backend_recovery_keeps_the_members(stage: Stage) -> None:
     stage.gather("a", "b")
     stage.lose()
     stage.see(listed())
@@ -360,12 +360,12 @@ def test_a_flapping_member_is_held_out_for_longer_and_longer_up_to_a_bound(stage
     assert [round(pause_s, -1) for pause_s in pauses_s[1:]] == [10, 20, 40, 80, 120, 120, 120]
 
 
-def test_a_stay_of_a_minute_clears_the_record(stage: Stage) -> None:
+def test_a_stable_minute_resets_the_flapping_backoff(stage: Stage) -> None:
     stage.gather("a")
     assert [go_and_come(stage, stays_s=70.0) < 3.0 for _ in range(6)] == [True] * 6
 
 
-def test_who_is_held_out_is_among_the_refused_with_the_reason(stage: Stage) -> None:
+def test_a_flapping_member_is_listed_as_refused_with_the_reason(stage: Stage) -> None:
     stage.gather("a")
     go_and_come(stage, stays_s=5.0)
     stage.farewell("a")
@@ -400,7 +400,7 @@ def test_views_that_come_and_go_move_nothing_while_the_member_answers(stage: Sta
 # Ourselves
 
 
-def test_we_leave_at_once_and_own_everything_again_if_nobody_else_does(stage: Stage) -> None:
+def test_a_leaving_node_is_in_its_ring_only_without_other_members(stage: Stage) -> None:
     stage.gather("a")
     stage.table.leave()
     stage.turn()
@@ -411,7 +411,7 @@ def test_we_leave_at_once_and_own_everything_again_if_nobody_else_does(stage: St
     assert stage.names == "me"
 
 
-def test_who_retires_alone_stays() -> None:
+def test_the_only_member_stays_in_the_ring_when_leaving() -> None:
     table = MemberTable(info("me"), lambda: 0.5)
     table.leave()
     assert table.advance(0.0).members is None
@@ -429,7 +429,7 @@ def test_settled_means_that_everyone_was_asked_and_the_rest_is_effective(stage: 
     assert stage.table.is_settled
 
 
-def test_an_answer_nobody_asked_for_changes_nothing(stage: Stage) -> None:
+def test_an_unsolicited_probe_result_is_ignored(stage: Stage) -> None:
     stage.table.answered("x:5000", info("x"), 0.0)
     stage.table.timed_out("x:5000", 0.0)
     stage.table.rejected("x:5000", "why not", 0.0)

@@ -1,4 +1,4 @@
-"""The shell: engines that fail, nodes that answer, and a ring that is always there. Time leaps, nobody sleeps."""
+"""Tests the member tracker with failing backends and fake peers, on a virtual clock."""
 
 from __future__ import annotations
 
@@ -127,13 +127,13 @@ def played(story: Callable[[Scene], Awaitable[None]], **scene: str | bool) -> Sc
     return leaping(play())
 
 
-def test_before_anything_is_known_we_own_everything() -> None:
+def test_the_initial_ring_contains_only_this_node() -> None:
     scene = Scene()
     assert scene.tracker.ring == Ring.of([info("me").member])
     assert scene.tracker.ring.owner(b"any") == "me:5000"
 
 
-def test_members_of_views_enter_the_ring_with_what_their_cards_say() -> None:
+def test_members_enter_the_ring_with_their_reported_node_info() -> None:
     async def story(scene: Scene) -> None:
         scene.peers.say(info("a", weight=3), info("b", NodeState.JOINING))
         scene.engine.tell("me", "a", "b", "silent")
@@ -147,7 +147,7 @@ def test_members_of_views_enter_the_ring_with_what_their_cards_say() -> None:
     played(story)
 
 
-def test_who_waits_for_another_ring_gets_it_as_soon_as_it_is_published() -> None:
+def test_publishing_a_ring_wakes_waiters() -> None:
     async def story(scene: Scene) -> None:
         first = scene.tracker.ring
         async with asyncio.TaskGroup() as group:
@@ -184,7 +184,7 @@ def test_a_node_alone_is_settled_with_the_first_view() -> None:
     played(story)
 
 
-def test_a_farewell_takes_a_member_out_before_time_passes() -> None:
+def test_a_leave_notice_removes_a_member_immediately() -> None:
     async def story(scene: Scene) -> None:
         await scene.gather("a", "b")
         at_s = now_s()
@@ -195,7 +195,7 @@ def test_a_farewell_takes_a_member_out_before_time_passes() -> None:
     played(story)
 
 
-def test_a_doubted_member_is_asked_at_once_and_leaves_if_it_stays_silent() -> None:
+def test_a_suspected_member_is_probed_at_once_and_removed_if_unresponsive() -> None:
     async def story(scene: Scene) -> None:
         await scene.gather("a", "b")
         scene.peers.answers["a:5000"] = SILENT
@@ -226,7 +226,7 @@ def test_the_ring_of_a_zone_holds_those_of_the_zone_and_members_holds_all() -> N
     played(story, is_zonal=True, zone="east")
 
 
-def test_losing_the_engine_keeps_the_ring_and_is_told_once_as_is_its_return() -> None:
+def test_backend_loss_keeps_the_ring_and_loss_and_recovery_are_logged_once() -> None:
     async def story(scene: Scene) -> None:
         await scene.gather("a", "b")
         ring = scene.tracker.ring
@@ -268,7 +268,7 @@ def test_an_engine_whose_adapter_breaks_or_ends_is_tried_again() -> None:
     played(story)
 
 
-def test_a_failing_announcement_is_tried_again_told_once_and_its_success_too() -> None:
+def test_a_failed_announcement_is_retried_and_failure_and_recovery_are_logged_once() -> None:
     async def story(scene: Scene) -> None:
         scene.engine.announcement_failure = Unavailable("redis at :6379 is away")
         with capture_logs() as logs:
@@ -285,7 +285,7 @@ def test_a_failing_announcement_is_tried_again_told_once_and_its_success_too() -
     assert scene.engine.taken_back == 1
 
 
-def test_a_misconfigured_engine_is_told_of_and_does_not_end_the_node() -> None:
+def test_a_misconfigured_backend_is_logged_and_not_fatal() -> None:
     async def story(scene: Scene) -> None:
         scene.engine.announcement_failure = Misconfigured("the agent wants a key")
         with capture_logs() as logs:
@@ -295,7 +295,7 @@ def test_a_misconfigured_engine_is_told_of_and_does_not_end_the_node() -> None:
     played(story)
 
 
-def test_who_retires_takes_the_announcement_back_and_leaves_the_ring_to_the_others() -> None:
+def test_leaving_withdraws_the_announcement_and_exits_the_ring() -> None:
     async def story(scene: Scene) -> None:
         await scene.gather("a")
         scene.tracker.leave()
@@ -309,7 +309,7 @@ def test_who_retires_takes_the_announcement_back_and_leaves_the_ring_to_the_othe
     played(story)
 
 
-def test_the_refused_are_told_once_each_with_the_reason() -> None:
+def test_each_refused_node_is_logged_once_with_the_reason() -> None:
     async def story(scene: Scene) -> None:
         scene.peers.answers["a:5000"] = PeerRefused("a:5000 has another key")
         with capture_logs() as logs:
@@ -345,7 +345,7 @@ def test_changes_are_logged_with_who_came_and_who_went() -> None:
     played(story)
 
 
-def test_a_card_that_breaks_whoever_reads_it_counts_as_silence() -> None:
+def test_a_probe_exception_is_logged_and_keeps_the_node_out() -> None:
     async def story(scene: Scene) -> None:
         scene.peers.answers["a:5000"] = KeyError("a bug of ours")
         scene.peers.say(info("b"))
@@ -358,7 +358,7 @@ def test_a_card_that_breaks_whoever_reads_it_counts_as_silence() -> None:
     played(story)
 
 
-def test_so_many_nodes_are_asked_at_once_and_no_more() -> None:
+def test_concurrent_probes_are_limited() -> None:
     async def story(scene: Scene) -> None:
         names = [f"n{number}" for number in range(80)]
         scene.peers.takes_s = 0.1

@@ -1,4 +1,4 @@
-"""Leases in Redis: when they end, who may take them back, and what is seen of them without a message."""
+"""Tests the Redis membership backend: lease expiry, lease ownership, notifications and polling."""
 
 from __future__ import annotations
 
@@ -46,11 +46,11 @@ def test_a_url_that_cannot_be_used_is_refused_without_its_secret(form: str) -> N
     assert SECRET not in str(refused.value)
 
 
-def test_a_membership_shows_where_it_is_and_no_secret() -> None:
+def test_a_membership_shows_its_address_without_secrets() -> None:
     assert repr(RedisMembership.of(f"redis://me:{SECRET}@cache:6380/2")) == "<RedisMembership redis://cache:6380/2>"
 
 
-async def test_a_message_tells_long_before_the_next_look(redis: OwnRedis) -> None:
+async def test_a_notification_updates_the_view_before_the_next_poll(redis: OwnRedis) -> None:
     one = node_of(redis, poll_s=3600)
     async with following(one) as views:
         await wait_until(lambda: views == [frozenset()])
@@ -59,14 +59,14 @@ async def test_a_message_tells_long_before_the_next_look(redis: OwnRedis) -> Non
         await wait_until(lambda: views[-1] == frozenset())
 
 
-async def test_what_no_message_told_of_is_seen_at_the_next_look(redis: OwnRedis) -> None:
+async def test_polling_finds_changes_without_a_notification(redis: OwnRedis) -> None:
     async with following(node_of(redis, poll_s=0.05)) as views, announced(node_of(redis), ANN):
         await wait_until(lambda: views[-1:] == [frozenset({ANN})])
         redis.command("DEL", key(f"member:{ANN.address}"))
         await wait_until(lambda: views[-1] == frozenset())
 
 
-async def test_any_two_nodes_of_a_redis_cluster_tell_of_each_other() -> None:
+async def test_announcements_propagate_across_a_redis_cluster() -> None:
     with redis_cluster() as (one, other):
         async with following(node_of(one, poll_s=3600)) as views:
             await wait_until(lambda: views == [frozenset()])
@@ -85,7 +85,7 @@ async def test_a_lost_subscription_is_made_anew(redis: OwnRedis) -> None:
         await wait_until(lambda: redis.command("PUBSUB", "NUMSUB", key("changes")).endswith("1"))
 
 
-async def test_many_who_come_at_once_are_few_changes(redis: OwnRedis) -> None:
+async def test_concurrent_joins_are_coalesced(redis: OwnRedis) -> None:
     crowd = [Member(f"10.0.1.{number}:5000") for number in range(20)]
     async with following(node_of(redis)) as views, asyncio.TaskGroup() as group:
         await wait_until(lambda: views == [frozenset()])
@@ -129,7 +129,7 @@ async def test_a_script_is_loaded_again_if_it_is_lost_before_it_runs(redis: OwnR
         await wait_for_members(one, ANN)
 
 
-async def test_who_took_the_place_keeps_it_when_the_former_leaves(redis: OwnRedis) -> None:
+async def test_leaving_keeps_the_lease_of_a_successor(redis: OwnRedis) -> None:
     former, newcomer = asyncio.create_task(node_of(redis).announce(ANN)), node_of(redis)
     await wait_for_members(node_of(redis), ANN)
     lease = redis.command("GET", key(f"member:{ANN.address}"))
@@ -141,7 +141,7 @@ async def test_who_took_the_place_keeps_it_when_the_former_leaves(redis: OwnRedi
         await wait_for_members(newcomer, ANN)
 
 
-async def test_nothing_stays_of_those_who_left_or_died(redis: OwnRedis) -> None:
+async def test_departed_and_dead_members_leave_no_keys(redis: OwnRedis) -> None:
     one = node_of(redis, lease_s=0.3)
     async with announced(one, ANN):
         await wait_for_members(one, ANN)
@@ -151,14 +151,14 @@ async def test_nothing_stays_of_those_who_left_or_died(redis: OwnRedis) -> None:
     await wait_until(lambda: redis.command("KEYS", "*") == "")
 
 
-async def test_names_without_a_lease_are_cleared_away_by_who_looks(redis: OwnRedis) -> None:
+async def test_polling_removes_names_without_a_lease(redis: OwnRedis) -> None:
     redis.command("SADD", key("members"), "gone:5000")
     await wait_for_members(node_of(redis))
     assert redis.command("EXISTS", key("members")) == "0"
 
 
 @pytest.mark.parametrize("said", ["", "[", "[]", '"text"', "{}", '{"zone": "a", "weight": 3, "release": ""}', "\xff"])
-async def test_what_cannot_be_read_is_warned_of_once(redis: OwnRedis, said: str) -> None:
+async def test_an_unreadable_entry_is_logged_once(redis: OwnRedis, said: str) -> None:
     redis.command("SET", key("member:odd:5000"), said)
     redis.command("SADD", key("members"), "odd:5000")
     with capture_logs() as events:
@@ -168,7 +168,7 @@ async def test_what_cannot_be_read_is_warned_of_once(redis: OwnRedis, said: str)
     assert [event["member"] for event in events] == ["odd:5000"]
 
 
-async def test_keys_of_another_type_are_told_as_a_fault(redis: OwnRedis) -> None:
+async def test_a_wrong_key_type_raises_unavailable(redis: OwnRedis) -> None:
     redis.command("SET", key("members"), "not a set")
     one = node_of(redis)
     with pytest.raises(Unavailable, match="WRONGTYPE"):
@@ -183,7 +183,7 @@ async def silent(redis: OwnRedis) -> AsyncIterator[OwnRedis]:
         yield redis
 
 
-async def test_a_redis_that_says_nothing_is_lost(silent: OwnRedis) -> None:
+async def test_an_unresponsive_redis_is_unavailable(silent: OwnRedis) -> None:
     one = node_of(silent)
     async with asyncio.timeout(PATIENCE_S):
         with pytest.raises(Unavailable, match="no answer within 2 s"):
@@ -192,7 +192,7 @@ async def test_a_redis_that_says_nothing_is_lost(silent: OwnRedis) -> None:
             await anext(one.views())
 
 
-async def test_a_redis_that_falls_silent_is_lost_at_the_next_look(redis: OwnRedis) -> None:
+async def test_a_hung_redis_is_detected_at_the_next_poll(redis: OwnRedis) -> None:
     async with asyncio.timeout(PATIENCE_S), aclosing(node_of(redis, poll_s=0.1).views()) as views:
         assert await anext(views) == frozenset()
         with redis.frozen(), pytest.raises(Unavailable):
@@ -200,7 +200,7 @@ async def test_a_redis_that_falls_silent_is_lost_at_the_next_look(redis: OwnRedi
 
 
 @pytest.mark.alone
-async def test_leaving_a_redis_that_says_nothing_takes_a_second(redis: OwnRedis) -> None:
+async def test_leaving_an_unresponsive_redis_takes_a_second(redis: OwnRedis) -> None:
     one = node_of(redis)
     announcing = asyncio.create_task(one.announce(ANN))
     await wait_for_members(one, ANN)

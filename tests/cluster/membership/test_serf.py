@@ -1,4 +1,4 @@
-"""Serf agents that run already: what becomes of their tags, and of a connection that goes wrong."""
+"""Tests tag handling and connection failures with externally managed Serf agents."""
 
 from __future__ import annotations
 
@@ -45,7 +45,7 @@ async def test_an_agent_keeps_the_tags_of_others(agents: OwnAgents) -> None:
     assert agent.tags() == {"role": "db"}
 
 
-async def test_agents_without_our_tags_are_nobody(agents: OwnAgents) -> None:
+async def test_agents_without_our_tags_are_not_members(agents: OwnAgents) -> None:
     agent, _ = agents.new(), agents.new()
 
     async with aclosing(SerfMembership.of(agent.url()).views()) as views:
@@ -63,7 +63,7 @@ async def test_tags_that_others_delete_are_set_again(agents: OwnAgents) -> None:
     assert "our tags were changed by others" in [event["event"] for event in events]
 
 
-async def test_who_comes_after_us_to_an_agent_keeps_its_tags(agents: OwnAgents) -> None:
+async def test_leaving_keeps_the_tags_of_a_successor(agents: OwnAgents) -> None:
     agent = agents.new()
     one = SerfMembership.of(agent.url())
 
@@ -86,7 +86,7 @@ async def test_each_side_of_split_gossip_sees_itself_until_they_are_joined(agent
         await wait_for_members(other, ANN, BEN)
 
 
-async def test_a_flapping_agent_is_told_as_often_as_seen_and_found_in_the_end(agents: OwnAgents) -> None:
+async def test_views_follow_a_flapping_agent_without_duplicates(agents: OwnAgents) -> None:
     steady, flapping = agents.new(), agents.new()
     one, other = SerfMembership.of(steady.url()), SerfMembership.of(flapping.url())
 
@@ -120,7 +120,7 @@ async def test_an_agent_that_wants_another_key_is_unavailable(agents: OwnAgents,
         await one.announce(ANN)
 
 
-async def test_an_agent_with_our_key_is_asked(agents: OwnAgents) -> None:
+async def test_a_matching_auth_key_is_accepted(agents: OwnAgents) -> None:
     one = SerfMembership.of(agents.new(auth=SECRET).url())
 
     async with announced(one, ANN):
@@ -140,7 +140,7 @@ async def test_an_agent_that_leaves_the_others_is_lost(agents: OwnAgents) -> Non
             await announcing
 
 
-async def test_an_agent_that_says_nothing_more_is_lost(agents: OwnAgents) -> None:
+async def test_a_hung_agent_is_detected(agents: OwnAgents) -> None:
     agent = agents.new()
     one = impatient(agent)
 
@@ -157,7 +157,7 @@ def impatient(agent: OwnAgent) -> SerfMembership:
     return SerfMembership(replace(serf_settings(ServiceUrl.parse(agent.url())), reply_s=0.5, poll_s=0.1))
 
 
-async def test_what_no_event_told_is_seen_at_the_next_look(agents: OwnAgents, monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_polling_finds_changes_without_an_event(agents: OwnAgents, monkeypatch: pytest.MonkeyPatch) -> None:
     one = impatient(agents.new())
     monkeypatch.setattr(serf_rpc, "_EVENTS", "user:never")
 
@@ -179,7 +179,7 @@ async def test_what_no_event_told_is_seen_at_the_next_look(agents: OwnAgents, mo
         b"",
     ],
 )
-async def test_what_is_no_agent_is_unavailable(said: bytes) -> None:
+async def test_a_non_serf_server_is_unavailable(said: bytes) -> None:
     async with talking_nonsense(said) as port:
         one = SerfMembership.of(f"serf://127.0.0.1:{port}")
         async with asyncio.timeout(PATIENCE_S):

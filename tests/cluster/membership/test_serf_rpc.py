@@ -1,4 +1,4 @@
-"""The connection to an agent, its bytes arriving as badly as a network may bring them."""
+"""Tests the Serf RPC connection, including fragmented, late and malformed replies."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ def agent() -> Iterator[OwnAgent]:
         yield agents.new()
 
 
-async def test_an_agent_is_asked_and_told(agent: OwnAgent) -> None:
+async def test_tags_can_be_set_read_and_deleted(agent: OwnAgent) -> None:
     async with connected("127.0.0.1", agent.rpc_port, auth="", reply_s=PATIENCE_S) as rpc:
         assert await rpc.own_name() == agent.name
         await rpc.tag({"colour": "red", "zone": "a b\N{SNOWMAN}"})
@@ -35,7 +35,7 @@ async def test_an_agent_is_asked_and_told(agent: OwnAgent) -> None:
 
 
 @pytest.mark.parametrize("value", ["plain", "a.b", "a b", "a+(b)[c]\\", "^$", "\N{SNOWMAN}"])
-async def test_a_tag_is_looked_for_as_it_is(agent: OwnAgent, value: str) -> None:
+async def test_tag_filters_match_literally(agent: OwnAgent, value: str) -> None:
     async with connected("127.0.0.1", agent.rpc_port, auth="", reply_s=PATIENCE_S) as rpc:
         await rpc.tag({"colour": value})
         assert len(await rpc.members(tag=("colour", value))) == 1
@@ -43,7 +43,7 @@ async def test_a_tag_is_looked_for_as_it_is(agent: OwnAgent, value: str) -> None
         assert not await rpc.members(tag=("colour", value[:-1]))
 
 
-async def test_many_ask_at_once(agent: OwnAgent) -> None:
+async def test_concurrent_requests_are_answered(agent: OwnAgent) -> None:
     async with connected("127.0.0.1", agent.rpc_port, auth="", reply_s=PATIENCE_S) as rpc:
         async with asyncio.TaskGroup() as group:
             asked = [group.create_task(rpc.members(name=agent.name)) for _ in range(50)]
@@ -55,7 +55,7 @@ async def test_bytes_may_come_one_by_one(agent: OwnAgent) -> None:
         assert (await rpc.members())[0].name == agent.name
 
 
-async def test_news_come_between_replies(agent: OwnAgent) -> None:
+async def test_events_interleave_with_replies(agent: OwnAgent) -> None:
     async with connected("127.0.0.1", agent.rpc_port, auth="", reply_s=PATIENCE_S) as rpc:
         await rpc.subscribe()
         await rpc.tag({"colour": "blue"})
@@ -64,13 +64,13 @@ async def test_news_come_between_replies(agent: OwnAgent) -> None:
         assert (await rpc.members())[0].tags["colour"] == "blue"
 
 
-async def test_waiting_for_news_has_an_end(agent: OwnAgent) -> None:
+async def test_waiting_for_an_event_times_out(agent: OwnAgent) -> None:
     async with connected("127.0.0.1", agent.rpc_port, auth="", reply_s=PATIENCE_S) as rpc, asyncio.timeout(PATIENCE_S):
         await rpc.wait_for_event(0.01)
         await rpc.stay(0.01)
 
 
-async def test_a_reply_that_comes_too_late_disturbs_nobody() -> None:
+async def test_a_late_reply_is_ignored() -> None:
     async def answer(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         await reader.read(1000)
         writer.write(head(1))  # the handshake
@@ -102,7 +102,7 @@ async def test_one_refusal_does_not_cost_the_connection(agent: OwnAgent) -> None
     "body",
     [{}, {"Members": 1}, {"Members": [1]}, {"Members": [{"Name": "a"}]}, {"Members": [{"Name": "a", "Tags": 1}]}],
 )
-async def test_a_reply_of_another_form_is_no_agents(body: dict[str, object]) -> None:
+async def test_a_malformed_reply_raises_unavailable(body: dict[str, object]) -> None:
     async def answer(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         await reader.read(1000)
         writer.write(head(1))
@@ -115,7 +115,7 @@ async def test_a_reply_of_another_form_is_no_agents(body: dict[str, object]) -> 
             await rpc.members()
 
 
-async def test_all_who_wait_learn_that_the_connection_was_lost() -> None:
+async def test_connection_loss_fails_all_waiters() -> None:
     async def answer(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         await reader.read(1000)
         writer.write(head(1))
@@ -130,14 +130,14 @@ async def test_all_who_wait_learn_that_the_connection_was_lost() -> None:
             await rpc.members()
 
 
-async def test_nobody_there_is_unavailable() -> None:
+async def test_a_closed_port_raises_unavailable() -> None:
     port = free_port()
     with pytest.raises(Unavailable, match="the agent can't be reached"):
         async with connected("127.0.0.1", port, auth="", reply_s=PATIENCE_S):
             pass
 
 
-def test_a_connection_tells_its_state() -> None:
+def test_repr_shows_the_connection_state() -> None:
     rpc = SerfRpc(PATIENCE_S)
     assert repr(rpc) == "<SerfRpc open, 0 requests waiting>"
     rpc.lose("closed")

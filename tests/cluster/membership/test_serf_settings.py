@@ -1,4 +1,4 @@
-"""What a serf URL says."""
+"""Tests the parsing of Serf URLs."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ def read(text: str) -> SerfSettings:
     return serf_settings(ServiceUrl.parse(text))
 
 
-def test_an_agent_that_runs_already() -> None:
+def test_the_url_of_an_external_agent_is_parsed() -> None:
     assert read("serf://host?cluster=staging.eu-1&auth=secret") == SerfSettings(
         shown="serf://host?…", host="host", port=7373, cluster="staging.eu-1", auth="secret"
     )
@@ -29,7 +29,7 @@ def test_an_agent_to_be_started_has_serfs_own_defaults() -> None:
     assert settings.join == ()
 
 
-def test_an_agent_to_be_started_as_told() -> None:
+def test_options_of_a_managed_agent_are_parsed() -> None:
     settings = read(
         f"serf://[::1]:7374?agent=start&auth=secret&bind=[::]:1&advertise=10.0.0.1&join=h1,[fd00::1],h2:9&key={KEY}"
         "&snapshot=/var/lib/serf&binary=/opt/serf&profile=wan"
@@ -66,19 +66,19 @@ def test_an_agent_to_be_started_as_told() -> None:
         ("serf://host?agent=start&profile=fast", "profile is 'fast'; expected lan or wan or local"),
     ],
 )
-def test_another_form_is_misconfigured(url: str, told: str) -> None:
+def test_a_malformed_url_is_rejected(url: str, told: str) -> None:
     with pytest.raises(Misconfigured) as error:
         read(url)
     assert told in str(error.value)
 
 
 @pytest.mark.parametrize("key", ["secret", "c2VjcmV0", f"{KEY}=", "secret\N{SNOWMAN}"])
-def test_a_key_of_another_length_is_misconfigured_and_not_told(key: str) -> None:
+def test_a_key_of_wrong_length_is_rejected_without_leaking_it(key: str) -> None:
     with pytest.raises(Misconfigured, match="16, 24 or 32 bytes") as error:
         read(f"serf://host?agent=start&key={key}")
     assert key not in str(error.value)
 
 
-def test_keys_stand_in_no_repr() -> None:
+def test_repr_omits_keys() -> None:
     assert KEY not in (told := repr(read(f"serf://host?agent=start&auth=secret&key={KEY}")))
     assert "secret" not in told

@@ -26,7 +26,7 @@ def test_a_member_is_read_as_it_was_written(member: Member) -> None:
 
 
 @given(MEMBERS)
-def test_all_that_is_written_is_known_to_be_ours(member: Member) -> None:
+def test_our_tags_lists_every_written_tag(member: Member) -> None:
     assert set(tags_of(member, "c")) == set(OUR_TAGS)
 
 
@@ -50,7 +50,7 @@ def test_tags_of_others_and_of_later_releases_do_not_matter(member: Member, othe
         ("ringward_weight", None),
     ],
 )
-def test_what_tells_of_no_member_is_refused_with_the_reason(name: str, text: str | None) -> None:
+def test_invalid_member_tags_are_rejected_by_name(name: str, text: str | None) -> None:
     tags = dict(tags_of(Member("host:5000"), "c"))
     tags.pop(name)
     if text is not None:

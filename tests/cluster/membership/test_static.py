@@ -1,4 +1,4 @@
-"""Members as given."""
+"""Tests the static membership backend."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from ringward.cluster.membership.static import StaticMembership
 from ringward.model.errors import Misconfigured
 
 
-async def test_those_given_are_the_one_and_only_view() -> None:
+async def test_configured_members_are_the_only_view() -> None:
     async with aclosing(StaticMembership.of("static://a:5000,[fd00::1]:5001,a:5000").views()) as views:
         assert await anext(views) == {Member("a:5000"), Member("[fd00::1]:5001")}
         with pytest.raises(TimeoutError):
@@ -43,7 +43,7 @@ async def test_announcing_waits_to_be_cancelled() -> None:
         ("static://:secret@a:5000", "static://a:5000"),
     ],
 )
-def test_a_list_of_another_form_is_misconfigured(url: str, quoted: str) -> None:
+def test_a_malformed_list_is_rejected(url: str, quoted: str) -> None:
     with pytest.raises(Misconfigured) as told:
         StaticMembership.of(url)
     assert quoted in str(told.value)

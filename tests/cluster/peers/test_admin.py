@@ -1,4 +1,4 @@
-"""What people ask of a node over its peer port: all of it arrives as it was said, and refusals too."""
+"""Admin requests, responses and errors cross the peer port unchanged."""
 
 from __future__ import annotations
 
@@ -96,7 +96,7 @@ async def test_descriptions_arrive_whole_the_asked_node_first_and_the_others_in_
     ]
 
 
-async def test_the_tenants_that_a_report_may_name_arrive() -> None:
+async def test_describe_passes_the_tenant_filter() -> None:
     admin = FakeAdmin()
     await Wired(admin).describe(with_others=False, tenants=["t1", "acme-*"])
     assert admin.tenants == ["t1", "acme-*"]
@@ -115,7 +115,7 @@ async def test_a_drain_names_the_node() -> None:
     assert admin.drained == ["b:1", ""]
 
 
-async def test_what_a_node_refuses_is_raised_where_it_was_asked() -> None:
+async def test_remote_errors_are_raised_at_the_caller() -> None:
     wired = Wired(FakeAdmin())
     with pytest.raises(NotFound, match="tenant 'none' has no schema"):
         await wired.owners("none", "", QUESTION)
@@ -123,7 +123,7 @@ async def test_what_a_node_refuses_is_raised_where_it_was_asked() -> None:
         await wired.drain("nobody:1")
 
 
-def test_an_answer_without_any_description_is_none() -> None:
+def test_an_empty_describe_response_is_rejected() -> None:
     with pytest.raises(ValueError, match="not enough values"):
         reports_from_proto(pb.DescribeResponse())
 

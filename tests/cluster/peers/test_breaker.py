@@ -1,4 +1,4 @@
-"""A breaker opens for silence at once, for failures when they are many, and lets one ask through to see."""
+"""The circuit breaker opens on a silent peer or repeated failures, and admits one probe when half-open."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ def opened() -> Breaker:
     return breaker
 
 
-def test_a_new_breaker_admits_everybody() -> None:
+def test_a_new_breaker_admits_all_calls() -> None:
     breaker = Breaker(SETTINGS)
     assert all(breaker.admit() for _ in range(100))
 
@@ -40,7 +40,7 @@ def test_failures_that_add_up_open_it_though_the_peer_is_heard() -> None:
     assert [breaker.failed(silent_s=0.0) for _ in range(3)] == [False, False, True]
 
 
-def test_answers_in_time_make_up_for_failures() -> None:
+def test_successes_offset_failures() -> None:
     breaker = Breaker(SETTINGS)
     for _ in range(50):
         assert not breaker.failed(silent_s=0.0)
@@ -49,7 +49,7 @@ def test_answers_in_time_make_up_for_failures() -> None:
     assert breaker.state is BreakerState.CLOSED
 
 
-def test_a_peer_that_fails_more_often_than_answers_make_up_for_is_left_alone_in_the_end() -> None:
+def test_a_sustained_failure_rate_opens_the_breaker() -> None:
     breaker = Breaker(SETTINGS)
     for _ in range(50):
         breaker.failed(silent_s=0.0)
@@ -61,7 +61,7 @@ def test_a_peer_that_fails_more_often_than_answers_make_up_for_is_left_alone_in_
     raise AssertionError("it never opened")
 
 
-def test_answers_do_not_buy_failures_to_come() -> None:
+def test_earlier_successes_do_not_raise_the_failure_threshold() -> None:
     breaker = Breaker(SETTINGS)
     for _ in range(1000):
         breaker.answered()
@@ -92,7 +92,7 @@ def test_silence_opens_a_half_open_breaker_again() -> None:
     assert not breaker.admit()
 
 
-def test_a_caller_in_a_hurry_says_nothing_about_a_half_open_peer() -> None:
+def test_a_short_timeout_does_not_reopen_a_half_open_breaker() -> None:
     breaker = opened()
     breaker.reopened()
     breaker.admit()
@@ -100,13 +100,13 @@ def test_a_caller_in_a_hurry_says_nothing_about_a_half_open_peer() -> None:
     assert breaker.admit()
 
 
-def test_a_stream_that_stands_for_the_first_time_is_not_doubted() -> None:
+def test_the_first_connection_leaves_the_breaker_closed() -> None:
     breaker = Breaker(SETTINGS)
     breaker.reopened()
     assert [breaker.admit() for _ in range(3)] == [True, True, True]
 
 
-def test_pauses_double_up_to_the_most_and_begin_anew_after_an_answer() -> None:
+def test_backoff_doubles_to_its_maximum_and_resets_on_success() -> None:
     breaker = Breaker(SETTINGS)
     pauses = []
     for _ in range(5):
@@ -127,7 +127,7 @@ def test_a_peer_that_is_gone_for_good_is_tried_at_the_longest_pause(attempts: in
     assert 1.0 <= breaker.pause_s <= 5.0
 
 
-def test_many_who_fail_at_one_moment_open_it_once() -> None:
+def test_simultaneous_failures_open_the_breaker_once() -> None:
     breaker = Breaker(SETTINGS)
     assert [breaker.failed(silent_s=1.0) for _ in range(200)] == [True] + [False] * 199
     assert breaker.pause_s == 1.0

@@ -1,4 +1,4 @@
-"""Two nodes find out, before anything else, whether they are of one cluster and speak one language."""
+"""The handshake authenticates both nodes and negotiates a protocol version."""
 
 from __future__ import annotations
 
@@ -29,13 +29,13 @@ def calling(callee: str = "there:5000", *, caller: Handshake = HERE, random: str
     return nonce, dict(caller.request_metadata(nonce))
 
 
-def test_nodes_of_one_cluster_greet_each_other() -> None:
+def test_handshake_succeeds_within_a_cluster() -> None:
     nonce, opening = calling()
     assert THERE.verify_caller(opening, METHOD) == HandshakeResult("here:5000", 2)
     assert HERE.verify_callee(dict(THERE.response_metadata(opening)), nonce) == HandshakeResult("there:5000", 2)
 
 
-def test_another_key_is_told_apart_by_both_ends() -> None:
+def test_both_ends_detect_a_wrong_key() -> None:
     stranger = Handshake("there:5000", ClusterKey("another secret", "orders"), PROTOCOLS)
     nonce, opening = calling()
     with pytest.raises(WrongKey, match="here:5000 and there:5000 have different cluster keys"):
@@ -44,7 +44,7 @@ def test_another_key_is_told_apart_by_both_ends() -> None:
         HERE.verify_callee(dict(stranger.response_metadata(opening)), nonce)
 
 
-def test_no_key_is_another_key() -> None:
+def test_an_empty_key_does_not_match_a_set_key() -> None:
     with pytest.raises(WrongKey):
         Handshake("there:5000", ClusterKey("", "orders"), PROTOCOLS).verify_caller(calling()[1], METHOD)
 
@@ -61,7 +61,7 @@ def test_protocols_without_a_common_number_are_named() -> None:
         future.verify_caller(calling()[1], METHOD)
 
 
-def test_a_node_of_the_next_release_speaks_what_both_know() -> None:
+def test_a_newer_release_negotiates_a_common_protocol() -> None:
     next_release = Handshake("there:5000", KEY, Protocols(2, 3))
     nonce, opening = calling()
     assert next_release.verify_caller(opening, METHOD).protocol == 2
@@ -70,14 +70,14 @@ def test_a_node_of_the_next_release_speaks_what_both_know() -> None:
 
 
 @pytest.mark.parametrize(("caller", "callee"), [(PROTOCOLS, Protocols(1, 1)), (Protocols(1, 1), PROTOCOLS)])
-def test_a_node_of_protocol_1_and_one_of_this_release_greet_each_other(caller: Protocols, callee: Protocols) -> None:
+def test_handshake_succeeds_with_protocol_1(caller: Protocols, callee: Protocols) -> None:
     one, other = Handshake("here:5000", KEY, caller), Handshake("there:5000", KEY, callee)
     nonce, opening = calling(caller=one)
     assert other.verify_caller(opening, METHOD).protocol == 1
     assert one.verify_callee(dict(other.response_metadata(opening)), nonce) == HandshakeResult("there:5000", 1)
 
 
-def test_what_the_first_release_shows_is_accepted() -> None:
+def test_proofs_of_the_first_release_are_accepted() -> None:
     """Proofs as release dc73235 makes them for the same key."""
     about = {"ringward-address": "old:5000", "ringward-cluster": KEY.digest, "ringward-protocols": "1-1"}
     nonce = "00112233445566778899aabbccddeeff"
@@ -88,7 +88,7 @@ def test_what_the_first_release_shows_is_accepted() -> None:
     assert HERE.verify_callee({**about, "ringward-proof": proof}, "x|y") == HandshakeResult("old:5000", 1)
 
 
-def test_an_opening_for_one_node_or_method_opens_no_other() -> None:
+def test_a_proof_is_bound_to_callee_and_method() -> None:
     _, opening = calling("stranger:5000")
     with pytest.raises(PeerRefused, match="here:5000 has called stranger:5000, and this is there:5000"):
         THERE.verify_caller(opening, METHOD)
@@ -100,12 +100,12 @@ def test_an_opening_for_one_node_or_method_opens_no_other() -> None:
 @pytest.mark.parametrize(
     "changed", [{"ringward-address": "stranger:5000"}, {"ringward-protocols": "1-1", "ringward-address": "x"}]
 )
-def test_who_called_cannot_be_changed_on_the_way(changed: dict[str, str]) -> None:
+def test_the_caller_address_cannot_be_tampered_with(changed: dict[str, str]) -> None:
     with pytest.raises(PeerRefused, match="with what here:5000 made"):
         THERE.verify_caller(calling()[1] | changed, METHOD)
 
 
-def test_neither_end_can_be_taken_back_to_protocol_1() -> None:
+def test_neither_end_can_be_downgraded_to_protocol_1() -> None:
     nonce, opening = calling("stranger:5000")
     with pytest.raises(PeerRefused, match="has called stranger:5000"):
         THERE.verify_caller(opening | {"ringward-protocols": "1-1"}, METHOD)
@@ -115,18 +115,18 @@ def test_neither_end_can_be_taken_back_to_protocol_1() -> None:
             HERE.verify_callee(answer | changed, nonce)
 
 
-def test_an_address_that_looks_like_a_part_of_a_nonce_deceives_nobody() -> None:
+def test_a_separator_in_the_callee_address_is_refused() -> None:
     for callee in ("there:5000|x", "x|there:5000", "|there:5000"):
         with pytest.raises(PeerRefused):
             THERE.verify_caller(calling(callee)[1], METHOD)
 
 
-def test_whoever_speaks_protocol_2_names_its_call() -> None:
+def test_protocol_2_refuses_a_nonce_not_bound_to_the_call() -> None:
     with pytest.raises(PeerRefused, match="as a node of Ringward does"):
         THERE.verify_caller(dict(HERE.request_metadata("only random")), METHOD)
 
 
-def test_a_proof_is_used_once_as_long_as_it_is_among_the_newest() -> None:
+def test_a_recent_proof_cannot_be_replayed() -> None:
     used = UsedProofs(most=2)
     first, second, third = (calling(random=random)[1] for random in "123")
     used.use(first)
@@ -144,20 +144,20 @@ def test_both_ends_come_to_the_same_protocol(ours: Protocols, theirs: Protocols)
 
 
 @pytest.mark.parametrize("spoken", ["", "1", "1-", "one-two", "1-1-1", "-1-1", "1-99999999999", "\u0661-\u0661"])
-def test_whoever_opens_otherwise_is_no_node(spoken: str) -> None:
+def test_a_malformed_protocol_range_is_refused(spoken: str) -> None:
     opening = calling()[1] | {"ringward-protocols": spoken}
     with pytest.raises(PeerRefused, match="as a node of Ringward does"):
         THERE.verify_caller(opening, METHOD)
 
 
-def test_an_opening_with_anything_missing_is_refused() -> None:
+def test_incomplete_handshake_metadata_is_refused() -> None:
     _, opening = calling()
     for name in opening:
         with pytest.raises(PeerRefused):
             THERE.verify_caller({each: value for each, value in opening.items() if each != name}, METHOD)
 
 
-def test_what_an_asker_shows_is_no_answer_and_no_answer_serves_twice() -> None:
+def test_reflected_and_replayed_responses_are_refused() -> None:
     nonce, opening = calling()
     with pytest.raises(WrongKey):
         HERE.verify_callee(opening, nonce)
@@ -180,6 +180,6 @@ def test_digests_are_equal_where_secret_and_name_are(secret: str, name: str, oth
     assert (ClusterKey(secret, name).digest == ClusterKey(other, other_name).digest) is same
 
 
-def test_what_is_compared_may_be_any_text() -> None:
+def test_comparison_accepts_lone_surrogates() -> None:
     assert not is_same("\udc00", "a")
     assert is_same("a", "a")

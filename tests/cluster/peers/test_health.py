@@ -54,14 +54,14 @@ async def test_a_node_is_healthy_to_its_peers_until_it_leaves(state: NodeState, 
         assert await status_at(there.address, "ringward.dispatch.v1.Peer") == status
 
 
-async def test_what_is_not_served_is_not_found() -> None:
+async def test_an_unknown_service_is_not_found() -> None:
     async with serving(FakeOwn()) as there:
         with pytest.raises(grpc.aio.AioRpcError) as refused:
             await status_at(there.address, "base.v1.Permission")
         assert refused.value.code() is grpc.StatusCode.NOT_FOUND
 
 
-async def test_who_watches_is_told_of_the_change() -> None:
+async def test_watch_reports_a_status_change() -> None:
     async with serving(FakeOwn()) as there, grpc.aio.insecure_channel(there.address) as channel:
         stub: Any = HealthStub(channel)
         watching = stub.Watch(HealthCheckRequest(), timeout=PATIENCE_S)
@@ -88,7 +88,7 @@ async def test_a_node_passes_the_check_by_which_consul_asks_it() -> None:
 
 
 @pytest.mark.extended
-async def test_a_node_whose_peer_port_is_encrypted_passes_it_too(tmp_path: Path) -> None:
+async def test_consul_check_passes_with_tls(tmp_path: Path) -> None:
     ca, files = trustme.CA(), Files(tmp_path)
     files.write(issue(ca))
     files.client_ca.write_bytes(ca.cert_pem.bytes())

@@ -23,16 +23,14 @@ def other_ca() -> trustme.CA:
     return trustme.CA()
 
 
-async def test_nodes_that_show_certificates_of_one_ca_ask_each_other(ca: trustme.CA) -> None:
+async def test_nodes_with_certificates_of_one_ca_connect(ca: trustme.CA) -> None:
     theirs, ours = Certificates(issue(ca), ca), Certificates(issue(ca), ca)
     async with serving(FakeOwn(), tls=theirs) as there, asking(tls=ours) as peers:
         assert await ask(peers, there.address) == answered(request())
         assert (await peers.fetch_node_info(there.address)).member.address == there.address
 
 
-async def test_a_node_without_certificate_or_with_one_of_another_ca_is_not_heard(
-    ca: trustme.CA, other_ca: trustme.CA
-) -> None:
+async def test_a_missing_or_untrusted_client_certificate_is_refused(ca: trustme.CA, other_ca: trustme.CA) -> None:
     own = FakeOwn()
     async with serving(own, tls=Certificates(issue(ca), ca)) as there:
         for leaf in (None, issue(other_ca)):
@@ -44,7 +42,7 @@ async def test_a_node_without_certificate_or_with_one_of_another_ca_is_not_heard
     assert own.began == 0
 
 
-async def test_a_listener_with_a_certificate_of_another_ca_is_not_asked(ca: trustme.CA, other_ca: trustme.CA) -> None:
+async def test_an_untrusted_server_certificate_is_refused(ca: trustme.CA, other_ca: trustme.CA) -> None:
     own = FakeOwn()
     theirs, ours = Certificates(issue(other_ca), ca), Certificates(issue(ca), ca)
     async with serving(own, tls=theirs) as there, asking(tls=ours) as peers:
@@ -53,7 +51,7 @@ async def test_a_listener_with_a_certificate_of_another_ca_is_not_asked(ca: trus
     assert own.began == 0
 
 
-async def test_who_encrypts_and_who_does_not_get_no_answer(ca: trustme.CA) -> None:
+async def test_calls_between_tls_and_plaintext_nodes_fail(ca: trustme.CA) -> None:
     async with serving(FakeOwn(), tls=Certificates(issue(ca), ca)) as there, asking() as peers:
         with pytest.raises(NoAnswer, match=there.address):
             await ask(peers, there.address)

@@ -1,4 +1,4 @@
-"""A peer that dies, stands still, does not read or is cut off costs its callers one patience, and nobody an answer."""
+"""A dead, paused or partitioned peer costs its callers at most one timeout."""
 
 from __future__ import annotations
 

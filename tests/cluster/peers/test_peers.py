@@ -1,4 +1,4 @@
-"""Nodes ask each other over real sockets."""
+"""Tests calls between nodes over real sockets."""
 
 from __future__ import annotations
 
@@ -56,7 +56,7 @@ async def test_each_gets_its_own_answer_when_thousands_ask_at_once_both_ways() -
         assert state.protocol == 2
 
 
-async def test_asks_that_come_together_share_frames() -> None:
+async def test_concurrent_calls_share_frames() -> None:
     async with serving(FakeOwn()) as there, asking() as peers:
         await ask(peers, there.address)
         frames, stream = [], peers.at(there.address)._stream
@@ -94,7 +94,7 @@ async def test_a_failure_of_the_peer_is_counted() -> None:
         assert peers.states[0].failed == 1
 
 
-async def test_a_peer_that_cannot_answer_again_and_again_is_left_alone() -> None:
+async def test_repeated_failures_open_the_breaker() -> None:
     own = FakeOwn(refusal=FAILURE)
     async with serving(own) as there, asking() as peers:
         for _ in range(QUICK.breaker.strikes):
@@ -157,7 +157,7 @@ async def test_the_first_to_ask_may_be_cancelled_while_the_stream_is_being_opene
         assert await ask(peers, there.address) == answered(request())
 
 
-async def test_a_caller_waits_no_longer_than_it_said_and_the_peer_works_no_longer() -> None:
+async def test_a_timeout_ends_the_call_on_both_sides() -> None:
     own = FakeOwn()
     async with serving(own) as there, asking() as peers:
         await ask(peers, there.address)
@@ -167,7 +167,7 @@ async def test_a_caller_waits_no_longer_than_it_said_and_the_peer_works_no_longe
 
 
 @pytest.mark.extended
-async def test_a_hard_question_among_answered_ones_does_not_make_the_peer_a_dead_one() -> None:
+async def test_one_slow_call_among_successes_does_not_open_the_breaker() -> None:
     async with serving(FakeOwn()) as there, asking(settings=tolerating(silence_s=1.5)) as peers:
         await ask(peers, there.address)
         async with asyncio.TaskGroup() as group:
@@ -186,7 +186,7 @@ async def is_late(peers: Peers, address: str, timeout_s: float = 0.2) -> None:
         await ask(peers, address, request("wait"), timeout_s=timeout_s)
 
 
-async def test_a_slow_peer_is_left_alone_and_whoever_waits_is_let_go() -> None:
+async def test_a_slow_peer_opens_the_breaker_and_releases_waiters() -> None:
     async with serving(FakeOwn()) as there, asking(settings=tolerating(silence_s=0.0)) as peers:
         await ask(peers, there.address)
         patient = asyncio.ensure_future(ask(peers, there.address, request("wait")))
@@ -199,7 +199,7 @@ async def test_a_slow_peer_is_left_alone_and_whoever_waits_is_let_go() -> None:
         assert state_of(peers) is BreakerState.CLOSED
 
 
-async def test_many_who_run_late_at_one_moment_count_once() -> None:
+async def test_simultaneous_timeouts_count_once() -> None:
     async with serving(FakeOwn()) as there, asking(settings=tolerating(silence_s=0.0)) as peers:
         await ask(peers, there.address)
         async with asyncio.TaskGroup() as group:
@@ -208,7 +208,7 @@ async def test_many_who_run_late_at_one_moment_count_once() -> None:
         assert peers._peers[there.address][0]._breaker.pause_s == QUICK.breaker.first_pause_s
 
 
-async def test_a_doubted_peer_that_leaves_while_one_ask_tries_it_is_asked_again_when_it_is_back() -> None:
+async def test_a_peer_that_leaves_during_a_probe_is_called_again_after_returning() -> None:
     own = FakeOwn()
     async with asking(settings=tolerating(silence_s=0.0)) as peers:
         async with serving(own) as there:
@@ -228,7 +228,7 @@ async def test_a_doubted_peer_that_leaves_while_one_ask_tries_it_is_asked_again_
             await eventually(lambda: is_answered(peers, there.address))
 
 
-async def test_nobody_listens() -> None:
+async def test_an_unreachable_peer_is_logged_and_suspected_once() -> None:
     doubted: list[str] = []
     address = f"127.0.0.1:{free_port()}"
     async with asking(on_suspect=doubted.append) as peers:
@@ -276,7 +276,7 @@ async def test_a_peer_that_has_left_and_comes_back_is_asked_again() -> None:
             await eventually(lambda: is_answered(peers, there.address))
 
 
-async def test_only_those_who_are_left_keep_their_streams() -> None:
+async def test_keep_only_closes_streams_of_removed_peers() -> None:
     async with serving(FakeOwn()) as one, serving(FakeOwn()) as other, asking() as peers:
         await ask(peers, one.address)
         await ask(peers, other.address)
@@ -289,7 +289,7 @@ async def test_only_those_who_are_left_keep_their_streams() -> None:
         await ask(peers, other.address)
 
 
-async def test_the_end_lets_go_of_all_who_wait() -> None:
+async def test_close_releases_waiters() -> None:
     async with serving(FakeOwn()) as there:
         async with asking() as peers:
             await ask(peers, there.address)
@@ -301,14 +301,14 @@ async def test_the_end_lets_go_of_all_who_wait() -> None:
             await ask(peers, there.address)
 
 
-async def test_an_error_of_whoever_uses_the_peers_comes_out_as_it_is() -> None:
+async def test_error_of_the_body_propagates_unwrapped() -> None:
     with pytest.raises(ZeroDivisionError):
         async with asking():
             raise ZeroDivisionError
 
 
 @pytest.mark.parametrize("state", NodeState)
-async def test_a_card_tells_who_is_there(state: NodeState) -> None:
+async def test_fetch_node_info_returns_member_and_state(state: NodeState) -> None:
     async with serving(FakeOwn(), state=state) as there, asking() as peers:
         info = await peers.fetch_node_info(there.address)
         assert info == NodeInfo(KEY.digest, PROTOCOLS, Member(there.address, "north", 3, "1.2"), state)
@@ -322,7 +322,7 @@ async def test_a_card_tells_who_is_there(state: NodeState) -> None:
         (KEY, Protocols(3, 3), "asking:1 speaks peer protocol 3, {there} speaks 1 to 2"),
     ],
 )
-async def test_a_node_that_is_none_of_ours_is_refused_with_a_reason_at_both_ends(
+async def test_a_foreign_node_is_refused_with_a_reason_at_both_ends(
     key: ClusterKey, protocols: Protocols, reason: str
 ) -> None:
     own = FakeOwn()
@@ -348,7 +348,7 @@ async def test_an_answering_node_must_know_the_key_too() -> None:
             await peers.fetch_node_info(there.address)
 
 
-async def test_a_node_of_the_next_release_is_spoken_to_in_what_both_know() -> None:
+async def test_a_newer_release_negotiates_a_common_protocol() -> None:
     async with serving(FakeOwn(), protocols=Protocols(2, 3)) as there, asking() as peers:
         assert await ask(peers, there.address) == answered(request())
         assert peers.states[0].protocol == 2
@@ -371,7 +371,7 @@ async def test_a_node_that_passes_calls_on_to_another_is_no_member() -> None:
         assert (await peers.fetch_node_info(relay.address)).member.address == there.address
 
 
-async def test_an_opening_serves_once() -> None:
+async def test_a_handshake_cannot_be_replayed() -> None:
     handshake = Handshake("asking:1", KEY, PROTOCOLS)
     async with serving(FakeOwn()) as there, grpc.aio.insecure_channel(there.address) as channel:
         opening = handshake.request_metadata(handshake.nonce("n1", method=CARD, callee=there.address))
@@ -381,7 +381,7 @@ async def test_an_opening_serves_once() -> None:
             await read_info(b"", metadata=opening)
 
 
-async def test_farewells_reach_both_ends_and_asks_go_on() -> None:
+async def test_leave_notices_reach_both_ends_and_calls_continue() -> None:
     heard: list[str] = []
     async with serving(FakeOwn()) as there, asking(on_leave=heard.append) as peers:
         await ask(peers, there.address)
@@ -395,7 +395,7 @@ async def test_farewells_reach_both_ends_and_asks_go_on() -> None:
         await ask(peers, there.address)
 
 
-async def test_a_node_that_leaves_turns_away_whoever_comes_then() -> None:
+async def test_a_leaving_node_refuses_new_callers() -> None:
     heard: list[str] = []
     own = FakeOwn()
     async with serving(own) as there, asking(on_leave=heard.append) as peers:
@@ -406,7 +406,7 @@ async def test_a_node_that_leaves_turns_away_whoever_comes_then() -> None:
         assert own.began == 0
 
 
-async def test_what_the_stream_does_is_done_for_no_request() -> None:
+async def test_stream_tasks_do_not_inherit_the_request_context() -> None:
     heard: list[CurrentCall | None] = []
 
     async def ask_for_a_call(peers: Peers, address: str) -> None:
@@ -425,7 +425,7 @@ async def test_what_the_stream_does_is_done_for_no_request() -> None:
         assert heard == [None]
 
 
-async def test_a_node_that_stops_answers_what_was_asked_and_is_not_sought() -> None:
+async def test_a_stopping_node_finishes_calls_and_is_not_redialed() -> None:
     own = FakeOwn()
     async with serving(own) as there, asking() as peers:
         await ask(peers, there.address)
@@ -468,14 +468,14 @@ async def test_huge_asks_travel_up_to_a_bound_and_break_nothing_beyond() -> None
         assert state_of(peers) is BreakerState.CLOSED
 
 
-async def test_a_frame_beyond_the_bound_of_the_other_end_is_no_answer() -> None:
+async def test_an_oversized_frame_fails_with_resource_exhausted() -> None:
     narrow = replace(QUICK, most_message_bytes=1, most_frame_bytes=1)
     async with serving(FakeOwn(), settings=narrow) as there, asking() as peers:
         with pytest.raises(NoAnswer, match="RESOURCE_EXHAUSTED"):
             await ask(peers, there.address, request(entity_id="x" * 100_000))
 
 
-async def test_whoever_comes_with_ever_new_names_does_not_fill_the_log() -> None:
+async def test_logging_is_bounded_for_callers_with_changing_names() -> None:
     stranger = ClusterKey("another", "test")
     async with serving(FakeOwn()) as there:
         with capture_logs() as logs:
@@ -486,7 +486,7 @@ async def test_whoever_comes_with_ever_new_names_does_not_fill_the_log() -> None
     assert 1 <= len(logs) <= 64
 
 
-async def test_asking_for_a_card_may_be_cancelled_at_any_moment() -> None:
+async def test_fetch_node_info_can_be_cancelled_at_any_point() -> None:
     async with serving(FakeOwn()) as there, asking() as peers:
         for count in range(0, 120, 3):
             task = asyncio.ensure_future(peers.fetch_node_info(there.address))
@@ -498,7 +498,7 @@ async def test_asking_for_a_card_may_be_cancelled_at_any_moment() -> None:
         assert (await peers.fetch_node_info(there.address)).member.address == there.address
 
 
-async def test_how_long_a_peer_was_waited_for_is_counted_and_forgotten_with_it() -> None:
+async def test_durations_are_recorded_and_dropped_with_the_peer() -> None:
     own = FakeOwn()
     async with serving(own) as there, asking() as peers:
         for n in range(3):
@@ -509,7 +509,7 @@ async def test_how_long_a_peer_was_waited_for_is_counted_and_forgotten_with_it()
         assert peers.durations_s == {}
 
 
-async def test_what_its_caller_gives_up_is_counted_as_that() -> None:
+async def test_a_cancelled_call_is_counted_as_given_up() -> None:
     own = FakeOwn()
     async with serving(own) as there, asking() as peers:
         asked = asyncio.create_task(ask(peers, there.address, request("wait")))

@@ -1,4 +1,4 @@
-"""The answering end: calls run side by side, answers leave together, and nothing is done that nobody waits for."""
+"""The request handler runs calls concurrently, batches responses and stops cancelled calls."""
 
 import asyncio
 from contextlib import asynccontextmanager
@@ -67,7 +67,7 @@ async def test_calls_get_the_head_of_their_frame_until_its_slice_is_over(monkeyp
     assert node.own.heads == [head, head]
 
 
-async def test_empty_frames_show_life_only_while_answers_are_owed():
+async def test_heartbeats_are_sent_only_while_calls_are_pending():
     async with Answering().connected() as node:
         node.ask("wait")
         assert [await node.wire.frame() for _ in range(2)] == [pb.Answers()] * 2
@@ -108,7 +108,7 @@ async def test_calls_beyond_the_limit_are_refused_at_once():
         assert node.own.began == 8
 
 
-async def test_a_peer_that_does_not_read_is_not_read_either():
+async def test_a_peer_that_does_not_read_gets_backpressure():
     async with Answering().connected() as node:
         node.wire.may_write.clear()
         for _ in range(100):
@@ -153,7 +153,7 @@ async def test_leaving_waits_for_no_call_that_was_given_up():
         await node.handler._is_over.wait()
 
 
-async def test_a_farewell_is_heard():
+async def test_a_leave_notice_is_received():
     async with Answering().connected() as node:
         node.ask(farewell=True)
         await turns()

@@ -1,4 +1,4 @@
-"""The asking end: what goes into which frame, and what is kept while the peer does not read."""
+"""The client stream batches calls into frames and bounds its buffers."""
 
 import asyncio
 from contextlib import asynccontextmanager
@@ -139,7 +139,7 @@ async def test_calls_share_one_timer_and_each_ends_at_its_own_time():
         assert (patient.failure, asking.stream._timer_at_s) == ("", patient.until_s)
 
 
-async def test_the_end_reaches_sent_and_waiting_calls():
+async def test_close_fails_sent_and_queued_calls():
     async with Asking().connected() as asking:
         asking.put()
         await asking.wire.frame()
@@ -161,7 +161,7 @@ async def test_silence_counts_from_the_first_call_in_flight():
         assert asking.stream.silent_s == 0
 
 
-async def test_farewells_go_both_ways():
+async def test_leave_notices_go_both_ways():
     async with Asking().connected() as asking:
         asking.stream.announce_leave()
         assert (await asking.wire.frame()).farewell

@@ -1,4 +1,4 @@
-"""The fan-out: everybody gets everything once, each commit is read once, and slowness costs nobody else."""
+"""Each commit is read once and delivered once to every follower; slow followers do not delay others."""
 
 from __future__ import annotations
 

@@ -35,7 +35,7 @@ async def test_a_node_that_joins_has_taken_over_answers_before_it_serves(fleet: 
 
 
 @pytest.mark.extended  # a longer variant of the test above
-async def test_what_a_node_has_taken_over_is_as_exact_as_what_it_found_itself(fleet: Fleet) -> None:
+async def test_answers_stay_exact_when_a_node_joins_under_load(fleet: Fleet) -> None:
     async with load_on(addresses(fleet)) as load:
         await load.goes_on("a", "b", "c", more=100)
         fleet["d"].start()
@@ -46,7 +46,7 @@ async def test_what_a_node_has_taken_over_is_as_exact_as_what_it_found_itself(fl
 
 
 @pytest.mark.extended
-async def test_a_node_that_is_told_to_leave_finishes_what_it_has_and_nothing_is_lost_elsewhere(fleet: Fleet) -> None:
+async def test_a_leaving_node_drains_without_losing_calls(fleet: Fleet) -> None:
     async with load_on(addresses(fleet, "ab")) as load, client_of(fleet["c"].client_address) as client:
         await load.goes_on("a", "b")
         async with asking(client) as asked:

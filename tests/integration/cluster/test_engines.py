@@ -51,7 +51,7 @@ async def unreachable(node: ClusterNode) -> list[str]:
 
 
 @pytest.mark.extended
-async def test_an_idle_node_that_leaves_is_not_missed(database_uri: str, tmp_path: Path) -> None:
+async def test_an_idle_node_that_leaves_is_not_reported_unreachable(database_uri: str, tmp_path: Path) -> None:
     with serf_agents() as agents, nodes_by([agents.new().url() for _ in "abc"], database_uri, tmp_path) as fleet:
         for name in "abc":
             await fleet[name].serves(members=3)

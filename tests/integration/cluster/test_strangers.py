@@ -1,4 +1,4 @@
-"""Nodes that are listed and do not belong, and one whose clock is wrong: each answers rightly all the same."""
+"""Nodes with a wrong key, protocol or clock still answer correctly."""
 
 from __future__ import annotations
 

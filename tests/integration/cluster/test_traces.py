@@ -1,4 +1,4 @@
-"""One trace tells of every node a check touches, whatever carries the talk: of clients, and of nodes."""
+"""One trace covers every node that handles a check, on every transport."""
 
 from __future__ import annotations
 

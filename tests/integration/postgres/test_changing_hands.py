@@ -1,4 +1,4 @@
-"""Random histories while a database changes hands: no wrong answer, no acknowledged write lost, none applied twice.
+"""Random histories across failovers have no wrong answer and no lost or repeated write.
 
 Two nodes serve gRPC from a primary and its standby, which fail over, switch over, crash and lose their connections.
 Each node has its own name for the database; these move at different times. Each grant is changed by one task, while

@@ -1,4 +1,4 @@
-"""Clocks that jump, of the server and of nodes: what is so does not change with the hour."""
+"""Clock jumps on the server or on nodes do not change answers."""
 
 from __future__ import annotations
 

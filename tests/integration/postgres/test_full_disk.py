@@ -1,4 +1,4 @@
-"""A disk that is full: nothing acknowledged is lost, what can be answered is, and room is enough to go on."""
+"""A full disk loses no acknowledged write, and service resumes once space is freed."""
 
 from __future__ import annotations
 
@@ -49,7 +49,7 @@ def log_on_disk(disk: SmallDisk) -> Iterator[PostgresServer]:
         yield server
 
 
-async def test_with_no_room_for_rows_checks_go_on_and_writes_say_whose_move_it_is(
+async def test_a_full_data_disk_fails_writes_as_internal_while_checks_continue(
     disk: SmallDisk, tables_on_disk: PostgresServer
 ) -> None:
     async with serving(PostgresSettings(tables_on_disk.uri(_DATABASE))) as client:
@@ -67,7 +67,7 @@ async def test_with_no_room_for_rows_checks_go_on_and_writes_say_whose_move_it_i
         await ensure_kept(client, account)
 
 
-async def test_with_no_room_for_its_log_the_server_falls_and_started_again_it_has_what_it_acknowledged(
+async def test_a_crash_on_a_full_wal_disk_loses_no_acknowledged_write(
     disk: SmallDisk, log_on_disk: PostgresServer
 ) -> None:
     async with serving(PostgresSettings(log_on_disk.uri())) as client:

@@ -1,4 +1,4 @@
-"""A network that swallows packets between a node and its database: no refusal, no farewell, just silence."""
+"""Tests silent packet loss between a node and its database."""
 
 from __future__ import annotations
 
@@ -43,7 +43,7 @@ def host(cabled: OtherHost) -> Iterator[OtherHost]:
 
 
 @pytest.mark.parametrize(("is_heard", "hears"), [(False, True), (True, False), (False, False)])
-async def test_packets_that_vanish_end_no_call_late_and_once_they_flow_the_node_serves(
+async def test_calls_end_on_time_during_packet_loss_and_service_resumes(
     host: OtherHost, server: PostgresServer, is_heard: bool, hears: bool
 ) -> None:
     """Lost is what the node sends, what it would hear, or both. It is not restarted, nor is the server."""
@@ -62,9 +62,7 @@ async def test_packets_that_vanish_end_no_call_late_and_once_they_flow_the_node_
         await ensure_kept(client, account)
 
 
-async def test_what_a_vanished_node_had_locked_and_the_places_it_took_are_free_for_others_soon(
-    host: OtherHost, server: PostgresServer
-) -> None:
+async def test_locks_and_connections_of_a_vanished_node_are_released(host: OtherHost, server: PostgresServer) -> None:
     """The server hears nothing of it, not even a farewell, until the test is over."""
     by_other_way = server.uri().replace(*host.there)
     watching = await asyncpg.connect(by_other_way)

@@ -29,7 +29,7 @@ def settings_of(server: PostgresServer) -> PostgresSettings:
 
 
 @pytest.mark.extended
-async def test_what_a_stopped_and_a_crashed_server_acknowledged_is_kept_and_the_node_goes_on(
+async def test_acknowledged_writes_survive_server_stop_and_crash(
     server: PostgresServer,
 ) -> None:
     async with serving(settings_of(server)) as client:
@@ -114,7 +114,7 @@ async def test_amid_statements_cancelled_and_connections_killed_nothing_acknowle
 
 
 @pytest.mark.extended
-async def test_killed_for_good_a_connection_costs_only_who_used_it(server: PostgresServer) -> None:
+async def test_killed_connections_do_not_fail_later_calls(server: PostgresServer) -> None:
     """Once nobody kills any more, nothing fails: no dead connection is left among those kept."""
     async with serving(settings_of(server)) as client:
         async with load_on(client) as account:
@@ -131,7 +131,7 @@ async def test_killed_for_good_a_connection_costs_only_who_used_it(server: Postg
 
 
 @pytest.mark.extended
-async def test_without_a_connection_left_the_node_says_so_and_serves_again_when_there_is_one(
+async def test_a_node_is_unavailable_until_connections_are_free(
     server: PostgresServer,
 ) -> None:
     server.execute("CREATE ROLE app LOGIN")  # the places reserved for superusers are not for it

@@ -68,7 +68,7 @@ async def operations_of(settings: NodeSettings) -> AsyncIterator[Operations]:
             stop.set()
 
 
-async def test_a_node_is_not_ready_while_its_database_is_away_and_lives_all_the_while(server: PostgresServer) -> None:
+async def test_a_node_is_live_but_not_ready_during_a_database_outage(server: PostgresServer) -> None:
     async with operations_of(settings_of(server)) as operations:
         await operations.until("")
         assert await operations.metric("ringward_ready") == 1

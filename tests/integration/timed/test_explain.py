@@ -155,7 +155,7 @@ async def test_unknown_id_is_named_with_its_near_match(because):
     assert " Unknown: user:Ann occurs in no relationship or attribute; did you mean user:ann?\n" in explained.text
 
 
-async def test_cancelled_start_is_told_from_a_revocation(because, clock):
+async def test_cancelled_start_is_distinguished_from_a_revocation(because, clock):
     await apply(because("hired"), timed(ANN, 100))
     clock.set(5)
     where = {"entity": {"type": "doc", "ids": ["1"]}}

@@ -28,7 +28,7 @@ def program() -> str:
 
 
 @pytest.mark.extended
-def test_the_conformance_suite_passes_but_for_what_is_explained(victim: Victim, tmp_path: Path) -> None:
+def test_h2spec_passes_except_for_listed_cases(victim: Victim, tmp_path: Path) -> None:
     host, _, port = victim.address.rpartition(":")
     report = tmp_path / "report.xml"
     options = ["--strict", "--timeout=1", "--path=/grpc.health.v1.Health/Check", f"--junit-report={report}"]

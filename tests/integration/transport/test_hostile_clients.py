@@ -102,7 +102,7 @@ async def test_huge_length_is_refused_at_once(victim: Victim) -> None:
 
 
 @pytest.mark.extended
-async def test_thousands_of_calls_reset_at_once_end_the_connection_or_nothing(victim: Victim) -> None:
+async def test_the_node_still_serves_after_a_rapid_reset_flood(victim: Victim) -> None:
     for _ in range(10):
         async with connected(victim.address) as wire:
             await wire.send(http2.opened())

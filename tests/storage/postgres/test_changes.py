@@ -1,4 +1,4 @@
-"""What a changeset costs in statements, what it leaves in the tables, and by which way rows are found."""
+"""Tests the statement count, stored rows and index use of changesets."""
 
 from __future__ import annotations
 
@@ -41,7 +41,7 @@ async def rows_of(connection: asyncpg.Connection, table: str) -> list[tuple[str,
     return [tuple(row) for row in rows]
 
 
-async def test_a_thousand_tuples_are_one_statement_whether_they_come_or_go(connection: asyncpg.Connection) -> None:
+async def test_writing_or_deleting_a_thousand_tuples_is_one_statement(connection: asyncpg.Connection) -> None:
     with watching(connection) as statements:
         await apply(connection, Changeset(_MANY))
         await apply(connection, Changeset((), (), _MANY))
@@ -52,7 +52,7 @@ async def test_a_thousand_tuples_are_one_statement_whether_they_come_or_go(conne
     assert await rows_of(connection, "tuples") == [(row.entity_id, False) for row in _MANY]
 
 
-async def test_nothing_to_do_is_no_statement(connection: asyncpg.Connection) -> None:
+async def test_an_empty_changeset_runs_no_statement(connection: asyncpg.Connection) -> None:
     with watching(connection) as statements:
         await changes.execute_changes(connection, "t1", changes.changeset_statements([Changeset(), Changeset()]))
     assert statements == []
@@ -102,9 +102,7 @@ async def test_a_filter_expires_live_rows_of_its_tenant_and_nothing_else(connect
 
 
 @pytest.mark.parametrize("is_analyzed", [False, True])
-async def test_keys_that_go_are_found_one_by_one_through_an_index(
-    connection: asyncpg.Connection, is_analyzed: bool
-) -> None:
+async def test_deleted_keys_are_found_by_index(connection: asyncpg.Connection, is_analyzed: bool) -> None:
     """Also when nothing is known of the table yet: joined as a whole, 500 keys would read all of it."""
     await connection.execute("SET plan_cache_mode = force_generic_plan")
     await apply(connection, Changeset(_MANY))

@@ -1,4 +1,4 @@
-"""The horizon and what it follows: moments older than the window, whatever the clock does, and one runner at a time."""
+"""Garbage collection advances the horizon by the window, tolerates clock jumps, and runs exclusively."""
 
 from __future__ import annotations
 
@@ -112,7 +112,7 @@ async def test_a_write_that_ran_across_a_moment_is_not_behind_it(
     assert [len(commit.changes) for commit in await commits_of(store, given)] == [0, 1, 1]
 
 
-async def test_a_clock_set_back_costs_nobody_a_snapshot(store: PostgresStorage, raw: asyncpg.Connection) -> None:
+async def test_a_clock_set_back_expires_no_snapshot(store: PostgresStorage, raw: asyncpg.Connection) -> None:
     await flip(store)
     await store.collect_garbage(_MINUTE_S)
     await grow_older(raw, -60 * _MINUTE_S)  # noted while the clock was an hour ahead
@@ -159,9 +159,7 @@ async def test_ids_used_up_by_others_are_no_part_of_heads_and_horizon(
 # --- what is removed ---
 
 
-async def test_what_nothing_can_see_any_more_goes_from_every_table(
-    store: PostgresStorage, raw: asyncpg.Connection
-) -> None:
+async def test_invisible_rows_are_removed_from_every_table(store: PostgresStorage, raw: asyncpg.Connection) -> None:
     await store.tenants.create("gone", "")
     await store.tenants.delete("gone")
     last = await flip(store, times=5)
@@ -171,7 +169,7 @@ async def test_what_nothing_can_see_any_more_goes_from_every_table(
     assert await count(raw, "transactions") == 1
 
 
-async def test_what_a_younger_snapshot_can_see_stays_and_is_told_by_the_feed(
+async def test_rows_visible_to_newer_snapshots_stay_and_appear_in_the_feed(
     store: PostgresStorage, raw: asyncpg.Connection
 ) -> None:
     await flip(store)
@@ -184,7 +182,7 @@ async def test_what_a_younger_snapshot_can_see_stays_and_is_told_by_the_feed(
     assert await changes_since(store, since) == before == [["+doc:1#viewer@user:1"], ["-doc:1#viewer@user:1"]]
 
 
-async def test_much_goes_in_small_steps(store: PostgresStorage) -> None:
+async def test_large_collections_run_in_batches(store: PostgresStorage) -> None:
     await flip(store, times=10)
     report = await Collector(store._writer, rows_per_step=3).collect(0)
     assert report.tuples_removed == 10

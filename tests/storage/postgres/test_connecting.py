@@ -1,4 +1,4 @@
-"""One connection before serving: who is waited for, who is not, and what may be shown of an address."""
+"""Tests the startup connection: retries, permanent errors and address redaction."""
 
 from __future__ import annotations
 
@@ -41,7 +41,7 @@ def test_of_an_address_only_host_and_database_are_shown(uri: str, place: str) ->
     assert place_of(uri) == place
 
 
-async def test_a_server_that_is_not_there_is_waited_for_with_growing_pauses_and_not_for_ever() -> None:
+async def test_an_unreachable_server_is_retried_with_backoff_until_a_deadline() -> None:
     pauses = Pauses()
     with pytest.raises(Unavailable) as failure:
         await wait_for_server(NOBODY, 60, pauses)
@@ -61,7 +61,7 @@ async def test_a_server_that_comes_ends_the_wait(own_server: PostgresServer) -> 
     await wait_for_server(PostgresSettings(own_server.uri()), 60, come)
 
 
-async def test_what_waiting_cannot_mend_is_told_at_once(own_server: PostgresServer) -> None:
+async def test_permanent_errors_are_raised_without_retry(own_server: PostgresServer) -> None:
     pauses = Pauses()
     with pytest.raises(StorageFailed):
         await wait_for_server(PostgresSettings(own_server.uri("not_there")), 60, pauses)
@@ -91,7 +91,7 @@ async def failure_at(uri: str) -> str:
         ("sslmode=maybe", "`sslmode` parameter must be one of"),
     ],
 )
-async def test_an_option_that_cannot_be_is_named(databases: Databases, options: str, cause: str) -> None:
+async def test_an_invalid_option_is_named(databases: Databases, options: str, cause: str) -> None:
     assert cause in await failure_at(f"{databases.server.uri()}?{options}")
 
 
@@ -109,25 +109,25 @@ async def test_a_missing_database_and_a_wrong_password_are_named(own_server: Pos
 
 
 @pytest.mark.extended
-async def test_what_a_pooler_refuses_is_named(databases: Databases) -> None:
+async def test_a_pooler_refusal_is_reported(databases: Databases) -> None:
     with pooled(databases.server) as pooler:
         refused = await failure_at(f"{pooler.uri()}?search_path=public")
         assert "refuses an option in its URI (unsupported startup parameter: search_path)" in refused
         assert "does not have the database" in await failure_at(pooler.uri("not_there"))
 
 
-async def test_the_wait_for_a_server_names_what_keeps_it_away() -> None:
+async def test_the_wait_timeout_includes_the_connection_error() -> None:
     with pytest.raises(Unavailable, match=r"127\.0\.0\.1:1/d cannot be reached \(.*(refused|Connect call failed)"):
         await wait_for_server(NOBODY, 0, Pauses())
 
 
-async def test_a_connection_works_and_is_the_callers(own_server: PostgresServer) -> None:
+async def test_open_connection_returns_a_usable_connection(own_server: PostgresServer) -> None:
     connection = await open_connection(PostgresSettings(own_server.uri()))
     assert await connection.fetchval("SELECT 1") == 1
     await connection.close()
 
 
-async def test_tables_are_known_to_be_current_missing_or_not_ours_to_see(own_server: PostgresServer) -> None:
+async def test_is_migrated_distinguishes_current_outdated_and_forbidden_tables(own_server: PostgresServer) -> None:
     own_server.execute("CREATE DATABASE empty")
     assert await is_migrated(PostgresSettings(own_server.uri()))
     assert not await is_migrated(PostgresSettings(own_server.uri("empty")))
@@ -141,7 +141,7 @@ async def test_tables_are_known_to_be_current_missing_or_not_ours_to_see(own_ser
 
 
 @pytest.mark.extended
-def test_a_node_that_has_nothing_to_migrate_does_not_load_what_migrates(own_server: PostgresServer) -> None:
+def test_migration_code_is_not_imported_when_up_to_date(own_server: PostgresServer) -> None:
     start = (
         "import asyncio, sys\n"
         "from ringward.node.settings import DatabaseEngine, DatabaseSettings\n"

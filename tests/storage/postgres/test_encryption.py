@@ -51,7 +51,7 @@ async def test_the_connection_is_encrypted_as_the_uri_asks(
     await store.close()
 
 
-async def test_a_certificate_of_somebody_else_is_for_the_operator(server: PostgresServer, tmp_path: Path) -> None:
+async def test_an_untrusted_certificate_raises_storage_failed(server: PostgresServer, tmp_path: Path) -> None:
     trustme.CA().cert_pem.write_to_path(str(tmp_path / "other.pem"))
     uri = f"{server.uri()}?sslmode=verify-full&sslrootcert={tmp_path / 'other.pem'}"
     with pytest.raises(StorageFailed, match="certificate") as caught:

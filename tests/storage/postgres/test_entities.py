@@ -15,7 +15,7 @@ _VIEWER = Wanted(memberships=("viewer",), subjects=("viewer",))
 
 
 @pytest.mark.extended
-async def test_a_wide_answer_does_not_spoil_those_it_is_asked_together_with(store: PostgresStorage) -> None:
+async def test_a_wide_read_does_not_affect_its_batch(store: PostgresStorage) -> None:
     rows = [RelationTuple("doc", "wide", "viewer", "user", f"{n:05}") for n in range(5000)]
     rows += [RelationTuple("doc", f"d{n}", "viewer", "user", str(n)) for n in range(20)]
     snapshot = await store.write("t1", [Changeset(rows)])
@@ -33,7 +33,7 @@ async def test_a_wide_answer_does_not_spoil_those_it_is_asked_together_with(stor
     assert wide.result().subjects["viewer"] == [row.subject for row in rows[:5000]]
 
 
-async def test_text_that_cannot_be_stored_is_not_there_and_spoils_nothing(store: PostgresStorage) -> None:
+async def test_unstorable_text_finds_nothing_and_fails_no_other_read(store: PostgresStorage) -> None:
     snapshot = await store.write("t1", [Changeset([RelationTuple("doc", "1", "viewer", "user", "1")])])
     reads = [
         EntityRead("doc", "1\0", SubjectRef("user", "1"), _VIEWER),

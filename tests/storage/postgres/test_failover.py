@@ -139,7 +139,7 @@ async def test_a_database_that_stays_read_only_is_read_by_the_same_connections(d
     await pool.close()
 
 
-async def test_a_refused_write_shows_that_a_connection_is_read_only_where_the_server_does_not_tell(
+async def test_a_refused_write_detects_an_unreported_read_only_connection(
     database: str, read_only: asyncpg.Connection, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(PooledConnection, "get_settings", lambda _: None)

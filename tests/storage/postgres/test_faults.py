@@ -56,7 +56,7 @@ async def test_stopped_and_started_again_the_store_goes_on(own_server: PostgresS
         await store.write("t1", [Changeset(tuples("doc:2#viewer@user:ann"))])
 
 
-async def test_a_restart_nobody_noticed_costs_readers_nothing(own_server: PostgresServer) -> None:
+async def test_a_restart_while_idle_fails_no_read(own_server: PostgresServer) -> None:
     async with opened(PostgresSettings(own_server.uri(), least_connections=4)) as store:
         written = await store.write("t1", [Changeset(tuples(ANN))])
         own_server.stop()  # blocks the loop: the store hears of neither
@@ -102,7 +102,7 @@ async def test_crashes_under_load_lose_nothing_acknowledged(own_server: Postgres
 # --- refused ---
 
 
-async def test_a_server_without_a_connection_left_says_so_and_then_serves(own_server: PostgresServer) -> None:
+async def test_connection_exhaustion_raises_unavailable_then_recovers(own_server: PostgresServer) -> None:
     async with opened(PostgresSettings(own_server.uri(), least_connections=1)) as store:
         others: list[asyncpg.Connection] = []
         with suppress(asyncpg.TooManyConnectionsError):
@@ -129,7 +129,7 @@ async def _outcome(call: object) -> object:
         return error
 
 
-async def test_a_wrong_password_is_for_the_operator(own_server: PostgresServer) -> None:
+async def test_a_wrong_password_raises_storage_failed(own_server: PostgresServer) -> None:
     own_server.execute("CREATE ROLE guarded LOGIN PASSWORD 'right'")
     rules = own_server.folder / "data" / "pg_hba.conf"
     rules.write_text("host all guarded all scram-sha-256\n" + rules.read_text())
@@ -148,20 +148,22 @@ async def test_a_wrong_password_is_for_the_operator(own_server: PostgresServer) 
             await store.write("t1", [])
 
 
-async def test_without_tables_it_says_how_to_get_them(own_server: PostgresServer) -> None:
+async def test_missing_tables_error_suggests_migrate_up(own_server: PostgresServer) -> None:
     own_server.execute("CREATE DATABASE bare")
     with pytest.raises(StorageFailed, match="ringward migrate up"):
         await PostgresStorage.open(PostgresSettings(own_server.uri("bare")))
 
 
-async def test_tables_that_vanish_while_serving_are_told_by_everything(own_server: PostgresServer) -> None:
+async def test_dropped_tables_fail_every_operation(own_server: PostgresServer) -> None:
     async with opened(PostgresSettings(own_server.uri())) as store:
         await store.head("t1")
         own_server.execute("DROP SCHEMA ringward CASCADE")
         await all_fail(store, StorageFailed, "ringward migrate up")
 
 
-async def test_a_read_only_database_reads_and_a_ping_tells_the_truth(own_server: PostgresServer) -> None:
+async def test_a_read_only_database_serves_snapshots_but_fails_heads_writes_and_pings(
+    own_server: PostgresServer,
+) -> None:
     async with opened(PostgresSettings(own_server.uri(), lifetime_s=0, lifetime_jitter_s=0)) as store:
         written = await store.write("t1", [Changeset(tuples(ANN))])
         own_server.execute("ALTER DATABASE postgres SET default_transaction_read_only = on")

@@ -1,4 +1,4 @@
-"""Heads are read after they were asked for, one reading for everybody waiting, and leaving callers harm nobody."""
+"""Concurrent callers share one fresh head read, and cancelling one does not affect the others."""
 
 from __future__ import annotations
 
@@ -74,7 +74,7 @@ def seen(task: asyncio.Task[Head]) -> int:
     return task.result().snapshot.xmax - 1
 
 
-async def test_who_asks_while_a_reading_runs_gets_the_next_one(slow: SlowDatabase, heads: HeadReader) -> None:
+async def test_a_caller_arriving_during_a_read_gets_the_next_read(slow: SlowDatabase, heads: HeadReader) -> None:
     first = asked(heads)
     await turn()
     slow.commits = 1  # acknowledged before the second asks: its head must show it
@@ -90,7 +90,7 @@ async def test_who_asks_while_a_reading_runs_gets_the_next_one(slow: SlowDatabas
     assert seen(second) == 1
 
 
-async def test_all_who_wait_share_one_reading_of_all_their_tenants(slow: SlowDatabase, heads: HeadReader) -> None:
+async def test_waiters_share_one_read_for_all_their_tenants(slow: SlowDatabase, heads: HeadReader) -> None:
     first = asked(heads)
     await turn()
     waiting = [asked(heads, name) for name in ("b", "a", "b", "c")]
@@ -106,9 +106,7 @@ async def test_all_who_wait_share_one_reading_of_all_their_tenants(slow: SlowDat
     assert repr(heads) == "HeadReader(0 waiting, idle)"
 
 
-async def test_an_error_goes_to_all_who_shared_the_reading_and_to_nobody_else(
-    slow: SlowDatabase, heads: HeadReader
-) -> None:
+async def test_an_error_reaches_only_callers_of_that_read(slow: SlowDatabase, heads: HeadReader) -> None:
     first = asked(heads)
     await turn()
     sharing = [asked(heads) for _ in range(3)]
@@ -126,7 +124,7 @@ async def test_an_error_goes_to_all_who_shared_the_reading_and_to_nobody_else(
     assert seen(later) == 0
 
 
-async def test_a_leader_who_leaves_leaves_its_reading_to_the_others(slow: SlowDatabase, heads: HeadReader) -> None:
+async def test_waiters_take_over_from_a_cancelled_leader(slow: SlowDatabase, heads: HeadReader) -> None:
     first = asked(heads)
     await turn()
     leader, sharing = asked(heads), asked(heads)
@@ -142,9 +140,7 @@ async def test_a_leader_who_leaves_leaves_its_reading_to_the_others(slow: SlowDa
     assert (seen(first), seen(sharing)) == (0, 0)
 
 
-async def test_whoever_is_given_the_lead_and_leaves_in_that_moment_passes_it_on(
-    slow: SlowDatabase, heads: HeadReader
-) -> None:
+async def test_a_leader_cancelled_at_handover_passes_the_lead_on(slow: SlowDatabase, heads: HeadReader) -> None:
     first = asked(heads)
     await turn()
     second, third = asked(heads), asked(heads)
@@ -162,7 +158,7 @@ async def test_whoever_is_given_the_lead_and_leaves_in_that_moment_passes_it_on(
     assert seen(third) == 0
 
 
-async def test_waiters_who_have_left_are_not_read_for(slow: SlowDatabase, heads: HeadReader) -> None:
+async def test_cancelled_waiters_are_skipped(slow: SlowDatabase, heads: HeadReader) -> None:
     first = asked(heads)
     await turn()
     leaving = [asked(heads, f"left{n}") for n in range(3)]
@@ -229,7 +225,7 @@ class Play:
 
 
 @given(steps=_STEPS)
-def test_in_any_interleaving_heads_are_fresh_and_nobody_is_forgotten(steps: list[tuple[str, int]]) -> None:
+def test_every_caller_gets_a_fresh_head_in_any_interleaving(steps: list[tuple[str, int]]) -> None:
     async def check() -> None:
         play = Play()
         await play.run(steps)
@@ -252,9 +248,7 @@ async def test_a_server_that_has_become_a_standby_gives_no_heads(slow: SlowDatab
     assert slow.is_read_only
 
 
-async def test_a_server_that_has_yet_to_give_the_newest_id_stored_gives_no_heads(
-    slow: SlowDatabase, heads: HeadReader
-) -> None:
+async def test_head_read_fails_if_the_xid_counter_is_behind_the_data(slow: SlowDatabase, heads: HeadReader) -> None:
     slow.commits, slow.newest = 7, 8
     asking = asked(heads)
     await turn()
@@ -263,7 +257,7 @@ async def test_a_server_that_has_yet_to_give_the_newest_id_stored_gives_no_heads
         await asking
 
 
-async def test_a_tenant_that_is_no_text_fails_alone(store: PostgresStorage) -> None:
+async def test_a_tenant_id_with_invalid_unicode_fails_alone(store: PostgresStorage) -> None:
     good = asyncio.create_task(store.head("t1"))
     with pytest.raises(InvalidRequest, match="not valid Unicode"):
         await store.head("\ud800")
@@ -271,7 +265,7 @@ async def test_a_tenant_that_is_no_text_fails_alone(store: PostgresStorage) -> N
 
 
 @pytest.mark.extended
-async def test_a_tenant_with_nul_has_no_schema_and_fails_nobody(store: PostgresStorage) -> None:
+async def test_a_tenant_with_nul_has_no_schema_and_fails_no_other_call(store: PostgresStorage) -> None:
     async with asyncio.TaskGroup() as group:
         tasks = [group.create_task(store.head(name)) for name in ("t1", "a\0b", "t2")]
     assert {task.result() for task in tasks} == {Head(Snapshot.at_commit(0), "")}

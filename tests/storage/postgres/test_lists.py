@@ -47,9 +47,7 @@ def documents_of(user: int) -> list[str]:
     return sorted({f"{user * k % 60:02}" for k in (1, 3, 7)})
 
 
-async def test_what_many_callers_list_of_one_snapshot_takes_few_statements(
-    store: PostgresStorage, statements: list[str]
-) -> None:
+async def test_concurrent_listings_of_one_snapshot_are_batched(store: PostgresStorage, statements: list[str]) -> None:
     snapshot = await filled(store)
 
     async def listed(user: int) -> Sequence[IdRange]:
@@ -64,9 +62,7 @@ async def test_what_many_callers_list_of_one_snapshot_takes_few_statements(
     assert len(statements) <= 2
 
 
-async def test_callers_who_go_on_from_different_ids_are_answered_together(
-    store: PostgresStorage, statements: list[str]
-) -> None:
+async def test_listings_with_different_cursors_are_batched(store: PostgresStorage, statements: list[str]) -> None:
     snapshot = await filled(store)
 
     async def listed(user: int, beyond: str, about: int) -> Sequence[str]:
@@ -110,7 +106,7 @@ async def test_more_ids_than_a_statement_takes_are_listed_in_several(
 
 
 @pytest.mark.parametrize("beyond", ["0\0", "\ud800"])
-async def test_an_id_that_cannot_be_asked_for_spoils_nobody_elses_list(store: PostgresStorage, beyond: str) -> None:
+async def test_an_invalid_id_fails_no_other_listing(store: PostgresStorage, beyond: str) -> None:
     snapshot = await filled(store)
 
     async def listed(user: int, beyond: str) -> Sequence[str] | AuthzError:
@@ -125,7 +121,7 @@ async def test_an_id_that_cannot_be_asked_for_spoils_nobody_elses_list(store: Po
     assert good == [documents_of(user) for user in range(20)]
 
 
-async def test_names_that_cannot_be_stored_are_held_by_nobody(store: PostgresStorage) -> None:
+async def test_unstorable_names_list_nothing(store: PostgresStorage) -> None:
     snapshot = await filled(store)
     wanted = [
         EntitiesHolding("doc", "viewer", "user", "", ["1\0", "1", "\ud800"]),

@@ -41,9 +41,7 @@ def test_writers_of_a_common_key_exclude_each_other(first: list[Changeset], seco
 
 
 @given(changes=_writes, tenant=st.text(max_size=3))
-def test_locks_are_few_and_in_one_order_and_who_takes_the_tenant_excludes_all(
-    changes: list[Changeset], tenant: str
-) -> None:
+def test_key_locks_are_bounded_sorted_and_conflict_with_the_tenant_lock(changes: list[Changeset], tenant: str) -> None:
     locks = locks_on_keys(tenant, changes)
     assert list(locks.keys) == sorted(set(locks.keys))
     assert len(locks.keys) == len(locks.shared) <= MOST_SLOTS + 1

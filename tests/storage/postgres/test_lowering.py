@@ -1,4 +1,4 @@
-"""A gap too wide to use up ids: the stored ones are lowered, and callers notice nothing but the oldest history gone."""
+"""Repair lowers stored transaction ids when the gap is too wide to consume, losing only the oldest history."""
 
 from __future__ import annotations
 
@@ -115,7 +115,7 @@ async def test_data_recent_history_and_snap_tokens_are_kept(target: PostgresServ
 
 
 @pytest.mark.extended
-async def test_what_comes_after_the_repair_goes_on_from_there(
+async def test_writes_feed_and_collection_work_after_the_repair(
     target: PostgresServer, snapshots: list[Snapshot]
 ) -> None:
     await repair_of(target).run(ignored)
@@ -212,9 +212,7 @@ async def until_copied(server: PostgresServer, last: Snapshot) -> None:
 
 
 @pytest.mark.extended
-async def test_a_user_who_does_not_own_the_tables_is_told_so_at_once(
-    target: PostgresServer, snapshots: list[Snapshot]
-) -> None:
+async def test_repair_fails_at_once_without_table_ownership(target: PostgresServer, snapshots: list[Snapshot]) -> None:
     del snapshots
     await run(target, "CREATE ROLE plain LOGIN; GRANT USAGE ON SCHEMA ringward TO plain")
     await run(target, "GRANT SELECT, INSERT, UPDATE, DELETE ON ALL TABLES IN SCHEMA ringward TO plain")

@@ -109,7 +109,7 @@ def numbers(changed: object) -> list[int]:
     return [step.number for step in changed]
 
 
-async def test_an_empty_database_gets_everything_once(uri: str) -> None:
+async def test_an_empty_database_gets_each_migration_once(uri: str) -> None:
     assert [step.applied_at for step in await migrations(uri).status()] == [None] * len(ALL)
     assert await tables(uri) == set()
 
@@ -146,7 +146,7 @@ async def test_a_database_of_the_first_migration_keeps_its_data_and_its_snap_tok
 
 
 @pytest.mark.extended
-async def test_down_and_up_again_makes_the_same(uri: str) -> None:
+async def test_down_then_up_restores_the_same_schema(uri: str) -> None:
     await migrations(uri).up()
     before = await shape(uri)
 
@@ -198,7 +198,7 @@ async def test_of_ten_that_start_at_once_one_migrates_and_all_find_it_done(uri: 
 
 
 @pytest.mark.extended
-async def test_behind_pgbouncer_it_is_the_same(server: PostgresServer, uri: str) -> None:
+async def test_migrations_work_behind_pgbouncer(server: PostgresServer, uri: str) -> None:
     with pooled(server) as by_way:
         way = by_way.uri(uri.rpartition("/")[2])
         async with asyncio.TaskGroup() as group:
@@ -209,7 +209,7 @@ async def test_behind_pgbouncer_it_is_the_same(server: PostgresServer, uri: str)
             assert numbers(await migrations(way).up()) == list(ALL)
 
 
-async def test_who_waits_too_long_for_another_says_so_and_changes_nothing(uri: str) -> None:
+async def test_a_migration_lock_timeout_raises_and_changes_nothing(uri: str) -> None:
     async with connected(uri) as other, other.transaction():
         await other.execute("SELECT pg_advisory_xact_lock(x'72696E6777617264'::bigint)")
         with pytest.raises(Unavailable, match="another node is migrating"):
@@ -246,9 +246,7 @@ async def test_tables_that_are_not_there_or_too_old_are_not_served_from(uri: str
             await ensure_ready(connection.fetch)
 
 
-async def test_a_user_who_may_not_make_a_schema_is_told_what_it_needs_and_can_be_given_one(
-    server: PostgresServer, uri: str
-) -> None:
+async def test_a_user_without_create_privilege_must_own_the_schema(server: PostgresServer, uri: str) -> None:
     name = uri.rpartition("/")[2]
     server.execute(f"CREATE ROLE poor_{name} LOGIN; REVOKE ALL ON DATABASE {name} FROM PUBLIC")
     server.execute(f"GRANT CONNECT ON DATABASE {name} TO poor_{name}")

@@ -73,7 +73,7 @@ async def partitioned(database: str) -> PostgresSettings:
 
 
 @pytest.mark.extended
-async def test_what_was_stored_is_there_and_changes_go_on(partitioned: PostgresSettings) -> None:
+async def test_partitioning_keeps_data_and_accepts_writes(partitioned: PostgresSettings) -> None:
     store = await PostgresStorage.open(partitioned)
     try:
         for tenant in TENANTS:

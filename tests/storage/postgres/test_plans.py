@@ -254,7 +254,7 @@ async def test_a_read_of_many_entities_is_one_statement(watched: WatchedStore) -
     assert len(watch.statements) == 1
 
 
-async def test_there_are_few_texts_whatever_is_wanted(watched: WatchedStore) -> None:
+async def test_reads_use_few_distinct_statements(watched: WatchedStore) -> None:
     texts: set[str] = set()
     for names in (("a",), ("a", "b"), ("viewer", "x", "y")):
         for wanted in (Wanted(names), Wanted(names, names), Wanted(names, names, names)):
@@ -266,7 +266,7 @@ async def test_there_are_few_texts_whatever_is_wanted(watched: WatchedStore) -> 
 
 @pytest.mark.parametrize("wanted", [Wanted(memberships=("viewer",)), Wanted(usersets=("viewer",))])
 @pytest.mark.parametrize("is_analysed", [True, False])
-async def test_what_is_asked_of_a_wide_relation_costs_what_it_costs_of_a_narrow_one(
+async def test_wide_and_narrow_relations_cost_the_same(
     watched: WatchedStore, wanted: Wanted, is_analysed: bool
 ) -> None:
     await watched.fill()
@@ -289,7 +289,7 @@ async def test_the_subjects_of_a_wide_relation_are_read_piece_by_piece_in_the_or
     assert await watch.blocks() < 6_002  # each piece begins where the last one ended
 
 
-async def test_the_subject_of_many_entities_is_found_in_one_as_any_other_is(watched: WatchedStore) -> None:
+async def test_membership_cost_is_independent_of_the_subjects_tuple_count(watched: WatchedStore) -> None:
     await watched.fill()
     wanted = Wanted(memberships=("viewer",))
     (busy_facts,), busy = await watched.read(EntityRead("doc", "h7", SubjectRef("user", "holder"), wanted))

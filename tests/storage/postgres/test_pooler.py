@@ -59,9 +59,7 @@ _SETTINGS = (
 
 
 @pytest.mark.parametrize("ignored", ["", _SETTINGS], ids=["refuses our settings", "ignores them"])
-async def test_a_pooler_that_the_address_does_not_tell_of_is_recognised(
-    database: str, databases: Databases, ignored: str
-) -> None:
+async def test_an_undeclared_pooler_is_detected(database: str, databases: Databases, ignored: str) -> None:
     """Taken for a server, it would mix up the prepared statements of its clients."""
     with pooled(databases.server, ignored=ignored) as by_way:
         store = await PostgresStorage.open(PostgresSettings(by_way.uri(database.rpartition("/")[2])))

@@ -1,4 +1,4 @@
-"""Who may use a connection, for how long, and that it is whole afterwards whatever happened to its user."""
+"""Tests connection pool limits, timeouts, cancellation and recovery."""
 
 from __future__ import annotations
 
@@ -127,7 +127,7 @@ async def test_connections_are_opened_when_needed_and_never_more_than_allowed(po
     assert "0 in use, 5 idle, 0 waiting" in repr(pool)
 
 
-async def test_beyond_those_who_may_wait_everybody_is_refused_at_once(pool: Pool) -> None:
+async def test_a_full_wait_queue_refuses_at_once(pool: Pool) -> None:
     let_go = asyncio.Event()
     async with asyncio.TaskGroup() as group:
         await holding(pool, many=5, group=group, let_go=let_go)
@@ -151,7 +151,7 @@ async def test_waiting_for_a_connection_ends_as_unavailable(pool: Pool) -> None:
     assert await pool.fetch("SELECT 1")
 
 
-async def test_those_who_leave_the_queue_make_room_in_it(pool: Pool) -> None:
+async def test_cancelled_waiters_free_their_queue_slots(pool: Pool) -> None:
     let_go = asyncio.Event()
     async with asyncio.TaskGroup() as group:
         await holding(pool, many=5, group=group, let_go=let_go)
@@ -265,7 +265,7 @@ async def test_a_connection_beyond_its_lifetime_is_replaced(database: str) -> No
     await pool.close()
 
 
-async def test_connections_nobody_uses_are_closed_down_to_the_least_number(database: str) -> None:
+async def test_idle_connections_are_closed_down_to_the_minimum(database: str) -> None:
     settings = PostgresSettings(database, idle_s=0.2, least_connections=2)
     pool = await Pool.open(database, place="PostgreSQL", settings=settings)
     assert "2 idle" in repr(pool)
@@ -334,7 +334,7 @@ async def test_a_transaction_whose_connection_is_killed_fails_and_is_not_tried_a
 # --- the end ---
 
 
-async def test_closing_lets_those_at_work_finish_and_refuses_the_rest(database: str) -> None:
+async def test_close_drains_active_callers_and_refuses_the_rest(database: str) -> None:
     settings = PostgresSettings(database, most_connections=2)
     pool = await Pool.open(database, place="PostgreSQL", settings=settings)
     let_go = asyncio.Event()
@@ -363,7 +363,7 @@ async def test_closing_lets_those_at_work_finish_and_refuses_the_rest(database: 
         ({"sslmode": "require"}, StorageFailed, "does not encrypt connections"),
     ],
 )
-async def test_a_server_that_cannot_be_used_is_told_from_one_that_cannot_be_reached(
+async def test_unusable_and_unreachable_servers_raise_different_errors(
     database: str, change: dict[str, str], error: type[AuthzError], text: str
 ) -> None:
     uri = f"{database}?{'&'.join(f'{name}={value}' for name, value in change.items() if name == 'sslmode')}".rstrip("?")
@@ -377,7 +377,7 @@ async def test_a_server_that_cannot_be_used_is_told_from_one_that_cannot_be_reac
 
 
 @pytest.mark.parametrize("statement_timeout_s", [PostgresSettings("").statement_timeout_s])
-async def test_the_server_gives_up_transactions_that_nobody_goes_on_with(pool: Pool) -> None:
+async def test_the_server_aborts_idle_transactions(pool: Pool) -> None:
     """Were the node to vanish, its locks would stay for hours. Nothing of it is left for who comes next."""
     shown = "SELECT current_setting('idle_in_transaction_session_timeout'), current_setting('statement_timeout')"
     async with pool.transaction() as connection:
@@ -397,7 +397,7 @@ async def test_a_transaction_the_server_gave_up_may_be_tried_again(pool: Pool) -
     assert await pool.fetch("SELECT 1")
 
 
-async def test_each_end_of_a_silent_connection_is_probed_as_often_as_asked(database: str) -> None:
+async def test_keepalive_settings_apply_to_both_ends(database: str) -> None:
     connections = IdleConnections(database, PostgresSettings(database, health_check_period_s=7.0))
     connection = await connections.take()
     network = connection.socket
@@ -432,7 +432,7 @@ async def test_uses_waits_and_refusals_are_counted(pool: Pool) -> None:
 
 
 @pytest.mark.parametrize("acquire_timeout_s", [0.05])
-async def test_one_who_waited_in_vain_is_counted_as_refused(pool: Pool) -> None:
+async def test_a_wait_timeout_is_counted_as_refused(pool: Pool) -> None:
     let_go = asyncio.Event()
     async with asyncio.TaskGroup() as group:
         await holding(pool, many=5, group=group, let_go=let_go)

@@ -233,7 +233,7 @@ async def test_transactions_and_rows_are_found_by_index(
                 assert "(id >= " in node["Index Cond"] or "(id = " in node["Index Cond"]
 
 
-async def test_a_transaction_that_goes_on_for_hours_costs_no_search_through_them(
+async def test_head_reads_stay_cheap_during_a_long_transaction(
     store: PostgresStorage, connection: asyncpg.Connection, database: str
 ) -> None:
     """Its id stays in progress in every head, far below the newest."""

@@ -48,7 +48,7 @@ async def test_a_statement_gives_its_own_rows_in_its_own_order(pools: Pools) -> 
         (Snapshot(5, 2**63), "another kind of database"),
     ],
 )
-async def test_snapshots_of_others_are_refused(pools: Pools, snapshot: Snapshot, text: str) -> None:
+async def test_foreign_snapshots_are_refused(pools: Pools, snapshot: Snapshot, text: str) -> None:
     with pytest.raises(InvalidRequest, match=text):
         await answers(pools, snapshot)
 
@@ -66,7 +66,7 @@ async def test_a_snapshot_behind_the_horizon_is_refused(pools: Pools) -> None:
             await answers(pools, old)
 
 
-async def test_a_snapshot_that_sees_what_still_runs_is_not_answered_yet(pools: Pools) -> None:
+async def test_a_snapshot_is_refused_until_its_transactions_end(pools: Pools) -> None:
     async with pools.writer.transaction() as connection:
         own = await connection.fetchval("SELECT pg_current_xact_id()")
         with pytest.raises((Unavailable, InvalidRequest)):

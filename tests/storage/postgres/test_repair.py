@@ -1,4 +1,4 @@
-"""A database restored from a real dump: what it lacks is noticed, and mended without touching the data."""
+"""Repair detects and fixes the transaction counter of a restored dump without changing its data."""
 
 from __future__ import annotations
 
@@ -146,7 +146,7 @@ async def test_an_open_store_refuses_everything_as_soon_as_its_data_is_from_a_hi
 
 
 @pytest.mark.extended
-async def test_ids_are_used_up_in_batches_and_each_is_told(restored: PostgresServer) -> None:
+async def test_ids_are_consumed_in_batches_with_progress_reports(restored: PostgresServer) -> None:
     steps: list[int] = []
     before = await Repair(settings_of(restored)).examine()
     await Repair(settings_of(restored), batch_size=700).run(lambda counter: steps.append(counter.missing))
@@ -174,7 +174,7 @@ async def test_a_lost_connection_is_opened_again_as_often_as_allowed(restored: P
 
 
 @pytest.mark.extended
-async def test_after_half_an_hour_it_ends_and_says_how_to_go_on(restored: PostgresServer) -> None:
+async def test_repair_times_out_after_half_an_hour_with_instructions(restored: PostgresServer) -> None:
     times = iter([0.0, 1.0, LIMIT_S])
     steps: list[Counter] = []
     with pytest.raises(DeadlineExceeded, match="transaction ids are still missing; run the repair again"):
@@ -183,7 +183,7 @@ async def test_after_half_an_hour_it_ends_and_says_how_to_go_on(restored: Postgr
 
 
 @pytest.mark.extended
-async def test_a_gap_too_wide_to_walk_is_leapt_over_with_the_server_stopped(restored: PostgresServer) -> None:
+async def test_pg_resetwal_with_the_suggested_epoch_closes_a_wide_gap(restored: PostgresServer) -> None:
     far = 3 * 2**32 + 7
     await fetch(restored, f"INSERT INTO ringward.transactions (tenant, id) VALUES ('t1', '{far}')")
     counter = await Repair(settings_of(restored)).examine()

@@ -103,7 +103,7 @@ async def test_with_replay_paused_everything_is_answered_exactly(
 
 
 @pytest.mark.extended
-async def test_a_replica_is_never_ahead_of_itself_under_writers(
+async def test_reads_with_a_replica_see_their_own_concurrent_writes(
     primary: PostgresServer, replica: PostgresServer
 ) -> None:
     """Grants and revokes by many writers, each read back at once at the snapshot it returned and at the head."""
@@ -122,7 +122,7 @@ async def test_a_replica_is_never_ahead_of_itself_under_writers(
             group.create_task(change(store, name))
 
 
-async def test_a_dead_replica_is_left_alone_and_comes_back_when_it_lives(primary: PostgresServer) -> None:
+async def test_a_dead_replica_is_skipped_until_it_recovers(primary: PostgresServer) -> None:
     with replica_of(primary) as replica:
         async with opened(primary, replica.uri()) as store:
             snapshot = await store.write("dead", [Changeset(tuples(ANN))])
@@ -152,9 +152,7 @@ async def test_a_replica_that_lagged_while_another_was_set_up_catches_up_and_ans
             assert store.counts.replica_reads["answered"] == 1
 
 
-async def test_a_replica_that_hangs_costs_one_reader_its_patience_and_the_rest_nothing(
-    primary: PostgresServer, monkeypatch: pytest.MonkeyPatch
-) -> None:
+async def test_a_hung_replica_delays_only_one_reader(primary: PostgresServer, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("ringward.storage.postgres.replica._PAUSE_S", 3600.0)
     with socket.socket() as silent:  # takes connections and never says a word
         silent.bind(("127.0.0.1", 0))
@@ -171,7 +169,7 @@ async def test_a_replica_that_hangs_costs_one_reader_its_patience_and_the_rest_n
         await store.close()
 
 
-async def test_no_replica_at_the_start_is_no_reason_not_to_serve(primary: PostgresServer) -> None:
+async def test_the_store_starts_with_its_replica_down(primary: PostgresServer) -> None:
     async with opened(primary, f"postgresql://postgres@127.0.0.1:{free_port()}/postgres") as store:
         snapshot = await store.write("none", [Changeset(tuples(ANN))])
         assert await tuples_at(store, snapshot, tenant="none") == [ANN]
@@ -201,7 +199,7 @@ async def revoked(store: PostgresStorage) -> Snapshot:
     return await store.write("t1", [Changeset(tuples_deleted=tuples(ANN))])
 
 
-async def test_what_was_revoked_is_gone_when_the_replica_was_promoted_meanwhile(primary: PostgresServer) -> None:
+async def test_a_revocation_holds_after_replica_promotion(primary: PostgresServer) -> None:
     with replica_of(primary) as replica:
         async with opened(primary, replica.uri()) as store:
             granted = await store.write("t1", [Changeset(tuples(ANN))])
@@ -349,7 +347,7 @@ async def test_a_lost_writer_is_not_waited_for(primary: PostgresServer, replica:
         assert await tuples_at(store, new, tenant="lost") == [ANN, BEN]
 
 
-async def test_what_the_successor_of_a_lost_writer_does_not_know_is_no_mistake_of_the_caller(
+async def test_an_unknown_snapshot_is_unavailable_while_the_writer_is_lost(
     primary: PostgresServer,
 ) -> None:
     store = await PostgresStorage.open(PostgresSettings(primary.uri()))

@@ -153,7 +153,7 @@ def test_a_snapshot_sees_the_same_transactions_when_all_ids_move(snapshot: Snaps
 
 @settings(deadline=None)
 @given(small_snapshots(), st.integers(0, 12))
-def test_where_ids_become_too_low_the_horizon_refuses_whoever_lacks_one(snapshot: Snapshot, by: int) -> None:
+def test_a_lowered_snapshot_covers_the_horizon_only_if_it_sees_all_clamped_ids(snapshot: Snapshot, by: int) -> None:
     """Ids up to ``by`` and the lowest one are stored as the lowest one, so nobody can tell them apart."""
     lower, horizon = raised(snapshot, -by), Snapshot.at_commit(LOWEST)
     assert is_possible(lower)

@@ -1,4 +1,4 @@
-"""Text the database can be asked for."""
+"""Tests which strings can be used in queries."""
 
 from __future__ import annotations
 
@@ -13,5 +13,5 @@ def test_whatever_can_be_stored_can_be_searched(texts: tuple[str, ...]) -> None:
 
 
 @pytest.mark.parametrize("texts", [("\0",), ("doc", "1\0x"), ("\ud800",), ("é", "\udfff"), ("\ud83d", "\ude00")])
-def test_nul_and_halves_of_surrogate_pairs_cannot(texts: tuple[str, ...]) -> None:
+def test_nul_and_lone_surrogates_are_not_searchable(texts: tuple[str, ...]) -> None:
     assert not is_searchable(*texts)

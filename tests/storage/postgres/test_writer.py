@@ -1,4 +1,4 @@
-"""Write transactions: who waits for whom, what is tried again, and what becomes of a commit whose answer is lost."""
+"""Tests write transactions: locking, retries and commits with an unknown outcome."""
 
 from __future__ import annotations
 

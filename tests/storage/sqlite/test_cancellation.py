@@ -1,4 +1,4 @@
-"""Callers who leave: at every await, before and after their transaction has begun."""
+"""Tests cancellation at every await, before and after the transaction begins."""
 
 from __future__ import annotations
 

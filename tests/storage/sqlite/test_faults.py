@@ -1,4 +1,4 @@
-"""What goes wrong below the store, and what its callers hear of it."""
+"""Tests the errors that the store raises on file, disk and driver failures."""
 # ruff: noqa: ASYNC221, ASYNC240 - the loop of a test serves nobody else
 
 from __future__ import annotations

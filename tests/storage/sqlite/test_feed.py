@@ -104,7 +104,7 @@ async def test_commits_and_their_rows_are_found_by_indexes_without_sorting(store
     assert not any(step.startswith("SCAN") or "TEMP" in step for step in plan)
 
 
-async def test_commits_of_others_cost_a_reader_nothing(store: SqliteStorage) -> None:
+async def test_commits_of_other_tenants_add_no_read_cost(store: SqliteStorage) -> None:
     start = await head_of(store)
 
     async def steps() -> int:
@@ -165,7 +165,7 @@ async def test_a_reading_is_refused_if_its_tenant_is_deleted_meanwhile(store: Sq
         await store.feed.commits_since("gone", Snapshot.at_commit(0), 10)
 
 
-async def test_a_deletion_forgotten_right_before_the_last_look_is_noticed_by_the_horizon(store: SqliteStorage) -> None:
+async def test_a_deletion_collected_during_a_read_raises_snapshot_expired(store: SqliteStorage) -> None:
     await store.write("gone", [Changeset(_MANY)])
     looks = 0
 

@@ -29,7 +29,7 @@ asyncio.run(main())
 """
 
 
-async def test_a_second_process_is_refused_and_told_who_has_the_file(path: Path) -> None:
+async def test_a_second_process_is_refused_with_an_error_naming_the_owner(path: Path) -> None:
     owner = subprocess.Popen(
         [sys.executable, "-c", _OPEN, str(path)], cwd=_ROOT, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True
     )
@@ -55,7 +55,7 @@ async def test_the_same_process_cannot_open_a_file_twice_under_any_name(path: Pa
     await (await SqliteStorage.open(alias)).close()
 
 
-async def test_a_failed_opening_lets_go_of_the_file(path: Path) -> None:
+async def test_a_failed_open_releases_the_file(path: Path) -> None:
     path.write_bytes(b"no database" * 500)
     for _ in range(2):
         with pytest.raises(StorageFailed, match="is not a database"):

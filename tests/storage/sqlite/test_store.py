@@ -1,4 +1,4 @@
-"""What the parts of the store do together that no other store promises."""
+"""Tests behavior specific to the SQLite store."""
 
 from __future__ import annotations
 
