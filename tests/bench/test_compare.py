@@ -25,7 +25,7 @@ def changed(before: BenchRun, after: BenchRun) -> Sequence[str]:
     return [line for line in compare_runs(before, after).splitlines() if "| CPU of server, µs |" in line]
 
 
-def test_what_costs_more_is_worse_and_what_costs_less_is_better() -> None:
+def test_higher_cost_is_worse_and_lower_cost_is_better() -> None:
     (worse,) = changed(costing(50, 51, 52), costing(70, 71, 72))
     assert worse == "| cached | ringward | CPU of server, µs | 51 (50 to 52) | 71 (70 to 72) | +39% | 0.1 | worse |"
     (better,) = changed(costing(70, 71, 72), costing(50, 51, 52))
@@ -81,7 +81,7 @@ def test_a_run_compared_with_itself_changes_nothing_and_warns_of_nothing() -> No
         {"items": 9},
     ],
 )
-def test_only_the_same_load_on_the_same_system_is_compare_runs(others: dict[str, Any]) -> None:
+def test_only_the_same_load_on_the_same_system_is_compared(others: dict[str, Any]) -> None:
     before, after = (
         costing(50, 51, 52, parameters={"tuples": 4}),
         costing(90, 91, 92, **({"parameters": {"tuples": 4}} | others)),
@@ -126,7 +126,7 @@ def test_another_generator_and_another_version_are_named() -> None:
     assert "ringward was 1.0 and is 2.0" in text
 
 
-def test_measures_stand_beside_each_other_without_a_judgement() -> None:
+def test_measures_are_listed_side_by_side_without_a_rating() -> None:
     before, after = {"a: start, s": 1.0, "b: start, s": 2.0}, {"a: start, s": 1.5, "c: start, s": 1.0}
     text = compare_runs(bench_run(measures=before), bench_run(measures=after))
     assert "| a: start, s | 1 | 1.5 | +50% |" in text
@@ -134,12 +134,12 @@ def test_measures_stand_beside_each_other_without_a_judgement() -> None:
     assert "b: start" not in text
 
 
-def test_a_figure_that_was_nothing_may_become_something() -> None:
+def test_an_increase_from_zero_is_shown_as_infinite() -> None:
     (line,) = changed(costing(0, 0, 0), costing(70, 71, 72))
     assert "+inf%" in line
 
 
-def test_runs_without_rows_can_be_compare_runs() -> None:
+def test_runs_without_rows_can_be_compared() -> None:
     assert "0 of 0 figures changed" in compare_runs(bench_run(), bench_run())
 
 

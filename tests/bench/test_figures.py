@@ -17,13 +17,13 @@ def test_one_outlier_does_not_move_the_median() -> None:
     assert medians_of(row(samples=samples))["per_s"] == pytest.approx(200)
 
 
-def test_latency_is_told_by_percentiles_of_each_sample() -> None:
+def test_latency_is_reported_as_percentiles_per_sample() -> None:
     found = figures_of(row(samples=[sample(p50_ms=2), sample(p50_ms=3), sample(p50_ms=10)]))
     for name in ("p50_ms", "p90_ms", "p99_ms", "p99_9_ms", "max_ms"):
         assert found[name] == pytest.approx((2, 3, 10), rel=0.002)
 
 
-def test_the_percentiles_are_those_their_names_say() -> None:
+def test_percentiles_match_their_names() -> None:
     found = figures_of(row(samples=[sample(p50_ms=10, spread=0.5, completed=20_000)]))
     expected = {"p50_ms": 0, "p90_ms": 1.2816, "p99_ms": 2.3263, "p99_9_ms": 3.0902}  # of the normal distribution
     for name, deviations in expected.items():
@@ -35,19 +35,19 @@ def test_throughput_counts_what_was_completed_not_what_was_sent() -> None:
     assert median(found["per_s"]) == pytest.approx(250)
 
 
-def test_cpu_is_told_for_server_and_database_apart_and_together() -> None:
+def test_cpu_is_reported_for_server_database_and_total() -> None:
     found = figures_of(row(samples=[sample(server_us=40, database_us=25)]))
     assert median(found["cpu_us"]) == pytest.approx(65)
     assert median(found["server_cpu_us"]) == pytest.approx(40)
     assert median(found["database_cpu_us"]) == pytest.approx(25)
 
 
-def test_cpu_of_a_request_with_many_items_is_told_for_each_item() -> None:
+def test_cpu_of_a_bulk_request_is_reported_per_item() -> None:
     found = figures_of(row(items=100, samples=[sample(server_us=20, database_us=30, items=100)]))
     assert median(found["cpu_us"]) == pytest.approx(50)
 
 
-def test_several_servers_are_one_system() -> None:
+def test_figures_of_several_servers_are_aggregated() -> None:
     one = replace(
         sample(completed=1_000),
         processes=(
@@ -62,25 +62,25 @@ def test_several_servers_are_one_system() -> None:
     assert median(found["database_mb"]) == pytest.approx(200)
 
 
-def test_a_system_without_a_database_has_no_figures_of_one() -> None:
+def test_a_system_without_a_database_has_no_database_figures() -> None:
     alone = replace(sample(), processes=(ProcessUse("server", 0.05, 50_000_000),))
     assert "database_cpu_us" not in figures_of(row(samples=[alone]))
     assert medians_of(row(samples=[alone]))["cpu_us"] == pytest.approx(50)
 
 
-def test_a_system_elsewhere_has_no_cpu_or_memory_but_latency() -> None:
+def test_a_remote_system_has_latency_but_no_cpu_or_memory() -> None:
     found = figures_of(row(samples=[replace(sample(), processes=())]))
     assert "p99_ms" in found
     assert not {"cpu_us", "server_cpu_us", "database_cpu_us", "server_mb", "database_mb"} & found.keys()
 
 
-def test_a_database_whose_server_is_not_known_does_not_pass_for_the_whole_cost() -> None:
+def test_total_cpu_is_omitted_without_server_cpu() -> None:
     found = figures_of(row(samples=[replace(sample(), processes=(ProcessUse("database", 0.05, 1),))]))
     assert "cpu_us" not in found
     assert "database_cpu_us" in found
 
 
-def test_a_sample_in_which_nothing_was_completed_has_no_figures_and_leaves_the_others_theirs() -> None:
+def test_a_sample_without_completed_requests_is_skipped() -> None:
     nothing = sample(completed=0, errors={"UNAVAILABLE": 10})
     assert figures_of(row(samples=[nothing])) == {}
     assert len(figures_of(row(samples=[nothing, sample()]))["p50_ms"]) == 1
@@ -90,7 +90,7 @@ def test_figures_come_in_the_order_of_the_list() -> None:
     assert list(figures_of(row(samples=[sample(checks=CheckCounts(10, 1, 2))]))) == list(FIGURES)
 
 
-def test_round_trips_and_hits_are_told_of_each_check_that_was_asked() -> None:
+def test_round_trips_and_hits_are_reported_per_check() -> None:
     found = figures_of(row(samples=[sample(checks=CheckCounts(asked=200, evaluated=50, rounds=300))]))
     assert (median(found["round_trips"]), median(found["hit_ratio"])) == (1.5, 0.75)
 
@@ -100,7 +100,7 @@ def test_without_checks_there_are_neither_round_trips_nor_hits() -> None:
         assert not {"round_trips", "hit_ratio"} & set(figures_of(row(samples=[sample(checks=checks)])))
 
 
-def test_what_failed_and_what_was_dropped_are_faults_alike() -> None:
+def test_failed_and_dropped_requests_count_as_faults() -> None:
     faulty = [sample(completed=900, errors={"A": 30, "B": 20}, dropped=50), sample(completed=1_000)]
     assert failure_ratio(row(samples=faulty)) == pytest.approx(0.05)
     assert failure_ratio(row()) == 0
@@ -123,7 +123,7 @@ def test_a_load_is_named_by_its_sizes_and_its_rate() -> None:
 @pytest.mark.parametrize(
     ("value", "text"), [(0, "0"), (1_000_000, "1 000 000"), (0.01, "0.01"), (0.1 + 0.2, "0.3"), ("zipf", "zipf")]
 )
-def test_sizes_are_written_as_they_are_read(value: str | float, text: str) -> None:
+def test_sizes_are_formatted_readably(value: str | float, text: str) -> None:
     assert size_text(value).replace("\xa0", " ") == text
 
 

@@ -46,7 +46,7 @@ async def test_requests_are_sent_while_the_server_stalls_and_their_wait_is_laten
     assert max(result.latencies_s) >= 39 / 200  # the first waited until the fortieth was due
 
 
-async def test_a_stretch_of_a_number_of_requests_makes_a_tenth_of_them_before() -> None:
+async def test_a_fixed_request_count_adds_ten_percent_warm_up() -> None:
     async with generating(processes=2) as (generator, server):
         for stretch in (1, 2):
             await generator.warm_up(Schedule(0.01, callers=4, requests=100), 1.0)
@@ -55,14 +55,14 @@ async def test_a_stretch_of_a_number_of_requests_makes_a_tenth_of_them_before() 
             assert len(set(server.seen)) == len(server.seen) == stretch * 110
 
 
-async def test_a_number_of_requests_of_which_most_are_missing_is_no_measurement() -> None:
+async def test_a_fixed_request_count_fails_if_most_operations_are_missing() -> None:
     async with generating(StubSource(most=40)) as (generator, _):
         await generator.warm_up(Schedule(0.01, callers=4, requests=100), 1.0)
         with pytest.raises(GeneratorFailed):
             await generator.measure()
 
 
-async def test_several_processes_share_the_load_and_none_asks_what_another_does() -> None:
+async def test_processes_share_the_load_without_duplicate_requests() -> None:
     async with generating(processes=2) as (generator, server):
         for _ in "ab":
             await generator.warm_up(Schedule(0.3, rate_per_s=100, arrivals="constant"), 0.1)
@@ -72,7 +72,7 @@ async def test_several_processes_share_the_load_and_none_asks_what_another_does(
     assert {int(body) % 2 for body in server.seen} == {0, 1}
 
 
-async def test_callers_that_do_not_suffice_for_all_processes_leave_some_at_rest() -> None:
+async def test_fewer_callers_than_processes_leave_some_processes_idle() -> None:
     async with generating(processes=2) as (generator, server):
         await generator.warm_up(Schedule(0.2, callers=1), 0.0)
         result = await generator.measure()
@@ -80,7 +80,7 @@ async def test_callers_that_do_not_suffice_for_all_processes_leave_some_at_rest(
     assert {int(body) % 2 for body in server.seen} == {0}
 
 
-async def test_what_a_workload_wants_asked_first_is_called_before_each_stretch_and_not_counted() -> None:
+async def test_warm_up_operations_precede_each_measurement_and_are_not_counted() -> None:
     async with generating(StubSource(warm=("first", BROKEN.decode()))) as (generator, server):
         for _ in "ab":
             await generator.warm_up(SHORT, 0.0)
@@ -97,28 +97,28 @@ async def test_wrong_answers_do_not_count_as_completed() -> None:
     assert (result.completed, result.errors) == (0, {WRONG_ERROR: 30})
 
 
-async def test_when_there_is_nothing_left_to_ask_that_is_said() -> None:
+async def test_running_out_of_operations_is_an_error() -> None:
     async with generating(StubSource(most=5)) as (generator, _):
         await generator.warm_up(Schedule(600.0, callers=4), 0.0)
         with pytest.raises(GeneratorFailed, match="no operations left"):
             await generator.measure()
 
 
-async def test_what_ran_out_towards_the_end_still_counts() -> None:
+async def test_running_out_of_operations_near_the_end_keeps_the_result() -> None:
     async with generating(StubSource(most=40)) as (generator, _):
         await generator.warm_up(Schedule(0.5, rate_per_s=100, arrivals="constant"), 0.0)
         result = await generator.measure()
     assert result.sent == result.completed == 40
 
 
-async def test_nobody_listening_is_errors_not_an_end() -> None:
+async def test_an_unreachable_server_counts_as_errors_without_aborting() -> None:
     async with LoadGenerator.start(StubSource(), StubEndpoint(("127.0.0.1:1",))) as generator:
         await generator.warm_up(Schedule(0.2, rate_per_s=20, arrivals="constant"), 0.0)
         result = await generator.measure()
     assert (result.completed, result.errors) == (0, {"UNAVAILABLE": 4})
 
 
-async def test_a_process_that_dies_is_told_and_none_is_left() -> None:
+async def test_a_dead_process_is_reported_and_the_others_are_stopped() -> None:
     before = children()
     async with generating(processes=2) as (generator, _):
         await generator.warm_up(SHORT, 0.0)

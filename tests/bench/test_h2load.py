@@ -91,7 +91,7 @@ async def test_a_server_that_begins_to_fail_completes_nothing(tmp_path: Path) ->
             await load.measure()
 
 
-async def test_a_server_whose_answer_has_become_another_completes_nothing(tmp_path: Path) -> None:
+async def test_a_server_whose_answer_changes_completes_nothing(tmp_path: Path) -> None:
     async with StubServer().serving() as server:
         load = h2load_for(server, tmp_path)
         await load.warm_up(SHORT, 0.1)
@@ -116,7 +116,7 @@ async def test_if_it_is_missing_the_error_says_how_to_install_it(
             await h2load_for(server, tmp_path).warm_up(SHORT, 0.1)
 
 
-async def test_when_cancelled_it_is_ended(tmp_path: Path) -> None:
+async def test_cancellation_stops_h2load(tmp_path: Path) -> None:
     before = set(family(os.getpid()))
     async with StubServer().serving() as server:
         load = h2load_for(server, tmp_path)

@@ -22,7 +22,7 @@ def test_more_than_a_minute_counts_as_a_minute() -> None:
     assert percentiles_ms(encode_latencies([3_600.0]), [100]) == pytest.approx([60_000], rel=2e-3)
 
 
-def test_a_negative_latency_counts_as_none() -> None:
+def test_a_negative_latency_counts_as_zero() -> None:
     assert percentiles_ms(encode_latencies([-1e-7]), [100]) == [0]
 
 

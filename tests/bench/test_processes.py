@@ -89,6 +89,6 @@ def test_a_process_that_has_ended_has_no_figures() -> None:
     assert (server.cpu_s, server.peak_bytes) == (0.0, 0)
 
 
-def test_a_system_elsewhere_has_no_processes() -> None:
+def test_a_remote_system_has_no_processes() -> None:
     assert CpuMeter({}).read() == []
     assert peak_bytes([os.getpid()]) > MB

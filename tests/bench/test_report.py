@@ -50,7 +50,7 @@ def test_sections_come_in_order(tmp_path: Path) -> None:
     ]
 
 
-def test_what_was_not_measured_has_no_section(tmp_path: Path) -> None:
+def test_sections_without_measurements_are_omitted(tmp_path: Path) -> None:
     assert titles(report_of(bench_run(row()), tmp_path, Targets())) == ["Figures", "Systems"]
 
 

@@ -63,11 +63,11 @@ def changed(path: str, value: object) -> str:
     return json.dumps(whole)
 
 
-def test_what_was_written_is_read_again() -> None:
+def test_results_round_trip() -> None:
     assert from_json(to_json(RUN)) == RUN
 
 
-def test_numbers_keep_their_kind() -> None:
+def test_numbers_keep_their_type() -> None:
     parameters = from_json(to_json(RUN)).rows[0].parameters
     assert [type(value) for value in parameters.values()] == [int, str, float]
 
@@ -103,7 +103,7 @@ def test_measures_may_be_missing_as_they_have_a_default() -> None:
         ("format", 2, "results: expected a table with format 1"),
     ],
 )
-def test_anything_else_is_refused_with_its_place(path: str, value: object, complaint: str) -> None:
+def test_invalid_values_are_rejected_with_their_path(path: str, value: object, complaint: str) -> None:
     with pytest.raises(InvalidResults) as refusal:
         from_json(changed(path, value))
     assert complaint.replace("\\", "") in str(refusal.value)
@@ -115,7 +115,7 @@ def test_other_texts_are_refused(text: str) -> None:
         from_json(text)
 
 
-def test_what_json_cannot_say_is_neither_written_nor_read() -> None:
+def test_non_finite_numbers_are_rejected_on_write_and_read() -> None:
     with pytest.raises(ValueError, match="not JSON compliant"):
         to_json(replace(RUN, measures={"x": float("nan")}))
     with pytest.raises(InvalidResults, match=r"results\.measures\.x: expected a finite number, got inf"):

@@ -70,9 +70,7 @@ class Session:
         await self._runner.run(workloads, self._systems)
 
 
-async def test_systems_take_turns_and_each_time_another_is_first(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
+async def test_systems_alternate_in_rotating_order(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     turns: list[str] = []
     add_sample = Runner._add_sample
     monkeypatch.setattr(

@@ -51,7 +51,7 @@ def only(run: BenchRun, targets: Targets) -> TargetResult:
         ({"at_most": {"p99_9_ms": 0.99}}, Outcome.MISSED),
     ],
 )
-def test_a_limit_is_met_or_failures(limits: Mapping[str, Any], outcome: Outcome) -> None:
+def test_a_limit_is_met_or_missed(limits: Mapping[str, Any], outcome: Outcome) -> None:
     assert outcomes(bench_run(row()), target(**limits)) == [outcome]
 
 
@@ -66,7 +66,7 @@ def test_every_row_a_target_selects_must_keep_every_limit() -> None:
     assert found == [Outcome.MET, Outcome.MET, Outcome.MISSED, Outcome.MET]
 
 
-def test_what_no_row_measures_is_missed_with_a_line_for_each_limit() -> None:
+def test_a_target_without_rows_is_missed_once_per_limit() -> None:
     targets = target(at_most={"p50_ms": 2.0}, at_least={"per_s": 1.0}, against=(CPU,))
     found = compare_with_targets(bench_run(row("never-seen")), targets)
     assert [result.outcome for result in found] == [Outcome.NOT_MEASURED] * 3
@@ -90,19 +90,19 @@ def test_a_row_that_was_stopped_before_its_first_sample_is_not_measured() -> Non
     assert outcomes(bench_run(stopped, complete=False), target(at_most={"p50_ms": 9.0})) == [Outcome.NOT_MEASURED]
 
 
-def test_a_row_with_faults_meets_nothing_however_fast_the_rest_was() -> None:
+def test_a_row_with_faults_meets_no_target() -> None:
     faulty = row(samples=[sample(errors={"UNAVAILABLE": 5})])
     found = only(bench_run(faulty), target(at_most={"p50_ms": 100.0}))
     assert found.outcome is Outcome.MISSED
     assert "0.50% of the requests to ringward failed or were dropped" in str(found)
 
 
-def test_one_failure_in_thousands_is_forgiven() -> None:
+def test_one_failure_in_thousands_is_tolerated() -> None:
     one_failed = row(samples=[sample(completed=4_000, errors={"UNAVAILABLE": 1})])
     assert outcomes(bench_run(one_failed), target(at_most={"p50_ms": 100.0})) == [Outcome.MET]
 
 
-def test_a_generator_that_was_late_is_named_where_latency_is_missed_and_nowhere_else() -> None:
+def test_a_late_generator_is_reported_only_for_missed_latency_limits() -> None:
     late = bench_run(row(samples=[sample(p50_ms=9, late_ms=5.0)]))
     assert "the load generator itself was 5.0 ms late" in str(only(late, target(at_most={"p99_ms": 7.0})))
     assert "late" not in str(only(late, target(at_most={"p99_ms": 20.0})))
@@ -115,7 +115,7 @@ def beside(ours_us: float, theirs_us: float, **theirs: Any) -> BenchRun:
 
 
 @pytest.mark.parametrize(("ours_us", "outcome"), [(100, Outcome.MET), (102, Outcome.MISSED)])
-def test_a_part_of_another_system_is_taken_from_the_same_run(ours_us: float, outcome: Outcome) -> None:
+def test_a_relative_limit_uses_the_other_system_from_the_same_run(ours_us: float, outcome: Outcome) -> None:
     found = only(beside(ours_us, 202, parameters={"tuples": 10}), target(against=(CPU,)))
     assert found.outcome is outcome
     assert found.measured == f"{ours_us / 202:.3g} times ({ours_us} against 202)"
@@ -131,12 +131,12 @@ def test_an_absent_system_is_not_compared_and_fails_nothing() -> None:
 
 
 @pytest.mark.parametrize(("otherwise", "outcome"), [(80.0, Outcome.MET), (70.0, Outcome.MISSED)])
-def test_where_it_is_absent_another_limit_may_stand_in(otherwise: float, outcome: Outcome) -> None:
+def test_fallback_limit_applies_if_the_other_system_is_absent(otherwise: float, outcome: Outcome) -> None:
     targets = target(against=(replace(CPU, otherwise=otherwise),))
     assert outcomes(bench_run(row()), targets) == [Outcome.NOT_COMPARED, outcome]
 
 
-def test_where_it_is_there_the_other_limit_says_nothing() -> None:
+def test_fallback_limit_is_ignored_if_the_other_system_is_present() -> None:
     targets = target(against=(replace(CPU, otherwise=1.0),))
     assert outcomes(beside(100, 300, parameters={"tuples": 10}), targets) == [Outcome.MET]
 
@@ -156,13 +156,13 @@ def test_only_the_same_load_is_compared(theirs: Mapping[str, Any]) -> None:
     assert "openfga has no such figure under this load" in str(found)
 
 
-def test_what_only_one_system_has_a_size_of_does_not_keep_them_apart() -> None:
+def test_a_parameter_of_only_one_system_does_not_prevent_comparison() -> None:
     other = row("cached", "openfga", [sample(server_us=300)])
     ours = row(parameters={"nodes": 3}, samples=[sample(server_us=100)])
     assert outcomes(bench_run(ours, other), target(against=(CPU,))) == [Outcome.MET]
 
 
-def test_a_share_of_nothing_is_not_measured() -> None:
+def test_a_ratio_to_zero_is_not_measured() -> None:
     assert outcomes(beside(100, 0, parameters={"tuples": 10}), target(against=(CPU,))) == [Outcome.NOT_MEASURED]
 
 
@@ -181,20 +181,20 @@ def test_a_comparison_with_a_system_that_failed_is_no_success() -> None:
         ({"ringward-postgres: start to ready, s": 1.0}, Outcome.NOT_MEASURED),
     ],
 )
-def test_a_measure_is_held_to_its_limit(measures: Mapping[str, float], outcome: Outcome) -> None:
+def test_a_measure_is_checked_against_its_limit(measures: Mapping[str, float], outcome: Outcome) -> None:
     targets = Targets(measure=(MeasureTarget("ringward: start to ready, s", 1.5, "because"),))
     found = only(bench_run(row(), measures=measures), targets)
     assert found.outcome is outcome
     assert (found.subject, found.figure, found.limit) == ("ringward", "start to ready, s", "at most 1.5")
 
 
-def test_a_line_says_what_was_measured_where_and_what_was_wanted() -> None:
+def test_a_result_line_shows_value_load_and_limit() -> None:
     run = bench_run(row(parameters={"tuples": 10}, samples=[sample(p50_ms=2)]))
     found = only(run, target(at_most={"p50_ms": 1.5}))
     assert str(found) == "missed: cached (tuples 10) on ringward: p50, ms: 2.00, wanted at most 1.5"
 
 
-def test_missed_leaves_out_what_was_met_and_keeps_the_order() -> None:
+def test_missed_omits_met_targets_and_keeps_the_order() -> None:
     targets = Targets(
         (*target(at_most={"p50_ms": 0.1, "cpu_us": 80.0}).target, *target(at_least={"per_s": 5_000.0}).target),
         (MeasureTarget("none", 1.0, "because"),),

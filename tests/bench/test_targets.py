@@ -43,7 +43,7 @@ def complaint(folder: Path, text: str) -> str:
     return str(caught.value)
 
 
-def test_a_list_is_read_whole(tmp_path: Path) -> None:
+def test_all_target_fields_are_parsed(tmp_path: Path) -> None:
     found = read(tmp_path, GOOD)
     (target,), (measure,) = found.target, found.measure
     assert (target.workload, target.system, target.rate_per_s) == ("mixed", "ringward", 1_000.0)
@@ -52,7 +52,7 @@ def test_a_list_is_read_whole(tmp_path: Path) -> None:
     assert (measure.measure, measure.at_most) == ("ringward: start to ready, s", 1.5)
 
 
-def test_no_targets_are_a_list_too(tmp_path: Path) -> None:
+def test_an_empty_target_list_is_valid(tmp_path: Path) -> None:
     assert read(tmp_path, "") == Targets([], [])
 
 
@@ -79,35 +79,35 @@ def test_no_targets_are_a_list_too(tmp_path: Path) -> None:
         ("[[measure]]", "[[measure", "targets.toml: "),
     ],
 )
-def test_what_is_wrong_is_said_with_its_place(tmp_path: Path, replaced: str, by: str, said: str) -> None:
+def test_errors_name_their_location(tmp_path: Path, replaced: str, by: str, said: str) -> None:
     assert replaced in GOOD
     message = complaint(tmp_path, GOOD.replace(replaced, by, 1))
     assert said in message
     assert str(tmp_path / "targets.toml") in message
 
 
-def test_a_target_without_a_limit_is_none(tmp_path: Path) -> None:
+def test_a_target_without_a_limit_is_rejected(tmp_path: Path) -> None:
     text = '[[target]]\nworkload = "cached"\nsystem = "ringward"\nsource = "why"\n'
     assert "target 1 (cached, ringward): sets no limit" in complaint(tmp_path, text)
 
 
-def test_a_number_where_a_table_is_due_is_refused(tmp_path: Path) -> None:
+def test_a_number_instead_of_a_table_is_rejected(tmp_path: Path) -> None:
     assert "target 1: expected a table, got 3" in complaint(tmp_path, "target = [3]")
 
 
-def test_text_that_is_no_text_is_refused(tmp_path: Path) -> None:
+def test_invalid_utf8_is_rejected(tmp_path: Path) -> None:
     path = tmp_path / "targets.toml"
     path.write_bytes(b"\xff\xfe")
     with pytest.raises(InvalidTargets, match=r"targets\.toml"):
         read_targets(path)
 
 
-def test_a_file_that_is_not_there_is_another_matter(tmp_path: Path) -> None:
+def test_a_missing_file_raises_file_not_found(tmp_path: Path) -> None:
     with pytest.raises(FileNotFoundError):
         read_targets(tmp_path / "none.toml")
 
 
-def test_a_target_selects_by_all_it_names_and_by_nothing_else(tmp_path: Path) -> None:
+def test_a_target_selects_rows_only_by_its_given_fields(tmp_path: Path) -> None:
     (target,) = read(tmp_path, GOOD).target
     parameters = {"writes": 0, "tuples": 10}
     assert target.applies_to(row("mixed", parameters=parameters, loop="open", rate_per_s=1_000.0))
@@ -120,7 +120,7 @@ def test_a_target_selects_by_all_it_names_and_by_nothing_else(tmp_path: Path) ->
     assert not target.applies_to(row("mixed", parameters=parameters, rate_per_s=1_000.0))
 
 
-def test_our_targets_are_valid_and_name_systems_there_are() -> None:
+def test_shipped_targets_are_valid_and_name_known_systems() -> None:
     found = read_targets()
     others = {against.system for target in found.target for against in target.against}
     assert {target.system for target in found.target} <= set(RINGWARD)

@@ -24,7 +24,7 @@ async def test_it_is_never_early_and_finer_than_a_millisecond() -> None:
                 on_time += late_s < 0.0008
 
 
-async def test_a_time_that_has_passed_is_not_waited_for() -> None:
+async def test_a_past_deadline_returns_immediately() -> None:
     with PreciseTimer.open() as timer, pytest.raises(StopIteration):  # it ends without giving way to the loop
         timer.wait_until(time.monotonic() - 1).send(None)
 

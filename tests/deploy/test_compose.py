@@ -1,4 +1,4 @@
-"""The compose file says nothing an engine would refuse, nothing a node would, and nothing in the open."""
+"""Checks that the compose file is valid, configures nodes correctly and exposes no secrets."""
 
 from __future__ import annotations
 
@@ -19,14 +19,14 @@ def names() -> pytest.MarkDecorator:
     return pytest.mark.parametrize("service", SERVICES.values(), ids=lambda service: service.name)
 
 
-def test_it_is_what_the_specification_of_compose_says() -> None:
+def test_compose_file_conforms_to_the_specification() -> None:
     subprocess.run(
         [sys.executable, "-m", "check_jsonschema", "--builtin-schema", "vendor.compose-spec", str(FILE)], check=True
     )
 
 
 @names()
-def test_every_service_may_do_as_little_as_can_be(service: Service) -> None:
+def test_every_service_runs_with_least_privilege(service: Service) -> None:
     given = service.given
     assert given["read_only"] is True
     assert given["cap_drop"] == ["ALL"]
@@ -41,23 +41,23 @@ def test_every_image_has_a_tag(service: Service) -> None:
 
 
 @names()
-def test_what_is_mounted_is_there(service: Service) -> None:
+def test_mounted_paths_exist(service: Service) -> None:
     for mount in service.mounts:
         assert mount.source.exists(), mount
 
 
-def test_every_service_but_one_without_a_shell_says_how_it_is() -> None:
+def test_every_service_except_the_collector_has_a_health_check() -> None:
     assert [name for name, service in SERVICES.items() if not service.health_command] == ["collector"]
 
 
 @pytest.mark.parametrize("name", NODES)
-def test_a_node_takes_all_it_is_told_and_complains_of_encryption_alone(name: str) -> None:
+def test_node_configuration_is_valid_with_only_encryption_warnings(name: str) -> None:
     found = load_configuration(flags={}, file=None, environment=SERVICES[name].environment, folder=Path("/nowhere"))
     assert not found.problems
     assert all("unencrypted" in warning for warning in found.warnings)
 
 
-def test_nodes_stand_in_two_zones_and_differ_in_nothing_else_but_their_names() -> None:
+def test_nodes_span_two_zones_and_otherwise_differ_only_in_name() -> None:
     nodes = [SERVICES[name] for name in NODES]
     assert [node.environment["RINGWARD_DISTRIBUTED_ZONE"] for node in nodes] == ["east", "east", "west"]
     advertised = [node.environment["RINGWARD_DISTRIBUTED_ADVERTISE"] for node in nodes]
@@ -67,7 +67,7 @@ def test_nodes_stand_in_two_zones_and_differ_in_nothing_else_but_their_names() -
     assert shared[0] == shared[1] == shared[2]
 
 
-def test_no_secret_stands_in_it_and_none_may_be_left_out() -> None:
+def test_secrets_are_required_and_not_hardcoded() -> None:
     text = FILE.read_text(encoding="utf-8")
     secrets = [name for name, value in example().items() if value.startswith("secret-of-")]
     assert len(secrets) == 5
@@ -81,7 +81,7 @@ def test_no_secret_stands_in_it_and_none_may_be_left_out() -> None:
                 assert "secret-of-" in value, f"{name} of {service.name}"
 
 
-def test_what_is_for_operators_is_reached_from_this_machine_alone() -> None:
+def test_operator_ports_bind_to_loopback_only() -> None:
     ports = [port for service in SERVICES.values() for port in service.given.get("ports", ())]
     assert sorted(ports) == [f"127.0.0.1:{port}:{port}" for port in (3000, 3476, 3478, 8404, 9090)]
     public = services({**example(), "PUBLIC_ADDRESS": "0.0.0.0"})
@@ -92,7 +92,7 @@ def test_what_is_for_operators_is_reached_from_this_machine_alone() -> None:
     ]
 
 
-def test_a_node_has_longer_to_stop_than_it_needs() -> None:
+def test_stop_grace_period_exceeds_the_shutdown_time() -> None:
     node = SERVICES["node-1"]
     assert node.given["stop_grace_period"] == "30s"
     assert node.environment["RINGWARD_SERVER_DRAIN_DELAY"] == "5s"

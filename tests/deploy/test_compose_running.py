@@ -1,4 +1,4 @@
-"""The compose file at work: its services with their own commands, settings and files, each in a network of its own."""
+"""Runs the compose services with their own commands, settings and files, each in a network namespace."""
 
 from __future__ import annotations
 
@@ -65,7 +65,7 @@ async def test_a_check_is_answered_through_the_balancer_by_all_nodes(running: di
         await eventually(all_have_been_asked)
 
 
-async def test_rest_is_answered_through_the_balancer_to_those_who_show_a_token(running: dict[str, Container]) -> None:
+async def test_rest_through_the_balancer_works_with_a_token(running: dict[str, Container]) -> None:
     address = f"http://{running['balancer'].address}:3476/v1/tenants/list"
     with pytest.raises(urllib.error.HTTPError, match="401") as refused:
         await asyncio.to_thread(told, address, {})
@@ -74,7 +74,7 @@ async def test_rest_is_answered_through_the_balancer_to_those_who_show_a_token(r
     assert [tenant["id"] for tenant in answer["tenants"]] == ["t1"]
 
 
-def test_prometheus_sees_every_node_and_takes_every_rule(running: dict[str, Container]) -> None:
+def test_prometheus_scrapes_every_node_and_loads_every_rule(running: dict[str, Container]) -> None:
     api = f"http://{running['prometheus'].address}:9090/api/v1"
 
     def all_up() -> bool:
@@ -87,7 +87,7 @@ def test_prometheus_sees_every_node_and_takes_every_rule(running: dict[str, Cont
     assert all(rule["health"] in ("ok", "unknown") for group in groups for rule in group["rules"])
 
 
-async def test_a_node_that_is_stopped_by_the_engine_costs_no_call(running: dict[str, Container]) -> None:
+async def test_stopping_a_node_container_fails_no_call(running: dict[str, Container]) -> None:
     async with client_of(running) as client:
         await client.write_schema(SCHEMA)
         await client.write("doc:2#viewer@user:ann")

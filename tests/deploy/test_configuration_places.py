@@ -33,7 +33,7 @@ def host_in(image: Path) -> str:
     return configuration.text("server.host")
 
 
-def test_a_file_is_read_from_where_permify_has_it_unless_there_is_one_of_our_own(image: Path) -> None:
+def test_config_file_falls_back_to_the_permify_path(image: Path) -> None:
     assert host_in(image) == ""
 
     (image / "config" / "config.yaml").write_text("server: {host: 10.0.0.1}", encoding="utf-8")

@@ -1,4 +1,4 @@
-"""The image's entrypoint as the first process of a container, where signals nobody has an answer to are lost."""
+"""Runs the image's entrypoint as PID 1, where signals without a handler are ignored."""
 
 from __future__ import annotations
 
@@ -65,7 +65,7 @@ def descent(process: int) -> Iterator[tuple[int, str]]:
         yield from descent(int(children[0]))
 
 
-def test_it_ends_while_it_still_loads() -> None:
+def test_sigterm_during_startup_terminates_the_process() -> None:
     with first_process("serve") as (maker, first):
         send(signal.SIGTERM, first)
         _, errors = maker.communicate(timeout=PATIENCE_S)
@@ -73,7 +73,7 @@ def test_it_ends_while_it_still_loads() -> None:
     assert "node started" not in errors
 
 
-def test_it_ends_in_order_once_it_serves() -> None:
+def test_sigterm_while_serving_exits_cleanly() -> None:
     with first_process("serve") as (maker, first):
         assert maker.stderr
         seen = next(line for line in maker.stderr if "node started" in line)

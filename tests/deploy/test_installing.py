@@ -62,7 +62,7 @@ def test_a_git_url_installs_ringward_alone(repository, tmp_path):
     assert _installed(tmp_path) == {"ringward"}
 
 
-def test_an_editable_checkout_installs_nothing_but_where_it_is(repository, tmp_path):
+def test_an_editable_install_only_links_to_the_checkout(repository, tmp_path):
     run(sys.executable, "-m", "venv", str(tmp_path))
     python = str(tmp_path / "bin" / "python")
     [site] = tmp_path.glob("lib/*/site-packages")

@@ -1,4 +1,4 @@
-"""The image without an engine: its own steps in clean folders, and what comes of them at work."""
+"""Runs the image's build steps without a container engine, then runs the result."""
 
 from __future__ import annotations
 
@@ -80,7 +80,7 @@ def rehearsed() -> Iterator[Path]:
 
 @pytest.mark.extended
 @pytest.mark.timeout(900)  # downloads and builds
-def test_the_steps_of_the_image_give_a_program_that_serves_and_a_bill_of_all_that_is_in_it() -> None:
+def test_image_build_steps_produce_a_working_server_and_an_sbom() -> None:
     """One test, since there is one build for all of it."""
     with rehearsed() as built:
         ensure_a_bill_of_what_is_in_it_and_of_nothing_that_built_it(built)

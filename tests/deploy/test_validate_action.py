@@ -82,7 +82,7 @@ def validated(folder: Path, files: str) -> Ended:
 
 
 @pytest.mark.extended
-def test_what_holds_is_told_in_outputs_and_summary(tmp_path: Path) -> None:
+def test_passing_assertions_are_reported_in_outputs_and_summary(tmp_path: Path) -> None:
     (tmp_path / "deep" / "er").mkdir(parents=True)
     for place in ("one.yaml", "deep/two words.yaml", "deep/er/three.yaml"):
         (tmp_path / place).write_text(GOOD, encoding="utf-8")
@@ -96,7 +96,7 @@ def test_what_holds_is_told_in_outputs_and_summary(tmp_path: Path) -> None:
 
 
 @pytest.mark.extended
-def test_an_assertion_that_does_not_hold_is_marked_at_its_line(tmp_path: Path) -> None:
+def test_a_failed_assertion_is_annotated_at_its_line(tmp_path: Path) -> None:
     (tmp_path / "a.yaml").write_text(HOLDS_NOT, encoding="utf-8")
     ended = validated(tmp_path, "a.yaml")
     assert ended.code == 1
@@ -107,7 +107,7 @@ def test_an_assertion_that_does_not_hold_is_marked_at_its_line(tmp_path: Path) -
 
 
 @pytest.mark.extended
-def test_what_is_wrong_with_a_file_is_marked_at_its_line(tmp_path: Path) -> None:
+def test_a_file_error_is_annotated_at_its_line(tmp_path: Path) -> None:
     (tmp_path / "a.yaml").write_text(HOLDS_NOT.replace("relationships:", "relations:"), encoding="utf-8")
     ended = validated(tmp_path, "a.yaml")
     assert ended.code == 2
@@ -116,7 +116,7 @@ def test_what_is_wrong_with_a_file_is_marked_at_its_line(tmp_path: Path) -> None
 
 
 @pytest.mark.extended
-def test_what_is_wrong_with_a_schema_is_marked_at_its_line(tmp_path: Path) -> None:
+def test_a_schema_error_is_annotated_at_its_line(tmp_path: Path) -> None:
     (tmp_path / "a.yaml").write_text(HOLDS_NOT.replace("view = owner", "view = ownr"), encoding="utf-8")
     ended = validated(tmp_path, "a.yaml")
     assert ended.code == 2
@@ -133,7 +133,7 @@ def test_the_worst_of_several_files_counts(tmp_path: Path) -> None:
 
 
 @pytest.mark.extended
-def test_files_that_are_not_there_are_marked(tmp_path: Path) -> None:
+def test_missing_files_are_annotated(tmp_path: Path) -> None:
     (tmp_path / "good.yaml").write_text(GOOD, encoding="utf-8")
     ended = validated(tmp_path, "good.yaml\nnone/*.yaml\nnone.yaml")
     assert ended.code == 2
@@ -144,13 +144,13 @@ def test_files_that_are_not_there_are_marked(tmp_path: Path) -> None:
     assert validated(tmp_path, " \n").code == 2
 
 
-def test_names_of_files_are_no_code(tmp_path: Path) -> None:
+def test_file_names_are_not_executed_by_the_shell(tmp_path: Path) -> None:
     validated(tmp_path, "$(touch hacked)\n`touch hacked`\n; touch hacked")
     assert not (tmp_path / "hacked").exists()
 
 
 @pytest.mark.extended
-def test_names_and_contents_of_files_command_nobody(tmp_path: Path) -> None:
+def test_file_names_and_contents_cannot_inject_workflow_commands(tmp_path: Path) -> None:
     """They may come with a pull request; one of them tries to let the runner obey again."""
     names = ["a\n::add-mask::x.yaml", "::error::b,line=1.yaml", "##[error]c.yaml"]
     for name in names:
@@ -197,7 +197,7 @@ def test_the_program_of_the_same_commit_is_installed(tmp_path: Path) -> None:
     assert told.stdout == f"v{installed_version()}\n"
 
 
-def test_its_steps_are_these_scripts_and_put_nothing_of_the_user_into_a_command() -> None:
+def test_action_steps_run_the_scripts_without_interpolating_inputs() -> None:
     action = yaml.safe_load((ACTION / "action.yml").read_text(encoding="utf-8"))
     steps = action["runs"]["steps"]
     assert [step["run"] for step in steps] == ["$GITHUB_ACTION_PATH/install", "$GITHUB_ACTION_PATH/validate"]

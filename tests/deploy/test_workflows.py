@@ -53,13 +53,13 @@ def test_changes_run_the_quick_tests_and_a_schedule_runs_all() -> None:
 
 
 @pytest.mark.extended
-def test_they_are_what_github_says() -> None:
+def test_workflows_and_action_match_the_github_schemas() -> None:
     valid("github-workflows", *WORKFLOWS)
     valid("github-actions", ACTION)
 
 
 @pytest.mark.extended
-def test_actionlint_has_nothing_against_them() -> None:
+def test_workflows_pass_actionlint() -> None:
     cache = Path(os.environ.get("XDG_CACHE_HOME") or Path.home() / ".cache")
     program = cache / "ringward" / "actionlint-1.7.12" / "bin" / "actionlint"
     assert program.exists(), "actionlint is needed: make test-all installs it"
@@ -67,7 +67,7 @@ def test_actionlint_has_nothing_against_them() -> None:
 
 
 @workflows()
-def test_a_workflow_may_read_and_a_job_that_publishes_says_what_more_it_needs(file: Path) -> None:
+def test_workflows_are_read_only_and_publishing_jobs_declare_permissions(file: Path) -> None:
     assert yaml.safe_load(file.read_text(encoding="utf-8"))["permissions"] == {"contents": "read"}
     for name, job in jobs_of(file).items():
         assert ("permissions" in job) is (file == RELEASE and name.startswith("publish-"))
@@ -104,7 +104,7 @@ def test_actions_have_a_version_and_leave_no_credentials_behind(file: Path) -> N
 
 
 @workflows()
-def test_what_they_have_make_do_it_can_do(file: Path) -> None:
+def test_referenced_make_targets_exist(file: Path) -> None:
     targets = set(re.findall(r"^([a-z-]+):", (ROOT / "Makefile").read_text(encoding="utf-8"), re.MULTILINE))
     for step in steps_of(file):
         for target in re.findall(r"^make ([a-z-]+)", step.get("run", ""), re.MULTILINE):
@@ -112,36 +112,36 @@ def test_what_they_have_make_do_it_can_do(file: Path) -> None:
 
 
 @workflows()
-def test_files_they_name_are_there(file: Path) -> None:
+def test_referenced_files_exist(file: Path) -> None:
     text = file.read_text(encoding="utf-8")
     for name in re.findall(r"(?:deploy|helm|examples|tests)/[\w./-]+\w", text):
         assert name == "deploy/.env" or (ROOT / name).exists(), name
 
 
 @workflows()
-def test_nothing_from_outside_is_put_into_a_command(file: Path) -> None:
+def test_commands_do_not_interpolate_untrusted_input(file: Path) -> None:
     for step in steps_of(file):
         assert "${{" not in step.get("run", "")
 
 
 @workflows()
-def test_no_image_is_named_by_the_repository_with_its_capitals(file: Path) -> None:
+def test_image_names_do_not_use_the_mixed_case_repository_name(file: Path) -> None:
     assert not re.search(r"/\$(\{\{ *github\.repository|\{?GITHUB_REPOSITORY(?!,,))", file.read_text(encoding="utf-8"))
 
 
-def test_the_image_is_built_as_hadolint_would_have_it() -> None:
+def test_dockerfile_passes_hadolint() -> None:
     subprocess.run([Path(sys.executable).with_name("hadolint"), DOCKERFILE], check=True)
 
 
 @pytest.mark.parametrize(("folder", "code"), [("/usr/share/zoneinfo", 0), ("/nonexistent", 1)])
-def test_the_image_is_not_built_without_the_time_zones_that_rules_name(folder: str, code: int) -> None:
+def test_image_build_requires_time_zone_data(folder: str, code: int) -> None:
     check = [sys.executable, str(ROOT / "deploy" / "image" / "time_zones.py")]
     ran = subprocess.run(check, env={"TZDIR": folder}, capture_output=True, text=True, check=False)
     assert ran.returncode == code, ran.stderr
     assert ("'America/New_York'" in ran.stderr) == bool(code)
 
 
-def test_shell_scripts_have_no_slip() -> None:
+def test_shell_scripts_pass_shellcheck() -> None:
     scripts = [
         ROOT / "deploy/image/build",
         ROOT / "deploy/rehearse",

@@ -1,4 +1,4 @@
-"""Expand: the shapes of the tree, and that the tree says what Check says."""
+"""Tests the shape of Expand trees and their agreement with Check."""
 
 from __future__ import annotations
 
@@ -71,14 +71,14 @@ async def test_operators_nest_to_the_left_under_the_permissions_name() -> None:
     assert (end.entity, end.permission) == (EntityRef("folder", "f"), "viewer")
 
 
-async def test_an_arrow_without_tuples_is_a_union_of_nothing() -> None:
+async def test_an_arrow_without_tuples_is_an_empty_union() -> None:
     tree = await _tree("doc:d", "view")
     assert isinstance(tree.node, Branch)
     assert isinstance(tree.node.children[0].node, Branch)
     assert tree.node.children[0].node.children[1].node == Branch(Combination.UNION, [])
 
 
-async def test_a_reference_gives_the_tree_of_what_it_names() -> None:
+async def test_a_reference_expands_to_the_tree_of_its_target() -> None:
     assert (await _tree("doc:d", "alias")).permission == "owner"
 
 
@@ -127,7 +127,7 @@ def runner() -> Iterator[asyncio.Runner]:
 
 @settings(max_examples=200, deadline=None)
 @given(case=cases())
-def test_the_tree_says_what_check_says(runner: asyncio.Runner, case: Case) -> None:
+def test_the_tree_agrees_with_check(runner: asyncio.Runner, case: Case) -> None:
     schema = compile_schema(case.schema)
     naive = NaiveEvaluator(schema, case.tuples, case.attributes, case.context)
     for question in case.questions:

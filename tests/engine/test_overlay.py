@@ -1,4 +1,4 @@
-"""Rules of one request: what they say does not depend on how often they are asked, and none holds up other requests."""
+"""Rule evaluation within a request is memoized, is bounded, and yields to other requests."""
 
 from __future__ import annotations
 
@@ -45,7 +45,7 @@ def _level(n: int) -> AttributeValue:
     return AttributeValue(AttributeKind.INTEGER, n)
 
 
-async def test_others_have_turns_while_rules_run() -> None:
+async def test_rule_evaluation_yields_to_other_tasks() -> None:
     asking = asyncio.create_task(check(reader(), Plan(compile_schema(SCHEMA)), Snapshot.at_commit(1), request()))
     turns = 0
     while not asking.done():

@@ -41,7 +41,7 @@ async def storage() -> AsyncIterator[CountingStorage]:
     await storage.close()
 
 
-async def test_a_version_is_read_and_compiled_once_while_it_is_kept(storage: CountingStorage) -> None:
+async def test_a_cached_version_is_read_and_compiled_once(storage: CountingStorage) -> None:
     version = await storage.schemas.write("t1", SCHEMA)
     catalog = SchemaCatalog(storage.schemas, entries=10)
     plan = await catalog.plan("t1", version)
@@ -51,7 +51,7 @@ async def test_a_version_is_read_and_compiled_once_while_it_is_kept(storage: Cou
     assert (len(catalog), catalog.compiled) == (1, 1)
 
 
-async def test_the_least_recently_used_version_goes_first(storage: CountingStorage) -> None:
+async def test_the_least_recently_used_version_is_evicted_first(storage: CountingStorage) -> None:
     one, two, three = [await storage.schemas.write("t1", SCHEMA) for _ in range(3)]
     catalog = SchemaCatalog(storage.schemas, entries=2)
     for version in (one, two, one, three):
@@ -64,7 +64,7 @@ async def test_the_least_recently_used_version_goes_first(storage: CountingStora
     assert storage.versions_read == [two]
 
 
-async def test_a_version_that_went_is_loaded_anew(storage: CountingStorage) -> None:
+async def test_an_evicted_version_is_reloaded(storage: CountingStorage) -> None:
     one, two = [await storage.schemas.write("t1", SCHEMA) for _ in range(2)]
     catalog = SchemaCatalog(storage.schemas, entries=1)
     plans = [await catalog.plan("t1", version) for version in (one, two, one)]
@@ -89,7 +89,7 @@ async def test_a_version_belongs_to_its_tenant(storage: CountingStorage) -> None
         await catalog.plan("t2", version)
 
 
-async def test_a_catalog_shows_how_full_it_is_in_one_line(storage: CountingStorage) -> None:
+async def test_catalog_repr_shows_size_and_capacity(storage: CountingStorage) -> None:
     catalog = SchemaCatalog(storage.schemas, entries=7)
     await catalog.plan("t1", await storage.schemas.write("t1", SCHEMA))
     assert repr(catalog) == "<SchemaCatalog 1 of 7 plans>"
@@ -116,7 +116,7 @@ class HeldFunction:
         return self.calls > 0
 
 
-async def test_callers_share_one_compilation_though_the_first_gives_up(storage, monkeypatch):
+async def test_callers_share_one_compilation_even_if_the_first_is_cancelled(storage, monkeypatch):
     version = await storage.schemas.write("t1", SCHEMA)
     catalog, compiler = SchemaCatalog(storage.schemas, entries=10), HeldFunction(monkeypatch, "compile_schema")
     first, *others = [asyncio.create_task(catalog.plan("t1", version)) for _ in range(20)]
@@ -127,7 +127,7 @@ async def test_callers_share_one_compilation_though_the_first_gives_up(storage, 
     assert compiler.calls == catalog.compiled == 1
 
 
-async def test_a_plan_is_kept_though_all_callers_gave_up(storage, monkeypatch):
+async def test_a_plan_is_cached_even_if_all_callers_are_cancelled(storage, monkeypatch):
     version = await storage.schemas.write("t1", SCHEMA)
     catalog, compiler = SchemaCatalog(storage.schemas, entries=10), HeldFunction(monkeypatch, "compile_schema")
     caller = asyncio.create_task(catalog.plan("t1", version))

@@ -1,4 +1,4 @@
-"""What the chart brings for Prometheus and Grafana."""
+"""Tests the chart's Prometheus and Grafana resources."""
 
 from __future__ import annotations
 
@@ -38,7 +38,7 @@ def test_every_node_is_scraped_ready_or_not() -> None:
     assert (ports[endpoint["port"]], endpoint["path"]) == (9464, "/metrics")
 
 
-def test_rules_and_dashboards_are_the_files_as_they_are(tmp_path: Path) -> None:
+def test_rules_and_dashboards_are_included_verbatim(tmp_path: Path) -> None:
     chart = copied(CHART, tmp_path / "ringward")
     (chart / "files" / "alerts.yaml").write_text(RULES, encoding="utf-8")
     (chart / "files" / "dashboards").mkdir(exist_ok=True)
@@ -61,7 +61,7 @@ def test_the_charts_own_rules_and_dashboards_are_all_there() -> None:
     assert {name for it in maps for name in it["data"]} == files
 
 
-def test_alerts_lead_to_the_runbook_where_it_is_read() -> None:
+def test_alerts_link_to_the_runbook_url() -> None:
     place = "https://git.example.com/operations"
     release = rendered("three-az", monitoring__rules__runbook=place)
     alerts = [
@@ -72,6 +72,6 @@ def test_alerts_lead_to_the_runbook_where_it_is_read() -> None:
         assert alert["annotations"]["runbook_url"] == f"{place}#{alert['alert'].lower()}"
 
 
-def test_nothing_of_it_is_made_unasked() -> None:
+def test_monitoring_resources_are_off_by_default() -> None:
     kinds = {kind for kind, _ in rendered("aurora").kinds_and_names()}
     assert not kinds & {"ServiceMonitor", "PrometheusRule"}

@@ -1,4 +1,4 @@
-"""How nodes are reached, and by whom."""
+"""Tests the chart's services, network policies, ingresses and gateway routes."""
 
 from __future__ import annotations
 
@@ -37,7 +37,7 @@ def test_monitoring_alone_reaches_the_operations_port() -> None:
     assert frozenset(OPERATIONS) not in ingress(rendered("aurora", networkPolicy__monitoring=[]))
 
 
-def test_everybody_may_ask_unless_it_is_said_who() -> None:
+def test_all_clients_are_allowed_unless_restricted() -> None:
     assert ingress(rendered("aurora"))[frozenset(PUBLIC)] is None
     release = rendered("three-az")
     *given, test = ingress(release)[frozenset(PUBLIC)]
@@ -45,7 +45,7 @@ def test_everybody_may_ask_unless_it_is_said_who() -> None:
     assert test["podSelector"]["matchLabels"].items() <= release.one("Pod")["metadata"]["labels"].items()
 
 
-def test_what_goes_out_can_be_closed() -> None:
+def test_egress_can_be_restricted() -> None:
     assert rendered("aurora").one("NetworkPolicy")["spec"]["policyTypes"] == ["Ingress"]
     spec = rendered("three-az").one("NetworkPolicy")["spec"]
     assert spec["policyTypes"] == ["Ingress", "Egress"]
@@ -54,7 +54,7 @@ def test_what_goes_out_can_be_closed() -> None:
     assert {"port": 5432} in spec["egress"][-1]["ports"]
 
 
-def test_gossip_goes_where_peers_go() -> None:
+def test_gossip_has_the_same_network_policy_as_peer_traffic() -> None:
     release = rendered("aurora", cluster__membership__engine="serf")
     assert frozenset({5000, 7946}) in ingress(release)
     ports = {port["name"]: port for port in release.one("Service", "ringward-peers")["spec"]["ports"]}
@@ -82,7 +82,7 @@ def test_clients_reach_only_nodes_that_are_ready_and_only_public_ports() -> None
 @pytest.mark.parametrize(
     ("is_encrypted", "grpc", "http"), [(False, "kubernetes.io/h2c", "http"), (True, "https", "https")]
 )
-def test_balancers_are_told_what_is_spoken(is_encrypted: bool, grpc: str, http: str) -> None:
+def test_protocols_are_declared_for_load_balancers(is_encrypted: bool, grpc: str, http: str) -> None:
     tls = {"enabled": is_encrypted, "secretName": "x" if is_encrypted else ""}
     ports = rendered("aurora", tls__public=tls).one("Service", "ringward")["spec"]["ports"]
     assert [(port["name"], port["appProtocol"]) for port in ports] == [("grpc", grpc), ("http", http)]
@@ -100,7 +100,7 @@ def test_an_ingress_is_made_for_each_host_with_its_own_annotations() -> None:
     assert backend == {"service": {"name": "ringward", "port": {"name": "grpc"}}}
 
 
-def test_other_ports_are_the_same_everywhere() -> None:
+def test_custom_ports_replace_the_defaults_everywhere() -> None:
     ports = {"grpc": 13478, "http": 13476, "peers": 15000, "operations": 19464, "gossip": 17946}
     release = rendered("aurora", ports=ports, cluster__membership__engine="serf")
     for old in (3478, 3476, 5000, 9464, 7946):

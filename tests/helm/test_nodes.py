@@ -1,4 +1,4 @@
-"""The nodes' pods: where they run, what they may do, how they are watched and how they go."""
+"""Tests the node pods: scheduling, privileges, scaling and shutdown."""
 
 from __future__ import annotations
 
@@ -30,7 +30,7 @@ def containers(release: Rendered) -> list[dict[str, Any]]:
 
 
 @pytest.mark.parametrize("file", WITH_PODS)
-def test_every_container_runs_as_nobody_and_writes_nowhere(file: str) -> None:
+def test_every_container_is_non_root_with_a_read_only_filesystem(file: str) -> None:
     for pod in pods(rendered(file)):
         assert pod["securityContext"]["runAsNonRoot"] is True
         assert pod["securityContext"]["runAsUser"] == 10001
@@ -53,7 +53,7 @@ def test_the_user_may_be_left_to_the_cluster() -> None:
     assert security == {"runAsNonRoot": True, "seccompProfile": {"type": "RuntimeDefault"}}
 
 
-def test_without_room_nodes_share_zones_and_machines() -> None:
+def test_zone_and_host_spreading_are_soft_constraints() -> None:
     pod = rendered(**DATABASE).pod
     assert pod["topologySpreadConstraints"][0]["whenUnsatisfiable"] == "ScheduleAnyway"
     (preferred,) = pod["affinity"]["podAntiAffinity"]["preferredDuringSchedulingIgnoredDuringExecution"]
@@ -62,7 +62,7 @@ def test_without_room_nodes_share_zones_and_machines() -> None:
 
 
 @pytest.mark.parametrize("file", ["aurora", "three-az"])
-def test_what_chooses_pods_chooses_nodes_and_nothing_else(file: str) -> None:
+def test_pod_selectors_match_only_node_pods(file: str) -> None:
     release = rendered(file)
     labels = release.one("Deployment")["spec"]["template"]["metadata"]["labels"]
     chosen = release.one("Deployment")["spec"]["selector"]["matchLabels"]
@@ -80,7 +80,7 @@ def test_what_chooses_pods_chooses_nodes_and_nothing_else(file: str) -> None:
     assert not any(chosen.items() <= each.items() for each in others)
 
 
-def test_one_node_at_a_time_is_taken_away_and_a_new_one_comes_first() -> None:
+def test_nodes_are_replaced_one_at_a_time_with_surge() -> None:
     release = rendered("three-az")
     assert release.one("PodDisruptionBudget")["spec"]["maxUnavailable"] == 1
     assert release.one("PodDisruptionBudget")["spec"]["unhealthyPodEvictionPolicy"] == "AlwaysAllow"
@@ -94,7 +94,7 @@ def test_two_nodes_never_share_a_volume() -> None:
     assert rendered("one-node", persistence__existingClaim="mine").all("PersistentVolumeClaim") == []
 
 
-def test_the_autoscaler_looks_at_cpu_and_calls_and_owns_the_number_of_nodes() -> None:
+def test_the_autoscaler_uses_cpu_and_calls_and_owns_the_replica_count() -> None:
     release = rendered("three-az")
     spec = release.one("HorizontalPodAutoscaler")["spec"]
     cpu, calls = spec["metrics"]
@@ -139,7 +139,7 @@ def test_forwarding_reaches_the_configuration() -> None:
 
 
 @pytest.mark.parametrize("drain_s", [3, 15, 16, 60])
-def test_all_times_of_leaving_follow_from_one(drain_s: int) -> None:
+def test_shutdown_timings_derive_from_drain_seconds(drain_s: int) -> None:
     release = rendered("aurora", shutdown__drainSeconds=drain_s)
     before = release.node["lifecycle"]["preStop"]["sleep"]["seconds"]
     delay = int(release.config["server"]["drain_delay"].removesuffix("s"))
@@ -149,20 +149,20 @@ def test_all_times_of_leaving_follow_from_one(drain_s: int) -> None:
     assert release.pod["terminationGracePeriodSeconds"] == drain_s + calls_s + peers_s + 10
 
 
-def test_nodes_may_know_each_other_by_ipv6() -> None:
+def test_peers_can_use_ipv6() -> None:
     release = rendered(**DATABASE, cluster__ipFamily="IPv6")
     assert environment(release.node)["RINGWARD_DISTRIBUTED_ADVERTISE"]["value"] == "[$(POD_IP)]:5000"
     assert release.one("Service", "ringward-peers")["spec"]["ipFamilies"] == ["IPv6"]
 
 
-def test_a_zone_that_is_given_stands_in_the_file() -> None:
+def test_an_explicit_zone_is_written_to_the_config_file() -> None:
     release = rendered(**DATABASE, zone={"from": "value", "value": "eu-1a"})
     assert release.config["distributed"]["zone"] == "eu-1a"
     assert "RINGWARD_DISTRIBUTED_ZONE" not in environment(release.node)
     assert "RINGWARD_DISTRIBUTED_ZONE" not in environment(rendered(**DATABASE, zone__from="none").node)
 
 
-def test_nobody_but_the_container_that_reads_zones_may_read_machines() -> None:
+def test_only_the_zone_container_may_read_kubernetes_nodes() -> None:
     release = rendered("three-az")
     assert release.one("ClusterRole")["rules"] == [{"apiGroups": [""], "resources": ["nodes"], "verbs": ["get"]}]
     (subject,) = release.one("ClusterRoleBinding")["subjects"]
@@ -193,7 +193,7 @@ def test_config_wins_over_the_size() -> None:
     assert rendered(**DATABASE, resources={"requests": {"cpu": 4}}).node["resources"] == {"requests": {"cpu": 4}}
 
 
-def test_the_image_is_that_of_the_chart_unless_told_otherwise() -> None:
+def test_the_image_defaults_to_that_of_the_chart() -> None:
     assert rendered("one-node").node["image"] == f"ringward:{installed_version()}"
     digest = "sha256:" + "a" * 64
     given = rendered("three-az", image={"repository": "registry.example/r", "tag": "9", "digest": digest})

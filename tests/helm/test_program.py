@@ -1,4 +1,4 @@
-"""What the chart renders is what the program takes: configuration, variables, commands."""
+"""The program accepts the configuration, variables and commands that the chart renders."""
 
 from __future__ import annotations
 
@@ -69,7 +69,7 @@ def shown(release: Rendered, node: dict[str, Any], home: Path) -> tuple[int, str
 
 
 @pytest.mark.parametrize("release", releases())
-def test_the_program_takes_what_a_node_is_told(release: Any, tmp_path: Path) -> None:
+def test_the_program_accepts_the_rendered_configuration(release: Any, tmp_path: Path) -> None:
     made = release()
     if not made.all("Deployment"):  # a sidecar's container is rendered by the application's chart alone
         cluster = rendered("sidecar", sidecar__enabled=False)

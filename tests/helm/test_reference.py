@@ -1,4 +1,4 @@
-"""What is generated into the chart is up to date, and the links of its README work."""
+"""The chart's generated files are up to date, and the links of its README work."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ from ringward.config.settings_table import SETTINGS
 from tests.support.chart import CHART, ROOT, VALUE_FILES, rendered
 
 
-def test_what_is_generated_is_up_to_date() -> None:
+def test_generated_files_are_up_to_date() -> None:
     for path, text in generate.generated().items():
         assert path.read_text(encoding="utf-8") == text, "run `python -m helm.generate`"
 
@@ -31,22 +31,22 @@ def test_a_value_is_read_with_its_comment_and_its_default() -> None:
     ]
 
 
-def test_a_value_without_a_comment_is_no_value() -> None:
+def test_a_value_without_a_comment_is_rejected() -> None:
     with pytest.raises(Undocumented, match=r"values.yaml:4: c has no comment"):
         entries("a:\n  # One.\n  b: 1\n  c: 2\n")
 
 
-def test_a_list_without_bounds_is_no_value() -> None:
+def test_a_list_without_constraints_is_rejected() -> None:
     with pytest.raises(ValueError, match="x: what it may be must be told"):
         schema_of([*values_file.entries(values_file.PATH.read_text("utf-8")), ChartValue(("x",), "X.", default=[])])
 
 
-def test_bounds_of_nothing_are_noticed() -> None:
+def test_constraints_for_unknown_values_are_rejected() -> None:
     with pytest.raises(ValueError, match="values there are not"):
         schema_of([])
 
 
-def test_every_setting_is_open_to_config_or_decided_or_a_secret() -> None:
+def test_chart_managed_settings_exist_and_secrets_are_not_settable() -> None:
     keys = {setting.key for setting in SETTINGS}
     for decided in DECIDED:
         assert any(key.startswith(decided) if decided.endswith(".") else key == decided for key in keys), decided
@@ -58,7 +58,7 @@ def test_every_setting_is_open_to_config_or_decided_or_a_secret() -> None:
 
 @pytest.mark.extended
 @pytest.mark.parametrize("file", VALUE_FILES)
-def test_what_the_chart_writes_is_decided_by_it_or_by_the_size(file: str) -> None:
+def test_rendered_settings_are_managed_by_the_chart_or_the_size(file: str) -> None:
     """So `config` can overrule nothing but the size."""
     by_size = {"database.max_connections"}
     by_size |= {f"service.permission.cache.{name}" for name in ("max_cost", "number_of_counters")}
@@ -74,7 +74,7 @@ def _keys(section: dict[str, object], above: str = "") -> list[str]:
     return found
 
 
-def test_the_schema_knows_every_value_and_nothing_else() -> None:
+def test_the_schema_covers_exactly_the_chart_values() -> None:
     schema = json.loads((CHART / "values.schema.json").read_text("utf-8"))
     values = yaml.safe_load((CHART / "values.yaml").read_text("utf-8"))
     assert schema["additionalProperties"] is False
@@ -91,13 +91,13 @@ def _schema_keys(schema: dict[str, object], above: str = "") -> list[str]:
     return found
 
 
-def test_the_chart_is_of_the_release() -> None:
+def test_chart_version_equals_the_package_version() -> None:
     project = tomllib.loads((ROOT / "pyproject.toml").read_text("utf-8"))["project"]
     chart = yaml.safe_load((CHART / "Chart.yaml").read_text("utf-8"))
     assert chart["appVersion"] == chart["version"] == project["version"]
 
 
-def test_links_of_the_readme_lead_somewhere() -> None:
+def test_readme_links_resolve() -> None:
     readme = (CHART / "README.md").read_text("utf-8")
     headings = {
         re.sub(r"[^a-z0-9 -]", "", line.lstrip("# ").lower()).replace(" ", "-")

@@ -1,4 +1,4 @@
-"""Wrong values are refused with what is wrong with them."""
+"""Invalid chart values are rejected with a reason."""
 
 from __future__ import annotations
 
@@ -36,7 +36,7 @@ SQLITE: dict[str, Any] = {"database__engine": "sqlite", "cluster__enabled": Fals
         ({"image": {"digest": "latest"}}, "at '/image/digest': 'latest' does not match pattern"),
     ],
 )
-def test_a_value_that_cannot_be_is_told_with_its_place(values: dict[str, Any], said: str) -> None:
+def test_an_invalid_value_is_reported_with_its_path(values: dict[str, Any], said: str) -> None:
     with pytest.raises(Refused) as refused:
         rendered(**DATABASE, **values)
     assert said in str(refused.value)
@@ -107,7 +107,7 @@ def test_a_value_that_cannot_be_is_told_with_its_place(values: dict[str, Any], s
         ),
     ],
 )
-def test_values_that_do_not_go_together_are_told(values: dict[str, Any], said: str) -> None:
+def test_conflicting_values_are_reported(values: dict[str, Any], said: str) -> None:
     with pytest.raises(Refused) as refused:
         rendered(**values)
     lines = [line.strip() for line in str(refused.value).splitlines()]
@@ -115,7 +115,7 @@ def test_values_that_do_not_go_together_are_told(values: dict[str, Any], said: s
     assert "secret@" not in str(refused.value)
 
 
-def test_all_that_is_wrong_is_told_at_once() -> None:
+def test_all_errors_are_reported_at_once() -> None:
     with pytest.raises(Refused) as refused:
         rendered(zone__from="value", authn__method="preshared")
     assert str(refused.value).count("\n  - ") == 3

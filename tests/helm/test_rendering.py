@@ -1,4 +1,4 @@
-"""What every file of values renders to: valid for Helm, and the same each time."""
+"""Every values file passes Helm's lint and renders deterministically."""
 
 from __future__ import annotations
 
@@ -13,23 +13,23 @@ from tests.support.chart import CHART, VALUE_FILES, Refused, copied, helm, rende
 pytestmark = pytest.mark.extended
 
 
-def test_helm_finds_nothing_to_criticise() -> None:
+def test_helm_lint_passes() -> None:
     assert "0 chart(s) failed" in helm("lint", "--strict", CHART)
 
 
 @pytest.mark.parametrize("file", VALUE_FILES)
-def test_helm_finds_nothing_to_criticise_with_values(file: str) -> None:
+def test_helm_lint_passes_with_values(file: str) -> None:
     assert "0 chart(s) failed" in helm("lint", "--strict", CHART, "--values", values_file(file))
 
 
 @pytest.mark.parametrize("file", VALUE_FILES)
-def test_nothing_changes_from_one_rendering_to_the_next(file: str) -> None:
+def test_rendering_is_deterministic(file: str) -> None:
     again = helm("template", "ringward", CHART, "--namespace", "authz", "--values", values_file(file))
     assert again == rendered(file).text
 
 
 @pytest.mark.parametrize("file", VALUE_FILES)
-def test_a_difference_shows_no_noise(file: str) -> None:
+def test_output_has_no_trailing_whitespace_or_unset_values(file: str) -> None:
     """No line ends in blanks, but for empty ones of files that are carried as they are; all that is said is known."""
     for line in rendered(file).text.splitlines():
         assert line == line.rstrip() or not line.strip(), line
@@ -43,13 +43,13 @@ def test_names_follow_the_release_and_stay_short() -> None:
     assert all(len(name) <= 63 for _, name in rendered("aurora", fullnameOverride=long).kinds_and_names())
 
 
-def test_an_old_kubernetes_is_told_why() -> None:
+def test_an_old_kubernetes_version_is_rejected_with_a_reason() -> None:
     with pytest.raises(Refused, match="requires kubeVersion"):
         helm("template", "x", CHART, "--values", values_file("one-node"), "--kube-version", "1.29")
 
 
 @pytest.mark.parametrize("file", VALUE_FILES)
-def test_the_notes_say_where_it_is_and_what_is_open(file: str, tmp_path: Path) -> None:
+def test_notes_show_the_address_and_warn_of_unauthenticated_access(file: str, tmp_path: Path) -> None:
     notes = notes_of(file, tmp_path)
     assert ("whoever reaches the Service may ask" in notes) == (file in ("one-node", "aurora"))
     assert ("whoever reaches a pod may ask" in notes) == (file == "sidecar")
@@ -66,7 +66,7 @@ def test_the_notes_say_where_it_is_and_what_is_open(file: str, tmp_path: Path) -
         ),
     ],
 )
-def test_the_notes_say_who_is_taken_for_a_node(authn: dict[str, str], who: str, tmp_path: Path) -> None:
+def test_notes_state_which_callers_are_trusted_as_peers(authn: dict[str, str], who: str, tmp_path: Path) -> None:
     notes = notes_of("aurora", tmp_path, authn=authn, cluster__keySecret__name="")
     assert f"{who} is taken for a node" in notes
 

@@ -1,4 +1,4 @@
-"""The scripts that containers run: the zone is asked of an API server, a release is asked whether it works."""
+"""Tests the container scripts for the zone lookup and for ``helm test``."""
 
 from __future__ import annotations
 
@@ -114,7 +114,7 @@ def test_a_machine_without_a_zone_leaves_the_node_without_one(account: tuple[Api
     assert zone_in(folder) == ""
 
 
-def test_who_may_not_look_is_told_so_and_the_pod_does_not_start(account: tuple[ApiServer, Path]) -> None:
+def test_a_forbidden_zone_lookup_is_reported_and_fails_startup(account: tuple[ApiServer, Path]) -> None:
     server, folder = account
     done = zone_of("machine-2", server.server_port, folder)
     assert done.returncode == 1
@@ -124,7 +124,7 @@ def test_who_may_not_look_is_told_so_and_the_pod_does_not_start(account: tuple[A
     assert not (folder / "config.yaml").exists()
 
 
-def test_a_server_of_another_ca_is_not_told_the_token(account: tuple[ApiServer, Path]) -> None:
+def test_the_token_is_not_sent_to_a_server_with_an_untrusted_ca(account: tuple[ApiServer, Path]) -> None:
     server, folder = account
     trustme.CA().cert_pem.write_to_path(folder / "ca.crt")
     code = "import sys, time; time.sleep = lambda _: None; sys.argv = sys.argv[1:]; exec(open(sys.argv[0]).read())"

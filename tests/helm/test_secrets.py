@@ -77,7 +77,7 @@ def test_certificates_are_written_where_they_are_mounted() -> None:
     assert {"ringward.authz.svc", "ringward-clients.authz.svc", "ringward.example.com"} <= set(names)
 
 
-def test_the_ca_of_the_nodes_vouches_for_nobody_else() -> None:
+def test_peer_certificates_use_a_dedicated_ca() -> None:
     release = rendered("three-az")
     authority = release.one("Certificate", "ringward-peers-ca")["spec"]
     assert authority["isCA"] is True

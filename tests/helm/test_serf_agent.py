@@ -71,7 +71,7 @@ def running(agents: Sequence[Agent]) -> Iterator[None]:
         yield
 
 
-async def test_pods_that_start_apart_come_together(tmp_path: Path) -> None:
+async def test_separately_started_pods_join_one_cluster(tmp_path: Path) -> None:
     keyring = tmp_path / "keyring.json"
     keyring.write_text(json.dumps([KEY]), encoding="ascii")
     keyring.chmod(0o440)

@@ -1,4 +1,4 @@
-"""A node beside an application: the template an application's chart takes it from."""
+"""Tests the template that adds a node to an application's pod as a sidecar."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ def application(tmp_path: Path) -> Rendered:
     return Rendered(text, tuple(it for it in yaml.safe_load_all(text) if it))
 
 
-def test_the_node_starts_before_the_application_and_is_ready_then(application: Rendered) -> None:
+def test_the_node_is_a_native_sidecar_with_a_readiness_startup_probe(application: Rendered) -> None:
     node = container(application.pod, "ringward")
     assert node in application.pod["initContainers"]
     assert node["restartPolicy"] == "Always"

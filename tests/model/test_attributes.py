@@ -1,4 +1,4 @@
-"""Attribute values in their text form, their kinds, and every text that is none."""
+"""Tests parsing and formatting of attribute values and kinds, including malformed input."""
 
 from __future__ import annotations
 
@@ -57,13 +57,13 @@ def value_of(typed: str) -> AttributeValue:
     return Attribute.parse(f"doc:1$a|{typed}").value
 
 
-def test_a_text_form_reads_from_left_to_right() -> None:
+def test_attributes_format_as_text() -> None:
     attribute = Attribute("doc", "1", "sizes", AttributeValue(AttributeKind.INTEGER_ARRAY, (1, -2)))
     assert str(attribute) == "doc:1$sizes|integer[]:1,-2"
     assert str(value_of("boolean[]:true,false")) == "boolean[]:true,false"
 
 
-def test_blanks_belong_to_strings_and_to_nothing_else() -> None:
+def test_whitespace_is_significant_only_in_strings() -> None:
     assert value_of("integer[]:1, 2 ,3").value == (1, 2, 3)
     assert value_of("boolean: true ").value is True
     assert value_of("string[]:red, blue").value == ("red", " blue")
@@ -83,7 +83,7 @@ def test_the_id_of_an_entity_may_have_the_forms_separators() -> None:
     assert Attribute.parse("user:auth0|5f:7$open|boolean:true").key == ("user", "auth0|5f:7", "open")
 
 
-def test_a_list_of_nothing_is_empty_and_a_text_of_nothing_is_a_text() -> None:
+def test_empty_text_parses_as_an_empty_list_or_string() -> None:
     assert value_of("string[]:").value == value_of("double[]:").value == ()
     assert value_of("string:").value == ""
     assert value_of("string[]:,").value == ("", "")
@@ -127,7 +127,7 @@ def test_doubles_are_written_in_any_usual_way(text: str, number: float) -> None:
         "doc:1$a|string:http://example.com",
     ],
 )
-def test_any_other_shape_is_no_attribute(text: str) -> None:
+def test_malformed_attributes_are_rejected(text: str) -> None:
     assert_refused(text, quoting=text)
 
 
@@ -168,14 +168,14 @@ def test_a_kind_is_read_back_from_its_keyword(kind: AttributeKind) -> None:
 
 
 @given(text=st.text(st.characters(codec="ascii"), max_size=12))
-def test_any_other_word_is_no_kind(text: str) -> None:
+def test_unknown_kind_keywords_are_rejected(text: str) -> None:
     assert_no_kind(text)
 
 
 @pytest.mark.parametrize(
     "text", ["", "[]", "Boolean", "STRING", "string_array", "string[][]", "boolean []", " double", "int", "float"]
 )
-def test_words_that_nearly_are_a_kind_are_none(text: str) -> None:
+def test_near_miss_kind_keywords_are_rejected(text: str) -> None:
     assert_no_kind(text)
 
 
@@ -224,6 +224,6 @@ def assert_refused(text: str, *, quoting: str, is_literal: bool = True) -> None:
         "doc:a$n|\u017ftring:x",
     ],
 )
-def test_what_python_reads_but_the_text_form_does_not_know_is_refused(text: str) -> None:
+def test_python_only_literals_are_rejected(text: str) -> None:
     with pytest.raises(InvalidRequest):
         Attribute.parse(text)

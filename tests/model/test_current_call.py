@@ -1,4 +1,4 @@
-"""Request ids: the client's if it gave one that can be shown, else one of our own, made when it is asked for.
+"""Request ids come from the client if they are safe to log, and are otherwise generated lazily.
 
 What is left of a call's time is known wherever the call leads, and nowhere else.
 """
@@ -39,7 +39,7 @@ def test_a_given_id_is_taken() -> None:
     assert not made
 
 
-def test_an_id_is_made_when_it_is_wanted_and_stays() -> None:
+def test_an_id_is_generated_lazily_and_is_stable() -> None:
     call, made = served({})
     assert not made
     assert (call.request_id, call.request_id) == ("own-0", "own-0")
@@ -47,7 +47,7 @@ def test_an_id_is_made_when_it_is_wanted_and_stays() -> None:
 
 
 @pytest.mark.parametrize("given", ["", "x" * (MOST_CHARACTERS + 1), "a\nb", "a\x1b[31m", "é"])
-def test_what_no_log_and_no_header_should_show_is_no_id(given: str) -> None:
+def test_an_unsafe_request_id_is_replaced(given: str) -> None:
     call, _ = served({"x-request-id": given})
     assert call.given_id == ""
     assert call.request_id == "own-0"
@@ -57,7 +57,7 @@ def test_the_longest_id_is_taken_whole() -> None:
     assert served({"x-request-id": "x" * MOST_CHARACTERS})[0].request_id == "x" * MOST_CHARACTERS
 
 
-def test_a_call_of_another_nodes_has_the_id_it_has_there_or_none() -> None:
+def test_a_peer_call_keeps_its_request_id_and_generates_none() -> None:
     assert CurrentCall.from_peer("r1", "", "").request_id == "r1"
     assert CurrentCall.from_peer("", "", "").request_id == ""
     assert CurrentCall.from_peer("", "tp", "ts").traceparent == "tp"
@@ -68,13 +68,13 @@ def test_ids_differ_within_a_process_and_among_processes() -> None:
     assert len({*(one() for _ in range(100)), *(other() for _ in range(100))}) == 200
 
 
-async def test_without_a_limit_there_is_no_end() -> None:
+async def test_there_is_no_deadline_by_default() -> None:
     assert time_left_s() is None
     with time_limited(None):
         assert time_left_s() is None
 
 
-async def test_what_is_left_shrinks_to_nothing_and_never_below() -> None:
+async def test_remaining_time_decreases_to_zero_and_never_below() -> None:
     with time_limited(100.0):
         left_s = time_left_s()
         assert left_s is not None
@@ -83,7 +83,7 @@ async def test_what_is_left_shrinks_to_nothing_and_never_below() -> None:
         assert time_left_s() == 0.0
 
 
-async def test_a_limit_holds_for_tasks_begun_within_and_ends_with_its_context() -> None:
+async def test_a_deadline_applies_to_child_tasks_and_ends_with_its_context() -> None:
     async def left() -> float | None:
         return time_left_s()
 
@@ -94,7 +94,7 @@ async def test_a_limit_holds_for_tasks_begun_within_and_ends_with_its_context() 
     assert time_left_s() is None
 
 
-async def test_the_innermost_limit_counts() -> None:
+async def test_the_innermost_deadline_applies() -> None:
     with time_limited(100.0):
         with time_limited(1.0):
             left_s = time_left_s()

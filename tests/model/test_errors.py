@@ -1,4 +1,4 @@
-"""Errors explain themselves; their codes are held against the contract in tests/proto."""
+"""Tests error formatting; tests/proto checks the error codes against the contract."""
 
 from __future__ import annotations
 

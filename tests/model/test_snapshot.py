@@ -1,4 +1,4 @@
-"""Snapshots are held equal to the plain sets of transactions they show."""
+"""Compares snapshots with explicit sets of visible transactions."""
 
 from __future__ import annotations
 
@@ -37,12 +37,12 @@ def token_of(content: str | bytes) -> str:
 
 
 @given(snapshot=snapshots())
-def test_a_snapshot_sees_what_its_definition_says(snapshot: Snapshot) -> None:
+def test_snapshot_visibility_matches_its_definition(snapshot: Snapshot) -> None:
     assert {xid for xid in IDS if snapshot.sees(xid)} == visible(snapshot)
 
 
 @given(one=snapshots(), other=snapshots())
-def test_covering_is_containing_what_the_other_sees(one: Snapshot, other: Snapshot) -> None:
+def test_covers_means_a_superset_of_visible_transactions(one: Snapshot, other: Snapshot) -> None:
     assert one.covers(other) == (visible(one) >= visible(other))
 
 
@@ -58,7 +58,7 @@ def test_snapshots_that_cover_each_other_see_the_same(one: Snapshot, other: Snap
 
 
 @given(three=st.tuples(snapshots(), snapshots(), snapshots()))
-def test_covering_goes_on_from_one_to_the_next(three: tuple[Snapshot, Snapshot, Snapshot]) -> None:
+def test_covers_is_transitive(three: tuple[Snapshot, Snapshot, Snapshot]) -> None:
     for first, second, third in itertools.permutations(three):
         if first.covers(second) and second.covers(third):
             assert first.covers(third)
@@ -78,13 +78,13 @@ def test_commits_of_one_sequence_cover_all_earlier_ones(one: int, other: int) ->
 
 
 @given(snapshot=snapshots())
-def test_a_token_brings_its_snapshot_back(snapshot: Snapshot) -> None:
+def test_a_snapshot_round_trips_through_its_token(snapshot: Snapshot) -> None:
     newest_committed = snapshot._replace(in_progress=snapshot.in_progress - {snapshot.xmax - 1})
     assert decode_snap_token(encode_snap_token(newest_committed)) == newest_committed
 
 
 @given(number=st.integers(0, 2**63))
-def test_a_token_brings_back_a_commit_of_any_size(number: int) -> None:
+def test_a_commit_of_any_size_round_trips_through_its_token(number: int) -> None:
     assert decode_snap_token(encode_snap_token(Snapshot.at_commit(number))) == Snapshot.at_commit(number)
 
 
@@ -98,11 +98,11 @@ def test_the_legacy_token_is_a_transaction_in_8_bytes(number: int) -> None:
     assert decode_snap_token(token_of(number.to_bytes(8, "little"))) == Snapshot.at_commit(number)
 
 
-def test_eight_bytes_of_four_parts_are_four_parts() -> None:
+def test_an_eight_byte_four_part_token_is_not_read_as_legacy() -> None:
     assert decode_snap_token(token_of("10:9:11:")) == Snapshot(9, 11)
 
 
-def test_ids_listed_as_in_progress_but_seen_anyway_are_not_believed() -> None:
+def test_in_progress_ids_below_xmin_are_ignored() -> None:
     snapshot = decode_snap_token(token_of("7:5:8:2"))
     assert snapshot.sees(2)
     assert snapshot.covers(snapshot)
@@ -113,7 +113,7 @@ def test_a_token_sees_its_own_transaction_though_it_is_listed_as_in_progress() -
     assert [xid for xid in IDS if snapshot.sees(xid)] == [0, 1, 2, 3, 4, 6, 7, 8]
 
 
-def test_what_started_between_the_snapshot_and_its_own_transaction_is_not_seen() -> None:
+def test_transactions_between_the_snapshot_and_its_own_are_invisible() -> None:
     snapshot = decode_snap_token(token_of("8:5:6:"))  # the snapshot was taken first, then the transaction got its id
     assert [xid for xid in IDS if snapshot.sees(xid)] == [0, 1, 2, 3, 4, 5, 8]
 
@@ -160,12 +160,12 @@ def test_a_malformed_token_is_refused_and_quoted(token: str) -> None:
 
 @given(text=st.text(max_size=40))
 @example("")
-def test_any_text_is_a_token_or_refused_with_its_words(text: str) -> None:
+def test_any_text_decodes_or_raises_the_token_error(text: str) -> None:
     assert_decodes_or_is_refused(text)
 
 
 @given(content=st.one_of(st.binary(max_size=30), st.from_regex(r"\A[0-9:,]{0,30}\Z").map(str.encode)))
-def test_any_bytes_in_base64_are_a_token_or_refused_with_their_words(content: bytes) -> None:
+def test_any_base64_bytes_decode_or_raise_the_token_error(content: bytes) -> None:
     assert_decodes_or_is_refused(token_of(content))
 
 
@@ -179,7 +179,7 @@ def test_any_bytes_in_base64_are_a_token_or_refused_with_their_words(content: by
         f"{'9' * 100_000}:1:2:",
     ],
 )
-def test_huge_numbers_take_no_time(content: str) -> None:
+def test_huge_transaction_ids_do_not_hang_decoding(content: str) -> None:
     assert_decodes_or_is_refused(token_of(content))  # a list of all ids in between would never be finished
 
 

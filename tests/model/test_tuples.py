@@ -1,4 +1,4 @@
-"""Entities, subjects and tuples in their text form, and every text that is none."""
+"""Tests parsing and formatting of entities, subjects and tuples, including malformed input."""
 
 from __future__ import annotations
 
@@ -85,12 +85,12 @@ NO_SUBJECTS = [*NO_ENTITIES[1:], "#member", "doc:1#", "doc#member", "doc:#member
 
 
 @pytest.mark.parametrize("text", NO_ENTITIES)
-def test_any_other_shape_is_no_entity(text: str) -> None:
+def test_malformed_entities_are_rejected(text: str) -> None:
     assert_refused(EntityRef.parse, text, quoting=text)
 
 
 @pytest.mark.parametrize("text", NO_SUBJECTS)
-def test_any_other_shape_is_no_subject(text: str) -> None:
+def test_malformed_subjects_are_rejected(text: str) -> None:
     """A fault in the entity of a userset quotes the entity."""
     assert_refused(SubjectRef.parse, text, quoting=text if text.endswith("#") else text.partition("#")[0])
 
@@ -107,7 +107,7 @@ def test_any_other_shape_is_no_subject(text: str) -> None:
         "user:2@doc:1#viewer",
     ],
 )
-def test_any_other_shape_is_no_tuple(text: str) -> None:
+def test_malformed_tuples_are_rejected(text: str) -> None:
     assert_refused(RelationTuple.parse, text, quoting=text)
 
 
@@ -124,7 +124,7 @@ def test_a_tuple_with_a_malformed_subject_quotes_the_subject(part: str) -> None:
 @pytest.mark.parametrize("parse", [EntityRef.parse, SubjectRef.parse, RelationTuple.parse])
 @settings(max_examples=1000)
 @given(text=st.text(st.sampled_from("ab:#@. "), max_size=15))
-def test_any_text_is_read_to_mean_what_it_says_or_refused(parse: Callable[[str], object], text: str) -> None:
+def test_any_text_parses_faithfully_or_is_rejected(parse: Callable[[str], object], text: str) -> None:
     try:
         understood = str(parse(text))
     except InvalidRequest:

@@ -31,7 +31,7 @@ async def test_a_check_waits_for_one_slice_however_much_long_work_there_is():
     assert done[: len(done) - done[::-1].index("c")].count("w") <= 1
 
 
-async def test_long_work_takes_turns_and_goes_on_beside_checks():
+async def test_long_work_is_interleaved_with_checks():
     done = []
     await asyncio.gather(work("a", 3, done), work("b", 3, done), check(200, done))
     assert ([name for name in done if name != "c"], done[-1]) == (list("ababab"), "c")

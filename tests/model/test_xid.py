@@ -16,7 +16,7 @@ origins = st.binary(min_size=5, max_size=5)
 counters = st.integers(0, 2**24 - 1)
 
 
-def test_the_form_is_that_of_other_makers_of_xids() -> None:
+def test_the_format_matches_other_xid_implementations() -> None:
     packed = bytes.fromhex("4d88e15b60f486e428412dc9")  # the example of the xid specification
     text = format_xid(
         time_s=int.from_bytes(packed[:4], "big"), origin=packed[4:9], counter=int.from_bytes(packed[9:], "big")
@@ -42,7 +42,7 @@ def test_ids_sort_by_the_second_they_were_made_in(earlier: int, later: int, orig
     assert (first < second) == (earlier < later)
 
 
-def test_a_sequence_counts_and_starts_over_at_its_end() -> None:
+def test_a_sequence_increments_and_wraps_around() -> None:
     ids = XidSequence(lambda: 1.9, origin=b"abcde", first_counter=2**24 - 2)
     made = [ids.next() for _ in range(3)]
     assert made == [format_xid(time_s=1, origin=b"abcde", counter=n) for n in (2**24 - 1, 0, 1)]
@@ -51,6 +51,6 @@ def test_a_sequence_counts_and_starts_over_at_its_end() -> None:
 @pytest.mark.parametrize(
     "text", ["", "9m4e2mr0ui3e8a215n4", "9M4E2MR0UI3E8A215N4G", "9m4e2mr0ui3e8a215n4gg", "w" * 20, "é" * 20]
 )
-def test_other_text_is_no_id(text: str) -> None:
+def test_malformed_ids_are_rejected(text: str) -> None:
     with pytest.raises(InvalidRequest):
         time_of_xid(text)

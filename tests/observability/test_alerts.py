@@ -1,4 +1,4 @@
-"""Alert rules: that they can be read, speak of what exists, fire when they should, and only then."""
+"""Alert rules are valid, use existing metrics, and fire only when expected."""
 
 from __future__ import annotations
 
@@ -30,7 +30,7 @@ def known_metrics() -> dict[str, frozenset[str]]:
 
 
 @pytest.mark.extended
-def test_prometheus_takes_the_rules() -> None:
+def test_prometheus_accepts_the_rules() -> None:
     promtool("check", "rules", "--lint-fatal", FILE)
 
 
@@ -48,14 +48,14 @@ def test_alerts_fire_when_they_should_and_are_silent_when_they_should_be(group: 
 
 
 @each_alert
-def test_each_alert_has_stories_in_which_it_fires_and_in_which_it_is_silent(alert: dict[str, Any]) -> None:
+def test_each_alert_has_firing_and_silent_scenarios(alert: dict[str, Any]) -> None:
     told = [story for story in STORIES if story.alert == alert["alert"]]
     assert any(story.firing for story in told)
     assert any(not story.firing for story in told)
 
 
 @each_alert
-def test_each_alert_says_how_bad_it_is_and_what_it_is_about(alert: dict[str, Any]) -> None:
+def test_each_alert_has_a_severity_and_a_description(alert: dict[str, Any]) -> None:
     assert alert["labels"] == {"severity": alert["labels"]["severity"]}
     assert alert["labels"]["severity"] in {"critical", "warning", "info"}
     assert set(alert["annotations"]) == {"summary", "description", "runbook_url"}
@@ -69,7 +69,7 @@ def test_each_alert_is_in_the_runbook(alert: dict[str, Any]) -> None:
 
 
 @each_alert
-def test_each_alert_tells_no_more_than_it_knows(alert: dict[str, Any]) -> None:
+def test_alert_descriptions_use_only_available_labels(alert: dict[str, Any]) -> None:
     metrics = known_metrics()
     used = set(re.findall(r"\$labels\.(\w+)", alert["annotations"]["description"]))
     aggregated = re.match(
@@ -84,7 +84,7 @@ def test_each_alert_tells_no_more_than_it_knows(alert: dict[str, Any]) -> None:
 
 
 @each_rule
-def test_each_rule_speaks_of_metrics_and_labels_that_exist(rule: dict[str, Any]) -> None:
+def test_each_rule_uses_existing_metrics_and_labels(rule: dict[str, Any]) -> None:
     assert unknown(rule["expr"], known_metrics()) == []
 
 
@@ -94,7 +94,7 @@ def test_each_rule_picks_labels_by_values_that_are_documented(rule: dict[str, An
 
 
 @each_alert
-def test_the_runbook_says_how_bad_each_alert_is_and_how_long_it_waits(alert: dict[str, Any]) -> None:
+def test_the_runbook_lists_severity_and_pending_duration_of_each_alert(alert: dict[str, Any]) -> None:
     said = re.search(
         rf"^## {alert['alert']}\n\n\*(\w+)(?:, after (\d+) (\w+))?", RUNBOOK.read_text(encoding="utf-8"), re.MULTILINE
     )
@@ -109,7 +109,7 @@ def test_each_recorded_series_is_named_by_its_labels(rule: dict[str, Any]) -> No
     assert {"namespace", "job"} <= named_labels(rule["expr"])
 
 
-def test_alerts_have_names_of_their_own() -> None:
+def test_alert_names_are_unique() -> None:
     names = [alert["alert"] for alert in ALERTS]
     assert len(names) == len(set(names))
     assert all(name.startswith("Ringward") for name in names)

@@ -1,4 +1,4 @@
-"""What is true of every dashboard, as its file is."""
+"""Checks the invariants of every dashboard file."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ each_dashboard = pytest.mark.parametrize("dashboard", DASHBOARDS, ids=lambda das
 
 
 @each_dashboard
-def test_grafana_knows_every_word_of_it(dashboard: Dashboard) -> None:
+def test_dashboard_uses_only_known_grafana_fields(dashboard: Dashboard) -> None:
     register_default_plugins()
     content = file_of(dashboard)
     assert json.loads(json.dumps(Model.from_json(content), cls=JSONEncoder)) == content
@@ -31,12 +31,12 @@ def test_grafana_knows_every_word_of_it(dashboard: Dashboard) -> None:
 
 @pytest.mark.extended
 @each_dashboard
-def test_prometheus_can_read_all_its_queries(dashboard: Dashboard, tmp_path: Path) -> None:
+def test_queries_are_valid_promql(dashboard: Dashboard, tmp_path: Path) -> None:
     check_expressions(queries_of(dashboard), tmp_path)
 
 
 @each_dashboard
-def test_its_queries_speak_of_metrics_and_labels_that_are_documented(dashboard: Dashboard) -> None:
+def test_queries_use_documented_metrics_and_labels(dashboard: Dashboard) -> None:
     metrics = documented_metrics()
     wrong = {title: found for title, query in queries_of(dashboard).items() if (found := unknown(query, metrics))}
     assert not wrong
@@ -49,7 +49,7 @@ def test_its_queries_pick_labels_by_values_that_are_documented(dashboard: Dashbo
 
 
 @each_dashboard
-def test_each_panel_says_what_is_healthy_and_what_to_do_otherwise(dashboard: Dashboard) -> None:
+def test_each_panel_describes_healthy_values_and_remediation(dashboard: Dashboard) -> None:
     for panel in panels_of(dashboard):
         assert re.fullmatch(r"\*\*Healthy:\*\* .+\.\n\n\*\*Otherwise:\*\* .+[.?]", panel["description"]), panel["title"]
 
@@ -66,7 +66,7 @@ def test_each_panel_has_a_unit_and_names_its_series(dashboard: Dashboard) -> Non
 
 
 @each_dashboard
-def test_every_query_asks_the_chosen_source_for_the_chosen_nodes(dashboard: Dashboard) -> None:
+def test_every_query_uses_the_selected_data_source_and_nodes(dashboard: Dashboard) -> None:
     chosen = {"type": "prometheus", "uid": "${datasource}"}
     for panel in panels_of(dashboard):
         assert panel["datasource"] == chosen
@@ -106,7 +106,7 @@ def test_its_data_source_namespace_job_and_nodes_can_be_chosen(dashboard: Dashbo
     assert used - {"__rate_interval"} == set(names) - {"datasource"}
 
 
-def test_each_dashboard_has_an_address_of_its_own() -> None:
+def test_each_dashboard_has_its_expected_uid() -> None:
     addresses = [file_of(dashboard)["uid"] for dashboard in DASHBOARDS]
     assert sorted(addresses) == ["ringward-cluster", "ringward-node", "ringward-overview", "ringward-storage"]
 
@@ -119,7 +119,7 @@ def test_every_documented_metric_of_ours_is_shown_somewhere() -> None:
     ] == ["ringward_checks_ahead_total", "ringward_sub_checks_joined_total"]  # always 0
 
 
-def test_latencies_lead_to_traces() -> None:
+def test_latency_panels_link_to_traces() -> None:
     shown = [query for panel in all_panels() for query in panel.queries if query.exemplars]
     assert shown
     assert all("histogram_quantile" in query.expression for query in shown)
@@ -129,7 +129,7 @@ def all_panels() -> list[Panel]:
     return [panel for dashboard in DASHBOARDS for row in dashboard.rows for panel in row.panels]
 
 
-def test_no_two_panels_of_a_row_ask_the_same() -> None:
+def test_no_two_panels_of_a_row_have_the_same_query() -> None:
     for dashboard in DASHBOARDS:
         for row in dashboard.rows:
             asked: list[Query] = [

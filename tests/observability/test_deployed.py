@@ -1,4 +1,4 @@
-"""Prometheus as deploy/compose.yaml has it."""
+"""Tests the Prometheus configuration of deploy/compose.yaml."""
 
 from __future__ import annotations
 
@@ -15,13 +15,13 @@ CONFIG = Path(__file__).parents[2] / "deploy" / "observability" / "prometheus.ym
 
 
 @pytest.mark.extended
-def test_prometheus_takes_its_configuration_beside_the_rules_of_the_chart(tmp_path: Path) -> None:
+def test_prometheus_accepts_its_configuration_with_the_chart_rules(tmp_path: Path) -> None:
     shutil.copy(FILE, tmp_path / "alerts.yaml")
     shutil.copy(CONFIG, tmp_path)
     promtool("check", "config", tmp_path / CONFIG.name)
     assert yaml.safe_load(CONFIG.read_text(encoding="utf-8"))["rule_files"] == ["alerts.yaml"]
 
 
-def test_nodes_are_the_job_that_tests_have_seen() -> None:
+def test_the_scrape_job_name_matches_the_tested_one() -> None:
     jobs = [scraped["job_name"] for scraped in yaml.safe_load(CONFIG.read_text(encoding="utf-8"))["scrape_configs"]]
     assert jobs == [JOB]

@@ -1,4 +1,4 @@
-"""Break a node, and find it: on the dashboards, and by the alerts."""
+"""Kills a node and checks that dashboards and alerts show the failure."""
 
 from __future__ import annotations
 
@@ -43,7 +43,7 @@ def of_nodes(series: Series) -> dict[str, float]:
 
 
 @pytest.mark.extended
-def test_all_that_dashboards_speak_of_is_exported_by_real_nodes(scene: Scene) -> None:
+def test_real_nodes_export_all_dashboard_metrics(scene: Scene) -> None:
     wrong = {
         (dashboard.name, title): found
         for dashboard in DASHBOARDS
@@ -54,7 +54,7 @@ def test_all_that_dashboards_speak_of_is_exported_by_real_nodes(scene: Scene) ->
 
 
 @pytest.mark.extended
-def test_all_that_rules_speak_of_is_exported_by_real_nodes(scene: Scene) -> None:
+def test_real_nodes_export_all_rule_metrics(scene: Scene) -> None:
     recorded = {rule["record"]: frozenset[str]() for rule in RULES if "record" in rule}
     wrong = {
         rule.get("alert") or rule["record"]: found
@@ -65,7 +65,7 @@ def test_all_that_rules_speak_of_is_exported_by_real_nodes(scene: Scene) -> None
 
 
 @pytest.mark.extended
-def test_every_panel_shows_something_while_all_is_well(scene: Scene) -> None:
+def test_every_panel_has_data_in_a_healthy_cluster(scene: Scene) -> None:
     empty = {place for place, queries in scene.well.panels.items() if not all(queries)}
     assert empty == EMPTY_WHEN_WELL
 
@@ -83,7 +83,7 @@ def test_series_are_named_by_labels_they_have(scene: Scene) -> None:
 
 
 @pytest.mark.extended
-def test_nobody_is_woken_while_all_is_well(scene: Scene) -> None:
+def test_a_healthy_cluster_raises_only_busy_machine_alerts(scene: Scene) -> None:
     assert {name for name, _ in scene.well.alerts} <= OF_BUSY_MACHINES
 
 
@@ -94,12 +94,12 @@ def test_prometheus_evaluates_all_rules(scene: Scene) -> None:
 
 
 @pytest.mark.extended
-def test_metrics_are_named_as_is_usual_with_prometheus(scene: Scene) -> None:
+def test_metric_names_follow_prometheus_conventions(scene: Scene) -> None:
     promtool("check", "metrics", text=scene.told)
 
 
 @pytest.mark.extended
-def test_durations_of_calls_lead_to_their_traces(scene: Scene) -> None:
+def test_call_durations_have_trace_exemplars(scene: Scene) -> None:
     assert scene.traces
     assert all(re.fullmatch("[0-9a-f]{32}", trace) for trace in scene.traces)
 
@@ -114,7 +114,7 @@ def test_a_node_that_was_killed_is_found_on_the_overview(scene: Scene) -> None:
 
 
 @pytest.mark.extended
-def test_the_others_are_seen_to_have_missed_it(scene: Scene) -> None:
+def test_surviving_nodes_drop_the_killed_node_from_the_ring(scene: Scene) -> None:
     place = "Ringward: cluster", "Members each node sees"
     assert of_nodes(scene.well.panels[place][0]) == dict.fromkeys(scene.instances.values(), 3)
     assert set(of_nodes(scene.broken.panels[place][0]).values()) == {2}
@@ -123,7 +123,7 @@ def test_the_others_are_seen_to_have_missed_it(scene: Scene) -> None:
 
 
 @pytest.mark.extended
-def test_its_zone_is_seen_to_be_gone(scene: Scene) -> None:
+def test_the_zone_of_the_killed_node_disappears_from_the_dashboard(scene: Scene) -> None:
     zones = [
         {labels["zone"] for labels, _ in view.panels["Ringward: cluster", "Members by zone"][0]}
         for view in (scene.well, scene.broken)
@@ -132,14 +132,14 @@ def test_its_zone_is_seen_to_be_gone(scene: Scene) -> None:
 
 
 @pytest.mark.extended
-def test_alerts_begin_that_tell_of_it(scene: Scene) -> None:
+def test_a_killed_node_triggers_the_expected_alerts(scene: Scene) -> None:
     told = dict(scene.broken.alerts)
     assert told["RingwardNodeGone"]["instance"] == scene.instances["c"]
     assert told.keys() >= {"RingwardNodeGone", "RingwardZoneLost", "RingwardRingShrunk"}
     assert told.keys().isdisjoint({"RingwardNoNodeReady", "RingwardAbsent", "RingwardNodeNotReady"})
 
 
-def test_queries_are_asked_as_grafana_asks_them() -> None:
+def test_grafana_variables_are_substituted_in_all_queries() -> None:
     for dashboard in DASHBOARDS:
         for query in queries_of(dashboard).values():
             assert "$" not in without_variables(query)

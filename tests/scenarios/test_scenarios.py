@@ -58,7 +58,7 @@ def test_every_file_expects_some_to_be_allowed_and_some_to_be_denied(file: Valid
     assert {assertion.expected for assertion in assertions_of(file)} >= {True, False}
 
 
-def test_scenario_names_are_told_apart(file: ValidationFile) -> None:
+def test_scenario_names_are_unique(file: ValidationFile) -> None:
     names = [scenario.name for scenario in file.scenarios]
     assert len(names) == len(set(names))
     assert all(scenario.cases for scenario in file.scenarios)

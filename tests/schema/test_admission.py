@@ -1,4 +1,4 @@
-"""What may be written under a schema, in which order it is checked, and what the refusals say."""
+"""Tests validation of writes against a schema: accepted data, order of checks and error messages."""
 
 from __future__ import annotations
 

@@ -27,7 +27,7 @@ def fault(text: str) -> InvalidSchema:
     return caught.value
 
 
-def test_the_sample_of_the_reference_compiles_as_it_says() -> None:
+def test_the_reference_sample_compiles_as_documented() -> None:
     schema = compile_schema(SAMPLE)
     assert list(schema.entities) == ["user", "team", "file"]
     assert schema.entities["team"].relations["member"] == (RelationTarget("user"), RelationTarget("team", "lead"))
@@ -95,7 +95,7 @@ CHECKS = [
 @pytest.mark.parametrize(
     ("text", "line", "column", "message", "code"), [c[1:] for c in CHECKS], ids=[c[0] for c in CHECKS]
 )
-def test_each_check_of_the_reference_names_its_place(
+def test_each_documented_validation_error_has_a_position(
     text: str, line: int, column: int, message: str, code: int
 ) -> None:
     error = fault(text)
@@ -120,7 +120,7 @@ def test_each_check_of_the_reference_names_its_place(
         ("entity e { permission p = r() } rule r(n integer) { n < 1 }", "'r' takes (n integer)"),
     ],
 )
-def test_a_fault_says_what_would_have_been_accepted(text: str, hint: str) -> None:
+def test_an_error_lists_the_accepted_alternatives(text: str, hint: str) -> None:
     assert hint in fault(text).hint
 
 
@@ -156,7 +156,7 @@ def test_the_first_fault_in_source_order_wins_within_its_phase(text: str, expect
         "entity " + "a" * 100 + " {}",
     ],
 )
-def test_what_the_reference_does_not_check_is_accepted(text: str) -> None:
+def test_schemas_outside_the_documented_validations_compile(text: str) -> None:
     compile_schema(text)
 
 
@@ -179,7 +179,7 @@ def test_an_arrow_is_accepted_if_either_reading_of_usersets_finds_the_name(text:
         assert fault(text).code is ErrorCode.UNDEFINED_RELATION_REFERENCE
 
 
-def test_usersets_that_refer_to_themselves_end() -> None:
+def test_self_referencing_usersets_terminate() -> None:
     text = "entity user {}\nentity group { relation member @user @group#member permission see = member.see }\n"
     assert fault(text).column == text.split("\n")[1].index("see }") + 1
     compile_schema(

@@ -1,4 +1,4 @@
-"""Strongly connected components, held against reachability worked out by brute force."""
+"""Compares strongly connected components with brute-force reachability."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ def reachable(graph: dict[int, list[int]], start: int) -> set[int]:
 
 
 @given(graph=graphs)
-def test_nodes_share_a_component_exactly_if_each_leads_to_the_other(graph: dict[int, list[int]]) -> None:
+def test_nodes_share_a_component_iff_mutually_reachable(graph: dict[int, list[int]]) -> None:
     found = [frozenset(component) for component in components(graph)]
     expected = {
         frozenset(other for other in reachable(graph, node) if node in reachable(graph, other)) for node in graph
@@ -32,13 +32,13 @@ def test_nodes_share_a_component_exactly_if_each_leads_to_the_other(graph: dict[
 
 
 @given(graph=graphs)
-def test_a_component_comes_after_all_it_leads_to(graph: dict[int, list[int]]) -> None:
+def test_components_are_in_reverse_topological_order(graph: dict[int, list[int]]) -> None:
     seen: set[int] = set()
     for component in components(graph):
         seen.update(component)
         assert all(reachable(graph, node) <= seen for node in component)
 
 
-def test_a_long_chain_needs_no_stack_of_pythons() -> None:
+def test_a_long_chain_does_not_overflow_the_stack() -> None:
     chain = {number: [number + 1] for number in range(50_000)} | {50_000: []}
     assert [node for (node,) in components(chain)] == list(reversed(range(50_001)))

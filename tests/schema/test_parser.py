@@ -1,4 +1,4 @@
-"""Text to tree: newlines, precedence, tolerated oddities, bounds; and that no text does worse than raise."""
+"""Tests the schema parser: newlines, precedence, lenient syntax, limits and arbitrary input."""
 
 from __future__ import annotations
 
@@ -88,7 +88,7 @@ def test_operators_have_one_precedence_and_associate_to_the_left(text: str, expe
         "",
     ],
 )
-def test_the_form_is_accepted(text: str) -> None:
+def test_valid_syntax_is_accepted(text: str) -> None:
     parse_schema(text)
 
 
@@ -135,7 +135,7 @@ def test_the_form_is_accepted(text: str) -> None:
         ("rule r() { 'a }\n}", 1, 12, "string literal is not terminated"),
     ],
 )
-def test_the_first_fault_of_syntax_is_placed_and_named(text: str, line: int, column: int, message: str) -> None:
+def test_the_first_syntax_error_has_a_position_and_message(text: str, line: int, column: int, message: str) -> None:
     error = fault(text)
     assert (error.line, error.column, str(error)) == (line, column, f"{line}:{column}: {message}")
     assert error.code is ErrorCode.SCHEMA_PARSE
@@ -167,7 +167,7 @@ def test_the_caret_stands_under_the_fault() -> None:
     ]
 
 
-def test_a_duplicate_before_a_fault_of_syntax_speaks_first() -> None:
+def test_a_duplicate_before_a_syntax_error_is_reported_first() -> None:
     assert str(fault("entity e {}\nentity e {}\nentity ? {}")) == "2:8: duplication found for e"
     assert str(fault("entity ? {}\nentity e {}\nentity e {}")).startswith("1:8:")
 
@@ -202,7 +202,7 @@ def test_action_is_a_permission() -> None:
         ("{ a ;\r\n b }", "a ;\n b"),
     ],
 )
-def test_a_rule_body_is_taken_as_it_stands_up_to_the_brace_that_closes_it(body: str, expected: str) -> None:
+def test_a_rule_body_is_kept_verbatim_up_to_its_closing_brace(body: str, expected: str) -> None:
     schema = parse_schema(f"rule r() {body} entity after {{}}")
     rule, after = schema.definitions
     assert isinstance(rule, RuleNode)
@@ -211,7 +211,7 @@ def test_a_rule_body_is_taken_as_it_stands_up_to_the_brace_that_closes_it(body: 
     assert schema.source.text[rule.body.span.start : rule.body.span.end] == expected
 
 
-def test_every_node_knows_where_it_stands() -> None:
+def test_every_node_has_a_source_position() -> None:
     text = "entity e {\n relation x @a#b\n permission p = (x or e.x) not r(n)\n}"
     schema = parse_schema(text)
     (relation, granted) = schema.entities[0].members

@@ -95,7 +95,7 @@ def test_edits_in_any_layout_give_the_wanted_members(text: str, data: st.DataObj
         ("file", Partial(update=["nonsense relation owner @user"]), InvalidSchema, ErrorCode.SCHEMA_PARSE, "1:1: "),
     ],
 )  # fmt: skip
-def test_what_cannot_be_applied_is_refused(
+def test_inapplicable_partials_are_rejected(
     entity: str, partial: Partial, kind: type[AuthzError], code: ErrorCode, message: str
 ) -> None:
     with pytest.raises(kind) as caught:
@@ -123,14 +123,14 @@ def test_within_a_call_writes_come_before_deletes() -> None:
     )
 
 
-def test_the_first_entity_by_name_speaks() -> None:
+def test_the_error_of_the_alphabetically_first_entity_is_reported() -> None:
     for names in (["user", "file"], ["file", "user"]):
         with pytest.raises(NotFound, match="'file' has no member"):
             apply_partials(SAMPLE, {name: Partial(delete=["nothing"]) for name in names})
 
 
 @given(schemas(), st.data())
-def test_what_is_deleted_can_be_written_back(text: str, data: st.DataObject) -> None:
+def test_deleted_members_can_be_written_back(text: str, data: st.DataObject) -> None:
     tree = parse_schema(text)
     entity = data.draw(st.sampled_from(tree.entities))
     if entity.members:

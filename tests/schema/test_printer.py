@@ -65,7 +65,7 @@ def test_parameters_keep_their_order_and_bodies_their_text() -> None:
 
 
 @given(schemas())
-def test_the_print_parses_back_to_the_tree_it_came_from(text: str) -> None:
+def test_printed_text_parses_to_the_same_tree(text: str) -> None:
     tree = parse_schema(text)
     printed = print_schema(tree)
     assert parse_schema(printed) == in_sections(tree)
@@ -73,7 +73,7 @@ def test_the_print_parses_back_to_the_tree_it_came_from(text: str) -> None:
 
 
 @given(schemas())
-def test_the_print_compiles_to_an_equal_schema(text: str) -> None:
+def test_printed_text_compiles_to_an_equal_schema(text: str) -> None:
     schema = compile_schema(text)
     again = compile_schema(print_schema(parse_schema(text)))
     assert again == schema

@@ -1,4 +1,4 @@
-"""Reach: who can possibly be allowed, held against a plain fixed point."""
+"""Compares the reachable subject types with a naive fixed point."""
 
 from __future__ import annotations
 
@@ -49,7 +49,7 @@ def test_members_on_a_cycle_reach_the_same() -> None:
     assert found["g", "p"] == Reach(frozenset(everything | {RelationTarget("g", "p")}), anyone=False)
 
 
-def test_an_arrow_asks_the_targets_own_type_where_it_has_the_name() -> None:
+def test_an_arrow_uses_the_target_type_if_it_defines_the_name() -> None:
     text = """entity u { permission see = see }
     entity g { relation m @u attribute see boolean }
     entity d { relation v @u @g#m permission p = v.see }"""
@@ -109,7 +109,7 @@ def test_reach_is_the_least_fixed_point(text: str) -> None:
     assert {m: (r.targets, r.anyone) for m, r in schema.reach.items()} == naive(schema)
 
 
-def test_beyond_its_budget_reach_is_too_large_but_never_too_small(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_reach_is_overapproximated_beyond_its_budget(monkeypatch: pytest.MonkeyPatch) -> None:
     letters = "abcdefghijklmnopqrst"
     lines = [f"relation {a} @g#{b}" for a, b in pairwise(letters)]
     text = "entity u {}\nentity g {\n" + "\n".join([*lines, f"relation {letters[-1]} @u"]) + "\n}"

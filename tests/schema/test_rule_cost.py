@@ -1,4 +1,4 @@
-"""The bound on a rule's work: how it grows with inputs, and that it never falls short of what is done."""
+"""A rule's cost estimate grows with its inputs and is an upper bound."""
 
 from __future__ import annotations
 
@@ -85,7 +85,7 @@ def test_nested_macros_are_walked_once() -> None:
     assert calls < 500
 
 
-def test_macros_keep_their_accumulator_to_themselves() -> None:
+def test_macro_accumulators_are_inaccessible_to_rules() -> None:
     fold = tree("ns.map(x, x + 1).size() == 1 && ns.all(x, x > 0)")
     accumulators = {name for name in RuleExpression(fold).inputs() if name not in {"ns", "x"}}
     assert accumulators == {"@result"}

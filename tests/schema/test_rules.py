@@ -1,4 +1,4 @@
-"""Rules: the CEL environment, what evaluation raises, and that nobody can make a rule run long or crash the process."""
+"""Tests rules: the CEL environment, evaluation errors and resource limits."""
 
 from __future__ import annotations
 
@@ -80,7 +80,7 @@ def failure(act: Callable[[], object]) -> str:
         ("double('NaN') == double('NaN')", False),
     ],
 )
-def test_the_standard_library_of_cel_is_there(body: str, *, expected: bool) -> None:
+def test_the_cel_standard_library_is_available(body: str, *, expected: bool) -> None:
     assert evaluate(body) is expected
 
 
@@ -103,14 +103,14 @@ def test_the_standard_library_of_cel_is_there(body: str, *, expected: bool) -> N
         ("ns", "rule expression must result in a boolean type not list"),
     ],
 )
-def test_what_the_environment_lacks_is_a_fault(body: str, message: str) -> None:
+def test_features_missing_from_the_environment_are_compile_errors(body: str, message: str) -> None:
     with pytest.raises(InvalidSchema) as caught:
         rule(body)
     assert str(caught.value).partition(": ")[2].startswith(message)
     assert caught.value.code is ErrorCode.SCHEMA_COMPILE
 
 
-def test_a_fault_is_placed_in_the_body_and_the_first_one_is_told() -> None:
+def test_the_first_error_is_reported_with_its_position_in_the_body() -> None:
     with pytest.raises(InvalidSchema) as caught:
         rule("true &&\n  (foo == 1 || cel.bind(x, 1, x == bar))")
     assert str(caught.value) == "2:4: undeclared reference to 'foo' (in container '')"
@@ -140,7 +140,7 @@ def test_a_parameter_cannot_be_called_context() -> None:
         ("context.data.flag == true && context.data.name", ""),
     ],
 )  # fmt: skip
-def test_what_cel_cannot_evaluate_fails_the_rule(body: str, message: str) -> None:
+def test_a_cel_evaluation_error_fails_the_rule(body: str, message: str) -> None:
     text = failure(lambda: evaluate(body))
     assert text.startswith("failed to evaluate expression: ")
     assert message.lower() in text.lower() or message == "invalid_argument"
@@ -172,14 +172,14 @@ def test_an_error_does_not_show_whether_an_attribute_equals_a_key_of_the_rule():
 @pytest.mark.parametrize(
     "zone", ["'Nowhere/Atall'", "context.data.zone", "context.data['zone']", "context.data.places.home"]
 )
-def test_a_time_zone_that_is_none_is_named(zone: str) -> None:
+def test_an_invalid_time_zone_is_named(zone: str) -> None:
     given = {"zone": "Nowhere/Atall", "places": {"home": "Nowhere/Atall"}}
     body = f"timestamp(0).getHours('UTC') == 0 && timestamp(0).getDate({zone}) == 1"
     text = failure(lambda: evaluate(body, {"s": "Nowhere/Atall"}, given))
     assert text == "failed to evaluate expression: rule 'r': Invalid timezone 'Nowhere/Atall'"
 
 
-def test_a_time_zone_that_the_rule_puts_together_is_none_all_the_same() -> None:
+def test_an_invalid_computed_time_zone_fails_the_rule() -> None:
     text = failure(lambda: evaluate("timestamp(0).getHours('No' + 'where') == 1"))
     assert text == "failed to evaluate expression: rule 'r': Invalid timezone"
 
@@ -211,7 +211,7 @@ def test_arguments_bind_by_name_and_keep_their_kind() -> None:
     assert list(compiled.parameters) == ["a", "b"]
 
 
-def test_zero_values_are_what_an_absent_attribute_gives() -> None:
+def test_absent_attributes_have_zero_values() -> None:
     zeros = {name: kind.zero for name, kind in PARAMETERS.items()}
     assert evaluate("!b && n == 0 && d == 0.0 && s == '' && bs == [] && ns == [] && ds == [] && ss == []", zeros)
 
@@ -222,7 +222,7 @@ def test_rules_are_equal_by_name_parameters_and_body() -> None:
     assert "n < 1" in repr(rule("n < 1"))
 
 
-def test_a_rule_outlives_what_compiled_it_and_serves_many_threads() -> None:
+def test_a_rule_outlives_its_compiler_and_is_thread_safe() -> None:
     compiled = rule("ns.map(x, x + n).exists(y, y == n)")
 
     def ask(offset: int) -> bool:
@@ -273,7 +273,7 @@ def test_deep_or_long_expressions_compile_or_are_faults(repeated: tuple[str, str
     ],
     ids=["strings", "lists", "nested lists", "maps", "conversions", "counted regex", "nested counts"],
 )
-def test_what_grows_beyond_any_bound_is_refused_with_its_schema(body: str) -> None:
+def test_a_rule_with_unbounded_cost_is_rejected_at_compile_time(body: str) -> None:
     with pytest.raises(InvalidSchema, match="may need more than"):
         rule(body)
 
@@ -348,7 +348,7 @@ def test_text_the_library_would_misread_fails_the_rule(text: str) -> None:
             evaluate(body, {"s": text, "ss": (text,)}, {"x": text, text: 1.0})
 
 
-def test_what_a_rule_does_not_read_cannot_fail_it() -> None:
+def test_unread_inputs_cannot_fail_a_rule() -> None:
     assert evaluate("n == 7", {"s": "a\0b"}, {"x": nested(1_000)})
 
 

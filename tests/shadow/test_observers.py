@@ -52,7 +52,7 @@ def test_grpc_calls_are_found_however_the_bytes_are_cut(bodies: list[bytes], siz
     assert observer.is_idle
 
 
-def test_between_two_halves_of_a_frame_nothing_can_be_said_to_the_client() -> None:
+def test_no_goaway_is_sent_in_the_middle_of_a_frame() -> None:
     observer = Http2Observer(Recorder())
     settings = frame(SETTINGS, 0, 0, b"")
     observer.server_sent(settings + settings[:4])
@@ -119,7 +119,7 @@ def test_a_grpc_server_may_answer_before_it_has_received_the_whole_request() -> 
     assert observer.is_idle
 
 
-async def test_what_a_busy_comparing_process_does_not_take_is_skipped_and_counted() -> None:
+async def test_calls_are_skipped_and_counted_while_the_comparing_process_is_busy() -> None:
     process = await asyncio.create_subprocess_exec("sleep", "60", stdin=asyncio.subprocess.PIPE)
     queue = ComparisonQueue(process.stdin)
     for _ in range(100):

@@ -62,7 +62,7 @@ async def test_streams_metadata_and_errors_pass_as_they_are() -> None:
     assert (recorder.passed_on, recorder.calls) == (1, [])
 
 
-async def test_calls_that_ask_who_may_do_what_are_observed() -> None:
+async def test_check_calls_are_observed() -> None:
     recorder = Recorder()
     async with relayed(recorder) as address, grpc.aio.insecure_channel(address) as channel:
         ask = channel.unary_unary(CHECK)
@@ -91,7 +91,7 @@ async def test_a_call_in_progress_ends_before_the_relay_does() -> None:
     await channel.close()
 
 
-async def test_a_target_that_leads_back_is_noticed(capsys: pytest.CaptureFixture[str]) -> None:
+async def test_a_forwarding_loop_is_detected(capsys: pytest.CaptureFixture[str]) -> None:
     print_library_logs()
     port = free_port()
     async with Relay(RelayRoute("127.0.0.1", port, "127.0.0.1", port), Recorder()).serving():

@@ -43,7 +43,7 @@ def test_callers_get_the_primarys_answers_and_differences_are_saved(
 
 
 @pytest.mark.extended
-def test_a_second_system_that_is_behind_gets_time(
+def test_a_lagging_secondary_gets_time_to_catch_up(
     shadow: Start, tenants: Tenants, address: str, other_address: str
 ) -> None:
     tenants(address)("data", "write", "document:late#owner@user:ann")
@@ -55,7 +55,9 @@ def test_a_second_system_that_is_behind_gets_time(
 
 
 @pytest.mark.extended
-def test_a_second_system_that_is_away_or_slow_harms_nobody(shadow: Start, tenants: Tenants, address: str) -> None:
+def test_an_unreachable_or_slow_secondary_does_not_affect_callers(
+    shadow: Start, tenants: Tenants, address: str
+) -> None:
     def sleep(*_: Any) -> bytes:
         time.sleep(30)
         return b""
@@ -70,7 +72,7 @@ def test_a_second_system_that_is_away_or_slow_harms_nobody(shadow: Start, tenant
 
 
 @pytest.mark.extended
-def test_what_permify_does_differently_is_told_apart(shadow: Start, tenants: Tenants, address: str) -> None:
+def test_known_permify_differences_are_classified_separately(shadow: Start, tenants: Tenants, address: str) -> None:
     def runs_out_of_depth(_: bytes, context: grpc.ServicerContext) -> bytes:
         context.abort(grpc.StatusCode.INVALID_ARGUMENT, "ERROR_CODE_DEPTH_NOT_ENOUGH")
 
@@ -88,7 +90,7 @@ def test_what_permify_does_differently_is_told_apart(shadow: Start, tenants: Ten
 
 
 @pytest.mark.extended
-def test_stored_data_explains_what_permify_does_differently(shadow: Start, tenants: Tenants, address: str) -> None:
+def test_stored_data_explains_permify_differences(shadow: Start, tenants: Tenants, address: str) -> None:
     allowed = pb.PermissionCheckResponse(can=base_pb2.CHECK_RESULT_ALLOWED).SerializeToString()
 
     def check(asked: bytes, _: grpc.ServicerContext) -> bytes:
@@ -109,7 +111,9 @@ def test_stored_data_explains_what_permify_does_differently(shadow: Start, tenan
 
 
 @pytest.mark.extended
-def test_groups_that_permify_lists_among_everybody_are_known(shadow: Start, tenants: Tenants, address: str) -> None:
+def test_usersets_in_permify_subject_lookups_are_a_known_difference(
+    shadow: Start, tenants: Tenants, address: str
+) -> None:
     """But not a subject that is stored nowhere."""
 
     def list_all(asked: bytes, _: grpc.ServicerContext) -> bytes:
@@ -173,7 +177,7 @@ def test_without_the_comparing_process_calls_are_passed_on(shadow: Start, tenant
 
 
 @pytest.mark.extended
-def test_after_the_swap_it_works_the_other_way_round(shadow: Start, tenants: Tenants, address: str) -> None:
+def test_shadowing_works_with_primary_and_secondary_swapped(shadow: Start, tenants: Tenants, address: str) -> None:
     with (
         permify(address, {"LookupEntity": lambda *_: b""}) as second,
         shadow(address, second, "--lag=100ms") as running,
@@ -183,7 +187,7 @@ def test_after_the_swap_it_works_the_other_way_round(shadow: Start, tenants: Ten
 
 
 @pytest.mark.extended
-def test_another_one_takes_over_the_ports(
+def test_a_second_instance_takes_over_the_ports(
     shadow: Start, tenants: Tenants, address: str, other_address: str, tmp_path: Path
 ) -> None:
     tenants(other_address)("data", "write", "document:new#owner@user:ann")

@@ -40,7 +40,7 @@ def test_calls_that_are_answered_together_count_like_others() -> None:
     assert (rpc.in_progress, rpc.codes) == (0, {"OK": 4, "CANCELLED": 1})
 
 
-def test_transports_and_rpcs_are_told_apart() -> None:
+def test_transports_and_rpcs_are_counted_separately() -> None:
     metrics = CallMetrics()
     metrics.of(Transport.GRPC, CHECK).began(None)("OK", None, 0.25)
     metrics.of(Transport.HTTP, CHECK).began(None)("INTERNAL", None, 0.25)
@@ -52,7 +52,7 @@ def test_transports_and_rpcs_are_told_apart() -> None:
     }
 
 
-def test_what_nobody_has_called_is_not_seen() -> None:
+def test_an_uncalled_rpc_has_no_series() -> None:
     metrics = CallMetrics()
     metrics.of(Transport.GRPC, CHECK)
     assert metrics.seen == {}

@@ -1,4 +1,4 @@
-"""Where telemetry goes: what the values of Permify's keys mean, and which are refused, named."""
+"""Tests parsing and validation of telemetry destinations from Permify's settings keys."""
 
 from __future__ import annotations
 
@@ -61,7 +61,7 @@ def test_an_endpoint_is_an_address_or_a_url(endpoint: str, insecure: bool, urlpa
         ("zipkin", "grpc", Wire.ZIPKIN),
     ],
 )
-def test_exporters_mean_a_way_to_speak(exporter: str, protocol: str, wire: Wire) -> None:
+def test_exporter_and_protocol_select_the_wire_format(exporter: str, protocol: str, wire: Wire) -> None:
     assert destination(exporter=exporter, protocol=protocol).wire is wire
 
 
@@ -112,7 +112,7 @@ def test_headers_are_split_at_the_first_colon() -> None:
         ({"headers": (":x",)}, "headers", "''"),
     ],
 )
-def test_a_value_of_no_use_is_named(values: dict[str, object], name: str, message: str) -> None:
+def test_an_invalid_value_is_named(values: dict[str, object], name: str, message: str) -> None:
     with pytest.raises(BadValue) as refusal:
         destination(**values)  # type: ignore[arg-type]  # of many kinds
     assert refusal.value.name == name
@@ -144,12 +144,12 @@ def test_without_googles_libraries_the_extra_is_named(monkeypatch: pytest.Monkey
         destination(exporter="gcp")
 
 
-def test_headers_stay_out_of_sight() -> None:
+def test_headers_are_hidden() -> None:
     assert "hush" not in repr(destination(headers=("a:hush",)))
 
 
 @given(st.text(), st.text(), st.text(), st.lists(st.text(), max_size=2), st.booleans())
-def test_whatever_is_given_means_something_or_is_refused(
+def test_any_input_is_parsed_or_rejected(
     exporter: str, endpoint: str, urlpath: str, headers: list[str], insecure: bool
 ) -> None:
     for known in ("otlp-grpc", "otlp", exporter):

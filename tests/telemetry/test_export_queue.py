@@ -1,4 +1,4 @@
-"""What waits to be sent: in batches, within bounds, with one word when it begins to fail and one when it is over."""
+"""Tests the export queue: batching, limits, retries, and logging of outages."""
 
 from __future__ import annotations
 
@@ -52,7 +52,7 @@ async def sending(
         running.cancel()
 
 
-def test_what_comes_soon_after_each_other_goes_together() -> None:
+def test_items_close_in_time_are_batched() -> None:
     async def story() -> None:
         collector = FakeCollector()
         async with sending(collector) as export_queue:
@@ -81,7 +81,7 @@ def test_a_full_batch_does_not_wait() -> None:
     leaping(story())
 
 
-def test_threads_may_put_things_too() -> None:
+def test_items_can_be_queued_from_threads() -> None:
     async def story() -> None:
         collector = FakeCollector()
         async with sending(collector) as export_queue:
@@ -95,7 +95,7 @@ def test_threads_may_put_things_too() -> None:
     leaping(story())
 
 
-def test_a_batch_that_is_not_taken_comes_again_after_growing_pauses() -> None:
+def test_a_failed_batch_is_retried_with_backoff() -> None:
     async def story() -> list[float]:
         collector = FakeCollector(*[DOWN] * 8)
         async with sending(collector) as export_queue:
@@ -111,7 +111,7 @@ def test_a_batch_that_is_not_taken_comes_again_after_growing_pauses() -> None:
         assert 0.7 * about_s < pause_s < 1.3 * about_s
 
 
-def test_meanwhile_the_newest_are_kept_and_the_oldest_lost() -> None:
+def test_a_full_queue_drops_the_oldest_items_during_an_outage() -> None:
     async def story() -> None:
         collector = FakeCollector(*[DOWN] * 3)
         async with sending(collector) as export_queue:
@@ -128,7 +128,7 @@ def test_meanwhile_the_newest_are_kept_and_the_oldest_lost() -> None:
     leaping(story())
 
 
-def test_what_will_never_be_taken_is_lost_at_once_and_the_next_is_tried() -> None:
+def test_a_permanent_failure_drops_the_batch_without_retry() -> None:
     async def story() -> None:
         collector = FakeCollector(WRONG)
         async with sending(collector) as export_queue:
@@ -141,7 +141,7 @@ def test_what_will_never_be_taken_is_lost_at_once_and_the_next_is_tried() -> Non
     leaping(story())
 
 
-def test_of_a_batch_only_what_was_rejected_counts_as_lost() -> None:
+def test_only_rejected_items_of_a_batch_count_as_lost() -> None:
     async def story() -> None:
         with capture_logs() as lines:
             async with sending(FakeCollector(*[RejectedItems(1, "too old")] * 3)) as export_queue:
@@ -173,7 +173,7 @@ def test_a_batch_is_dropped_after_a_bounded_number_of_tries_and_the_next_one_is_
 
 
 @pytest.mark.parametrize(("asked_s", "waited_s"), [(0.0, 1.0), (60.0, 60.0), (1e9, SETTINGS.longest_asked_pause_s)])
-def test_a_collector_that_asks_to_wait_is_left_alone_so_long(asked_s: float, waited_s: float) -> None:
+def test_the_retry_delay_of_the_collector_is_honored(asked_s: float, waited_s: float) -> None:
     async def story() -> None:
         collector = FakeCollector(NotTaken("too much", may_come_again=True, retry_after_s=asked_s))
         async with sending(collector) as export_queue:
@@ -186,7 +186,7 @@ def test_a_collector_that_asks_to_wait_is_left_alone_so_long(asked_s: float, wai
     leaping(story())
 
 
-def test_one_who_never_answers_is_given_up_and_asked_again() -> None:
+def test_an_unresponsive_collector_times_out_and_is_retried() -> None:
     async def story() -> None:
         collector = FakeCollector(takes_s=3600.0)
         async with sending(collector) as export_queue:
@@ -200,7 +200,7 @@ def test_one_who_never_answers_is_given_up_and_asked_again() -> None:
     leaping(story())
 
 
-def test_one_warning_when_it_begins_and_one_line_when_it_is_over() -> None:
+def test_outage_and_recovery_are_each_logged_once() -> None:
     async def story() -> list[tuple[str, str]]:
         with capture_logs() as lines:
             collector = FakeCollector(*[DOWN] * 5, WRONG, *[DOWN] * 3)
@@ -215,7 +215,7 @@ def test_one_warning_when_it_begins_and_one_line_when_it_is_over() -> None:
     assert leaping(story()) == [("warning", "telemetry cannot be sent"), ("info", "telemetry is sent again")]
 
 
-def test_more_than_can_be_sent_is_said_once_however_long_it_lasts() -> None:
+def test_sustained_overflow_is_logged_once() -> None:
     async def story() -> list[str]:
         with capture_logs() as lines:
             async with sending(FakeCollector(takes_s=1.0)) as export_queue:
@@ -245,7 +245,7 @@ def test_a_batch_that_cannot_be_encoded_is_lost_and_logged_and_the_others_go() -
     leaping(story())
 
 
-def test_a_node_that_stops_waits_for_nobody_longer_than_its_last_words_take() -> None:
+def test_shutdown_waits_no_longer_than_the_flush_timeout() -> None:
     async def story(collector: FakeCollector) -> float:
         loop = asyncio.get_running_loop()
         async with sending(collector) as export_queue:
@@ -259,7 +259,7 @@ def test_a_node_that_stops_waits_for_nobody_longer_than_its_last_words_take() ->
     assert leaping(story(FakeCollector(*[DOWN] * 1_000))) < 0.1, "one try tells that nobody is there"
 
 
-def test_what_waits_goes_at_the_end_even_between_two_tries() -> None:
+def test_shutdown_flushes_pending_items_even_during_backoff() -> None:
     async def story() -> None:
         collector = FakeCollector(*[DOWN] * 6)
         async with sending(collector) as export_queue:

@@ -30,7 +30,7 @@ def test_each_value_is_counted_once_up_to_each_bound_it_does_not_exceed(seen: li
     assert histogram.up_to[-1] == histogram.count == len(seen)
 
 
-def test_an_empty_one_has_nothing() -> None:
+def test_an_empty_histogram_has_no_observations() -> None:
     histogram = Histogram((1,))
     assert (list(histogram.up_to), histogram.count, histogram.sum) == ([0, 0], 0, 0.0)
 

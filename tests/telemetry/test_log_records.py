@@ -1,4 +1,4 @@
-"""Events of the log as OTLP's records: what the error stream says, with severity, attributes and trace."""
+"""Log events convert to OTLP records with severity, attributes and trace context."""
 
 from __future__ import annotations
 
@@ -78,7 +78,7 @@ def test_an_exception_brings_its_traceback_whole(events: list[Any]) -> None:
     assert record.severity_number == 17
 
 
-def test_a_record_of_a_traced_call_leads_to_its_span(events: list[Any]) -> None:
+def test_a_record_of_a_traced_call_links_to_its_span(events: list[Any]) -> None:
     tracer = Tracer(Sampling(Sampler.ALWAYS, 1.0, lambda: 0.0), {}, "1", lambda _: None)
     with use_span(tracer.begin("call", Sampled(None))) as span:
         structlog.get_logger().info("in it")
@@ -96,18 +96,18 @@ def test_events_of_libraries_are_records_too(events: list[Any]) -> None:
     assert not any(name.startswith("_") for name in values_of(record.attributes))
 
 
-def test_what_is_below_the_level_goes_nowhere(events: list[Any]) -> None:
+def test_events_below_the_level_are_dropped(events: list[Any]) -> None:
     structlog.get_logger().debug("details")
     assert not events
 
 
-def test_text_that_is_no_unicode_and_numbers_beyond_64_bits_are_told_somehow(events: list[Any]) -> None:
+def test_invalid_unicode_is_replaced_and_huge_integers_become_strings(events: list[Any]) -> None:
     structlog.get_logger().info("odd", text="a\ud800b", number=2**70, many=[1, 2])
     facts = values_of(record_of(events[0]).attributes)
     assert facts == {"text": "a?b", "number": str(2**70), "many": "[1, 2]"}
 
 
-def test_a_tap_keeps_what_came_before_somebody_takes_it() -> None:
+def test_a_tap_buffers_events_until_a_consumer_attaches() -> None:
     tap = LogTap()
     taken: list[Any] = []
     tap({"event": "first"})
@@ -118,7 +118,7 @@ def test_a_tap_keeps_what_came_before_somebody_takes_it() -> None:
     assert [event["event"] for event in taken] == ["first", "second"]
 
 
-def test_a_tap_that_nobody_opens_keeps_no_more_than_some() -> None:
+def test_a_tap_without_a_consumer_keeps_only_the_newest_events() -> None:
     tap = LogTap()
     for number in range(5_000):
         tap({"number": number})

@@ -1,4 +1,4 @@
-"""Output that never makes its writer wait, onto real pipes and a real device that is always full."""
+"""Tests the non-blocking log writer on real pipes and a full device."""
 
 from __future__ import annotations
 
@@ -54,7 +54,7 @@ def read(reader: int, size: int) -> bytes:
     return found
 
 
-def test_what_is_written_comes_in_order_and_all_of_it_before_the_end() -> None:
+def test_all_lines_are_written_in_order_before_close_returns() -> None:
     with pipe() as (reader, writer):
         with LogWriter(writer) as outlet:
             for number in range(100):
@@ -63,7 +63,7 @@ def test_what_is_written_comes_in_order_and_all_of_it_before_the_end() -> None:
         assert outlet.lines_lost == 0
 
 
-def test_nobody_waits_for_a_reader_that_does_not_read_and_what_is_lost_is_told(warnings: io.StringIO) -> None:
+def test_a_stalled_reader_does_not_block_and_losses_are_reported(warnings: io.StringIO) -> None:
     line = "x" * 99 + "\n"
     with pipe() as (reader, writer):
         outlet = LogWriter(writer, most_waiting_bytes=10_000)
@@ -86,7 +86,7 @@ def test_closing_does_not_wait_for_ever() -> None:
         outlet.close()
 
 
-def test_a_full_disk_costs_lines_and_nothing_else() -> None:
+def test_a_full_disk_only_drops_lines() -> None:
     with Path("/dev/full").open("wb", buffering=0) as full:
         with LogWriter(full.fileno()) as outlet:
             outlet.write("a\nb\n")
@@ -94,7 +94,7 @@ def test_a_full_disk_costs_lines_and_nothing_else() -> None:
         assert outlet.lines_lost == 3
 
 
-def test_a_reader_that_is_gone_costs_lines_and_nothing_else() -> None:
+def test_a_closed_reader_only_drops_lines() -> None:
     reader, writer = os.pipe()
     os.close(reader)
     with LogWriter(writer) as outlet:
@@ -103,7 +103,7 @@ def test_a_reader_that_is_gone_costs_lines_and_nothing_else() -> None:
     os.close(writer)
 
 
-def test_where_a_disk_takes_half_a_line_the_next_begins_on_its_own(warnings: io.StringIO) -> None:
+def test_output_after_a_partial_write_starts_on_a_new_line(warnings: io.StringIO) -> None:
     """A pipe whose reader goes away takes a part and then fails, as a disk that fills up does."""
     reader, writer = os.pipe()
     fcntl(writer, F_SETPIPE_SZ, PIPE_BYTES)
@@ -123,7 +123,7 @@ def test_where_a_disk_takes_half_a_line_the_next_begins_on_its_own(warnings: io.
         os.close(descriptor)
 
 
-def test_a_pipe_that_others_made_not_to_wait_is_waited_for() -> None:
+def test_the_writer_waits_on_a_nonblocking_pipe() -> None:
     with pipe() as (reader, writer):
         os.set_blocking(writer, False)
         outlet = LogWriter(writer)
@@ -154,7 +154,7 @@ def test_many_threads_write_whole_lines() -> None:
     assert sorted(lines) == [name * 20 for name in "abc" for _ in range(200)]
 
 
-def test_it_passes_for_a_stream_of_text() -> None:
+def test_the_writer_acts_as_a_text_stream() -> None:
     with pipe() as (reader, writer), LogWriter(writer) as outlet:
         assert outlet.writable()
         assert not outlet.isatty()

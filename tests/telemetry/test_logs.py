@@ -44,7 +44,7 @@ def test_an_event_is_a_json_object_on_a_line() -> None:
     assert event == {"event": "node started", "level": "info", "port": 3478, "place": "/tmp/a b"}
 
 
-def test_text_tells_time_level_event_and_fields() -> None:
+def test_text_format_shows_time_level_event_and_fields() -> None:
     stream = logs(as_json=False)
     structlog.get_logger().warning("disk is filling", free_bytes=12, place="/a b", empty="")
 
@@ -94,7 +94,7 @@ def test_a_traceback_is_one_line_too(as_json: bool) -> None:
         (LogLevel.ERROR, ["error"]),
     ],
 )
-def test_only_what_is_severe_enough_is_logged(level: LogLevel, heard: list[str]) -> None:
+def test_events_below_the_level_are_not_logged(level: LogLevel, heard: list[str]) -> None:
     stream = logs(level, as_json=True)
     log = structlog.get_logger()
     for name in ("debug", "info", "warning", "error"):
@@ -102,7 +102,7 @@ def test_only_what_is_severe_enough_is_logged(level: LogLevel, heard: list[str])
     assert [event["level"] for event in json_events(stream)] == heard
 
 
-def test_libraries_are_heard_from_warnings_on() -> None:
+def test_libraries_are_logged_from_warning_level() -> None:
     stream = logs(LogLevel.DEBUG, as_json=True)
     logging.getLogger("library").info("chatter")
     logging.getLogger("library").warning("trouble with %s", "x")
@@ -120,7 +120,7 @@ def test_fields_named_like_secrets_are_masked() -> None:
     assert event["snap_token"] == "MTox"
 
 
-def test_configured_twice_the_last_call_counts_and_nothing_is_said_twice() -> None:
+def test_reconfiguring_replaces_the_setup_without_duplicate_output() -> None:
     before = logs(as_json=False)
     after = logs(as_json=True)
     structlog.get_logger().error("x")
@@ -130,7 +130,7 @@ def test_configured_twice_the_last_call_counts_and_nothing_is_said_twice() -> No
     assert [event["event"] for event in json_events(after)] == ["x", "y"]
 
 
-def test_levels_read_in_any_case_and_no_other_word() -> None:
+def test_levels_are_case_insensitive_and_unknown_ones_are_rejected() -> None:
     assert LogLevel.parse("Warn") is LogLevel.WARN
     with pytest.raises(ValueError, match="got 'loud'"):
         LogLevel.parse("loud")

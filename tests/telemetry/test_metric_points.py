@@ -1,4 +1,4 @@
-"""What ``/metrics`` shows as OTLP: the same names and numbers, with what OTLP has differently put right."""
+"""Prometheus metrics convert to OTLP with the same names and values."""
 
 from __future__ import annotations
 
@@ -37,7 +37,7 @@ def numbers(points: Any) -> dict[tuple[str, ...], float]:
     return {tuple(values_of(point.attributes).values()): point.as_double for point in points}
 
 
-def test_a_counter_is_a_sum_that_only_grows_under_its_whole_name(registry: CollectorRegistry) -> None:
+def test_a_counter_becomes_a_monotonic_sum_with_its_full_name(registry: CollectorRegistry) -> None:
     counter = Counter("ringward_calls", "How many.", ["rpc", "code"], registry=registry)
     counter.labels("Check", "OK").inc(3)
     counter.labels("Check", "INTERNAL").inc()
@@ -54,12 +54,12 @@ def test_a_counter_is_a_sum_that_only_grows_under_its_whole_name(registry: Colle
     }
 
 
-def test_a_gauge_is_a_gauge(registry: CollectorRegistry) -> None:
+def test_a_gauge_becomes_an_otlp_gauge(registry: CollectorRegistry) -> None:
     Gauge("ringward_members", "How many.", registry=registry).set(3)
     assert numbers(sent(registry)["ringward_members"].gauge.data_points) == {(): 3}
 
 
-def test_a_histogram_counts_each_bucket_by_itself(registry: CollectorRegistry) -> None:
+def test_histogram_buckets_are_not_cumulative(registry: CollectorRegistry) -> None:
     histogram = Histogram("ringward_call_seconds", "How long.", ["rpc"], buckets=[0.1, 1, 10], registry=registry)
     for seconds in (0.05, 0.06, 0.5, 20):
         histogram.labels("Check").observe(seconds)
@@ -90,7 +90,7 @@ def test_buckets_add_up_to_the_count(observed: list[float], bounds: list[float])
         assert count == sum(edges[index] < value <= edges[index + 1] for value in observed)
 
 
-def test_an_exemplar_leads_to_its_trace(registry: CollectorRegistry) -> None:
+def test_an_exemplar_links_to_its_trace(registry: CollectorRegistry) -> None:
     histogram = Histogram("ringward_call_seconds", "How long.", buckets=[1], registry=registry)
     histogram.observe(0.5, {"trace_id": "ab" * 16})
     (point,) = sent(registry)["ringward_call_seconds"].histogram.data_points
@@ -117,5 +117,5 @@ def test_units_follow_from_names(registry: CollectorRegistry, name: str, unit: s
     assert sent(registry)[name].unit == unit
 
 
-def test_nothing_to_tell_is_no_metric(registry: CollectorRegistry) -> None:
+def test_a_metric_without_samples_is_omitted(registry: CollectorRegistry) -> None:
     assert sent(registry) == {}

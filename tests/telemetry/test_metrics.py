@@ -1,4 +1,4 @@
-"""Metrics as a scrape sees them: read when somebody asks, in the format that is accepted."""
+"""Metrics are evaluated at scrape time and rendered in the negotiated format."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ async def sample_of(metrics: Metrics, name: str, **labels: str) -> float | None:
     return next((found.value for found in samples if found.name == name and found.labels == labels), None)
 
 
-async def test_a_metric_tells_what_is_so_when_it_is_read() -> None:
+async def test_a_metric_is_evaluated_at_scrape_time() -> None:
     metrics, counted = Metrics(), [1]
     metrics.counter("ringward_things_total", "Things.", lambda: counted[0])
     assert await sample_of(metrics, "ringward_things_total") == 1
@@ -28,7 +28,7 @@ async def test_a_metric_tells_what_is_so_when_it_is_read() -> None:
     assert await sample_of(metrics, "ringward_things_total") == 5
 
 
-async def test_series_come_and_go_with_what_they_are_of() -> None:
+async def test_a_series_disappears_with_its_source() -> None:
     metrics = Metrics()
     peers: dict[tuple[str, ...], float] = {("a:1",): 1.0}
     metrics.gauges("ringward_peer_connected", "Peers.", ("peer",), lambda: peers)
@@ -37,13 +37,13 @@ async def test_series_come_and_go_with_what_they_are_of() -> None:
     assert await sample_of(metrics, "ringward_peer_connected", peer="a:1") is None
 
 
-async def test_what_is_not_known_is_not_told() -> None:
+async def test_a_gauge_of_none_is_omitted() -> None:
     metrics = Metrics()
     metrics.gauge("ringward_lag_seconds", "Lag.", lambda: None)
     assert await sample_of(metrics, "ringward_lag_seconds") is None
 
 
-async def test_a_histogram_tells_its_buckets_one_up_to_the_next() -> None:
+async def test_histogram_buckets_are_cumulative() -> None:
     metrics, histogram = Metrics(), Histogram((0.5, 2))
     metrics.histogram("ringward_wait_seconds", "Wait.", lambda: histogram)
     for value in (0.1, 1.0, 9.0):
@@ -54,7 +54,7 @@ async def test_a_histogram_tells_its_buckets_one_up_to_the_next() -> None:
     assert await sample_of(metrics, "ringward_wait_seconds_sum") == pytest.approx(10.1)
 
 
-async def test_exemplars_are_told_in_openmetrics_where_they_belong() -> None:
+async def test_openmetrics_exemplars_are_attached_to_their_bucket() -> None:
     metrics, histogram = Metrics(), Histogram((0.5, 2))
     metrics.histogram("ringward_wait_seconds", "Wait.", lambda: histogram)
     histogram.observe(1.0)
@@ -70,20 +70,20 @@ async def test_exemplars_are_told_in_openmetrics_where_they_belong() -> None:
 
 
 @pytest.mark.parametrize("accept", ["", "*/*", "text/html", "text/plain; version=0.0.4"])
-async def test_whoever_asks_for_nothing_better_gets_plain_text(accept: str) -> None:
+async def test_plain_text_is_the_default_format(accept: str) -> None:
     text, media_type = await Metrics().text(accept)
     assert media_type.startswith("text/plain")
     assert list(prometheus(text.decode()))
 
 
 @pytest.mark.parametrize("name", ["process_cpu_seconds_total", "process_resident_memory_bytes", "process_open_fds"])
-async def test_the_process_is_told_of(name: str) -> None:
+async def test_process_metrics_are_exported(name: str) -> None:
     value = await sample_of(Metrics(), name)
     assert value is not None
     assert value > 0
 
 
-async def test_others_get_their_turn_while_much_is_told() -> None:
+async def test_a_large_scrape_yields_to_other_tasks() -> None:
     metrics, histogram = Metrics(), Histogram()
     turns = 0
 

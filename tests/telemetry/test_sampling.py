@@ -1,4 +1,4 @@
-"""Which calls are traced: by the caller's word, by chance, by the trace's id; and what is no traceparent."""
+"""Tests traceparent parsing and parent-based, random and trace id sampling."""
 
 from __future__ import annotations
 
@@ -40,7 +40,7 @@ def test_a_traceparent_is_read() -> None:
         f" {SAMPLED}",
     ],
 )
-def test_what_is_no_traceparent_is_none(text: str) -> None:
+def test_an_invalid_traceparent_parses_to_none(text: str) -> None:
     assert TraceParent.parse(text) is None
 
 
@@ -49,12 +49,12 @@ def test_a_later_version_is_read_as_far_as_it_is_known() -> None:
 
 
 @given(st.text())
-def test_any_text_is_read_or_not_but_never_breaks_anything(text: str) -> None:
+def test_parsing_arbitrary_text_never_raises(text: str) -> None:
     parent = TraceParent.parse(text)
     assert parent is None or (parent.trace_id and parent.span_id)
 
 
-def test_a_parents_word_counts_whatever_is_drawn() -> None:
+def test_the_parent_decision_overrides_random_sampling() -> None:
     for drawn in (0.0, 0.999):
         by_parent = sampling(Sampler.PARENT, drawn=drawn)
         assert by_parent.decide(SAMPLED) == Sampled(TraceParent.parse(SAMPLED))
@@ -62,7 +62,7 @@ def test_a_parents_word_counts_whatever_is_drawn() -> None:
 
 
 @pytest.mark.parametrize("header", [None, "", "nonsense"])
-def test_without_a_word_the_ratio_decides(header: str | None) -> None:
+def test_without_a_parent_the_ratio_decides(header: str | None) -> None:
     for sampler in (Sampler.PARENT, Sampler.RATIO):
         assert sampling(sampler, 0.5, drawn=0.49).decide(header) == Sampled(None)
         assert sampling(sampler, 0.5, drawn=0.5).decide(header) is None
@@ -73,7 +73,7 @@ def test_a_ratio_of_one_takes_everything_and_of_zero_nothing() -> None:
     assert sampling(Sampler.PARENT, 0.0, drawn=0.0).decide(None) is None
 
 
-def test_always_and_never_ask_nobody() -> None:
+def test_always_and_never_samplers_are_unconditional() -> None:
     assert sampling(Sampler.ALWAYS, 0.0, drawn=0.99).decide(UNSAMPLED) == Sampled(TraceParent.parse(UNSAMPLED))
     assert sampling(Sampler.ALWAYS, 0.0, drawn=0.99).decide(None) == Sampled(None)
     assert sampling(Sampler.NEVER, 1.0).decide(SAMPLED) is None
@@ -81,15 +81,13 @@ def test_always_and_never_ask_nobody() -> None:
 
 
 @given(st.integers(1, 2**128 - 1), st.floats(0, 1), st.floats(0, 1))
-def test_by_ratio_whoever_shares_it_decides_alike_and_a_larger_one_takes_no_less(
-    trace_id: int, one: float, other: float
-) -> None:
+def test_ratio_sampling_is_deterministic_and_monotonic(trace_id: int, one: float, other: float) -> None:
     header = f"00-{trace_id:032x}-{SPAN}-00"
     smaller, larger = (sampling(Sampler.RATIO, ratio).decide(header) for ratio in sorted((one, other)))
     assert smaller is None or smaller == larger == Sampled(TraceParent.parse(header))
 
 
-def test_about_as_many_are_taken_as_the_ratio_says() -> None:
+def test_the_sampled_fraction_approximates_the_ratio() -> None:
     draws = random.Random(7)
     by_chance = Sampling(Sampler.PARENT, 0.1, draws.random)
     by_id = Sampling(Sampler.RATIO, 0.1, draws.random)

@@ -42,7 +42,7 @@ def ids(span: ReadableSpan) -> tuple[int, int, int | None]:
     return context.trace_id, context.span_id, span.parent.span_id if span.parent else None
 
 
-def test_a_trace_begins_and_its_pieces_hang_together(tracer: Tracer, ended: list[ReadableSpan]) -> None:
+def test_spans_of_a_new_trace_are_linked(tracer: Tracer, ended: list[ReadableSpan]) -> None:
     with use_span(tracer.begin("call", Sampled(None))) as call:
         assert call is current_span()
         with child_span("piece", SpanKind.CLIENT) as piece:
@@ -61,7 +61,7 @@ def test_a_trace_begins_and_its_pieces_hang_together(tracer: Tracer, ended: list
     assert dict(outer.resource.attributes) == {"service.name": "tests"}
 
 
-def test_a_trace_that_began_elsewhere_goes_on_with_its_state(tracer: Tracer, ended: list[ReadableSpan]) -> None:
+def test_a_remote_trace_continues_with_its_tracestate(tracer: Tracer, ended: list[ReadableSpan]) -> None:
     span = tracer.begin("call", Sampled(PARENT), tracestate="vendor=a,other=b")
     child = span.child("piece", SpanKind.INTERNAL)
     assert span.trace_id == f"{0xABC:032x}"
@@ -71,11 +71,11 @@ def test_a_trace_that_began_elsewhere_goes_on_with_its_state(tracer: Tracer, end
     assert ids(ended[0])[2] == 0xDEF
 
 
-def test_what_is_no_tracestate_is_left_out(tracer: Tracer) -> None:
+def test_an_invalid_tracestate_is_dropped(tracer: Tracer) -> None:
     assert tracer.begin("call", Sampled(PARENT), tracestate="===,\x00").tracestate == ""
 
 
-def test_another_nodes_trace_is_resumed_if_its_word_can_be_read(tracer: Tracer) -> None:
+def test_a_peer_trace_is_resumed_only_with_a_valid_traceparent(tracer: Tracer) -> None:
     asking = tracer.begin("call", Sampled(None))
     resumed = tracer.resume("answer", asking.traceparent, tracestate=asking.tracestate)
     assert resumed
@@ -83,7 +83,7 @@ def test_another_nodes_trace_is_resumed_if_its_word_can_be_read(tracer: Tracer) 
     assert tracer.resume("answer", "nonsense") is None
 
 
-def test_what_is_raised_fails_the_span_in_our_words_alone(tracer: Tracer, ended: list[ReadableSpan]) -> None:
+def test_an_exception_fails_the_span_and_foreign_messages_are_hidden(tracer: Tracer, ended: list[ReadableSpan]) -> None:
     with pytest.raises(NotFound), use_span(tracer.begin("ours", Sampled(None))):
         raise NotFound("no schema")
     with pytest.raises(KeyError), use_span(tracer.begin("theirs", Sampled(None))):
@@ -94,14 +94,14 @@ def test_what_is_raised_fails_the_span_in_our_words_alone(tracer: Tracer, ended:
     ]
 
 
-def test_what_is_cancelled_has_not_failed(tracer: Tracer, ended: list[ReadableSpan]) -> None:
+def test_cancellation_does_not_fail_the_span(tracer: Tracer, ended: list[ReadableSpan]) -> None:
     with pytest.raises(asyncio.CancelledError), use_span(tracer.begin("call", Sampled(None))):
         raise asyncio.CancelledError
     assert ended[0].status.status_code is StatusCode.UNSET
     assert dict(ended[0].attributes or {}) == {"ringward.cancelled": True}
 
 
-def test_without_a_trace_nothing_is_made(ended: list[ReadableSpan]) -> None:
+def test_no_span_is_created_without_a_trace(ended: list[ReadableSpan]) -> None:
     with child_span("piece") as piece:
         set_attribute("items", 3)
     assert piece is None
@@ -109,7 +109,7 @@ def test_without_a_trace_nothing_is_made(ended: list[ReadableSpan]) -> None:
     assert not ended
 
 
-async def test_a_span_travels_into_what_is_started_for_it_and_nowhere_else(tracer: Tracer) -> None:
+async def test_the_current_span_propagates_only_to_child_tasks(tracer: Tracer) -> None:
     async def seen() -> Span | None:
         return current_span()
 
@@ -127,7 +127,7 @@ async def test_a_span_travels_into_what_is_started_for_it_and_nowhere_else(trace
     assert await seen() is None
 
 
-def test_a_trace_of_a_great_many_pieces_says_that_some_are_left_out(tracer: Tracer, ended: list[ReadableSpan]) -> None:
+def test_a_trace_over_the_span_limit_reports_dropped_spans(tracer: Tracer, ended: list[ReadableSpan]) -> None:
     with use_span(tracer.begin("call", Sampled(None))) as call:
         assert call
         for _ in range(MOST_SPANS + 10):

@@ -77,13 +77,13 @@ def test_a_path_and_a_file_address_name_the_same_document(tmp_path: Path) -> Non
     assert read_document(path.as_uri()) == SourceDocument(str(path), "x: ü")
 
 
-def test_a_document_is_read_from_the_web_and_what_lies_beside_it(web: str) -> None:
+def test_a_document_and_its_siblings_are_read_over_http(web: str) -> None:
     document = read_document(f"{web}/a/file.yaml")
     assert document.text == "schema: beside.perm"
     assert read_beside(document, "beside.perm").text == "entity user {}"
 
 
-def test_what_cannot_be_read_is_said_with_the_reason(tmp_path: Path, web: str) -> None:
+def test_a_read_failure_is_reported_with_the_reason(tmp_path: Path, web: str) -> None:
     (tmp_path / "latin").write_bytes(b"\xe4")
     for source, reason in [
         (f"{tmp_path}/missing", "No such file or directory"),
@@ -108,13 +108,13 @@ def test_a_redirection_is_followed(web: str) -> None:
 
 
 @pytest.mark.parametrize("page", ["silent", "trickle"])
-def test_an_answer_that_does_not_end_is_given_up(page: str, web: str, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_an_endless_response_is_aborted(page: str, web: str, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(documents, "_FETCH_TIMEOUT_S", 0.1)
     with pytest.raises(UnusableFile, match=r"no whole answer within 0\.1 s"):
         read_document(f"{web}/{page}")
 
 
-def test_a_text_has_a_largest_size_wherever_it_is(web: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_the_size_limit_applies_to_every_source(web: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(documents, "_MOST_BYTES", 16)
     (tmp_path / "big").write_bytes(b"x" * 17)
     (tmp_path / "just").write_bytes(b"x" * 16)
@@ -135,7 +135,7 @@ def test_a_text_has_a_largest_size_wherever_it_is(web: str, tmp_path: Path, monk
         ("https://example.org/ann/12ab", "https://example.org/ann/12ab"),
     ],
 )
-def test_the_page_of_a_gist_stands_for_the_text_on_it(page: str, raw: str) -> None:
+def test_a_gist_url_resolves_to_its_raw_text(page: str, raw: str) -> None:
     assert documents._raw_address(page) == raw
 
 

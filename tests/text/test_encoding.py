@@ -10,7 +10,7 @@ TEXT = "zone: Köln\nhost: 10.0.0.1\n"
 
 
 @pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig", "utf-16", "utf-32"])
-def test_a_mark_tells_the_encoding_and_is_no_part_of_the_text(encoding: str) -> None:
+def test_a_bom_selects_the_encoding_and_is_stripped(encoding: str) -> None:
     assert decode_text(TEXT.encode(encoding)) == TEXT
 
 
@@ -26,11 +26,11 @@ def test_a_mark_tells_the_encoding_and_is_no_part_of_the_text(encoding: str) -> 
         (b"PK\3\4\x14\0\xff", "line 1 has a NUL character"),
     ],
 )
-def test_other_bytes_are_refused_with_their_place(content: bytes, cause: str) -> None:
+def test_undecodable_bytes_are_rejected_with_their_position(content: bytes, cause: str) -> None:
     with pytest.raises(ValueError, match=cause):
         decode_text(content)
 
 
-def test_for_libraries_a_text_is_plain_and_other_bytes_stay_as_they_are() -> None:
+def test_in_plain_utf8_converts_text_and_leaves_binary_unchanged() -> None:
     assert {in_plain_utf8(TEXT.encode(encoding)) for encoding in ("utf-8", "utf-8-sig", "utf-16")} == {TEXT.encode()}
     assert in_plain_utf8(b"\x30\x82\0\xe4") == b"\x30\x82\0\xe4"

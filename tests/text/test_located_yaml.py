@@ -9,7 +9,7 @@ from ringward.text import located_yaml
 from ringward.text.located_yaml import YamlList, YamlMap, YamlScalar, plain, read_yaml
 
 
-def test_values_know_their_text_and_their_line() -> None:
+def test_values_carry_their_text_and_line() -> None:
     root = read_yaml("a: 1\nb:\n  - 0x10\n  - 'x'\n", name="f")
 
     assert isinstance(root, YamlMap)
@@ -20,7 +20,7 @@ def test_values_know_their_text_and_their_line() -> None:
     assert plain(root) == {"a": 1, "b": [16, "x"]}
 
 
-def test_an_empty_document_is_nothing() -> None:
+def test_an_empty_document_is_null() -> None:
     assert read_yaml("# only a comment\n", name="f") == YamlScalar("", None, 1)
 
 
@@ -32,7 +32,7 @@ def test_anchors_are_followed() -> None:
     assert plain(read_yaml("a: &x [1]\nb: *x\n", name="f")) == {"a": [1], "b": [1]}
 
 
-def test_maps_are_merged_and_their_own_entries_count_first() -> None:
+def test_explicit_keys_override_merged_keys() -> None:
     text = "x: &x {a: 1, b: 1}\ny: &y {b: 2, c: 2}\nz:\n  a: 3\n  <<: [*x, *y]\nw: {<<: *x}\n'<<': text\n"
     root = read_yaml(text, name="f")
 
@@ -42,7 +42,7 @@ def test_maps_are_merged_and_their_own_entries_count_first() -> None:
     assert plain(root.entries["<<"]) == "text"
 
 
-def test_anchors_cannot_multiply_without_end(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_alias_expansion_is_bounded(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(located_yaml, "_MOST_VALUES", 1000)
     levels = [f"a{level}: &a{level} [{', '.join([f'*a{level - 1}'] * 10)}]" for level in range(1, 9)]
 
@@ -68,7 +68,7 @@ def test_anchors_cannot_multiply_without_end(monkeypatch: pytest.MonkeyPatch) ->
         ("```yaml\na: 1\n```", "f:1: not valid YAML: .*; leave out the ``` of Markdown"),
     ],
 )
-def test_what_is_refused_is_refused_with_its_line(text: str, complaint: str) -> None:
+def test_errors_include_the_line(text: str, complaint: str) -> None:
     with pytest.raises(InvalidRequest, match=complaint):
         read_yaml(text, name="f")
 

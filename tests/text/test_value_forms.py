@@ -62,7 +62,7 @@ def test_sizes_know_binary_and_decimal_units(text: str, size_bytes: int) -> None
     assert parse_size(text) == size_bytes
 
 
-def test_a_share_is_one_of_the_memory_that_may_be_used() -> None:
+def test_a_percentage_is_relative_to_the_memory_limit() -> None:
     whole = usable_memory_bytes()
     assert parse_size("2%") == whole // 50
     assert parse_size("12.5 %") == whole // 8
@@ -113,12 +113,12 @@ def test_a_number_is_finite(text: str) -> None:
 
 
 @pytest.mark.parametrize("text", ["", "-1", "65536", "http", "3478.0", "9" * 5000])
-def test_a_port_is_a_port(text: str) -> None:
+def test_invalid_ports_are_rejected(text: str) -> None:
     assert parse_port("65535") == 65535
     with pytest.raises(ValueError, match="expected a port"):
         parse_port(text)
 
 
-def test_a_list_is_what_stands_between_commas() -> None:
+def test_lists_are_comma_separated() -> None:
     assert parse_list("a, b,c") == ("a", "b", "c")
     assert parse_list(" ") == ()

@@ -49,7 +49,7 @@ def test_a_dry_run_writes_nothing_but_the_rejected_rows(ringward: Run, table: Pa
 
 
 @pytest.mark.parametrize("name", ["all.jsonl", "all.jsonl.gz", "all.yaml"])
-def test_what_is_exported_is_read_back_into_another_tenant(
+def test_an_export_can_be_imported_into_another_tenant(
     ringward: Run, run: Run, address: str, tmp_path: Path, name: str
 ) -> None:
     texts = [*STORED, "document:1$public|boolean:false", "document:1$size|integer:-3"]
@@ -78,7 +78,7 @@ def test_an_export_during_an_import_leaves_out_the_bundle_that_the_import_needs(
     assert [line["bundle"]["name"] for line in lines if "bundle" in line] == ["grant"]
 
 
-def test_an_export_may_go_into_a_pipe_which_stays_one(ringward: Run, tmp_path: Path) -> None:
+def test_export_to_a_pipe_does_not_replace_the_pipe(ringward: Run, tmp_path: Path) -> None:
     ringward("data", "write", *STORED)
     pipe = tmp_path / "pipe"
     os.mkfifo(pipe)
@@ -102,7 +102,7 @@ def test_an_export_that_was_cut_is_not_imported(ringward: Run, tmp_path: Path) -
     assert "cannot read" in ringward("import", str(packed), code=2).stderr
 
 
-def test_a_file_with_another_schema_asks_for_a_choice(ringward: Run, tmp_path: Path) -> None:
+def test_a_file_with_another_schema_requires_the_schema_option(ringward: Run, tmp_path: Path) -> None:
     file = tmp_path / "scenarios.yaml"
     file.write_text("schema: |\n  entity user {}\nrelationships: []\n")
     assert "choose --schema write or keep" in ringward("import", str(file), code=2).stderr
@@ -110,7 +110,7 @@ def test_a_file_with_another_schema_asks_for_a_choice(ringward: Run, tmp_path: P
     assert ringward("schema", "read").output == "entity user {}\n"
 
 
-def test_a_tenant_without_a_schema_is_told_how_to_get_one(run: Run, address: str, table: Path) -> None:
+def test_a_missing_schema_is_reported_with_a_hint(run: Run, address: str, table: Path) -> None:
     result = run("import", str(table), "--address", address, "--tenant", "bare")
     assert (result.exit_code, "`ringward schema write`" in result.stderr) == (2, True)
 

@@ -81,7 +81,7 @@ def wanted(count: int) -> set[int]:
 
 
 @pytest.mark.parametrize("ends", [1, 999, 5_000, 12_345])
-def test_an_import_that_is_interrupted_goes_on_where_it_was(tmp_path: Path, ends: int) -> None:
+def test_an_interrupted_import_resumes(tmp_path: Path, ends: int) -> None:
     store = Store()
     with pytest.raises(KeyboardInterrupt):
         run(Rows(20_000, ends=ends), store, tmp_path)
@@ -93,7 +93,7 @@ def test_an_import_that_is_interrupted_goes_on_where_it_was(tmp_path: Path, ends
     assert rejected_lines(tmp_path) == list(range(7, 20_001, 7))
 
 
-def test_after_a_failure_nothing_behind_it_counts_as_done(tmp_path: Path) -> None:
+def test_progress_does_not_advance_past_a_failure(tmp_path: Path) -> None:
     store = Store(broken=4_321)
     with pytest.raises(ConnectionError):
         run(Rows(20_000), store, tmp_path)
@@ -103,7 +103,7 @@ def test_after_a_failure_nothing_behind_it_counts_as_done(tmp_path: Path) -> Non
     assert rejected_lines(tmp_path) == list(range(7, 20_001, 7))
 
 
-def test_rows_that_the_node_refuses_are_named_in_order_and_are_text_for_spreadsheets(tmp_path: Path) -> None:
+def test_rejected_rows_are_listed_in_order_and_escaped_for_spreadsheets(tmp_path: Path) -> None:
     log = run(Rows(30), Store(refused=[3, 29]), tmp_path)
     assert rejected_lines(tmp_path) == [3, 7, 14, 21, 28, 29]
     assert (log.progress.written, log.progress.rejected) == (24, 6)

@@ -38,7 +38,7 @@ RELATIONSHIP = {"entity": ENTITY, "relation": "viewer", "subject": SUBJECT}
         {"entity_type": "document", "entity_id": 1, "relation": "viewer", "subject": "group:staff#member"},
     ],
 )
-def test_a_relationship_has_many_forms(tmp_path: Path, line: object) -> None:
+def test_all_relationship_formats_are_read(tmp_path: Path, line: object) -> None:
     assert read(tmp_path, line) == [TUPLE]
 
 
@@ -50,7 +50,7 @@ def test_a_relationship_has_many_forms(tmp_path: Path, line: object) -> None:
         {"value": {"@type": "type.googleapis.com/base.v1.StringArrayValue", "data": ["a", 'b"']}},
     ],
 )
-def test_an_attribute_has_several_forms(tmp_path: Path, value: dict[str, object]) -> None:
+def test_all_attribute_formats_are_read(tmp_path: Path, value: dict[str, object]) -> None:
     assert read(tmp_path, {"entity": ENTITY, "attribute": "tags", **value}) == [ATTRIBUTE]
 
 
@@ -74,7 +74,7 @@ def test_objects_have_columns_for_templates(tmp_path: Path) -> None:
         ("3", "expected a text or an object"),
     ],
 )
-def test_what_is_none_is_rejected(tmp_path: Path, line: object, reason: str) -> None:
+def test_invalid_items_are_rejected(tmp_path: Path, line: object, reason: str) -> None:
     first, second = read(tmp_path, RELATIONSHIP, line)
     assert first == TUPLE
     assert reason in second

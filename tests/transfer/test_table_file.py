@@ -36,7 +36,7 @@ def read(tmp_path: Path) -> Read:
     return read
 
 
-def test_what_excel_postgres_and_others_write_means_the_same(read: Read) -> None:
+def test_csv_dialects_parse_to_the_same_rows(read: Read) -> None:
     table = "\n".join((HEADER, *ROWS, ""))
     semicolons, tabs = table.replace(",", ";"), table.replace(",", "\t")
     for content in (
@@ -65,15 +65,15 @@ def test_what_excel_postgres_and_others_write_means_the_same(read: Read) -> None
         ("resource_type,resource_id,relation,subject_type,subject_id,subject_relation", ROWS[1]),
     ],
 )
-def test_other_columns_are_known_too(read: Read, header: str, row: str) -> None:
+def test_alternative_column_names_are_recognized(read: Read, header: str, row: str) -> None:
     assert read(f"{header}\n{row}\n") == TEXTS[1:]
 
 
-def test_texts_need_no_header(read: Read) -> None:
+def test_tuples_in_text_form_need_no_header(read: Read) -> None:
     assert read("\n".join(TEXTS)) == TEXTS
 
 
-def test_templates_say_what_own_columns_mean(read: Read) -> None:
+def test_templates_map_custom_columns(read: Read) -> None:
     table = "id,Owned by,public\n1,ann,true\n2,,false\n"
     templates = ("document:{id}#owner@user:{owned_by}", "document:{id}$public|{public}")
     expected = ["document:1#owner@user:ann", "document:1$public|boolean:true", "document:2$public|boolean:false"]
@@ -82,7 +82,7 @@ def test_templates_say_what_own_columns_mean(read: Read) -> None:
     assert read("1,ann\n", "document:d-{1}#owner@user:{2}", columns=["a", "b"]) == ["document:d-1#owner@user:ann"]
 
 
-def test_a_cell_cannot_say_more_than_its_part(read: Read) -> None:
+def test_a_cell_with_a_separator_is_substituted_verbatim(read: Read) -> None:
     (item,) = read("id,who\n1,ann#admin\n", "document:{id}#owner@user:{who}")
     assert item == "document:1#owner@user:ann#admin"  # the id is "ann#admin", which no rule lets pass
 
@@ -100,7 +100,7 @@ def test_attributes_have_the_kind_of_the_schema_unless_the_row_names_one(read: R
     assert read("entity,attribute,kind,value\ndocument:1,size,integer,3\n") == ["document:1$size|integer:3"]
 
 
-def test_what_cannot_be_read_is_rejected_with_its_reason(read: Read) -> None:
+def test_unreadable_rows_are_rejected_with_a_reason(read: Read) -> None:
     def reasons(*rows: str, header: str = HEADER) -> list[str]:
         return read("\n".join((header, *rows)))
 
@@ -122,7 +122,7 @@ def test_a_quoted_cell_that_does_not_end_stops_the_import(read: Read) -> None:
         read(f'{HEADER}\n{ROWS[0]}\ndocument,"1,owner,user,ann,\n{ROWS[1]}\n')
 
 
-def test_columns_that_say_nothing_are_explained(read: Read) -> None:
+def test_unrecognized_columns_are_reported(read: Read) -> None:
     with pytest.raises(UnusableFile, match="unrecognized columns id, owner"):
         read("id,owner\n1,ann\n")
     with pytest.raises(UnusableFile, match="no column 'ownr'; did you mean 'owner'"):

@@ -42,16 +42,16 @@ def test_dates_are_recognized(cell):
         "555-12-3456-7",
     ],
 )
-def test_other_values_are_not(cell):
+def test_non_dates_are_not_recognized(cell):
     assert not holds_date(cell, "x")
 
 
-def test_a_name_decides_about_numbers():
+def test_the_column_name_decides_whether_a_number_is_a_date():
     assert [holds_date("44286", name) for name in ("end", "last day", "rank")] == [True, True, False]
     assert [holds_date("1617148800", name) for name in ("x", "account id", "phone")] == [True, False, False]
 
 
-def test_only_names_of_past_events_are_harmless():
+def test_past_event_column_names_are_recognized():
     assert all(map(records_past_event, ("created at", "updated", "last modified", "date added", "timestamp")))
     assert not any(map(records_past_event, ("date", "last day", "end", "updated until", "granted thru", "last")))
 

@@ -1,4 +1,4 @@
-"""What counts as covered."""
+"""Tests the schema coverage of validation files."""
 
 from __future__ import annotations
 
@@ -63,7 +63,7 @@ def test_an_attribute_is_covered_by_any_value() -> None:
     assert entities["doc"].attributes.uncovered == ("doc#size",)
 
 
-def test_what_comes_with_a_question_covers_too() -> None:
+def test_contextual_data_counts_as_coverage() -> None:
     text = """
 scenarios:
   - checks:
@@ -122,7 +122,7 @@ scenarios:
 
 
 @given(covered=st.integers(0, 500), uncovered=st.integers(0, 500))
-def test_only_everything_is_100_percent(covered: int, uncovered: int) -> None:
+def test_only_full_coverage_is_100_percent(covered: int, uncovered: int) -> None:
     names = tuple(str(number) for number in range(covered + uncovered))
     percent = Share(names, names[covered:]).percent
 

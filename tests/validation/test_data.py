@@ -1,4 +1,4 @@
-"""Data that does not fit the schema is named, all of it."""
+"""All data that violates the schema is reported."""
 
 from __future__ import annotations
 
@@ -27,7 +27,7 @@ def test_data_that_fits_passes() -> None:
     admit_data(file_of("doc:1#owner@user:1", attributes=("doc:1$size|integer:1",)))
 
 
-def test_all_that_does_not_fit_is_named_with_its_line_and_the_reason() -> None:
+def test_all_invalid_data_is_reported_with_line_and_reason() -> None:
     relationships = ("doc:1#owner@user:1", "doc:2#owner@doc:1", "doc:3#ownr@user:1", "docs:4#owner@user:1")
     with pytest.raises(UnusableFile) as caught:
         admit_data(file_of(*relationships, attributes=("doc:5$size|string:x", "doc:6$site|integer:1")))
@@ -42,6 +42,6 @@ def test_all_that_does_not_fit_is_named_with_its_line_and_the_reason() -> None:
     assert caught.value.problems[0].endswith("relation doc#owner takes @user, not @doc")
 
 
-def test_a_faulty_schema_is_told_as_such() -> None:
+def test_a_faulty_schema_raises_invalid_schema() -> None:
     with pytest.raises(InvalidSchema):
         admit_data(file_of(schema="entity doc { relation owner @user }"))

@@ -1,4 +1,4 @@
-"""Validation files: what they say, and everything that is wrong with one, told at once."""
+"""Validation files are parsed, and all their errors are reported at once."""
 
 from __future__ import annotations
 
@@ -77,7 +77,7 @@ scenarios:
     )
 
 
-def test_everything_wrong_is_told_at_once_with_line_and_path() -> None:
+def test_all_errors_are_reported_at_once_with_line_and_path() -> None:
     assert problems_of(
         """shcema: x
 relationships:
@@ -123,14 +123,14 @@ def test_depth_zero_means_a_hundred(depth: str, meaning: int) -> None:
 
 
 @pytest.mark.parametrize("depth", ["1", "2", "-1", "3.5", "true", "x"])
-def test_other_depths_are_wrong(depth: str) -> None:
+def test_invalid_depths_are_rejected(depth: str) -> None:
     (problem,) = problems_of(
         f"{SCHEMA}scenarios: [{{checks: [{{entity: a:1, subject: u:1, depth: {depth}, assertions: {{v: true}}}}]}}]"
     )
     assert "scenarios[0].checks[0].depth: expected" in problem
 
 
-def test_an_assertion_without_expectation_is_not_passed_over() -> None:
+def test_an_assertion_without_expectation_is_an_error() -> None:
     (problem,) = problems_of(
         f"{SCHEMA}scenarios: [{{checks: [{{entity: a:1, subject: u:1, assertions: {{v: , w: true}}}}]}}]"
     )
@@ -150,7 +150,7 @@ def test_ids_may_be_those_of_identity_providers(user: str) -> None:
     assert file.relationships[0].key.subject_id == file.attributes[0].entity_id == user
 
 
-def test_a_text_with_a_name_or_an_id_that_no_server_takes_is_quoted_with_its_line() -> None:
+def test_an_invalid_name_or_id_is_quoted_with_its_line() -> None:
     problems = problems_of(
         f"""{SCHEMA}relationships:
   - doc:1#owner@user:2
@@ -203,7 +203,7 @@ def test_a_schema_elsewhere_is_refused(schema: str) -> None:
     assert problem.startswith("f.yaml:1: schema: ")
 
 
-def test_a_bare_schema_is_its_own_schema() -> None:
+def test_a_bare_schema_is_returned_unchanged() -> None:
     for text in ("entity user {}", "entity user {}\nentity doc {\n  relation a @user\n}\n", "a: 1"):
         assert schema_of(SourceDocument("f", text)) == text
 

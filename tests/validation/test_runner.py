@@ -52,7 +52,7 @@ def allow(_request: Message) -> Message:
     return service_pb2.PermissionCheckResponse(can=base_pb2.CHECK_RESULT_ALLOWED)
 
 
-async def test_schema_comes_first_and_data_follows_in_pieces_a_server_takes() -> None:
+async def test_schema_is_written_first_and_data_in_bounded_batches() -> None:
     ok: dict[str, Callable[[Message], Message]] = {
         WRITE_SCHEMA: lambda _: service_pb2.SchemaWriteResponse(),
         WRITE_DATA: lambda _: service_pb2.DataWriteResponse(),
@@ -69,7 +69,7 @@ async def test_schema_comes_first_and_data_follows_in_pieces_a_server_takes() ->
     assert all(write.HasField("metadata") for write in writes)
 
 
-async def test_a_check_is_asked_with_all_that_the_case_says() -> None:
+async def test_a_check_request_includes_all_fields_of_the_case() -> None:
     server = ScriptedServer({CHECK: allow})
     passed, failed = [await settle(server, assertion) for assertion in assertions_of(CHECKS)]
 
@@ -104,7 +104,7 @@ async def test_filters_read_all_pages_and_compare_without_order() -> None:
     assert (by_subject.result, by_subject.actual) == (Result.FAILED, frozenset({"9"}))
 
 
-async def test_what_the_server_does_not_have_is_not_checked_rather_than_passed() -> None:
+async def test_an_unimplemented_rpc_is_reported_as_not_checked() -> None:
     outcomes = [await settle(ScriptedServer({}), assertion) for assertion in assertions_of(FILTERS)]
     assert [outcome.result for outcome in outcomes] == [Result.NOT_CHECKED, Result.NOT_CHECKED]
 
@@ -118,7 +118,7 @@ async def test_an_error_is_neither_allowed_nor_denied() -> None:
     assert outcomes[0].error == "no permission 'view'"
 
 
-async def test_an_answer_of_another_kind_is_a_bug() -> None:
+async def test_a_wrong_response_type_raises_type_error() -> None:
     server = ScriptedServer({CHECK: lambda _: base_pb2.Entity(), LOOKUP_ENTITY: lambda _: base_pb2.Entity()})
     for file in (CHECKS, FILTERS):
         with pytest.raises(TypeError, match="answered with Entity"):

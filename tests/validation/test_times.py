@@ -20,7 +20,7 @@ scenarios:
 )
 
 
-def test_each_scenario_sees_what_holds_at_its_time(tmp_path):
+def test_each_scenario_sees_the_data_valid_at_its_time(tmp_path):
     result = run(write(tmp_path, FILE))
     assert "SUCCESS: 4 of 4" in result.stdout, result.output
 

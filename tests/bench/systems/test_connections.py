@@ -52,7 +52,7 @@ async def echoing(name: str, seen: Counter[str]) -> AsyncIterator[str]:
         await server.stop(None)
 
 
-async def test_servers_are_asked_in_turn() -> None:
+async def test_servers_are_called_round_robin() -> None:
     seen: Counter[str] = Counter()
     async with AsyncExitStack() as stack:
         addresses = [await stack.enter_async_context(echoing(name, seen)) for name in ("a", "b", "c")]
@@ -62,7 +62,7 @@ async def test_servers_are_asked_in_turn() -> None:
     assert seen == {"a": 4, "b": 4, "c": 4}
 
 
-async def test_a_stream_is_given_as_a_whole() -> None:
+async def test_a_streaming_call_returns_all_messages() -> None:
     async with echoing("a", Counter()) as address, connect_grpc([address], 1, {}) as connection:
         assert list(await connection.call(Request(COUNT, b"3"))) == [b"0", b"1", b"2"]
         assert list(await connection.call(Request(COUNT, b"0"))) == []
@@ -73,7 +73,7 @@ async def test_headers_are_sent_with_each_request() -> None:
         assert list(await connection.call(Request(ECHO, b"hello"))) == [b"hello!"]
 
 
-async def test_a_call_fails_by_the_name_of_its_status() -> None:
+async def test_a_failed_call_reports_its_status_name() -> None:
     async with echoing("a", Counter()) as address, connect_grpc([address], 1, {}) as connection:
         for request, status in (
             (Request(ECHO, b"no"), "RESOURCE_EXHAUSTED"),

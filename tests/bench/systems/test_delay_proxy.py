@@ -45,7 +45,7 @@ async def connected(delay_s: float = DELAY_S) -> AsyncIterator[tuple[StreamReade
             await writer.wait_closed()
 
 
-async def test_an_answer_takes_the_delay_once() -> None:
+async def test_a_round_trip_is_delayed_once() -> None:
     async with connected() as (reader, writer):
         began_s = time.monotonic()
         writer.write(b"ping")
@@ -53,7 +53,7 @@ async def test_an_answer_takes_the_delay_once() -> None:
         assert time.monotonic() - began_s >= DELAY_S
 
 
-async def test_requests_one_after_the_other_are_on_their_way_together() -> None:
+async def test_pipelined_requests_are_delayed_concurrently() -> None:
     async with connected() as (reader, writer):
         began_s = time.monotonic()
         sent = bytes(range(250)) * 8
@@ -72,7 +72,7 @@ async def test_many_bytes_arrive_in_order() -> None:
         assert await reader.readexactly(len(data)) == data
 
 
-async def test_a_client_that_leaves_is_told_to_the_server_after_what_it_sent() -> None:
+async def test_client_close_reaches_the_server_after_pending_data() -> None:
     heard: asyncio.Future[bytes] = asyncio.get_running_loop().create_future()
 
     async def listen(reader: StreamReader, writer: StreamWriter) -> None:
@@ -86,7 +86,7 @@ async def test_a_client_that_leaves_is_told_to_the_server_after_what_it_sent() -
         assert await heard == b"goodbye"
 
 
-async def test_where_no_server_is_the_connection_ends() -> None:
+async def test_connection_closes_if_the_server_is_unreachable() -> None:
     async with await start_proxy(0, free_port(), DELAY_S) as proxy:
         reader, writer = await asyncio.open_connection(*proxy.sockets[0].getsockname())
         assert await reader.read() == b""

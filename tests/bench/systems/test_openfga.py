@@ -106,7 +106,7 @@ async def running(fake: FakeOpenFga, folder: Path) -> AsyncIterator[RunningSyste
         yield system
 
 
-async def test_all_that_openfga_can_be_asked_is_answered_through_its_api(tmp_path: Path) -> None:
+async def test_all_supported_operations_work_through_the_openfga_api(tmp_path: Path) -> None:
     async with FakeOpenFga.serving() as fake, running(fake, tmp_path) as system:
         endpoint = await answers_all(system.load)
         await takes_writes(endpoint)
@@ -123,14 +123,14 @@ async def test_each_load_has_a_store_of_its_own(tmp_path: Path) -> None:
         assert sorted(fake.writes) == [len(SmallDataset().rows), 200, 500]
 
 
-async def test_what_the_server_refuses_fails_by_the_http_status(tmp_path: Path) -> None:
+async def test_a_rejected_request_reports_the_http_status(tmp_path: Path) -> None:
     async with FakeOpenFga.serving() as fake, running(fake, tmp_path) as system:
         endpoint = await system.load(SmallDataset())
         other = OpenFgaEndpoint(endpoint.addresses, endpoint.store, "another")
         assert await status_of(other, Check(Question(PLAN, "view", ANN))) == "HTTP_400"
 
 
-async def test_a_server_that_is_not_there_fails() -> None:
+async def test_a_call_to_an_unreachable_server_fails() -> None:
     assert await status_of(NOWHERE, Check(Question(PLAN, "view", ANN))) == "UNAVAILABLE"
 
 
@@ -142,7 +142,7 @@ async def test_a_model_that_is_refused_fails_the_load(tmp_path: Path) -> None:
         assert failed.value.status == "HTTP"
 
 
-async def test_a_load_of_a_server_that_is_not_there_fails(tmp_path: Path) -> None:
+async def test_loading_into_an_unreachable_server_fails(tmp_path: Path) -> None:
     with pytest.raises(RequestFailed) as failed:
         async with openfga("127.0.0.1:1").start(tmp_path, lambda: pytest.fail("it needs none")) as system:
             await system.load(SmallDataset())
@@ -198,13 +198,13 @@ async def test_bodies_are_those_the_sdk_would_send(operation: Operation, body: A
 
 @pytest.mark.parametrize("reply", [b"{}", b"[]", b"null", b"no JSON", b""])
 @pytest.mark.parametrize("operation", [each for each, _ in SAME_AS_THE_SDK[:2]], ids=lambda it: type(it).__name__)
-def test_a_reply_that_is_no_answer_is_not_taken_for_one(operation: Operation, reply: bytes) -> None:
+def test_a_malformed_reply_is_rejected(operation: Operation, reply: bytes) -> None:
     assert not is_expected(NOWHERE, operation, [reply])
     with pytest.raises(ValueError, match=r".*"):
         NOWHERE.answer(operation, [reply])
 
 
-def test_a_verdict_is_held_against_the_expected_one() -> None:
+def test_a_verdict_is_compared_with_the_expected_one() -> None:
     check = Check(Question(PLAN, "view", ANN), expected=False)
     assert is_expected(NOWHERE, check, [b'{"allowed": false}'])
     assert not is_expected(NOWHERE, check, [b'{"allowed": true}'])

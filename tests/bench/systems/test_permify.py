@@ -90,7 +90,7 @@ def test_answers_are_read(operation: Operation, reply: Message, answer: object) 
         (Write((ROW,)), [b"\xff\xff"]),
     ],
 )
-def test_what_is_no_answer_or_the_wrong_one_is_not_taken_for_right(operation: Operation, reply: list[bytes]) -> None:
+def test_a_malformed_or_wrong_reply_is_not_accepted(operation: Operation, reply: list[bytes]) -> None:
     assert not is_expected(ENDPOINT, operation, reply)
 
 

@@ -81,7 +81,7 @@ async def test_nodes_count_checks_and_reads(tmp_path: Path, start_postgres: Star
         assert counted.rounds >= 1
 
 
-async def test_another_build_can_be_measured_and_the_database_can_be_away(
+async def test_another_build_can_be_measured_with_database_latency(
     tmp_path: Path, start_postgres: StartPostgres
 ) -> None:
     program = tmp_path / "another"

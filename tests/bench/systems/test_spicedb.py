@@ -111,14 +111,14 @@ async def running(fake: FakeSpiceDb, folder: Path) -> AsyncIterator[RunningSyste
         yield system
 
 
-async def test_all_that_spicedb_can_be_asked_is_answered_through_its_api(tmp_path: Path) -> None:
+async def test_all_supported_operations_work_through_the_spicedb_api(tmp_path: Path) -> None:
     async with FakeSpiceDb.serving() as fake, running(fake, tmp_path) as system:
         endpoint = await answers_all(system.load)
         await takes_writes(endpoint)
         assert fake.schema.written == [spicedb_schema(SCHEMA)]
 
 
-async def test_what_was_loaded_is_forgotten_before_the_next_and_at_the_end(tmp_path: Path) -> None:
+async def test_data_is_deleted_before_the_next_load_and_on_exit(tmp_path: Path) -> None:
     async with FakeSpiceDb.serving() as fake:
         async with running(fake, tmp_path) as system:
             await system.load(SmallDataset())
@@ -136,7 +136,7 @@ async def test_many_relationships_are_written_in_batches(tmp_path: Path) -> None
         assert set(fake.permissions.store.rows) == set(rows)
 
 
-async def test_a_wrong_key_fails_by_the_name_of_the_status() -> None:
+async def test_a_wrong_key_reports_the_status_name() -> None:
     async with FakeSpiceDb.serving() as fake:
         endpoint = SpiceDbEndpoint((fake.address,), "open")
         assert await status_of(endpoint, Check(Question(PLAN, "view", ANN))) == "UNAUTHENTICATED"
@@ -149,7 +149,7 @@ async def test_a_load_that_is_refused_fails(tmp_path: Path) -> None:
             await system.load(SmallDataset())
 
 
-def test_a_reply_that_is_no_verdict_is_not_taken_for_one() -> None:
+def test_a_reply_without_a_verdict_is_rejected() -> None:
     endpoint = SpiceDbEndpoint(("127.0.0.1:1",), KEY)
     check = Check(Question(PLAN, "view", ANN), expected=True)
     nothing = v1.CheckPermissionResponse().SerializeToString()
@@ -162,7 +162,7 @@ def test_a_reply_that_is_no_verdict_is_not_taken_for_one() -> None:
         endpoint.answer(check, [nothing])
 
 
-def test_a_schema_is_told_in_the_language_of_spicedb() -> None:
+def test_a_schema_is_translated_to_spicedb_syntax() -> None:
     assert (
         spicedb_schema(SCHEMA)
         == """definition user {

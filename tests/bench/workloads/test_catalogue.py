@@ -168,7 +168,7 @@ def test_lookups_are_of_all_users_before_they_repeat() -> None:
     assert lookups[users] == lookups[0]
 
 
-def test_each_listed_workload_can_be_chosen_by_what_the_list_says():
+def test_each_workload_can_be_selected_by_its_listed_name():
     for listed in choose_workloads(BenchOptions()):
         assert listed in choose_workloads(BenchOptions(workloads=(str(listed),)))
 

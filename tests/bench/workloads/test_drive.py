@@ -52,7 +52,7 @@ def test_the_schema_admits_all_tuples(size: int) -> None:
         admit_tuple(SCHEMA, row)
 
 
-def test_questions_are_about_documents_there_are_and_none_is_asked_twice() -> None:
+def test_questions_are_unique_and_refer_to_existing_documents() -> None:
     documents = {row.entity for row in SMALL.tuples() if row.entity_type == "document"}
     questions = questions_of(SMALL, 300)
     assert {question.entity for question in questions} <= documents
@@ -70,7 +70,7 @@ async def test_engine_and_naive_evaluator_allow_some_and_deny_some_and_agree() -
         assert seen == {ALLOWED, DENIED}, permission
 
 
-async def test_whoever_owns_the_outermost_folder_may_edit_the_innermost_of_a_chain() -> None:
+async def test_the_root_folder_owner_may_edit_the_innermost_of_a_chain() -> None:
     tuples = list(folder_chain(20))
     assert len(tuples) == 21
     questions = [Question(EntityRef("folder", "deep20"), "edit", SubjectRef("user", user)) for user in ("top", "other")]
@@ -92,7 +92,7 @@ async def outcomes(tuples: list[RelationTuple], questions: list[Question]) -> li
     return [ALLOWED if answer.verdict() is Verdict.ALLOWED else DENIED for answer in answers]
 
 
-def test_half_of_the_questions_are_about_what_the_user_owns() -> None:
+def test_half_of_the_questions_are_about_owned_documents() -> None:
     data = DriveData(2_000)
     rows = list(data.tuples())
     owners = {row.entity: row.subject_id for row in rows if row.relation == "owner"}

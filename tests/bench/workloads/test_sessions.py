@@ -33,14 +33,14 @@ def folder_of() -> dict[str, str]:
     return {row.entity_id: row.subject_id for row in rows if row.entity_type == "document" and row.relation == "parent"}
 
 
-def test_equal_data_is_asked_about_alike_and_other_data_otherwise() -> None:
+def test_operations_are_deterministic_per_seed() -> None:
     again = Sessions(DriveData(5_000, seed=3))
     assert list(islice(again.operations(0, 1), 300)) == list(islice(SESSIONS.operations(0, 1), 300))
     other = Sessions(DriveData(5_000, seed=4))
     assert list(islice(other.operations(0, 1), 300)) != list(islice(SESSIONS.operations(0, 1), 300))
 
 
-def test_a_person_goes_through_a_folder_and_then_through_one_beside_it(folder_of: dict[str, str]) -> None:
+def test_a_session_visits_a_folder_and_then_a_sibling(folder_of: dict[str, str]) -> None:
     parent_of = {
         row.entity_id: row.subject_id
         for row in DRIVE.tuples()
@@ -57,7 +57,7 @@ def test_a_person_goes_through_a_folder_and_then_through_one_beside_it(folder_of
     assert any(beside)
 
 
-def test_processes_and_the_sample_ask_nothing_that_another_does() -> None:
+def test_processes_and_the_sample_use_disjoint_questions() -> None:
     asked = [question for process in range(3) for question in questions(500, process, 3)]
     asked += [each.question for each in SESSIONS.sample() if isinstance(each, Check)]
     assert len(set(asked)) == len(asked) > 1_500
@@ -68,13 +68,13 @@ def test_few_users_ask_most_of_the_questions() -> None:
     assert sum(count for _, count in counts.most_common(10)) > 0.25 * 3_000
 
 
-def test_there_is_an_end_once_everything_was_asked() -> None:
+def test_operations_end_when_questions_are_exhausted() -> None:
     tiny = Sessions(DriveData(100))
     asked = list(tiny.operations(0, 1))
     assert 50 < len(set(asked)) == len(asked) <= tiny.data.documents * tiny.data.users
 
 
-async def test_most_of_what_is_opened_may_be_viewed() -> None:
+async def test_most_opened_documents_are_viewable() -> None:
     drive = DriveData(20_000)
     reader, plan = MemoryReader(drive.tuples()), Plan(compile_schema(drive.schema))
     allowed = 0

@@ -1,4 +1,4 @@
-"""What a check answers, and what it takes to find out."""
+"""Tests the results and the read cost of checks."""
 
 from __future__ import annotations
 
@@ -81,7 +81,7 @@ entity folder {
 
 
 class TestVerdicts:
-    async def test_a_relation_holds_who_is_stored_under_it(self) -> None:
+    async def test_a_relation_contains_its_stored_subjects(self) -> None:
         assert await _verdict("doc:a#owner@user:u", "doc:a#owner@user:u") is ALLOWED
         assert await _verdict("doc:a#owner@user:v", "doc:a#owner@user:u") is DENIED
 
@@ -91,7 +91,7 @@ class TestVerdicts:
         assert await _verdict("doc:a#view@group:y#member", *rows) is ALLOWED
         assert await _verdict("doc:a#view@group:y#manager", *rows) is DENIED
 
-    async def test_an_arrow_asks_what_the_relation_points_at_whatever_relation_the_tuple_gives(self) -> None:
+    async def test_an_arrow_ignores_the_subject_relation_of_the_tuple(self) -> None:
         schema = """
             entity user {}
             entity group { relation member @user relation lead @user permission act = lead }
@@ -100,7 +100,7 @@ class TestVerdicts:
         rows = ["task:t#team@group:g#member", "group:g#lead@user:u"]
         assert await _verdict("task:t#act@user:u", *rows, schema=schema) is ALLOWED
 
-    async def test_exclusion_takes_away_whoever_is_below_it(self) -> None:
+    async def test_exclusion_removes_the_excluded_subjects(self) -> None:
         rows = ["doc:a#viewer@user:u", "doc:a#blocked@group:x#member", "group:x#member@user:u"]
         assert await _verdict("doc:a#view@user:u", *rows) is DENIED
 
@@ -109,7 +109,7 @@ class TestVerdicts:
         assert await _verdict("doc:a#owner@user:u", *rows) is DENIED
         assert await _verdict("folder:f#viewer@folder:g", *rows) is DENIED
 
-    async def test_what_the_schema_does_not_let_be_stored_counts_nowhere_whatever_the_context(self) -> None:
+    async def test_stored_data_the_schema_disallows_is_ignored_with_any_context(self) -> None:
         """It may be there from an older schema."""
         beyond_schema = Context(tuples=_rows("doc:x#owner@group:x#member"))
         for question in ("doc:a#owner@group:g#member", "doc:a#view@group:g#member", "doc:a#view@robot:r"):
@@ -133,7 +133,7 @@ class TestVerdicts:
         assert await _verdict("doc:a#view@user:u", *rows, schema=schema, context=ghost) is ALLOWED
         assert await _verdict("doc:a#view@user:v", *rows, schema=schema, context=ghost) is DENIED
 
-    async def test_a_permission_that_refers_to_itself_adds_nothing_by_it(self) -> None:
+    async def test_a_self_reference_grants_nothing_extra(self) -> None:
         assert await _verdict("doc:a#loop@user:u", "doc:a#owner@user:u") is ALLOWED
         assert await _verdict("doc:a#loop@user:v", "doc:a#owner@user:u") is DENIED
 
@@ -147,7 +147,7 @@ class TestVerdicts:
         assert await _verdict("folder:f#view@user:u", *rows, schema=HIERARCHY) is ALLOWED
         assert await _verdict("folder:f#view@user:v", *rows, schema=HIERARCHY) is DENIED
 
-    async def test_a_part_decided_while_it_is_built_takes_nothing_from_others(self) -> None:
+    async def test_an_operand_decided_during_construction_does_not_affect_others(self) -> None:
         schema = """
             entity user {}
             entity doc {
@@ -160,7 +160,7 @@ class TestVerdicts:
         assert await _verdict("doc:a#view@user:u", schema=schema, context=unrelated) is DENIED
         assert await _verdict("doc:a#view@user:u", "doc:a#owner@user:u", schema=schema, context=unrelated) is ALLOWED
 
-    async def test_what_was_given_up_is_taken_up_when_it_is_wanted_again(self) -> None:
+    async def test_an_abandoned_subproblem_is_resumed_when_needed_again(self) -> None:
         schema = """
             entity user {}
             entity doc {
@@ -175,7 +175,7 @@ class TestVerdicts:
         rows = ["doc:a#parent@doc:b", "doc:b#parent@doc:a", "doc:a#owner@user:u"]
         assert await _verdict("doc:a#view@user:u", *rows, schema=schema) is ALLOWED
 
-    async def test_a_permission_as_nested_as_the_schema_language_lets_it_be_is_walked(self) -> None:
+    async def test_a_maximally_nested_permission_is_evaluated(self) -> None:
         chain = "owner"
         for level in range(240):
             chain = f"({chain} {'and' if level % 2 else 'or'} owner)"
@@ -189,16 +189,16 @@ class TestFailures:
         assert await _verdict("doc:a#broken_or_owned@user:u", "doc:a#owner@user:u") is ALLOWED
         assert await _verdict("doc:a#guarded@user:u") is DENIED
 
-    async def test_a_failure_that_matters_is_the_answer(self) -> None:
+    async def test_a_failure_that_affects_the_result_fails_the_check(self) -> None:
         for question in ("doc:a#guarded@user:u", "doc:a#broken_or_owned@user:v"):
             with pytest.raises(RuleFailed):
                 await _verdict(question, "doc:a#owner@user:u")
 
-    async def test_among_failures_the_first_in_schema_order_speaks(self) -> None:
+    async def test_the_first_failure_in_schema_order_is_reported(self) -> None:
         with pytest.raises(RuleFailed, match="absent"):
             await _verdict("doc:a#first@user:u")
 
-    async def test_what_depends_on_its_own_exclusion_fails_unless_something_else_decides(self) -> None:
+    async def test_a_cycle_through_an_exclusion_fails_unless_another_branch_decides(self) -> None:
         owned = "doc:a#owner@user:u"
         with pytest.raises(DepthExhausted, match="own exclusion"):
             await _verdict("doc:a#paradox@user:u", owned)
@@ -210,7 +210,7 @@ class TestFailures:
         with pytest.raises(InvalidRequest, match=r"boolean in doc:a#public, found string"):
             await _verdict("doc:a#view@user:u", context=context)
 
-    async def test_a_contextual_attribute_counts_before_the_stored_one_in_rules_too(self) -> None:
+    async def test_a_contextual_attribute_overrides_the_stored_one_in_rules_too(self) -> None:
         schema = """
             entity user {}
             entity doc { attribute open boolean permission plain = open permission ruled = is_open(open) }
@@ -238,7 +238,7 @@ class TestFailures:
         else:
             assert (await asked).verdict() is ALLOWED
 
-    async def test_the_shorter_of_two_ways_to_the_same_counts(self) -> None:
+    async def test_depth_counts_the_shorter_of_two_paths(self) -> None:
         schema = """
             entity user {}
             entity folder {
@@ -265,7 +265,7 @@ class TestFailures:
         with pytest.raises(NotFound, match=named):
             await _verdict(question)
 
-    async def test_a_reader_that_breaks_breaks_the_whole_request(self) -> None:
+    async def test_a_reader_error_fails_the_whole_request(self) -> None:
         with pytest.raises(Unavailable):
             await _ask(_BrokenReader(), "doc:a#view@user:u")
 
@@ -302,13 +302,13 @@ class TestWork:
         assert (await _ask(reader, "folder:f0#view@user:u")).verdict() is ALLOWED
         assert len(reader.batches) == 2
 
-    async def test_a_branch_that_no_longer_matters_is_given_up(self) -> None:
+    async def test_an_irrelevant_branch_is_abandoned(self) -> None:
         rows = [f"folder:f{n}#parent@folder:f{n + 1}" for n in range(8)]
         reader = MemoryReader(_rows("doc:a#parent@folder:f0", *rows))
         assert (await _ask(reader, "doc:a#strict@user:u")).verdict() is DENIED
         assert len(reader.batches) == 1
 
-    async def test_what_waited_only_for_a_decided_part_is_given_up(self) -> None:
+    async def test_work_needed_only_by_a_decided_operand_is_abandoned(self) -> None:
         schema = """
             entity user {}
             entity group { relation member @user }
@@ -333,7 +333,7 @@ class TestWork:
         assert (await _ask(reader, "folder:f#view@doc:a")).verdict() is DENIED
         assert not reader.batches
 
-    async def test_questions_asked_together_share_what_they_have_in_common(self) -> None:
+    async def test_batched_questions_share_common_work(self) -> None:
         rows = [f"doc:d{n}#parent@folder:f" for n in range(50)]
         reader = MemoryReader(_rows(*rows, "folder:f#viewer@user:u"))
         answers = await _ask_all(reader, [f"doc:d{n}#view@user:u" for n in range(50)])
@@ -348,7 +348,9 @@ class TestWork:
         assert (await _walk(reader, "doc:a#viewer@user:u")).verdict() is ALLOWED
         assert [len(batch) for batch in reader.batches] == [1, 10, 20, 30]
 
-    async def test_a_batch_is_built_in_turns_and_only_as_far_as_needed(self, monkeypatch: pytest.MonkeyPatch) -> None:
+    async def test_a_batch_is_built_incrementally_and_only_as_far_as_needed(
+        self, monkeypatch: pytest.MonkeyPatch
+    ) -> None:
         monkeypatch.setattr(ringward.engine.check.walk, "NODES_PER_BATCH", 10)
         rows = [f"doc:a#viewer@group:g{n:03}#member" for n in range(200)]
         deeper = [f"group:g{n:03}#member@group:h{n:03}#member" for n in range(200)]
@@ -362,7 +364,7 @@ class TestWork:
         assert turns >= 6
         assert (await answer).check_count == 1 + 200 + 55  # nothing that g056 and later groups hold was looked at
 
-    async def test_a_long_walk_leaves_the_event_loop_to_others_and_can_be_cancelled(self) -> None:
+    async def test_a_long_walk_yields_to_the_event_loop_and_can_be_cancelled(self) -> None:
         rows = [f"folder:f{n}#parent@folder:f{n + 1}" for n in range(5_000)]
         walk = asyncio.ensure_future(_answer("folder:f0#view@user:u", *rows))
         turns = 0

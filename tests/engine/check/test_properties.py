@@ -1,4 +1,4 @@
-"""The engine means what the naive evaluator means, over random schemas, data, context and questions."""
+"""The engine agrees with the naive evaluator over random schemas, data, context and questions."""
 
 from __future__ import annotations
 
@@ -80,7 +80,7 @@ def test_questions_of_one_sort_are_answered_as_if_asked_alone(runner: asyncio.Ru
 
 @settings(max_examples=100, deadline=None)
 @given(case=cases())
-def test_a_schema_that_is_planned_as_a_long_one_means_the_same(runner: asyncio.Runner, case: Case) -> None:
+def test_long_schema_planning_agrees_with_the_naive_evaluator(runner: asyncio.Runner, case: Case) -> None:
     with pytest.MonkeyPatch.context() as patch:
         patch.setattr(ringward.engine.planner, "_MOST_LEAVES", 1)
         patch.setattr(ringward.engine.plan, "_MOST_MEMBERS_AT_ONCE", 0)
@@ -90,7 +90,7 @@ def test_a_schema_that_is_planned_as_a_long_one_means_the_same(runner: asyncio.R
 
 @settings(max_examples=200, deadline=None)
 @given(case=cases())
-def test_the_failure_that_speaks_does_not_depend_on_what_is_read_together(runner: asyncio.Runner, case: Case) -> None:
+def test_the_reported_failure_does_not_depend_on_read_batching(runner: asyncio.Runner, case: Case) -> None:
     in_big_batches = runner.run(_answers(case, DEEP))
     with pytest.MonkeyPatch.context() as patch:
         patch.setattr(ringward.engine.check.walk, "NODES_PER_BATCH", 1)

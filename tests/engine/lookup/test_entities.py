@@ -1,4 +1,4 @@
-"""What a lookup of entities gives, and what it takes to find out."""
+"""Tests the results and the read cost of entity lookups."""
 
 from __future__ import annotations
 
@@ -86,7 +86,7 @@ async def found(
 
 
 class TestWhatIsFound:
-    async def test_what_groups_and_folders_lead_to_in_order_of_id(self) -> None:
+    async def test_entities_reached_through_groups_and_folders_are_ordered_by_id(self) -> None:
         reader = store(
             "group:inner#member@user:u",
             "group:outer#member@group:inner#member",
@@ -102,7 +102,7 @@ class TestWhatIsFound:
         assert await found(reader, "view", kind="folder") == "sub top"
         assert await found(reader, "member", kind="group") == "inner outer"
 
-    async def test_what_is_excluded_is_left_out_without_a_check(self) -> None:
+    async def test_excluded_entities_are_omitted_without_a_check(self) -> None:
         reader = store(
             "doc:a#owner@user:u",
             "doc:b#owner@user:u",
@@ -114,7 +114,7 @@ class TestWhatIsFound:
         assert await found(reader, "view") == "a"
         assert reader.batches == []
 
-    async def test_a_level_of_nesting_takes_one_batch_of_lists_and_the_goal_another(self) -> None:
+    async def test_one_listing_batch_per_nesting_level_plus_one_for_the_result(self) -> None:
         reader = store(
             "group:inner#member@user:u",
             "group:outer#member@group:inner#member",
@@ -127,7 +127,7 @@ class TestWhatIsFound:
         assert len(reader.listings) == 6  # groups, their groups, folders, their folders, none below; the documents
         assert reader.batches == []
 
-    async def test_what_two_rules_lead_through_is_listed_once(self) -> None:
+    async def test_an_intermediate_entity_shared_by_two_rules_is_listed_once(self) -> None:
         reader = store("folder:top#viewer@user:u", "folder:sub#parent@folder:top", "doc:a#parent@folder:sub")
         assert await found(reader, "twice") == "a"
         below = [
@@ -137,7 +137,7 @@ class TestWhatIsFound:
         ]
         assert sorted(one for ids in below for one in ids) == ["sub", "top"]
 
-    async def test_what_excludes_far_more_than_there_is_to_exclude_is_listed_as_far_as_needed(self) -> None:
+    async def test_a_large_exclusion_set_is_applied_without_check_reads(self) -> None:
         owned = [f"doc:{n:03}#owner@user:u" for n in range(80)]
         blocked = [f"doc:{n:03}-{k}#blocked@user:u" for n in range(80) for k in range(3)]
         reader = store(*owned, *blocked, "doc:079#blocked@user:u")
@@ -149,7 +149,7 @@ class TestWhatIsFound:
         assert await found(reader, "sign") == "b"
         assert reader.batches == []
 
-    async def test_an_attribute_that_is_true_opens_to_everybody_and_a_contextual_value_counts_first(self) -> None:
+    async def test_a_true_attribute_allows_all_subjects_and_context_overrides_it(self) -> None:
         reader = store(attributes=("doc:a$public|boolean:true", "doc:b$public|boolean:false"))
         assert await found(reader, "read", subject="user:anybody") == "a"
         swapped = Context(
@@ -157,20 +157,20 @@ class TestWhatIsFound:
         )
         assert await found(reader, "read", context=swapped) == "b"
 
-    async def test_a_rule_decides_among_those_the_other_side_leads_to(self) -> None:
+    async def test_a_rule_filters_the_candidates_of_the_other_operand(self) -> None:
         reader = store("doc:a#owner@user:u", "doc:b#owner@user:u", attributes=("doc:b$size|integer:99",))
         assert await found(reader, "small_ones") == "a"
 
-    async def test_a_rule_that_zero_does_not_satisfy_leads_to_entities_with_its_attributes(self) -> None:
+    async def test_a_rule_false_for_zero_values_considers_entities_with_its_attributes(self) -> None:
         reader = store("doc:c#owner@user:v", attributes=("doc:a$size|integer:1", "doc:b$size|integer:5"))
         assert await found(reader, "tiny_ones") == "a"
 
-    async def test_a_rule_that_zero_satisfies_leads_to_every_entity_there_is(self) -> None:
+    async def test_a_rule_true_for_zero_values_considers_all_entities(self) -> None:
         context = Context(data={"absent": 0.0})
         reader = store("doc:c#owner@user:v", attributes=("doc:a$size|integer:1",))
         assert await found(reader, "odd_ones", context=context) == "c"
 
-    async def test_folders_that_exclude_on_the_way_lead_no_further(self) -> None:
+    async def test_an_exclusion_on_an_intermediate_folder_stops_traversal(self) -> None:
         reader = store(
             "folder:top#viewer@user:u",
             "folder:shut#parent@folder:top",
@@ -182,20 +182,20 @@ class TestWhatIsFound:
         )
         assert await found(reader, "opened") == "a"
 
-    async def test_groups_that_contain_each_other_end(self) -> None:
+    async def test_cyclic_groups_terminate(self) -> None:
         reader = store("group:a#member@group:b#member", "group:b#member@group:a#member", "group:b#member@user:u")
         assert await found(reader, "member", kind="group") == "a b"
 
-    async def test_permissions_that_contain_each_other_end(self) -> None:
+    async def test_cyclic_permissions_terminate(self) -> None:
         assert await found(store("doc:a#owner@user:u", "doc:b#viewer@user:u"), "up") == "a b"
 
-    async def test_a_userset_is_in_itself(self) -> None:
+    async def test_a_userset_contains_itself(self) -> None:
         reader = store("doc:a#viewer@group:g#member", "group:outer#member@group:g#member")
         assert await found(reader, "view", subject="group:g#member") == "a"
         assert await found(reader, "member", kind="group", subject="group:g#member") == "g outer"
         assert await found(reader, "edit", subject="doc:x#edit") == "x"
 
-    async def test_contextual_tuples_count_also_where_the_schema_would_not_let_them_be_stored(self) -> None:
+    async def test_contextual_tuples_apply_even_if_the_schema_disallows_them(self) -> None:
         reader = store("doc:a#parent@folder:f")
         fitting = Context(tuples=(RelationTuple.parse("folder:f#viewer@user:u"),))
         assert await found(reader, "view", context=fitting) == "a"
@@ -203,18 +203,18 @@ class TestWhatIsFound:
         beyond_schema = Context(tuples=tuple(map(RelationTuple.parse, rows)))
         assert await found(reader, "view", context=beyond_schema) == "a b"
 
-    async def test_what_the_schema_does_not_let_be_stored_counts_nowhere_whatever_the_context(self) -> None:
+    async def test_stored_data_the_schema_disallows_is_ignored_with_any_context(self) -> None:
         reader = store("doc:a#owner@group:g#member", "doc:b#owner@robot:r")
         beyond_schema = Context(tuples=(RelationTuple.parse("doc:x#owner@group:x#member"),))
         assert await found(reader, "view", subject="group:g#member", context=beyond_schema) == ""
         assert await found(reader, "view", subject="robot:r", context=beyond_schema) == ""
 
-    async def test_nobody_the_schema_knows_finds_nothing_without_reading(self) -> None:
+    async def test_an_unknown_subject_type_finds_nothing_without_reading(self) -> None:
         reader = store("doc:a#owner@user:u")
         assert await found(reader, "view", subject="robot:u") == ""
         assert reader.listings == []
 
-    async def test_a_list_goes_on_beyond_an_id(self) -> None:
+    async def test_lookup_resumes_after_an_id(self) -> None:
         reader = store(*(f"doc:{name}#owner@user:u" for name in "abcd"))
         assert await found(reader, "view", beyond="b") == "c d"
         assert await found(reader, "view", beyond="bb") == "c d"
@@ -225,7 +225,7 @@ class TestWhatIsFound:
         reader = store(*(f"doc:{name}#owner@user:u" for name in names), "doc:0007#blocked@user:u")
         assert (await found(reader, "view")).split() == [name for name in names if name != "0007"]
 
-    async def test_who_leaves_early_is_spared_the_rest(self) -> None:
+    async def test_closing_early_skips_the_remaining_reads(self) -> None:
         reader = store(*(f"doc:{number:04}#owner@user:u" for number in range(3000)))
         request = EntitiesRequest("t1", "doc", "edit", SubjectRef("user", "u"), 100)
         async with aclosing(lookup_entities(reader, PLAN, Snapshot.at_commit(1), request, about=100)) as ids:
@@ -243,23 +243,23 @@ class TestScope:
         "doc:c#blocked@user:u",
     )
 
-    async def test_only_the_ids_named_for_the_type_asked_for_are_found(self) -> None:
+    async def test_scope_restricts_result_ids(self) -> None:
         assert await found(store(*self.ROWS), "view", scope={"doc": {"b", "c", "x"}}) == "b"
         assert await found(store(*self.ROWS), "view", scope={"doc": set()}) == ""
 
-    async def test_only_the_ids_named_for_a_type_on_the_way_are_passed(self) -> None:
+    async def test_scope_restricts_intermediate_ids(self) -> None:
         assert await found(store(*self.ROWS), "view", scope={"folder": {"f"}}) == "a"
         assert await found(store(*self.ROWS), "view", kind="folder", scope={"folder": {"g"}}) == "g"
         assert await found(store(*self.ROWS), "view", scope={"folder": {"f", "g"}, "doc": {"b"}}) == "b"
 
-    async def test_types_that_are_not_named_are_free(self) -> None:
+    async def test_types_absent_from_the_scope_are_unrestricted(self) -> None:
         assert await found(store(*self.ROWS), "view", scope={"user": {"nobody"}}) == "a b"
 
-    async def test_a_scope_never_hides_what_excludes(self) -> None:
+    async def test_scope_never_hides_an_exclusion(self) -> None:
         rows = ("doc:a#owner@user:u", "doc:a#blocked@group:g#member", "group:g#member@user:u")
         assert await found(store(*rows), "view", scope={"group": {"other"}}) == ""
 
-    async def test_what_is_excluded_by_a_way_outside_the_scope_stays_excluded(self) -> None:
+    async def test_an_exclusion_through_a_path_outside_the_scope_still_applies(self) -> None:
         plan = Plan(
             compile_schema("""
             entity user {}
@@ -293,7 +293,7 @@ class TestFailures:
         with pytest.raises(NotFound, match="'ghost'"):
             await found(store(), "view", kind="ghost")
 
-    async def test_a_list_that_cannot_be_completed_fails_where_the_failure_stands(self) -> None:
+    async def test_a_rule_failure_fails_the_lookup(self) -> None:
         reader = store("doc:a#owner@user:u", attributes=("doc:b$size|integer:1",))
         with pytest.raises(RuleFailed, match="absent"):
             await found(reader, "odd_ones")
@@ -305,7 +305,7 @@ class TestFailures:
         with pytest.raises(DepthExhausted):
             await found(reader, "opened", depth=3)
 
-    async def test_a_way_over_too_many_entities_fails(self, monkeypatch: pytest.MonkeyPatch) -> None:
+    async def test_traversing_too_many_entities_fails(self, monkeypatch: pytest.MonkeyPatch) -> None:
         monkeypatch.setattr(ringward.engine.lookup.entities, "MOST_IDS", 10)
         reader = store(*(f"folder:{n}#viewer@user:u" for n in range(11)))
         with pytest.raises(LimitExceeded, match="more than 10"):

@@ -1,4 +1,4 @@
-"""Lookups mean what checks mean: over random schemas, data and context, each list equals asking about everybody."""
+"""Lookups agree with checking every candidate, over random schemas, data and context."""
 
 from __future__ import annotations
 
@@ -133,7 +133,7 @@ def test_looking_up_subjects_is_checking_every_subject(
 
 @settings(max_examples=250, deadline=None)
 @given(case=cases(), name=MEMBERS, sort=SORTS, longest_stretch=st.sampled_from([ROOMY, NARROW]))
-def test_a_subject_list_tells_the_verdict_of_every_subject(runner, case, name, sort, longest_stretch):
+def test_a_subject_list_determines_the_verdict_of_every_subject(runner, case, name, sort, longest_stretch):
     reader, plan = MemoryReader(case.tuples, case.attributes), Plan(_compiled(case.schema))
     reader.longest_stretch = longest_stretch
 

@@ -1,4 +1,4 @@
-"""What a lookup of subjects gives, and what it takes to find out."""
+"""Tests the results and the read cost of subject lookups."""
 
 from __future__ import annotations
 
@@ -94,22 +94,22 @@ class TestWhoIsFound:
         assert await found(reader, "view", sort="group#member") == "inner outer"
         assert await found(reader, "view", sort="group") == ""
 
-    async def test_nobody_who_is_excluded(self) -> None:
+    async def test_excluded_subjects_are_omitted(self) -> None:
         reader = store("doc:a#owner@user:u", "doc:a#viewer@user:v", "doc:a#blocked@user:u")
         assert await found(reader, "view") == "v"
 
-    async def test_an_intersection_keeps_who_is_on_both_sides(self) -> None:
+    async def test_an_intersection_keeps_subjects_in_both_operands(self) -> None:
         reader = store("doc:a#owner@user:u", "doc:a#viewer@user:v", "doc:a#cleared@user:v", "doc:a#cleared@user:w")
         assert await found(reader, "sign") == "v"
 
-    async def test_everybody_is_everybody_who_occurs_in_tuples_or_in_the_context(self) -> None:
+    async def test_the_universal_set_is_all_subjects_in_tuples_or_context(self) -> None:
         reader = store("doc:b#owner@user:u", "doc:b#viewer@group:g#member", attributes=(PUBLIC,))
         assert await found(reader, "read") == "u"
         context = Context(tuples=(RelationTuple.parse("doc:c#owner@user:t"),))
         assert await found(reader, "read", context=context) == "t u"
         assert await found(reader, "read", sort="group#member") == "g"
 
-    async def test_everybody_but_some_combines_with_every_operator(self) -> None:
+    async def test_a_complement_set_combines_with_every_operator(self) -> None:
         reader = store(
             "doc:a#blocked@user:b",
             "doc:a#cleared@user:c",
@@ -137,7 +137,7 @@ class TestWhoIsFound:
         )
         assert await found(reader, "view") == "u v"
 
-    async def test_a_userset_is_in_itself(self) -> None:
+    async def test_a_userset_contains_itself(self) -> None:
         assert await found(store(), "member", entity="group:g", sort="group#member") == "g"
 
     async def test_contextual_tuples_count(self) -> None:
@@ -150,12 +150,12 @@ class TestWhoIsFound:
         context = Context(tuples=tuple(map(RelationTuple.parse, rows)))
         assert await found(store(), "view", context=context) == "u w"
 
-    async def test_nobody_of_a_sort_the_rules_cannot_reach_and_nothing_is_read(self) -> None:
+    async def test_an_unreachable_subject_type_finds_nothing_without_reading(self) -> None:
         reader = store("doc:a#owner@user:u")
         assert await found(reader, "view", sort="robot") == ""
         assert (reader.batches, reader.listings) == ([], [])
 
-    async def test_a_list_goes_on_beyond_an_id(self) -> None:
+    async def test_lookup_resumes_after_an_id(self) -> None:
         reader = store(*(f"doc:a#owner@user:{name}" for name in "abcd"))
         assert await found(reader, "view", beyond="b") == "c d"
         assert await found(reader, "view", beyond="d") == ""
@@ -178,18 +178,18 @@ class TestFailures:
         with pytest.raises(NotFound, match="'ghost'"):
             await found(store(), "view", entity="ghost:a")
 
-    async def test_what_fails_for_somebody_who_occurs_fails_the_list(self) -> None:
+    async def test_a_failure_for_an_existing_subject_fails_the_lookup(self) -> None:
         with pytest.raises(RuleFailed, match="absent"):
             await found(store("doc:b#owner@user:u"), "broken")
         with pytest.raises(RuleFailed, match="absent"):
             await found(store("doc:a#owner@user:u"), "owned_and_broken")
 
-    async def test_a_failure_that_decides_for_nobody_is_none(self) -> None:
+    async def test_a_failure_that_affects_no_subject_is_ignored(self) -> None:
         assert await found(store(), "broken") == ""
         assert await found(store("doc:b#owner@user:u"), "owned_and_broken") == ""
         assert await found(store("doc:a#owner@user:u"), "owned_or_broken") == "u"
 
-    async def test_who_depends_on_their_own_exclusion_fails_unless_something_else_decides(self) -> None:
+    async def test_a_cycle_through_an_exclusion_fails_unless_another_branch_decides(self) -> None:
         reader = store("doc:a#owner@user:u", "doc:a#cleared@user:u")
         with pytest.raises(DepthExhausted, match="own exclusion"):
             await found(reader, "paradox")
@@ -200,7 +200,7 @@ class TestFailures:
         with pytest.raises(InvalidRequest, match="found string"):
             await found(store("doc:b#owner@user:u"), "read", context=context)
 
-    async def test_a_way_over_too_many_places_fails(self, monkeypatch: pytest.MonkeyPatch) -> None:
+    async def test_traversing_too_many_nodes_fails(self, monkeypatch: pytest.MonkeyPatch) -> None:
         monkeypatch.setattr(ringward.engine.lookup.equations, "MOST_PLACES", 10)
         reader = store(*(f"doc:a#viewer@group:{number}#member" for number in range(11)))
         with pytest.raises(LimitExceeded, match="more than 10"):

@@ -1,4 +1,4 @@
-"""Listings that overlap, in parts."""
+"""Overlapping listings are split into disjoint parts."""
 
 from __future__ import annotations
 
@@ -46,7 +46,7 @@ def test_each_listing_is_the_union_of_its_parts_and_no_subject_is_in_two(listing
     assert all(times == 1 for times in looked_at.values())
 
 
-def test_what_two_have_in_common_is_a_part_of_its_own() -> None:
+def test_the_overlap_of_two_listings_is_a_separate_part() -> None:
     viewed = EntitiesHolding("doc", "parent", "folder", "", ["a", "b", "c"])
     edited = EntitiesHolding("doc", "parent", "folder", "", ["b"])
     held = EntitiesHolding("doc", "owner", "user", "", ["b"])

@@ -30,7 +30,7 @@ def steps(panel: Panel) -> list[tuple[float | None, str]]:
     ]
 
 
-def test_a_panel_says_what_it_shows_and_asks_for_the_chosen_nodes() -> None:
+def test_a_panel_is_described_and_queries_the_selected_nodes() -> None:
     panel = only(PANEL)
     assert panel["title"] == "Nodes"
     assert panel["description"] == "**Healthy:** Three.\n\n**Otherwise:** Look for the third."
@@ -44,11 +44,11 @@ def test_a_panel_says_what_it_shows_and_asks_for_the_chosen_nodes() -> None:
     ("form", "kind"),
     [(Form.LINES, "timeseries"), (Form.STACK, "timeseries"), (Form.NUMBER, "stat"), (Form.HEATMAP, "heatmap")],
 )
-def test_each_form_is_a_kind_of_panel(form: Form, kind: str) -> None:
+def test_each_form_maps_to_a_panel_type(form: Form, kind: str) -> None:
     assert only(replace(PANEL, form=form))["type"] == kind
 
 
-def test_only_what_is_stacked_adds_up() -> None:
+def test_only_the_stack_form_enables_stacking() -> None:
     modes = [
         only(replace(PANEL, form=form))["fieldConfig"]["defaults"]["custom"].get("stacking", {}).get("mode")
         for form in (Form.LINES, Form.STACK)
@@ -56,24 +56,24 @@ def test_only_what_is_stacked_adds_up() -> None:
     assert modes == [None, "normal"]
 
 
-def test_a_number_is_of_now_and_a_heatmap_of_buckets() -> None:
+def test_numbers_use_instant_queries_and_heatmaps_the_heatmap_format() -> None:
     (number,) = only(replace(PANEL, form=Form.NUMBER))["targets"]
     (buckets,) = only(replace(PANEL, form=Form.HEATMAP))["targets"]
     assert number["instant"] is True
     assert buckets["format"] == "heatmap"
 
 
-def test_what_is_high_is_bad_from_its_bounds_on() -> None:
+def test_thresholds_mark_high_values_as_bad() -> None:
     assert steps(replace(PANEL, warns_at=1, alarms_at=5)) == [(None, "green"), (1, "orange"), (5, "red")]
     assert steps(replace(PANEL, alarms_at=5)) == [(None, "green"), (5, "red")]
 
 
-def test_what_is_low_may_be_bad_instead() -> None:
+def test_thresholds_can_mark_low_values_as_bad() -> None:
     panel = replace(PANEL, warns_at=14, alarms_at=3, is_low_bad=True)
     assert steps(panel) == [(None, "red"), (3, "orange"), (14, "green")]
 
 
-def test_rpcs_can_be_picked_where_the_dashboard_says_so() -> None:
+def test_the_rpc_selector_is_enabled_per_dashboard() -> None:
     picked = [
         {variable["name"] for variable in drawn(PANEL, picks_rpc=picks)["templating"]["list"]}
         for picks in (True, False)

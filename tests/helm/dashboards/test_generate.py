@@ -25,14 +25,14 @@ def test_files_that_are_missing_changed_or_left_over_are_stale(tmp_path: Path) -
     assert stale_files(tmp_path, fresh) == ["changed.json", "left.json", "missing.json"]
 
 
-def test_checking_names_what_is_stale_and_changes_nothing(folder: Path) -> None:
+def test_check_reports_stale_files_and_changes_nothing(folder: Path) -> None:
     (folder / "old.json").write_text("{}")
     with pytest.raises(SystemExit, match=r"cluster.json node.json old.json overview.json storage.json"):
         main(["--check"])
     assert [path.name for path in folder.iterdir()] == ["old.json"]
 
 
-def test_generating_writes_what_is_missing_and_removes_what_is_left_over(folder: Path) -> None:
+def test_generate_writes_missing_files_and_removes_obsolete_ones(folder: Path) -> None:
     (folder / "old.json").write_text("{}")
     main([])
     assert {path.stem for path in folder.iterdir()} == {dashboard.name for dashboard in DASHBOARDS}

@@ -47,7 +47,7 @@ async def test_records_are_found_in_order_across_files_and_the_oldest_are_remove
     assert await found(log, DecisionQuery("t1", entity="a:8")) == ["8"]
 
 
-async def test_following_goes_on_through_new_files(tmp_path: Path) -> None:
+async def test_follow_continues_across_rotation(tmp_path: Path) -> None:
     log = log_at(tmp_path / "log", max_bytes=250)
     await log.write([line(0)])
     seen = []
@@ -62,12 +62,12 @@ async def test_following_goes_on_through_new_files(tmp_path: Path) -> None:
     assert seen == [str(number) for number in range(8)]
 
 
-async def test_a_quiet_log_gives_signs_of_life(tmp_path: Path) -> None:
+async def test_following_an_idle_log_yields_heartbeats(tmp_path: Path) -> None:
     async with aclosing(log_at(tmp_path / "log").search(DecisionQuery("t1", follows=True))) as decisions:
         assert await anext(decisions) is None
 
 
-async def test_a_line_that_broke_off_costs_only_itself(tmp_path: Path) -> None:
+async def test_a_truncated_line_does_not_affect_other_records(tmp_path: Path) -> None:
     path = tmp_path / "log"
     path.write_text(f"{line(1)}\n{line(2)[:-1]}", encoding="ascii")
     log = log_at(path)
@@ -75,7 +75,7 @@ async def test_a_line_that_broke_off_costs_only_itself(tmp_path: Path) -> None:
     assert await found(log) == ["1", "3"]
 
 
-async def test_a_full_disk_takes_nothing_and_a_pipe_is_only_written(tmp_path: Path) -> None:
+async def test_a_full_disk_fails_writes_and_a_pipe_is_write_only(tmp_path: Path) -> None:
     full = log_at(Path("/dev/full"))
     with pytest.raises(NotTaken, match="no space left"):
         await full.write([line(1)])
@@ -93,7 +93,7 @@ async def test_a_full_disk_takes_nothing_and_a_pipe_is_only_written(tmp_path: Pa
         await found(log)
 
 
-def test_a_path_that_cannot_be_written_is_said_at_the_start(tmp_path: Path) -> None:
+def test_an_unwritable_path_is_reported_at_startup(tmp_path: Path) -> None:
     (tmp_path / "file").touch()
     for path in (tmp_path, tmp_path / "file" / "log"):
         with pytest.raises(Misconfigured, match=r"decisions\.path"):

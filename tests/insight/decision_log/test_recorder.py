@@ -66,7 +66,7 @@ Queue = ExportQueue[str]
         ("audit", "t2", Verdict.ALLOWED, True),
     ],
 )
-async def test_shares_and_rules_decide_what_is_recorded(
+async def test_sample_rates_and_rules_select_the_recorded_checks(
     permission: str, tenant: str, verdict: Verdict | AuthzError, *, is_recorded: bool
 ) -> None:
     recorder, queue = recorder_of(DecisionLogSettings(sample_allowed=0.4, rules=RULES), [])
@@ -78,7 +78,7 @@ async def test_shares_and_rules_decide_what_is_recorded(
     assert queue.counts.waiting == 2 * is_recorded
 
 
-async def test_a_record_tells_who_asked() -> None:
+async def test_a_record_identifies_the_caller() -> None:
     taken: list[str] = []
     recorder, queue = recorder_of(DecisionLogSettings(), taken)
     recorder.record_cached(asked("view"), answered(Verdict.DENIED), call=Call(), caller=SHOP, began_s=perf_counter())
@@ -88,7 +88,7 @@ async def test_a_record_tells_who_asked() -> None:
     assert (found.request_id, found.trace_id, found.cached) == ("r1", "a" * 32, True)
 
 
-async def test_a_full_queue_loses_records_unless_checks_are_to_wait() -> None:
+async def test_a_full_queue_drops_records_unless_blocking_is_enabled() -> None:
     taken: list[str] = []
     recorder, queue = recorder_of(DecisionLogSettings(queue_size=2), taken)
     for _ in range(3):

@@ -1,4 +1,4 @@
-"""Records are what their message says, and may hold any text."""
+"""Decision records match their message definition and may contain any text."""
 
 from __future__ import annotations
 
@@ -59,7 +59,7 @@ def test_a_failure_has_its_code_and_no_result() -> None:
     assert (found.can, found.error) == (base_pb2.CHECK_RESULT_UNSPECIFIED, "NOT_FOUND: there is none")
 
 
-def test_the_answer_to_a_repeated_check_is_told_as_it_is_now() -> None:
+def test_a_repeated_check_is_recorded_with_its_current_result() -> None:
     encoder = DecisionEncoder("n", MARK)
     asked = request()
     allowed, denied = results(reason=("x",)), results(Verdict.DENIED)
@@ -100,7 +100,7 @@ def test_a_context_that_is_too_long_or_no_json_is_left_out(data: dict[str, objec
     assert context_text(Context(data=data), ()) == ',"masked":true'
 
 
-def test_a_search_is_not_misled_by_what_the_context_holds() -> None:
+def test_search_ignores_matches_inside_the_context() -> None:
     encoder = DecisionEncoder("n", MARK)
     told = context_text(Context(data={"subject": "user:ann", "id": "1", "can": "CHECK_RESULT_DENIED"}), ())
     line = encoder.record(encoder.answer("Check", request(), 0, results(), 1), told, perf_counter()).encode()

@@ -1,4 +1,4 @@
-"""What explanations say about examples that people can check."""
+"""Tests explanations on small hand-written examples."""
 
 from dataclasses import replace
 from datetime import UTC, datetime
@@ -19,7 +19,7 @@ def facts(explanation):
     return [str(one.fact) for one in explanation.witness]
 
 
-def test_who_is_blocked_hears_so_and_what_would_help():
+def test_a_denial_names_the_block_and_proposes_its_removal():
     explanation = explained("user:ann view document:plan")
     assert text_of(explanation) == (
         "DENIED  ann is owner of document plan, but is blocked on it\n"
@@ -32,7 +32,7 @@ def test_who_is_blocked_hears_so_and_what_would_help():
     assert facts(explanation) == ["document:plan#blocked@user:ann"]
 
 
-def test_the_way_through_groups_and_folders_is_told_from_the_subject_up():
+def test_a_path_through_groups_and_folders_starts_at_the_subject():
     explanation = explained("user:ben view document:plan")
     assert explanation.sentence == (
         "ben is member of group sales, which is member of group staff, which is viewer of folder all,"
@@ -47,14 +47,14 @@ def test_the_way_through_groups_and_folders_is_told_from_the_subject_up():
     ]
 
 
-def test_the_shortest_of_several_ways_is_told_and_all_if_asked_for():
+def test_the_shortest_path_is_shown_by_default_and_all_on_request():
     data = f"{DATA}\ndocument:plan#owner@user:ben"
     assert facts(explained("user:ben view document:plan", data)) == ["document:plan#owner@user:ben"]
     every = explained("user:ben view document:plan", data, paths=Paths.ALL)
     assert {"owner", "parent.view"} <= {step.name for step in every.tree.walk() if step.outcome is Verdict.ALLOWED}
 
 
-def test_a_way_that_is_blocked_is_no_reason():
+def test_a_blocked_path_is_not_given_as_the_reason():
     explanation = explained(
         "user:eva read note:1", "note:1#owner@user:eva note:1#blocked@user:eva note:1#viewer@user:eva"
     )
@@ -62,7 +62,7 @@ def test_a_way_that_is_blocked_is_no_reason():
     assert facts(explanation) == ["note:1#viewer@user:eva"]
 
 
-def test_a_stranger_is_offered_what_grants_least_first():
+def test_an_unrelated_subject_gets_the_least_privilege_proposal_first():
     explanation = explained("user:zoe view document:plan")
     assert explanation.sentence == (
         "zoe is not owner of document plan, nor viewer of folder work, nor viewer of folder all,"
@@ -73,7 +73,7 @@ def test_a_stranger_is_offered_what_grants_least_first():
     assert ["add document:plan$public|boolean:true"] not in offered  # which would let everybody in
 
 
-def test_a_rule_shows_what_it_saw_and_which_value_would_do():
+def test_a_rule_shows_its_inputs_and_a_satisfying_value():
     context = Context(data={"hour": 20.0})
     explanation = explained(
         "user:eva print document:plan", attributes=["document:plan$closes|integer:17"], context=context
@@ -85,12 +85,12 @@ def test_a_rule_shows_what_it_saw_and_which_value_would_do():
     assert facts(explanation) == ["document:plan$closes|integer:17"]
 
 
-def test_what_if_a_relationship_was_gone():
+def test_removal_of_a_relationship_can_be_simulated():
     assert explained("user:eva own document:plan").verdict is Verdict.ALLOWED
     assert explained("user:eva own document:plan", without=["document:plan#owner@user:eva"]).verdict is Verdict.DENIED
 
 
-def test_what_the_request_brings_is_marked_and_nobody_is_told_to_remove_it():
+def test_contextual_data_is_marked_and_never_proposed_for_removal():
     context = Context(tuples=(RelationTuple.parse("document:plan#blocked@user:eva"),))
     explanation = explained("user:eva view document:plan", context=context)
     assert explanation.witness == [Evidence(RelationTuple.parse("document:plan#blocked@user:eva"), is_contextual=True)]
@@ -112,13 +112,13 @@ def test_what_the_request_brings_is_marked_and_nobody_is_told_to_remove_it():
         ),
     ],
 )
-def test_a_subject_out_of_reach_is_told_so(question, obstacle):
+def test_an_unreachable_subject_gets_an_obstacle_and_no_proposals(question, obstacle):
     explanation = explained(question)
     assert explanation.proposals == ()
     assert explanation.obstacle == obstacle
 
 
-def test_who_is_blocked_on_a_folder_hears_so_about_its_documents():
+def test_a_block_on_a_folder_is_reported_for_its_documents():
     data = "document:plan#parent@folder:work folder:work#parent@folder:all folder:all#viewer@group:a#member"
     explanation = explained("user:ann open document:plan", f"{data} group:a#member@user:ann folder:all#closed@user:ann")
     assert explanation.sentence == "ann is member of group a, which is viewer of folder all, but ann is closed on it"
@@ -130,12 +130,12 @@ def test_who_is_blocked_on_a_folder_hears_so_about_its_documents():
     assert [step.entity.id for step in explanation.tree.walk() if step.name == "parent.open"] == ["work", "all"]
 
 
-def test_a_short_denial_does_not_list_all_that_lacks_the_subject():
+def test_a_denial_tree_is_pruned_unless_all_paths_are_requested():
     assert len(list(explained("user:zoe view document:plan").tree.walk())) == 5
     assert len(list(explained("user:zoe view document:plan", paths=Paths.ALL).tree.walk())) > 10
 
 
-def test_a_long_way_is_shortened_in_the_sentence():
+def test_a_long_path_is_shortened_in_the_sentence():
     folders = "\n".join(f"folder:{number}#parent@folder:{number + 1}" for number in range(300))
     explanation = explained("user:ann view folder:0", f"{folders}\nfolder:300#viewer@user:ann", depth=1000)
     assert explanation.sentence == (
@@ -145,7 +145,7 @@ def test_a_long_way_is_shortened_in_the_sentence():
     assert len(explanation.witness) == 301
 
 
-def test_what_one_way_left_undecided_another_may_tell():
+def test_a_step_undecided_on_one_path_can_be_resolved_by_another():
     data = "document:plan#parent@folder:work folder:work#owner@user:ann folder:work#viewer@group:a#member"
     explanation = explained("user:ann change document:plan", f"{data} folder:work#parent@folder:all")
     assert explanation.sentence == "ann is owner of folder work, which is parent of document plan"
@@ -246,30 +246,30 @@ user:ann treat ward:11
 
 
 @pytest.mark.parametrize(("question", "data", "sentence"), [*zip(*[map(str.strip, SENTENCES)] * 3, strict=True)])
-def test_each_sentence_is_true_of_what_is_stored(question, data, sentence):
+def test_sentences_match_the_stored_data(question, data, sentence):
     attributes = ["ward:11$hours|integer:9"]
     assert explained(question, data, attributes=attributes, schema=WARDS).sentence == sentence
 
 
-def test_those_who_have_a_permission_may_be_named_by_the_request():
+def test_a_contextual_tuple_may_use_a_permission_as_userset():
     context = Context(tuples=[RelationTuple.parse("ward:1#nurse@team:a#staff")])
     explanation = explained("user:ann care ward:1", "team:a#lead@user:ann", context=context, schema=WARDS)
     assert explanation.sentence == "ann is lead of team a, and whoever has staff on it is nurse of ward 1"
 
 
-def test_reasons_beside_each_other_are_listed():
+def test_all_reasons_of_an_intersection_are_listed():
     attributes = ["ward:1$open|boolean:true", "ward:1$hours|integer:9"]
     explanation = explained("user:ann treat ward:1", "ward:1#doctor@user:ann", attributes=attributes, schema=WARDS)
     assert explanation.sentence == "ann is doctor of ward 1, open is set for it, and rested holds for it"
 
 
-def test_what_no_check_has_needed_is_not_shown_as_undecided():
+def test_unneeded_steps_are_not_shown_as_undecided():
     schema = WARDS.replace("permission lead", "permission calm = nurse not (away not team.staff)\n  permission lead")
     explanation = explained("user:ann calm ward:1", "ward:1#nurse@user:ann ward:1#team@team:a", schema=schema)
     assert [step.name for step in explanation.tree.walk()] == ["calm", "nurse", "away"]
 
 
-def test_what_the_request_brings_is_named_as_the_obstacle():
+def test_contextual_data_is_named_as_the_obstacle():
     context = Context(tuples=[RelationTuple.parse("ward:1#away@user:ann")])
     explanation = explained("user:ann care ward:1", "ward:1#doctor@user:ann", context=context, schema=WARDS)
     assert explanation.sentence == "ann is doctor of ward 1, but is away on it"
@@ -281,7 +281,7 @@ def test_a_mistyped_subject_type_is_named():
     assert explained("usr:ann view document:plan").sentence == sentence
 
 
-def test_ids_cannot_speak_to_a_terminal():
+def test_ids_cannot_inject_terminal_escapes():
     asked = Question(EntityRef("document", "plan"), "view", SubjectRef("user", "\x1b[2J"))
     row = RelationTuple("document", "plan", "owner", "user", "\x1b[2J", "")
     tree = Step(

@@ -1,4 +1,4 @@
-"""Explanations hold what they say, over random schemas, data, context and questions."""
+"""Explanations are correct over random schemas, data, context and questions."""
 
 import asyncio
 from functools import lru_cache
@@ -66,7 +66,7 @@ def test_a_witness_alone_allows_and_a_proposed_change_allows(runner, case, paths
 
 @settings(max_examples=100, deadline=None)
 @given(case=cases(), data=st.data())
-def test_what_is_left_out_does_not_count(runner, case, data):
+def test_omitted_tuples_do_not_affect_the_verdict(runner, case, data):
     left_out = data.draw(st.lists(st.sampled_from(case.tuples), unique=True)) if case.tuples else []
     kept = [row for row in case.tuples if row not in left_out]
     for question in case.questions:
@@ -98,7 +98,7 @@ def test_certain_effects_are_real_and_complete_lists_omit_nothing(runner, case):
 
 @settings(max_examples=60, deadline=None)
 @given(case=cases())
-def test_what_a_denial_names_as_missing_is_missing(runner, case):
+def test_facts_reported_missing_by_a_denial_are_absent(runner, case):
     schema = _compiled(case.schema)
     admitted = [
         row

@@ -66,7 +66,7 @@ def test_several_files_and_standard_input_are_read(replay: Run, insight_node: In
     assert "only one FILE can be -" in replay("-", "-", code=2).stderr
 
 
-def test_reports_take_texts_of_users_as_texts(replay: Run, tmp_path: Path) -> None:
+def test_reports_escape_user_input(replay: Run, tmp_path: Path) -> None:
     file = write(tmp_path / "a.jsonl", f"user:{HOSTILE}", evidence=[HOSTILE], id=HOSTILE)
     reports = [tmp_path / f"flips.{suffix}" for suffix in ("html", "csv", "json", "jsonl", "txt")]
     printed = replay(file, *(word for report in reports for word in ("--report", str(report))), code=1).output
@@ -93,7 +93,7 @@ def test_a_report_can_be_printed(replay: Run, tmp_path: Path, output: str) -> No
     assert printed.splitlines() == report.read_text().splitlines()
 
 
-def test_what_a_reader_must_know_is_said(replay: Run, insight_node: InsightNode, tmp_path: Path) -> None:
+def test_output_includes_caveats(replay: Run, insight_node: InsightNode, tmp_path: Path) -> None:
     insight_node.present = True
     allow(insight_node, "user:ann")
     insight_node.replies[("", "document:plan#view@user:ann")] = CHECK_RESULT_ALLOWED
@@ -169,7 +169,7 @@ def test_another_node_is_compared_with_the_one_of_the_log(
         (["FILE", "--schema", "FILE"], "the schema is not valid"),
     ],
 )
-def test_mistakes_are_told_before_anything_is_asked(
+def test_usage_errors_are_reported_before_any_request(
     replay: Run, insight_node: InsightNode, tmp_path: Path, words: Sequence[str], message: str
 ) -> None:
     file = write(tmp_path / "a.jsonl", "user:ann")
@@ -177,7 +177,7 @@ def test_mistakes_are_told_before_anything_is_asked(
     assert insight_node.requests == []
 
 
-def test_a_node_that_is_not_there_is_named_at_once(run: Run, tmp_path: Path) -> None:
+def test_an_unreachable_node_is_reported_immediately(run: Run, tmp_path: Path) -> None:
     file = write(tmp_path / "a.jsonl", "user:ann")
     result = run("replay", file, "--address", "127.0.0.1:1")
     assert result.exit_code == 2

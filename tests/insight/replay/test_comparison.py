@@ -40,11 +40,11 @@ def compared(node: InsightNode, *checks: LoggedCheck, against: InsightNode | Non
         (NONE, NONE, None),
     ],
 )
-def test_a_change_is_one_of_access_or_of_being_answered(before: int, after: int, change: AccessChange | None) -> None:
+def test_changes_between_outcomes_are_classified(before: int, after: int, change: AccessChange | None) -> None:
     assert change_between(before, after) is change
 
 
-def test_at_its_moment_a_check_is_compared_with_its_recorded_answer(insight_node: InsightNode) -> None:
+def test_replay_at_the_recorded_snapshot_compares_with_the_recorded_answer(insight_node: InsightNode) -> None:
     batch = compared(insight_node, logged(ALLOWED), logged(DENIED))
     (flip,) = batch.flips
     assert (flip.change, flip.before, flip.after) == (AccessChange.LOST, ALLOWED, DENIED)
@@ -53,7 +53,7 @@ def test_at_its_moment_a_check_is_compared_with_its_recorded_answer(insight_node
     assert batch.counts.at_present == 0
 
 
-def test_over_the_data_of_now_both_schemas_are_asked(insight_node: InsightNode) -> None:
+def test_replay_on_current_data_evaluates_both_schemas(insight_node: InsightNode) -> None:
     insight_node.present = True
     # ann was removed since: her record differs from the new answer, and no schema is to blame
     assert compared(insight_node, logged(ALLOWED)).flips == []
@@ -86,14 +86,14 @@ def test_a_check_that_needs_the_masked_part_is_not_judged(insight_node: InsightN
     assert [flip.change for flip in batch.flips] == [AccessChange.FAILS]
 
 
-def test_a_check_that_failed_is_compared_with_what_it_would_be_answered(insight_node: InsightNode) -> None:
+def test_a_failed_check_is_reevaluated_under_the_old_schema(insight_node: InsightNode) -> None:
     insight_node.replies = {(OLD, QUESTION): ALLOWED, (NEW, QUESTION): ALLOWED}
     assert compared(insight_node, logged(NONE, error="ERROR_CODE_CANCELLED")).flips == []
     insight_node.replies = {(OLD, QUESTION): "no such permission", (NEW, QUESTION): ALLOWED}
     assert [flip.change for flip in compared(insight_node, logged(NONE)).flips] == [AccessChange.GAINED]
 
 
-def test_if_the_schema_of_then_is_gone_the_recorded_answer_counts(insight_node: InsightNode) -> None:
+def test_the_recorded_answer_is_used_if_the_old_schema_is_gone(insight_node: InsightNode) -> None:
     insight_node.present = True
     insight_node.replies = {(OLD, QUESTION): "no such version"}
     batch = compared(insight_node, logged(ALLOWED))
@@ -110,7 +110,7 @@ def test_two_nodes_are_compared_with_each_other(insight_nodes: Callable[[], Insi
     assert compared(first, logged(DENIED), against=second).flips == []
 
 
-def test_a_batch_that_takes_too_long_is_asked_in_parts(insight_node: InsightNode) -> None:
+def test_a_batch_that_times_out_is_split(insight_node: InsightNode) -> None:
     insight_node.most = 3
     batch = compared(insight_node, *(logged(ALLOWED) for _ in range(10)))
     assert len(batch.flips) == 10

@@ -56,7 +56,7 @@ def records(file: Path) -> list[LoggedCheck]:
     ],
     ids=["lines", "utf-16", "gzip", "list", "spread", "spread-list", "one-line", "stream", "camel"],
 )
-def test_records_are_read_in_every_form_in_which_people_keep_them(tmp_path: Path, content: bytes) -> None:
+def test_records_are_read_in_all_supported_formats(tmp_path: Path, content: bytes) -> None:
     file = tmp_path / "decisions"
     file.write_bytes(content)
     reader = reader_of(file)
@@ -96,7 +96,7 @@ def test_a_file_may_end_within_the_record_that_is_being_written(tmp_path: Path) 
     assert (reader.cut, reader.damaged_count) == ([str(file)], 0)
 
 
-def test_a_compressed_file_that_was_cut_gives_what_it_has(tmp_path: Path) -> None:
+def test_a_truncated_compressed_file_yields_its_readable_records(tmp_path: Path) -> None:
     file = tmp_path / "decisions.jsonl.gz"
     lines = "".join(f"{json.dumps({**RECORD, 'id': token_hex(500)})}\n" for _ in range(2000))
     file.write_bytes(gzip.compress(lines.encode())[:-1000])
@@ -128,7 +128,7 @@ def test_a_record_with_a_value_of_another_kind_is_damaged(
 
 
 @pytest.mark.parametrize("content", ["entity,permission\na,b\n", "hello", "x\n" * 200, "<html>\n</html>"])
-def test_a_file_of_another_kind_is_refused_with_what_is_wrong(tmp_path: Path, content: str) -> None:
+def test_a_file_of_another_format_is_rejected_with_a_reason(tmp_path: Path, content: str) -> None:
     file = tmp_path / "table.csv"
     file.write_text(content)
     with pytest.raises(UnusableFile, match="expected records of a decision log") as caught:

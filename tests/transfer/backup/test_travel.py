@@ -125,7 +125,7 @@ WAYS = {
 @example(
     writes=[(KEYS[2], Period(None, LATER)), (KEYS[3], Period()), (KEYS[3], Period(SOON, LAST)), (KEYS[0], Period())]
 )
-def test_access_is_the_same_after_every_way(nodes, stores, writes):
+def test_every_transfer_method_preserves_access(nodes, stores, writes):
     source = tenant_on(nodes[stores[0]])
     since = current_snap_token(source)
     for key, period in writes:
@@ -139,7 +139,7 @@ def test_access_is_the_same_after_every_way(nodes, stores, writes):
         assert access(target) == expected, name
 
 
-def test_a_copy_to_a_target_without_times_warns_and_fails_while_an_end_is_to_come(nodes, tmp_path):
+def test_a_copy_to_a_target_without_times_warns_and_fails_on_a_future_expiry(nodes, tmp_path):
     source = tenant_on(nodes["postgres"])
     target = client_for(nodes["embedded"], source.tenant)
     write_version(target, SCHEMA)

@@ -32,7 +32,7 @@ type document
 """
 
 
-def test_a_model_means_the_same_here_and_checks_keep_their_names() -> None:
+def test_a_translated_model_keeps_its_semantics_and_check_names() -> None:
     model = translate_openfga(MODEL, "store.yaml").text
     assert "relation viewer_direct @user\n" in model
     assert "permission viewer = viewer_direct or editor or parent.viewer\n" in model
@@ -69,7 +69,7 @@ def test_tuples_do_not_go_to_a_relation_that_grants_more(use: str) -> None:
         ("define a: [user", "expected ',' or ']', got the end"),
     ],
 )
-def test_what_has_no_counterpart_is_named(define: str, problem: str) -> None:
+def test_unsupported_features_are_reported(define: str, problem: str) -> None:
     text = f"model\n  schema 1.1\ntype user\ntype document\n  relations\n    {define}\n"
     with pytest.raises(UnusableFile) as caught:
         translate_openfga(text, "store.yaml")

@@ -36,7 +36,7 @@ def permissions(schema: str) -> list[str]:
     return [line.strip() for line in schema.splitlines() if "permission" in line]
 
 
-def test_a_schema_means_the_same_here() -> None:
+def test_a_translated_schema_keeps_its_semantics() -> None:
     translated = translate_spicedb(SCHEMA, "a.yaml").text
     assert permissions(translated)[1:] == [
         "permission edit = writer",
@@ -57,7 +57,7 @@ def test_a_schema_means_the_same_here() -> None:
         ("relation r user", "expected ':', got 'user'"),
     ],
 )
-def test_what_has_no_counterpart_is_named_with_its_line(member: str, problem: str) -> None:
+def test_unsupported_features_are_reported_with_their_line(member: str, problem: str) -> None:
     with pytest.raises(UnusableFile) as caught:
         translate_spicedb(f"definition user {{}}\ndefinition document {{\n {member}\n}}", "a.yaml", 10)
     assert problem in str(caught.value)

@@ -52,7 +52,7 @@ def test_schema_and_relationships_are_read_together(tmp_path: Path, content: str
     assert [row.position for row in source.rows(lines[0])] == lines[1:]
 
 
-def test_what_has_no_counterpart_is_found_at_its_line(tmp_path: Path) -> None:
+def test_unsupported_features_are_reported_with_their_line(tmp_path: Path) -> None:
     with pytest.raises(UnusableFile, match=r"store.yaml:4: user with x: conditions"):
         opened(tmp_path, SPICEDB.replace("reader: user", "reader: user with x")).schemas()
     with pytest.raises(UnusableFile, match=r"store.yaml:8: user with x: conditions"):

@@ -31,7 +31,7 @@ def test_of_very_many_differences_a_part_is_listed() -> None:
     assert not found.is_complete
 
 
-def test_a_value_that_is_no_number_equals_itself() -> None:
+def test_nan_compares_equal_to_itself() -> None:
     def read() -> list[DataItem]:
         return [Attribute("a", "1", "b", AttributeValue(AttributeKind.DOUBLE, float("nan")))]
 

@@ -91,7 +91,7 @@ def write_by_chance(uri: str, tenant: str, seed: int) -> None:
 
 
 @pytest.mark.extended
-def test_all_that_is_written_meanwhile_arrives(
+def test_concurrent_writes_are_imported(
     permify: PermifyStore, permify_uri: str, tenant: str, address: str, tmp_path: Path, run: Run
 ) -> None:
     permify.write_schema(tenant, **DEFINITIONS | FILLED)
@@ -113,7 +113,7 @@ def test_all_that_is_written_meanwhile_arrives(
 
 
 @pytest.mark.extended
-def test_what_differs_at_the_end_is_listed(
+def test_remaining_differences_are_listed_on_exit(
     permify: PermifyStore, permify_uri: str, tenant: str, address: str, tmp_path: Path, run: Run
 ) -> None:
     permify.write(tenant, "document:1#owner@user:ann", "document:2#owner@user:ann")
@@ -129,7 +129,7 @@ def test_what_differs_at_the_end_is_listed(
 
 
 @pytest.mark.extended
-def test_schemas_and_tenants_that_come_later_are_taken_over(
+def test_schemas_and_tenants_created_later_are_imported(
     permify: PermifyStore, permify_uri: str, tenant: str, address: str, tmp_path: Path
 ) -> None:
     with importing(permify_uri, address, tmp_path, "--follow") as process:
@@ -144,7 +144,7 @@ def test_schemas_and_tenants_that_come_later_are_taken_over(
 
 
 @pytest.mark.extended
-def test_a_lost_connection_costs_nothing(
+def test_a_lost_connection_loses_no_data(
     permify: PermifyStore, permify_uri: str, tenant: str, address: str, tmp_path: Path
 ) -> None:
     permify.write_schema(tenant, **DEFINITIONS | FILLED)
@@ -163,7 +163,7 @@ def test_a_lost_connection_costs_nothing(
 
 
 @pytest.mark.extended
-def test_an_import_that_is_interrupted_goes_on_and_takes_over_changes(
+def test_an_interrupted_import_resumes_and_applies_changes(
     permify: PermifyStore, permify_uri: str, tenant: str, address: str, tmp_path: Path
 ) -> None:
     permify.write_schema(tenant, **DEFINITIONS | FILLED)

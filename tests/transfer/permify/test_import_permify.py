@@ -60,7 +60,7 @@ def test_one_tenant_can_be_chosen(run: Run, address: str, permify: PermifyStore,
     assert (result.exit_code, f"there are: {tenant}, {tenant}-b" in result.stderr) == (2, True)
 
 
-def test_rows_of_old_databases_are_live_with_another_mark(run: Run, address: str, permify_uri: str) -> None:
+def test_the_legacy_live_row_marker_is_recognized(run: Run, address: str, permify_uri: str) -> None:
     store = PermifyStore(permify_uri, live=LIVE_BEFORE_2025)
     store.create_tables()
     store.write_schema("old", **DEFINITIONS)
@@ -128,7 +128,7 @@ def test_rows_that_the_schema_does_not_admit_are_named(
     assert stored(run, address, tenant) == [OWNERS[0], "ghost:1#owner@user:ann"]
 
 
-def test_a_further_run_takes_over_what_has_changed(
+def test_a_second_run_imports_the_changes(
     run: Run, address: str, permify: PermifyStore, permify_uri: str, tenant: str
 ) -> None:
     """Also of a transaction that was open during the first run, and commits after others with higher ids."""
@@ -156,7 +156,7 @@ def test_a_further_run_takes_over_what_has_changed(
     )
 
 
-def test_where_permify_has_collected_what_expired_the_tenant_is_copied_anew(
+def test_a_tenant_is_recopied_after_permify_garbage_collection(
     run: Run, address: str, permify: PermifyStore, permify_uri: str, tenant: str
 ) -> None:
     permify.write(tenant, *OWNERS)
@@ -170,7 +170,7 @@ def test_where_permify_has_collected_what_expired_the_tenant_is_copied_anew(
     assert stored(run, address, tenant) == sorted([*OWNERS, "document:5#owner@user:ann"])
 
 
-def test_what_was_deleted_since_the_last_run_goes_from_the_start_too(
+def test_from_start_also_applies_deletions_since_the_last_run(
     run: Run, address: str, permify: PermifyStore, permify_uri: str, tenant: str
 ) -> None:
     permify.write(tenant, *OWNERS)
@@ -211,7 +211,7 @@ def test_a_node_that_has_lost_its_data_gets_it_again(
 
 
 @pytest.mark.extended
-def test_a_pooler_may_stand_before_the_database(
+def test_import_works_through_a_connection_pooler(
     run: Run, address: str, databases: Databases, permify: PermifyStore, permify_uri: str, tenant: str
 ) -> None:
     permify.write(tenant, *OWNERS)
@@ -222,7 +222,7 @@ def test_a_pooler_may_stand_before_the_database(
     assert stored(run, address, tenant) == sorted(OWNERS)
 
 
-def test_a_tenant_that_no_call_can_name_is_left_out(
+def test_a_tenant_with_an_invalid_id_is_skipped(
     run: Run, address: str, permify: PermifyStore, permify_uri: str, tenant: str
 ) -> None:
     permify.create_tenant("a b")
@@ -242,7 +242,7 @@ def test_a_dry_run_writes_nothing(run: Run, address: str, permify: PermifyStore,
     assert stored(run, address, tenant) == sorted(OWNERS)
 
 
-def test_a_tenant_with_another_schema_asks_for_a_choice(
+def test_a_tenant_with_another_schema_requires_the_schema_option(
     run: Run, address: str, permify: PermifyStore, permify_uri: str, tenant: str
 ) -> None:
     permify.write(tenant, *OWNERS)
@@ -271,12 +271,12 @@ def test_no_message_shows_a_password(run: Run, address: str, place: str, reason:
     assert "s3" not in result.output
 
 
-def test_a_database_of_something_else_is_named(run: Run, address: str, permify_uri: str) -> None:
+def test_a_non_permify_database_is_reported(run: Run, address: str, permify_uri: str) -> None:
     result = run("import", permify_uri, "--address", address)
     assert (result.exit_code, "is no database of Permify" in result.stderr) == (2, True)
 
 
-def test_a_user_who_may_read_is_enough(
+def test_a_read_only_user_is_sufficient(
     run: Run, address: str, permify: PermifyStore, permify_uri: str, tenant: str
 ) -> None:
     permify.write(tenant, *OWNERS)

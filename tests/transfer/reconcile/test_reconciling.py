@@ -174,7 +174,7 @@ def test_a_change_at_any_step_is_neither_reported_nor_written(
     ("name", "row", "stored", "new"),
     [("owner", "", None, None), ("owner", None, "", ""), ("size", "1", "2", "3"), ("size", "1", "2", None)],
 )
-def test_a_change_at_any_step_stands_against_the_repair_of_the_same_row(
+def test_a_concurrent_change_wins_over_the_repair_of_the_same_row(
     world: World, name: str, row: str | None, stored: str | None, new: str | None
 ) -> None:
     expected = change_at_each_step(world, name, row=row, stored=stored, new=new)
