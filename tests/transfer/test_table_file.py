@@ -82,9 +82,13 @@ def test_templates_map_custom_columns(read: Read) -> None:
     assert read("1,ann\n", "document:d-{1}#owner@user:{2}", columns=["a", "b"]) == ["document:d-1#owner@user:ann"]
 
 
-def test_a_cell_with_a_separator_is_substituted_verbatim(read: Read) -> None:
-    (item,) = read("id,who\n1,ann#admin\n", "document:{id}#owner@user:{who}")
-    assert item == "document:1#owner@user:ann#admin"  # the id is "ann#admin", which no rule lets pass
+def test_a_separator_in_a_cell_stays_part_of_the_id(tmp_path: Path) -> None:
+    file = tmp_path / "rows"
+    file.write_text("id,who\n1,ann#admin\n", encoding="utf-8")
+    source = open_source(str(file), ReadOptions((), ["document:{id}#owner@user:{who}"]), lambda *_: None)
+    (item,) = (item for row in source.rows(0) for item in row.items)
+    assert str(item) == "document:1#owner@user:ann#admin"
+    assert (item.key.subject_id, item.key.subject_relation) == ("ann#admin", "")  # an id that the node refuses
 
 
 def test_attributes_have_the_kind_of_the_schema_unless_the_row_names_one(read: Read) -> None:
