@@ -1,1 +1,1 @@
-"""What a permission means; knows nothing of peers, sockets or rows."""
+"""The permission engine. It is independent of peers, sockets and storage formats."""

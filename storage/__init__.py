@@ -1,1 +1,1 @@
-"""Where tuples, attributes, schemas, bundles and tenants live: the ports in ``base.py``, one package per store."""
+"""Stores tuples, attributes, schemas, bundles and tenants. The ports are in ``base.py``."""

@@ -1,1 +1,1 @@
-"""Who is in the cluster: one port, an adapter for each engine that knows."""
+"""Cluster membership: one port, and an adapter for each backend."""

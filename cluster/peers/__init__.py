@@ -1,1 +1,1 @@
-"""What nodes say to each other, and how each keeps up with the others."""
+"""The protocol between nodes, with its client and its server."""

@@ -1,4 +1,4 @@
-"""What a node tells its peers about itself, as a value and as a message; the names of the peer service's methods."""
+"""A node's info as a value and as a message, and the method names of the peer service."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""What may be said about asking peers and answering them."""
+"""Settings of calls between peers."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Where the set of a leaf can be listed from: the store, the context, and the intermediate sets."""
+"""Sources from which a leaf's set is listed: the store, the context, and the intermediate sets."""
 
 from __future__ import annotations
 

@@ -1,1 +1,1 @@
-"""What several tests share: the naive evaluator, fakes and generators."""
+"""The test harness: servers, nodes, pytest plugins, the naive evaluator, fakes and generators."""

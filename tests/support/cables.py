@@ -1,4 +1,4 @@
-"""What lies between the nodes of a cluster: each is reached through a proxy that can swallow what certain others send.
+"""Proxies in front of a cluster's nodes, which can drop the traffic of chosen peers.
 
 Nothing is closed then, and new connections are taken: as on a network that drops packets. What was sent meanwhile
 arrives once it flows again, as TCP would send it anew.

@@ -1,4 +1,4 @@
-"""An event loop whose time leaps: whoever sleeps wakes at once, in the right order, and on time by the loop's clock."""
+"""An event loop with a virtual clock, which advances to the next timer instead of sleeping."""
 
 from __future__ import annotations
 

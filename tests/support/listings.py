@@ -1,4 +1,4 @@
-"""What a listing means, said plainly over lists of tuples and attributes: the model stores are compared with."""
+"""A reference model of listings over plain lists, to compare the stores with."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Another host, joined to this one by a cable that can swallow packets: nobody is told that they are lost.
+"""A second host on a virtual link that can drop packets silently.
 
 The host is a network namespace. A packet is lost when it is sent to a hardware address nobody has.
 """

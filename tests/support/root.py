@@ -1,4 +1,4 @@
-"""What only root may do: making disks and networks. Whoever is not root asks sudo, and is told if that is refused."""
+"""Runs commands as root, through sudo if needed, to create disks and networks."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""A tracer that keeps what it is told, for tests of what is traced."""
+"""A tracer that records spans in memory."""
 
 from __future__ import annotations
 

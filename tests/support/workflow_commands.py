@@ -1,4 +1,4 @@
-"""What GitHub's runner takes for commands in the log of a step."""
+"""Finds the workflow commands in a step's log, as GitHub's runner does."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""What is looked for in the decision log, and what its rows in a table have."""
+"""Queries of the decision log, and the rows of its table."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""What a node of a cluster tells people who look at it, and does for them; others are asked on their behalf."""
+"""Handles operators' cluster commands on a node, and collects the reports of its peers."""
 
 from __future__ import annotations
 

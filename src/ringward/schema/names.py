@@ -1,4 +1,4 @@
-"""What each name of a schema stands for, and whether relations point at something that exists."""
+"""Resolves the names of a schema, and checks that the targets of relations exist."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""How much work a rule can cause at most, given how large its inputs are.
+"""Bounds the cost of a rule by the size of its inputs.
 
 CEL always ends, but not soon: a variable bound by a macro can be doubled in each of thirty nested ``map`` calls, and
 lists are copied as they grow. The library stops after 10 000 iterations and at its depth limit, yet what one iteration

@@ -1,1 +1,1 @@
-"""What carries gRPC, for clients and peers alike: the native transport as an event loop sees it; grpc.aio's servers."""
+"""The gRPC transports for clients and peers: the asyncio side of the native one, and grpc.aio's servers."""

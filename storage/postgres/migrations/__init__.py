@@ -1,1 +1,1 @@
-"""How the tables change from version to version; run by Alembic, one step each way."""
+"""Alembic migrations of the tables, each with an upgrade and a downgrade."""

@@ -1,4 +1,4 @@
-"""What Alembic runs: the steps, over the connection and within the transaction of ``storage.postgres.migrating``."""
+"""Alembic's environment: runs the steps in the transaction of ``storage.postgres.migrating``."""
 
 from __future__ import annotations
 

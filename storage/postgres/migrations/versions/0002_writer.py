@@ -1,4 +1,4 @@
-"""What tells the server that takes writes from others, and what its transaction ids are counted from.
+"""Adds the writer's identity and the offset of its transaction ids.
 
 ``writer_started``: when the server was started that last took writes. Only a standby of that server shows the same.
 ``id_offset``: what is added to stored transaction ids to get those that callers know; see ``repair.py``.
