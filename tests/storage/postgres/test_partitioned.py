@@ -25,6 +25,11 @@ def row(document: int) -> RelationTuple:
     return RelationTuple("doc", f"d{document}", "viewer", "user", "ann")
 
 
+def role_of(uri: str) -> str:
+    """The name of a database's serving role, which owns nothing."""
+    return f"app_{uri.rpartition('/')[2]}"
+
+
 async def names_of(connection: asyncpg.Connection, table: str) -> set[str]:
     """The indexes of a table, and the columns with what they are."""
     found = await connection.fetch(
@@ -62,6 +67,8 @@ async def partitioned(database: str) -> PostgresSettings:
         await store.write(tenant, [Changeset(tuples_deleted=[row(0)])])
     await store.close()
     connection = await asyncpg.connect(database)
+    await connection.execute(f"CREATE ROLE {role_of(database)} LOGIN")
+    await connection.execute(statements_with("GRANT USAGE").replace("TO app", f"TO {role_of(database)}"))
     before = {table: await names_of(connection, table) for table in ("tuples", "attributes")}
     block = statements_with("PARTITION BY HASH")
     transaction, _, analyze = block.partition("COMMIT;")
@@ -73,8 +80,9 @@ async def partitioned(database: str) -> PostgresSettings:
 
 
 @pytest.mark.extended
-async def test_partitioning_keeps_data_and_accepts_writes(partitioned: PostgresSettings) -> None:
-    store = await PostgresStorage.open(partitioned)
+async def test_partitioning_keeps_data_and_privileges_and_accepts_writes(partitioned: PostgresSettings) -> None:
+    uri = partitioned.writer_uri
+    store = await PostgresStorage.open(PostgresSettings(uri.replace("//postgres@", f"//{role_of(uri)}@")))
     try:
         for tenant in TENANTS:
             head = (await store.head(tenant)).snapshot
