@@ -47,12 +47,16 @@ SELECT next_id, newest_id, pg_snapshot_xmin(pg_current_snapshot())::text::numeri
     (SELECT pg_snapshot_xmin(snapshot)::text::numeric FROM {HORIZON}) AS kept_from
 FROM ({COUNTER}) AS counter
 """  # noqa: S608 - names are constants
-# Rows that were restored or replicated were inserted by other transactions than those they name.
+# Rows that were restored or replicated were inserted by other transactions than those they name. The id of the
+# restoring transaction can itself occur in the dump; unlike a node's, it also inserted the row with the highest id.
 _LAST_WRITE = """
 SELECT extract(epoch FROM clock_timestamp() - max(created_at))::float8 FROM (
     SELECT id, xmin AS inserted_by, created_at FROM ringward.transactions
     WHERE id < pg_snapshot_xmax(pg_current_snapshot()) ORDER BY id DESC LIMIT 10000
-) AS newest WHERE inserted_by = id::xid
+) AS newest WHERE inserted_by = id::xid AND NOT EXISTS (
+    SELECT FROM (SELECT id, xmin AS inserted_by FROM ringward.transactions ORDER BY id DESC LIMIT 1) AS highest
+    WHERE highest.inserted_by = newest.inserted_by AND highest.id <> newest.id
+)
 """
 
 _FILLING = """

@@ -208,3 +208,17 @@ async def test_a_restored_horizon_counts_too(restored: PostgresServer) -> None:
     await fetch(restored, "UPDATE ringward.horizon SET snapshot = '9000000:9000001:9000000'")
     counter = await Repair(settings_of(restored)).examine()
     assert counter.newest_id == 9_000_000
+
+
+async def test_a_restored_row_with_the_id_of_the_restoring_transaction_is_no_recent_write(own_server) -> None:
+    database = own_server.uri()
+    connection = await asyncpg.connect(database)
+    await connection.execute(
+        "INSERT INTO ringward.transactions (tenant, id, created_at)"
+        " SELECT 't1', (pg_current_xact_id()::text::bigint + ahead)::text::xid8, now() + interval '1 hour'"
+        f" FROM unnest(ARRAY[0, {USED_BEFORE}]) AS ahead"  # dated ahead, so that they stay recent on a slow machine
+    )
+    await connection.close()
+    repair = Repair(PostgresSettings(database))
+    assert (await repair.examine()).is_behind
+    assert not (await repair.run(lambda _: None)).is_behind
