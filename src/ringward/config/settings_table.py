@@ -402,10 +402,10 @@ SETTINGS: tuple[Setting, ...] = (
     ),
     Setting(
         "service.snap_tokens",
-        "What a check or lookup with a snap token sees: exact, the data as of that write, without later revocations; "
-        "at-least-as-new, the newest data.",
-        default="exact",
-        choices=("exact", "at-least-as-new"),
+        "What a check or lookup with a snap token sees: at-snapshot, the data as of that write, without later "
+        "revocations; at-least-as-new, the newest data. exact is the former name of at-snapshot.",
+        default="at-snapshot",
+        choices=("at-snapshot", "at-least-as-new", "exact"),
     ),
     Setting(
         "service.max_staleness",
