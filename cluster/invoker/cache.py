@@ -37,7 +37,7 @@ def scope_of(tenant: str, at: ResolvedRequest, context_digest: str) -> str:
         _, xmax, in_progress, time = at.snapshot
         hidden = blake2b(repr(sorted(in_progress)).encode(), digest_size=16).hexdigest() if in_progress else ""
         snapshot = f"{xmax}:{hidden}:{time}"
-    return f"{tenant}\0{at.schema_version}\0{context_digest}\0{snapshot}"
+    return f"{tenant}\0{at.state.schema_version}\0{context_digest}\0{snapshot}"
 
 
 def cache_key(scope: str, subject: SubjectRef, entity: EntityKey, name: str) -> CacheKey:

@@ -28,9 +28,9 @@ from ringward.cluster.invoker.invalidation_log import InvalidationLog
 from ringward.cluster.invoker.outage import WriterOutage
 from ringward.cluster.invoker.several_subjects import SeveralSubjects
 from ringward.cluster.invoker.transitions import Transitions
-from ringward.model.current_call import EXACT, staleness_bound, waiting_for
+from ringward.model.current_call import waiting_for
 from ringward.model.errors import AuthzError, ErrorCode, LimitExceeded, OutcomeUnknown, Unavailable
-from ringward.model.snapshot import Snapshot
+from ringward.model.snapshot import DatabaseId, Snapshot
 from ringward.storage.statement_batcher import StatementBatcher
 from ringward.storage.versions import StoreHead, StoreUpdate, TenantUpdate, VersionReader, Versions
 from ringward.telemetry.spans import SpanKind, child_span
@@ -44,7 +44,6 @@ _PROBE_PAUSE_S = 0.25  # between two attempts to reach a lost writer
 _PROBE_TIMEOUT_S = 1.0
 _TRANSITION_S = 0.03  # from its second on, checks wait so long for a transition, which keeps them in memory
 _CLOCK_DRIFT = 1.001  # how much faster than ours the clock of the database may run
-_OWN_READ_S = 1.0  # a node that only peers ask still reads so often: outages and eviction go by its own reads
 
 # Time spent suspended counts: a machine that wakes up must not take the heads it knows for new.
 _clock = partial(time.clock_gettime, time.CLOCK_BOOTTIME) if hasattr(time, "CLOCK_BOOTTIME") else time.monotonic
@@ -81,6 +80,7 @@ class TenantHead:
     """
 
     name: str
+    database: DatabaseId
     reading: HeadReading
     changed_at: Snapshot
     used_at: float
@@ -109,6 +109,19 @@ class TenantHead:
         """Whether the next start or end may have come by a time of this node's clock."""
         return self.due_at <= self.reading.time + (now - self.reading.read_at) * _CLOCK_DRIFT
 
+    def is_within(self, limit_s: float, now: float, reading: HeadReading | None = None) -> bool:
+        """Whether a call that accepts an age may use the head, or an earlier reading."""
+        read_at = (reading or self.reading).read_at
+        return limit_s > 0 and read_at >= max(self.written_at, now - limit_s) and not self.may_be_due(now)
+
+    def expiry_of(self, snapshot: Snapshot) -> str:
+        """Why rows of a snapshot may be gone; empty if it is complete."""
+        is_kept = snapshot.covers(self.reading.head.horizon)
+        if is_kept and (not self.deleted_by or snapshot.sees(self.deleted_by)):
+            return ""
+        cause = "the tenant was deleted since, or a subject was erased" if is_kept else "its state has been collected"
+        return f"the snap token for transaction {snapshot.xmax - 1} is too old: {cause}"
+
     def is_outdated(self, snapshot: Snapshot) -> bool:
         """Whether a snapshot shows other data than the head, and may miss a transaction that applied or replaced times.
 
@@ -124,17 +137,20 @@ class HeadTracker:
     """The heads of all tenants this node is asked about. Used from one event loop.
 
     replica: where data is read, if not from the writer. clock: seconds that never go back; also ``now``. on_change:
-    called with the changes of each step, and with None when a tenant is dropped.
+    called with the changes of each step, and with None when a tenant is dropped. database: that of the last read.
+    has_peers: other nodes can answer, so no batch waits for a lost writer.
     """
 
     def __init__(
-        self, store: VersionReader, *, replica: Replica | None = None, clock: Callable[[], float] = _clock
+        self, store: VersionReader, *, mark: int, replica: Replica | None = None, clock: Callable[[], float] = _clock
     ) -> None:
         self.now = clock
+        self.database = DatabaseId(mark, "")
+        self.has_peers = False
         self.outage = WriterOutage()
         self.transitions = Transitions(lambda name: store.apply_due(name))  # noqa: PLW0108 - looked up when called
         self.on_change: Callable[[TenantHead, Versions | None], None] = lambda _tenant, _changes: None
-        self._store = store
+        self.store = store
         self._replica = replica
         self._reading: HeadReading | None = None
         self._past: deque[HeadReading] = deque(maxlen=_MAX_PAST_READINGS if replica else 0)
@@ -146,64 +162,36 @@ class HeadTracker:
     def __repr__(self) -> str:
         return f"HeadTracker({len(self._tenants)} tenants)"
 
+    @property
+    def read_at(self) -> float:
+        """When the last successful read began."""
+        return self._reading.read_at if self._reading else -inf
+
     def age_within(self, limit_s: float) -> float | None:
         """The age of the newest head; None if it is above the limit, or there is none."""
-        age_s = self.now() - self._reading.read_at if self._reading else inf
+        age_s = self.now() - self.read_at
         return age_s if limit_s and age_s <= limit_s else None
 
     def known(self, name: str) -> TenantHead | None:
         """The tenant, however old its head is."""
         return self._tenants.get(name)
 
-    def is_at_head(self, name: str, timeline: str, position: str) -> bool:
-        """Whether a tenant is known at a head that another node has read, and this one has read recently."""
-        tenant, now = self._tenants.get(name), self.now()
-        if tenant is None or now - tenant.reading.read_at > _OWN_READ_S or tenant.may_be_due(now):
-            return False
-        head = tenant.reading.head
-        return head.position == position and head.timeline == timeline
-
-    async def has_times(self, name: str, snapshot: Snapshot) -> bool:
-        """As ``VersionReader.has_times``, for a snapshot that no head can be compared with."""
-        tenant = self._tenants.get(name)
-        return (tenant is not None and tenant.has_times) or await self._store.has_times(name, snapshot)
-
     def written_at(self, name: str) -> float:
         """A time at or after the commit of the last write to a tenant that this node acknowledged."""
         tenant = self._tenants.get(name)
         return self._written_at if tenant is None else tenant.written_at
 
-    def accepted(self, name: str, arrived: float) -> TenantHead | None:
-        """The tenant, if its head was read after a call arrived or is within the call's staleness bound."""
-        tenant = self._tenants.get(name)
-        if tenant is None:
-            return None
-        usual_s, outage_s = staleness_bound()
-        if usual_s or outage_s:
-            tenant.serves_stale = True
-        limit_s = max(usual_s, outage_s) if self.outage.is_lost else usual_s
-        if tenant.reading.read_at > arrived:
-            return None if tenant.is_due else tenant
-        return tenant if self._is_within(tenant, tenant.reading, limit_s) else None
-
     async def read(self, names: Sequence[str]) -> Sequence[TenantHead]:
         """The tenants, with heads that were read after this call. Raises as ``VersionReader.read_head``."""
         with child_span("storage.head", SpanKind.CLIENT), waiting_for("head"):
-            tenants = await self._batcher.ask(names) or ()
-        if staleness_bound() != EXACT:
-            for tenant in tenants:
-                tenant.serves_stale = True
-        return tenants
+            return await self._batcher.ask(names) or ()
 
-    async def read_unless_lost(self, names: Sequence[str]) -> Sequence[TenantHead] | None:
-        """As ``read``; None if the writer is lost and the current call accepts a known head of one of the tenants."""
-        if self._has_fallback(names):
-            if not self.outage.is_lost:
-                with suppress(Unavailable):
-                    return await self.outage.read(self.read(names))
-            if self._has_fallback(names):  # the heads may have become too old meanwhile
-                return None
-        return await self.read(names)
+    async def read_unless_lost(self, names: Sequence[str]) -> Sequence[TenantHead]:
+        """As ``read``; empty if the writer is lost, or turns out to be."""
+        if not self.outage.is_lost:
+            with suppress(Unavailable):
+                return await self.outage.read(self.read(names))
+        return ()
 
     async def after_transition(self, tenant: TenantHead) -> TenantHead:
         """Start applying what is due in a tenant, and read its head again if that ends within moments of the second.
@@ -228,24 +216,24 @@ class HeadTracker:
                 tenant = self._tenants.get(name, tenant)
                 if tenant.is_due:
                     try:
-                        await self._store.apply_due(name)
+                        await self.store.apply_due(name)
                     except (OutcomeUnknown, LimitExceeded) as error:
                         raise Unavailable(f"a start or end of a relationship is due: {error}") from error
                     (tenant,) = await self.read([name])
         return tenant
 
-    def shown_by_replica(self, tenant: TenantHead) -> HeadReading:
-        """The newest reading that the current call accepts and the replica shows; else the tenant's own."""
-        view, newest = self._replica.view if self._replica else None, tenant.reading
-        if view is None or view.covers(newest.head.snapshot):
-            return newest
-        bound = staleness_bound()
+    def shown_by_replica(self, tenant: TenantHead, limit_s: float) -> HeadReading | None:
+        """If the replica lacks the tenant's head, the newest reading within an age that it shows."""
+        view, now = self._replica.view if self._replica else None, self.now()
+        if view is None or view.covers(tenant.reading.head.snapshot):
+            return None
         for reading in reversed(self._past):
-            if not self._is_within(tenant, reading, max(bound) if self.outage.is_lost else bound.usual_s):
+            snapshot = reading.head.snapshot
+            if not tenant.is_within(limit_s, now, reading) or tenant.expiry_of(snapshot):
                 break
-            if view.covers(reading.head.snapshot) and not tenant.is_outdated(reading.head.snapshot):
+            if view.covers(snapshot) and not tenant.is_outdated(snapshot):
                 return reading
-        return newest
+        return None
 
     @asynccontextmanager
     async def writing(self, name: str) -> AsyncIterator[None]:
@@ -279,17 +267,6 @@ class HeadTracker:
                 async with asyncio.timeout(_PROBE_TIMEOUT_S):
                     await self.read([])
 
-    def _is_within(self, tenant: TenantHead, reading: HeadReading, limit_s: float) -> bool:
-        if limit_s <= 0:
-            return False
-        now = self.now()
-        return reading.read_at >= max(tenant.written_at, now - limit_s) and not tenant.may_be_due(now)
-
-    def _has_fallback(self, names: Sequence[str]) -> bool:
-        limit_s = staleness_bound().outage_s
-        known = filter(None, map(self._tenants.get, names))
-        return limit_s > 0 and any(self._is_within(tenant, tenant.reading, limit_s) for tenant in known)
-
     async def _read_for_all(self, names: Sequence[str]) -> Sequence[TenantHead]:
         """One statement; a second one if it shows that some of the tenants have changed."""
         tenants, now = self._tenants, self.now()
@@ -310,7 +287,7 @@ class HeadTracker:
         since = {name: tenants[name].reading.head.snapshot if name in tenants else None for name in names}
         due = {name: tenants[name].due_at for name in names if name in tenants and tenants[name].has_times}
         began_at = self.now()
-        update = await self._store.read_head(self._reading.head if self._reading else None, since, due)
+        update = await self.store.read_head(self._reading.head if self._reading else None, since, due)
         reading = self._advance(update, began_at)
         for name, of_tenant in update.tenants.items():
             self._update(name, of_tenant, reading)
@@ -335,6 +312,7 @@ class HeadTracker:
                         self._tenants[name].reading = before
         if shared is None:
             shared = self._reading = HeadReading(head, began_at)
+            self.database = self.database._replace(timeline=head.timeline)
         shared.head, shared.read_at, shared.time = head, began_at, update.time
         return shared
 
@@ -343,8 +321,8 @@ class HeadTracker:
         if tenant is None or changes is None:
             serves_stale = tenant is not None and tenant.serves_stale
             self._drop([tenant] if tenant else [])
-            tenant = TenantHead(name, reading, head.snapshot, reading.read_at, serves_stale=serves_stale)
-            tenant.written_at = self._written_at
+            tenant = TenantHead(name, self.database, reading, head.snapshot, reading.read_at)
+            tenant.written_at, tenant.serves_stale = self._written_at, serves_stale
             self._tenants[name], changes = tenant, Versions()
         has_changed = bool(changes.tuples or changes.attributes)
         known = tenant.schema_version, tenant.reading.head.horizon, tenant.timed_by, tenant.deleted_by

@@ -1,8 +1,8 @@
 """Notices that the server that takes writes cannot be reached, and spares callers the wait for it.
 
-It counts as lost from the first failed reading of a head on, until any reading succeeds. Only calls that accept an
-older head then are concerned: they give a reading ``PATIENCE_S``, and what they do at that moment is cut off and done
-again without the writer. All others wait and fail as they would without this.
+It counts as lost from the first failed reading of a head on, until any reading succeeds. That concerns calls which
+an older head or another node can answer: they give a reading ``PATIENCE_S``, and what they do at that moment is cut off
+and done again without the writer. All others wait and fail as they would without this.
 """
 
 from __future__ import annotations
@@ -20,7 +20,7 @@ log = structlog.get_logger(__name__)
 T = TypeVar("T")
 
 PATIENCE_S = 1.0
-"""How long a call that accepts an older head waits for a new one.
+"""How long such a call waits for a new head.
 
 Shorter turns to older answers when the database is merely slow; longer delays the first calls of an outage.
 """
@@ -86,7 +86,7 @@ class WriterOutage:
             return
         self.is_lost = True
         self._lost.set()
-        log.warning("the writer cannot be reached, older answers are given", reason=reason)
+        log.warning("the writer cannot be reached, older answers are given to calls that accept them", reason=reason)
         present, now_s = asyncio.current_task(), asyncio.get_running_loop().time()
         for task, scope in self._in_progress.items():
             if task is not present:  # which knows already

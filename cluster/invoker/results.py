@@ -2,29 +2,32 @@
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable, Sequence
-from typing import NamedTuple, Protocol
+import asyncio
+from collections.abc import Awaitable, Callable, Generator, Sequence
+from typing import Any, Generic, NamedTuple, Protocol, TypeVar
 
 from ringward.cluster.invoker.snapshot_resolver import ResolvedRequest
+from ringward.cluster.invoker.state import State, StateRequest
 from ringward.engine.check.reads import Tally
 from ringward.engine.decisions import Decision, Reason
 from ringward.model.check import CheckAnswer, CheckRequest
+from ringward.model.current_call import time_left_s
 from ringward.model.errors import AuthzError, InvalidRequest, NotFound
-from ringward.model.snapshot import Snapshot
-from ringward.storage.versions import StoreHead
+
+T = TypeVar("T")
+T_co = TypeVar("T_co", covariant=True)
 
 
 class CheckResults(NamedTuple):
-    """Answers in the order of a request's questions, and the snapshot and schema version all of them are given at.
+    """Answers in the order of a request's questions, and the state that all of them are given at.
 
     reasons: what decided each answer, None where that is not known; empty if it was not wanted. cached: which answers
     were; empty for none. tally: what the evaluation of the others took on this node. decisions: the answers with what
-    they depend on; empty for those of a peer. A peer tells the snapshot and version only with the reasons.
+    they depend on; empty for those of a peer. A peer tells a later snapshot only with the reasons.
     """
 
     answers: Sequence[CheckAnswer]
-    snapshot: Snapshot
-    schema_version: str
+    state: State
     reasons: Sequence[Reason | None] = ()
     cached: Sequence[bool] = ()
     tally: Tally | None = None
@@ -35,20 +38,65 @@ class CheckResults(NamedTuple):
         return self.reasons[number] if self.reasons else None
 
 
-Pending = Callable[[], Awaitable[CheckResults]]
-"""The rest of a check that has to wait for the store or a peer. Call it at most once; it holds nothing until then."""
+class PeerCall(Protocol[T_co]):
+    """A call for another node. Its methods run in the context of the client's call."""
+
+    def send(self, on_end: Callable[[], object], left_s: float | None, message: bytes | None) -> None:
+        """on_end: called in a later turn of the event loop. message: the request in its wire form, if at hand."""
+
+    def result(self) -> T_co | None:
+        """The result of a call that has ended; None if this node must answer."""
+
+    def cancel(self) -> None:
+        """Tell the peer to stop, unless the call has ended."""
+
+
+class Pending(Generic[T]):
+    """A result that takes I/O: that of a peer, if there is one and it answers, or else that of ``here``.
+
+    It holds nothing until it is awaited. A call without a task may send ``peer`` itself, then take ``after_peer``.
+    """
+
+    __slots__ = ("here", "peer")
+
+    def __init__(self, here: Callable[[], Awaitable[T]], peer: PeerCall[T] | None = None) -> None:
+        self.here = here
+        self.peer = peer
+
+    def after_peer(self) -> T | Pending[T]:
+        """The result of the peer's call, which has ended, or what remains to do."""
+        return (self.peer.result() if self.peer else None) or Pending(self.here)
+
+    def __await__(self) -> Generator[Any, None, T]:
+        return (self.here() if self.peer is None else self._ask(self.peer)).__await__()
+
+    async def _ask(self, peer: PeerCall[T]) -> T:
+        has_ended = asyncio.Event()
+        peer.send(has_ended.set, time_left_s(), None)
+        try:
+            await has_ended.wait()
+        except BaseException:
+            peer.cancel()
+            raise
+        return await completed(self.after_peer())
+
+
+async def completed(result: T | Pending[T]) -> T:
+    """Wait for a result if necessary."""
+    return await result if isinstance(result, Pending) else result
+
+
+Checked = CheckResults | Pending[CheckResults]
+
+NewPeerCheck = Callable[[str, CheckRequest, StateRequest, State | None], PeerCall[CheckResults]]
+"""Makes the call for the peer at an address. The state is None if this node cannot read the head."""
 
 
 class Checker(Protocol):
     """A stage of the pipeline."""
 
-    def check(self, request: CheckRequest, at: ResolvedRequest) -> CheckResults | Pending:
-        """Answer at the resolved snapshot and version: at once if possible, so that most checks need no task."""
-
-
-async def completed(results: CheckResults | Pending) -> CheckResults:
-    """Wait for the results of a stage if necessary."""
-    return results if isinstance(results, CheckResults) else await results()
+    def check(self, request: CheckRequest, at: ResolvedRequest) -> Checked:
+        """Answer at the resolved state: at once if possible, so that most checks need no task."""
 
 
 class NoAnswer(Exception):
@@ -57,33 +105,3 @@ class NoAnswer(Exception):
 
 OF_THE_REQUEST = (InvalidRequest, NotFound)
 """Errors that any node would raise. All others say that this node could not answer, and another one may."""
-
-
-class SentCheck(Protocol):
-    """A check that was sent to a peer."""
-
-    def results(self) -> CheckResults | None:
-        """The results of a check that has ended; None if this node must answer. Call it in the context of its call."""
-
-    def cancel(self) -> None:
-        """Tell the peer to stop, unless the check has ended."""
-
-
-class PeerChecker(Protocol):
-    """The other nodes, each of which answers checks about the subjects it owns."""
-
-    def send(
-        self,
-        address: str,
-        request: CheckRequest,
-        on_end: Callable[[], object],
-        *,
-        left_s: float | None,
-        head: StoreHead | None,
-        message: bytes | None = None,
-    ) -> SentCheck:
-        """Have a peer answer. on_end: called in a later turn of the event loop, unless the check is cancelled.
-
-        left_s: until the call's deadline. head: one that was read after the call arrived, which may spare the peer its
-        own read. message: the request as a Check, or as a BulkCheck if it has several questions, if that is at hand.
-        """

@@ -1,247 +1,207 @@
-"""Resolves the snapshot and the schema version at which a request is answered: the first stage of the pipeline."""
+"""Does the reads that ``state.py`` asks for, and runs work at the chosen state: the first stage of the pipeline."""
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable
-from dataclasses import dataclass
-from enum import Enum, auto
-from functools import lru_cache
+from collections.abc import Awaitable, Callable, Collection
+from dataclasses import dataclass, replace
 from math import inf
+from typing import TypeVar
 
 from ringward.cluster.invoker.head_tracker import HeadTracker, TenantHead
+from ringward.cluster.invoker.state import (
+    Known,
+    Missing,
+    State,
+    StateRequest,
+    TokenUse,
+    choose_state,
+    no_schema,
+    retry_of,
+)
 from ringward.engine.plan import Plan, SchemaCatalog
-from ringward.model.current_call import EXACT, note_staleness, staleness_bound
-from ringward.model.errors import ErrorCode, NotFound, SnapshotExpired, SnapshotOutdated, Unavailable
-from ringward.model.snapshot import Snapshot, decode_snap_token, is_of_store
+from ringward.model.current_call import EXACT, StalenessBound, set_writer_lost
+from ringward.model.errors import AuthzError, Unavailable
+from ringward.model.snapshot import decode_snap_token
 from ringward.storage.base import Head
 
-_MAX_CACHED_TOKEN = 200  # characters
-
-Location = tuple[Snapshot, TenantHead | None, int | None]
-"""The snapshot, tenant and step of a ``ResolvedRequest``."""
+T = TypeVar("T")
 
 
-class TokenUse(Enum):
-    """What a request means by its snap token."""
-
-    QUESTION = auto()  # its data, or the newest if the node advances tokens
-    FURTHER_PAGE = auto()  # its data, unless a relationship has started or ended since
-    AT_LEAST = auto()  # the newest data
-    PAST = auto()  # its data, whatever has happened since
-
-
-@dataclass(slots=True)
 class ResolvedRequest:
-    """The snapshot and schema of a request; resolved once.
+    """A state, with what this node has in memory for it.
 
-    tenant: None if the snapshot may be of another timeline, so that only the store can answer. step: of the tenant's
-    invalidation log, whose data the snapshot shows; None if it is older or has a time. scope: of its cache keys, if
-    computed. owns_keys: its decisions may hold entity keys that no index shares, which then count as memory of the
-    cache. max_steps: see ``CheckRun.start``.
+    tenant: None if only the store can answer. step: of the tenant's invalidation log, whose data the snapshot shows;
+    None if it is older or has a time. scope: of its cache keys, if computed. owns_keys: its decisions may hold entity
+    keys that no index shares, which then count as memory of the cache. max_steps: see ``CheckRun.start``.
     """
 
-    schema_version: str
-    plan: Plan
-    snapshot: Snapshot
-    tenant: TenantHead | None = None
-    step: int | None = None
-    scope: str = ""
-    owns_keys: bool = False
-    max_steps: int | None = None
+    __slots__ = ("max_steps", "owns_keys", "plan", "scope", "snapshot", "state", "step", "tenant")
+
+    def __init__(self, state: State, plan: Plan, tenant: TenantHead | None = None) -> None:
+        self.state, self.plan, self.scope, self.owns_keys = state, plan, "", False
+        self.snapshot = snapshot = state.snapshot
+        self.tenant = tenant = tenant if state.database else None
+        self.step = tenant.log.step if tenant and not snapshot.time and snapshot.covers(tenant.changed_at) else None
+        self.max_steps: int | None = None
 
 
+@dataclass(slots=True, eq=False)
 class SnapshotResolver:
-    """Resolves snap tokens and schema versions. mark: see ``Storage.mark``. is_in_memory: whether a tenant is loaded.
+    """Resolves snap tokens and schema versions. is_in_memory: whether a tenant is loaded.
 
-    advances_tokens: a token means "at least as new", so a head that covers it takes its place.
     requests: how many needed a head. reused, reused_in_outage: how many of these accepted an older one.
     """
 
-    def __init__(
-        self,
-        heads: HeadTracker,
-        catalog: SchemaCatalog,
-        *,
-        mark: int,
-        is_in_memory: Callable[[TenantHead], object],
-        advances_tokens: bool = False,
-    ) -> None:
-        self.heads = heads
-        self.mark = mark
-        self.requests = self.reused = self.reused_in_outage = 0
-        self._catalog = catalog
-        self._is_in_memory = is_in_memory
-        self._advances_tokens = advances_tokens
+    heads: HeadTracker
+    catalog: SchemaCatalog
+    is_in_memory: Callable[[TenantHead], object]
+    advances_tokens: bool = False
+    requests: int = 0
+    reused: int = 0
+    reused_in_outage: int = 0
 
-    def resolve_now(self, name: str, snap_token: str, schema_version: str, arrived: float) -> ResolvedRequest | None:
-        """The result of ``resolve`` if it needs no read. Raises as ``resolve``."""
-        tenant = self.heads.accepted(name, arrived)
+    async def refresh(self, names: Collection[str], bound: StalenessBound) -> None:
+        """Read the head once for the calls of a batch, unless they accept a known one. Raises as the head read."""
+        heads, has_fallback = self.heads, self.heads.has_peers
+        if bound != EXACT and (tenant := heads.known(*names)) is not None:  # such a batch is of one tenant
+            tenant.serves_stale = True
+            if tenant.is_within(bound.usual_s, heads.now()):
+                return
+            has_fallback = has_fallback or tenant.is_within(bound.outage_s, heads.now())
+        await (heads.read_unless_lost if has_fallback else heads.read)([*names])
+
+    def resolve_now(self, wanted: StateRequest, arrived: float) -> ResolvedRequest | None:
+        """The resolved request, if that needs no read. Raises as ``choose_state``."""
+        tenant = self.heads.known(wanted.tenant)
         if tenant is None:
             return None
-        is_fresh = tenant.reading.read_at > arrived
-        version = schema_version or tenant.schema_version
-        plan = self._catalog.peek(name, version, tenant.log)
-        if plan is None or (snap_token and not is_fresh):
-            return None
-        token = self.parse_token(snap_token)[0] if snap_token else None
-        if token is not None and self._advances_tokens and self._head_covers(tenant, token, is_fresh=True):
-            token = None
-        if token is not None:
-            _ensure_current(tenant, token)
-        snapshot, known, step = self._locate(tenant, token, is_fresh=is_fresh)
-        return ResolvedRequest(version, plan, snapshot, known, step)
+        state = choose_state(wanted, self._known(wanted, tenant, arrived), advances_tokens=self.advances_tokens)
+        if isinstance(state, State) and (plan := self.catalog.peek(wanted.tenant, state.schema_version, tenant.log)):
+            self._count(wanted, state, tenant)
+            return ResolvedRequest(state, plan, tenant)
+        return None
 
-    async def resolve(
-        self, name: str, snap_token: str, schema_version: str, *, use: TokenUse = TokenUse.QUESTION
-    ) -> ResolvedRequest:
-        """The snapshot of the token, or head if it is empty; the plan of the version, or of the latest.
+    async def resolve(self, wanted: StateRequest) -> ResolvedRequest:
+        """The resolved request. Raises as ``choose_state`` and the store."""
+        return await self._with_plan(wanted, *await self._choose(wanted, inf))
 
-        Raises InvalidRequest for a malformed token, SnapshotExpired, SnapshotOutdated, NotFound (SCHEMA_NOT_FOUND), and
-        as ``VersionReader.read_head``.
+    async def answer(
+        self,
+        wanted: StateRequest,
+        work: Callable[[ResolvedRequest], Awaitable[T]],
+        *,
+        arrived: float = inf,
+        first: ResolvedRequest | None = None,
+    ) -> T:
+        """As ``run``, for work that needs the schema."""
+
+        async def with_plan(state: State, tenant: TenantHead | None) -> T:
+            return await work(first if first and state is first.state else await self._with_plan(wanted, state, tenant))
+
+        return await self.run(wanted, with_plan, arrived=arrived, first=first)
+
+    async def run(
+        self,
+        wanted: StateRequest,
+        work: Callable[[State, TenantHead | None], Awaitable[T]],
+        *,
+        arrived: float = inf,
+        first: ResolvedRequest | None = None,
+    ) -> T:
+        """The result of work at the request's state. first: the result of ``resolve_now``, for the first attempt.
+
+        The work must change nothing. It runs again as ``retry_of`` says, and if the writer is lost meanwhile.
         """
-        token = self.parse_token(snap_token)[0] if snap_token else None
-        is_past = use is TokenUse.PAST
-        advances = use is TokenUse.AT_LEAST or (use is TokenUse.QUESTION and self._advances_tokens)
-        # An explanation of the present names what has ended, which the history has once it is applied.
-        if_due = self.heads.without_due if is_past and token is None else self.heads.after_transition
-        try:
-            tenant, is_fresh = await self._tenant(name, if_due, has_token=token is not None)
-        except Unavailable:
-            if token is None or not schema_version or advances:
-                raise
-            self._spare_writer()  # the request needs no head, and a replica may answer it
-            if not is_past and await self.heads.has_times(name, token):
-                raise
-            return ResolvedRequest(schema_version, await self.plan(name, schema_version), token)
-        if token is not None and advances and self._head_covers(tenant, token, is_fresh=is_fresh):
-            token = None
-        if token is not None and not is_past:
-            if is_fresh:
-                _ensure_current(tenant, token)
-            else:
-                self._spare_writer()
-                if await self.heads.has_times(name, token):
-                    raise Unavailable("the writer cannot be reached, which a snap token needs in a tenant with times")
-        snapshot, known, step = self._locate(tenant, token, is_fresh=is_fresh)
-        version = schema_version or latest_version(name, tenant)
-        return ResolvedRequest(version, await self._catalog.plan(name, version, tenant.log), snapshot, known, step)
+        heads, outage, state = self.heads, self.heads.outage, None
+        if wanted.terms and wanted.terms.schema_version and arrived == inf:
+            arrived = heads.now()  # the store may have become another database since this node's last read
+            await heads.read_unless_lost([wanted.tenant])
+            first = first if first and first.state.database == heads.database else None
+        can_lose_writer = wanted.bound.outage_s or wanted.terms
+        if first and can_lose_writer and outage.is_lost and not first.state.is_writer_lost:
+            first, arrived = None, inf
 
-    async def snapshot(self, name: str, snap_token: str) -> Snapshot:
-        """The snapshot of the token, or head, for reading from the store."""
-        if snap_token:
-            self._spare_writer()
-            return decode_snap_token(snap_token)
-        tenant, is_fresh = await self._tenant(name, self.heads.without_due, has_token=False)
-        self.requests += 1
-        return tenant.reading.head.snapshot if is_fresh else self._stale_snapshot(tenant, reads_store=True)
+        async def attempt() -> T:
+            nonlocal arrived, first, state
+            since, resolved, arrived, first, state = arrived, first, inf, None, None
+            state, tenant = (resolved.state, resolved.tenant) if resolved else await self._choose(wanted, since)
+            set_writer_lost(state.is_writer_lost)
+            return await work(state, tenant)
 
-    async def current_snapshot(self, name: str, snap_token: str) -> Snapshot:
-        """As ``snapshot``, for reading relationships without their times. Raises SnapshotOutdated."""
-        snapshot = await self.snapshot(name, snap_token)
-        if snap_token and await self.heads.has_times(name, snapshot):
-            (tenant,) = await self.heads.read([name])
-            _ensure_current(tenant, snapshot)
-        return snapshot
-
-    async def locator(self, name: str) -> Callable[[str], Location]:
-        """Read the head, and return a function that resolves many tokens by it. That raises SnapshotExpired."""
-        (tenant,) = await self.heads.read([name])
-        return lambda token: self._locate(tenant, self.parse_token(token)[0] if token else None, is_fresh=True)
-
-    def parse_token(self, snap_token: str) -> tuple[Snapshot, bool]:
-        """The snapshot of a token, and whether this store issued it. Raises InvalidRequest if it is malformed."""
-        return (_parse if len(snap_token) <= _MAX_CACHED_TOKEN else _parse.__wrapped__)(snap_token, self.mark)
+        while True:
+            try:
+                return await (outage.done_despite(attempt) if can_lose_writer else attempt())
+            except AuthzError as error:
+                if state is None or (again := retry_of(wanted, state, error)) is None:
+                    raise
+                wanted = again
 
     async def plan(self, name: str, schema_version: str) -> Plan:
         """The plan of the version, or of the latest at the time of the call."""
         if not schema_version:
             return await self.plan_for_write(name, "")
         tenant = self.heads.known(name)
-        return await self._catalog.plan(name, schema_version, tenant.log if tenant else None)
+        return await self.catalog.plan(name, schema_version, tenant.log if tenant else None)
 
     async def plan_for_write(self, name: str, schema_version: str) -> Plan:
         """As ``plan``, but never of a version that was deleted with its tenant, by whichever node."""
         self.requests += 1
         (tenant,) = await self.heads.read([name])
-        return await self._catalog.plan(name, schema_version or latest_version(name, tenant), tenant.log)
+        return await self.catalog.plan(name, schema_version or latest_version(name, tenant), tenant.log)
 
-    def forget(self, name: str) -> None:
-        """Drop the plans of a tenant that was deleted."""
-        self._catalog.forget(name)
+    async def _choose(self, wanted: StateRequest, arrived: float) -> tuple[State, TenantHead | None]:
+        heads, name = self.heads, wanted.tenant
+        tenant, head_error, has_times, has_waited = heads.known(name), None, None, False
+        while True:
+            known = self._known(wanted, tenant, arrived)
+            known = replace(known, head_error=head_error, has_times=has_times, has_waited=has_waited)
+            match choose_state(wanted, known, advances_tokens=self.advances_tokens):
+                case State() as state:
+                    self._count(wanted, state, tenant)
+                    return state, tenant
+                case Missing.TIMES:
+                    set_writer_lost(known.is_writer_lost and wanted.bound != EXACT)
+                    has_times = await heads.store.has_times(name, decode_snap_token(wanted.snap_token))
+                case Missing.TRANSITION if tenant:
+                    tenant, has_waited = await heads.after_transition(tenant), True
+                case Missing.ALL_TRANSITIONS if tenant:
+                    tenant = await heads.without_due(tenant)
+                case missing:
+                    try:
+                        read = await (heads.read if missing is Missing.HEAD else heads.read_unless_lost)([name])
+                    except Unavailable as error:
+                        read, head_error = (), error
+                    tenant, arrived = (read[0], -inf) if read else (heads.known(name), arrived)
 
-    async def _tenant(
-        self, name: str, if_due: Callable[[TenantHead], Awaitable[TenantHead]], *, has_token: bool
-    ) -> tuple[TenantHead, bool]:
-        """The tenant, and whether its head was read after the call arrived.
+    def _known(self, wanted: StateRequest, tenant: TenantHead | None, arrived: float) -> Known:
+        heads, replicated = self.heads, None
+        is_fresh = tenant is not None and tenant.reading.read_at > arrived
+        if is_fresh and wanted.terms is None:
+            return Known(heads.database, tenant, is_fresh)
+        is_lost, reads_rows = heads.outage.is_lost, wanted.use in (TokenUse.ROWS, TokenUse.CURRENT_ROWS)
+        if tenant and (limit_s := wanted.bound.limit_s(is_lost)) and (reads_rows or not self.is_in_memory(tenant)):
+            replicated = heads.shown_by_replica(tenant, limit_s)
+        return Known(heads.database, tenant, is_fresh, heads.now(), is_lost, replicated)
 
-        With a token an older head is used in an outage only: the token may be of a timeline that began since.
-        """
-        tenant = self.heads.accepted(name, inf)
-        if tenant is not None and not has_token:
-            return tenant, False
-        if read := await self.heads.read_unless_lost([name]):
-            return await if_due(read[0]) if read[0].is_due else read[0], True
-        tenant = self.heads.known(name)
-        assert tenant is not None, "only a known head spares the read"
-        return tenant, False
+    async def _with_plan(self, wanted: StateRequest, state: State, tenant: TenantHead | None) -> ResolvedRequest:
+        plan = await self.catalog.plan(wanted.tenant, state.schema_version, tenant.log if tenant else None)
+        return ResolvedRequest(state, plan, tenant)
 
-    def _head_covers(self, tenant: TenantHead, token: Snapshot, *, is_fresh: bool) -> bool:
-        """Whether a request without a token would be answered at a state that includes this one."""
-        reading = tenant.reading if is_fresh or self._is_in_memory(tenant) else self.heads.shown_by_replica(tenant)
-        return reading.head.snapshot.covers(token)
-
-    def _locate(self, tenant: TenantHead, token: Snapshot | None, *, is_fresh: bool) -> Location:
-        head, tenant.used_at = tenant.reading.head, tenant.reading.read_at
+    def _count(self, wanted: StateRequest, state: State, tenant: TenantHead | None) -> None:
+        if tenant is None or (state.database is None and state.age_s is None):
+            return
         self.requests += 1
-        if not is_fresh:
-            snapshot = self._stale_snapshot(tenant, reads_store=token is None and not self._is_in_memory(tenant))
-        elif token is None:
-            if tenant.is_due:
-                return head.snapshot._replace(time=int(tenant.reading.time)), tenant, None
-            return head.snapshot, tenant, tenant.log.step
-        if token is not None:
-            if not is_fresh or not head.snapshot.covers(token):
-                return token, None, None
-            snapshot = token
-        if not snapshot.covers(head.horizon) or (tenant.deleted_by and not snapshot.sees(tenant.deleted_by)):
-            deleted = "the tenant was deleted since, or a subject was erased"
-            cause = deleted if snapshot.covers(head.horizon) else "its state has been collected"
-            raise SnapshotExpired(f"the snap token for transaction {snapshot.xmax - 1} is too old: {cause}")
-        return snapshot, tenant, tenant.log.step if snapshot.covers(tenant.changed_at) and not snapshot.time else None
-
-    def _stale_snapshot(self, tenant: TenantHead, *, reads_store: bool) -> Snapshot:
-        """A known head that the call accepts; notes its age."""
-        reading = self.heads.shown_by_replica(tenant) if reads_store else tenant.reading
-        bound, is_lost = staleness_bound(), self.heads.outage.is_lost
-        tenant.used_at = self.heads.now()
-        age_s = min(tenant.used_at - reading.read_at, max(bound) if is_lost else bound.usual_s)
-        if bound.usual_s and age_s <= bound.usual_s:
-            self.reused += 1
-        else:
-            self.reused_in_outage += 1
-        note_staleness(age_s, is_writer_lost=is_lost)
-        return reading.head.snapshot
-
-    def _spare_writer(self) -> None:
-        if self.heads.outage.is_lost and staleness_bound() != EXACT:
-            note_staleness(None, is_writer_lost=True)
+        tenant.used_at = tenant.reading.read_at
+        if wanted.bound != EXACT:
+            tenant.serves_stale, tenant.used_at = True, self.heads.now()
+            if state.age_s is not None:
+                is_usual = 0 < wanted.bound.usual_s >= state.age_s
+                self.reused += is_usual
+                self.reused_in_outage += not is_usual
 
 
 def latest_version(tenant: str, head: Head | TenantHead) -> str:
     """The tenant's latest schema version. Raises NotFound (SCHEMA_NOT_FOUND) if it never wrote one."""
     if not head.schema_version:
-        raise NotFound(f"tenant {tenant!r} has no schema", ErrorCode.SCHEMA_NOT_FOUND)
+        raise no_schema(tenant)
     return head.schema_version
-
-
-def _ensure_current(tenant: TenantHead, token: Snapshot) -> None:
-    """Raise SnapshotOutdated unless starts and ends make no difference between a token and a fresh head."""
-    if tenant.has_times and (
-        token.time or tenant.is_due or tenant.is_outdated(token) or not tenant.reading.head.snapshot.covers(token)
-    ):
-        raise SnapshotOutdated(f"the snap token for transaction {token.xmax - 1} precedes a start or an end")
-
-
-@lru_cache(4_096)
-def _parse(snap_token: str, mark: int) -> tuple[Snapshot, bool]:
-    return decode_snap_token(snap_token), is_of_store(snap_token, mark)

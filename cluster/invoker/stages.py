@@ -8,7 +8,7 @@ from functools import partial
 from ringward.cluster.invoker.cache import AnswerCache, CacheKey, cache_key, question_key, scope_of
 from ringward.cluster.invoker.index.indexes import Indexes
 from ringward.cluster.invoker.index.reader import IndexReader
-from ringward.cluster.invoker.results import Checker, CheckResults, Pending
+from ringward.cluster.invoker.results import Checked, Checker, CheckResults, Pending
 from ringward.cluster.invoker.single_flight import SingleFlight
 from ringward.cluster.invoker.snapshot_resolver import ResolvedRequest
 from ringward.engine.check.check import CheckRun, answer_of
@@ -16,7 +16,7 @@ from ringward.engine.check.reads import Tally
 from ringward.engine.decisions import Decision
 from ringward.engine.records import EntityKey
 from ringward.model.check import NO_CONTEXT, CheckRequest
-from ringward.model.current_call import is_writer_lost, wants_reasons
+from ringward.model.current_call import wants_reasons
 from ringward.model.errors import AuthzError
 from ringward.model.tuples import SubjectRef
 from ringward.storage.versions import IndexedStore
@@ -37,7 +37,7 @@ class CachingChecker:
         self._cache = cache
         self._following = following
 
-    def check(self, request: CheckRequest, at: ResolvedRequest) -> CheckResults | Pending:
+    def check(self, request: CheckRequest, at: ResolvedRequest) -> Checked:
         """See ``Checker``."""
         cache, scope = self._cache, _scope_of(request, at)
         found: list[Decision | None] = []
@@ -59,12 +59,16 @@ class CachingChecker:
         rest = self._following.check(request if len(missing) == len(found) else request.with_questions(*missing), at)
         if isinstance(rest, CheckResults):
             return self._keep(rest, keys, found, at)
-        return partial(self._keep_later, rest, keys, found, at)
+        return Pending(partial(self._keep_later, rest, keys, found, at))
 
     async def _keep_later(
-        self, rest: Pending, keys: Sequence[CacheKey], found: Sequence[Decision | None], at: ResolvedRequest
+        self,
+        rest: Pending[CheckResults],
+        keys: Sequence[CacheKey],
+        found: Sequence[Decision | None],
+        at: ResolvedRequest,
     ) -> CheckResults:
-        return self._keep(await rest(), keys, found, at)
+        return self._keep(await rest, keys, found, at)
 
     def _keep(
         self, rest: CheckResults, keys: Sequence[CacheKey], found: Sequence[Decision | None], at: ResolvedRequest
@@ -86,20 +90,20 @@ class SingleFlightChecker:
         self.flights: SingleFlight[Hashable, CheckResults] = SingleFlight()
         self._following = following
 
-    def check(self, request: CheckRequest, at: ResolvedRequest) -> CheckResults | Pending:
+    def check(self, request: CheckRequest, at: ResolvedRequest) -> Checked:
         """See ``Checker``."""
         results = self._following.check(request, at)
         if isinstance(results, CheckResults):
             self.flights.flown += 1
             return results
-        return results if at.tenant is None else partial(self._join, request, at, results)
+        return results if at.tenant is None else Pending(partial(self._join, request, at, results))
 
-    async def _join(self, request: CheckRequest, at: ResolvedRequest, evaluate: Pending) -> CheckResults:
+    async def _join(self, request: CheckRequest, at: ResolvedRequest, rest: Pending[CheckResults]) -> CheckResults:
         questions = tuple(map(partial(question_key, _scope_of(request, at)), request.questions))
-        key = (questions, request.depth, at.tenant, at.snapshot, wants_reasons(), is_writer_lost())
+        key = (questions, request.depth, at.tenant, at.snapshot, wants_reasons(), at.state.is_writer_lost)
         if key in self.flights:
             set_attribute(CACHE, "joined")
-        return await self.flights.join(key, evaluate)
+        return (await self.flights.join(key, rest.here))._replace(state=at.state)  # with this call's age and token
 
 
 class EvaluatingChecker:
@@ -117,13 +121,13 @@ class EvaluatingChecker:
         """The facts and sub-checks for one request. scope: see ``cache.scope_of``."""
         return RequestMemory(self.store, self._indexes, at, self._cache, scope)
 
-    def check(self, request: CheckRequest, at: ResolvedRequest) -> CheckResults | Pending:
+    def check(self, request: CheckRequest, at: ResolvedRequest) -> Checked:
         """See ``Checker``."""
         memory = self.memory(at, _scope_of(request, at))
         run = CheckRun(memory, at.plan, at.snapshot, request, memory, wants_reasons=wants_reasons())
         decisions = run.start(at.max_steps)
         if decisions is None:
-            return partial(self._finish, run, at)
+            return Pending(partial(self._finish, run, at))
         self._count(run.tally)
         return _results(decisions, at, run.tally)
 
@@ -174,4 +178,4 @@ def _results(
 ) -> CheckResults:
     reasons = [one.reason if isinstance(one, Decision) else None for one in decisions] if wants_reasons() else ()
     answers = tuple(map(answer_of, decisions))
-    return CheckResults(answers, at.snapshot, at.schema_version, reasons, cached, tally, decisions)
+    return CheckResults(answers, at.state, reasons, cached, tally, decisions)

@@ -12,6 +12,7 @@ from ringward.cluster.invoker.cache import AnswerCache, request_of
 from ringward.cluster.invoker.index.indexes import Indexes
 from ringward.cluster.invoker.invoker import Invoker
 from ringward.cluster.invoker.results import OF_THE_REQUEST
+from ringward.cluster.invoker.state import StateRequest
 from ringward.cluster.task_group import all_results
 from ringward.model.check import CheckRequest
 from ringward.model.turns import give_way
@@ -56,7 +57,7 @@ class WarmUp:
         """Load tenants into the index, as far as they fit, and compile their schemas. Raises as the store."""
         for name in tenants:
             with suppress(*OF_THE_REQUEST):  # it may be deleted
-                if (tenant := (await self._invoker.resolve(name, "", "")).tenant) is not None:
+                if (tenant := (await self._invoker.resolver.resolve(StateRequest(name))).tenant) is not None:
                     self._indexes.find(tenant)
         await self._indexes.settled()
 

@@ -6,6 +6,8 @@ in a row. In between:
 
     listed, node is joining              probed again soon, until it serves
     listed, node of another cluster      refused, with the reason; probed again rarely
+    uses another database or timeline    refused, and probed again soon; a member only at the second probe, since nodes
+                                         notice a restart or a failover of their database one after the other
     serving, no longer listed            stays while it answers, and is probed again
     serving, listed, times out           stays for two timeouts, since the backend considers it alive; leaves at the
                                          third if another node has answered meanwhile, else this node may be cut off
@@ -25,12 +27,13 @@ This module does no I/O and takes the time as an argument. ``member_tracker.py``
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import NamedTuple
 
 from ringward.cluster.hashring.ring import LARGEST_WEIGHT
 from ringward.cluster.member import Member
 from ringward.cluster.peers.node_info import NodeInfo, NodeState
+from ringward.model.snapshot import DatabaseId
 
 _NEVER_S = float("-inf")
 
@@ -43,6 +46,7 @@ Higher values make fewer rings when many nodes start at once, and later ones.
 _JOINING_S, _LEAVING_S = 0.5, 2.0  # when a node in that state is probed again
 _TIMED_OUT_S, _TIMED_OUT_AT_MOST_S = 0.5, 5.0  # when one that did not answer is, doubled each time
 _REFUSED_S = 30.0  # the same for a node of another cluster
+_OTHER_DATABASE_S = 3.0  # for a node on another database
 _UNLISTED_S = 3.0  # for a member that is not listed
 _RENEWAL_S = 60.0  # for all other members, a quarter more or less; costs that many requests for each member
 _TIMEOUTS = 3  # in a row, after which a listed member leaves
@@ -100,6 +104,11 @@ class MemberTable:
         return {address: node.refusal for address, node in sorted(self._nodes.items()) if node.refusal}
 
     @property
+    def on_other_databases(self) -> list[str]:
+        """The refused addresses that belong to this cluster, but use another database or timeline."""
+        return [address for address in self.refused if self._nodes[address].differs_since_s is not None]
+
+    @property
     def is_settled(self) -> bool:
         """True if the backend has listed its nodes, each was probed, and the resulting members are published."""
         is_probed = all(node.was_probed for node in self._nodes.values())
@@ -152,6 +161,7 @@ class MemberTable:
         node.timeouts, node.refusal = 0, ""
         self._answered_at_s = now_s
         objection = self._objection(info)
+        differed_at_s, node.differs_since_s = node.differs_since_s, None
         if not objection:
             node.described, node.has_left = (
                 info.member,
@@ -166,6 +176,9 @@ class MemberTable:
         elif node.has_left:
             node.leave(now_s)
             node.probe_by(now_s + _LEAVING_S)
+        elif reason := _other_database(info.database, self._me.database):
+            node.differs_since_s = now_s if differed_at_s is None else differed_at_s
+            node.keep_apart(reason, now_s, is_confirmed=now_s >= node.differs_since_s + _OTHER_DATABASE_S)
         elif info.state is NodeState.JOINING:
             node.leave(now_s)
             node.probe_by(now_s + _JOINING_S)
@@ -217,6 +230,12 @@ class MemberTable:
         for node in self._nodes.values():
             if node.address == address and not node.timeouts and node.probed_at_s is None:
                 node.probe_by(now_s)
+
+    def use_database(self, database: DatabaseId, now_s: float) -> None:
+        """Note the database and timeline of this node, and compare all others with it again."""
+        self._me = replace(self._me, database=database)
+        for node in self._nodes.values():
+            node.probe_by(now_s)
 
     def leave(self) -> None:
         """Leave: from now on the members are the other nodes, if there are any."""
@@ -326,7 +345,8 @@ class _Node:
 
     listed: as the backend has it; None if it is not listed. member: as its node info has it, while it is a member.
     probe_at_s: when to probe it next, after the probe in progress if there is one. probed_at_s: when that began.
-    described: as its last node info had it. has_left: the last that it said was that it leaves.
+    described: as its last node info had it. has_left: the last that it said was that it leaves. differs_since_s: since
+    when it is seen to use another database.
     """
 
     listed: Member | None = None
@@ -344,6 +364,7 @@ class _Node:
     kept_out_until_s: float = _NEVER_S
     remembered_until_s: float = _NEVER_S
     refusal: str = ""
+    differs_since_s: float | None = None
 
     @property
     def address(self) -> str:
@@ -379,6 +400,13 @@ class _Node:
         """Have it probed at this time, or earlier if that is planned."""
         self.probe_at_s = at_s if self.probe_at_s is None else min(at_s, self.probe_at_s)
 
+    def keep_apart(self, reason: str, now_s: float, *, is_confirmed: bool) -> None:
+        """Refuse it for its database; a member stays until that is confirmed."""
+        if self.member is None or is_confirmed:
+            self.leave(now_s)
+            self.refusal = reason
+        self.probe_by(now_s + _OTHER_DATABASE_S)
+
     def enter(self, member: Member, now_s: float) -> None:
         """Make it a member, or update it if it is one."""
         if self.member is None:
@@ -410,6 +438,15 @@ class _Change:
     @property
     def effective_at_s(self) -> float:
         return min(self.decided_at_s + _SETTLE_S, self.began_at_s + _SETTLE_AT_MOST_S)
+
+
+def _other_database(theirs: DatabaseId | None, ours: DatabaseId | None) -> str:
+    """Why a node is kept out for its database; empty if it is the same, or one is unknown."""
+    if not theirs or not ours or theirs == ours:
+        return ""
+    is_copy = theirs.mark == ours.mark
+    kind = "another copy of the database, as after a failover or a restore" if is_copy else "another database"
+    return f"it uses {kind}; compare database.uri of both nodes (it has {theirs}, this node {ours})"
 
 
 def _duration(seconds: float) -> str:

@@ -22,6 +22,7 @@ from ringward.cluster.membership.member_table import Absence, MemberTable
 from ringward.cluster.peers.node_info import NodeInfo, PeerRefused
 from ringward.model.backoff import Backoff
 from ringward.model.errors import AuthzError
+from ringward.model.snapshot import DatabaseId
 
 log = structlog.get_logger(__name__)
 
@@ -79,6 +80,11 @@ class MemberTracker:
         return self._table.refused
 
     @property
+    def on_other_databases(self) -> list[str]:
+        """See ``MemberTable.on_other_databases``."""
+        return self._table.on_other_databases
+
+    @property
     def absent(self) -> Mapping[str, Absence]:
         """See ``MemberTable.absent``."""
         return self._table.absent(_now_s())
@@ -125,6 +131,11 @@ class MemberTracker:
     def suspect(self, address: str) -> None:
         """Probe a peer that did not answer a request."""
         self._table.suspect(address, _now_s())
+        self._has_event.set()
+
+    def use_database(self, database: DatabaseId) -> None:
+        """See ``MemberTable.use_database``."""
+        self._table.use_database(database, _now_s())
         self._has_event.set()
 
     def leave(self) -> None:

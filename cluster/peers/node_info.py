@@ -7,6 +7,7 @@ from enum import Enum
 
 from ringward.cluster.invoker.results import NoAnswer
 from ringward.cluster.member import Member
+from ringward.model.snapshot import DatabaseId
 from ringward.proto.dispatch.v1 import dispatch_pb2 as pb
 
 
@@ -40,12 +41,13 @@ class NodeState(Enum):
 
 @dataclass(frozen=True, slots=True)
 class NodeInfo:
-    """The node at an address. cluster: the digest of its cluster's name and key."""
+    """The node at an address. cluster: the digest of its cluster's name and key. database: None if unknown."""
 
     cluster: str
     protocols: Protocols
     member: Member
     state: NodeState
+    database: DatabaseId | None = None
 
 
 class PeerRefused(NoAnswer):
@@ -56,7 +58,7 @@ class PeerRefused(NoAnswer):
 
 
 SERVICE = pb.DESCRIPTOR.services_by_name["Peer"].full_name
-FORWARD = f"/{SERVICE}/Forward"
+FORWARD = f"/{SERVICE}/Answer"
 CARD = f"/{SERVICE}/Card"
 WARM = f"/{SERVICE}/Warm"
 LEAVE = f"/{SERVICE}/Leave"
@@ -83,6 +85,7 @@ def node_info_to_proto(info: NodeInfo) -> pb.CardResponse:
         weight=info.member.weight,
         release=info.member.release,
         state=_TO_PROTO[info.state],
+        database=info.database._asdict() if info.database else None,
     )
 
 
@@ -95,4 +98,5 @@ def node_info_from_proto(info: pb.CardResponse) -> NodeInfo:
         protocols=Protocols(info.lowest_protocol, info.highest_protocol),
         member=Member(info.address, info.zone, info.weight, info.release),
         state=_FROM_PROTO[info.state],
+        database=DatabaseId(info.database.mark, info.database.timeline) if info.database.timeline else None,
     )

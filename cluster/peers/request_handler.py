@@ -13,6 +13,8 @@ from collections.abc import Callable
 from time import perf_counter
 from typing import Protocol
 
+from google.protobuf.message import DecodeError
+
 from ringward.cluster.peers.settings import KEEP_ALIVE_S, PeerSettings
 from ringward.model.turns import note_checks
 from ringward.proto.dispatch.v1 import dispatch_pb2 as pb
@@ -27,8 +29,8 @@ Reply = Callable[[int, bytes, pb.AnswerDetails | None], None]
 class ForwardedCall(Protocol):
     """A call that this node answers itself for a peer; see ``api/rpc/peer_calls.py``."""
 
-    def begin(self, request: bytes, options: pb.AskOptions | None, head: tuple[str, str] | None) -> None:
-        """Answer now or later. head: the timeline and position of ``Asks``; None to wait in a batch anyway."""
+    def begin(self, request: bytes, options: pb.AskOptions | None, terms: bytes, *, must_wait: bool) -> None:
+        """Answer now or later. terms: a ``Terms`` message. must_wait: in a batch, even if no head is needed."""
 
     def cancel(self) -> None:
         """End without an answer."""
@@ -101,14 +103,16 @@ class PeerRequestHandler:
                 call.cancel()
                 self._write_soon()
         options = {each.id: each for each in frame.options[:]}
-        head, until_s = (frame.head_timeline, frame.head_position), perf_counter() + _SLICE_S
-        for ask_id, request in enumerate(frame.requests[:], frame.first_id):
+        terms, places, until_s = frame.terms[:], frame.terms_of_requests[:], perf_counter() + _SLICE_S
+        if len(places) != len(frame.requests) or max(places, default=-1) >= len(terms):
+            raise DecodeError("a request of the frame has no terms")
+        for ask_id, (request, place) in enumerate(zip(frame.requests[:], places, strict=True), frame.first_id):
             if self._is_leaving or len(running) + len(self._ready) >= self._settings.most_asks:
                 refusal = "it is leaving the cluster" if self._is_leaving else "it has too many calls in flight"
                 self._reply(ask_id, b"", pb.AnswerDetails(refusal=refusal))
             else:
                 call = running[ask_id] = self._new_call(ask_id, self._reply)
-                call.begin(request, options.get(ask_id), head if perf_counter() < until_s else None)
+                call.begin(request, options.get(ask_id), terms[place], must_wait=perf_counter() >= until_s)
         if frame.farewell:
             self._on_leave()
         if running and self._keep_alive is None:

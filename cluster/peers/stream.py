@@ -22,21 +22,20 @@ from google.protobuf.message import DecodeError
 from ringward.cluster.invoker.results import NoAnswer
 from ringward.cluster.peers.settings import PeerSettings
 from ringward.proto.dispatch.v1 import dispatch_pb2 as pb
-from ringward.storage.versions import StoreHead
 from ringward.transport.calls import BidiStream
 
 _TIMER_STEP_S = 0.002  # so that calls that are due one after the other don't cause a search each
 
 
 class Ask:
-    """A call for a peer. request: a public message. head: one that was read after the call arrived.
+    """A call for a peer. request: a public message. terms: a ``Terms`` message.
 
     on_end: called once, unless the call is given up. Then ``failure`` says why there is no answer, or else ``response``
     and ``details`` are the answer. is_patient: the timeout counts only while nothing is heard of the peer.
     """
 
     __slots__ = (
-        *("request", "options", "head", "timeout_s", "is_patient", "on_end"),
+        *("request", "options", "terms", "timeout_s", "is_patient", "on_end"),
         *("response", "details", "failure", "is_late", "id", "began_s", "until_s", "stream"),
     )
 
@@ -51,14 +50,14 @@ class Ask:
         *,
         timeout_s: float,
         options: pb.AskOptions | None = None,
-        head: StoreHead | None = None,
+        terms: bytes = b"",
         is_patient: bool = False,
     ) -> None:
         self.request = request
         self.on_end = on_end
         self.timeout_s = timeout_s
         self.options = options
-        self.head = head
+        self.terms = terms
         self.is_patient = is_patient
         self.details: pb.AnswerDetails | None = None
         self.failure = ""
@@ -210,22 +209,24 @@ class PeerStream:
         self._write()
 
     def _next_frame(self) -> pb.Asks:
-        """A frame with the first calls that wait, as far as they fit and have the same head."""
+        """A frame with the first calls that wait, as far as they fit."""
         frame = pb.Asks(first_id=self._next_id)
         if self._cancellations or self._owes_leave:
             frame.cancellations.extend(self._cancellations)
             frame.farewell, self._owes_leave = self._owes_leave, False
             self._cancellations.clear()
         asks: list[Ask] = []
-        size_bytes, settings = 0, self._settings
+        terms: dict[bytes, int] = {}
+        size_bytes, terms_bytes, settings = 0, 0, self._settings
         for ask in self._waiting:
+            terms_bytes += 0 if ask.terms in terms else len(ask.terms)
             if asks and (
-                ask.head is not asks[0].head
-                or len(asks) == settings.most_asks_per_frame
-                or size_bytes + len(ask.request) > settings.most_frame_bytes
+                len(asks) == settings.most_asks_per_frame
+                or size_bytes + terms_bytes + len(ask.request) > settings.most_frame_bytes
             ):
                 break
             asks.append(ask)
+            terms.setdefault(ask.terms, len(terms))
             size_bytes += len(ask.request)
         for ask in asks:
             del self._waiting[ask]
@@ -236,8 +237,8 @@ class PeerStream:
                 ask.options.id = ask.id
                 frame.options.append(ask.options)
         self._waiting_bytes -= size_bytes
-        if asks and (head := asks[0].head) is not None:
-            frame.head_timeline, frame.head_position = head.timeline, head.position
+        frame.terms.extend(terms)
+        frame.terms_of_requests.extend([terms[ask.terms] for ask in asks])
         return frame
 
     def _receive(self, raw: bytes) -> None:

@@ -1,8 +1,12 @@
-"""Converts the questions and errors of administration and warm-up to messages between nodes, and back."""
+"""Converts terms, questions and errors to messages between nodes, and back."""
 
 from __future__ import annotations
 
+from functools import lru_cache
+
+from ringward.cluster.invoker.state import PeerTerms
 from ringward.model.check import CheckRequest, Question
+from ringward.model.current_call import StalenessBound
 from ringward.model.errors import (
     AuthzError,
     ErrorCode,
@@ -12,6 +16,7 @@ from ringward.model.errors import (
     StorageFailed,
     Unavailable,
 )
+from ringward.model.snapshot import DatabaseId, Snapshot
 from ringward.model.tuples import EntityRef, SubjectRef
 from ringward.proto.dispatch.v1 import dispatch_pb2 as pb
 
@@ -22,7 +27,39 @@ _KINDS: dict[str, type[AuthzError]] = {
     "StorageFailed": StorageFailed,
 }
 _CODES = {code.value: code for code in ErrorCode}
+_CACHED_TERMS = 1_000  # the calls of one tenant at one head share theirs
 _DENIED = b"\x08\x02"  # an outcome of earlier releases
+
+
+@lru_cache(_CACHED_TERMS)
+def encode_terms(terms: PeerTerms) -> bytes:
+    """The serialized message of terms."""
+    return pb.Terms(
+        database=terms.database._asdict(),
+        head=terms.head._asdict() if terms.head else None,
+        schema_version=terms.schema_version,
+        max_staleness_s=terms.bound.usual_s,
+        max_outage_staleness_s=terms.bound.outage_s,
+        advances_tokens=terms.advances_tokens,
+    ).SerializeToString()
+
+
+@lru_cache(_CACHED_TERMS)
+def decode_terms(raw: bytes) -> PeerTerms:
+    """The terms. Raises DecodeError."""
+    terms = pb.Terms.FromString(raw)
+    return PeerTerms(
+        DatabaseId(terms.database.mark, terms.database.timeline),
+        snapshot_from_proto(terms.head) if terms.HasField("head") else None,
+        terms.schema_version,
+        StalenessBound(terms.max_staleness_s, terms.max_outage_staleness_s),
+        terms.advances_tokens,
+    )
+
+
+def snapshot_from_proto(snapshot: pb.Snapshot) -> Snapshot:
+    """The snapshot."""
+    return Snapshot(snapshot.xmin, snapshot.xmax, frozenset(snapshot.in_progress), snapshot.time)
 
 
 def question_to_proto(question: Question) -> pb.Question:

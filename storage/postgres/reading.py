@@ -3,7 +3,7 @@
 If the writer does not cover a snapshot, the snapshot is of another database, or sees a transaction that still runs,
 which no snapshot given here does.
 
-A call that is answered without the writer, because that cannot be reached (``note_staleness``), does not wait for it
+A call that is answered without the writer, because that cannot be reached (``is_writer_lost``), does not wait for it
 here either. It may still read there: a writer that has become a standby returns no heads, but all other data.
 """
 

@@ -3,9 +3,10 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import AsyncIterator, Awaitable, Collection, Sequence
+from collections.abc import AsyncIterator, Collection, Sequence
 from contextlib import asynccontextmanager
 from contextvars import ContextVar
+from functools import partial
 from itertools import count
 from typing import Any
 
@@ -19,9 +20,10 @@ from ringward.api.observation import CallHead, EdgeTransport, Ended, Observation
 from ringward.api.rpc.permission import check_request_of
 from ringward.api.services import Services
 from ringward.api.settings import LimitSettings
-from ringward.cluster.invoker.results import CheckResults
+from ringward.cluster.invoker.results import CheckResults, Pending
+from ringward.cluster.invoker.state import State
 from ringward.model.check import CheckAnswer, CheckRequest, Verdict
-from ringward.model.current_call import note_staleness, note_token_replaced, staleness_bound, time_left_s
+from ringward.model.current_call import time_left_s
 from ringward.model.errors import NotFound
 from ringward.model.snapshot import Snapshot
 from ringward.proto.base.v1 import service_pb2 as pb
@@ -67,8 +69,8 @@ class FakePipeline:
     def now(self) -> float:
         return next(self._ticks)
 
-    async def refresh(self, tenants: Collection[str]) -> None:
-        if staleness_bound().usual_s:
+    async def refresh(self, tenants: Collection[str], bound) -> None:
+        if bound.usual_s:
             return
         began_at = self.now()
         self.readings.append(set(tenants))
@@ -82,7 +84,7 @@ class FakePipeline:
             raise self.error
         self._read_at = began_at
 
-    def submit(self, request: CheckRequest, arrived: float) -> CheckResults | Awaitable[CheckResults]:
+    def submit(self, request: CheckRequest, arrived: float, _bound, _terms) -> CheckResults | Pending:
         (question,) = request.questions
         kind = question.permission
         self.submitted.append(kind)
@@ -92,13 +94,14 @@ class FakePipeline:
             raise NotFound("there is none")
         if kind == "bug":
             raise ZeroDivisionError
-        if kind == "replaced":
-            note_token_replaced()
-        if self._read_at < arrived:
-            note_staleness(1.0)
+        state = State(None, Snapshot(2, 2), "v", kind == "replaced", 1.0 if self._read_at < arrived else None)
         answers = [CheckAnswer(Verdict.ALLOWED, int(question.entity.id))]
-        results = CheckResults(answers, Snapshot(2, 2, frozenset()), "v", cached=[kind != "new"])
-        return self._later(results, hangs=kind == "hanging") if kind in ("stored", "hanging") else results
+        results = CheckResults(answers, state, cached=[kind != "new"])
+        return (
+            Pending(partial(self._later, results, hangs=kind == "hanging"))
+            if kind in ("stored", "hanging")
+            else results
+        )
 
     def revision(self, _tenant: str, arrived: float) -> object | None:
         return self.state if self._read_at > arrived else None

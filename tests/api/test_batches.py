@@ -328,7 +328,7 @@ async def test_each_call_in_a_random_batch_ends_once_with_its_own_status(
 
 async def test_a_stale_answer_does_not_wait_for_the_head_of_another_tenant() -> None:
     class Outage(FakePipeline):
-        async def refresh(self, tenants: Collection[str]) -> None:
+        async def refresh(self, tenants: Collection[str], _bound) -> None:
             if "unknown" in tenants:
                 await asyncio.Event().wait()
 

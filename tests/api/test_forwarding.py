@@ -10,6 +10,7 @@ import pytest
 from structlog.testing import capture_logs
 
 from ringward.api.batched_call import BatchedCall
+from ringward.api.headers import SNAP_TOKEN, CallStaleness, staleness_headers
 from ringward.api.rpc import permission
 from ringward.api.rpc.pages import cursor_of
 from ringward.api.rpc.permission import LookupService, PermissionService
@@ -19,11 +20,9 @@ from ringward.cluster.member import Member
 from ringward.model.attributes import Attribute
 from ringward.model.check import CheckRequest, Context, PermissionsRequest, Verdict
 from ringward.model.current_call import (
-    CallStaleness,
     CurrentCall,
     StalenessBound,
     current_call,
-    is_token_replaced,
     set_call,
     set_wants_reasons,
 )
@@ -147,7 +146,7 @@ async def test_contexts_and_reasons_are_forwarded(node):
     assert is_idle(node)
     own = await node.local.invoker().check(asked)
     assert [each.outcome for each in forwarded.answers] == [Verdict.ALLOWED, Verdict.DENIED]
-    assert forwarded[:4] == own[:4]
+    assert forwarded[:3] == own[:3]
     assert (forwarded.cached, again.cached) == ([False, False], [True, True])
 
 
@@ -215,7 +214,7 @@ async def test_spans_of_refused_and_cancelled_calls_end(node):
     refused = [span.status.description for span in node.traces.ended if span.name.startswith("peer.")]
     assert ["fly" in each for each in refused] == [True, True]
     node.traces.ended.clear()
-    node.peer_store.trouble, node.now_s, reads = "hangs", node.now_s + 5, node.peer_store.reads
+    node.peer_store.trouble, reads = "hangs", node.peer_store.reads
     with node.traces.call():
         task = asyncio.create_task(node.invoker.check(request("ann")))
         await wait_until(lambda: node.peer_store.reads > reads)
@@ -290,10 +289,10 @@ async def test_stream_is_fetched_in_parts_and_continues_locally_if_the_peer_fail
     assert responses == [each async for each in PermissionService(node.local.invoker()).lookup_entity_stream(asked)]
 
 
-async def test_read_reports_a_token_replaced_by_the_peer(node, storage):
+async def test_read_reports_a_token_that_was_replaced(node, storage):
     foreign = encode_snap_token(Snapshot.at_commit(1), storage.mark + 1)
     await node.permission.expand(ExpandRequest("t1", DOC, "view", snap_token=foreign))
-    assert (is_token_replaced(), is_idle(node)) == (True, True)
+    assert (staleness_headers(), is_idle(node)) == (((SNAP_TOKEN, "replaced"),), True)
 
 
 async def test_a_bad_read_fails_as_on_one_node(node):

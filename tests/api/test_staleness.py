@@ -10,9 +10,10 @@ import grpc
 import pytest
 from google.protobuf.message import Message
 
-from ringward.api.headers import MAX_STALENESS, staleness_bound_of, staleness_headers
+from ringward.api.headers import MAX_STALENESS, CallStaleness, note_state, staleness_bound_of, staleness_headers
 from ringward.api.settings import RestSettings
-from ringward.model.current_call import CallStaleness, StalenessBound, note_staleness
+from ringward.cluster.invoker.state import State
+from ringward.model.current_call import StalenessBound
 from ringward.model.errors import InvalidRequest
 from ringward.node.node import Node, open_node
 from ringward.node.settings import GrpcTransport, NodeSettings
@@ -65,8 +66,8 @@ def test_age_is_rounded_up() -> None:
     assert staleness_headers() == ()
     with CallStaleness(DEFAULT):
         assert staleness_headers() == ()
-        note_staleness(0.0101)
-        note_staleness(0.0001)
+        note_state(State(None, None, "", age_s=0.0101))
+        note_state(State(None, None, "", age_s=0.0001))
         assert staleness_headers() == (("ringward-staleness", "0.011"),)
 
 

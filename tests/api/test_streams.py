@@ -11,9 +11,11 @@ from google.protobuf.message import Message
 
 import ringward.api.streams
 from ringward.api.grpc_host import SharedSerializer
+from ringward.api.headers import CallStaleness, note_state
 from ringward.api.services import Rpc, StreamEndpoint
 from ringward.api.streams import Responses, StreamOpened, StreamStalled, pour
-from ringward.model.current_call import EXACT, CallStaleness, note_staleness
+from ringward.cluster.invoker.state import State
+from ringward.model.current_call import EXACT
 from ringward.model.errors import InvalidRequest, LimitExceeded
 from ringward.proto.base.v1 import base_pb2 as base
 from ringward.proto.base.v1 import service_pb2 as pb
@@ -106,7 +108,7 @@ async def test_handler_may_replace_the_stall_error_but_not_suppress_it() -> None
 @pytest.mark.parametrize("found", [0, 2])
 async def test_a_stream_that_is_answered_at_an_older_head_opens_with_its_age(found: int) -> None:
     async def answer() -> Responses:
-        note_staleness(1.5)
+        note_state(State(None, None, "", age_s=1.5))
         for message in MESSAGES[:found]:
             yield message
 

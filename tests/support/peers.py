@@ -90,7 +90,7 @@ class FakeOwn:
     """Answers ``view`` at once, ``yield`` after a turn of the loop, ``wait`` when ``may_answer`` is set; or refuses.
 
     began, ended: how many calls were begun, and how many of these are over. cancelled: how many of them by
-    cancellation. heads: with which each call was begun.
+    cancellation. terms: with which each call was begun.
     """
 
     refusal: dict[str, Any] | None = None
@@ -99,7 +99,7 @@ class FakeOwn:
     began: int = 0
     ended: int = 0
     cancelled: int = 0
-    heads: list[tuple[str, str] | None] = field(default_factory=list)
+    terms: list[tuple[bytes, bool]] = field(default_factory=list)
 
     def new_call(self, call_id: int, reply: Reply) -> _FakeCall:
         return _FakeCall(self, partial(reply, call_id))
@@ -112,9 +112,9 @@ class _FakeCall:
     def __init__(self, own, reply):
         self._own, self._reply = own, reply
 
-    def begin(self, asked, _options, head):
+    def begin(self, asked, _options, terms, *, must_wait):
         self._own.began += 1
-        self._own.heads.append(head)
+        self._own.terms.append((terms, must_wait))
         if asked.startswith(b"view"):
             self._end(asked)
         else:

@@ -2,11 +2,15 @@
 
 import asyncio
 from collections import defaultdict
+from functools import partial
 from time import monotonic
 from types import SimpleNamespace
 
 import pytest
 
+from ringward.api.headers import staleness_bound
+from ringward.api.rpc.reads import read_rows, state_request
+from ringward.cluster.invoker.state import StateRequest, TokenUse
 from ringward.cluster.task_group import kept_running
 from ringward.model.attributes import Attribute
 from ringward.model.check import CheckRequest, Question, Verdict
@@ -85,15 +89,28 @@ class Pipeline:
 
     async def load(self, name="t1"):
         """Use a tenant and finish the background work; returns its index, or None."""
-        tenant = (await self.invoker.resolve(name, "", "")).tenant
+        tenant = (await self.resolve(name)).tenant
         self.indexes.find(tenant)
         async with kept_running(self.indexes.run):
             await self.indexes.settled()
         return self.indexes.find(tenant)
 
+    async def resolve(self, name="t1", snap_token=""):
+        """The state of a token whatever has happened since, or the head."""
+        return await self.invoker.resolver.resolve(StateRequest(name, snap_token, use=TokenUse.PAST))
+
+    async def at(self, asked):
+        """The state at which a request is answered."""
+        return await self.invoker.resolver.resolve(state_request(asked, staleness_bound()))
+
     async def can(self, *users, **options):
-        results = await self.invoker.check(request(*users, **options))
+        results = await self.invoker.check(request(*users, **options), staleness_bound())
         return [answer.verdict() is Verdict.ALLOWED for answer in results.answers]
+
+
+async def rows_snapshot(invoker, snap_token="", **options):
+    """The snapshot at which stored rows are read."""
+    return await read_rows(invoker, "t1", partial(asyncio.sleep, 0), snap_token=snap_token, **options)
 
 
 def question(text):

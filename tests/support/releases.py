@@ -19,6 +19,7 @@ from tests.support.programs import read_until, started
 FIRST_RELEASE = "dc732357adea41f74fb35a8c72b4f61631b03962"
 PREVIOUS_RELEASE = "920f6341d13e778da374cb5522840f4fe60001e4"
 LAST_RELEASE = "e3069bca17104cd503d969a3d44fbec46b5d8658"
+RELEASE_0_2 = "2f9b74c1886292b9879dcf062b56ed64bd8394e8"
 
 
 def source_of(commit: str) -> Path:

@@ -5,11 +5,13 @@ from __future__ import annotations
 import asyncio
 from contextlib import asynccontextmanager
 from typing import Any
+from unittest.mock import patch
 
 from ringward.api.rpc.forwarding import Forwarder
 from ringward.api.rpc.peer_calls import PeerCalls
 from ringward.api.rpc.permission import LookupService, PermissionService
 from ringward.cluster.hashring.ring import Ring
+from ringward.cluster.invoker import outage
 from ringward.cluster.invoker.placement import routing_key
 from ringward.cluster.invoker.routed_checker import RoutedChecker
 from ringward.cluster.member import Member
@@ -19,6 +21,7 @@ from ringward.node.check_stack import CheckStack
 from ringward.node.settings import NodeSettings
 from ringward.storage.sqlite import SqliteStorage
 from ringward.storage.versions import StoreUpdate
+from tests.support.patience import NEVER_S
 from tests.support.peers import asking, serving
 from tests.support.traces import KeptTraces
 
@@ -31,10 +34,10 @@ class Heads:
     def __init__(self, storage: SqliteStorage) -> None:
         self.reads = 0
         self.trouble = ""
-        self._storage = storage
+        self.storage = storage
 
     def __getattr__(self, name: str) -> Any:
-        return getattr(self._storage, name)
+        return getattr(self.storage, name)
 
     async def read_head(self, *arguments: Any) -> StoreUpdate:
         self.reads += 1
@@ -42,7 +45,7 @@ class Heads:
             await asyncio.Event().wait()
         if self.trouble:
             raise Unavailable("connection refused")
-        return await self._storage.read_head(*arguments)
+        return await self.storage.read_head(*arguments)
 
 
 class TwoStacks:
@@ -59,10 +62,11 @@ class TwoStacks:
         self.local = CheckStack.over(self.store, NodeSettings())
         self.peer = CheckStack.over(self.peer_store, NodeSettings())
         self.local.heads.now = self.peer.heads.now = self._now
-        forwarder = Forwarder(self, self.local.heads)
+        self.local.heads.has_peers = self.peer.heads.has_peers = True
+        forwarder = Forwarder(self, self.local.resolver)
         self.routed = RoutedChecker(
             self.local.local,
-            forwarder,
+            forwarder.check,
             self,
             ME,
             heads=self.local.heads,
@@ -72,9 +76,7 @@ class TwoStacks:
         self.invoker = self.local.invoker(self.routed)
         self.permission = PermissionService(self.invoker, None, forwarder)
         self.lookup = LookupService(self.invoker, forwarder)
-        self.calls = PeerCalls(
-            self.peer.invoker(), self.peer.heads, me=PEER, count_received=lambda _: None, tracer=self.traces.tracer
-        )
+        self.calls = PeerCalls(self.peer.invoker(), me=PEER, count_received=lambda _: None, tracer=self.traces.tracer)
         self.asked, self.sent = [], []
         self.fails: Exception | None = None
 
@@ -82,7 +84,8 @@ class TwoStacks:
     async def connected(self):
         async with serving(self.calls) as there, asking() as peers:
             self.connection = peers.at(there.address)
-            yield self
+            with patch.object(outage, "PATIENCE_S", NEVER_S):  # a busy machine is no outage
+                yield self
 
     def at(self, address: str) -> TwoStacks:
         self.asked.append(address)

@@ -29,42 +29,62 @@ METHOD_SUBJECTS: Method
 METHOD_FILTER: Method
 
 class Asks(_message.Message):
-    __slots__ = ("first_id", "requests", "options", "head_timeline", "head_position", "cancellations", "farewell")
+    __slots__ = ("first_id", "requests", "options", "cancellations", "farewell", "terms", "terms_of_requests")
     FIRST_ID_FIELD_NUMBER: _ClassVar[int]
     REQUESTS_FIELD_NUMBER: _ClassVar[int]
     OPTIONS_FIELD_NUMBER: _ClassVar[int]
-    HEAD_TIMELINE_FIELD_NUMBER: _ClassVar[int]
-    HEAD_POSITION_FIELD_NUMBER: _ClassVar[int]
     CANCELLATIONS_FIELD_NUMBER: _ClassVar[int]
     FAREWELL_FIELD_NUMBER: _ClassVar[int]
+    TERMS_FIELD_NUMBER: _ClassVar[int]
+    TERMS_OF_REQUESTS_FIELD_NUMBER: _ClassVar[int]
     first_id: int
     requests: _containers.RepeatedScalarFieldContainer[bytes]
     options: _containers.RepeatedCompositeFieldContainer[AskOptions]
-    head_timeline: str
-    head_position: str
     cancellations: _containers.RepeatedScalarFieldContainer[int]
     farewell: bool
-    def __init__(self, first_id: _Optional[int] = ..., requests: _Optional[_Iterable[bytes]] = ..., options: _Optional[_Iterable[_Union[AskOptions, _Mapping[str, object]]]] = ..., head_timeline: _Optional[str] = ..., head_position: _Optional[str] = ..., cancellations: _Optional[_Iterable[int]] = ..., farewell: _Optional[bool] = ...) -> None: ...
+    terms: _containers.RepeatedScalarFieldContainer[bytes]
+    terms_of_requests: _containers.RepeatedScalarFieldContainer[int]
+    def __init__(self, first_id: _Optional[int] = ..., requests: _Optional[_Iterable[bytes]] = ..., options: _Optional[_Iterable[_Union[AskOptions, _Mapping[str, object]]]] = ..., cancellations: _Optional[_Iterable[int]] = ..., farewell: _Optional[bool] = ..., terms: _Optional[_Iterable[bytes]] = ..., terms_of_requests: _Optional[_Iterable[int]] = ...) -> None: ...
+
+class Terms(_message.Message):
+    __slots__ = ("database", "head", "schema_version", "max_staleness_s", "max_outage_staleness_s", "advances_tokens")
+    DATABASE_FIELD_NUMBER: _ClassVar[int]
+    HEAD_FIELD_NUMBER: _ClassVar[int]
+    SCHEMA_VERSION_FIELD_NUMBER: _ClassVar[int]
+    MAX_STALENESS_S_FIELD_NUMBER: _ClassVar[int]
+    MAX_OUTAGE_STALENESS_S_FIELD_NUMBER: _ClassVar[int]
+    ADVANCES_TOKENS_FIELD_NUMBER: _ClassVar[int]
+    database: Database
+    head: Snapshot
+    schema_version: str
+    max_staleness_s: float
+    max_outage_staleness_s: float
+    advances_tokens: bool
+    def __init__(self, database: _Optional[_Union[Database, _Mapping[str, object]]] = ..., head: _Optional[_Union[Snapshot, _Mapping[str, object]]] = ..., schema_version: _Optional[str] = ..., max_staleness_s: _Optional[float] = ..., max_outage_staleness_s: _Optional[float] = ..., advances_tokens: _Optional[bool] = ...) -> None: ...
+
+class Database(_message.Message):
+    __slots__ = ("mark", "timeline")
+    MARK_FIELD_NUMBER: _ClassVar[int]
+    TIMELINE_FIELD_NUMBER: _ClassVar[int]
+    mark: int
+    timeline: str
+    def __init__(self, mark: _Optional[int] = ..., timeline: _Optional[str] = ...) -> None: ...
 
 class AskOptions(_message.Message):
-    __slots__ = ("id", "method", "request_id", "traceparent", "tracestate", "max_staleness_s", "max_outage_staleness_s", "wants_reasons")
+    __slots__ = ("id", "method", "request_id", "traceparent", "tracestate", "wants_reasons")
     ID_FIELD_NUMBER: _ClassVar[int]
     METHOD_FIELD_NUMBER: _ClassVar[int]
     REQUEST_ID_FIELD_NUMBER: _ClassVar[int]
     TRACEPARENT_FIELD_NUMBER: _ClassVar[int]
     TRACESTATE_FIELD_NUMBER: _ClassVar[int]
-    MAX_STALENESS_S_FIELD_NUMBER: _ClassVar[int]
-    MAX_OUTAGE_STALENESS_S_FIELD_NUMBER: _ClassVar[int]
     WANTS_REASONS_FIELD_NUMBER: _ClassVar[int]
     id: int
     method: Method
     request_id: str
     traceparent: str
     tracestate: str
-    max_staleness_s: float
-    max_outage_staleness_s: float
     wants_reasons: bool
-    def __init__(self, id: _Optional[int] = ..., method: _Optional[_Union[Method, str]] = ..., request_id: _Optional[str] = ..., traceparent: _Optional[str] = ..., tracestate: _Optional[str] = ..., max_staleness_s: _Optional[float] = ..., max_outage_staleness_s: _Optional[float] = ..., wants_reasons: _Optional[bool] = ...) -> None: ...
+    def __init__(self, id: _Optional[int] = ..., method: _Optional[_Union[Method, str]] = ..., request_id: _Optional[str] = ..., traceparent: _Optional[str] = ..., tracestate: _Optional[str] = ..., wants_reasons: _Optional[bool] = ...) -> None: ...
 
 class Answers(_message.Message):
     __slots__ = ("ids", "responses", "details", "farewell")
@@ -165,7 +185,7 @@ class CardRequest(_message.Message):
     def __init__(self) -> None: ...
 
 class CardResponse(_message.Message):
-    __slots__ = ("cluster", "lowest_protocol", "highest_protocol", "address", "zone", "weight", "release", "state")
+    __slots__ = ("cluster", "lowest_protocol", "highest_protocol", "address", "zone", "weight", "release", "state", "database")
     class State(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
         __slots__ = ()
         STATE_UNSPECIFIED: _ClassVar[CardResponse.State]
@@ -184,6 +204,7 @@ class CardResponse(_message.Message):
     WEIGHT_FIELD_NUMBER: _ClassVar[int]
     RELEASE_FIELD_NUMBER: _ClassVar[int]
     STATE_FIELD_NUMBER: _ClassVar[int]
+    DATABASE_FIELD_NUMBER: _ClassVar[int]
     cluster: str
     lowest_protocol: int
     highest_protocol: int
@@ -192,7 +213,8 @@ class CardResponse(_message.Message):
     weight: int
     release: str
     state: CardResponse.State
-    def __init__(self, cluster: _Optional[str] = ..., lowest_protocol: _Optional[int] = ..., highest_protocol: _Optional[int] = ..., address: _Optional[str] = ..., zone: _Optional[str] = ..., weight: _Optional[int] = ..., release: _Optional[str] = ..., state: _Optional[_Union[CardResponse.State, str]] = ...) -> None: ...
+    database: Database
+    def __init__(self, cluster: _Optional[str] = ..., lowest_protocol: _Optional[int] = ..., highest_protocol: _Optional[int] = ..., address: _Optional[str] = ..., zone: _Optional[str] = ..., weight: _Optional[int] = ..., release: _Optional[str] = ..., state: _Optional[_Union[CardResponse.State, str]] = ..., database: _Optional[_Union[Database, _Mapping[str, object]]] = ...) -> None: ...
 
 class WarmRequest(_message.Message):
     __slots__ = ("address", "zone", "weight", "most")

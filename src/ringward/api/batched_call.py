@@ -13,7 +13,7 @@ from __future__ import annotations
 
 import asyncio
 from abc import ABC, abstractmethod
-from collections.abc import Awaitable
+from collections.abc import Awaitable, Callable
 from contextvars import Context
 from dataclasses import dataclass
 from functools import partial
@@ -25,11 +25,11 @@ from ringward.api.check_handler import CheckHandler
 from ringward.api.headers import reason_headers, staleness_bound_of, staleness_headers, want_reason
 from ringward.api.observation import CallHead, CallRecord, GroupRecord, RpcRecords
 from ringward.api.traces import describe
-from ringward.cluster.invoker.results import CheckResults, SentCheck
-from ringward.cluster.invoker.routed_checker import Forward
+from ringward.cluster.invoker.results import Checked, CheckResults, PeerCall, Pending
+from ringward.cluster.invoker.state import PeerTerms
 from ringward.model.caller import Caller, set_caller
 from ringward.model.check import CheckRequest
-from ringward.model.current_call import EXACT, CallStaleness, StalenessBound, note_origin, time_limited
+from ringward.model.current_call import EXACT, note_origin, time_limited
 from ringward.model.errors import AuthzError, Unavailable
 from ringward.telemetry.spans import current_span
 from ringward.transport.calls import Metadata
@@ -48,7 +48,18 @@ class CheckRoute:
 class BatchedCall(ABC):
     """A parsed check, from its batch to its reply; a ``BatchMember``."""
 
-    __slots__ = ("_batch", "_began_s", "_context", "_handler", "_is_open", "_request", "_sent", "_task")
+    __slots__ = (
+        "_batch",
+        "_began_s",
+        "_bound",
+        "_context",
+        "_handler",
+        "_is_open",
+        "_request",
+        "_sent",
+        "_task",
+        "_terms",
+    )
 
     _began_s: float
     _context: Context
@@ -77,9 +88,10 @@ class BatchedCall(ABC):
         return None
 
     def _open(self, handler: CheckHandler) -> None:
-        self._handler, self._is_open = handler, True
+        self._handler, self._is_open, self._bound = handler, True, EXACT
+        self._terms: PeerTerms | None = None
         self._batch: Batch | None = None
-        self._sent: SentCheck | None = None
+        self._sent: PeerCall[CheckResults] | None = None
         self._task: asyncio.Task[None] | None = None
 
     def _stop(self) -> None:
@@ -100,33 +112,31 @@ class BatchedCall(ABC):
 
     def _submit(self, arrived: float) -> None:
         try:
-            results = self._handler.submit(self._request, arrived, self._began_s)
-            if isinstance(results, CheckResults):
-                self._reply(results, arrived)
-            elif isinstance(results, Forward):
-                is_unchanged = results.request is self._request and self._handler.is_forwarded_as_it_is(self._request)
-                on_end = partial(self._context.run, self._continue, results)
-                self._sent = results.send(
-                    on_end, self._time_left_s(), self._received_message() if is_unchanged else None
+            results = self._handler.submit(self._request, arrived, self._bound, self._terms)
+            if isinstance(results, Pending) and results.peer is not None:
+                message = self._received_message() if self._handler.is_forwarded_as_it_is(self._request) else None
+                self._sent = results.peer
+                self._sent.send(
+                    partial(self._context.run, self._continue, results.after_peer), self._time_left_s(), message
                 )
             else:
-                self._task = asyncio.get_running_loop().create_task(self._reply_later(results))
+                self._deliver(results, arrived)
         except Exception as error:
             self._fail(error)
 
-    def _continue(self, forward: Forward) -> None:
-        """Reply with the owner's results, or answer here."""
-        sent, self._sent, handler = self._sent, None, self._handler
-        assert sent is not None
+    def _continue(self, after_peer: Callable[[], Checked]) -> None:
+        self._sent = None
         try:
-            outcome = sent.results() or handler.pipeline.finish(forward.request, forward.here)
-            results = handler.recorded(self._request, outcome, self._began_s)
-            if isinstance(results, CheckResults):
-                self._reply(results, None)
-            else:
-                self._task = asyncio.get_running_loop().create_task(self._reply_later(results))
+            self._deliver(after_peer(), None)
         except Exception as error:
             self._fail(error)
+
+    def _deliver(self, results: Checked, arrived: float | None) -> None:
+        results = self._handler.recorded(self._request, results, self._began_s)
+        if isinstance(results, CheckResults):
+            self._reply(results, arrived)
+        else:
+            self._task = asyncio.get_running_loop().create_task(self._reply_later(results))
 
     async def _reply_later(self, pending: Awaitable[CheckResults]) -> None:
         try:
@@ -206,31 +216,28 @@ class ClientCheck(BatchedCall):
             self._record.end("")
             return
         try:
-            bound = self._prepare()
+            self._prepare()
         except Exception as error:
             self._fail(error)
         else:
-            self._batch = route.handler.batches.join(self, (self._request.tenant,), bound)
+            self._batch = route.handler.batches.join(self, (self._request.tenant,), self._bound)
 
-    def _prepare(self) -> StalenessBound:
+    def _prepare(self) -> None:
         """Read the headers and the request of an admitted call."""
         self._open(self._route.handler)
         self._began_s = self._record.began_s
         set_caller(self._caller)
         want_reason(self._head)
-        bound = staleness_bound_of(self._head, self._route.admission.staleness)
-        if bound != EXACT:
-            CallStaleness(bound).set_current()
+        self._bound = staleness_bound_of(self._head, self._route.admission.staleness)
         self._request = self._read()
         note_origin(self._request.tenant, self._caller.name)
         self._caller.require_tenant(self._request.tenant)
         if (span := current_span()) is not None:
             describe(span, self._request)
-        return bound
 
     def _reply(self, results: CheckResults, arrived: float | None) -> None:
         response = self._handler.encode(results)
-        headers = staleness_headers()
+        headers = staleness_headers(results.state)
         if results.reasons:
             headers = (*headers, *reason_headers(self._head))
         if arrived is not None and not headers and results.cached and all(results.cached):

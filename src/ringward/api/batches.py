@@ -22,7 +22,8 @@ from typing import Protocol
 
 import structlog
 
-from ringward.model.current_call import EXACT, CallStaleness, StalenessBound, current_call, staleness_bound
+from ringward.api.headers import staleness_bound
+from ringward.model.current_call import EXACT, StalenessBound, current_call
 from ringward.model.turns import note_checks
 from ringward.telemetry.spans import Span, current_span, set_span
 
@@ -45,8 +46,8 @@ class HeadRefresher(Protocol):
     def now(self) -> float:
         """The time by the clock of head reads."""
 
-    async def refresh(self, tenants: Collection[str]) -> None:
-        """Read the head, unless the current staleness bound accepts a known one."""
+    async def refresh(self, tenants: Collection[str], bound: StalenessBound, /) -> None:
+        """Read the head, unless the bound accepts a known one."""
 
 
 class BatchMember(Protocol):
@@ -109,8 +110,8 @@ class Batch:
         self._reader = asyncio.current_task()
         set_span(self.span)
         try:
-            with suppress(Exception), CallStaleness(bound):
-                await heads.refresh(set().union(*self.members.values()))
+            with suppress(Exception):
+                await heads.refresh(set().union(*self.members.values()), bound)
         except asyncio.CancelledError:
             if self._reader is None or self._reader.cancelling():  # otherwise only a shared read was cancelled
                 raise

@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable, Sequence
-from functools import lru_cache
+from collections.abc import Callable, Sequence
+from functools import lru_cache, partial
 from time import perf_counter
 from typing import Any, ClassVar, Protocol
 
@@ -11,13 +11,13 @@ from google.protobuf.message import Message
 
 from ringward.api.batches import CheckBatches
 from ringward.api.convert import RESULTS
-from ringward.api.headers import note_reason
+from ringward.api.headers import note_reason, note_state, staleness_bound
 from ringward.api.observation import CallHead
-from ringward.cluster.invoker.results import CheckResults, Pending
-from ringward.cluster.invoker.routed_checker import Forward
+from ringward.cluster.invoker.results import Checked, CheckResults, Pending, completed
+from ringward.cluster.invoker.state import PeerTerms
 from ringward.model.caller import Caller
 from ringward.model.check import CheckRequest, Verdict
-from ringward.model.current_call import set_wants_reasons
+from ringward.model.current_call import StalenessBound, set_wants_reasons
 from ringward.model.errors import AuthzError
 from ringward.proto.base.v1.service_pb2 import (
     PermissionBulkCheckResponse,
@@ -31,11 +31,8 @@ _ALLOWED, _DENIED = Verdict.ALLOWED, Verdict.DENIED  # members of an enum are sl
 class CheckPipeline(Protocol):
     """The part of ``Invoker`` that answers checks."""
 
-    def submit(self, request: CheckRequest, arrived: float) -> CheckResults | Forward | Awaitable[CheckResults]:
-        """Answer at once, name another node, or return a coroutine if that takes I/O. Raises AuthzError."""
-
-    def finish(self, request: CheckRequest, pending: Pending) -> Awaitable[CheckResults]:
-        """Wait for the rest of a check. Raises AuthzError."""
+    def submit(self, request: CheckRequest, arrived: float, bound: StalenessBound, terms: PeerTerms | None) -> Checked:
+        """Answer at once, unless that takes I/O. Raises AuthzError."""
 
     def revision(self, tenant: str, arrived: float) -> object | None:
         """An object that is replaced whenever an answer may change; None if no head was read after ``arrived``."""
@@ -94,37 +91,33 @@ class CheckHandler:
         return self.response_type.FromString(self.encode(results))
 
     async def results(self, request: CheckRequest, arrived: float, began_s: float) -> CheckResults:
-        """``submit`` for a call that has a task."""
-        results = self.submit(request, arrived, began_s)
-        if isinstance(results, Forward):
-            results = self.recorded(request, self.pipeline.finish(results.request, results), began_s)
-        return results if isinstance(results, CheckResults) else await results
+        """``submit`` and ``recorded`` for a call that has a task. began_s: by ``perf_counter``."""
+        results = await completed(self.recorded(request, self.submit(request, arrived, staleness_bound()), began_s))
+        note_state(results.state)
+        return results
 
     def submit(
-        self, request: CheckRequest, arrived: float, began_s: float
-    ) -> CheckResults | Forward | Awaitable[CheckResults]:
-        """``CheckPipeline.submit`` with the decision log, but for a ``Forward``. began_s: by ``perf_counter``."""
+        self, request: CheckRequest, arrived: float, bound: StalenessBound, terms: PeerTerms | None = None
+    ) -> Checked:
+        """As ``CheckPipeline.submit``. With a decision log, an error is pending until it is ``recorded``."""
         if self.recorder is None:
-            return self.pipeline.submit(request, arrived)
+            return self.pipeline.submit(request, arrived, bound, terms)
         set_wants_reasons(True)
         try:
-            results = self.pipeline.submit(request, arrived)
+            return self.pipeline.submit(request, arrived, bound, terms)
         except AuthzError as error:
-            return self._record_later(request, error, began_s)
-        return results if isinstance(results, Forward) else self.recorded(request, results, began_s)
+            return Pending(partial(_raise, [error]))
 
-    def recorded(
-        self, request: CheckRequest, results: CheckResults | Awaitable[CheckResults], began_s: float
-    ) -> CheckResults | Awaitable[CheckResults]:
+    def recorded(self, request: CheckRequest, outcome: Checked, began_s: float) -> Checked:
         """The results once they are in the decision log, if there is one."""
         if self.recorder is None or (
-            isinstance(results, CheckResults) and self.recorder.try_record(self.method, request, results, began_s)
+            isinstance(outcome, CheckResults) and self.recorder.try_record(self.method, request, outcome, began_s)
         ):
-            return results
-        return self._record_later(request, results, began_s)
+            return outcome
+        return Pending(partial(self._record_later, request, outcome, began_s))
 
     def is_forwarded_as_it_is(self, request: CheckRequest) -> bool:
-        """Whether a request travels to its owner as a message of this RPC; see ``PeerChecker.send``."""
+        """Whether a request travels to its owner as a message of this RPC; several questions go as a BulkCheck."""
         return (len(request.questions) > 1) is (self.response_type is PermissionBulkCheckResponse)
 
     def encode(self, results: CheckResults) -> bytes:
@@ -134,17 +127,12 @@ class CheckHandler:
             note_reason(results.reasons[0])
         return _encoded(answer.verdict() is _ALLOWED, answer.check_count)
 
-    async def _record_later(
-        self, request: CheckRequest, outcome: CheckResults | Awaitable[CheckResults] | AuthzError, began_s: float
-    ) -> CheckResults:
+    async def _record_later(self, request: CheckRequest, outcome: Checked, began_s: float) -> CheckResults:
         """Wait for the results and for the decision log."""
         assert self.recorder is not None
         try:
-            if isinstance(outcome, AuthzError):
-                raise outcome
-            results = outcome if isinstance(outcome, CheckResults) else await outcome
+            results = await completed(outcome)
         except AuthzError as error:
-            del outcome  # the error refers to this frame
             await self.recorder.record(self.method, request, error, began_s)
             raise
         await self.recorder.record(self.method, request, results, began_s)
@@ -171,6 +159,10 @@ class BulkCheckHandler(CheckHandler):
                 _encoded_item(is_allowed, answer.check_count if is_allowed or answer.outcome is _DENIED else 1)
             )
         return b"".join(items)  # protobuf appends the repeated fields of concatenated messages
+
+
+async def _raise(errors: list[AuthzError]) -> CheckResults:
+    raise errors.pop()  # no frame of its traceback may refer to the error
 
 
 @lru_cache(1_000)

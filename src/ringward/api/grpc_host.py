@@ -21,14 +21,14 @@ from ringward.api.check_handler import CheckHandler
 from ringward.api.context import REFLECTION_SERVICES, ApiContext
 from ringward.api.errors import fail_call
 from ringward.api.grpc_checks import GrpcChecks
-from ringward.api.headers import reason_headers, staleness_bound_of, staleness_headers, want_reason
+from ringward.api.headers import CallStaleness, reason_headers, staleness_bound_of, staleness_headers, want_reason
 from ringward.api.observation import EdgeTransport, Observation
 from ringward.api.reflection import Reflection
 from ringward.api.request_memory import Reservation
 from ringward.api.services import StreamEndpoint, UnaryEndpoint
 from ringward.api.time_limits import TimeLimits
 from ringward.api.tls import ListenerTls
-from ringward.model.current_call import EXACT, CallStaleness, time_limited
+from ringward.model.current_call import EXACT, time_limited
 from ringward.transport.calls import SMALL_MESSAGE_BYTES, Bounds, Call, Handle, Method, MethodKind, Transport
 from ringward.transport.fair_limit import FairLimit
 from ringward.transport.health import CHECK_HEALTH, WATCH_HEALTH, HealthService

@@ -11,11 +11,13 @@ import math
 import re
 from contextvars import ContextVar
 from functools import lru_cache
+from typing import Self
 
 from ringward.api.observation import CallHead
+from ringward.cluster.invoker.state import State
 from ringward.engine.decisions import Reason
 from ringward.model.caller import Role, current_caller
-from ringward.model.current_call import StalenessBound, answer_age_s, is_token_replaced, set_wants_reasons
+from ringward.model.current_call import EXACT, StalenessBound, set_wants_reasons
 from ringward.model.errors import InvalidRequest
 from ringward.transport.calls import Metadata
 
@@ -48,11 +50,48 @@ def staleness_bound_of(call: CallHead, default: StalenessBound) -> StalenessBoun
     return default if text is None else _parse(text)
 
 
-def staleness_headers() -> Metadata:
-    """The headers that say at which state the present call was answered; none for the one that was asked for."""
-    age_s = answer_age_s()
+class CallStaleness:
+    """A context that passes a call's bound from its transport to its handler, and the age of the answer back."""
+
+    __slots__ = ("_token", "age_s", "bound")
+
+    def __init__(self, bound: StalenessBound) -> None:
+        self.bound = bound
+        self.age_s: float | None = None
+
+    def __enter__(self) -> Self:
+        self._token = _staleness.set(self)
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        _staleness.reset(self._token)
+
+
+_staleness: ContextVar[CallStaleness | None] = ContextVar("staleness", default=None)
+_is_token_replaced: ContextVar[bool] = ContextVar("is_token_replaced", default=False)
+
+
+def staleness_bound() -> StalenessBound:
+    """What the present call accepts."""
+    current = _staleness.get()
+    return EXACT if current is None else current.bound
+
+
+def note_state(state: State) -> None:
+    """Note for ``staleness_headers`` at which state the present call was answered; of several, the oldest counts."""
+    if state.age_s is not None and (current := _staleness.get()) is not None:
+        current.age_s = max(current.age_s or 0.0, state.age_s)
+    if state.is_token_replaced:
+        _is_token_replaced.set(True)
+
+
+def staleness_headers(state: State | None = None) -> Metadata:
+    """The headers of an answer at a state, by default the noted one; none for the state that was asked for."""
+    aged = state or _staleness.get()
+    age_s = None if aged is None else aged.age_s
     headers = () if age_s is None else ((STALENESS, f"{math.ceil(age_s * 1000) / 1000:.3f}"),)
-    return (*headers, (SNAP_TOKEN, "replaced")) if is_token_replaced() else headers
+    is_replaced = state.is_token_replaced if state else _is_token_replaced.get()
+    return (*headers, (SNAP_TOKEN, "replaced")) if is_replaced else headers
 
 
 @lru_cache(1_000)

@@ -2,7 +2,7 @@
 
 Endpoints are made from the descriptors, so that what is served is what the contract says. Every transport goes through
 ``UnaryEndpoint.answer`` or ``StreamEndpoint.pour``, or gives them bytes. Handlers are the methods of the classes in
-``api/rpc/``; ``takes`` and ``answered_again`` decorate them.
+``api/rpc/``, or their attributes.
 """
 
 from __future__ import annotations
@@ -12,7 +12,7 @@ import re
 from collections.abc import Awaitable, Callable, Iterator, Mapping
 from contextlib import aclosing
 from dataclasses import dataclass
-from functools import lru_cache, partial, wraps
+from functools import lru_cache
 from typing import Any, NamedTuple, Protocol, TypeVar, cast
 
 from google.protobuf.descriptor import MethodDescriptor, ServiceDescriptor
@@ -80,17 +80,6 @@ def takes(form: Form) -> Callable[[F], F]:
         return handler
 
     return marked
-
-
-def answered_again(handler: Callable[[Any, Any], Awaitable[R]]) -> Callable[[Any, Any], Awaitable[R]]:
-    """Runs a method of a service that has an invoker with ``Invoker.with_retry``."""
-
-    @wraps(handler)
-    async def answered(service: Any, request: Any) -> R:
-        answer: R = await service._invoker.with_retry(partial(handler, service, request))  # noqa: SLF001
-        return answer
-
-    return answered
 
 
 class ParsedRequest(NamedTuple):

@@ -17,9 +17,8 @@ from ringward.api.convert import (
     tuple_to_proto,
 )
 from ringward.api.rpc.permission import check_request_of
-from ringward.api.services import answered_again, takes
+from ringward.api.services import takes
 from ringward.api.streams import Responses
-from ringward.cluster.invoker.invoker import Invoker
 from ringward.insight.decision_log.streams import DecisionStreams
 from ringward.insight.explain.explainer import Explainer
 from ringward.insight.explain.explanation import (
@@ -100,20 +99,17 @@ class InsightService:
 
     def __init__(
         self,
-        invoker: Invoker,
         explainer: Explainer,
         replayer: Replayer,
         decision_streams: DecisionStreams,
         storage: Storage,
     ) -> None:
-        self._invoker = invoker
         self._explainer = explainer
         self._replayer = replayer
         self._decision_streams = decision_streams
         self._storage = storage
 
     @takes(_explain_request)
-    @answered_again
     async def explain(self, request: ExplainRequest) -> pb.ExplainResponse:
         """Why a check is answered as it is; raises the error that keeps it from being decided."""
         return _explanation_to_proto(await self._explainer.explain(request))
@@ -127,7 +123,6 @@ class InsightService:
         return await history_page(self._storage.history, request)
 
     @takes(_replay_request)
-    @answered_again
     async def replay(self, request: _ReplayBatch) -> pb.ReplayResponse:
         """The answers to recorded checks now, in order."""
         checks = [check for check in request.checks if isinstance(check, RecordedCheck)]

@@ -20,7 +20,7 @@ _canonical_json = json.JSONEncoder(sort_keys=True, check_circular=False).encode
 
 
 @dataclass_transform(frozen_default=True)
-def _value_class(cls: type[T]) -> type[T]:
+def value_class(cls: type[T]) -> type[T]:
     """Make a hashable dataclass that is frozen for the type checker only.
 
     Every check creates several of these, and ``frozen=True`` makes that four times as slow.
@@ -60,7 +60,7 @@ class Context:
 NO_CONTEXT = Context()
 
 
-@_value_class
+@value_class
 class Question:
     """May this subject do this to that entity? ``arguments`` only matter where the permission names a rule."""
 
@@ -70,7 +70,7 @@ class Question:
     arguments: Sequence[str] = ()
 
 
-@_value_class
+@value_class
 class CheckRequest:
     """Questions asked together: one tenant, one snapshot, one schema version, one context.
 
@@ -90,7 +90,7 @@ class CheckRequest:
         return CheckRequest(self.tenant, questions, self.depth, self.snap_token, self.schema_version, self.context)
 
 
-@_value_class
+@value_class
 class PermissionsRequest:
     """What may this subject do to that entity? Every permission is asked, and every relation if ``with_relations``."""
 
@@ -104,7 +104,7 @@ class PermissionsRequest:
     context: Context = NO_CONTEXT
 
 
-@_value_class
+@value_class
 class CheckAnswer:
     """The verdict of one question, or the error that kept it from being decided, and what the walk cost.
 

@@ -1,8 +1,7 @@
 """Carries what belongs to the call that is being served, beside its request.
 
-That is its id, where its time goes, the time it may take, how old its answer may be and how old it is, and whether the
-reasons of its answer are wanted. Context variables carry it, so that it reaches everything that runs for the call.
-Requests can't, as calls share them.
+That is its id, where its time goes, how long it may wait, and whether the reasons of its answer are wanted. Context
+variables carry it, so that it reaches everything that runs for the call. Requests can't, as calls share them.
 """
 
 from __future__ import annotations
@@ -13,7 +12,7 @@ from collections.abc import Callable, Mapping
 from contextvars import ContextVar
 from itertools import count
 from time import perf_counter
-from typing import Literal, NamedTuple, Protocol, Self
+from typing import Literal, NamedTuple, Protocol
 
 REQUEST_ID = "x-request-id"
 """The name of the header, and of the gRPC metadata."""
@@ -192,79 +191,21 @@ class StalenessBound(NamedTuple):
     usual_s: float = 0.0
     outage_s: float = 0.0
 
+    def limit_s(self, is_writer_lost: bool) -> float:
+        """The greatest age that is accepted now."""
+        return max(self) if is_writer_lost else self.usual_s
+
 
 EXACT = StalenessBound()
 
 
-class CallStaleness:
-    """A context: calls answered in it accept heads within the bound. Outside of one, answers are exact.
+_is_writer_lost: ContextVar[bool] = ContextVar("is_writer_lost", default=False)
 
-    age_s: of the oldest head that was used instead of reading one; None if there was none. is_writer_lost: True once
-    such a head was used because the writer cannot be reached, so that nothing else of the call should wait for it.
-    """
+is_writer_lost: Callable[[], bool] = _is_writer_lost.get
+"""True if the store should not wait for the writer in the present call. Like a deadline, it changes no result."""
 
-    __slots__ = ("_token", "age_s", "bound", "is_writer_lost")
-
-    def __init__(self, bound: StalenessBound) -> None:
-        self.bound = bound
-        self.age_s: float | None = None
-        self.is_writer_lost = False
-
-    def __enter__(self) -> Self:
-        self._token = _staleness.set(self)
-        return self
-
-    def __exit__(self, *_: object) -> None:
-        _staleness.reset(self._token)
-
-    def set_current(self) -> None:
-        """Apply the bound to the rest of the current ``Context``, which must belong to one call."""
-        _staleness.set(self)
-
-
-_staleness: ContextVar[CallStaleness | None] = ContextVar("staleness", default=None)
-
-
-def staleness_bound() -> StalenessBound:
-    """What the present call accepts."""
-    current = _staleness.get()
-    return EXACT if current is None else current.bound
-
-
-def answer_age_s() -> float | None:
-    """The age of the oldest head used for the present call so far; None if all were read for it."""
-    current = _staleness.get()
-    return None if current is None else current.age_s
-
-
-def note_staleness(age_s: float | None, *, is_writer_lost: bool = False) -> None:
-    """Note that the present call is answered at a head of this age, or at none that was known before."""
-    current = _staleness.get()
-    if current is None:
-        return
-    current.is_writer_lost = current.is_writer_lost or is_writer_lost
-    if age_s is not None:
-        current.age_s = age_s if current.age_s is None else max(current.age_s, age_s)
-
-
-_is_token_replaced: ContextVar[bool] = ContextVar("is_token_replaced", default=False)
-
-
-def note_token_replaced() -> None:
-    """Note that the present call is answered at the newest state, since that of its snap token cannot be had."""
-    _is_token_replaced.set(True)
-
-
-def is_token_replaced() -> bool:
-    """True if the present call was answered so."""
-    return _is_token_replaced.get()
-
-
-def is_writer_lost() -> bool:
-    """True if the present call is answered without the writer, since that cannot be reached."""
-    current = _staleness.get()
-    return current is not None and current.is_writer_lost
-
+set_writer_lost = _is_writer_lost.set
+"""Say so for the present context."""
 
 _wants: ContextVar[bool] = ContextVar("wants_reasons", default=False)
 

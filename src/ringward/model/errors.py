@@ -134,10 +134,6 @@ class SnapshotExpired(InvalidRequest):
     """The snapshot is older than the horizon: its rows may have been collected, so nothing is answered at it."""
 
 
-class SnapshotOutdated(SnapshotExpired):
-    """The snapshot may show a relationship beyond its end, or lack one that has started."""
-
-
 class Unauthenticated(AuthzError):
     """The caller has not sent a valid token."""
 

@@ -44,6 +44,16 @@ class Snapshot(NamedTuple):
         )
 
 
+class DatabaseId(NamedTuple):
+    """Which database a snapshot is of. mark: see ``Storage.mark``; a copy has the same. timeline: see ``StoreHead``."""
+
+    mark: int
+    timeline: str
+
+    def __str__(self) -> str:
+        return f"database {self.mark:x} on timeline {self.timeline!r}"
+
+
 def encode_snap_token(snapshot: Snapshot, mark: int | None = None) -> str:
     """The token for a snapshot: base64 of ``xid:xmin:xmax:xip,…`` in decimal, opaque to clients.
 

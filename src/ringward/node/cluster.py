@@ -54,6 +54,7 @@ _OUTSIDE = (
     ("2001:db8::1", socket.AF_INET6),
 )  # for documentation
 _MOST_TAKEN_OVER = 20_000  # hot questions, of all owners together
+_HEAD_AGE_S = 1.0  # after which a member reads the head without a call
 _LEAVING_S = 1.0  # for telling the other members
 _MOST_TENANTS = 2_000  # that are considered for a node that joins
 
@@ -95,10 +96,12 @@ class Cluster:
             on_leave=self.member_tracker.member_left,
             on_suspect=self.member_tracker.suspect,
         )
-        self.forwarder = Forwarder(self.peers, answering.heads)
+        self.forwarder = Forwarder(self.peers, answering.resolver)
+        self._heads = answering.heads
+        self._heads.has_peers = True
         self.checks = RoutedChecker(
             answering.local,
-            self.forwarder,
+            self.forwarder.check,
             self.member_tracker,
             me.address,
             heads=answering.heads,
@@ -109,7 +112,7 @@ class Cluster:
         self._indexes.is_placed_here = partial(self.checks.placement.is_placed_here, me=me.address)
         self._indexes.fills_room = not settings.forwards_all
         local, count_received = answering.invoker(), self.checks.placement.count_received
-        calls = PeerCalls(local, answering.heads, me=me.address, count_received=count_received, tracer=tracer)
+        calls = PeerCalls(local, me=me.address, count_received=count_received, tracer=tracer)
         self.admin = NodeClusterAdmin(
             info=self._current_info,
             counts=self.counts,
@@ -147,12 +150,15 @@ class Cluster:
 
         Raises Unavailable if the peer port cannot be listened on.
         """
+        await self._follow_database()
         await self._listener.listen(self._transport.address)
         try:
             async with (
                 self._transport.client.running(),
                 self.peers.running(),
-                kept_running(self.member_tracker.run, self._forget_who_has_gone, self._weigh_own_share),
+                kept_running(
+                    self.member_tracker.run, self._forget_who_has_gone, self._weigh_own_share, self._poll_database
+                ),
             ):
                 await self._join()
                 try:
@@ -241,6 +247,21 @@ class Cluster:
         busy = self._indexes.busy[:_MOST_TENANTS]
         tenants = [name for name in busy if placement.is_placed_on(name, newcomer.address, after)]
         return HotEntries(tenants, await self.warm_up.hottest(is_needed, min(most, _MOST_TAKEN_OVER)))
+
+    async def _poll_database(self) -> None:
+        while True:
+            await asyncio.sleep(_HEAD_AGE_S / 4)
+            await self._follow_database()
+
+    async def _follow_database(self) -> None:
+        """Notice an outage or another timeline, also while this node is idle or answers only peers from memory."""
+        heads = self._heads
+        if heads.age_within(_HEAD_AGE_S) is None:
+            with suppress(AuthzError):
+                await heads.read_unless_lost([])
+        if heads.database.timeline and heads.database != self._info.database:
+            self._info = replace(self._info, database=heads.database)
+            self.member_tracker.use_database(heads.database)
 
     async def _forget_who_has_gone(self) -> None:
         ring = self.member_tracker.ring

@@ -10,6 +10,7 @@ import structlog
 from ringward.cluster.invoker.placement import Placement
 from ringward.cluster.invoker.results import NoAnswer
 from ringward.cluster.invoker.snapshot_resolver import SnapshotResolver
+from ringward.cluster.invoker.state import StateRequest
 from ringward.cluster.membership.member_table import Absence
 from ringward.cluster.membership.member_tracker import MemberTracker
 from ringward.cluster.peers.admin import (
@@ -91,11 +92,11 @@ class NodeClusterAdmin:
 
     async def owners(self, tenant: str, schema_version: str, question: Question) -> KeyOwners:
         """As the port promises."""
-        resolved = await self._resolver.resolve(tenant, "", schema_version)
+        resolved = await self._resolver.resolve(StateRequest(tenant, schema_version=schema_version))
         members = {member.address: member for member in self._member_tracker.members}
         rings = await asyncio.to_thread(rings_of, members.values(), is_zonal=self._is_zonal)
         owners = [self._placement.owner(tenant, question, ring) for ring in rings]
-        return KeyOwners(resolved.schema_version, tuple(members[owner] for owner in owners))
+        return KeyOwners(resolved.state.schema_version, tuple(members[owner] for owner in owners))
 
     async def drain(self, address: str) -> None:
         """As the port promises."""
@@ -114,7 +115,7 @@ class NodeClusterAdmin:
 
     def other_nodes(self) -> Sequence[str]:
         """The addresses of the other members, and of the nodes that should be members."""
-        return sorted({*self._others(), *self._member_tracker.absent})
+        return sorted({*self._others(), *self._member_tracker.absent, *self._member_tracker.on_other_databases})
 
     def _others(self) -> Sequence[str]:
         me = self._info().member.address

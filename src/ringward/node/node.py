@@ -299,7 +299,6 @@ def _services(
             "Watch": WatchService(tails, settings.watch, storage.mark),
             "Feed": WatchService(tails, settings.watch, storage.mark, is_feed=True),
             "Insight": InsightService(
-                invoker,
                 Explainer(storage, invoker),
                 Replayer(invoker, mark=storage.mark),
                 decisions.streams,

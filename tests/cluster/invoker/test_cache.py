@@ -9,6 +9,7 @@ import pytest
 from ringward.cluster.invoker.cache import AnswerCache
 from ringward.cluster.invoker.head_tracker import TenantHead
 from ringward.cluster.invoker.snapshot_resolver import ResolvedRequest
+from ringward.cluster.invoker.state import State
 from ringward.engine.decisions import ALLOWED, MAX_ENTITIES, Decision
 from ringward.engine.plan import Plan
 from ringward.model.snapshot import Snapshot
@@ -26,7 +27,7 @@ class Cache(AnswerCache):
 
     def __init__(self, max_bytes=100_000, max_entries=10_000):
         super().__init__(max_bytes=max_bytes, max_entries=max_entries)
-        self.tenant = TenantHead("t1", None, SNAPSHOT, 0)
+        self.tenant = TenantHead("t1", None, None, SNAPSHOT, 0)
 
     def change(self, *documents):
         """One step for each document."""
@@ -43,7 +44,9 @@ class Cache(AnswerCache):
         return [step for step in range(self.tenant.log.step + 1) if self.has(step=step)]
 
     def _at(self, step):
-        return ResolvedRequest("v1", PLAN, SNAPSHOT, self.tenant, step)
+        at = ResolvedRequest(State(None, SNAPSHOT, "v1"), PLAN)
+        at.tenant, at.step = self.tenant, step
+        return at
 
 
 @pytest.fixture

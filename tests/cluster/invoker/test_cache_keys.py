@@ -8,6 +8,7 @@ from hypothesis import strategies as st
 
 from ringward.cluster.invoker.cache import question_key, request_of, scope_of
 from ringward.cluster.invoker.snapshot_resolver import ResolvedRequest
+from ringward.cluster.invoker.state import State
 from ringward.model.attributes import Attribute
 from ringward.model.check import NO_CONTEXT, CheckRequest, Context, Question
 from ringward.model.snapshot import Snapshot
@@ -27,7 +28,8 @@ YES, NO = Attribute.parse("doc:1$public|boolean:true"), Attribute.parse("doc:1$p
 
 @given(NAMES, NAMES, QUESTIONS)
 def test_a_key_determines_its_request(tenant, version, question):
-    head, older = (ResolvedRequest(version, None, Snapshot.at_commit(1), step=step) for step in (0, None))
+    head, older = (ResolvedRequest(State(None, Snapshot.at_commit(1), version), None) for _ in range(2))
+    head.step = 0
     scopes = scope_of(tenant, head, ""), scope_of(tenant, head, "digest"), scope_of(tenant, older, "")
     requests = [request_of(question_key(scope, question), 5) for scope in scopes]
     assert requests == [CheckRequest(tenant, (question,), 5, schema_version=version), None, None]
@@ -35,7 +37,7 @@ def test_a_key_determines_its_request(tenant, version, question):
 
 def test_older_snapshots_have_short_and_distinct_scopes():
     snapshots = [Snapshot(1, xmax, frozenset(range(1, count))) for xmax in (6_000, 6_001) for count in (0, 9, 5_000)]
-    scopes = {scope_of("t1", ResolvedRequest("v1", None, snapshot), "") for snapshot in snapshots}
+    scopes = {scope_of("t1", ResolvedRequest(State(None, snapshot, "v1"), None), "") for snapshot in snapshots}
     assert len(scopes) == len(snapshots)
     assert max(map(len, scopes)) < 50
 

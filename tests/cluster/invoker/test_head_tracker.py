@@ -6,14 +6,15 @@ from unittest.mock import AsyncMock, patch
 
 import pytest
 
+from ringward.api.headers import CallStaleness
 from ringward.cluster.invoker import head_tracker
 from ringward.cluster.invoker.head_tracker import HeadTracker
-from ringward.model.current_call import CallStaleness, StalenessBound
+from ringward.model.current_call import StalenessBound
 from ringward.model.errors import OutcomeUnknown, Unavailable
 from ringward.model.snapshot import decode_snap_token
 from ringward.model.tuples import RelationTuple
 from tests.support.concurrent_store import ConcurrentStore
-from tests.support.pipeline import GRANT, MEMBERSHIP, SCHEMA, write
+from tests.support.pipeline import GRANT, MEMBERSHIP, SCHEMA, rows_snapshot, write
 
 
 def unreachable(storage):
@@ -46,7 +47,7 @@ async def test_a_call_does_not_share_a_read_that_began_before_it(storage, pipeli
         earlier = asyncio.create_task(pipeline.heads.read(["t1"]))
         await pipeline.store.called("read_head")
         token = await write(storage, deleted=[GRANT])
-        later = asyncio.create_task(pipeline.invoker.snapshot("t1", ""))
+        later = asyncio.create_task(rows_snapshot(pipeline.invoker))
         await asyncio.sleep(0)
     await earlier
     assert await later == decode_snap_token(token)
@@ -59,7 +60,7 @@ async def test_a_read_for_another_tenant_proves_only_unchanged_tenants_fresh(sto
     arrived = heads.now()
     for _ in range(2):
         await heads.read(["t3"])
-        assert [heads.accepted(name, arrived) for name in ("t1", "t2")] == [None, unchanged]
+        assert changed.reading.read_at < arrived < unchanged.reading.read_at
         assert pipeline.invoker.revision("t1", arrived) is None
     await heads.read(["t1"])
     assert [changed.log.last_change(entity) for entity in ("doc:1", "group:g")] == [1, 0]
@@ -70,7 +71,7 @@ async def test_a_failed_read_changes_nothing(storage, pipeline):
     arrived = pipeline.heads.now()
     with unreachable(storage), pytest.raises(Unavailable):
         await pipeline.heads.read(["t1"])
-    assert pipeline.heads.accepted("t1", arrived) is None
+    assert pipeline.heads.known("t1").reading.read_at < arrived
     assert await pipeline.heads.read(["t1"]) == tenants
 
 
@@ -88,7 +89,7 @@ def restart(store):
 async def test_a_tenant_starts_anew_if_changes_may_be_missing(event):
     store = ConcurrentStore(random.Random(0), max_changes=0)
     store.commit(store.begin())
-    heads = HeadTracker(store)
+    heads = HeadTracker(store, mark=0)
     (before,) = await heads.read(["t1"])
     event(store)
     (after,) = await heads.read(["t1"])

@@ -23,12 +23,14 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
+from ringward.api.rpc.reads import state_request
 from ringward.cluster.hashring.ring import Ring
 from ringward.cluster.invoker import cache, invalidation_log, placement
 from ringward.cluster.invoker.index import indexes, reader, tenant_index, versioned_records
 from ringward.cluster.invoker.placement import Placement
-from ringward.cluster.invoker.results import CheckResults, NoAnswer
-from ringward.cluster.invoker.routed_checker import Forward, RoutedChecker
+from ringward.cluster.invoker.results import CheckResults, NoAnswer, Pending, completed
+from ringward.cluster.invoker.routed_checker import RoutedChecker
+from ringward.cluster.invoker.state import PeerTerms, State
 from ringward.cluster.invoker.subject_spread import SubjectSpread
 from ringward.cluster.member import Member
 from ringward.cluster.task_group import kept_running
@@ -39,6 +41,7 @@ from ringward.engine.lookup.subjects import lookup_subjects
 from ringward.engine.plan import Plan
 from ringward.model.attributes import Attribute, AttributeKind, AttributeValue
 from ringward.model.check import NO_CONTEXT, CheckRequest, Question
+from ringward.model.current_call import EXACT
 from ringward.model.errors import AuthzError, InvalidRequest, NotFound, SnapshotExpired
 from ringward.model.lookup import EntitiesRequest, SubjectsRequest
 from ringward.model.snapshot import Snapshot, decode_snap_token, encode_snap_token
@@ -47,7 +50,6 @@ from ringward.node.check_stack import CheckStack
 from ringward.node.settings import NodeSettings
 from ringward.schema.compiled import CompiledSchema
 from ringward.schema.compiler import compile_schema
-from ringward.storage.versions import StoreHead
 from tests.support.cases import IDS, TYPES, Case, cases
 from tests.support.concurrent_store import ConcurrentStore, Item
 from tests.support.memory_reader import MemoryReader
@@ -113,7 +115,7 @@ class Node:
         self.ring = _ring_of(frozenset({address}))
         router = RoutedChecker(
             stack.local,
-            history,
+            history.new_call,
             self,
             address,
             heads=stack.heads,
@@ -128,12 +130,15 @@ class Node:
 class Sent:
     """A forwarded check; any error makes the node that was called answer."""
 
-    def __init__(self, answer, on_end) -> None:
-        self._task = asyncio.create_task(answer)
+    def __init__(self, answer) -> None:
+        self._answer = answer
+
+    def send(self, on_end, *_) -> None:
+        self._task = asyncio.create_task(self._answer())
         self._task.add_done_callback(lambda task: task.cancelled() or (task.exception(), on_end()))
         self.cancel = self._task.cancel
 
-    def results(self) -> CheckResults | None:
+    def result(self) -> CheckResults | None:
         with suppress(NoAnswer, AuthzError):
             return self._task.result()
         return None
@@ -176,20 +181,18 @@ class History:
                 assert held.size_bytes <= held.max_bytes
                 self.seen.update(loads=held.loads, evictions=held.evictions, hits=node.stack.cache.counts.given)
 
-    # --- PeerChecker: what nodes do when a question is somebody else's ---
+    # --- what nodes do when a question is somebody else's ---
 
-    def send(self, address, request, on_end, *, head, **_) -> Sent:
-        return Sent(self._answer(address, request, head), on_end)
+    def new_call(self, address, request, _wanted, state) -> Sent:
+        return Sent(partial(self._answer, address, request, state))
 
-    async def _answer(self, address: str, request: CheckRequest, head: StoreHead | None) -> CheckResults:
+    async def _answer(self, address: str, request: CheckRequest, state: State) -> CheckResults:
         await self._pause()
-        if self.chance.random() < 0.1:
+        if self.chance.random() < 0.1 or state.database is None:
             raise NoAnswer("gone")
         node = next(node for node in self.nodes if node.me == address)
-        known = node.stack.heads.known(request.tenant)
-        is_at_head = known is not None and known.reading.head == head  # at any age: this clock only counts
-        results = node.local.submit(request, -inf if is_at_head else node.local.now())
-        answered = results if isinstance(results, CheckResults) else await results
+        terms = PeerTerms(state.database, None if state.is_at_token else state.snapshot, state.schema_version)
+        answered = await completed(node.local.submit(request, inf, EXACT, terms))
         await self._pause()
         if self.chance.random() < 0.05:
             raise NoAnswer("gone meanwhile")
@@ -313,17 +316,15 @@ class History:
         invoker = node.routed if self.chance.random() < 0.6 else node.local
         arrived = invoker.now()
         if self.chance.random() < 0.8:  # as in a batch
-            await invoker.refresh(["t1"])
+            await invoker.refresh(["t1"], EXACT)
             await self._pause()
         answered = invoker.submit(request, arrived)
-        if isinstance(answered, Forward):
-            answered = await invoker.finish(answered.request, answered)
-            self.seen["forwarded"] += 1
-        elif not isinstance(answered, CheckResults):
+        if isinstance(answered, Pending):
+            self.seen["forwarded"] += answered.peer is not None
             answered = await answered
         elif not any(answered.cached):
             self.seen["old tokens from memory" if request.snap_token else "from memory"] += 1
-        return answered.snapshot, answered.schema_version, partial(self._verify, request, answered)
+        return answered.state.snapshot, answered.state.schema_version, partial(self._verify, request, answered)
 
     async def _lookup(self, node: Node, request: CheckRequest):
         """Compares with the same lookup over plain lists, which its own tests hold equal to the naive evaluator."""
@@ -348,11 +349,11 @@ class History:
             )
         )
 
-        async def listed(attempt):
-            lookup = await ask(attempt, about=1)
+        async def listed(at):
+            lookup = ask(wanted, at, about=1)
             return decode_snap_token(lookup.snap_token), lookup.schema_version, await _ids(lookup.ids)
 
-        snapshot, version, ids = await node.local.at_least_as_new(wanted, listed)
+        snapshot, version, ids = await node.local.resolver.answer(state_request(wanted, EXACT), listed)
 
         async def verify():
             lists = MemoryReader(*self.store.state_at(snapshot))
@@ -368,15 +369,15 @@ class History:
         return [*(replace(question, entity=entity) for entity in entities), self.chance.choice(self.case.questions)]
 
     async def _verify(self, request: CheckRequest, answered: CheckResults) -> None:
-        schema = _compiled(self.written[int(answered.schema_version)])
-        naive = NaiveEvaluator(schema, *self.store.state_at(answered.snapshot), request.context)
+        schema = _compiled(self.written[int(answered.state.schema_version)])
+        naive = NaiveEvaluator(schema, *self.store.state_at(answered.state.snapshot), request.context)
         expected = [naive.outcome(question) for question in request.questions]
         found = [outcome_of(answer) for answer in answered.answers]
         if request.depth < DEEP:  # it fails exactly if it fails alone and without any cache
-            lists = MemoryReader(*self.store.state_at(answered.snapshot))
-            plan = _plan(self.written[int(answered.schema_version)])
+            lists = MemoryReader(*self.store.state_at(answered.state.snapshot))
+            plan = _plan(self.written[int(answered.state.schema_version)])
             for number, question in enumerate(request.questions):
-                (alone,) = await engine.check(lists, plan, answered.snapshot, request.with_questions(question))
+                (alone,) = await engine.check(lists, plan, answered.state.snapshot, request.with_questions(question))
                 expected[number] = FAILED if outcome_of(alone) == FAILED else expected[number]
         assert found == expected, (request, answered)
 

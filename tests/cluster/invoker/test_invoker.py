@@ -7,15 +7,17 @@ from unittest.mock import patch
 
 import pytest
 
+from ringward.api.rpc.reads import state_request
 from ringward.cluster.invoker.invoker import Invoker
 from ringward.model.check import CheckRequest, Question, Verdict
+from ringward.model.current_call import EXACT
 from ringward.model.errors import ErrorCode, InvalidRequest, NotFound, Unavailable
 from ringward.model.lookup import EntitiesRequest
 from ringward.model.snapshot import Snapshot, decode_snap_token, encode_snap_token
 from ringward.model.tuples import EntityRef, RelationTuple, SubjectRef
 from ringward.storage.base import Changeset
 from ringward.storage.sqlite import SqliteStorage
-from tests.support.pipeline import Pipeline
+from tests.support.pipeline import Pipeline, rows_snapshot
 
 OPEN = "entity user {} entity doc { relation viewer @user  relation owner @user  permission view = viewer or owner }"
 STRICT = "entity user {} entity doc { relation viewer @user  relation owner @user  permission view = owner }"
@@ -98,7 +100,7 @@ async def test_a_token_pins_no_schema_version(storage: CountingStorage, invoker:
     token = encode_snap_token(await write(storage, ANN_VIEWS))
     latest = await storage.schemas.write("t1", STRICT)
     anything = EntitiesRequest("t1", "doc", "view", SubjectRef("user", "ann"), depth=10, snap_token=token)
-    lookup = await invoker.entities(anything, about=1)
+    lookup = invoker.entities(anything, await invoker.resolver.resolve(state_request(anything, EXACT)), about=1)
     assert decode_snap_token(lookup.snap_token) == decode_snap_token(token)
     assert lookup.schema_version == latest
 
@@ -127,8 +129,8 @@ async def test_the_head_is_read_once(storage, invoker, has_token, has_version):
 async def test_a_snapshot_alone_is_that_of_the_token_or_head(storage: CountingStorage, invoker: Invoker) -> None:
     first = await write(storage, ANN_VIEWS)
     second = await delete(storage, ANN_VIEWS)
-    assert await invoker.snapshot("t1", encode_snap_token(first)) == first
-    assert await invoker.snapshot("t1", "") == second
+    assert await rows_snapshot(invoker, encode_snap_token(first)) == first
+    assert await rows_snapshot(invoker) == second
 
 
 @pytest.mark.parametrize("has_token", [False, True])
@@ -166,7 +168,7 @@ async def test_a_malformed_token_is_refused_whether_or_not_a_version_is_given(
         with pytest.raises(InvalidRequest, match="'nonsense'"):
             await may_view(invoker, "ann", snap_token="nonsense", schema_version=schema_version)
     with pytest.raises(InvalidRequest, match="'nonsense'"):
-        await invoker.snapshot("t1", "nonsense")
+        await rows_snapshot(invoker, "nonsense")
 
 
 async def test_a_schema_version_is_gone_for_tokens_from_after_its_tenant_was_deleted(storage, invoker):

@@ -7,20 +7,22 @@ from collections.abc import AsyncIterator
 import pytest
 
 from ringward.api.batches import CheckBatches
+from ringward.api.headers import SNAP_TOKEN, CallStaleness, staleness_headers
 from ringward.api.rpc import forwarding
 from ringward.cluster.hashring.ring import Ring
-from ringward.cluster.invoker import routed_checker
+from ringward.cluster.invoker import outage, routed_checker
 from ringward.cluster.invoker.results import NoAnswer
 from ringward.cluster.invoker.warm_up import WarmUp
 from ringward.cluster.member import Member
 from ringward.cluster.task_group import kept_running
 from ringward.model.check import CheckRequest, Context, PermissionsRequest, Question, Verdict
-from ringward.model.current_call import CallStaleness, StalenessBound, is_token_replaced, time_limited
+from ringward.model.current_call import StalenessBound, time_limited
 from ringward.model.errors import NotFound, Unavailable
 from ringward.model.snapshot import encode_snap_token
 from ringward.model.tuples import EntityRef, RelationTuple, SubjectRef
 from ringward.storage.base import Changeset
 from ringward.storage.sqlite import SqliteStorage
+from tests.support.pipeline import rows_snapshot
 from tests.support.two_stacks import ME, PEER, TwoStacks
 
 SCHEMA = "entity user {} entity doc { relation viewer @user  permission view = viewer }"
@@ -154,9 +156,11 @@ async def test_a_node_that_cannot_read_the_head_asks_the_owner(
     await share(storage, user)
     assert [await may_view(node, user) for _ in range(6)] == [[True]] * 6  # kept near by now
     asked, reads = len(node.asked), node.store.reads
-    monkeypatch.setattr(routed_checker, "_HEAD_TIMEOUT_S", 0.01)
     node.store.trouble = trouble
     await unshare(storage, user)
+    with monkeypatch.context() as patch:
+        patch.setattr(outage, "PATIENCE_S", 0.01)
+        await CheckBatches(node.invoker).wait("t1")
     assert [await may_view(node, user) for _ in range(3)] == [[False]] * 3
     assert len(node.asked) == asked + 3
     assert node.store.reads <= reads + 1, "only the first batch waits for the database"
@@ -169,19 +173,17 @@ async def test_own_checks_fail_until_the_head_can_be_read_again(node: TwoStacks)
         await may_view(node, node.user_of(ME))
     node.store.trouble = ""
     assert await may_view(node, node.user_of(ME)) == [False]
-    assert not node.routed.lacks_head
+    assert not node.local.heads.outage.is_lost
     assert node.routed.counts.owned == 2
 
 
 @pytest.mark.usefixtures("version")
-async def test_an_owner_at_the_same_head_reads_once_a_second(node: TwoStacks) -> None:
-    for doc in "abcde":
-        await may_view(node, node.user_of(PEER), doc=doc)
+async def test_an_owner_that_knows_the_state_reads_the_head_only_before_it_reads_rows(node: TwoStacks) -> None:
+    await may_view(node, node.user_of(PEER))
     reads = node.peer_store.reads
-    await may_view(node, node.user_of(PEER), doc="f")
+    await may_view(node, node.user_of(PEER))
     assert node.peer_store.reads == reads
-    node.now_s += 2
-    await may_view(node, node.user_of(PEER), doc="g")
+    await may_view(node, node.user_of(PEER), doc="not in memory")
     assert node.peer_store.reads == reads + 1
 
 
@@ -195,14 +197,6 @@ async def test_an_owner_that_knows_the_tenant_at_an_older_head_reads(storage: Sq
     await storage.schemas.write("t1", SCHEMA.replace("view = viewer", "view = viewer not viewer"))
     assert await may_view(node, user) == [False]
     assert node.local.cache.counts.asked == 0
-
-
-@pytest.mark.usefixtures("version")
-async def test_a_head_of_another_timeline_spares_no_read(node: TwoStacks) -> None:
-    (tenant,) = await node.peer.heads.read(["t1"])
-    head = tenant.reading.head
-    assert node.peer.heads.is_at_head("t1", head.timeline, head.position)
-    assert not node.peer.heads.is_at_head("t1", "another", head.position)
 
 
 @pytest.mark.usefixtures("version")
@@ -230,7 +224,7 @@ async def test_an_owner_with_an_older_head_never_undoes_an_acknowledged_revocati
     node.store.trouble, node.peer_store.trouble = own_trouble, "refuses"
     with CallStaleness(bound):
         assert await may_view(node, user) == [False]
-    assert node.peer.cache.counts.given == 1, "the owner repeated its old answer"
+    assert (len(node.sent), node.routed.counts.unanswered) == (2, 1)
 
 
 @pytest.mark.usefixtures("version")
@@ -242,22 +236,23 @@ async def test_a_node_without_a_head_refuses_an_answer_older_than_its_write(
     assert await may_view(node, user) == [True]
     async with node.invoker.writing("t1"):
         await unshare(storage, user)
+    await node.local.heads.read([])
     node.store.trouble = node.peer_store.trouble = "refuses"
     with CallStaleness(StalenessBound(outage_s=60)), pytest.raises(Unavailable):
         await may_view(node, user)
-    assert node.peer.cache.counts.given == 2, "the owner repeated its old answer, for the retry too"
+    assert node.peer.cache.counts.given == 1, "the owner repeated its old answer"
 
 
 @pytest.mark.usefixtures("version")
 async def test_token_expiry_found_by_the_owner_reaches_the_client(storage: SqliteStorage, node: TwoStacks) -> None:
     user = node.user_of(PEER)
     await share(storage, user)
-    token = encode_snap_token(await node.invoker.snapshot("t1", ""), storage.mark)
+    token = encode_snap_token(await rows_snapshot(node.invoker), storage.mark)
     await storage.tenants.delete("t1")
     await storage.schemas.write("t1", SCHEMA)
     node.store.trouble = "refuses"
     assert await may_view(node, user, token=token) == [False]
-    assert is_token_replaced()
+    assert staleness_headers() == ((SNAP_TOKEN, "replaced"),)
 
 
 @pytest.mark.usefixtures("version")
@@ -265,7 +260,7 @@ async def test_many_unrouted_requests_place_their_tenant_here(node: TwoStacks) -
     node.ring = Ring.of(Member(f"node-{number}:5000") for number in range(10))
     assert not node.routed.placement.is_placed_here("t1", me=ME)
     for _ in range(800):
-        await node.invoker.permissions(
+        await node.permission.subject_permission(
             PermissionsRequest("t1", EntityRef("doc", "1"), SubjectRef("user", "1"), 20, with_relations=False)
         )
     assert node.routed.placement.is_placed_here("t1", me=ME)

@@ -13,10 +13,10 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from ringward.cluster.invoker.head_tracker import HeadTracker
-from ringward.cluster.invoker.invoker import Invoker
 from ringward.cluster.invoker.outage import PATIENCE_S
 from ringward.cluster.invoker.snapshot_resolver import SnapshotResolver
-from ringward.model.current_call import EXACT, CallStaleness, StalenessBound
+from ringward.cluster.invoker.state import StateRequest, TokenUse
+from ringward.model.current_call import EXACT, StalenessBound
 from ringward.model.errors import Unavailable
 from ringward.model.snapshot import Snapshot, encode_snap_token
 from ringward.storage.versions import StoreHead, StoreUpdate, TenantUpdate, Versions
@@ -73,12 +73,14 @@ class Replica:
 
 
 def resolver_of(store: Store, replica: Replica | None = None) -> SnapshotResolver:
-    tracker = HeadTracker(store, replica=replica, clock=asyncio.get_running_loop().time)
-    return SnapshotResolver(tracker, CATALOG, mark=0, is_in_memory=lambda _: False)
+    tracker = HeadTracker(store, mark=0, replica=replica, clock=asyncio.get_running_loop().time)
+    return SnapshotResolver(tracker, CATALOG, is_in_memory=lambda _: False)
 
 
-def with_retry(resolver: SnapshotResolver, work):
-    return Invoker(resolver, None, None, None).with_retry(work)
+def with_retry(resolver: SnapshotResolver, work, bound):
+    """Run work at a state that needs no head."""
+    wanted = StateRequest(TENANT, encode_snap_token(Snapshot.at_commit(0)), bound=bound, use=TokenUse.ROWS)
+    return resolver.run(wanted, lambda *_: work())
 
 
 def story(play: Callable[[Store], Awaitable[None]]) -> None:
@@ -88,11 +90,11 @@ def story(play: Callable[[Store], Awaitable[None]]) -> None:
     leaping(played())
 
 
-async def asked(resolver: SnapshotResolver, usual_s: float, outage_s: float = 0.0) -> tuple[Snapshot, float | None]:
+async def asked(resolver: SnapshotResolver, usual_s: float, outage_s: float = 0.0, **options):
     """What a call is answered at, and the age it tells."""
-    with CallStaleness(StalenessBound(usual_s, outage_s)) as staleness:
-        known = await with_retry(resolver, partial(resolver.resolve, TENANT, "", ""))
-    return known.snapshot, staleness.age_s
+    wanted = StateRequest(TENANT, bound=StalenessBound(usual_s, outage_s), **options)
+    known = await resolver.answer(wanted, partial(asyncio.sleep, 0))
+    return known.snapshot, known.state.age_s
 
 
 def test_a_head_is_read_only_once_the_known_one_is_too_old() -> None:
@@ -128,7 +130,7 @@ def test_a_call_without_a_bound_reads_whatever_others_accept() -> None:
         store.write()
         assert (await asked(resolver, 60.0))[0] == Snapshot.at_commit(0)
         assert (await asked(resolver, 0.0)) == (Snapshot.at_commit(1), None)
-        assert await resolver.snapshot(TENANT, "") == Snapshot.at_commit(1)
+        assert (await asked(resolver, 0.0, use=TokenUse.ROWS))[0] == Snapshot.at_commit(1)
         assert store.reads == 4  # the write takes a second read, for its changes
 
     story(play)
@@ -139,10 +141,10 @@ def test_a_request_that_names_its_snapshot_reads_a_head_while_it_can() -> None:
         resolver = resolver_of(store)
         await asked(resolver, 60.0)
         token = encode_snap_token(Snapshot.at_commit(0))
-        with CallStaleness(StalenessBound(60.0, 60.0)):
-            assert (await resolver.resolve(TENANT, token, "")).tenant
-            store.is_lost = True
-            assert not (await resolver.resolve(TENANT, token, "")).tenant
+        wanted = StateRequest(TENANT, token, bound=StalenessBound(60.0, 60.0))
+        assert (await resolver.resolve(wanted)).tenant
+        store.is_lost = True
+        assert not (await resolver.resolve(wanted)).tenant
 
     story(play)
 
@@ -158,7 +160,7 @@ def test_where_a_replica_lags_the_newest_head_it_shows_is_taken_within_the_bound
         replica.view = Snapshot.at_commit(1)
         assert await asked(resolver, 5.0) == (Snapshot.at_commit(1), 3.0)
         assert await asked(resolver, 2.0) == (Snapshot.at_commit(3), 1.0)  # to which the writer must help
-        assert await resolver.snapshot(TENANT, "") == Snapshot.at_commit(4)
+        assert (await asked(resolver, 0.0, use=TokenUse.ROWS))[0] == Snapshot.at_commit(4)
 
     story(play)
 
@@ -223,8 +225,7 @@ def test_work_waiting_for_a_lost_writer_is_retried(bound: StalenessBound, ends_a
         store.hangs = True
         async with asyncio.TaskGroup() as group:
             group.create_task(asked(resolver, 0.0, 60.0))
-            with CallStaleness(bound):
-                assert await with_retry(resolver, work) == (2 if bound.outage_s else 1)
+            assert await with_retry(resolver, work, bound) == (2 if bound.outage_s else 1)
             assert asyncio.get_running_loop().time() == ends_after_s
 
     story(play)
@@ -239,8 +240,8 @@ def test_other_failures_are_retried_once() -> None:
             attempts.append(1)
             raise Unavailable("no")
 
-        with CallStaleness(StalenessBound(0.0, 60.0)), pytest.raises(Unavailable, match="no"):
-            await with_retry(resolver, work)
+        with pytest.raises(Unavailable, match="no"):
+            await with_retry(resolver, work, StalenessBound(0.0, 60.0))
         assert len(attempts) == 2
 
     story(play)
@@ -375,12 +376,12 @@ def test_the_staleness_bound_holds_across_writer_outages(steps: list[Step], read
 def test_in_an_outage_an_advanced_token_gets_no_state_from_before_itself() -> None:
     async def play(store: Store) -> None:
         replica = Replica(store)
-        tracker = HeadTracker(store, replica=replica, clock=asyncio.get_running_loop().time)
-        resolver = SnapshotResolver(tracker, CATALOG, mark=0, is_in_memory=lambda _: False, advances_tokens=True)
+        tracker = HeadTracker(store, mark=0, replica=replica, clock=asyncio.get_running_loop().time)
+        resolver = SnapshotResolver(tracker, CATALOG, is_in_memory=lambda _: False, advances_tokens=True)
 
-        async def answered_at(commit: int, bound_s: float = 60.0) -> int:
-            with CallStaleness(StalenessBound(0.0, bound_s)):
-                known = await resolver.resolve(TENANT, encode_snap_token(Snapshot.at_commit(commit)), "v1")
+        async def answered_at(commit: int, bound_s: float = 60.0, **options) -> int:
+            token = encode_snap_token(Snapshot.at_commit(commit))
+            known = await resolver.resolve(StateRequest(TENANT, token, "v1", StalenessBound(0.0, bound_s), **options))
             return known.snapshot.xmax - 1
 
         for head in range(3):
@@ -393,5 +394,7 @@ def test_in_an_outage_an_advanced_token_gets_no_state_from_before_itself() -> No
         assert [await answered_at(commit) for commit in (0, 2)] == [1, 2]
         with pytest.raises(Unavailable):
             await answered_at(0, bound_s=0.0)
+        with pytest.raises(Unavailable):  # a list filter needs a head
+            await answered_at(3, use=TokenUse.AT_LEAST)
 
     story(play)

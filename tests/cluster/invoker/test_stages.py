@@ -4,9 +4,12 @@ import asyncio
 
 import pytest
 
+from ringward.api.convert import RESULTS
+from ringward.api.rpc.permission import PermissionService
 from ringward.model.check import Context, PermissionsRequest, Verdict
+from ringward.model.current_call import EXACT
 from ringward.model.errors import DepthExhausted, InvalidRequest
-from ringward.model.lookup import EntitiesRequest, SubjectsRequest
+from ringward.model.lookup import EntitiesRequest, PageOf, SubjectsRequest
 from ringward.model.snapshot import Snapshot, encode_snap_token
 from ringward.model.tuples import EntityRef, RelationTuple, SubjectRef
 from tests.support.pipeline import GRANT, MEMBERSHIP, SCHEMA, Pipeline, request, write
@@ -47,7 +50,7 @@ async def test_an_old_token_is_answered_at_its_snapshot_and_cached_beside_the_he
 
 
 async def test_a_current_token_and_version_share_the_entry_of_the_head(storage, pipeline):
-    version = (await pipeline.invoker.check(request("ann"))).schema_version
+    version = (await pipeline.invoker.check(request("ann"))).state.schema_version
     assert await pipeline.can("ann", snap_token=await write(storage), schema_version=version) == [True]
     assert pipeline.evaluations == 1
 
@@ -55,7 +58,7 @@ async def test_a_current_token_and_version_share_the_entry_of_the_head(storage, 
 async def test_a_token_beyond_the_head_is_left_to_the_store(storage, pipeline):
     token = encode_snap_token(Snapshot.at_commit(100), storage.mark)
     await pipeline.can("ann")
-    assert (await pipeline.invoker.resolve("t1", token, "")).tenant is None
+    assert (await pipeline.resolve("t1", token)).tenant is None
     with pytest.raises(InvalidRequest, match="another database"):
         await pipeline.can("ann", snap_token=token)
 
@@ -117,14 +120,15 @@ async def test_a_loaded_tenant_reads_only_heads(storage):
     assert await pipeline.can("bob", context=BOB_IS_MEMBER) == [True]
     assert await pipeline.can("ann", member="doc:1#open", context=cleared) == [True]
     assert await pipeline.can("ann", *map(str, range(49))) == [True] + [False] * 49
-    _, results = await invoker.permissions(
+    service = PermissionService(invoker)
+    response = await service.subject_permission(
         PermissionsRequest("t1", DOC, ANN, depth=20, with_relations=True, context=cleared)
     )
-    assert {answer.outcome for answer in results.answers} == {Verdict.ALLOWED}
-    entities = await invoker.entities(EntitiesRequest("t1", "doc", "view", ANN, depth=20), about=10)
-    assert [one async for one in entities.ids] == ["1"]
-    subjects = await invoker.subjects(SubjectsRequest("t1", DOC, "view", "user", ""), about=10)
-    assert [one async for one in subjects.ids] == ["ann"]
+    assert set(response.results.values()) == {RESULTS[Verdict.ALLOWED]}
+    entities = await service.lookup_entity(PageOf(EntitiesRequest("t1", "doc", "view", ANN, depth=20), 10))
+    assert entities.entity_ids == ["1"]
+    subjects = await service.lookup_subject(PageOf(SubjectsRequest("t1", DOC, "view", "user", ""), 10))
+    assert subjects.subject_ids == ["ann"]
     assert pipeline.store.calls == ["read_head"] * 8
 
 
@@ -144,8 +148,8 @@ async def test_a_check_after_a_write_does_not_join_an_earlier_evaluation(storage
         earlier = asyncio.create_task(pipeline.can("ann"))
         await pipeline.store.called("read")
         await write(storage, deleted=[MEMBERSHIP])
-        await pipeline.invoker.refresh(["t1"])
-        later = asyncio.create_task(pipeline.invoker.submit(request("ann"), 0))
+        await pipeline.invoker.refresh(["t1"], EXACT)
+        later = asyncio.ensure_future(pipeline.invoker.submit(request("ann"), 0))
         await asyncio.sleep(0)
     assert (await earlier, (await later).answers[0].outcome) == ([True], Verdict.DENIED)
     assert await pipeline.can("ann") == [False]

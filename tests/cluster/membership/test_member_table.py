@@ -9,6 +9,7 @@ import pytest
 from ringward.cluster.member import Member
 from ringward.cluster.membership.member_table import MemberTable
 from ringward.cluster.peers.node_info import NodeInfo, NodeState, PeerRefused, Protocols
+from ringward.model.snapshot import DatabaseId
 from tests.cluster.membership.stage import SILENT, Stage, info, listed
 
 JOINING, LEAVING = NodeState.JOINING, NodeState.LEAVING
@@ -50,6 +51,34 @@ def test_a_joining_node_is_asked_again_until_it_serves(stage: Stage) -> None:
     stage.say(info("a"))
     stage.wait(0.5)
     assert stage.names == "a me"
+
+
+OURS, RESTARTED = DatabaseId(1, "first"), DatabaseId(1, "second")
+
+
+@pytest.mark.parametrize(
+    ("database", "reason"), [(DatabaseId(2, "first"), "another database"), (RESTARTED, "another copy")]
+)
+def test_a_node_on_another_database_stays_out_until_it_uses_ours(stage: Stage, database, reason) -> None:
+    stage.table.use_database(OURS, 0.0)
+    stage.say(replace(info("a"), database=database), info("older"))
+    stage.see(listed("a", "older"))
+    stage.wait(10.0)
+    assert (stage.names, stage.table.on_other_databases) == ("me older", ["a:5000"])
+    assert stage.table.refused["a:5000"].startswith(f"it uses {reason}")
+    stage.say(replace(info("a"), database=OURS))
+    stage.wait(3.0)
+    assert (stage.names, stage.table.refused) == ("a me older", {})
+
+
+def test_after_a_failover_only_the_members_that_do_not_follow_leave(stage: Stage) -> None:
+    stage.gather("a", "b")
+    stage.say(*(replace(info(name), database=OURS) for name in "ab"))
+    stage.table.use_database(RESTARTED, stage.now_s)
+    stage.wait(2.0)
+    stage.say(replace(info("a"), database=RESTARTED))
+    stage.wait(2.0)
+    assert (stage.names, len(stage.published)) == ("a me", 2)
 
 
 def test_node_info_overrides_the_backend(stage: Stage) -> None:

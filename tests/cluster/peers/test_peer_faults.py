@@ -213,7 +213,12 @@ async def test_caller_that_does_not_read_gets_backpressure() -> None:
         async with asyncio.TaskGroup() as group:
             group.create_task(stream.run(lambda _: stream.pause(), has_room.set))
             for sent in range(1_000_000):
-                frame = pb.Asks(first_id=sent * 64, requests=[request(entity_id="x" * 10_000)] * 64)
+                frame = pb.Asks(
+                    first_id=sent * 64,
+                    requests=[request(entity_id="x" * 10_000)] * 64,
+                    terms=[b""],
+                    terms_of_requests=[0] * 64,
+                )
                 has_room.clear()
                 if not stream.put(frame.SerializeToString()):
                     await has_room.wait()

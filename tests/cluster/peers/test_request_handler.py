@@ -36,7 +36,11 @@ class Answering:
 
     def ask(self, *permissions, **frame):
         requests = [request(each, str(number)) for number, each in enumerate(permissions, self._next_id)]
-        self.wire.says(first_id=self._next_id, requests=requests, **frame)
+        self.wire.says(
+            first_id=self._next_id,
+            requests=requests,
+            **{"terms": [b""], "terms_of_requests": [0] * len(requests)} | frame,
+        )
         self._next_id += len(requests)
 
     async def frame(self):
@@ -58,13 +62,22 @@ async def test_ready_answers_share_a_frame_and_a_slow_call_holds_up_none():
     assert node.handler.answered == 4
 
 
-@pytest.mark.parametrize(("slice_s", "head"), [(3600, ("h", "7")), (0, None)])
-async def test_calls_get_the_head_of_their_frame_until_its_slice_is_over(monkeypatch, slice_s, head):
+@pytest.mark.parametrize(("slice_s", "must_wait"), [(3600, False), (0, True)])
+async def test_calls_get_their_terms_and_wait_once_the_slice_is_over(monkeypatch, slice_s, must_wait):
     monkeypatch.setattr(request_handler, "_SLICE_S", slice_s)
     async with Answering().connected() as node:
-        node.ask("view", "view", head_timeline="h", head_position="7")
+        node.ask("view", "view", terms=[b"a", b"b"], terms_of_requests=[1, 0])
         await node.frame()
-    assert node.own.heads == [head, head]
+    assert node.own.terms == [(b"b", must_wait), (b"a", must_wait)]
+
+
+@pytest.mark.parametrize("places", [[], [1]])
+async def test_a_request_without_terms_ends_the_stream(places):
+    node = Answering()
+    node.ask("view", terms_of_requests=places)
+    with pytest.raises(DecodeError, match="no terms"):
+        await node.handler.run()
+    assert node.own.began == 0
 
 
 async def test_heartbeats_are_sent_only_while_calls_are_pending():

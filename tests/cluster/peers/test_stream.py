@@ -11,9 +11,7 @@ from google.protobuf.message import DecodeError
 from ringward.cluster.invoker.results import NoAnswer
 from ringward.cluster.peers.settings import PeerSettings
 from ringward.cluster.peers.stream import Ask, PeerStream
-from ringward.model.snapshot import Snapshot
 from ringward.proto.dispatch.v1 import dispatch_pb2 as pb
-from ringward.storage.versions import StoreHead
 from tests.cluster.peers.wire import Wire, turns
 from tests.support.eventually import wait_until
 
@@ -60,13 +58,12 @@ async def test_the_calls_of_one_turn_share_a_frame():
         assert (frame.first_id, frame.requests) == (3, [b"0", b"1", b"2"])
 
 
-async def test_a_frame_names_a_head_only_for_the_calls_that_have_it():
-    old, new = (StoreHead("h", Snapshot.at_commit(n), Snapshot.at_commit(0), str(n)) for n in (1, 2))
+async def test_a_frame_has_equal_terms_once():
     async with Asking().connected() as asking:
-        for head in (old, old, None, new):
-            asking.put(head=head)
-        frames = [await asking.wire.frame() for _ in range(3)]
-    assert [(frame.head_position, len(frame.requests)) for frame in frames] == [("1", 2), ("", 1), ("2", 1)]
+        for terms in (b"old", b"new", b"old"):
+            asking.put(terms=terms)
+        frame = await asking.wire.frame()
+    assert (frame.terms, frame.terms_of_requests) == ([b"old", b"new"], [0, 1, 0])
 
 
 async def test_options_name_their_call():

@@ -10,6 +10,7 @@ import pytest
 
 from ringward.api.settings import DecisionLogSettings, DecisionRule, WhenFull
 from ringward.cluster.invoker.results import CheckResults
+from ringward.cluster.invoker.state import State
 from ringward.insight.decision_log.recorder import DecisionRecorder
 from ringward.insight.decision_log.records import DecisionEncoder
 from ringward.insight.decision_log.search import as_decision
@@ -40,7 +41,7 @@ def asked(permission: str, tenant: str = "t1") -> CheckRequest:
 
 
 def answered(verdict: Verdict | AuthzError) -> CheckResults:
-    return CheckResults((CheckAnswer(verdict, 1),), Snapshot(2, 2, frozenset()), "v", ((),), (True,))
+    return CheckResults((CheckAnswer(verdict, 1),), State(None, Snapshot(2, 2), "v"), ((),), (True,))
 
 
 def recorder_of(settings: DecisionLogSettings, taken: list[str], chance: float = 0.5) -> tuple[DecisionRecorder, Queue]:

@@ -8,6 +8,7 @@ from time import perf_counter
 import pytest
 
 from ringward.cluster.invoker.results import CheckResults
+from ringward.cluster.invoker.state import State
 from ringward.engine.check.reads import Tally
 from ringward.insight.decision_log.records import DecisionEncoder, context_text
 from ringward.insight.decision_log.search import LineFilter, as_decision
@@ -31,7 +32,7 @@ def request(entity_id: str = "plan") -> CheckRequest:
 
 def results(verdict: Verdict = Verdict.ALLOWED, *, reason: tuple[str, ...] = (), cached: bool = True) -> CheckResults:
     tally = None if cached else Tally(rounds=2, reads=2, entities_read=3)
-    return CheckResults((CheckAnswer(verdict, 4),), Snapshot(2, 2, frozenset()), "v1", (reason,), (cached,), tally)
+    return CheckResults((CheckAnswer(verdict, 4),), State(None, Snapshot(2, 2), "v1"), (reason,), (cached,), tally)
 
 
 def record(encoder: DecisionEncoder, answer: str, rest: str = "") -> Decision:

@@ -4,20 +4,24 @@ import asyncio
 import random
 from contextlib import AsyncExitStack, aclosing
 from functools import partial
+from math import inf
 from unittest.mock import AsyncMock, patch
 
 import asyncpg
 import pytest
 from structlog.testing import capture_logs
 
+from ringward.api.headers import CallStaleness
 from ringward.cluster.invoker import transitions as transitions_module
 from ringward.cluster.invoker.head_tracker import TenantHead
+from ringward.cluster.invoker.results import completed
+from ringward.cluster.invoker.state import PeerTerms, TokenUse
 from ringward.cluster.invoker.transitions import Transitions
 from ringward.cluster.task_group import kept_running
 from ringward.engine.check.check import check
 from ringward.engine.decisions import ALLOWED
 from ringward.model.check import Verdict
-from ringward.model.current_call import CallStaleness, StalenessBound
+from ringward.model.current_call import EXACT, StalenessBound
 from ringward.model.errors import StorageFailed, Unavailable
 from ringward.model.lookup import SubjectsRequest
 from ringward.model.snapshot import Snapshot, decode_snap_token, encode_snap_token
@@ -33,7 +37,7 @@ from tests.integration.timed.grants import ANN, BAN, BEN, SCHEMA, grant, period
 from tests.support.eventually import wait_until
 from tests.support.naive import NaiveEvaluator
 from tests.support.patience import PATIENCE_S
-from tests.support.pipeline import Pipeline, question, request
+from tests.support.pipeline import Pipeline, question, request, rows_snapshot
 
 USERS = ("ann", "ben", "cy")
 
@@ -64,7 +68,7 @@ async def test_cached_answers_change_at_the_second(store, clock, node, is_loaded
     for now, expected in ((9.9, False), (10, True), (19.9, True), (20, False), (30, True), (39.9, True), (40, False)):
         clock.set(now)
         arrived = node.invoker.now()
-        await node.invoker.refresh(["t1"])
+        await node.invoker.refresh(["t1"], EXACT)
         assert (node.invoker.revision("t1", arrived) is None) == (now % 1 == 0)
         assert [*await node.can("ann"), *await node.can("ann")] == [expected] * 2
         await node.heads.transitions.start("t1")
@@ -77,8 +81,8 @@ async def test_a_token_keeps_no_grant_alive(store, clock, node, version):
     clock.set(10)
     assert await node.can("ann", "ben", snap_token=token) == [False, True]
     assert await Pipeline(store).can("ann", snap_token=token, schema_version=version) == [False]
-    assert await node.invoker.snapshot("t1", token, is_past=False) == (await store.head("t1")).snapshot
-    assert (await node.invoker.resolve("t1", token, "")).snapshot == decode_snap_token(token)  # as Explain does
+    assert await rows_snapshot(node.invoker, token, use=TokenUse.CURRENT_ROWS) == (await store.head("t1")).snapshot
+    assert (await node.resolve("t1", token)).snapshot == decode_snap_token(token)  # as Explain does
 
 
 async def test_a_token_keeps_no_grant_alive_that_was_deleted_before_its_end(store, clock, node):
@@ -108,14 +112,14 @@ async def test_a_stale_head_serves_only_until_the_next_end(store, clock, node):
         assert await node.can("ann", "ben") == [False, True]
 
 
-async def test_the_position_of_a_peer_is_not_trusted_past_an_end(store, clock, node):
+async def test_an_owner_answers_at_the_time_of_the_called_node(store, node):
     await grant(store, ANN, end=10)
-    clock.set(9.9)
-    head = (await node.invoker.resolve("t1", "", "")).tenant.reading.head
-    read_at = node.heads.known("t1").reading.read_at
-    for later_s, is_trusted in ((0.05, True), (0.11, False)):
-        node.heads.now = lambda later_s=later_s: read_at + later_s
-        assert node.heads.is_at_head("t1", head.timeline, head.position) == is_trusted
+    state = (await node.resolve()).state
+    ended = state.snapshot._replace(time=int(node.heads.known("t1").due_at))
+    for head, verdict in ((state.snapshot, Verdict.ALLOWED), (ended, Verdict.DENIED)):
+        terms = PeerTerms(state.database, head, state.schema_version)
+        results = await completed(node.invoker.submit(request("ann"), inf, EXACT, terms))
+        assert results.answers[0].outcome is verdict
 
 
 async def test_an_outage_past_an_end_is_unavailable(store, node):
@@ -179,11 +183,11 @@ async def test_the_token_of_an_answer_before_its_transition_shows_that_answer_on
     await grant(store, ANN, start=10)
     stall_transitions(node)
     clock.set(11)
-    token = encode_snap_token((await node.invoker.check(request("ann"))).snapshot, store.mark)
+    token = encode_snap_token((await node.invoker.check(request("ann"))).state.snapshot, store.mark)
     await store.delete("t1", TupleFilter("doc"), None)
     assert await node.can("ann", snap_token=token) == [False]
     await node.load()
-    past = await node.invoker.resolve("t1", token, "")
+    past = await node.resolve("t1", token)
     memory = node.invoker.memory(past, request("ann"))
     (answer,) = await check(memory, past.plan, past.snapshot, request("ann"), memory=memory)
     assert answer.outcome is Verdict.ALLOWED
@@ -231,7 +235,7 @@ async def test_a_long_foreign_transaction_replaces_no_token(store, clock, node):
 
 
 def test_a_token_is_outdated_by_a_late_commit_with_a_lower_id():
-    tenant = TenantHead("t1", None, changed_at=Snapshot(12, 12), used_at=0, timed_by=10)
+    tenant = TenantHead("t1", None, None, changed_at=Snapshot(12, 12), used_at=0, timed_by=10)
     assert tenant.is_outdated(Snapshot(9, 11, frozenset({9})))
     assert not tenant.is_outdated(Snapshot(11, 11))
 
@@ -285,7 +289,7 @@ class History:
                 found = await node.can(*USERS)
             else:
                 wanted = SubjectsRequest("t1", EntityRef("doc", "1"), "view", "user", "")
-                async with aclosing((await node.invoker.subjects(wanted, about=10)).ids) as ids:
+                async with aclosing(node.invoker.subjects(wanted, await node.at(wanted), about=10).ids) as ids:
                     listed = [one async for one in ids]
                 found = [user in listed for user in USERS]
             assert found in self._states[first:]

@@ -10,7 +10,7 @@ from contextlib import asynccontextmanager, contextmanager
 import asyncpg
 import pytest
 
-from ringward.model.current_call import CallStaleness, StalenessBound, note_staleness
+from ringward.model.current_call import set_writer_lost
 from ringward.model.errors import Unavailable
 from ringward.model.snapshot import Snapshot
 from ringward.storage.base import Changeset
@@ -318,9 +318,11 @@ async def test_the_writer_may_be_named_as_its_own_replica(primary: PostgresServe
 @contextmanager
 def without_writer() -> Iterator[None]:
     """A call that is answered without the writer."""
-    with CallStaleness(StalenessBound(0.0, 60.0)):
-        note_staleness(1.0, is_writer_lost=True)
+    set_writer_lost(True)
+    try:
         yield
+    finally:
+        set_writer_lost(False)
 
 
 async def test_a_lost_writer_is_not_waited_for(primary: PostgresServer, replica: PostgresServer) -> None:

@@ -18,7 +18,7 @@ from grpc import StatusCode
 
 from ringward.api.admission import AdmissionControl, CallOrigin
 from ringward.api.errors import code_of
-from ringward.api.headers import reason_headers, staleness_bound_of, staleness_headers, want_reason
+from ringward.api.headers import CallStaleness, reason_headers, staleness_bound_of, staleness_headers, want_reason
 from ringward.api.observation import EdgeTransport, Observation
 from ringward.api.request_memory import Reservation
 from ringward.api.rest.exchange import ErrorResponse, Exchange, PathFields
@@ -26,7 +26,6 @@ from ringward.api.rest.json_form import from_json, to_json
 from ringward.api.rest.request import ClientLeft
 from ringward.api.services import Rpc, StreamEndpoint, UnaryEndpoint
 from ringward.api.time_limits import TimeLimits
-from ringward.model.current_call import CallStaleness
 from ringward.proto.ringward.v1.insight_pb2 import ExplainRequest
 from ringward.transport.calls import Metadata
 

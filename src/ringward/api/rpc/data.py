@@ -34,9 +34,10 @@ from ringward.api.convert import (
 from ringward.api.rpc.author import current_author
 from ringward.api.rpc.bundle import find_bundle
 from ringward.api.rpc.pages import message_page, page_request
-from ringward.api.services import answered_again
+from ringward.api.rpc.reads import read_rows
 from ringward.cluster.invoker.invoker import Invoker
 from ringward.cluster.invoker.snapshot_resolver import latest_version
+from ringward.cluster.invoker.state import TokenUse
 from ringward.model.attributes import Attribute, EntityAttribute
 from ringward.model.errors import DeadlineExceeded, ErrorCode, InvalidRequest, NotFound
 from ringward.model.periods import ALWAYS
@@ -93,18 +94,22 @@ class DataService:
         token = await self._write(request.tenant_id, request.metadata.schema_version, request.tuples, ())
         return RelationshipWriteResponse(snap_token=token)
 
-    @answered_again
     async def read_relationships(self, request: RelationshipReadRequest) -> RelationshipReadResponse:
         """A page of tuples, in order of writing."""
-        snapshot = await self._invoker.snapshot(request.tenant_id, request.metadata.snap_token, is_past=False)
+        read, token = partial(self._relationships, request), request.metadata.snap_token
+        return await read_rows(self._invoker, request.tenant_id, read, snap_token=token, use=TokenUse.CURRENT_ROWS)
+
+    async def read_attributes(self, request: AttributeReadRequest) -> AttributeReadResponse:
+        """A page of attributes, in order of writing."""
+        read = partial(self._attributes, request)
+        return await read_rows(self._invoker, request.tenant_id, read, snap_token=request.metadata.snap_token)
+
+    async def _relationships(self, request: RelationshipReadRequest, snapshot: Snapshot) -> RelationshipReadResponse:
         read = partial(self._storage.read_tuples, request.tenant_id, snapshot, tuple_filter_from_proto(request.filter))
         page = await message_page(read, page_request(request.page_size, request.continuous_token), tuple_to_proto)
         return RelationshipReadResponse(tuples=page.items, continuous_token=page.next_token)
 
-    @answered_again
-    async def read_attributes(self, request: AttributeReadRequest) -> AttributeReadResponse:
-        """A page of attributes, in order of writing."""
-        snapshot = await self._invoker.snapshot(request.tenant_id, request.metadata.snap_token)
+    async def _attributes(self, request: AttributeReadRequest, snapshot: Snapshot) -> AttributeReadResponse:
         where = attribute_filter_from_proto(request.filter)
         read = partial(self._storage.read_attributes, request.tenant_id, snapshot, where)
         page = await message_page(read, page_request(request.page_size, request.continuous_token), attribute_to_proto)

@@ -1,5 +1,8 @@
 """Forwards checks and reads to other nodes as the public messages, and reads their answers.
 
+Each call carries this node's terms: its database and the state that it has chosen. Only while it has lost the writer
+does it leave the choice to the owner, who may still reach it.
+
 Only successes come back. If a peer gives no answer, for whatever reason, this node answers itself, and so finds the
 error of a bad request too. ``peer_calls.py`` is the other end.
 """
@@ -8,36 +11,33 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Callable, Sequence
+from dataclasses import replace
 from functools import lru_cache
-from typing import Any, TypeVar
+from typing import Any, Generic, TypeVar
 
 from google.protobuf.message import DecodeError, Message
 
 from ringward.api.convert import VERDICTS, context_to_proto
 from ringward.api.rpc.pages import PageCursor
-from ringward.cluster.invoker.head_tracker import HeadTracker
-from ringward.cluster.invoker.results import CheckResults, NoAnswer
+from ringward.cluster.invoker.results import CheckResults, NoAnswer, PeerCall
+from ringward.cluster.invoker.snapshot_resolver import SnapshotResolver
+from ringward.cluster.invoker.state import PeerTerms, State, StateRequest
 from ringward.cluster.peers.peer import Peer
 from ringward.cluster.peers.peers import Peers
 from ringward.cluster.peers.stream import Ask
+from ringward.cluster.peers.wire import encode_terms, snapshot_from_proto
 from ringward.model.check import NO_CONTEXT, CheckAnswer, CheckRequest
 from ringward.model.current_call import (
     EXACT,
     current_call,
-    note_staleness,
-    note_token_replaced,
-    staleness_bound,
-    time_left_s,
     wants_reasons,
 )
 from ringward.model.expand import ExpandRequest
 from ringward.model.lookup import EntitiesRequest, FilterRequest, PageOf, SubjectsRequest
-from ringward.model.snapshot import Snapshot
 from ringward.model.tuples import EntityRef, SubjectRef
 from ringward.proto.base.v1 import service_pb2 as public
 from ringward.proto.dispatch.v1 import dispatch_pb2 as pb
 from ringward.proto.ringward.v1 import lookup_pb2
-from ringward.storage.versions import StoreHead
 from ringward.telemetry.spans import SpanKind, current_span
 
 PATIENCE_S = 1.0
@@ -51,134 +51,157 @@ T = TypeVar("T")
 M = TypeVar("M", bound=Message)
 Read = FilterRequest | ExpandRequest | PageOf[EntitiesRequest] | PageOf[SubjectsRequest]
 
-_UNTOLD = Snapshot.at_commit(0)
-
 
 class Forwarder:
-    """Sends calls to peers. Fulfils ``PeerChecker``."""
+    """Makes the calls for peers. A state is None if this node cannot read the head."""
 
-    def __init__(self, peers: Peers, heads: HeadTracker) -> None:
+    def __init__(self, peers: Peers, resolver: SnapshotResolver) -> None:
         self.peers = peers
-        self.heads = heads
+        self.resolver = resolver
 
-    def send(
+    def check(
+        self, address: str, request: CheckRequest, wanted: StateRequest, state: State | None
+    ) -> PeerCall[CheckResults]:
+        """See ``NewPeerCheck``."""
+        method = pb.METHOD_CHECK if len(request.questions) == 1 else pb.METHOD_BULK_CHECK
+        return _ForwardedCall(self, address, method, request, wanted, state, _check_results)
+
+    def read(
         self,
         address: str,
-        request: CheckRequest,
-        on_end: Callable[[], object],
+        request: Read,
+        wanted: StateRequest,
+        state: State | None,
         *,
-        left_s: float | None,
-        head: StoreHead | None,
-        message: bytes | None = None,
-    ) -> _SentCall:
-        """See ``PeerChecker``."""
-        call = _SentCall(b"", on_end, timeout_s=_patience_s(left_s), head=head)
-        call.questions = len(request.questions)
-        method = pb.METHOD_CHECK if call.questions == 1 else pb.METHOD_BULK_CHECK
-        call.start(self, address, request.tenant, method, message or request)
-        return call
-
-    async def read(self, address: str, method: pb.Method, request: Read, response_type: type[M]) -> M | None:
-        """The response of a peer to a lookup or an expansion; None if this node must answer."""
-        has_ended = asyncio.Event()
-        call = _SentCall(b"", has_ended.set, timeout_s=_patience_s(time_left_s()), is_patient=True)
-        call.questions = 0
-        call.start(self, address, (request.of if isinstance(request, PageOf) else request).tenant, method, request)
-        try:
-            await has_ended.wait()
-        except BaseException:
-            call.cancel()
-            raise
-        return call.parsed(response_type.FromString)
+        method: pb.Method,
+        response_type: type[M],
+    ) -> PeerCall[tuple[M, State]]:
+        """The call for a lookup or an expansion."""
+        return _ForwardedCall(
+            self,
+            address,
+            method,
+            request,
+            wanted,
+            state,
+            lambda call, at: (response_type.FromString(call.response), at),
+        )
 
 
-class _SentCall(Ask):
-    """A call with its span. Fulfils ``SentCheck``."""
+class _ForwardedCall(Ask, Generic[T]):
+    """A call with its span. Fulfils ``PeerCall``."""
 
-    __slots__ = ("_peer", "_refusal", "_since_write_s", "_span", "questions")
+    __slots__ = (
+        *("_forwarder", "_address", "_method", "_asked", "_wanted", "_state", "_parse"),
+        *("_database", "_max_age_s", "_peer", "_refusal", "_span", "questions"),
+    )
 
-    questions: int
-
-    def start(
-        self, forwarder: Forwarder, address: str, tenant: str, method: pb.Method, request: bytes | CheckRequest | Read
+    def __init__(
+        self,
+        forwarder: Forwarder,
+        address: str,
+        method: pb.Method,
+        request: CheckRequest | Read,
+        wanted: StateRequest,
+        state: State | None,
+        parse: Callable[[_ForwardedCall[T], State], T],
     ) -> None:
-        span, call, bound = current_span(), current_call(), staleness_bound()
+        self._forwarder, self._address, self._method = forwarder, address, method
+        self._asked, self._wanted, self._state, self._parse = request, wanted, state, parse
+        self.questions = len(request.questions) if isinstance(request, CheckRequest) else 0
+
+    def send(self, on_end: Callable[[], object], left_s: float | None, message: bytes | None) -> None:
+        Ask.__init__(self, b"", on_end, timeout_s=_patience_s(left_s), is_patient=not self.questions)
+        span, call = current_span(), current_call()
         self._span = span = span and span.child("peer.ask", SpanKind.CLIENT)
         self._peer: Peer | None = None
         self._refusal: asyncio.Handle | None = None
-        self._since_write_s = 0.0
         request_id = ""
         if call is not None:
             request_id = call.given_id
             call.wait_for("peer")
-        if method or request_id or span or bound != EXACT or wants_reasons():
-            self._since_write_s = forwarder.heads.now() - forwarder.heads.written_at(tenant)
-            self.options = pb.AskOptions(
-                method=method,
-                request_id=request_id,
-                max_staleness_s=bound.usual_s,
-                max_outage_staleness_s=bound.outage_s,
-                wants_reasons=wants_reasons(),
-            )
+        if self._method or request_id or span or wants_reasons():
+            self.options = pb.AskOptions(method=self._method, request_id=request_id, wants_reasons=wants_reasons())
             if span is not None:
                 self.options.traceparent, self.options.tracestate = span.traceparent, span.tracestate
-                span.set_attribute("network.peer.address", address)
+                span.set_attribute("network.peer.address", self._address)
                 span.set_attribute("ringward.questions", self.questions)
         try:
-            self.request = request if isinstance(request, bytes) else _message_of(request).SerializeToString()
-            self._peer = forwarder.peers.at(address)
+            self.terms = encode_terms(self._terms())
+            self.request = message or _message_of(self._asked).SerializeToString()
+            self._peer = self._forwarder.peers.at(self._address)
             self._peer.ask(self)
         except (NoAnswer, ValueError, RecursionError, DecodeError) as error:  # not every context fits into a message
             self.failure = str(error)
-            self._refusal = asyncio.get_running_loop().call_soon(self.on_end)
+            self._refusal = asyncio.get_running_loop().call_soon(on_end)
 
     def cancel(self) -> None:
         if self._refusal is not None:
             self._refusal.cancel()
         elif self._peer is not None:
             self._peer.give_up(self)
+        self.on_end = _nothing
         if self._span is not None:
             self._span.set_attribute("ringward.cancelled", True)
             self._span.end()
 
-    def results(self) -> CheckResults | None:
-        return self.parsed(self._results_of)
-
-    def parsed(self, parse: Callable[[bytes], T]) -> T | None:
-        """The parsed response; None if there is none, or it may miss a write that this node has acknowledged."""
-        details, response = self.details, None
+    def result(self) -> T | None:
+        result, self.on_end, self._refusal = None, _nothing, None  # both refer to this call
         if (call := current_call()) is not None:
             call.wait_for(None)
-        if details is not None and details.staleness_s > self._since_write_s:
-            self.failure = self.failure or "its head is older than a write of this node"
         if not self.failure:
             try:
-                response = parse(self.response)
-            except (DecodeError, LookupError) as error:
-                self.failure = f"its response cannot be read: {error}"
-        if details is not None and response is not None:
-            if details.HasField("staleness_s"):
-                note_staleness(details.staleness_s)
-            if details.is_token_replaced:
-                note_token_replaced()
+                result = self._parse(self, self._answered_at())
+            except (NoAnswer, DecodeError, LookupError) as error:
+                self.failure = f"its response cannot be used: {error}"
         if (span := self._span) is not None:
             span.set_attribute("ringward.outcome", "no answer" if self.failure else "answered")
             if self.failure:
                 span.set_error(self.failure)
             span.end()
-        return response
+        return result
 
-    def _results_of(self, response: bytes) -> CheckResults:
-        answers, details = (_single_answer if self.questions == 1 else _bulk_answers)(response), self.details
-        if len(answers) != self.questions:
-            raise LookupError(f"{len(answers)} answers to {self.questions} questions")
-        if details is None or not details.reasons:
-            return CheckResults(answers, _UNTOLD, "")
-        sent = details.snapshot
-        snapshot = Snapshot(sent.xmin, sent.xmax, frozenset(sent.in_progress), sent.time)
-        reasons = [tuple(each.facts) for each in details.reasons]
-        cached = [each.is_cached for each in details.reasons]
-        return CheckResults(answers, snapshot, details.schema_version, reasons, cached)
+    def _terms(self) -> PeerTerms:
+        """Raises NoAnswer if this node does not know which database the answer must come from."""
+        state, wanted, resolver = self._state, self._wanted, self._forwarder.resolver
+        if state is not None and not state.is_writer_lost:
+            if state.database is None:
+                raise NoAnswer("no head confirms the snap token")
+            head = None if state.is_at_token else state.snapshot
+            return PeerTerms(state.database, head, state.schema_version, EXACT if state.age_s is None else wanted.bound)
+        heads = resolver.heads
+        tenant, written_at = heads.known(wanted.tenant), heads.written_at(wanted.tenant)
+        if written_at >= heads.read_at:  # the write may have gone to a promoted standby
+            raise NoAnswer("no head was read since the last write of this node")
+        self._state, self._database, self._max_age_s = None, heads.database, heads.now() - written_at
+        if state and state.database and state.age_s is not None and tenant and resolver.is_in_memory(tenant):
+            self._max_age_s = state.age_s
+        return PeerTerms(heads.database, None, "", wanted.bound, resolver.advances_tokens)
+
+    def _answered_at(self) -> State:
+        """Raises NoAnswer for a state that is older than a write of this node, or than what it has in memory."""
+        state, details = self._state, self.details
+        if state is not None:
+            return state if details is None else replace(state, snapshot=snapshot_from_proto(details.snapshot))
+        if details is None or details.staleness_s > self._max_age_s:
+            raise NoAnswer("this node knows of a newer state")
+        age_s = details.staleness_s if details.HasField("staleness_s") else None
+        snapshot = snapshot_from_proto(details.snapshot)
+        return State(self._database, snapshot, details.schema_version, details.is_token_replaced, age_s)
+
+
+def _check_results(call: _ForwardedCall[CheckResults], state: State) -> CheckResults:
+    answers = (_single_answer if call.questions == 1 else _bulk_answers)(call.response)
+    if len(answers) != call.questions:
+        raise LookupError(f"{len(answers)} answers to {call.questions} questions")
+    if call.details is None:
+        return CheckResults(answers, state)
+    reasons = call.details.reasons
+    return CheckResults(answers, state, [tuple(each.facts) for each in reasons], [each.is_cached for each in reasons])
+
+
+def _nothing() -> None:
+    """Replaces the callback of a call that has ended."""
 
 
 def _patience_s(left_s: float | None) -> float:

@@ -8,8 +8,8 @@ from collections.abc import Callable, Sequence
 from functools import partial
 
 from ringward.api.rpc.pages import page_request
+from ringward.api.rpc.reads import read_rows
 from ringward.api.rpc.stored_orphans import OrphanSearch
-from ringward.api.services import answered_again
 from ringward.api.settings import DecisionSink
 from ringward.cluster.invoker.invoker import Invoker
 from ringward.cluster.peers.admin import ClusterAdmin, NodeReport
@@ -17,6 +17,7 @@ from ringward.cluster.peers.node_info import NodeState
 from ringward.model.caller import current_caller
 from ringward.model.errors import InvalidSchema
 from ringward.model.identifiers import has_id_characters
+from ringward.model.snapshot import Snapshot
 from ringward.proto.ringward.v1 import inspect_pb2 as pb
 from ringward.schema.compiled import CompiledSchema
 from ringward.schema.compiler import compile_schema
@@ -88,20 +89,23 @@ class InspectService:
             return pb.ValidateSchemaResponse(fault=_fault_of(error))
         response = pb.ValidateSchemaResponse(warnings=await asyncio.to_thread(lambda: [*schema_warnings(draft)]))
         if request.find_orphans:
-            response.MergeFrom(await self._invoker.with_retry(partial(self._orphans, request.tenant_id, draft)))
+            response.MergeFrom(
+                await read_rows(self._invoker, request.tenant_id, partial(self._orphans, request.tenant_id, draft))
+            )
         return response
 
-    async def _orphans(self, tenant: str, draft: CompiledSchema) -> pb.ValidateSchemaResponse:
+    async def _orphans(self, tenant: str, draft: CompiledSchema, snapshot: Snapshot) -> pb.ValidateSchemaResponse:
         head = await self._storage.head(tenant)
         if not head.schema_version:
             return pb.ValidateSchemaResponse()
         latest = await self._invoker.plan(tenant, head.schema_version)
-        search = OrphanSearch(self._storage, tenant, await self._invoker.snapshot(tenant, ""))
-        return await search.report(latest.schema, draft)
+        return await OrphanSearch(self._storage, tenant, snapshot).report(latest.schema, draft)
 
-    @answered_again
     async def list_ids(self, request: pb.ListIdsRequest) -> pb.ListIdsResponse:
         """A page of ids. It reads ranges of the store's indexes, so its cost does not grow with the tenant."""
+        return await read_rows(self._invoker, request.tenant_id, partial(self._ids, request))
+
+    async def _ids(self, request: pb.ListIdsRequest, snapshot: Snapshot) -> pb.ListIdsResponse:
         tenant, prefix = request.tenant_id, request.prefix
         if prefix and not has_id_characters(prefix):
             return pb.ListIdsResponse()
@@ -111,7 +115,6 @@ class InspectService:
             if not (has_id_characters(beyond) and beyond.startswith(prefix)):
                 raise bad_token(request.continuous_token)
         size = min(page_request(request.page_size, "").size, _MAX_IDS_PER_PAGE)
-        snapshot = await self._invoker.snapshot(tenant, "")
         listings = [KnownEntities(request.type)]
         ids: list[str] = []
         while beyond is not None and len(ids) <= size:

@@ -3,14 +3,14 @@
 The node that was called has admitted, validated and observed a call, and writes its decision log. This one never
 forwards it again. ``forwarding.py`` is the other end.
 
-A frame may name a head that the peer read after its calls arrived. If this node knows the tenant at the same head, its
-state shows every write acknowledged before these calls, so the answer is exact without another read.
+Each call is answered on the terms of the called node, or refused; no setting of this node applies. A check waits for a
+head read only if this node does not know its tenant at the given snapshot yet.
 """
 
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Awaitable, Callable, Mapping
+from collections.abc import Callable, Mapping
 from contextvars import Context
 from functools import lru_cache, partial
 from math import inf
@@ -22,18 +22,16 @@ from google.protobuf.message import Message
 from ringward.api.batched_call import BatchedCall
 from ringward.api.check_handler import CheckHandler
 from ringward.api.rpc.permission import LookupService, PermissionService
+from ringward.api.rpc.reads import ReadHandler
 from ringward.api.services import MOST_BYTES_REMEMBERED, REMEMBERED
-from ringward.cluster.invoker.head_tracker import HeadTracker
 from ringward.cluster.invoker.invoker import Invoker
 from ringward.cluster.invoker.results import OF_THE_REQUEST, CheckResults
+from ringward.cluster.invoker.state import State, has_reached
 from ringward.cluster.peers.request_handler import Reply
+from ringward.cluster.peers.wire import decode_terms
 from ringward.model.current_call import (
     EXACT,
-    CallStaleness,
     CurrentCall,
-    StalenessBound,
-    answer_age_s,
-    is_token_replaced,
     set_call,
     set_wants_reasons,
 )
@@ -59,7 +57,6 @@ class PeerCalls:
     def __init__(
         self,
         invoker: Invoker,
-        heads: HeadTracker,
         *,
         me: str,
         count_received: Callable[[str], None],
@@ -77,7 +74,7 @@ class PeerCalls:
             pb.METHOD_SUBJECTS: (public.PermissionLookupSubjectRequest, lookup.subjects),
             pb.METHOD_FILTER: (lookup_pb2.FilterRequest, lookup.filter),
         }
-        self.is_at_head = heads.is_at_head
+        self.known = invoker.resolver.heads.known
         self.count_received = count_received
         self.new_call = partial(_PeerCall, self)
         self._me = me
@@ -114,8 +111,8 @@ class _PeerCall(BatchedCall):
         self._span: Span | None = None
         self._open(calls.check)
 
-    def begin(self, request: bytes, options: pb.AskOptions | None, head: tuple[str, str] | None) -> None:
-        self._context.run(self._begin, request, options, head)
+    def begin(self, request: bytes, options: pb.AskOptions | None, terms: bytes, *, must_wait: bool) -> None:
+        self._context.run(self._begin, request, options, terms, must_wait)
 
     def cancel(self) -> None:
         self._is_open = False
@@ -124,10 +121,14 @@ class _PeerCall(BatchedCall):
             self._span.set_attribute("ringward.cancelled", True)
             self._span.end()
 
-    def _begin(self, raw: bytes, options: pb.AskOptions | None, head: tuple[str, str] | None) -> None:
-        calls = self._calls
-        method, bound = (pb.METHOD_CHECK, EXACT) if options is None else (options.method, self._apply(options))
+    def _begin(self, raw: bytes, options: pb.AskOptions | None, raw_terms: bytes, must_wait: bool) -> None:
+        calls, method = self._calls, pb.METHOD_CHECK
+        if options is not None:
+            method = options.method
+            self._apply(options)
         try:
+            self._terms = terms = decode_terms(raw_terms)
+            self._bound = terms.bound
             handler, request = calls.methods[method][1], calls.read(method, raw)
         except Exception:  # a method of a later release, or a context that is nested too deeply for a message
             self._end(b"", pb.AnswerDetails(refusal="it cannot read the request"))
@@ -138,26 +139,22 @@ class _PeerCall(BatchedCall):
             self._task = asyncio.get_running_loop().create_task(self._answer_read(handler, request))
             return
         self._handler, self._request = handler, request
-        if head is not None and calls.is_at_head(tenant, *head):
-            self._submit(-inf)  # the known head counts as read after the call arrived
+        if not must_wait and (known := calls.known(tenant)) and has_reached(known, terms, request.snap_token):
+            self._submit(inf)
         else:
-            self._batch = handler.batches.join(self, (tenant,), bound)
+            self._batch = handler.batches.join(self, (tenant,), EXACT if terms.schema_version else terms.bound)
 
-    def _apply(self, options: pb.AskOptions) -> StalenessBound:
+    def _apply(self, options: pb.AskOptions) -> None:
         """Make the options those of the current call."""
         set_call(CurrentCall.from_peer(options.request_id, options.traceparent, options.tracestate))
         self._span = self._calls.span_of(options)
         set_span(self._span)
         set_wants_reasons(options.wants_reasons)
-        bound = StalenessBound(options.max_staleness_s, options.max_outage_staleness_s)
-        if bound != EXACT:
-            CallStaleness(bound).set_current()
-        return bound
 
-    async def _answer_read(self, handler: Callable[[Any], Awaitable[Message]], request: object) -> None:
+    async def _answer_read(self, handler: ReadHandler[Any, Message], request: object) -> None:
         try:
-            response = await handler(request)
-            self._end(response.SerializeToString(), _details_of_state())
+            response, state = await handler.answer(request, self._bound, self._terms)
+            self._end(response.SerializeToString(), self._details_of(state))
         except Exception as error:
             self._fail(error)
         finally:
@@ -166,14 +163,21 @@ class _PeerCall(BatchedCall):
     def _reply(self, results: CheckResults, _arrived: float | None) -> None:
         for answer in results.answers:
             answer.verdict()  # a bulk response has no room for the error of an item
-        details = _details_of_state()
-        if results.reasons:
-            details = details or pb.AnswerDetails()
-            details.schema_version, snapshot = results.schema_version, results.snapshot
-            details.snapshot.CopyFrom(pb.Snapshot(**snapshot._asdict()))
+        if (details := self._details_of(results.state, has_reasons=bool(results.reasons))) is not None:
             for number, reason in enumerate(results.reasons):
                 details.reasons.add(facts=reason, is_cached=bool(results.cached and results.cached[number]))
         self._end(self._handler.encode(results), details)
+
+    def _details_of(self, state: State, *, has_reasons: bool = False) -> pb.AnswerDetails | None:
+        """The state, if this node has chosen it or the called node logs it."""
+        if self._terms and self._terms.schema_version and not has_reasons:
+            return None
+        return pb.AnswerDetails(
+            staleness_s=state.age_s,
+            is_token_replaced=state.is_token_replaced,
+            snapshot=state.snapshot._asdict(),
+            schema_version=state.schema_version,
+        )
 
     def _fail(self, error: Exception) -> None:
         if not self._is_open:
@@ -195,11 +199,3 @@ class _PeerCall(BatchedCall):
                 self._span.set_error(details.refusal)
             self._span.end()
         self._send(self._id, response, details)
-
-
-def _details_of_state() -> pb.AnswerDetails | None:
-    """At which state the current call was answered; None for the one that was asked for."""
-    age_s = answer_age_s()
-    if age_s is None and not is_token_replaced():
-        return None
-    return pb.AnswerDetails(staleness_s=age_s, is_token_replaced=is_token_replaced())

@@ -3,14 +3,12 @@
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import AsyncGenerator, Awaitable, Callable
-from contextlib import aclosing
+from collections.abc import AsyncGenerator
+from contextlib import aclosing, suppress
 from dataclasses import replace
-from functools import wraps
+from functools import partial
 from time import perf_counter
-from typing import TYPE_CHECKING, Any, TypeVar
-
-from google.protobuf.message import Message
+from typing import TYPE_CHECKING, Any
 
 from ringward.api.batches import CheckBatches
 from ringward.api.check_handler import BulkCheckHandler, CheckHandler, CheckRecorder
@@ -22,19 +20,23 @@ from ringward.api.convert import (
     expansion_to_proto,
     subject_from_proto,
 )
-from ringward.api.rpc.forwarding import Forwarder, Read
-from ringward.api.rpc.pages import MAX_RESPONSE_BYTES, MOST_ITEMS, IdPage, cursor_of, page_of, tokens_of
-from ringward.api.services import answered_again, parsed_off_loop, takes
-from ringward.cluster.invoker.invoker import Invoker, Lookup
+from ringward.api.headers import note_state, staleness_bound
+from ringward.api.rpc.forwarding import Forwarder
+from ringward.api.rpc.pages import MAX_RESPONSE_BYTES, MOST_ITEMS, cursor_of, page_of, tokens_of
+from ringward.api.rpc.reads import ReadHandler, state_request
+from ringward.api.services import parsed_off_loop, takes
+from ringward.cluster.invoker.invoker import Invoker
 from ringward.cluster.invoker.results import CheckResults
+from ringward.cluster.invoker.snapshot_resolver import ResolvedRequest
+from ringward.cluster.invoker.state import StateRequest, TokenUse
 from ringward.engine.lookup.filters import ADVICE
 from ringward.model.check import CheckRequest, PermissionsRequest, Question
 from ringward.model.conditions import Condition
 from ringward.model.current_call import set_wants_reasons
-from ringward.model.errors import AuthzError, ErrorCode, InvalidRequest, LimitExceeded
+from ringward.model.errors import AuthzError, ErrorCode, InvalidRequest, LimitExceeded, SnapshotExpired
 from ringward.model.expand import ExpandRequest
 from ringward.model.lookup import EntitiesRequest, FilterRequest, PageOf, SubjectsRequest
-from ringward.model.turns import give_way
+from ringward.model.turns import as_check, give_way
 from ringward.proto.base.v1.service_pb2 import (
     PermissionBulkCheckRequest,
     PermissionCheckRequest,
@@ -54,10 +56,6 @@ from ringward.proto.ringward.v1.lookup_pb2 import LookupSubjectsResponse
 
 if TYPE_CHECKING:
     from ringward.proto.ringward.v1.insight_pb2 import ExplainRequest
-
-R = TypeVar("R", EntitiesRequest, SubjectsRequest)
-M = TypeVar("M", bound=Message)
-Handler = Callable[[Any, Any], Awaitable[M]]
 
 AnsweredChecks = tuple[CheckRequest, CheckResults]
 """Checks, and their results."""
@@ -163,48 +161,28 @@ def _subjects_request(request: PermissionLookupSubjectRequest) -> PageOf[Subject
     return PageOf(wanted, request.page_size or DEFAULT_PAGE_SIZE)
 
 
-class _ForwardingService:
-    """forwarder: sends reads to a node that holds their tenant, in a cluster."""
-
-    def __init__(self, invoker: Invoker, forwarder: Forwarder | None = None) -> None:
-        self._invoker = invoker
-        self._forwarder = forwarder
-
-    async def response_of_holder(self, method: dispatch.Method, request: Read, response_type: type[M]) -> M | None:
-        """The response of another node; None if this one holds the tenant, or that one gives no answer."""
-        if self._forwarder is None:
-            return None
-        wanted = request.of if isinstance(request, PageOf) else request
-        about = wanted.subject if isinstance(wanted, EntitiesRequest) else wanted.entity
-        holder = self._invoker.holder_of(wanted.tenant, about, wanted.context)
-        return None if holder is None else await self._forwarder.read(holder, method, request, response_type)
-
-
-def _forwarded(method: dispatch.Method, response_type: type[M]) -> Callable[[Handler[M]], Handler[M]]:
-    """Runs a method of a service only if ``response_of_holder`` gives none."""
-
-    def decorate(handler: Handler[M]) -> Handler[M]:
-        @wraps(handler)
-        async def forwarded(service: _ForwardingService, request: Read) -> M:
-            response = await service.response_of_holder(method, request, response_type)
-            return await handler(service, request) if response is None else response
-
-        return forwarded
-
-    return decorate
-
-
-class PermissionService(_ForwardingService):
-    """Answers through the invoker. recorder: of the decision log."""
+class PermissionService:
+    """Answers through the invoker. recorder: of the decision log. forwarder: for reads, in a cluster."""
 
     def __init__(
         self, invoker: Invoker, recorder: CheckRecorder | None = None, forwarder: Forwarder | None = None
     ) -> None:
-        super().__init__(invoker, forwarder)
+        self._invoker = invoker
         self._recorder = recorder
         batches = CheckBatches(invoker)
         self.check = CheckHandler(check_request_of, batches=batches, pipeline=invoker, recorder=recorder)
         self.bulk_check = BulkCheckHandler(_bulk_request, batches=batches, pipeline=invoker, recorder=recorder)
+        read = partial(ReadHandler[Any, Any], invoker, forwarder)
+        self.expand = read(dispatch.METHOD_EXPAND, _expansion_request, self._expand, PermissionExpandResponse)
+        self.lookup_entity = read(
+            dispatch.METHOD_LOOKUP_ENTITY, _entities_request, self._entities, PermissionLookupEntityResponse
+        )
+        self.entity_stream_part = read(
+            dispatch.METHOD_LOOKUP_ENTITY_STREAM, _entities_request, self._stream_part, dispatch.EntityStream
+        )
+        self.lookup_subject = read(
+            dispatch.METHOD_LOOKUP_SUBJECT, _subjects_request, self._subjects, PermissionLookupSubjectResponse
+        )
 
     @takes(_permissions_request)
     async def subject_permission(self, request: PermissionsRequest) -> PermissionSubjectPermissionResponse:
@@ -216,76 +194,69 @@ class PermissionService(_ForwardingService):
         }
         return PermissionSubjectPermissionResponse(results=results)
 
-    @takes(_expansion_request)
-    @_forwarded(dispatch.METHOD_EXPAND, PermissionExpandResponse)
-    @answered_again
-    async def expand(self, request: ExpandRequest) -> PermissionExpandResponse:
-        """How a permission comes about, as a tree."""
-        expansion = await self._invoker.expand(request)
-        return PermissionExpandResponse(tree=expansion_to_proto(expansion))
-
-    @takes(_entities_request)
-    @_forwarded(dispatch.METHOD_LOOKUP_ENTITY, PermissionLookupEntityResponse)
-    @answered_again
-    async def lookup_entity(self, request: PageOf[EntitiesRequest]) -> PermissionLookupEntityResponse:
-        """A page of the entities the subject may act on."""
-        page = await self._page(request, self._invoker.entities)
-        return PermissionLookupEntityResponse(entity_ids=page.ids, continuous_token=page.next_token)
-
     async def lookup_entity_stream(
         self, request: PermissionLookupEntityRequest
     ) -> AsyncGenerator[PermissionLookupEntityStreamResponse]:
-        """The same one by one, each as soon as it is known whether another follows: the last has no token."""
+        """The entities one by one, each as soon as it is known whether another follows: the last has no token."""
         wanted, size = await parsed_off_loop(request, _entities_request, request.ByteSize())
-        while size:
-            page = PageOf(wanted, min(size, MOST_ITEMS))
-            part = await self.response_of_holder(dispatch.METHOD_LOOKUP_ENTITY_STREAM, page, dispatch.EntityStream)
-            if part is None:
-                break
+        while holder := self.entity_stream_part.holder_of(wanted):
+            part = await self.entity_stream_part.ask(holder, PageOf(wanted, min(size, MOST_ITEMS)))
             for response in part.responses:
                 yield response
-            if not (part.responses and (token := part.responses[-1].continuous_token)):
+            size -= len(part.responses)
+            if not (size and part.responses and (token := part.responses[-1].continuous_token)):
                 return
-            wanted, size = replace(wanted, **cursor_of(token, request.metadata)._asdict()), size - len(part.responses)
-        if size:
-            async with aclosing(self._entity_stream(wanted, size)) as responses:
-                async for response in responses:
-                    yield response
+            wanted = replace(wanted, **cursor_of(token, request.metadata)._asdict())
 
-    @takes(_entities_request)
-    async def entity_stream_part(self, request: PageOf[EntitiesRequest]) -> dispatch.EntityStream:
-        """The responses of a stream in one message, for another node."""
-        async with aclosing(self._entity_stream(*request)) as responses:
-            return dispatch.EntityStream(responses=[response async for response in responses])
+        async def begin(at: ResolvedRequest) -> tuple[tuple[str, str] | None, AsyncGenerator[tuple[str, str]]]:
+            await give_way()
+            found = tokens_of(self._invoker.entities(wanted, at, about=size + 1), size)
+            first = await anext(found, None)
+            note_state(at.state)
+            return first, found
 
-    async def _entity_stream(
-        self, wanted: EntitiesRequest, size: int
-    ) -> AsyncGenerator[PermissionLookupEntityStreamResponse]:
-        async def begun(request: EntitiesRequest) -> tuple[tuple[str, str] | None, AsyncGenerator[tuple[str, str]]]:
-            found = tokens_of(await self._invoker.entities(request, about=size + 1), size)
-            return await anext(found, None), found
-
-        first, rest = await self._invoker.at_least_as_new(wanted, begun)
+        first, rest = await self._invoker.resolver.answer(state_request(wanted, staleness_bound()), begin)
         async with aclosing(rest):
             if first is not None:
                 yield PermissionLookupEntityStreamResponse(entity_id=first[0], continuous_token=first[1])
             async for entity_id, token in rest:
                 yield PermissionLookupEntityStreamResponse(entity_id=entity_id, continuous_token=token)
 
-    @takes(_subjects_request)
-    @_forwarded(dispatch.METHOD_LOOKUP_SUBJECT, PermissionLookupSubjectResponse)
-    @answered_again
-    async def lookup_subject(self, request: PageOf[SubjectsRequest]) -> PermissionLookupSubjectResponse:
+    async def _expand(self, request: ExpandRequest, at: ResolvedRequest) -> PermissionExpandResponse:
+        """How a permission comes about, as a tree."""
+        return PermissionExpandResponse(tree=expansion_to_proto(await self._invoker.expand(request, at)))
+
+    async def _entities(self, request: PageOf[EntitiesRequest], at: ResolvedRequest) -> PermissionLookupEntityResponse:
+        """A page of the entities the subject may act on."""
+        size = min(request.size, MOST_ITEMS)
+        page = await page_of(self._invoker.entities(request.of, at, about=size + 1), size)
+        return PermissionLookupEntityResponse(entity_ids=page.ids, continuous_token=page.next_token)
+
+    async def _stream_part(self, request: PageOf[EntitiesRequest], at: ResolvedRequest) -> dispatch.EntityStream:
+        """The responses of a stream in one message."""
+        part, (wanted, size) = dispatch.EntityStream(), request
+        async for entity_id, token in tokens_of(self._invoker.entities(wanted, at, about=size + 1), size):
+            part.responses.add(entity_id=entity_id, continuous_token=token)
+        return part
+
+    async def _subjects(self, request: PageOf[SubjectsRequest], at: ResolvedRequest) -> PermissionLookupSubjectResponse:
         """A page of the subjects who may act on the entity."""
-        page = await self._page(request, self._invoker.subjects)
+        size = min(request.size, MOST_ITEMS)
+        page = await page_of(self._invoker.subjects(request.of, at, about=size + 1), size)
         return PermissionLookupSubjectResponse(subject_ids=page.ids, continuous_token=page.next_token)
 
-    @answered_again
     async def _permissions(self, request: PermissionsRequest) -> AnsweredChecks:
-        checks, results = await self._invoker.permissions(request)
-        for answer in results.answers:
-            answer.verdict()
-        return checks, results
+        wanted = state_request(request, staleness_bound())
+
+        async def decided(at: ResolvedRequest) -> AnsweredChecks:
+            checks, results = await self._invoker.permissions(request, wanted, at)
+            for answer in results.answers:
+                answer.verdict()
+            note_state(results.state)
+            return checks, results
+
+        with as_check():
+            return await self._invoker.resolver.answer(wanted, decided)
 
     async def _recorded_permissions(self, request: PermissionsRequest) -> AnsweredChecks:
         """``_permissions``, written to the decision log if there is one."""
@@ -301,56 +272,51 @@ class PermissionService(_ForwardingService):
         await self._recorder.record("SubjectPermission", checks, results, began_s)
         return checks, results
 
-    async def _page(self, request: PageOf[R], lookup: Callable[..., Awaitable[Lookup]]) -> IdPage:
-        size = min(request.size, MOST_ITEMS)
 
-        async def page_at(wanted: R) -> IdPage:
-            return await page_of(await lookup(wanted, about=size + 1), size)
-
-        return await self._invoker.at_least_as_new(request.of, page_at)
-
-
-class LookupService(_ForwardingService):
+class LookupService:
     """Answers the lookups that have exceptions, and list filters."""
 
-    @takes(_filter_request)
-    @_forwarded(dispatch.METHOD_FILTER, lookup_pb2.FilterResponse)
-    @answered_again
-    async def filter(self, request: FilterRequest) -> lookup_pb2.FilterResponse:
+    def __init__(self, invoker: Invoker, forwarder: Forwarder | None = None) -> None:
+        self._invoker = invoker
+        read = partial(ReadHandler[Any, Any], invoker, forwarder)
+        self.filter = read(dispatch.METHOD_FILTER, _filter_request, self._filter, lookup_pb2.FilterResponse)
+        self.subjects = read(dispatch.METHOD_SUBJECTS, _subjects_request, self._subjects, LookupSubjectsResponse)
+
+    async def _filter(self, request: FilterRequest, at: ResolvedRequest) -> lookup_pb2.FilterResponse:
         """The condition for the rows that the subject may act on. Raises LimitExceeded if no response can hold it."""
-        found = await self._invoker.at_least_as_new(request, self._invoker.filter)
+        found = await self._invoker.filter(request, at)
         response = lookup_pb2.FilterResponse(snap_token=found.snap_token, schema_version=found.schema_version)
         await _fill(response.condition, found.condition)
         if response.ByteSize() > MAX_RESPONSE_BYTES:
             raise LimitExceeded(f"the filter takes more than {MAX_RESPONSE_BYTES} bytes; {ADVICE}")
         return response
 
-    @takes(_subjects_request)
-    @_forwarded(dispatch.METHOD_SUBJECTS, LookupSubjectsResponse)
-    @answered_again
-    async def subjects(self, request: PageOf[SubjectsRequest]) -> LookupSubjectsResponse:
+    async def _subjects(self, request: PageOf[SubjectsRequest], at: ResolvedRequest) -> LookupSubjectsResponse:
         """A page of the subjects who may act on the entity, or of those who may not if all others may.
 
         Raises InvalidRequest (INVALID_CONTINUOUS_TOKEN) if the page would differ from those before it in ``everyone``.
         """
-        size = min(request.size, MOST_ITEMS)
+        wanted, size = request.of, min(request.size, MOST_ITEMS)
+        found, lookup = await self._invoker.subject_list(wanted, at, about=size + 1)
+        if wanted.beyond and not at.state.is_at_token and found.is_everyone != await self._allowed_everyone(wanted):
+            message = "a start or an end has changed whether everyone is allowed; begin the list anew"
+            raise InvalidRequest(message, ErrorCode.INVALID_CONTINUOUS_TOKEN)
+        page = await page_of(lookup, size)
+        return LookupSubjectsResponse(
+            everyone=found.is_everyone,
+            subject_ids=() if found.is_everyone else page.ids,
+            excluded_ids=page.ids if found.is_everyone else (),
+            continuous_token=page.next_token,
+            has_wildcard=found.has_wildcard,
+        )
 
-        async def page_at(wanted: SubjectsRequest) -> LookupSubjectsResponse:
-            found, lookup = await self._invoker.subject_list(wanted, about=size + 1)
-            is_replaced = wanted.beyond and not wanted.snap_token
-            if is_replaced and found.is_everyone != await self._invoker.allowed_everyone(request.of):
-                message = "a start or an end has changed whether everyone is allowed; begin the list anew"
-                raise InvalidRequest(message, ErrorCode.INVALID_CONTINUOUS_TOKEN)
-            page = await page_of(lookup, size)
-            return LookupSubjectsResponse(
-                everyone=found.is_everyone,
-                subject_ids=() if found.is_everyone else page.ids,
-                excluded_ids=page.ids if found.is_everyone else (),
-                continuous_token=page.next_token,
-                has_wildcard=found.has_wildcard,
-            )
-
-        return await self._invoker.at_least_as_new(request.of, page_at)
+    async def _allowed_everyone(self, request: SubjectsRequest) -> bool | None:
+        """``SubjectList.is_everyone`` as it was at the request's snap token; None if that state is gone."""
+        past = StateRequest(request.tenant, request.snap_token, request.schema_version, use=TokenUse.PAST)
+        with suppress(SnapshotExpired):
+            found, _ = await self._invoker.subject_list(request, await self._invoker.resolver.resolve(past), about=1)
+            return found.is_everyone
+        return None
 
 
 def _request_of(

@@ -2,12 +2,14 @@
 
 from __future__ import annotations
 
+from functools import partial
+
 from ringward.api.convert import period_to_proto, tuple_filter_from_proto, tuple_to_proto
 from ringward.api.rpc.pages import count_fitting, messages_of, page_request
-from ringward.api.services import answered_again
+from ringward.api.rpc.reads import read_rows
 from ringward.cluster.invoker.invoker import Invoker
 from ringward.model.periods import ALWAYS, Period
-from ringward.model.snapshot import encode_snap_token
+from ringward.model.snapshot import Snapshot, encode_snap_token
 from ringward.model.tuples import RelationTuple
 from ringward.proto.ringward.v1 import relationships_pb2 as pb
 from ringward.storage.base import Storage
@@ -23,19 +25,20 @@ class RelationshipService:
         self._storage = storage
         self._invoker = invoker
 
-    @answered_again
     async def read(self, request: pb.ReadRelationshipsRequest) -> pb.ReadRelationshipsResponse:
         """A page of the relationships that hold, followed by the pending ones; each list in order of writing."""
         size = page_request(request.page_size, "").size
         while True:
-            response = await self._read(request, size)
+            read = partial(self._read, request, size)
+            response = await read_rows(self._invoker, request.tenant_id, read, snap_token=_cursor_of(request)[0])
             if (size := count_fitting(response.relationships)) >= len(response.relationships):
                 return response
 
-    async def _read(self, request: pb.ReadRelationshipsRequest, size: int) -> pb.ReadRelationshipsResponse:
+    async def _read(
+        self, request: pb.ReadRelationshipsRequest, size: int, snapshot: Snapshot
+    ) -> pb.ReadRelationshipsResponse:
         tenant, where = request.tenant_id, tuple_filter_from_proto(request.filter)
-        snap_token, state, position = _cursor_of(request)
-        snapshot = await self._invoker.snapshot(tenant, snap_token)
+        _, state, position = _cursor_of(request)
         found: list[pb.Relationship] = []
         if state == ACTIVE:
             page = await self._storage.read_tuples(tenant, snapshot, where, PageRequest(size, position))

@@ -98,7 +98,7 @@ class DecisionEncoder:
         if isinstance(results, AuthzError):
             text += _outcome_text(results, is_masked=is_masked)
         else:
-            answer, version = results.answers[number], results.schema_version
+            answer, version = results.answers[number], results.state.schema_version
             text += _outcome_text(answer.outcome, is_masked=is_masked)
             if reason := results.reason(number):
                 text += f',"evidence":{_list_text(reason)}'
@@ -106,7 +106,7 @@ class DecisionEncoder:
                 text += ',"cached":true'
             elif results.tally:
                 cost = f'"rounds":{results.tally.rounds},"entities_read":{results.tally.entities_read},'
-            text += f',"snap_token":"{self._token(results.snapshot)}"'
+            text += f',"snap_token":"{self._token(results.state.snapshot)}"'
             cost += f'"check_count":{answer.check_count},'
         return (
             f'{text},"schema_version":{quoted(version)},"depth":{request.depth},"sampling_rate":{rate}'
@@ -126,14 +126,14 @@ class _KnownAnswer:
         self._request = request
         self._answer = results.answers[0]
         self._reason = results.reason()
-        self._snapshot = results.snapshot
+        self._snapshot = results.state.snapshot
         self.text = text
 
     def is_of(self, request: CheckRequest, results: CheckResults) -> bool:
         """True if the text is that of these results, too. Another schema version would come with another snapshot."""
         return (
             self._request is request
-            and self._snapshot is results.snapshot
+            and self._snapshot is results.state.snapshot
             and self._answer is results.answers[0]
             and self._reason is results.reason()
         )

@@ -5,9 +5,13 @@ from __future__ import annotations
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import replace
 from datetime import UTC, datetime, timedelta
+from functools import partial
 from typing import NamedTuple
 
+from ringward.api.headers import note_state, staleness_bound
 from ringward.cluster.invoker.invoker import Invoker
+from ringward.cluster.invoker.snapshot_resolver import ResolvedRequest
+from ringward.cluster.invoker.state import StateRequest, TokenUse
 from ringward.engine.plan import Plan
 from ringward.insight.explain.evaluation import Evaluation
 from ringward.insight.explain.explain import explain, with_other_paths
@@ -62,7 +66,18 @@ class Explainer:
         another database or a relationship in ``without`` that is not stored, NotFound if there is no schema, and as
         ``engine.explain``.
         """
-        moment = await self._moment_of(request)
+        check, now = request.check, self._now()
+        if request.at is not None and check.snap_token:
+            raise InvalidRequest("a check is explained at a time or at a snap token, not at both")
+        if request.at is not None and request.at > now + _CLOCK_SKEW:
+            raise InvalidRequest(f"the time {request.at.isoformat()} lies in the future")
+        wanted = StateRequest(
+            check.tenant, check.snap_token, check.schema_version, staleness_bound(), use=TokenUse.PAST
+        )
+        return await self._invoker.resolver.answer(wanted, partial(self._explain, request, now))
+
+    async def _explain(self, request: ExplainRequest, now: datetime, resolved: ResolvedRequest) -> Explanation:
+        moment = await self._moment_of(request, now, resolved)
         await self._ensure_stored(request, moment)
         explanation = await explain(self._store, moment.plan, moment.snapshot, request)
         if request.question.permission not in moment.plan.schema.rules:
@@ -70,6 +85,7 @@ class Explainer:
         dated = await self._dated_facts(request.check.tenant, moment, explanation)
         known = {entity for one in _evidence_in(explanation) for entity in entities_in(one.fact)}
         known.update(entity for event in explanation.events for entity in entities_in(event.relationship))
+        note_state(resolved.state)
         return replace(
             explanation,
             witness=_dated(explanation.witness, dated),
@@ -81,14 +97,9 @@ class Explainer:
             at=moment.time,
         )
 
-    async def _moment_of(self, request: ExplainRequest) -> _Moment:
-        check, now = request.check, self._now()
-        if request.at is not None and check.snap_token:
-            raise InvalidRequest("a check is explained at a time or at a snap token, not at both")
-        if request.at is not None and request.at > now + _CLOCK_SKEW:
-            raise InvalidRequest(f"the time {request.at.isoformat()} lies in the future")
-        resolved = await self._invoker.resolve(check.tenant, check.snap_token, check.schema_version)
-        moment = _Moment(resolved.snapshot, resolved.schema_version, resolved.plan, now)
+    async def _moment_of(self, request: ExplainRequest, now: datetime, resolved: ResolvedRequest) -> _Moment:
+        check = request.check
+        moment = _Moment(resolved.snapshot, resolved.state.schema_version, resolved.plan, now)
         if request.at is not None:
             moment = moment._replace(snapshot=await self._store.times.snapshot_at(request.at), time=request.at)
         elif check.snap_token:
@@ -102,10 +113,13 @@ class Explainer:
         if not version and request.at is not None:
             message = f"tenant {check.tenant!r} had no schema at {request.at.isoformat()}"
             raise NotFound(message, ErrorCode.SCHEMA_NOT_FOUND)
-        if version in ("", resolved.schema_version):  # a token of a tenant without data can be older than its schemas
+        if version in (
+            "",
+            resolved.state.schema_version,
+        ):  # a token of a tenant without data can be older than its schemas
             return moment
         plan = await self._invoker.plan(check.tenant, version)
-        return moment._replace(schema_version=version, plan=plan, latest_version=resolved.schema_version)
+        return moment._replace(schema_version=version, plan=plan, latest_version=resolved.state.schema_version)
 
     async def _ensure_stored(self, request: ExplainRequest, moment: _Moment) -> None:
         """Raise InvalidRequest for a relationship in ``without`` that is not stored: it would seem not to matter."""

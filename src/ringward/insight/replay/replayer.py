@@ -5,13 +5,16 @@ from __future__ import annotations
 from collections.abc import Collection, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, replace
+from functools import partial
 from hashlib import sha256
 from typing import NamedTuple
 
 from cachetools import LRUCache
 
+from ringward.cluster.invoker.head_tracker import TenantHead
 from ringward.cluster.invoker.invoker import Invoker
 from ringward.cluster.invoker.snapshot_resolver import ResolvedRequest
+from ringward.cluster.invoker.state import Known, State, StateRequest, TokenUse, choose_state
 from ringward.cluster.task_group import all_results
 from ringward.engine.check.check import check
 from ringward.engine.plan import Plan
@@ -25,6 +28,7 @@ from ringward.schema.compiler import compile_schema
 
 _MOST_CANDIDATES = 8  # plans of schemas that are not stored
 _MOST_MASKED_PLANS = 32
+_ANY_VERSION = "any"  # each check has its own, and a draft needs no stored one
 _CHECKS_AT_ONCE = 32
 
 _Plans = dict[str, tuple[str, Plan] | NotFound]
@@ -86,8 +90,14 @@ class Replayer:
             plans: _Plans = dict.fromkeys((one.schema_version for one in checks), (name, await self._candidate(schema)))
         else:
             plans = await self._plans(tenant, {one.schema_version for one in checks})
-        locate = await self._invoker.locator(tenant)
-        present = locate("")
+        wanted = StateRequest(tenant, schema_version=_ANY_VERSION)
+        return await self._invoker.resolver.run(wanted, partial(self._replay_all, checks, plans, explains=explains))
+
+    async def _replay_all(
+        self, checks: Sequence[RecordedCheck], plans: _Plans, present: State, head: TenantHead | None, *, explains: bool
+    ) -> list[ReplayedCheck]:
+        assert head is not None, "the present is a head"
+        tenant, known = head.name, Known(head.database, head, is_fresh=True)
 
         async def replay_one(one: RecordedCheck) -> ReplayedCheck:
             token, plan = self._readable(one.snap_token), plans[one.schema_version]
@@ -96,13 +106,13 @@ class Replayer:
             version, compiled = plan
             if token:
                 with suppress(SnapshotExpired):
-                    return await self._replay_at(
-                        tenant, one, ResolvedRequest(version, compiled, *locate(token)), explains=explains
+                    past = choose_state(
+                        StateRequest(tenant, token, version, use=TokenUse.PAST), known, advances_tokens=False
                     )
-            replayed = await self._replay_at(
-                tenant, one, ResolvedRequest(version, compiled, *present), explains=explains
-            )
-            return replayed._replace(is_at_present=True)
+                    assert isinstance(past, State), "a fresh head decides about every token"
+                    return await self._replay_at(tenant, one, ResolvedRequest(past, compiled, head), explains=explains)
+            at = ResolvedRequest(replace(present, schema_version=version), compiled, head)
+            return (await self._replay_at(tenant, one, at, explains=explains))._replace(is_at_present=True)
 
         found: list[ReplayedCheck] = []
         for start in range(0, len(checks), _CHECKS_AT_ONCE):
@@ -115,7 +125,8 @@ class Replayer:
         request = CheckRequest(tenant, (one.question,), one.depth, context=one.context)
         plan = self._masked_plan(at.plan, one.masks)
         if has_masked_rules := plan is not at.plan:
-            at = replace(at, schema_version=f"{at.schema_version} without {one.masks}", plan=plan)  # own cache keys
+            version = f"{at.state.schema_version} without {one.masks}"  # for cache keys of its own
+            at = ResolvedRequest(replace(at.state, schema_version=version), plan, at.tenant)
         memory = self._invoker.memory(at, request)
         try:
             (answer,) = await check(memory, at.plan, at.snapshot, request, memory=memory)
@@ -146,8 +157,8 @@ class Replayer:
         plans: _Plans = {}
         for version in versions:
             try:
-                resolved = await self._invoker.resolve(tenant, "", version)
-                plans[version] = resolved.schema_version, resolved.plan
+                resolved = await self._invoker.resolver.resolve(StateRequest(tenant, schema_version=version))
+                plans[version] = resolved.state.schema_version, resolved.plan
             except NotFound as error:
                 plans[version] = error
         return plans

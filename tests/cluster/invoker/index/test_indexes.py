@@ -5,9 +5,10 @@ from unittest.mock import patch
 import pytest
 from structlog.testing import capture_logs
 
+from ringward.api.headers import CallStaleness
 from ringward.cluster.invoker.index.indexes import IDLE_S, ROWS_PER_TURN
 from ringward.cluster.task_group import kept_running
-from ringward.model.current_call import CallStaleness, StalenessBound
+from ringward.model.current_call import StalenessBound
 from ringward.model.errors import Unavailable
 from tests.support.pipeline import MEMBERSHIP, SCHEMA, Pipeline, write
 

@@ -80,11 +80,11 @@ async def test_reads_and_paged_listings_equal_those_of_the_store(storage, monkey
             await storage.write(tenant, [changeset(chance) for _ in range(chance.randint(1, 4))])
             if number >= seed and number % 2:
                 assert await pipeline.load(tenant)
-                heads.append(await pipeline.invoker.resolve(tenant, "", ""))  # a request that the index overtakes
+                heads.append(await pipeline.resolve(tenant))  # a request that the index overtakes
             else:
                 heads.append(encode_snap_token((await storage.head(tenant)).snapshot, storage.mark))
         for head in heads:
-            at = await pipeline.invoker.resolve(tenant, head, "") if isinstance(head, str) else head
+            at = await pipeline.resolve(tenant, head) if isinstance(head, str) else head
             reader = IndexReader(pipeline.store, pipeline.indexes, at)
             found, stored = [await one.read(tenant, at.snapshot, READS) for one in (reader, storage)]
             assert list(map(plain, found)) == list(map(plain, stored)), seed
@@ -102,9 +102,9 @@ async def test_a_request_older_than_an_erasure_does_not_read_an_index_loaded_aft
     await storage.schemas.write("t1", SCHEMA)
     await write(storage, grant)
     pipeline = Pipeline(storage)
-    at = await pipeline.invoker.resolve("t1", "", "")
+    at = await pipeline.resolve("t1")
     deletion = await storage.write("t1", [Changeset((), (), [RelationTuple.parse(grant)])])
-    await pipeline.invoker.resolve("t1", "", "")
+    await pipeline.resolve("t1")
     await storage.erase("t1", SubjectMentions(EntityRef("user", "a")), deletion)
     assert await pipeline.load()
     with pytest.raises(SnapshotExpired):

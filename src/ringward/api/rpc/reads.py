@@ -1,0 +1,106 @@
+"""Answers the calls that read, other than checks, each at one state, and notes that state for the headers."""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Callable
+from dataclasses import dataclass
+from functools import partial
+from typing import Any, Generic, TypeVar
+
+from google.protobuf.message import Message
+
+from ringward.api.headers import note_state, staleness_bound
+from ringward.api.rpc.forwarding import Forwarder, Read
+from ringward.cluster.invoker.invoker import Invoker, Request
+from ringward.cluster.invoker.results import Pending
+from ringward.cluster.invoker.snapshot_resolver import ResolvedRequest
+from ringward.cluster.invoker.state import PeerTerms, State, StateRequest, TokenUse
+from ringward.model.current_call import StalenessBound
+from ringward.model.lookup import EntitiesRequest, FilterRequest, PageOf
+from ringward.model.snapshot import Snapshot
+from ringward.model.turns import give_way
+from ringward.proto.dispatch.v1 import dispatch_pb2 as dispatch
+
+T = TypeVar("T")
+R = TypeVar("R", bound=Read)
+M = TypeVar("M", bound=Message)
+
+
+@dataclass(frozen=True)
+class ReadHandler(Generic[R, M]):
+    """The handler of a lookup or an expansion, which a node that holds the tenant answers.
+
+    form: see ``services.takes``. work: answers on this node.
+    """
+
+    invoker: Invoker
+    forwarder: Forwarder | None
+    method: dispatch.Method
+    form: Callable[[Any], R]
+    work: Callable[[R, ResolvedRequest], Awaitable[M]]
+    response_type: type[M]
+
+    async def __call__(self, request: R) -> M:
+        """Answer the call of a client. Raises AuthzError."""
+        return await self.ask(self.holder_of(request), request)
+
+    def holder_of(self, request: R) -> str | None:
+        """See ``Invoker.holder_of``."""
+        asked = request.of if isinstance(request, PageOf) else request
+        about = asked.subject if isinstance(asked, EntitiesRequest) else asked.entity
+        return self.invoker.holder_of(asked.tenant, about, asked.context)
+
+    async def ask(self, holder: str | None, request: R) -> M:
+        """Answer the call of a client through a peer, if one is given."""
+        if holder is None or self.forwarder is None:
+            response, state = await self.answer(request, staleness_bound())
+        else:
+            response, state = await self._forward(self.forwarder, holder, request, staleness_bound())
+        note_state(state)
+        return response
+
+    async def answer(self, request: R, bound: StalenessBound, terms: PeerTerms | None = None) -> tuple[M, State]:
+        """Answer on this node."""
+        return await self.invoker.resolver.answer(state_request(request, bound, terms), partial(self._work, request))
+
+    async def _forward(self, forwarder: Forwarder, holder: str, request: R, bound: StalenessBound) -> tuple[M, State]:
+        resolver, wanted, arrived = self.invoker.resolver, state_request(request, bound), self.invoker.now()
+        call = partial(forwarder.read, holder, request, wanted, method=self.method, response_type=self.response_type)
+        await resolver.refresh([wanted.tenant], bound)
+        if resolver.heads.outage.is_lost:
+            return await Pending(partial(self.answer, request, bound), call(None))
+        return await resolver.answer(
+            wanted, lambda at: Pending(partial(self._work, request, at), call(at.state)), arrived=arrived
+        )
+
+    async def _work(self, request: R, at: ResolvedRequest) -> tuple[M, State]:
+        await give_way()  # lookups that have shared a head read would all begin in one turn
+        return await self.work(request, at), at.state
+
+
+def state_request(request: Request | Read, bound: StalenessBound, terms: PeerTerms | None = None) -> StateRequest:
+    """What a request about permissions says about its state."""
+    asked, use = request.of if isinstance(request, PageOf) else request, TokenUse.QUESTION
+    if isinstance(asked, FilterRequest):
+        use = TokenUse.AT_LEAST
+    elif getattr(asked, "beyond", ""):
+        use = TokenUse.FURTHER_PAGE
+    return StateRequest(asked.tenant, asked.snap_token, asked.schema_version, bound, terms, use)
+
+
+async def read_rows(
+    invoker: Invoker,
+    tenant: str,
+    read: Callable[[Snapshot], Awaitable[T]],
+    *,
+    snap_token: str = "",
+    use: TokenUse = TokenUse.ROWS,
+) -> T:
+    """The result of a read of the store at the token's snapshot or the head. It may run twice."""
+
+    async def noted(state: State, _tenant: object) -> T:
+        result = await read(state.snapshot)
+        note_state(state)
+        return result
+
+    return await invoker.resolver.run(StateRequest(tenant, snap_token, bound=staleness_bound(), use=use), noted)

@@ -1,0 +1,177 @@
+"""An owner answers at the state that the called node has chosen, or refuses."""
+
+import asyncio
+from dataclasses import replace
+
+import pytest
+
+from ringward.api.headers import CallStaleness
+from ringward.cluster.invoker import outage
+from ringward.cluster.invoker.results import completed
+from ringward.cluster.invoker.state import PeerTerms
+from ringward.model.check import PermissionsRequest, Verdict
+from ringward.model.current_call import EXACT, StalenessBound
+from ringward.model.errors import Unavailable
+from ringward.model.expand import ExpandRequest
+from ringward.model.lookup import EntitiesRequest, FilterRequest, PageOf, SubjectsRequest
+from ringward.model.snapshot import Snapshot, encode_snap_token
+from ringward.model.tuples import EntityRef, SubjectRef
+from ringward.proto.base.v1.base_pb2 import CHECK_RESULT_ALLOWED
+from ringward.storage.sqlite import SqliteStorage
+from tests.support.pipeline import Pipeline, request, write
+from tests.support.two_stacks import PEER, TwoStacks
+
+SCHEMA = "entity user {} entity doc { relation viewer @user  relation editor @user  permission view = viewer }"
+GRANT, ANN, DOC = "doc:1#viewer@user:ann", SubjectRef("user", "ann"), EntityRef("doc", "1")
+IN_OUTAGE = StalenessBound(outage_s=300)
+ENTITIES, SUBJECTS = EntitiesRequest("t1", "doc", "view", ANN, 20), SubjectsRequest("t1", DOC, "view", "user")
+METHODS = {
+    "check": (request("ann"), lambda it: it.can == CHECK_RESULT_ALLOWED),
+    "bulk_check": (request("ann", "bob"), lambda it: it.results[0].can == CHECK_RESULT_ALLOWED),
+    "subject_permission": (
+        PermissionsRequest("t1", DOC, ANN, 20, with_relations=False),
+        lambda it: it.results["view"] == CHECK_RESULT_ALLOWED,
+    ),
+    "expand": (ExpandRequest("t1", DOC, "viewer"), lambda it: it.tree.leaf.subjects.subjects),
+    "lookup_entity": (ENTITIES, lambda it: it.entity_ids),
+    "entity_stream_part": (ENTITIES, lambda it: it.responses),
+    "lookup_subject": (SUBJECTS, lambda it: it.subject_ids),
+    "subjects": (SUBJECTS, lambda it: it.subject_ids),
+    "filter": (FilterRequest("t1", "doc", "view", ANN, 20), lambda it: it.condition.values),
+}
+
+
+async def filled_store():
+    storage = await SqliteStorage.open(None)
+    await storage.schemas.write("t1", SCHEMA)
+    await write(storage, GRANT)
+    yield storage
+    await storage.close()
+
+
+storage = pytest.fixture(filled_store, name="storage")
+other_storage = pytest.fixture(filled_store, name="other_storage")
+
+
+@pytest.fixture
+async def node(storage):
+    """A node that forwards every call."""
+    async with TwoStacks(storage).connected() as node:
+        node.routed.holder_of = node.routed.placement.place = lambda *_: PEER
+        yield node
+
+
+@pytest.fixture(params=METHODS)
+def method(request):
+    return request.param
+
+
+async def views(node, method, bound=EXACT, **changes):
+    template, allows = METHODS[method]
+    handler, asked = (
+        getattr(node.permission, method, None) or getattr(node.lookup, method),
+        replace(template, **changes),
+    )
+    with CallStaleness(bound):
+        return bool(allows(await handler(PageOf(asked, 5) if template in (ENTITIES, SUBJECTS) else asked)))
+
+
+def failures(node):
+    return [ask.failure for ask, _ in node.sent]
+
+
+async def test_an_owner_on_a_copy_of_the_database_refuses(storage, other_storage, node, method):
+    node.peer_store.storage = other_storage
+    await write(storage, deleted=[GRANT])
+    await write(other_storage, "doc:2#editor@user:bob")  # so both have the same snapshot
+    assert not await views(node, method)
+    assert failures(node) == [f"it uses {node.peer.heads.database}, and the called node {node.local.heads.database}"]
+    node.store.trouble = "refuses"
+    with pytest.raises(Unavailable):
+        await views(node, method)
+
+
+async def test_an_owner_whose_database_was_replaced_reads_no_rows_there(storage, other_storage, node, method):
+    await write(storage, deleted=[GRANT])
+    await write(other_storage, "doc:2#editor@user:bob")
+    await node.peer.resolver.plan("t1", "")
+    node.peer_store.storage = other_storage
+    assert not await views(node, method)
+
+
+@pytest.mark.parametrize("trouble", ["refuses", "hangs"])
+async def test_the_outage_of_an_owner_makes_no_answer_stale(storage, node, method, trouble, monkeypatch):
+    assert await views(node, method, IN_OUTAGE)
+    await write(storage, deleted=[GRANT])
+    node.peer_store.trouble = trouble
+    with monkeypatch.context() as patch:
+        patch.setattr(outage, "PATIENCE_S", 0.01)
+        await node.peer.heads.read_unless_lost([])
+    assert not await views(node, method, IN_OUTAGE)
+    assert failures(node) == ["", "it cannot reach the writer"]
+
+
+@pytest.mark.parametrize("advances", [False, True])
+@pytest.mark.parametrize("trouble", ["", "refuses"])
+async def test_the_setting_of_the_called_node_decides_about_a_token(storage, node, method, advances, trouble):
+    node.local.resolver.advances_tokens, node.peer.resolver.advances_tokens = advances, not advances
+    token = await write(storage, "doc:2#editor@user:bob")
+    await node.invoker.plan("t1", "")
+    await write(storage, deleted=[GRANT])
+    node.store.trouble = trouble
+    assert await views(node, method, IN_OUTAGE, snap_token=token) is not (advances or method == "filter")
+    assert failures(node) == [""]
+
+
+async def test_without_a_head_since_its_last_write_a_node_does_not_forward(storage, node, method):
+    assert await views(node, method)
+    async with node.invoker.writing("t1"):
+        await write(storage, deleted=[GRANT])
+    node.store.trouble = "refuses"
+    with pytest.raises(Unavailable):
+        await views(node, method)
+    assert len(node.sent) == 1
+
+
+async def test_in_an_outage_a_node_takes_no_older_answer_than_it_has_in_memory(storage, node):
+    assert await views(node, "check", IN_OUTAGE)
+    await write(storage, deleted=[GRANT])
+    node.now_s += 1
+    await node.local.heads.read(["t1"])
+    node.local.resolver.is_in_memory = bool
+    node.store.trouble = node.peer_store.trouble = "refuses"
+    assert not await views(node, "check", IN_OUTAGE)
+
+
+async def test_later_data_is_used_only_with_the_schema_that_it_had(storage):
+    owner = Pipeline(storage)
+    state = (await owner.resolve()).state
+
+    async def answer():
+        later, terms = await owner.resolve(), PeerTerms(state.database, state.snapshot, state.schema_version)
+        results = await completed(owner.invoker.submit(request("bob"), 0, EXACT, terms))
+        return results.answers[0].outcome, results.state == later.state
+
+    await write(storage, "doc:2#editor@user:bob")
+    assert await answer() == (Verdict.DENIED, True)
+    await storage.schemas.write("t1", SCHEMA.replace("view = viewer", "view = editor"))
+    await write(storage, "doc:1#viewer@user:bob")
+    assert await answer() == (Verdict.DENIED, False)
+
+
+async def test_an_owner_refuses_a_snapshot_that_its_database_lacks(storage):
+    owner = Pipeline(storage)
+    state = (await owner.resolve()).state
+    terms = PeerTerms(state.database, Snapshot.at_commit(99), state.schema_version)
+    with pytest.raises(Unavailable, match="behind"):
+        await completed(owner.invoker.submit(request("ann"), owner.heads.now(), EXACT, terms))
+
+
+async def test_calls_that_share_an_evaluation_keep_their_own_state(storage):
+    node = Pipeline(storage, index_bytes=0)
+    await node.load()
+    foreign = encode_snap_token(Snapshot.at_commit(1), storage.mark + 1)
+    async with node.store.locks["read"]:
+        checks = asyncio.gather(*(node.invoker.submit(request("ann", snap_token=each), 0) for each in ("", foreign)))
+        await node.store.called("read")
+    assert ([each.state.is_token_replaced for each in await checks], node.evaluations) == ([False, True], 1)
