@@ -116,6 +116,19 @@ Listing = EntitiesHolding | WithAttribute | KnownEntities | SubjectsHeld | Known
 """A query for a list of ids."""
 
 
+class TypedRelation(NamedTuple):
+    """A relation of an entity type, restricted to subjects of one type and relation."""
+
+    entity_type: str
+    name: str
+    subject_type: str
+    subject_relation: str
+
+
+TimedPair = tuple[str, str]
+"""The entity id and the subject id of a relationship that has or had times."""
+
+
 class IdRange(NamedTuple):
     """Part of a list of ids, in byte order and without duplicates.
 

@@ -5,7 +5,7 @@ A read that serves several calls at once appears in the trace of each.
 
 from __future__ import annotations
 
-from collections.abc import Coroutine, Sequence
+from collections.abc import AsyncGenerator, Coroutine, Sequence
 from typing import Any
 
 from ringward.model.snapshot import Snapshot
@@ -15,6 +15,8 @@ from ringward.storage.reads import (
     Facts,
     IdRange,
     Listing,
+    TimedPair,
+    TypedRelation,
 )
 from ringward.storage.versions import IndexedStore, Versions
 from ringward.telemetry.spans import SpanKind, child_span, current_span
@@ -49,6 +51,12 @@ class TracedReads:
         """See IndexedStore."""
         found = self._reads.read_versions(tenant, snapshot, entities)
         return found if current_span() is None else _traced("storage.read", found, len(entities))
+
+    def scan_timed(
+        self, tenant: str, snapshot: Snapshot, relation: TypedRelation, *, since: Snapshot | None = None
+    ) -> AsyncGenerator[Sequence[TimedPair]]:
+        """See IndexedStore. A scan has no span, since it usually runs apart from any call."""
+        return self._reads.scan_timed(tenant, snapshot, relation, since=since)
 
 
 async def _traced(name: str, found: Coroutine[Any, Any, Any], items: int) -> Any:

@@ -9,7 +9,7 @@ from typing import NamedTuple, Protocol
 from ringward.model.attributes import AttributeValue
 from ringward.model.snapshot import Snapshot
 from ringward.model.tuples import EntityRef
-from ringward.storage.reads import GraphReader
+from ringward.storage.reads import GraphReader, TimedPair, TypedRelation
 
 TupleVersion = tuple[str, str, str, str, str, str, int, int]
 """The six fields of a ``RelationTuple``, then the transactions that created and expired it.
@@ -90,6 +90,15 @@ class IndexedStore(GraphReader, Protocol):
         self, tenant: str, snapshot: Snapshot, entities: Sequence[EntityRef]
     ) -> Sequence[Versions | None]:
         """Return the versions of each entity that are visible at a snapshot; None for an entity with too many."""
+
+    def scan_timed(
+        self, tenant: str, snapshot: Snapshot, relation: TypedRelation, *, since: Snapshot | None = None
+    ) -> AsyncGenerator[Sequence[TimedPair]]:
+        """Yield in pages the relationships that were given times up to a snapshot, whether or not they still exist.
+
+        Later ones and duplicates may be among them. One is missing only after both garbage collection and the history's
+        retention have removed it. since: those that were given times up to this snapshot may be left out.
+        """
 
 
 class VersionReader(IndexedStore, Protocol):

@@ -46,6 +46,7 @@ from ringward.storage.postgres.scans import PostgresRunner
 from ringward.storage.postgres.schedule import PostgresSchedule
 from ringward.storage.postgres.settings import PostgresSettings
 from ringward.storage.postgres.snapshots import raised
+from ringward.storage.postgres.timed_scan import PostgresTimedScanner
 from ringward.storage.postgres.times import PostgresTimeReader
 from ringward.storage.postgres.versions import PostgresVersionReader
 from ringward.storage.postgres.writer import PostgresWriter
@@ -111,6 +112,7 @@ class PostgresStorage:
 
         self.head, self.read_head = heads.read, heads.read_head
         self.read, self.list_ids = PostgresEntityReader(reads).read, PostgresListReader(reads).list_ids
+        self.scan_timed = PostgresTimedScanner(reads).scan
         self.count_versions, self.scan_versions, self.read_versions = versions.count, versions.scan, versions.read
         self.write, self.delete, self.apply = writer.write, writer.delete, writer.apply
         self.apply_due, self.has_times = writer.apply_due, schedule.has_times

@@ -41,6 +41,7 @@ from ringward.storage.sqlite.reader import Reader
 from ringward.storage.sqlite.scans import SqliteRunner
 from ringward.storage.sqlite.schedule import SqliteSchedule
 from ringward.storage.sqlite.settings import SqliteSettings
+from ringward.storage.sqlite.timed_scan import SqliteTimedScanner
 from ringward.storage.sqlite.times import SqliteTimeReader
 from ringward.storage.sqlite.versions import SqliteVersionReader
 from ringward.storage.sqlite.writer import SqliteWriter
@@ -96,6 +97,7 @@ class SqliteStorage:
         self.count_versions, self.scan_versions, self.read_versions = versions.count, versions.scan, versions.read
         self.write, self.delete, self.apply = committer.write, committer.delete, committer.apply
         self.apply_due, self.has_times = committer.apply_due, schedule.has_times
+        self.scan_timed = SqliteTimedScanner(reader, commit_range, feed).scan
 
     @classmethod
     async def open(

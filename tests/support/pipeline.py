@@ -61,6 +61,10 @@ class RecordingStore:
             await self._record("scan_versions")
             yield page
 
+    def scan_timed(self, *arguments, **options):
+        self.calls.append("scan_timed")
+        return self._store.scan_timed(*arguments, **options)
+
     async def called(self, name):
         """Wait until a method has been called."""
         while name not in self.calls:  # noqa: ASYNC110

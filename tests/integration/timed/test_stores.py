@@ -21,6 +21,7 @@ from ringward.storage.reads import (
     PageRequest,
     SubjectsHeld,
     TupleFilter,
+    TypedRelation,
     Wanted,
     WithSeveral,
 )
@@ -231,6 +232,27 @@ async def test_a_snapshot_with_a_time_reads_what_the_transitions_will_write(stor
         await store.apply_due("t1")
         assert await read(await head_of(store)) == expected == await read(before)
         assert await read(before._replace(time=0)) != expected
+
+
+async def test_a_scan_finds_what_was_given_times_in_one_relation(store, clock, monkeypatch):
+    async def scan(since=None):
+        pages = store.scan_timed("t1", await head_of(store), TypedRelation("doc", "viewer", "user", ""), since=since)
+        return {subject async for page in pages for _, subject in page}
+
+    monkeypatch.setattr("ringward.storage.timed_scan.ROWS_PER_READ", 2)
+    first = decode_snap_token(await grant(store, ANN, end=10))
+    await grant(store, "doc:1#viewer@user:permanent")
+    await grant(store, "doc:1#viewer@user:foreign", end=10, tenant="other")
+    others = ("doc:1#banned@user:a", "doc:1#viewer@group:b#member", "page:1#viewer@user:c")
+    second = decode_snap_token(await grant(store, *others, BEN, start=5, end=10))
+    assert [await scan(), await scan(first), await scan(second)] == [{"ann", "ben"}, {"ben"}, set()]
+    if clock.uri:
+        in_progress = second._replace(xmin=first.xmax - 1, in_progress=frozenset([first.xmax - 1]))
+        assert await scan(in_progress) == {"ann"}
+    clock.set(10)
+    await store.apply_due("t1")
+    await store.collect_garbage(0)
+    assert await scan() == await scan(first) == {"ann", "ben"}
 
 
 async def test_the_next_transition_is_found_from_the_one_that_is_known(store, clock):
