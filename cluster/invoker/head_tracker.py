@@ -26,8 +26,8 @@ from weakref import WeakValueDictionary
 
 from ringward.cluster.invoker.invalidation_log import InvalidationLog
 from ringward.cluster.invoker.outage import WriterOutage
-from ringward.cluster.invoker.several_subjects import SeveralSubjects
 from ringward.cluster.invoker.transitions import Transitions
+from ringward.engine.lookup.columns import ColumnTracker
 from ringward.model.current_call import waiting_for
 from ringward.model.errors import AuthzError, ErrorCode, LimitExceeded, OutcomeUnknown, Unavailable
 from ringward.model.snapshot import DatabaseId, Snapshot
@@ -93,7 +93,7 @@ class TenantHead:
     busy_until: float = -inf
     due_at: float = inf
     timed_by: int = 0
-    several: SeveralSubjects = field(default_factory=SeveralSubjects)
+    columns: ColumnTracker = field(default_factory=ColumnTracker)
 
     @property
     def is_due(self) -> bool:
@@ -330,10 +330,10 @@ class HeadTracker:
             tenant.revision = object()
         tenant.reading, tenant.schema_version, tenant.deleted_by = reading, update.schema_version, update.deleted_by
         tenant.due_at, tenant.timed_by = update.due_at, update.timed_by
+        tenant.columns.follow(head, changes, has_times=tenant.has_times)
         if has_changed:
             tenant.changed_at, tenant.busy_until = head.snapshot, reading.read_at + _BUSY_S
             tenant.log.advance(changes, len(self._tenants))
-            tenant.several.follow(changes, tenant.log.step)
             self.on_change(tenant, changes)
 
     def _drop(self, tenants: Collection[TenantHead]) -> None:

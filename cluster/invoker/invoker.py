@@ -7,34 +7,30 @@ each. The other requests are work for ``SnapshotResolver.answer``.
 
 from __future__ import annotations
 
-from collections.abc import AsyncGenerator, Awaitable, Callable, Mapping, Sequence, Set
+from collections.abc import AsyncGenerator, Awaitable, Callable, Sequence
 from dataclasses import dataclass, replace
-from functools import lru_cache, partial
+from functools import partial
 from typing import NamedTuple
 
 from ringward.cluster.invoker.cache import AnswerCache, scope_of
 from ringward.cluster.invoker.results import Checked, Checker, CheckResults, Pending, completed
 from ringward.cluster.invoker.routed_checker import RoutedChecker
-from ringward.cluster.invoker.several_subjects import MAX_ENTITIES, no_column
 from ringward.cluster.invoker.snapshot_resolver import ResolvedRequest, SnapshotResolver
 from ringward.cluster.invoker.stages import EvaluatingChecker, RequestMemory
 from ringward.cluster.invoker.state import PeerTerms, StateRequest
 from ringward.engine.expand import expand
+from ringward.engine.lookup.columns import ColumnCandidates
 from ringward.engine.lookup.entities import lookup_entities
-from ringward.engine.lookup.filters import facts_of, filter_of
+from ringward.engine.lookup.filters import filter_of
 from ringward.engine.lookup.subjects import SubjectList, lookup_subject_list, lookup_subjects
 from ringward.model.check import CheckRequest, Context, PermissionsRequest, Question
 from ringward.model.conditions import Condition
-from ringward.model.current_call import (
-    EXACT,
-    StalenessBound,
-)
+from ringward.model.current_call import EXACT, StalenessBound
 from ringward.model.expand import ExpandRequest, Expansion
 from ringward.model.lookup import EntitiesRequest, FilterRequest, SubjectsRequest
 from ringward.model.snapshot import encode_snap_token
 from ringward.model.tuples import EntityRef, SubjectRef
 from ringward.model.turns import as_check
-from ringward.storage.reads import Wanted, WithSeveral
 
 Request = CheckRequest | PermissionsRequest | ExpandRequest | EntitiesRequest | SubjectsRequest
 
@@ -170,26 +166,12 @@ class Invoker:
     async def filter(self, request: FilterRequest, at: ResolvedRequest) -> ListFilter:
         """The condition at a head, since the caller's rows are the newest. Raises as ``filter_of``."""
         memory = self.memory(at, request)
-        held = partial(self._held_by_several, at, memory, request)
-        condition = await filter_of(memory, at.plan, at.snapshot, request, held_by_several=held, memory=memory)
+        assert at.tenant is not None, "a filter is made at a head"
+        known = ColumnCandidates(
+            at.tenant.columns, store=self._evaluator.store, tenant=request.tenant, snapshot=at.snapshot
+        )
+        condition = await filter_of(memory, at.plan, at.snapshot, request, candidates=known, memory=memory)
         return ListFilter(encode_snap_token(at.snapshot, self._heads.database.mark), at.state.schema_version, condition)
-
-    async def _held_by_several(
-        self, at: ResolvedRequest, memory: RequestMemory, request: FilterRequest, listing: WithSeveral
-    ) -> Mapping[str, Set[str]]:
-        tenant = at.tenant
-        assert tenant is not None, "a filter is made at a head"
-        ids = await tenant.several.candidates(self._evaluator.store, tenant.name, tenant.reading.head.snapshot, listing)
-        held, kind = {}, (listing.subject_type, listing.subject_relation)
-        async for each, facts in facts_of(memory, at.snapshot, request, ids, _subjects_of(listing.relation)):
-            subjects = {one.id for one in facts.subjects.get(listing.relation, ()) if (one.type, one.relation) == kind}
-            if len(subjects) > 1:
-                held[each] = subjects
-        if len(held) > MAX_ENTITIES:
-            raise no_column(listing)
-        if at.step is not None:
-            tenant.several.clear(listing, ids - held.keys(), at.step)
-        return held
 
     def subjects(self, request: SubjectsRequest, at: ResolvedRequest, *, about: int) -> Lookup:
         """Ids of subjects, as in ``entities``. They raise as ``engine.lookup.subjects``."""
@@ -215,8 +197,3 @@ class Invoker:
 
     def _lookup(self, at: ResolvedRequest, ids: AsyncGenerator[str]) -> Lookup:
         return Lookup(encode_snap_token(at.snapshot, self._heads.database.mark), at.state.schema_version, ids)
-
-
-@lru_cache(1_000)  # stores compare selections by identity
-def _subjects_of(relation: str) -> Wanted:
-    return Wanted(subjects=(relation,))

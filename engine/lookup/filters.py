@@ -7,14 +7,16 @@ call, unless its neighbours decide alone.
 
 from __future__ import annotations
 
-from collections.abc import AsyncIterator, Awaitable, Callable, Collection, Iterable, Mapping, Sequence, Set
-from contextlib import aclosing
+from collections.abc import AsyncIterator, Callable, Collection, Iterable, Mapping, Sequence, Set
+from contextlib import aclosing, suppress
+from functools import lru_cache
 from itertools import islice
 from typing import NamedTuple
 
 from ringward.engine.decisions import CheckMemory
 from ringward.engine.lookup.candidates import CandidateSources, KnownIds
 from ringward.engine.lookup.closure import list_whole
+from ringward.engine.lookup.columns import ColumnCandidates, ensure_column
 from ringward.engine.lookup.entities import EntitySearch, lookup_entities
 from ringward.engine.lookup.reverse_expand import (
     DifferenceOfSets,
@@ -38,7 +40,7 @@ from ringward.model.attributes import EntityAttribute
 from ringward.model.check import Verdict
 from ringward.model.conditions import FALSE, ID, TRUE, Condition, all_of, any_of, is_true, negated, one_of
 from ringward.model.errors import AuthzError, ErrorCode, InvalidRequest, LimitExceeded, NotFound
-from ringward.model.lookup import EntitiesRequest, FilterRequest
+from ringward.model.lookup import FilterRequest
 from ringward.model.snapshot import Snapshot
 from ringward.model.tuples import EntityRef
 from ringward.model.turns import give_way
@@ -49,9 +51,10 @@ from ringward.storage.reads import (
     GraphReader,
     KnownEntities,
     Listing,
+    TimedPair,
+    TypedRelation,
     Wanted,
     WithAttribute,
-    WithSeveral,
 )
 
 MAX_VALUES = 250_000
@@ -60,12 +63,11 @@ MAX_LEVELS = 30  # protobuf reads 100 levels, and JSON has two for each of ours
 ADVICE = "name more relations and boolean attributes as columns, or list the entities in pages"
 
 _FEW_RESULTS = 10_000
+_IDS_INSTEAD_OF_SCAN = 50_000  # as UUIDs, half of the largest response
 _READS_AT_ONCE = 500
+_PAIRS_PER_TURN = 5_000
 _UNKNOWN = ""  # the id of an entity that nothing names
 _NO_FACTS = Facts(frozenset(), {}, {}, {})
-
-Held = Callable[[WithSeveral], Awaitable[Mapping[str, Set[str]]]]
-"""Returns the entities of a listing, each with the ids of its subjects."""
 
 
 class _Columns(NamedTuple):
@@ -81,11 +83,12 @@ async def filter_of(
     snapshot: Snapshot,
     request: FilterRequest,
     *,
-    held_by_several: Held,
+    candidates: ColumnCandidates,
     memory: CheckMemory | None = None,
 ) -> Condition:
     """A condition that holds for a row exactly if a check of it allows, provided that its columns are as stored.
 
+    A column may also hold a subject whose relationship has not started or has ended.
     Raises NotFound and InvalidRequest for an unknown member or column, LimitExceeded for a condition that is too large,
     and the error of a check that fails for some row.
     """
@@ -101,25 +104,12 @@ async def filter_of(
             if not await _allows_unknown(search, request.permission) and (ids := await _few(found)) is not None:
                 return one_of(ID, ids)
     sources, intermediate = await search.sets(expansion)
-    condition = await _Translation(search, columns, sources, intermediate, held_by_several).of(expansion.goal)
+    condition = await _Translation(search, columns, sources, intermediate, candidates).of(expansion.goal)
     if isinstance(condition, AuthzError):
         raise condition
     if condition.size > MAX_VALUES or condition.levels > MAX_LEVELS:
         raise LimitExceeded(f"the filter has more than {MAX_VALUES} values or {MAX_LEVELS} levels; {ADVICE}")
     return condition
-
-
-async def facts_of(
-    reader: GraphReader, snapshot: Snapshot, request: EntitiesRequest, ids: Collection[str], wanted: Wanted
-) -> AsyncIterator[tuple[str, Facts]]:
-    """Yield each id with the facts of its entity."""
-    listed = [*ids]
-    for start in range(0, len(listed), _READS_AT_ONCE):
-        part = listed[start : start + _READS_AT_ONCE]
-        reads = [EntityRead(request.entity_type, each, request.subject, wanted) for each in part]
-        for found in zip(part, await reader.read(request.tenant, snapshot, reads), strict=True):
-            yield found
-        await give_way()
 
 
 class _Translation:
@@ -131,14 +121,14 @@ class _Translation:
         columns: _Columns,
         sources: CandidateSources,
         intermediate: Mapping[Member, KnownIds],
-        held_by_several: Held,
+        candidates: ColumnCandidates,
     ) -> None:
         self._search = search
         self._type = search.request.entity_type
         self._columns = columns
         self._sources = sources
         self._intermediate = intermediate
-        self._held_by_several = held_by_several
+        self._candidates = candidates
         self._done: dict[Expression, Condition | AuthzError] = {}
 
     async def of(self, expression: Expression) -> Condition | AuthzError:
@@ -204,11 +194,12 @@ class _Translation:
         subjects = self._sources.subjects_of(edge, self._intermediate)
         source = self._sources.of_edge(edge, subjects)
         column = self._columns.relations.get((edge.relation, edge.subject))
-        if column is None or edge.is_wildcard or not source.sure:
-            return one_of(ID, await self._listed(source.sure) | source.given_sure)
-        held = await self._held_by_several(WithSeveral(self._type, edge.relation, *edge.subject))
-        beside_column = {entity for entity, ids in held.items() if not subjects.sure.isdisjoint(ids)}
-        return any_of([one_of(column, subjects.sure), one_of(ID, beside_column | source.given_sure)])
+        if column is not None and not edge.is_wildcard and source.sure:
+            relation = TypedRelation(self._type, edge.relation, *edge.subject)
+            test = _ColumnTest(self._search, self._candidates, relation=relation, subjects=subjects.sure)
+            with suppress(LimitExceeded):  # the entities may be fewer than the exceptions
+                return any_of([await test.condition(column, *source.sure), one_of(ID, source.given_sure)])
+        return one_of(ID, await self._listed(source.sure) | source.given_sure)
 
     async def _decided(self, member: Member) -> Set[str]:
         """The ids of an intermediate set. Raises the error of a check that fails."""
@@ -235,7 +226,7 @@ class _Translation:
         ids = await self._listed([WithAttribute(self._type, name) for name in call.arguments])
         ids |= self._sources.with_contextual(self._type, call.arguments)
         others = set()
-        async for each, facts in facts_of(search.reader, search.snapshot, search.request, ids, leaf.wanted):
+        async for each, facts in _facts_of(search, ids, leaf.wanted):
             if search.overlay.rule_holds(leaf, EntityRef(self._type, each), facts.attributes) != at_zero:
                 others.add(each)
             if search.overlay.rules.is_turn_over:
@@ -243,11 +234,112 @@ class _Translation:
         return negated(one_of(ID, others)) if at_zero else one_of(ID, others)
 
     async def _listed(self, listings: Sequence[Listing]) -> set[str]:
-        def limit(count: int) -> None:
-            if count > MAX_VALUES:
-                raise LimitExceeded(f"the filter would have to name more than {MAX_VALUES} entities; {ADVICE}")
+        return set().union(*await list_whole(self._search.list_ids, listings, _ensure_few))
 
-        return set().union(*await list_whole(self._search.list_ids, listings, limit))
+
+class _ColumnTest:
+    """Tests a column for some subjects, and decides by id the rows whose column may not show what holds."""
+
+    def __init__(
+        self, search: EntitySearch, candidates: ColumnCandidates, *, relation: TypedRelation, subjects: Set[str]
+    ) -> None:
+        self._search = search
+        self._candidates = candidates
+        self._relation = relation
+        self._subjects = subjects
+        self._several: Mapping[str, Set[str]] = {}
+        self._included: set[str] = set()
+        self._excluded: set[str] = set()
+
+    async def condition(self, column: str, listing: Listing) -> Condition:
+        """The test with its exceptions. listing: the entities that hold a subject; used if that takes fewer reads."""
+        candidates, relation = self._candidates, self._relation
+        several, timed = await candidates.several(relation), await candidates.timed(relation)
+        most = _IDS_INSTEAD_OF_SCAN if several is None or timed is None else len(timed)
+        holders = await self._at_most(listing, most) if most else None
+
+        if several is not None:
+            await self._decide_several(several)
+        elif holders is not None:
+            self._included |= holders
+        else:
+            await self._decide_several(await candidates.scan_several(relation))
+
+        if timed is not None:
+            await (self._decide_timed([*timed]) if holders is None else self._decide_by_holders([*timed], holders))
+        elif holders is not None:
+            return one_of(ID, holders)
+        else:
+            async with aclosing(candidates.scan_timed(relation)) as pages:
+                async for page in pages:
+                    await self._decide_timed(page)
+
+        by_column = all_of([one_of(column, self._subjects), negated(one_of(ID, self._excluded))])
+        return any_of([by_column, one_of(ID, self._included)])
+
+    async def _at_most(self, listing: Listing, most: int) -> set[str] | None:
+        found: set[str] = set()
+        beyond: str | None = ""
+        while beyond is not None and len(found) <= most:
+            ((ids, beyond),) = await self._search.list_ids([listing], beyond, min(most + 1, _FEW_RESULTS))
+            found.update(ids)
+        return found if len(found) <= most else None
+
+    async def _decide_several(self, ids: Set[str]) -> None:
+        self._several = several = {entity: held async for entity, held in self._held(ids) if len(held) > 1}
+        ensure_column(self._relation, len(several))
+        self._candidates.clear(self._relation, ids - several.keys())
+        self._included.update(entity for entity, held in several.items() if not self._subjects.isdisjoint(held))
+
+    async def _decide_timed(self, pairs: Sequence[TimedPair]) -> None:
+        for start in range(0, len(pairs), _READS_AT_ONCE):
+            part = pairs[start : start + _READS_AT_ONCE]
+            unread = {entity for entity, _ in part if entity not in self._several}  # the others may be large
+            read = {entity: ids async for entity, ids in self._held(unread)}
+            for entity, subject in part:
+                held = self._several.get(entity) or read[entity]
+                if self._subjects.isdisjoint(held):
+                    if subject in self._subjects:
+                        self._excluded.add(entity)
+                elif held != {subject}:
+                    self._included.add(entity)
+            _ensure_few(len(self._included) + len(self._excluded))
+
+    async def _decide_by_holders(self, pairs: Sequence[TimedPair], holders: Set[str]) -> None:
+        for start in range(0, len(pairs), _PAIRS_PER_TURN):
+            for entity, subject in pairs[start : start + _PAIRS_PER_TURN]:
+                if entity in holders:
+                    self._included.add(entity)
+                elif subject in self._subjects:
+                    self._excluded.add(entity)
+            await give_way()
+
+    async def _held(self, ids: Collection[str]) -> AsyncIterator[tuple[str, Set[str]]]:
+        """Yield each id with the ids of the subjects that its entity holds."""
+        name, kind = self._relation.name, (self._relation.subject_type, self._relation.subject_relation)
+        async for entity, facts in _facts_of(self._search, ids, _subjects_of(name)):
+            yield entity, {one.id for one in facts.subjects.get(name, ()) if (one.type, one.relation) == kind}
+
+
+async def _facts_of(search: EntitySearch, ids: Collection[str], wanted: Wanted) -> AsyncIterator[tuple[str, Facts]]:
+    """Yield each id with the stored facts of its entity."""
+    listed, request = [*ids], search.request
+    for start in range(0, len(listed), _READS_AT_ONCE):
+        part = listed[start : start + _READS_AT_ONCE]
+        reads = [EntityRead(request.entity_type, each, request.subject, wanted) for each in part]
+        for found in zip(part, await search.reader.read(request.tenant, search.snapshot, reads), strict=True):
+            yield found
+        await give_way()
+
+
+@lru_cache(1_000)  # stores compare selections by identity
+def _subjects_of(relation: str) -> Wanted:
+    return Wanted(subjects=(relation,))
+
+
+def _ensure_few(entities: int) -> None:
+    if entities > MAX_VALUES:
+        raise LimitExceeded(f"the filter would have to name more than {MAX_VALUES} entities; {ADVICE}")
 
 
 def _columns_of(schema: CompiledSchema, request: FilterRequest) -> _Columns:

@@ -4,7 +4,6 @@ import grpc
 import pytest
 
 from ringward.cli.node_commands.questions import _condition_text
-from ringward.cluster.invoker import invoker, several_subjects
 from ringward.engine.lookup import filters
 from ringward.model.tuples import SubjectRef
 from ringward.proto.ringward.v1.lookup_pb2 import FilterRequest
@@ -64,8 +63,7 @@ async def test_a_second_subject_of_a_column_is_added_by_id_until_there_are_too_m
     assert await ask("banned") == "id in [1] and not (banned in [ann] or id in [1])"
     await client.write("doc:2#banned@user:ann")
     assert await ask("banned") == "id in [1] and not (banned in [ann] or id in [1, 2])"
-    monkeypatch.setattr(invoker, "MAX_ENTITIES", 1)
-    monkeypatch.setattr(several_subjects, "MAX_ENTITIES", 1)
+    monkeypatch.setattr("ringward.engine.lookup.columns.MAX_SEVERAL", 1)
     assert (
         await ask("banned")
         == "FAILED_PRECONDITION: doc#banned is no column: more than 1 entities have several subjects in it"

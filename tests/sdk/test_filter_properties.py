@@ -177,6 +177,8 @@ def test_null_columns_and_similar_ids_match_only_under_not(tables, kind):
 @given(cases(), st.sampled_from([*IDS]), st.sampled_from(TYPES), st.data())
 def test_a_filter_selects_the_rows_that_checks_allow(tables, monkeypatch, case, kind, entity_type, data):
     monkeypatch.setattr(filters, "_FEW_RESULTS", data.draw(st.sampled_from([0, 0, 100])))
+    monkeypatch.setattr(filters, "_IDS_INSTEAD_OF_SCAN", 0)
+    monkeypatch.setattr("ringward.engine.lookup.columns.MAX_TIMED", data.draw(st.sampled_from([0, 100])))
     case, rows = renamed(case, IDS[kind]), tables[kind]
     schema = compile_schema(case.schema)
     periods = {row: period for row in case.tuples if (period := data.draw(PERIODS))}
@@ -186,9 +188,9 @@ def test_a_filter_selects_the_rows_that_checks_allow(tables, monkeypatch, case, 
     names += data.draw(st.sampled_from([["flag"], []]))
     asked = [(each.permission, each.subject) for each in case.questions]
     requests = [FilterRequest("t1", entity_type, *each, 10_000, context=case.context, columns=names) for each in asked]
-    stored = [
-        *rows_of(case, kind, entity_type, targets, lambda row: row not in periods or periods[row].holds_at(START + 10))
-    ]
+    # An application may clear the column of a relationship that is not in effect, or leave it.
+    cleared = {row for row in periods if not periods[row].holds_at(START + 10) and data.draw(st.booleans())}
+    stored = [*rows_of(case, kind, entity_type, targets, lambda row: row not in cleared)]
     with rows.engine.begin() as connection:
         connection.execute(rows.table.delete())
         connection.execute(rows.table.insert(), stored)

@@ -1,0 +1,209 @@
+"""Tracks the entities for which a column of a list filter may differ from its relation (docs/adr/0023).
+
+A column holds one subject and has no times. So the *candidates* are the entities with several subjects, and those with
+a relationship that has or had times. A filter reads each candidate at its own snapshot: one too many costs a read, and
+one too few is a wrong answer.
+
+Filters run concurrently at different snapshots, in any order. Each set of candidates therefore knows the snapshots
+for which it is complete, and is not used for others.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections import deque
+from collections.abc import AsyncGenerator, Collection, Sequence, Set
+from contextlib import aclosing
+from contextvars import Context
+from dataclasses import dataclass, field
+
+from ringward.model.errors import AuthzError, FailedPrecondition
+from ringward.model.snapshot import Snapshot
+from ringward.storage.reads import TimedPair, TypedRelation, WithSeveral
+from ringward.storage.versions import IndexedStore, StoreHead, Versions
+
+MAX_SEVERAL = 10_000
+"""With more entities that have several subjects, a relation is no column."""
+
+MAX_TIMED = 50_000
+"""The timed relationships of one relation that are kept in memory, at about 200 bytes each."""
+
+_MAX_CHANGED = 100_000  # then the relation is scanned again when it is needed
+_MAX_CLEARED = 10_000
+_IDS_PER_READ = 1_000
+_EMPTY = Snapshot.at_commit(0)
+
+
+@dataclass(slots=True)
+class _Several:
+    """The entities that may have several subjects in a relation, at the snapshots from ``oldest`` up to the head.
+
+    scan: outlives a call that gives up. changed: those that gained a subject since, each with the head that showed it.
+    cleared: former entries of that, oldest first, each with a head from which on it has at most one subject.
+    """
+
+    oldest: Snapshot
+    scan: asyncio.Task[Set[str] | AuthzError]
+    changed: dict[str, Snapshot] = field(default_factory=dict)
+    cleared: deque[tuple[str, Snapshot]] = field(default_factory=deque)
+
+    def changed_for(self, snapshot: Snapshot) -> set[str]:
+        """Return the candidates at a snapshot that the scan may lack."""
+        ids = set(self.changed)
+        for entity, cleared_at in reversed(self.cleared):
+            if snapshot.covers(cleared_at):
+                break
+            ids.add(entity)
+        return ids
+
+
+@dataclass(slots=True)
+class _Timed:
+    """The relationships of a relation that were given times up to the snapshot ``newest``; None if they are too many.
+
+    scan: the one in progress, which outlives a call that gives up.
+    """
+
+    newest: Snapshot | None
+    pairs: set[TimedPair] | None = field(default_factory=set)
+    scan: asyncio.Task[AuthzError | None] | None = None
+
+
+@dataclass(slots=True, eq=False)
+class ColumnTracker:
+    """The candidates of one tenant.
+
+    head, horizon: as last followed. changed_at: the first head that showed the present tuples. timed_at: the last head
+    at which the tenant had times; None if there was none.
+    """
+
+    head: Snapshot = _EMPTY
+    horizon: Snapshot = _EMPTY
+    changed_at: Snapshot = _EMPTY
+    timed_at: Snapshot | None = None
+    several: dict[TypedRelation, _Several] = field(default_factory=dict)
+    timed: dict[TypedRelation, _Timed] = field(default_factory=dict)
+
+    def follow(self, head: StoreHead, changes: Versions, *, has_times: bool) -> None:
+        """Record an update of the tenant. Needs each one, even without changes: a pending start changes no tuple."""
+        previous, self.head, self.horizon = self.head, head.snapshot, head.horizon
+        if has_times:
+            self.timed_at = self.head
+        if changes.tuples or previous is _EMPTY:
+            self.changed_at = self.head
+        for relation, several in [*self.several.items()]:
+            for row in changes.tuples:
+                # A new row counts even if it has expired: a snapshot between the two heads may see it.
+                if (row[0], row[2], row[3], row[5]) == relation and not previous.sees(row[6]):
+                    several.changed[row[1]] = self.head
+            if len(several.changed) > _MAX_CHANGED:
+                del self.several[relation]
+
+
+class ColumnCandidates:
+    """The candidates for one filter. The tracker must have followed every change that the snapshot sees.
+
+    Methods raise as ``GraphReader``.
+    """
+
+    def __init__(self, tracker: ColumnTracker, *, store: IndexedStore, tenant: str, snapshot: Snapshot) -> None:
+        self._tracker = tracker
+        self._store = store
+        self._tenant = tenant
+        self._snapshot = snapshot._replace(time=0)  # what a time changes is among the timed relationships
+        self._has_time = bool(snapshot.time)
+
+    async def several(self, relation: TypedRelation) -> Set[str] | None:
+        """Return a superset of ``scan_several``; None if the snapshot is too old for that. Raises as it does."""
+        tracker = self._tracker
+        if relation not in tracker.several:
+            head = self._snapshot if self._snapshot.covers(tracker.changed_at) else tracker.head
+            scan = asyncio.create_task(self._first_scan(relation, head), context=Context())
+            tracker.several[relation] = _Several(tracker.changed_at, scan)
+        several = tracker.several[relation]
+        if not self._snapshot.covers(several.oldest):
+            return None
+        changed = several.changed_for(self._snapshot)  # before the wait, during which ``oldest`` may move
+        found = await asyncio.shield(several.scan)
+        if isinstance(found, AuthzError):
+            raise found
+        return changed.union(found)
+
+    def clear(self, relation: TypedRelation, ids: Collection[str]) -> None:
+        """Record that entities have at most one subject at the snapshot, so that later filters need not read them."""
+        several = self._tracker.several.get(relation)
+        if several is None or self._has_time:
+            return
+        for entity in ids:
+            if entity in several.changed and self._snapshot.covers(several.changed[entity]):
+                del several.changed[entity]
+                several.cleared.append((entity, self._tracker.changed_at))
+        while len(several.cleared) > _MAX_CLEARED:
+            _, several.oldest = several.cleared.popleft()
+
+    async def timed(self, relation: TypedRelation) -> Collection[TimedPair] | None:
+        """Return a superset of ``scan_timed``, which may grow at any await; None for more than ``MAX_TIMED``."""
+        tracker = self._tracker
+        if relation not in tracker.timed:
+            never_had_times = tracker.timed_at is None and _EMPTY.covers(tracker.horizon)
+            tracker.timed[relation] = _Timed(tracker.head if never_had_times else None)
+        timed = tracker.timed[relation]
+        while timed.pairs is not None and not self._is_complete(timed):
+            timed.scan = timed.scan or asyncio.create_task(self._extend(relation, timed), context=Context())
+            if error := await asyncio.shield(timed.scan):
+                raise error
+        return timed.pairs
+
+    async def scan_several(self, relation: TypedRelation) -> Set[str]:
+        """Read the entities with several subjects. Raises FailedPrecondition for more than ``MAX_SEVERAL``."""
+        return await self._scan_several(relation, self._snapshot)
+
+    def scan_timed(self, relation: TypedRelation) -> AsyncGenerator[Sequence[TimedPair]]:
+        """See ``IndexedStore.scan_timed``."""
+        return self._store.scan_timed(self._tenant, self._snapshot, relation)
+
+    def _is_complete(self, timed: _Timed) -> bool:
+        newest, timed_at = timed.newest, self._tracker.timed_at
+        return newest is not None and (timed_at is None or newest.covers(timed_at) or newest.covers(self._snapshot))
+
+    async def _extend(self, relation: TypedRelation, timed: _Timed) -> AuthzError | None:
+        assert timed.pairs is not None, "a relation with too many is not read again"
+        pages = self._store.scan_timed(self._tenant, self._snapshot, relation, since=timed.newest)
+        try:
+            async with aclosing(pages):
+                async for page in pages:
+                    timed.pairs.update(page)
+                    if len(timed.pairs) > MAX_TIMED:
+                        timed.pairs = None
+                        break
+        except AuthzError as error:
+            return error
+        finally:
+            timed.scan = None
+        timed.newest = self._snapshot
+        return None
+
+    async def _first_scan(self, relation: TypedRelation, head: Snapshot) -> Set[str] | AuthzError:
+        try:
+            return await self._scan_several(relation, head)
+        except AuthzError as error:
+            self._tracker.several.pop(relation, None)
+            return error
+
+    async def _scan_several(self, relation: TypedRelation, snapshot: Snapshot) -> Set[str]:
+        found: set[str] = set()
+        beyond: str | None = ""
+        while beyond is not None:
+            ((ids, beyond),) = await self._store.list_ids(
+                self._tenant, snapshot, [WithSeveral(*relation)], beyond=beyond, about=_IDS_PER_READ
+            )
+            found.update(ids)
+            ensure_column(relation, len(found))
+        return found
+
+
+def ensure_column(relation: TypedRelation, several: int) -> None:
+    """Raise FailedPrecondition if too many entities have several subjects in a relation."""
+    if several > MAX_SEVERAL:
+        name = f"{relation.entity_type}#{relation.name}"
+        raise FailedPrecondition(f"{name} is no column: more than {MAX_SEVERAL} entities have several subjects in it")
