@@ -373,7 +373,7 @@ groups:
           severity: warning
         annotations:
           summary: Ringward's cluster rejects a node
-          description: "{{ $labels.instance }} of {{ $labels.job }} {{ $labels.namespace }} rejects {{ $value }} nodes because of another key, cluster name or protocol."
+          description: "{{ $labels.instance }} of {{ $labels.job }} {{ $labels.namespace }} rejects {{ $value }} nodes because of another key, cluster name, protocol or database."
           runbook_url: docs/reference/alerts.md#ringwardmemberrefused
 
       - alert: RingwardDispatchFailing
