@@ -17,6 +17,6 @@ work at a time.
 
 ``store.py`` connects the parts. A change passes ``writer.py``, ``changes.py``, ``pools.py`` (who may use a connection)
 and ``connection.py``. A read passes ``versions.py``, ``entities.py``, ``lists.py`` or ``pages.py``, then
-``reading.py`` and ``pools.py``. Errors of the driver become ours in ``errors.py``. Importing this package alone does
-not load the driver.
+``reading.py`` and ``pools.py``. ``sessions.py`` opens all connections. Errors of the driver become ours in
+``errors.py``. Importing this package alone does not load the driver.
 """

@@ -17,7 +17,6 @@ it still finds them. A lock in each transaction lets one node of the cluster col
 
 from __future__ import annotations
 
-from datetime import timedelta
 from functools import partial
 from typing import NamedTuple
 
@@ -41,7 +40,7 @@ SELECT pg_current_snapshot() AS view, (SELECT snapshot FROM {HORIZON}) AS horizo
 _NOTE = "INSERT INTO ringward.moments (snapshot) VALUES ($1)"
 _NEWEST_OLD_MOMENT = """
 SELECT number, snapshot FROM ringward.moments
-WHERE number < ALL (SELECT number FROM ringward.moments WHERE seen_at > clock_timestamp() - $1::interval)
+WHERE number < ALL (SELECT number FROM ringward.moments WHERE seen_at > clock_timestamp() - make_interval(secs => $1))
 ORDER BY number DESC LIMIT 1
 """
 _FORGET_MOMENTS = """
@@ -111,7 +110,7 @@ async def _move_horizon(connection: asyncpg.Connection, *, window_s: float) -> S
     moment = trimmed(snapshot_of(now["view"]), now["newest"] or 0)
     if now["noted"] is None or snapshot_of(now["noted"]) != moment:  # an idle database needs no writes
         await connection.execute(_NOTE, wire_of(moment))
-    for number, wire in await connection.fetch(_NEWEST_OLD_MOMENT, timedelta(seconds=window_s)):
+    for number, wire in await connection.fetch(_NEWEST_OLD_MOMENT, window_s):
         await connection.execute(_FORGET_MOMENTS, number)
         moved = snapshot_of(wire)
         if moved != horizon and moved.covers(horizon):

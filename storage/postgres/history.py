@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import json
 from collections.abc import Sequence
-from datetime import timedelta
 from typing import Any
 
 from ringward.model.history import UNKNOWN_AUTHOR, Author, HistoryEntry, HistoryFilter
@@ -78,7 +77,7 @@ class PostgresHistory:
 
     async def remove(self, retention_s: float) -> int:
         """See HistoryStore. Stops when it finds another node at the same work."""
-        ((end,),) = await self._pool.fetch("SELECT now() - $1::interval", timedelta(seconds=retention_s))
+        ((end,),) = await self._pool.fetch("SELECT now() - make_interval(secs => $1)", retention_s)
         start_us = self._progress.start_of_pass(microseconds_of(end), retention_s)
         removed = 0
         for (tenant,) in await self._pool.fetch(_TENANTS_WITH_OLD_ROWS, time_of(start_us), end):

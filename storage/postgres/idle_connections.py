@@ -18,8 +18,9 @@ import asyncio
 from contextlib import suppress
 from math import inf, nextafter
 
-from ringward.storage.postgres.connection import Opener, PooledConnection
+from ringward.storage.postgres.connection import PooledConnection
 from ringward.storage.postgres.errors import DRIVER_ERRORS
+from ringward.storage.postgres.sessions import POOLED, Opener
 from ringward.storage.postgres.settings import PostgresSettings
 
 _GOODBYE_S = 1.0
@@ -34,7 +35,7 @@ class IdleConnections:
     """
 
     def __init__(self, uri: str, settings: PostgresSettings, *, may_be_standby: bool = False) -> None:
-        self._opener = Opener(uri, settings)
+        self._opener = Opener(uri, settings, POOLED)
         self._may_be_standby = may_be_standby
         self._next_trial_at = self._oldest_at = 0.0
         self._settings = settings

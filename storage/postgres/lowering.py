@@ -29,7 +29,6 @@ _COLUMNS = {
     "schedule": ("created", "expired"),
 }
 _LOCK = f"""
-SET LOCAL statement_timeout = 0;
 SET LOCAL lock_timeout = '10s';
 LOCK TABLE ringward.horizon, ringward.moments, {", ".join(f"ringward.{table}" for table in _COLUMNS)}
     IN ACCESS EXCLUSIVE MODE

@@ -31,6 +31,7 @@ from ringward.model.errors import AuthzError, ErrorCode, InvalidRequest, Storage
 from ringward.storage.postgres import readiness
 from ringward.storage.postgres.errors import translated
 from ringward.storage.postgres.readiness import NEWER_TABLES, ensure_server_supported
+from ringward.storage.postgres.sessions import MAINTENANCE
 
 Connect = Callable[[], Awaitable[asyncpg.Connection]]
 """Opens a connection to the server that is written to; raises our errors."""
@@ -109,11 +110,6 @@ class Migrations:
 
     async def _run(self, work: Callable[[Connection], Sequence[MigrationStep]]) -> Sequence[MigrationStep]:
         async with self._transaction() as connection:
-            patience = f"{int(self._patience_s * 1000)}ms"
-            await connection.execute(text(f"SET LOCAL lock_timeout = '{patience}'"))
-            await connection.execute(
-                text("SET LOCAL statement_timeout = 0")
-            )  # the limit of the role would end long steps
             await connection.execute(text(f"SELECT pg_advisory_xact_lock({_LOCK})"))
             return await connection.run_sync(work)
 
@@ -133,6 +129,8 @@ class Migrations:
         )
         try:
             async with engine.begin() as connection:
+                for setting in MAINTENANCE.local_settings(lock_timeout=int(self._patience_s * 1000)):
+                    await connection.execute(text(setting))
                 ensure_server_supported(int((await connection.execute(text("SHOW server_version_num"))).scalar_one()))
                 yield connection
         except DBAPIError as error:

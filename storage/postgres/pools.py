@@ -26,6 +26,7 @@ from ringward.model.errors import ErrorCode, LimitExceeded, OutcomeUnknown, Stor
 from ringward.storage.postgres.connection import PooledConnection, commit
 from ringward.storage.postgres.errors import DRIVER_ERRORS, is_lost_connection, translated
 from ringward.storage.postgres.idle_connections import IdleConnections
+from ringward.storage.postgres.sessions import POOLED
 from ringward.storage.postgres.settings import PostgresSettings
 
 log = structlog.get_logger(__name__)
@@ -34,14 +35,7 @@ _CLEANUP_S = 2.0  # for the server to confirm that a statement is cancelled and 
 _PROBE_COMMIT_S = 5  # a server that waits for its standby answers to that
 _RETRY_AFTER_S = 1.0
 _LATER_S = 1.0  # after our own time limit, the server ends a statement
-
-# If a node disappears without closing its connection, the server would keep the transaction and its locks for hours, so
-# it gets time limits. Set in the transaction they also work through a pooler, and cost 10 µs.
-_BEGIN = """
-BEGIN ISOLATION LEVEL {mode};
-SET LOCAL statement_timeout = {statement_ms};
-SET LOCAL idle_in_transaction_session_timeout = 10000
-"""
+_IDLE_MS = 10_000  # the server would keep the transaction of a node that has disappeared, and its locks, for hours
 
 
 @dataclass(frozen=True, slots=True)
@@ -71,8 +65,9 @@ class Pool:
         self._connections = connections
         self._place = place
         self._settings = settings
+        statement_ms = round(1000 * (settings.statement_timeout_s + _LATER_S))
         self._begin, self._begin_reading = (
-            _BEGIN.format(mode=mode, statement_ms=round(1000 * (settings.statement_timeout_s + _LATER_S)))
+            POOLED.begin(mode, statement_timeout=statement_ms, idle_in_transaction_session_timeout=_IDLE_MS)
             for mode in ("READ COMMITTED", "REPEATABLE READ READ ONLY")
         )
         self._places = asyncio.Semaphore(settings.most_connections)

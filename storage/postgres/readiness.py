@@ -12,14 +12,15 @@ from pathlib import Path
 from typing import Any
 from urllib.parse import parse_qsl
 
-import asyncpg
 import structlog
 
 from ringward.model.backoff import Backoff
 from ringward.model.errors import AuthzError, ErrorCode, Misconfigured, StorageFailed, Unavailable
+from ringward.storage.postgres.connection import PooledConnection
 from ringward.storage.postgres.errors import DRIVER_ERRORS, cause_of, translated
 from ringward.storage.postgres.horizon import HORIZON
 from ringward.storage.postgres.sequences import Fetch, ensure_sequences
+from ringward.storage.postgres.sessions import MAINTENANCE, Opener
 from ringward.storage.postgres.settings import PostgresSettings, place_of
 
 OLDEST_SERVER = 13
@@ -147,22 +148,15 @@ log = structlog.get_logger(__name__)
 _BACKOFF = Backoff(0.1, 5.0)
 
 
-async def open_connection(settings: PostgresSettings) -> asyncpg.Connection:
-    """Open a connection to the writer outside the pools, which also works through a pooler; the caller closes it.
+async def open_connection(settings: PostgresSettings) -> PooledConnection:
+    """Open a ``MAINTENANCE`` session on the writer, outside the pools; the caller closes it.
 
     Raises Unavailable if the server cannot be reached now, StorageFailed if it refuses us, Misconfigured if the address
     has invalid options.
     """
     _ensure_files(settings.writer_uri)
     try:
-        return await asyncpg.connect(settings.writer_uri, timeout=settings.connect_timeout_s, statement_cache_size=0)
-    except OSError as error:  # a certificate that is not trusted is a ValueError too
-        raise _with_cause(error, settings) from error
-    except ValueError as error:  # the driver's reading of the address; its text may quote a part of the password
-        is_quotable = isinstance(error, asyncpg.exceptions.ClientConfigurationError)
-        raise Misconfigured(
-            f"the address of the database cannot be read{f': {error}' if is_quotable else ''}"
-        ) from error
+        return await Opener(settings.writer_uri, settings, MAINTENANCE).open()
     except DRIVER_ERRORS as error:
         raise _with_cause(error, settings) from error
 

@@ -22,11 +22,13 @@ from typing import NamedTuple
 import asyncpg
 
 from ringward.model.errors import DeadlineExceeded, ErrorCode, StorageFailed, Unavailable
+from ringward.storage.postgres.connection import PooledConnection
 from ringward.storage.postgres.errors import DRIVER_ERRORS, translated
 from ringward.storage.postgres.horizon import HORIZON
 from ringward.storage.postgres.lowering import LOWEST, ensure_owner, lock_tables, lower_ids
 from ringward.storage.postgres.readiness import COUNTER, open_connection
 from ringward.storage.postgres.sequences import lagging_sequences, set_sequences
+from ringward.storage.postgres.sessions import MAINTENANCE
 from ringward.storage.postgres.settings import PostgresSettings
 
 MARGIN = 1000
@@ -180,7 +182,7 @@ class Repair:
         return name
 
     async def _close_gap(
-        self, connection: asyncpg.Connection, report: Callable[[Counter], None], ends_at: float
+        self, connection: PooledConnection, report: Callable[[Counter], None], ends_at: float
     ) -> Counter:
         await _ensure_no_writes(connection)
         counter = await self._counter(connection)
@@ -200,8 +202,9 @@ class Repair:
             report(counter)
         return counter
 
-    async def _lower(self, connection: asyncpg.Connection) -> Counter:
-        async with connection.transaction():
+    async def _lower(self, connection: PooledConnection) -> Counter:
+        async with connection.transaction(isolation="read_committed"):
+            await connection.execute(";".join(MAINTENANCE.local_settings()))
             await lock_tables(connection)
             await _ensure_no_writes(connection)
             await _ensure_may_lower(connection)
@@ -209,16 +212,18 @@ class Repair:
             if not counter.is_lowering:  # another repair was faster
                 return counter
             await lower_ids(connection, counter.newest_id + MARGIN + 1 - counter.running_from)
-        await connection.execute("VACUUM (ANALYZE) ringward.tuples, ringward.attributes, ringward.transactions")
+        await _run_outside_transaction(
+            connection, "VACUUM (ANALYZE) ringward.tuples, ringward.attributes, ringward.transactions"
+        )
         return await self._counter(connection)
 
-    async def _counter(self, connection: asyncpg.Connection) -> Counter:
+    async def _counter(self, connection: PooledConnection) -> Counter:
         (row,) = await connection.fetch(_COUNTER)
         next_id, newest_id, running_from, kept_from = map(int, row)
         return Counter(next_id, newest_id, running_from, kept_from, self._most_used_up)
 
     @asynccontextmanager
-    async def _connection(self) -> AsyncIterator[asyncpg.Connection]:
+    async def _connection(self) -> AsyncIterator[PooledConnection]:
         connection = await open_connection(self._settings)
         try:
             yield connection
@@ -228,14 +233,23 @@ class Repair:
             connection.terminate()
 
 
-async def _use_up(connection: asyncpg.Connection, ids: int) -> None:
+async def _use_up(connection: PooledConnection, ids: int) -> None:
     """Run ``ids`` transactions by one statement; they write nothing, so none waits for the disk."""
-    await connection.execute(
-        f"DO $$ BEGIN FOR _ IN 1..{ids} LOOP PERFORM pg_current_xact_id(); COMMIT; END LOOP; END $$"
+    await _run_outside_transaction(
+        connection, f"DO $$ BEGIN FOR _ IN 1..{ids} LOOP PERFORM pg_current_xact_id(); COMMIT; END LOOP; END $$"
     )
 
 
-async def _ensure_no_writes(connection: asyncpg.Connection) -> None:
+async def _run_outside_transaction(connection: PooledConnection, statement: str) -> None:
+    """Run a statement whose work counts even if it ends early: behind a pooler, the role's time limit applies to it."""
+    try:
+        await connection.execute(statement)
+    except (asyncpg.QueryCanceledError, asyncpg.LockNotAvailableError):
+        if connection.is_direct:
+            raise
+
+
+async def _ensure_no_writes(connection: PooledConnection) -> None:
     ago_s = await connection.fetchval(_LAST_WRITE)
     if ago_s is not None and ago_s < _UNUSED_S:
         raise StorageFailed(
@@ -244,7 +258,7 @@ async def _ensure_no_writes(connection: asyncpg.Connection) -> None:
         )
 
 
-async def _ensure_may_lower(connection: asyncpg.Connection) -> None:
+async def _ensure_may_lower(connection: PooledConnection) -> None:
     """Raise StorageFailed if rows with higher ids may still arrive, or if the user is not allowed to lower ids."""
     await ensure_owner(connection)
     subscription = await connection.fetchval(_FILLING)

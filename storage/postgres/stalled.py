@@ -19,7 +19,6 @@ from contextvars import Context
 import asyncpg
 import structlog
 
-from ringward.model.errors import AuthzError
 from ringward.storage.postgres.errors import DRIVER_ERRORS, cause_of
 
 log = structlog.get_logger(__name__)
@@ -87,14 +86,15 @@ class StalledSessions:
 
     async def _search_while_waiting(self) -> None:
         while keys := set().union(*self._waiting.values()):
-            with suppress(AuthzError):  # no connection: the write fails too, or the next attempt gets one
+            with suppress(*DRIVER_ERRORS):  # no connection: the write fails too, or the next attempt gets one
                 await self._end_stalled(list(keys))
             await asyncio.sleep(_PAUSE_S)
 
     async def _end_stalled(self, keys: Sequence[int]) -> None:
         connection = await self._connect()
         try:
-            ended = await connection.fetch(_END_STALLED, keys, STALLED_S, timeout=_SEARCH_S)
+            async with asyncio.timeout(_SEARCH_S):
+                ended = await connection.fetch(_END_STALLED, keys, STALLED_S)
         except DRIVER_ERRORS as error:
             log.warning("searching for stalled database sessions failed", error=cause_of(error))
         else:

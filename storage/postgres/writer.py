@@ -27,7 +27,6 @@ import asyncio
 import random
 from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
 from contextlib import asynccontextmanager, suppress
-from functools import partial
 from itertools import chain, count
 from typing import TypeVar
 
@@ -62,7 +61,6 @@ from ringward.storage.postgres.locks import (
     locks_on_tenant,
 )
 from ringward.storage.postgres.pools import Pool
-from ringward.storage.postgres.readiness import open_connection
 from ringward.storage.postgres.schedule import (
     FENCE,
     WITH_TIMES,
@@ -71,6 +69,7 @@ from ringward.storage.postgres.schedule import (
     read_stored,
     update_schedule,
 )
+from ringward.storage.postgres.sessions import MONITORING, Opener
 from ringward.storage.postgres.settings import PostgresSettings
 from ringward.storage.postgres.stalled import StalledSessions
 from ringward.storage.postgres.transaction_record import TransactionRecord, record_transaction
@@ -123,7 +122,7 @@ class PostgresWriter:
         pause: Callable[[float], Awaitable[None]] = asyncio.sleep,
         chance: Callable[[], float] = random.random,
     ) -> None:
-        self.stalled = StalledSessions(partial(open_connection, settings))
+        self.stalled = StalledSessions(Opener(settings.writer_uri, settings, MONITORING).open)
         self._pool = pool
         self._most_waiting = settings.most_waiting
         self._patience_s = settings.statement_timeout_s

@@ -11,10 +11,10 @@ import pytest
 from ringward.model.history import Author, HistoryFilter, ItemKind
 from ringward.storage.base import Changeset
 from ringward.storage.history import read_history
-from ringward.storage.postgres.connection import SESSION_SETTINGS
 from ringward.storage.postgres.history import PostgresHistory
 from ringward.storage.postgres.migrating import Migrations
 from ringward.storage.postgres.readiness import open_connection
+from ringward.storage.postgres.sessions import SESSION_SETTINGS
 from ringward.storage.postgres.settings import PostgresSettings
 from ringward.storage.postgres.store import PostgresStorage
 from ringward.storage.reads import PageRequest

@@ -17,7 +17,7 @@ import pytest
 from ringward.model.snapshot import Snapshot
 from ringward.model.tuples import EntityRef, SubjectRef
 from ringward.storage.base import Changeset
-from ringward.storage.postgres.connection import SESSION_SETTINGS
+from ringward.storage.postgres.sessions import SESSION_SETTINGS
 from ringward.storage.postgres.settings import PostgresSettings
 from ringward.storage.postgres.store import PostgresStorage
 from ringward.storage.reads import (

@@ -18,8 +18,9 @@ import asyncpg
 
 from ringward.config.postgres_uri import PostgresUri
 from ringward.model.errors import ErrorCode, Unavailable
-from ringward.storage.postgres.connection import PooledConnection, connect_to_foreign
+from ringward.storage.postgres.connection import PooledConnection
 from ringward.storage.postgres.errors import DRIVER_ERRORS, cause_of, translated
+from ringward.storage.postgres.sessions import connect_to_foreign
 from ringward.storage.postgres.settings import place_of
 from ringward.text.documents import UnusableFile
 

@@ -17,8 +17,8 @@ from pathlib import Path
 from typing import Protocol, TypeVar
 
 from ringward.config.postgres_uri import PostgresUri, is_postgres_address
-from ringward.storage.postgres.connection import connect_to_foreign
 from ringward.storage.postgres.errors import DRIVER_ERRORS, cause_of
+from ringward.storage.postgres.sessions import connect_to_foreign
 from ringward.storage.postgres.settings import place_of
 from ringward.transfer.columns import Cells
 
@@ -90,6 +90,7 @@ class _Postgres:
         self._run(transaction.start())
         # All rows are read, so the first need not come soon. Compiling for each batch costs more than it saves.
         self._run(self._connection.execute("SET LOCAL cursor_tuple_fraction = 1; SET LOCAL jit = off"))
+        self._run(self._connection.execute("SET LOCAL extra_float_digits = 1"))  # less would round numbers
         yield
         self._run(transaction.rollback())  # after an error, `close` ends it
 

@@ -1,0 +1,87 @@
+"""A proxy in front of PostgreSQL that can silence its open connections, be slow, or refuse start-up options."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import AsyncIterator
+from contextlib import asynccontextmanager, suppress
+from urllib.parse import urlsplit
+
+_STARTUP = (3 << 16).to_bytes(4)
+_ALWAYS_ACCEPTED = {b"user", b"database", b"client_encoding", b""}
+_REFUSAL = b"SFATAL\0VFATAL\0C0A000\0MFeature not supported: start-up options\0\0"
+
+
+class DatabaseProxy:
+    """uri: of the database through the proxy. sessions: how many were requested.
+
+    delay_s: for each part of a response. connect_delay_s: for each new session.
+    """
+
+    def __init__(self, server_port: int) -> None:
+        self.uri = ""
+        self.server_port = server_port
+        self.sessions = 0
+        self.delay_s = self.connect_delay_s = 0.0
+        self.refuses_options = False
+        self._silent_up_to = 0
+        self._tasks: set[asyncio.Task[None]] = set()
+        self._ends: list[asyncio.StreamWriter] = []
+
+    def silence(self) -> None:
+        """Drop all further traffic of the open sessions, without closing either end."""
+        self._silent_up_to = self.sessions
+
+    def accept(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+        self._ends.append(writer)
+        self._tasks.add(asyncio.create_task(self._forward(reader, writer)))
+
+    async def close(self) -> None:
+        for task in self._tasks:
+            task.cancel()
+        await asyncio.gather(*self._tasks, return_exceptions=True)
+        for end in self._ends:
+            end.transport.abort()
+
+    async def _forward(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+        first, session = await reader.read(65_536), 0  # 0 for a cancel request
+        if first[4:8] == _STARTUP:
+            session = self.sessions = self.sessions + 1
+            if self.refuses_options and not _ALWAYS_ACCEPTED.issuperset(first[8:].split(b"\0")[::2]):
+                writer.write(b"E" + (4 + len(_REFUSAL)).to_bytes(4) + _REFUSAL)
+                writer.close()
+                return
+            await asyncio.sleep(self.connect_delay_s)
+        server_reader, server_writer = await asyncio.open_connection("127.0.0.1", self.server_port)
+        self._ends.append(server_writer)
+        server_writer.write(first)
+        await asyncio.gather(
+            self._copy(session, reader, server_writer, is_response=False),
+            self._copy(session, server_reader, writer, is_response=True),
+        )
+
+    async def _copy(
+        self, session: int, reader: asyncio.StreamReader, writer: asyncio.StreamWriter, *, is_response: bool
+    ) -> None:
+        with suppress(OSError):
+            while chunk := await reader.read(65_536):
+                if is_response and self.delay_s:
+                    await asyncio.sleep(self.delay_s)
+                if not 0 < session <= self._silent_up_to:
+                    writer.write(chunk)
+                    await writer.drain()
+        if not 0 < session <= self._silent_up_to:
+            writer.close()
+
+
+@asynccontextmanager
+async def database_proxy(uri: str) -> AsyncIterator[DatabaseProxy]:
+    """A proxy for a database on loopback, whose URI has no options."""
+    proxy = DatabaseProxy(urlsplit(uri).port or 0)
+    server = await asyncio.start_server(proxy.accept, "127.0.0.1", 0)
+    proxy.uri = uri.replace(f":{proxy.server_port}/", f":{server.sockets[0].getsockname()[1]}/") + "?sslmode=disable"
+    try:
+        yield proxy
+    finally:
+        server.close()
+        await proxy.close()
