@@ -27,7 +27,7 @@ import structlog
 from ringward.model.backoff import Backoff
 from ringward.model.errors import AuthzError, ErrorCode, Unavailable
 from ringward.model.snapshot import Snapshot
-from ringward.storage.postgres.errors import DRIVER_ERRORS
+from ringward.storage.postgres.errors import DRIVER_ERRORS, cause_of
 from ringward.storage.postgres.head_query import TIMELINE
 from ringward.storage.postgres.horizon import HORIZON
 from ringward.storage.postgres.pools import Pool
@@ -47,6 +47,7 @@ FROM unnest($1::text[], $2::pg_snapshot[]) WITH ORDINALITY AS waiting (tenant, s
 """  # noqa: S608 - names are constants
 _NOTIFY_INTERVAL_S = 0.02
 _POLL_S = 1.0
+_HEARTBEAT_S = 5.0  # on the connection for notifications; the answer may take twice as long
 _LONGEST_PAUSE_S = 30.0
 
 
@@ -191,18 +192,24 @@ class PostgresCommitNotifier:
                 failures = 0
             except (AuthzError, *DRIVER_ERRORS) as error:
                 failures += 1
-                log.warning("no notifications of changes, polling meanwhile", reason=str(error), failures=failures)
+                log.warning("no notifications of changes, polling meanwhile", reason=cause_of(error), failures=failures)
             await asyncio.sleep(Backoff(self._poll_s, _LONGEST_PAUSE_S).pause_s(failures))
 
     async def _listen_once(self) -> None:
-        """Listen until the connection is lost."""
+        """Listen until the connection is lost. Raises TimeoutError if it has gone silent."""
         lost = asyncio.Event()
         connection = await self._connect()
         try:
             connection.add_termination_listener(lambda _: lost.set())
-            await connection.add_listener(CHANNEL, lambda *message: self._wake(str(message[3])))
+            async with asyncio.timeout(2 * _HEARTBEAT_S):
+                await connection.add_listener(CHANNEL, lambda *message: self._wake(str(message[3])))
             await self._look()  # commits made before the connection listened
-            await lost.wait()
+            while not lost.is_set():
+                try:
+                    async with asyncio.timeout(_HEARTBEAT_S):
+                        await lost.wait()
+                except TimeoutError:
+                    await connection.execute("SELECT pg_listening_channels()", timeout=2 * _HEARTBEAT_S)
         finally:
             connection.terminate()
 

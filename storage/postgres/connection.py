@@ -15,6 +15,8 @@ from __future__ import annotations
 
 import asyncio
 import socket
+from contextlib import suppress
+from time import monotonic
 from typing import Any
 
 import asyncpg
@@ -28,6 +30,7 @@ log = structlog.get_logger(__name__)
 CONNECTION_LOST = "the connection to the database was lost during the commit"
 
 _NO_LIMIT_S = 1e8  # at a time limit the driver cancels the statement
+_BYTE_COUNTS = slice(120, 136)  # tcpi_bytes_acked and tcpi_bytes_received in Linux's struct tcp_info
 _PROBES, _PROBES_APART_S = 3, 5
 
 
@@ -37,8 +40,22 @@ class PooledConnection(asyncpg.Connection):
     opened_at, idle_since, replace_at: in the loop's time. commit: a COMMIT that the server has not answered yet.
     warning: the last one the server sent. refuses_writes: known from the start for a standby, otherwise once a write
     was refused. is_direct: no pooler is in between. begin: SQL that begins a transaction with the settings that the
-    session lacks; empty if it has them (``sessions.py``).
+    session lacks; empty if it has them (``sessions.py``). pending: the statement that awaits its answer, and since
+    when, by ``time.monotonic``. is_watched: the watchdog may close it.
     """
+
+    __slots__ = (
+        "begin",
+        "commit",
+        "idle_since",
+        "is_direct",
+        "is_watched",
+        "opened_at",
+        "pending",
+        "refuses_writes",
+        "replace_at",
+        "warning",
+    )
 
     def __init__(self, *arguments: Any, **options: Any) -> None:
         super().__init__(*arguments, **options)
@@ -46,6 +63,8 @@ class PooledConnection(asyncpg.Connection):
         self.commit: asyncio.Task[str] | None = None
         self.warning = self.begin = ""
         self.refuses_writes = self.is_direct = False
+        self.pending: tuple[str, float] | None = None
+        self.is_watched = True
         self.add_log_listener(_note_warning)
 
     @property
@@ -59,9 +78,19 @@ class PooledConnection(asyncpg.Connection):
         found: socket.socket = self._transport.get_extra_info("socket")  # type: ignore[attr-defined]  # the driver has no other way
         return found
 
+    @property
+    def traffic(self) -> bytes:
+        """A value that changes when data arrives at either end; empty except for TCP on Linux."""
+        with suppress(AttributeError, OSError):
+            return self.socket.getsockopt(socket.IPPROTO_TCP, socket.TCP_INFO, _BYTE_COUNTS.stop)[_BYTE_COUNTS]
+        return b""
+
     def setting(self, name: str) -> str | None:
         """Return a setting as last reported by the server; None for one that it does not report."""
-        return getattr(self.get_settings(), name, None)
+        try:  # `getattr` would first build an AttributeError, for every read
+            return str(self.get_settings().__getattr__(name))
+        except AttributeError:
+            return None
 
     def probe(self, silent_s: int) -> None:
         """Have the kernel probe the other end after a silence, so that its loss is noticed even if nothing is sent."""
@@ -74,11 +103,23 @@ class PooledConnection(asyncpg.Connection):
             if hasattr(socket, "TCP_USER_TIMEOUT"):
                 network.setsockopt(socket.IPPROTO_TCP, socket.TCP_USER_TIMEOUT, _unanswered_ms(silent_s))
 
+    async def execute(self, query: str, *args: object, timeout: float | None = None) -> str:  # noqa: ASYNC109
+        """As the driver's, and sets ``pending``."""
+        self.pending = query, monotonic()
+        try:
+            return await super().execute(query, *args, timeout=timeout)
+        finally:
+            self.pending = None
+
     async def _do_execute(self, query: str, *arguments: Any, **options: Any) -> Any:
         """The driver runs every statement with rows or parameters through this. After an error, roll back or close."""
         if is_wrapped := self.begin and not self.is_in_transaction():
             await self.execute(self.begin)
-        result = await super()._do_execute(query, *arguments, **options)  # type: ignore[misc]  # private
+        outer, self.pending = self.pending, (query, monotonic())  # the driver looks up types within a statement
+        try:
+            result = await super()._do_execute(query, *arguments, **options)  # type: ignore[misc]  # private
+        finally:
+            self.pending = outer
         if is_wrapped:
             await self.execute("COMMIT")
         return result

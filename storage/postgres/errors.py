@@ -90,6 +90,11 @@ def is_lost_connection(error: BaseException | None) -> bool:
     return isinstance(error, _LOST_CONNECTION)
 
 
+def is_server_full(error: BaseException) -> bool:
+    """Whether the server or pgbouncer refused a connection because it has too many."""
+    return isinstance(error, asyncpg.TooManyConnectionsError) or "no more connections allowed" in str(error)
+
+
 def table_with_taken_id(error: BaseException | None) -> str | None:
     """Return the table in which a new row got the id of an old one; None for any other error."""
     if not isinstance(error, asyncpg.UniqueViolationError):

@@ -95,10 +95,14 @@ class PostgresChangeReader:
         and SnapshotExpired for a snapshot from before the tenant was deleted.
         """
         offset = self._heads.id_offset
-        async with self._refusals_checked(), self._writer.read_transaction() as connection:
+
+        async def read(connection: asyncpg.Connection) -> list[Commit]:
             (row,) = await connection.fetch(_AHEAD, tenant, wire_of(raised(since, -offset)), most)
             ahead = self._ahead_of(tenant, since, row, offset)
             return await _read_commits(connection, tenant, since, ahead) if ahead.numbers else []
+
+        async with self._refusals_checked():
+            return await self._writer.read_in_transaction(read)
 
     async def wait_for_commit(self, tenant: str, since: Snapshot) -> None:
         """See ChangeFeed. Raises as ``commits_since`` when it is called, and Unavailable once the store is closed."""

@@ -7,16 +7,16 @@ task holds at most one connection of all pools at any time, so no holder waits f
 If a caller is cancelled while a statement runs, the server is told to cancel the statement, and the caller leaves at
 once. The connection is used again only after the server has answered a ROLLBACK sent behind the cancellation, within a
 time limit; otherwise it is closed. Only COMMIT is never cancelled (``connection.py``): its connection stays in use
-until the server answers or is gone.
+until the server answers or is gone. A connection that goes silent is closed by ``watchdog.py``, and counts as lost.
 """
 
 from __future__ import annotations
 
 import asyncio
-from collections.abc import AsyncIterator, Mapping, Sequence
+from collections.abc import AsyncIterator, Awaitable, Callable, Coroutine, Mapping
 from contextlib import asynccontextmanager
 from dataclasses import dataclass, replace
-from typing import Self
+from typing import Self, TypeVar
 
 import asyncpg
 import structlog
@@ -28,8 +28,11 @@ from ringward.storage.postgres.errors import DRIVER_ERRORS, is_lost_connection, 
 from ringward.storage.postgres.idle_connections import IdleConnections
 from ringward.storage.postgres.sessions import POOLED
 from ringward.storage.postgres.settings import PostgresSettings
+from ringward.storage.postgres.watchdog import Watchdog
 
 log = structlog.get_logger(__name__)
+
+T = TypeVar("T")
 
 _CLEANUP_S = 2.0  # for the server to confirm that a statement is cancelled and its transaction undone
 _PROBE_COMMIT_S = 5  # a server that waits for its standby answers to that
@@ -63,6 +66,7 @@ class Pool:
 
     def __init__(self, connections: IdleConnections, *, place: str, settings: PostgresSettings) -> None:
         self._connections = connections
+        self._watchdog = Watchdog(connections, place=place)
         self._place = place
         self._settings = settings
         statement_ms = round(1000 * (settings.statement_timeout_s + _LATER_S))
@@ -106,20 +110,14 @@ class Pool:
             for connection in taken:
                 self._connections.bring_back(connection)
 
-    async def fetch(self, statement: str, *arguments: object) -> list[asyncpg.Record]:
+    def fetch(self, statement: str, *arguments: object) -> Coroutine[object, None, list[asyncpg.Record]]:
         """Return all rows of a statement, which must change nothing: it runs again if its connection turns out to be
         dead.
 
         Raises Unavailable, StorageFailed (EXECUTION), LimitExceeded if too many are waiting, InvalidRequest
         (VALIDATION) for text the database cannot hold.
         """
-        with waiting_for("store"):
-            try:
-                return await self._fetch_once(statement, arguments)
-            except Unavailable as error:
-                if not is_lost_connection(error.__cause__):
-                    raise
-            return await self._fetch_once(statement, arguments)
+        return self._read(lambda connection: connection.fetch(statement, *arguments))
 
     @asynccontextmanager
     async def transaction(self, first: str = "") -> AsyncIterator[PooledConnection]:
@@ -136,13 +134,16 @@ class Pool:
             yield connection
             await commit(connection, patience_s=self._settings.statement_timeout_s)
 
-    @asynccontextmanager
-    async def read_transaction(self) -> AsyncIterator[PooledConnection]:
-        """Give a connection whose statements all see one state, and may change nothing. Raises as ``fetch``."""
-        async with self._connection(ErrorCode.EXECUTION) as connection:
+    async def read_in_transaction(self, work: Callable[[PooledConnection], Awaitable[T]]) -> T:
+        """Run statements that all see one state, and change nothing. Retries and raises as ``fetch``."""
+
+        async def in_transaction(connection: PooledConnection) -> T:
             await connection.execute(self._begin_reading)
-            yield connection
+            result = await work(connection)
             await connection.execute("COMMIT")
+            return result
+
+        return await self._read(in_transaction)
 
     async def close(self) -> None:
         """Refuse new and waiting callers, let running ones finish, then close all connections. Idempotent.
@@ -160,7 +161,7 @@ class Pool:
                     taken += 1
             finally:
                 try:
-                    await self._connections.close()
+                    await asyncio.gather(self._watchdog.close(), self._connections.close())
                 finally:  # another call of close, after this one was cancelled, needs them
                     for _ in range(taken):
                         self._places.release()
@@ -198,16 +199,23 @@ class Pool:
         connections = self._connections
         return f"Pool({self._place}, {connections.taken} in use, {connections.idle} idle, {self._waiting} waiting)"
 
-    async def _fetch_once(self, statement: str, arguments: Sequence[object]) -> list[asyncpg.Record]:
-        """As ``_connection``, without the cost of a context manager, which every read would pay."""
-        connection = await self._take(ErrorCode.EXECUTION)
+    async def _read(self, work: Callable[[PooledConnection], Awaitable[T]], *, is_retry: bool = False) -> T:
+        """As ``_connection``, with one retry, and without the cost of a context manager, which every read would pay."""
         try:
-            rows: list[asyncpg.Record] = await connection.fetch(statement, *arguments)
-        except BaseException as error:
-            await self._recover(connection, error, ErrorCode.EXECUTION)
-            raise
+            with waiting_for("store"):
+                connection = await self._take(ErrorCode.EXECUTION)
+                connection.is_watched = not is_retry  # a slow read gets through even if it was mistaken for silence
+                try:
+                    result = await work(connection)
+                except BaseException as error:
+                    await self._recover(connection, error, ErrorCode.EXECUTION)
+                    raise
+        except Unavailable as error:
+            if is_retry or not is_lost_connection(error.__cause__):
+                raise
+            return await self._read(work, is_retry=True)
         self._give_back(connection)
-        return rows
+        return result
 
     @asynccontextmanager
     async def _connection(self, code: ErrorCode) -> AsyncIterator[PooledConnection]:
@@ -221,9 +229,11 @@ class Pool:
         self._give_back(connection)
 
     async def _take(self, code: ErrorCode) -> PooledConnection:
-        await self._admit(code)
-        self._uses += 1
+        self.ensure_open(code)
+        await (self._wait_for_place(code) if self._places.locked() else self._places.acquire())
         try:
+            self.ensure_open(code)
+            self._uses += 1
             return await self._connections.take()
         except BaseException as error:
             self._places.release()
@@ -247,6 +257,7 @@ class Pool:
             raise translated(error, place=self._place, code=code) from error
 
     def _give_back(self, connection: PooledConnection) -> None:
+        connection.is_watched = True
         self._connections.bring_back(connection)
         self._places.release()
 
@@ -287,16 +298,6 @@ class Pool:
         finally:
             self._left_committing.discard(connection)
             connection.commit = None
-
-    async def _admit(self, code: ErrorCode) -> None:
-        self.ensure_open(code)
-        if self._places.locked():
-            await self._wait_for_place(code)
-        else:
-            await self._places.acquire()  # does not wait
-        if self._is_closed:
-            self._places.release()
-            self.ensure_open(code)
 
     async def _wait_for_place(self, code: ErrorCode) -> None:
         if self._waiting >= self._settings.most_waiting:

@@ -16,6 +16,7 @@ from ringward.storage.postgres.pools import Pool
 from ringward.storage.postgres.settings import PostgresSettings
 from ringward.storage.postgres.store import PostgresStorage
 from tests.support.eventually import eventually, wait_until
+from tests.support.patience import NEVER_S
 from tests.support.postgres import PostgresServer
 from tests.support.store_examples import head_of, tuples, tuples_at
 
@@ -102,31 +103,21 @@ async def test_crashes_under_load_lose_nothing_acknowledged(own_server: Postgres
 # --- refused ---
 
 
-async def test_connection_exhaustion_raises_unavailable_then_recovers(own_server: PostgresServer) -> None:
-    async with opened(PostgresSettings(own_server.uri(), least_connections=1)) as store:
+async def test_calls_and_pings_share_one_connection_while_the_server_is_full(own_server: PostgresServer) -> None:
+    async with opened(PostgresSettings(own_server.uri(), least_connections=1, acquire_timeout_s=NEVER_S)) as store:
         others: list[asyncpg.Connection] = []
         with suppress(asyncpg.TooManyConnectionsError):
             while len(others) < 20:
                 others.append(await asyncpg.connect(own_server.uri()))
         async with asyncio.TaskGroup() as group:
-            calls = [group.create_task(_outcome(store.head(f"t{n}"))) for n in range(3)]
-            calls += [group.create_task(_outcome(store.write("t1", []))) for _ in range(6)]
-        failures = [str(task.result()) for task in calls if isinstance(task.result(), Unavailable)]
-        assert failures
-        assert all("has no connection left" in text for text in failures)
-        assert not any(isinstance(task.result(), StorageFailed) for task in calls)
+            for n in range(3):
+                for call in (store.head(f"t{n}"), store.write("t1", []), store.ping()):
+                    group.create_task(call)
         for connection in others:
             await connection.close()
         async with asyncio.TaskGroup() as group:
             for _ in range(5):
                 group.create_task(store.write("t1", []))
-
-
-async def _outcome(call: object) -> object:
-    try:
-        return await call  # type: ignore[misc]  # any coroutine
-    except AuthzError as error:
-        return error
 
 
 async def test_a_wrong_password_raises_storage_failed(own_server: PostgresServer) -> None:

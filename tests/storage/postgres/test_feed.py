@@ -211,7 +211,7 @@ async def notifier(pool: Pool, database: str) -> AsyncIterator[PostgresCommitNot
 async def listening(database: str, count: int = 1) -> list[int]:
     """The processes of those who listen, once there are so many."""
     connection = await asyncpg.connect(database)
-    query = "SELECT pid FROM pg_stat_activity WHERE datname = current_database() AND query LIKE 'LISTEN%'"
+    query = "SELECT pid FROM pg_stat_activity WHERE datname = current_database() AND query ~* '^(SELECT pg_)?LISTEN'"
     async with asyncio.timeout(PATIENCE_S):
         while len(rows := await connection.fetch(query)) < count:  # noqa: ASYNC110 - nothing tells
             await asyncio.sleep(0.01)
