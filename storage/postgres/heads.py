@@ -22,11 +22,12 @@ when their database is replaced by one that counts from a lower id (``readiness.
 
 from __future__ import annotations
 
+import asyncio
 from collections.abc import Mapping, Sequence
 from math import inf
 from time import perf_counter
 
-from ringward.model.errors import AuthzError, ErrorCode, InvalidRequest, Unavailable
+from ringward.model.errors import AuthzError, ErrorCode, InvalidRequest, LimitExceeded, StorageReadOnly
 from ringward.model.snapshot import Snapshot
 from ringward.storage.base import Head
 from ringward.storage.postgres.head_query import CLOCK, WRITABLE_TIMELINE, HeadRows, head_query
@@ -40,6 +41,7 @@ _MAX_KNOWN_TENANTS = 10_000
 _NO_CHANGES = Versions()
 
 _MOST_QUESTIONS = 10_000  # in one statement; each is some descents into an index
+_SERVING_S = 5.0  # for so long after a head read, a full queue is overload and no outage
 _RECENT_S = 0.1  # for writes of schemas, tenants and bundles; data writes check the counter themselves
 
 
@@ -62,6 +64,9 @@ class HeadReader:
         self._head: StoreHead | None = None  # the last one that read_head returned
         self._unchanged: dict[str, TenantUpdate] = {}  # for callers that know a tenant at that head
         self._moves = 0
+        self._running: list[float] = []  # when each read in progress began, in order
+        self._has_ended = asyncio.Event()
+        self._succeeded_at = -inf
 
     async def read_head(
         self, previous: StoreHead | None, tenants: Mapping[str, Snapshot | None], due: Mapping[str, float] = NONE_DUE
@@ -80,7 +85,7 @@ class HeadReader:
     async def read(self, tenant: str) -> Head:
         """Return the newest state of a tenant, by a statement that began after the call; waiting callers share it.
 
-        Raises as ``Pool.fetch``, Unavailable if the server is read-only, and StorageFailed if it counts
+        Raises as ``Pool.fetch``, StorageReadOnly if the server is read-only, and StorageFailed if it counts
         transactions from a lower id than the data has.
         """
         try:
@@ -90,6 +95,22 @@ class HeadReader:
         answers = await self._joint.ask([tenant])
         assert answers is not None, "heads are never too much at once"
         return answers[0]
+
+    async def ping(self) -> None:
+        """Succeed, fail or hang as head reads do: wait for those in progress, and read a head unless one succeeds.
+
+        No other caller waits for that statement, so cancelling a ping disturbs no check.
+        """
+        began_s = perf_counter()
+        while self._running and self._running[0] <= began_s:
+            self._has_ended.clear()
+            await self._has_ended.wait()
+        try:
+            if self._succeeded_at <= began_s:
+                await self._query(None, {"": None}, {"": inf})
+        except LimitExceeded:
+            if began_s - self._succeeded_at > _SERVING_S:
+                raise
 
     def found_usable(self, id_offset: int) -> None:
         """Record that the writer was found usable in another way, and its ``id_offset``."""
@@ -139,6 +160,7 @@ class HeadReader:
     ) -> StoreUpdate:
         self.reads += 1
         began_s = perf_counter()
+        self._running.append(began_s)
         try:
             if expected is not None:
                 ((timeline, position, time),) = await self._writer.fetch(_POSITION)
@@ -150,8 +172,11 @@ class HeadReader:
             self._read_at, self._head = -inf, None
             raise
         finally:
-            self.reads_s += perf_counter() - began_s
-        self._read_at = began_s
+            self._running.remove(began_s)
+            self._has_ended.set()
+            ended_s = perf_counter()
+            self.reads_s += ended_s - began_s
+        self._read_at, self._succeeded_at = began_s, ended_s
         return update
 
     async def _query(
@@ -162,7 +187,7 @@ class HeadReader:
         rows = HeadRows(await self._writer.fetch(statement, *arguments))
         if rows.timeline is None:
             self._writer.mark_read_only()
-            raise Unavailable(
+            raise StorageReadOnly(
                 "the database that should take writes is a standby, or set to be read-only", ErrorCode.EXECUTION
             )
         update = rows.update(previous, tenants if rows.id_offset == offset else dict.fromkeys(tenants))

@@ -11,7 +11,7 @@ from typing import Self
 
 from ringward.model.attributes import Attribute
 from ringward.model.erasure import ErasureReport, SubjectMentions
-from ringward.model.errors import ErrorCode, StorageFailed, Unavailable
+from ringward.model.errors import StorageFailed, Unavailable
 from ringward.model.history import UNKNOWN_AUTHOR, Author
 from ringward.model.snapshot import Snapshot
 from ringward.model.tuples import RelationTuple
@@ -39,7 +39,7 @@ from ringward.storage.postgres.history import PostgresHistory
 from ringward.storage.postgres.horizon import HORIZON
 from ringward.storage.postgres.lists import PostgresListReader
 from ringward.storage.postgres.pools import PoolCounts, Pools
-from ringward.storage.postgres.readiness import ensure_counter, ensure_ready, open_connection
+from ringward.storage.postgres.readiness import ensure_ready, open_connection
 from ringward.storage.postgres.reading import SnapshotReads
 from ringward.storage.postgres.replica import ReplicaLag, ReplicaReader
 from ringward.storage.postgres.scans import PostgresRunner
@@ -59,12 +59,6 @@ from ringward.storage.reads import (
 from ringward.storage.tables import ATTRIBUTES, TUPLES, restriction_of
 
 _MARK = f"SELECT mark, id_offset FROM {HORIZON}"  # noqa: S608 - a constant
-_STATE = """
-SELECT pg_is_in_recovery() OR current_setting('transaction_read_only')::boolean AS is_read_only,
-    pg_snapshot_xmax(pg_current_snapshot()) AS next_id,
-    (SELECT id FROM ringward.transactions ORDER BY id DESC LIMIT 1) AS newest_id
-FROM ringward.horizon
-"""
 
 
 @dataclass(frozen=True, slots=True)
@@ -171,12 +165,7 @@ class PostgresStorage:
 
     async def ping(self) -> None:
         """See Storage. The replica is not checked, since the writer can answer without it."""
-        rows = await self._pools.writer.fetch(_STATE)
-        if not rows:
-            raise StorageFailed("the database has lost its horizon; restore it from a backup", ErrorCode.DATASTORE)
-        if rows[0]["is_read_only"]:
-            raise Unavailable("the database is read-only: a standby, or told to be", ErrorCode.DATASTORE)
-        ensure_counter(next_id=rows[0]["next_id"], newest_id=rows[0]["newest_id"] or 0)
+        await self._heads.ping()
         await self._writer.ensure_disk()
 
     @property

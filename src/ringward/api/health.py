@@ -14,7 +14,7 @@ from functools import partial
 import structlog
 
 from ringward.cluster.invoker.single_flight import SingleFlight
-from ringward.model.errors import AuthzError, StorageFailed
+from ringward.model.errors import AuthzError, StorageFailed, StorageReadOnly
 
 log = structlog.get_logger(__name__)
 
@@ -69,6 +69,7 @@ class Health:
         self._stage = NodeStatus.SERVING if ping else NodeStatus.OPENING
         self._flights: SingleFlight[str, NodeStatus] = SingleFlight()
         self._found = NodeStatus.SERVING
+        self._is_read_only = False
         self.ping_s = 0.0
 
     def __repr__(self) -> str:
@@ -105,6 +106,10 @@ class Health:
         """How it stood when last somebody looked; nobody waits for this."""
         return self._found if self._stage is NodeStatus.SERVING else self._stage
 
+    def describe(self, status: NodeStatus) -> str:
+        """Return the text of a status. It names a read-only store, which metrics count as unreachable."""
+        return status.value.replace("does not answer", "is read-only") if self._is_read_only else status.value
+
     async def standing(self) -> NodeStatus:
         """How it stands. SERVING only if the store has answered just now; who asks meanwhile shares the answer."""
         stage = self._stage
@@ -130,6 +135,7 @@ class Health:
                 await ping()
         except (AuthzError, TimeoutError) as error:
             found = self._standing_after(error)
+            self._is_read_only = isinstance(error, StorageReadOnly)
             reason = str(error) or f"nothing was heard for {patience_s:g} s"
         self.ping_s = time.monotonic() - asked_at_s
         self._note(found, reason)
@@ -146,7 +152,7 @@ class Health:
             log.info("the store answers again, the node is ready")
         elif found is not self._found:
             event = "the node is degraded" if found.is_ready else "the node is not ready"
-            log.warning(event, standing=found.value, reason=reason)
+            log.warning(event, standing=self.describe(found), reason=reason)
         self._found = found
 
 

@@ -191,6 +191,10 @@ class Unavailable(AuthzError):
     """A part needed for the answer cannot be reached now; the same request may succeed later."""
 
 
+class StorageReadOnly(Unavailable):
+    """The server that should take writes refuses them, so it may not have the newest state."""
+
+
 class StorageFailed(AuthzError):
     """The store cannot do its work until somebody acts: a full disk, a corrupt file, a missing permission."""
 

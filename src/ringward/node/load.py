@@ -31,7 +31,7 @@ class LoadReporter:
         scope, cache = TenantScope(tenants), self._checks.cache.counts
         held = [(name, loaded) for name, loaded in self._checks.indexes.loaded if name in scope]
         load = pb.NodeLoad(
-            health=self._health.last_seen.value,
+            health=self._health.describe(self._health.last_seen),
             uptime_s=time.monotonic() - self._started_s,
             cache_lookups=cache.asked,
             cache_hits=cache.given,

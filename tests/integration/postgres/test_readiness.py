@@ -105,3 +105,12 @@ async def test_a_node_that_waits_for_its_database_says_so_until_it_is_there(serv
         assert await operations.health("/livez") == (200, {"status": "ALIVE"})
         await asyncio.to_thread(server.start)
         await operations.until("")
+
+
+async def test_a_read_only_database_is_named_as_such(server: PostgresServer) -> None:
+    async with operations_of(settings_of(server)) as operations:
+        await operations.until("")
+        await asyncio.to_thread(server.execute, "ALTER SYSTEM SET default_transaction_read_only = on")
+        await asyncio.to_thread(server.execute, "SELECT pg_reload_conf()")
+        await operations.until("the store is read-only")
+        assert await operations.metric('ringward_standing{standing="unreachable"}') == 1

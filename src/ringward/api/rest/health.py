@@ -29,7 +29,8 @@ def health_routes(health: Health) -> Sequence[BaseRoute]:
             return JSONResponse({"status": "SERVING"} | ({"warning": health.warning} if health.warning else {}))
         if standing is NodeStatus.DEGRADED:
             age_s = round(health.staleness_s or 0.0, 3)
-            return JSONResponse({"status": "DEGRADED", "reason": NodeStatus.UNREACHABLE.value, "staleness_s": age_s})
-        return JSONResponse({"status": "NOT_SERVING", "reason": standing.value}, 503)
+            reason = health.describe(NodeStatus.UNREACHABLE)
+            return JSONResponse({"status": "DEGRADED", "reason": reason, "staleness_s": age_s})
+        return JSONResponse({"status": "NOT_SERVING", "reason": health.describe(standing)}, 503)
 
     return (Route("/livez", live), Route("/readyz", ready), Route("/healthz", ready))
