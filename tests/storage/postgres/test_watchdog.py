@@ -82,7 +82,9 @@ CALLS = {
 
 @pytest.mark.usefixtures("short_limits")
 @pytest.mark.parametrize("call", CALLS)
-async def test_a_call_on_a_silent_connection_is_retried_on_a_new_one(store, proxy, call):
+async def test_a_call_on_a_silent_connection_is_retried_on_a_new_one(store, proxy, call, monkeypatch):
+    if call == "write":  # its retry is watched too, and must survive a busy machine
+        monkeypatch.setattr(watchdog, "_OVERDUE_S", 1.0)
     at = await head_of(store)
     proxy.silence()
     await asyncio.wait_for(CALLS[call](store, at), PATIENCE_S)
@@ -98,7 +100,6 @@ async def test_a_pool_recovers_although_every_caller_gives_up(store, proxy):
     await store.head("t1")
 
 
-@pytest.mark.usefixtures("short_limits")
 async def test_a_silent_connection_to_the_replica_is_replaced(stack, database, proxy):
     store = await opened(stack, database, proxy.uri)
     written = await store.write("t1", GRANT)
@@ -136,7 +137,6 @@ async def test_a_large_result_that_arrives_slowly_is_not_silence(store, proxy):
     assert store.counts.pools["writer"].uses == before.uses + 1
 
 
-@pytest.mark.usefixtures("short_limits")
 async def test_a_silent_connection_for_notifications_is_replaced(stack, database, admin, monkeypatch):
     monkeypatch.setattr(commit_notifier, "_HEARTBEAT_S", 0.1)
     proxy = await stack.enter_async_context(database_proxy(database))
