@@ -41,7 +41,7 @@ MAX_TENANTS = 50_000
 _MAX_PAST_READINGS = 10_000  # for a replica that lags
 _BUSY_S = 0.2
 _PROBE_PAUSE_S = 0.25  # between two attempts to reach a lost writer
-_PROBE_TIMEOUT_S = 1.0
+_PROBE_TIMEOUT_S, _MAX_PROBE_TIMEOUT_S = 1.0, 16.0  # doubled each time, so that a slow writer gets through
 _TRANSITION_S = 0.03  # from its second on, checks wait so long for a transition, which keeps them in memory
 _CLOCK_DRIFT = 1.001  # how much faster than ours the clock of the database may run
 
@@ -256,6 +256,7 @@ class HeadTracker:
 
     async def watch_writer(self) -> None:
         """While the writer is lost, probe it and the replica. Never ends."""
+        timeout_s = _PROBE_TIMEOUT_S
         while True:
             await self.outage.begins()
             with suppress(AuthzError, TimeoutError):
@@ -264,8 +265,10 @@ class HeadTracker:
                         await self._replica.look()
             await asyncio.sleep(_PROBE_PAUSE_S)
             with suppress(AuthzError, TimeoutError):
-                async with asyncio.timeout(_PROBE_TIMEOUT_S):
+                async with asyncio.timeout(timeout_s) as probe:
                     await self.read([])
+            is_slow = probe.expired() and self.outage.is_lost
+            timeout_s = min(2 * timeout_s, _MAX_PROBE_TIMEOUT_S) if is_slow else _PROBE_TIMEOUT_S
 
     async def _read_for_all(self, names: Sequence[str]) -> Sequence[TenantHead]:
         """One statement; a second one if it shows that some of the tenants have changed."""

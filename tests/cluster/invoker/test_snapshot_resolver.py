@@ -297,6 +297,20 @@ def test_once_the_writer_is_back_answers_are_exact() -> None:
     story(play)
 
 
+def test_a_writer_that_is_merely_slow_keeps_the_head_young() -> None:
+    async def play(store: Store) -> None:
+        resolver = resolver_of(store)
+        await asked(resolver, 0.0)
+        watching = asyncio.create_task(resolver.heads.watch_writer())
+        store.reads_s = 3 * PATIENCE_S
+        for _ in range(5):
+            assert (await asked(resolver, 0.0, 300.0))[1] < 12
+            await asyncio.sleep(10)
+        watching.cancel()
+
+    story(play)
+
+
 # --- the promise ---
 
 Step = tuple[str, float, float, float]
