@@ -402,8 +402,8 @@ SETTINGS: tuple[Setting, ...] = (
     ),
     Setting(
         "service.snap_tokens",
-        "What a check or lookup with a snap token sees: at-snapshot, the data as of that write, without later "
-        "revocations; at-least-as-new, the newest data. exact is the former name of at-snapshot.",
+        "What a check or lookup with a snap token sees: at-snapshot (or exact), the data as of that write, without "
+        "later revocations; at-least-as-new, the newest data.",
         default="at-snapshot",
         choices=("at-snapshot", "at-least-as-new", "exact"),
     ),
