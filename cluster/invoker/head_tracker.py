@@ -156,6 +156,7 @@ class HeadTracker:
         self._past: deque[HeadReading] = deque(maxlen=_MAX_PAST_READINGS if replica else 0)
         self._tenants: dict[str, TenantHead] = {}
         self._written_at = -inf  # for tenants that were not known when they were written
+        self._slowness_s = 0.0  # the time for some reads like the last: a call waits for up to two, of two statements
         self._applying: WeakValueDictionary[str, asyncio.Lock] = WeakValueDictionary()
         self._batcher = StatementBatcher(self._read_for_all, at_once=1, most=MAX_TENANTS // 10)
 
@@ -186,11 +187,15 @@ class HeadTracker:
         with child_span("storage.head", SpanKind.CLIENT), waiting_for("head"):
             return await self._batcher.ask(names) or ()
 
-    async def read_unless_lost(self, names: Sequence[str]) -> Sequence[TenantHead]:
-        """As ``read``; empty if the writer is lost, or turns out to be."""
+    async def read_unless_lost(self, names: Sequence[str], *, accepts_stale: bool = False) -> Sequence[TenantHead]:
+        """As ``read``; empty if the writer is lost, or turns out to be.
+
+        A slow writer gets more time unless the call accepts an older head: it is as slow for peers, and a read that is
+        cut off may cost its connection.
+        """
         if not self.outage.is_lost:
             with suppress(Unavailable):
-                return await self.outage.read(self.read(names))
+                return await self.outage.read(self.read(names), 0.0 if accepts_stale else self._slowness_s)
         return ()
 
     async def after_transition(self, tenant: TenantHead) -> TenantHead:
@@ -265,7 +270,7 @@ class HeadTracker:
                         await self._replica.look()
             await asyncio.sleep(_PROBE_PAUSE_S)
             with suppress(AuthzError, TimeoutError):
-                async with asyncio.timeout(timeout_s) as probe:
+                async with asyncio.timeout(timeout_s + self._slowness_s) as probe:
                     await self.read([])
             is_slow = probe.expired() and self.outage.is_lost
             timeout_s = min(2 * timeout_s, _MAX_PROBE_TIMEOUT_S) if is_slow else _PROBE_TIMEOUT_S
@@ -291,7 +296,7 @@ class HeadTracker:
         due = {name: tenants[name].due_at for name in names if name in tenants and tenants[name].has_times}
         began_at = self.now()
         update = await self.store.read_head(self._reading.head if self._reading else None, since, due)
-        reading = self._advance(update, began_at)
+        reading, self._slowness_s = self._advance(update, began_at), 4 * (self.now() - began_at)
         for name, of_tenant in update.tenants.items():
             self._update(name, of_tenant, reading)
         if self.outage.is_lost:

@@ -41,13 +41,13 @@ class WriterOutage:
         """Return as soon as the writer is lost."""
         await self._lost.wait()
 
-    async def read(self, reading: Awaitable[T]) -> T:
+    async def read(self, reading: Awaitable[T], extra_s: float) -> T:
         """What the reading of a head gives. Raises Unavailable if it fails or takes too long: the writer is lost."""
         try:
-            async with asyncio.timeout(PATIENCE_S):
+            async with asyncio.timeout(PATIENCE_S + extra_s):
                 return await reading
         except TimeoutError as error:
-            reason = f"the newest state could not be read within {PATIENCE_S:g} s"
+            reason = f"the newest state could not be read within {PATIENCE_S + extra_s:.2g} s"
             self._lose(reason)
             raise Unavailable(reason) from error
         except Unavailable as error:

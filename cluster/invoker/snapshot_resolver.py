@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Awaitable, Callable, Collection
 from dataclasses import dataclass, replace
+from functools import partial
 from math import inf
 from typing import TypeVar
 
@@ -62,13 +63,16 @@ class SnapshotResolver:
 
     async def refresh(self, names: Collection[str], bound: StalenessBound) -> None:
         """Read the head once for the calls of a batch, unless they accept a known one. Raises as the head read."""
-        heads, has_fallback = self.heads, self.heads.has_peers
+        heads, has_fallback = self.heads, False
         if bound != EXACT and (tenant := heads.known(*names)) is not None:  # such a batch is of one tenant
             tenant.serves_stale = True
             if tenant.is_within(bound.usual_s, heads.now()):
                 return
-            has_fallback = has_fallback or tenant.is_within(bound.outage_s, heads.now())
-        await (heads.read_unless_lost if has_fallback else heads.read)([*names])
+            has_fallback = tenant.is_within(bound.outage_s, heads.now())
+        if has_fallback or heads.has_peers:
+            await heads.read_unless_lost([*names], accepts_stale=has_fallback)
+        else:
+            await heads.read([*names])
 
     def resolve_now(self, wanted: StateRequest, arrived: float) -> ResolvedRequest | None:
         """The resolved request, if that needs no read. Raises as ``choose_state``."""
@@ -167,8 +171,9 @@ class SnapshotResolver:
                 case Missing.ALL_TRANSITIONS if tenant:
                     tenant = await heads.without_due(tenant)
                 case missing:
+                    briefly = partial(heads.read_unless_lost, accepts_stale=wanted.bound.outage_s > 0)
                     try:
-                        read = await (heads.read if missing is Missing.HEAD else heads.read_unless_lost)([name])
+                        read = await (heads.read if missing is Missing.HEAD else briefly)([name])
                     except Unavailable as error:
                         read, head_error = (), error
                     tenant, arrived = (read[0], -inf) if read else (heads.known(name), arrived)
