@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 from collections import deque
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Mapping, Sequence
-from contextlib import asynccontextmanager
+from contextlib import asynccontextmanager, suppress
 from typing import Any
 
 import grpc
@@ -176,7 +176,11 @@ class GrpcioCall:
 
     def stream(self) -> BidiStream:
         """See ``Call``."""
-        return AwaitedStream(self.next, self._context.write)
+        return AwaitedStream(self.next, self._write)
+
+    async def _write(self, message: bytes) -> None:
+        with suppress(grpc.aio.InternalError):  # the client has left, and the reader learns that
+            await self._context.write(message)
 
     def fail(self, code: grpc.StatusCode, text: str, details: bytes = b"") -> None:
         """See ``Call``."""
