@@ -105,9 +105,10 @@ class _Worker:
             await self._send_once(self._encode(self._task.source.warm_up()))
         requests = None if schedule.requests is None else schedule.requests // 10
         most = None if schedule.most_requests is None else schedule.most_requests // 10
-        tried = await self._load(replace(schedule, duration_s=warm_up_s, requests=requests, most_requests=most))
+        short = replace(schedule, duration_s=warm_up_s, requests=requests, most_requests=most, before=None, after=None)
+        tried = await self._load(short)
         if schedule.rate_per_s is not None:
-            expected = int(schedule.rate_per_s * schedule.duration_s) // self._task.processes
+            expected = sum(1 for _ in schedule.starts_s()) // self._task.processes
         elif schedule.requests is not None:
             expected = schedule.requests // self._task.processes
         else:
@@ -122,7 +123,9 @@ class _Worker:
         result = await self._load(schedule)
         if schedule.most_requests is not None and result.sent >= schedule.most_requests // self._task.processes:
             return result
-        if schedule.requests is None:
+        if schedule.deadline_s is not None:  # a missing end would look like a recovery
+            is_short = result.sent < sum(1 for _ in schedule.starts_s()) // self._task.processes
+        elif schedule.requests is None:
             is_short = result.ended_s - result.began_s < schedule.duration_s / 2
         else:
             is_short = result.sent < schedule.requests / self._task.processes / 2

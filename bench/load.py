@@ -10,6 +10,7 @@ from __future__ import annotations
 
 import asyncio
 import gc
+import math
 import random
 import time
 from array import array
@@ -18,7 +19,7 @@ from collections.abc import Iterator, Sequence
 from contextlib import contextmanager, suppress
 from dataclasses import dataclass, field
 from itertools import count, islice
-from typing import Literal, TypeAlias
+from typing import Literal, NamedTuple, TypeAlias
 
 from ringward.bench.operations import (
     BenchConnection,
@@ -38,6 +39,9 @@ WRONG = "WRONG"
 UNANSWERED = "UNANSWERED"
 """The error of a request that was not answered within ``ANSWER_TIMEOUT_S`` after the end of the load."""
 
+REFUSED = "RESOURCE_EXHAUSTED"
+TIMED_OUT = "DEADLINE_EXCEEDED"
+
 ANSWER_TIMEOUT_S = 60.0
 CHECKED_ANSWERS = 500
 """The number of answers, chosen at random, that are checked after the load: decoding them would take time from it."""
@@ -50,12 +54,30 @@ Arrivals = Literal["poisson", "constant"]
 Call: TypeAlias = tuple[Operation, Request]
 
 
+class Phase(NamedTuple):
+    """A part of an open loop."""
+
+    duration_s: float
+    rate_per_s: float
+
+
+class CallRecord(NamedTuple):
+    """The result of one call. start_s: its intended start, from the start of the load. error: empty for an answer."""
+
+    start_s: float
+    latency_s: float
+    error: str = ""
+    tenant: int = 0
+
+
 @dataclass(frozen=True, slots=True)
 class Schedule:
     """When requests start: at ``rate_per_s`` (an open loop), or as answers arrive at ``callers`` (a closed loop).
 
     requests: send this number in a closed loop, however long it takes. seed: for the random arrivals. most_open: an
     open loop drops requests while this many are unanswered. most_requests: the load ends early after this many.
+    deadline_s: requests time out so long after their intended start, and none is dropped. before, after: phases of an
+    open loop at other rates, in addition to the duration.
     """
 
     duration_s: float
@@ -66,6 +88,9 @@ class Schedule:
     seed: int = 0
     most_open: int = _MOST_OPEN
     most_requests: int | None = None
+    deadline_s: float | None = None
+    before: Phase | None = None
+    after: Phase | None = None
 
     def __str__(self) -> str:
         if self.rate_per_s is not None:
@@ -75,13 +100,14 @@ class Schedule:
     def starts_s(self) -> Iterator[float]:
         """Intended start times of an open loop, from 0."""
         assert self.rate_per_s is not None
-        chance, at_s = random.Random(self.seed), 0.0
-        for number in count(1):
-            if at_s >= self.duration_s:
-                return
-            yield at_s
-            is_constant = self.arrivals == "constant"
-            at_s = number / self.rate_per_s if is_constant else at_s + chance.expovariate(self.rate_per_s)
+        chance, began_s = random.Random(self.seed), 0.0
+        for duration_s, rate_per_s in filter(None, (self.before, Phase(self.duration_s, self.rate_per_s), self.after)):
+            at_s, numbers = 0.0, count(1)
+            while at_s < duration_s:
+                yield began_s + at_s
+                is_constant = self.arrivals == "constant"
+                at_s = next(numbers) / rate_per_s if is_constant else at_s + chance.expovariate(rate_per_s)
+            began_s += duration_s
 
 
 @dataclass(slots=True)
@@ -90,7 +116,7 @@ class LoadResult:
 
     sent: requests that should have started. dropped: of these, the ones that did not. began_s, ended_s: of the load,
     by ``time.monotonic``. latencies_s: from the intended start to the answer. delays_s: from the intended to the actual
-    start.
+    start. calls: recorded only if they have a deadline.
     """
 
     began_s: float
@@ -100,6 +126,7 @@ class LoadResult:
     errors: Counter[str] = field(default_factory=Counter)
     latencies_s: array[float] = field(default_factory=lambda: array("d"))
     delays_s: array[float] = field(default_factory=lambda: array("d"))
+    calls: list[CallRecord] = field(default_factory=list)
 
     @property
     def completed(self) -> int:
@@ -116,6 +143,7 @@ class LoadResult:
             merged.errors += part.errors
             merged.latencies_s += part.latencies_s
             merged.delays_s += part.delays_s
+            merged.calls += part.calls
         return merged
 
 
@@ -133,14 +161,14 @@ async def generate_load(
 
     process, processes: the schedule is shared by this many processes, and this is the part of one of them.
     """
-    recorder = _Recorder(connection)
+    recorder = _Recorder(connection, schedule.deadline_s)
     if schedule.most_requests is not None:
         calls = islice(calls, len(range(process, schedule.most_requests, processes)))
     duration_s = schedule.duration_s if schedule.requests is None else _COUNTED_S
     with suppress(TimeoutError), _no_garbage_collection():
         async with asyncio.timeout(duration_s + answer_timeout_s):
             if schedule.rate_per_s is not None:
-                most_open = -(-schedule.most_open // processes)
+                most_open = math.inf if schedule.deadline_s else -(-schedule.most_open // processes)
                 await _open_loop(recorder, calls, islice(schedule.starts_s(), process, None, processes), most_open)
             else:
                 if schedule.requests is not None:
@@ -154,10 +182,11 @@ async def generate_load(
 class _Recorder:
     """Sends requests and records their results."""
 
-    def __init__(self, connection: BenchConnection) -> None:
+    def __init__(self, connection: BenchConnection, deadline_s: float | None) -> None:
         now_s = time.monotonic()
         self.result = LoadResult(now_s, now_s)
         self._connection = connection
+        self._deadline_s = deadline_s
         self._answered = 0
         self._chance = random.Random(1)
         self._to_check: list[tuple[Operation, Reply]] = []
@@ -170,7 +199,7 @@ class _Recorder:
             result.sent += 1
             result.delays_s.append(time.monotonic() - intended_s)
         try:
-            reply = await self._connection.call(request)
+            reply = await (self._call_in_time(call, intended_s) if self._deadline_s else self._connection.call(request))
         except RequestFailed as error:
             result.errors[error.status] += 1
         except asyncio.CancelledError:
@@ -187,6 +216,24 @@ class _Recorder:
         wrong = sum(not is_expected(endpoint, operation, reply) for operation, reply in self._to_check)
         self.result.errors += Counter({WRONG: wrong})
 
+    async def _call_in_time(self, call: Call, intended_s: float) -> Reply:
+        """Cancel the call at its deadline, as gRPC clients do, and record it. Raises RequestFailed."""
+        assert self._deadline_s is not None
+        (operation, request), error = call, ""
+        try:
+            async with asyncio.timeout(intended_s + self._deadline_s - time.monotonic()):
+                reply = await self._connection.call(request._replace(timeout_s=self._deadline_s))
+        except TimeoutError:
+            error = TIMED_OUT
+        except RequestFailed as failed:
+            error = failed.status
+        if (latency_s := time.monotonic() - intended_s) > self._deadline_s:
+            error = TIMED_OUT
+        self.result.calls.append(CallRecord(intended_s - self.result.began_s, latency_s, error, operation.tenant))
+        if error:
+            raise RequestFailed(error, "no answer within the deadline")
+        return reply
+
     def _keep(self, operation: Operation, reply: Reply) -> None:
         """Reservoir sampling: each answer is kept with the same probability."""
         self._answered += 1
@@ -196,7 +243,7 @@ class _Recorder:
             self._to_check[place] = (operation, reply)
 
 
-async def _open_loop(recorder: _Recorder, calls: Iterator[Call], starts_s: Iterator[float], most_open: int) -> None:
+async def _open_loop(recorder: _Recorder, calls: Iterator[Call], starts_s: Iterator[float], most_open: float) -> None:
     result = recorder.result
     result.began_s = result.ended_s = began_s = time.monotonic() + _LEAD_S
     unanswered: set[asyncio.Task[None]] = set()

@@ -111,10 +111,14 @@ Reply: TypeAlias = Sequence[bytes]
 
 
 class Request(NamedTuple):
-    """An encoded operation. method: ``/package.Service/Method`` for gRPC, the path for HTTP."""
+    """An encoded operation. method: ``/package.Service/Method`` for gRPC, the path for HTTP.
+
+    timeout_s: the deadline that a gRPC server receives with it.
+    """
 
     method: str
     body: bytes
+    timeout_s: float | None = None
 
 
 class RequestFailed(Exception):

@@ -82,7 +82,10 @@ class _NativeConnection:
         self._metadata = tuple(headers.items())
 
     async def call(self, request: Request) -> Reply:
-        call = self._transport.call(next(self._channels), request.method, self._metadata, request.body)
+        metadata = self._metadata
+        if request.timeout_s is not None:
+            metadata += (("grpc-timeout", f"{round(request.timeout_s * 1e3)}m"),)
+        call = self._transport.call(next(self._channels), request.method, metadata, request.body)
         messages = []
         try:
             while (message := await call.next()) is not None:
@@ -103,7 +106,7 @@ class _GrpcConnection:
         # A method with a single response looks like a stream of one message.
         method: grpc.aio.UnaryStreamMultiCallable[bytes, bytes] = next(self._channels).unary_stream(request.method)
         try:
-            return [message async for message in method(request.body, metadata=self._metadata)]
+            return [each async for each in method(request.body, metadata=self._metadata, timeout=request.timeout_s)]
         except grpc.aio.AioRpcError as error:
             raise RequestFailed(error.code().name, error.details() or "") from error
 

@@ -261,3 +261,11 @@ async def test_processes_share_a_schedule(schedule: Schedule, sent: int) -> None
         for process in range(3)
     ]
     assert sum(part.completed for part in parts) == sent
+
+
+def test_with_a_deadline_no_request_is_dropped_and_late_ones_time_out(on_virtual_time) -> None:
+    connection = StubConnection(stall=(0, 1.45), failing=frozenset({b"19"}))
+    schedule = Schedule(2, rate_per_s=10, arrivals="constant", most_open=1, deadline_s=1)
+    result = on_virtual_time(load(connection, calls(), schedule))
+    assert (result.sent, result.dropped, result.completed) == (20, 0, 14)
+    assert [call.error for call in sorted(result.calls)] == ["DEADLINE_EXCEEDED"] * 5 + [""] * 14 + ["UNAVAILABLE"]

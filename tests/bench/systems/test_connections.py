@@ -31,6 +31,8 @@ async def echoing(name: str, seen: Counter[str]) -> AsyncIterator[str]:
         seen[name] += 1
         if request == b"no":
             await context.abort(grpc.StatusCode.RESOURCE_EXHAUSTED, "not now")
+        if request == b"deadline":
+            return str(context.time_remaining()).encode()
         headers = dict(context.invocation_metadata())
         return request + str(headers.get("key", "")).encode()
 
@@ -85,3 +87,9 @@ async def test_a_failed_call_reports_its_status_name() -> None:
     with pytest.raises(RequestFailed, match="UNAVAILABLE"):
         async with connect_grpc([address], 1, {}) as connection:
             await connection.call(Request(ECHO, b"hello"))
+
+
+async def test_the_server_receives_the_deadline() -> None:
+    async with echoing("a", Counter()) as address, connect_grpc([address], 1, {}) as connection:
+        (left,) = await connection.call(Request(ECHO, b"deadline", timeout_s=3_600))
+    assert round(float(left) / 3_600) == 1
