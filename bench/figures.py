@@ -7,7 +7,9 @@ from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass
 
 from ringward.bench.latency import percentiles_ms
+from ringward.bench.load import REFUSED, TIMED_OUT
 from ringward.bench.results import Parameter, ProcessUse, ResultRow, Sample
+from ringward.bench.tables import MISSING
 
 MOST_FAILURES = 0.001
 """If a larger share of the requests of a row failed or was dropped, its figures say nothing about speed."""
@@ -42,6 +44,15 @@ FIGURES: Mapping[str, Figure] = {
     "hit_ratio": Figure("share of checks answered from a cache", 3, more_is_better=True),
     "server_mb": Figure("memory of server, MB", 0),
     "database_mb": Figure("memory of database, MB", 0),
+    "cpu_used": Figure("share of the CPU limit used", 2),
+    "idle_cores": Figure("idle cores of the machine", 2, more_is_better=True),
+    "carried": Figure("single nodes carried", 2, more_is_better=True),
+    "capacity_per_s": Figure("capacity, checks a second", 0, more_is_better=True),
+    "goodput": Figure("share of the capacity answered in time", 2, more_is_better=True),
+    "refused": Figure("share refused", 3),
+    "timed_out": Figure("share timed out", 3),
+    "recovery_s": Figure("time until latency is usual, s", 1),
+    "quiet_answered": Figure("share of the quiet tenant's calls answered", 3, more_is_better=True),
 }
 """All figures, under the names that targets use.
 
@@ -55,7 +66,7 @@ _PERCENTILES = {"p50_ms": 50.0, "p90_ms": 90.0, "p99_ms": 99.0, "p99_9_ms": 99.9
 
 def figures_of(row: ResultRow) -> Mapping[str, Sequence[float]]:
     """The values of each figure, one for each sample that has it. Figures without a value are left out."""
-    samples = [_figures(sample, row.items) for sample in row.samples if sample.completed]
+    samples = [sample_figures(sample, row.items) for sample in row.samples]
     return {name: values for name in FIGURES if (values := [each[name] for each in samples if name in each])}
 
 
@@ -65,9 +76,14 @@ def medians_of(row: ResultRow) -> Mapping[str, float]:
 
 
 def failure_ratio(row: ResultRow) -> float:
-    """The share of requests that failed or were dropped; 1 if there were none."""
+    """The share of requests that failed or were dropped; 1 if there were none.
+
+    At a multiple of the capacity, refusals and timeouts are the result and don't count.
+    """
+    expected = (REFUSED, TIMED_OUT) if "offered" in row.parameters else ()
     sent = sum(sample.sent for sample in row.samples)
-    return sum(sum(sample.errors.values()) + sample.dropped for sample in row.samples) / sent if sent else 1.0
+    failed = sum(count for sample in row.samples for status, count in sample.errors.items() if status not in expected)
+    return (failed + sum(sample.dropped for sample in row.samples)) / sent if sent else 1.0
 
 
 def lateness_ms(row: ResultRow) -> float:
@@ -90,11 +106,17 @@ def system_text(row: ResultRow) -> str:
 def row_text(row: ResultRow) -> str:
     """The most important figures of a row, on one line."""
     medians = medians_of(row)
-    shown = [name for name in ("p50_ms", "p99_ms", "per_s", "cpu_us") if name in medians]
+    shown = [name for name in ("goodput", "p50_ms", "p99_ms", "per_s", "cpu_us") if name in medians]
     figures = [f"{FIGURES[name].title} {FIGURES[name].text(medians[name])}" for name in shown]
     if ratio := failure_ratio(row):
         figures.append(f"{ratio:.2%} failed or dropped")
     return f"{load_text(row.workload, row.parameters, row.rate_per_s)} on {row.system}: {'; '.join(figures)}"
+
+
+def figure_cells(sample: Sample, names: Iterable[str]) -> Sequence[str]:
+    """Some figures of a sample as cells of a table."""
+    figures = sample_figures(sample)
+    return [FIGURES[name].text(figures[name]) if name in figures else MISSING for name in names]
 
 
 def size_text(value: Parameter) -> str:
@@ -102,10 +124,15 @@ def size_text(value: Parameter) -> str:
     return value if isinstance(value, str) else f"{value:_.10g}".replace("_", NO_BREAK)
 
 
-def _figures(sample: Sample, items: int) -> Mapping[str, float]:
+def sample_figures(sample: Sample, items: int = 1) -> Mapping[str, float]:
+    """The figures that one sample has. items: of each request."""
+    if not sample.completed:
+        return sample.figures
     databases = [use for use in sample.processes if use.name.startswith("database")]
     servers = [use for use in sample.processes if use not in databases]
     figures = dict(zip(_PERCENTILES, percentiles_ms(sample.latency, _PERCENTILES.values()), strict=True))
+    if not figures["max_ms"] and "goodput" in sample.figures:  # no answer during an overload
+        figures.clear()
     figures["per_s"] = sample.completed / sample.elapsed_s
     for name, uses in (("server", servers), ("database", databases)):
         if uses:
@@ -113,11 +140,13 @@ def _figures(sample: Sample, items: int) -> Mapping[str, float]:
             figures[f"{name}_mb"] = sum(use.peak_bytes for use in uses) / 1e6
     if servers:
         figures["cpu_us"] = _cpu_us(sample.processes) / sample.completed / items
+    if servers and sample.cpu_limit:
+        figures["cpu_used"] = _cpu_us(servers) / 1e6 / (sample.elapsed_s * sample.cpu_limit * len(servers))
     if sample.checks and sample.checks.asked:
         if sample.checks.rounds is not None:
             figures["round_trips"] = sample.checks.rounds / sample.checks.asked
         figures["hit_ratio"] = 1 - sample.checks.evaluated / sample.checks.asked
-    return figures
+    return {**figures, **sample.figures}
 
 
 def _cpu_us(uses: Iterable[ProcessUse]) -> float:

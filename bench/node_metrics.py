@@ -3,12 +3,22 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from http.client import HTTPConnection, HTTPException
 
 from prometheus_client.parser import text_string_to_metric_families
 
 from ringward.bench.results import CheckCounts
+
+RING_COUNTS = {
+    "forwards": ("ringward_peer_asks_total", {}),
+    "failed": ("ringward_peer_asks_total", {"outcome": "failed"}),
+    "given up": ("ringward_peer_asks_total", {"outcome": "given_up"}),
+    "breakers": ("ringward_peer_breaker_open", {}),
+    "index loads": ("ringward_index_loads_total", {}),
+    "head reads": ("ringward_head_reads_total", {}),
+}
+"""Metrics and their labels that can explain a slow sample of a cluster."""
 
 _TIMEOUT_S = 10.0
 
@@ -30,6 +40,12 @@ async def read_check_counts(addresses: Sequence[str]) -> CheckCounts:
         evaluated=round(sum(_sum(text, "ringward_check_rounds_count", {}) for text in texts)),
         rounds=round(sum(_sum(text, "ringward_check_rounds_sum", {}) for text in texts)),
     )
+
+
+async def read_ring_counts(addresses: Sequence[str]) -> Mapping[str, int]:
+    """``RING_COUNTS`` of all nodes together. Raises MetricsUnavailable."""
+    texts = [await _read(address) for address in addresses]
+    return {name: round(sum(_sum(text, *metric) for text in texts)) for name, metric in RING_COUNTS.items()}
 
 
 async def read_cache_counts(address: str, *, lookups: str, hits: str) -> CheckCounts:

@@ -37,3 +37,5 @@ class BenchOptions:
     generators: int = 2
     peaks: bool = True
     scale_out: bool = False
+    overload: bool = False
+    cpu_limit: float = 0.0

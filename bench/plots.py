@@ -1,4 +1,4 @@
-"""Draws the plots of the report: an overview, latency by percentile, and cost by depth, width and nodes."""
+"""Draws the plots of the report: an overview, overload, latency by percentile, and cost by size."""
 
 from __future__ import annotations
 
@@ -33,8 +33,13 @@ _COLOURS = ("#0072b2", "#e69f00", "#009e73", "#cc79a7", "#56b4e9", "#d55e00", "#
 
 
 def draw_overview(run: BenchRun) -> str:
-    """An SVG element with a bar for each workload, system and main figure; empty if nothing was measured."""
+    """An SVG element with a bar for each workload, system and main figure; empty if nothing was measured.
+
+    The overview of an overload benchmark shows answers and latency against the offered load instead.
+    """
     rows = [row for row in run.rows if figures_of(row)]
+    if overloads := [row for row in rows if row.workload == "overload"]:
+        return _svg(_overload(overloads, run.machine))
     return _svg(_overview(rows, run.machine)) if rows else ""
 
 
@@ -61,6 +66,31 @@ def _overview(rows: Sequence[ResultRow], machine: str) -> Drawing:
     handles = [Patch(color=colour, label=system) for system, colour in colours.items()]
     drawing.legend(handles=handles, loc="outside upper center", ncols=min(4, len(systems)), frameon=False, fontsize=9)
     drawing.supxlabel(f"Medians on logarithmic scales; {machine}", fontsize=7, color="#555555", parse_math=False)
+    return drawing
+
+
+def _overload(rows: Sequence[ResultRow], machine: str) -> Drawing:
+    """A baseline has the colour of its system, and a dashed line."""
+    drawing = Drawing(figsize=(10, 4.2), layout="constrained")
+    answered, latency = drawing.subplots(1, 2, sharex=True)
+    most = max(1.0, *(float(row.parameters["offered"]) for row in rows))
+    answered.plot((0, 1, most), (0, 1, 1), color="#999999", linestyle=":", label="ideal")
+    systems = list(dict.fromkeys(map(system_text, rows)))
+    kinds = dict.fromkeys(system.replace("-baseline", "") for system in systems)
+    styles = dict(zip(kinds, zip(cycle(_COLOURS), cycle(_MARKERS)), strict=False))
+    for axes, name, title in (
+        (answered, "goodput", "answered in time, relative to the capacity"),
+        (latency, "p50_ms", "median latency of these answers, ms"),
+    ):
+        for system in systems:
+            colour, marker = styles[system.replace("-baseline", "")]
+            x, y = _points((row for row in rows if system_text(row) == system), "offered", name)
+            axes.plot(x, y, "--" if "-baseline" in system else "-", color=colour, marker=marker, label=system)
+        axes.set_title(title, fontsize=10, loc="left")
+        axes.set(xlabel="offered load, relative to the capacity", xlim=(0, most * 1.05), ylim=(0, None))
+        axes.grid(linewidth=0.3)
+    drawing.legend(handles=answered.lines, loc="outside upper center", ncols=4, frameon=False, fontsize=8)
+    drawing.supxlabel(machine, fontsize=7, color="#555555", parse_math=False)
     return drawing
 
 
@@ -94,7 +124,7 @@ def _short_loads(rows: Sequence[ResultRow]) -> list[str]:
 
 def _drawings(rows: Sequence[ResultRow]) -> Iterator[Drawing]:
     measured = [row for row in rows if any(sample.completed for sample in row.samples)]
-    for load, group in _groups((row for row in measured if row.loop == "open"), "nodes").items():
+    for load, group in _groups((row for row in measured if row.rate_per_s), "nodes").items():
         drawing, axes = _new_plot(f"{load}: latency by percentile")
         _plot_latencies(axes, group)
         yield drawing
@@ -133,15 +163,16 @@ def _plot_latencies(axes: Axes, rows: Sequence[ResultRow]) -> None:
 
 def _plot_by_size(axes: Axes, rows: Sequence[ResultRow], size: str, name: str) -> None:
     for system, marker in zip(dict.fromkeys(row.system for row in rows), cycle(_MARKERS), strict=False):
-        points = sorted(
-            (float(row.parameters[size]), median(values))
-            for row in rows
-            if row.system == system and (values := figures_of(row).get(name))
-        )
-        axes.plot([x for x, _ in points], [y for _, y in points], marker=marker, label=system)
+        axes.plot(*_points((row for row in rows if row.system == system), size, name), marker=marker, label=system)
     if size in {"members", "width", "tuples"}:
         axes.set_xscale("log")
     axes.set_ylim(bottom=0)
+
+
+def _points(rows: Iterable[ResultRow], size: str, name: str) -> tuple[list[float], list[float]]:
+    """The values of a parameter in order, and the median of a figure at each."""
+    points = sorted((float(row.parameters[size]), median(each)) for row in rows if (each := figures_of(row).get(name)))
+    return [x for x, _ in points], [y for _, y in points]
 
 
 def _new_plot(title: str) -> tuple[Drawing, Axes]:

@@ -45,6 +45,11 @@ def machine_state() -> str:
     return f"{system}, {memory_gb:.0f} GB of memory, load average {os.getloadavg()[0]:.2f} at the start"
 
 
+def idle_s() -> float:
+    """The time for which the machine's cores have been idle, all added up."""
+    return float(Path("/proc/uptime").read_text().split()[1])
+
+
 class CpuMeter:
     """Measures what named processes use from now on, each with its children."""
 

@@ -18,9 +18,10 @@ from ringward.bench.figures import (
     medians_of,
     system_text,
 )
+from ringward.bench.overload import overload_table
 from ringward.bench.plots import draw_overview, draw_plots
 from ringward.bench.results import BenchRun, ResultRow, to_json
-from ringward.bench.scale_out import scale_out_table
+from ringward.bench.scale_out import scale_out_tables
 from ringward.bench.tables import MISSING, ReportTable, markdown_text
 from ringward.bench.targets import TargetResult, is_same_load
 
@@ -82,8 +83,9 @@ def _tables(run: BenchRun, results: Sequence[TargetResult]) -> Iterator[ReportTa
     if ratios := tuple(_ratios(run.rows)):
         columns = ("load", "system", "relative to", *(FIGURES[name].title.partition(",")[0] for name in _RATIOS))
         yield ReportTable("Ratios within this run", columns, ratios, _RATIOS_TEXT)
-    if scale_out := scale_out_table(run.rows):
-        yield scale_out
+    yield from scale_out_tables(run.rows)
+    if overload := overload_table(run.rows):
+        yield overload
     if results:
         cells = [
             (each.subject, each.figure, each.limit, each.measured or MISSING, each.outcome.value, each.note)

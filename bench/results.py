@@ -47,7 +47,9 @@ class Sample:
 
     sent: requests that should have started. completed: those answered correctly. errors: the others, by status.
     dropped: those not sent, since too many were unanswered. latency: an HDR histogram in microseconds, from the
-    intended start, compressed and in base64. lateness_p99_ms: from the intended to the actual start.
+    intended start, compressed and in base64. lateness_p99_ms: from the intended to the actual start. cpu_limit:
+    cores for each server, or 0. figures: those that can't be computed from the other fields. ring: what limited nodes
+    counted meanwhile; see ``RING_COUNTS``.
     """
 
     sent: int
@@ -59,6 +61,9 @@ class Sample:
     lateness_p99_ms: float
     processes: Sequence[ProcessUse]
     checks: CheckCounts | None = None
+    cpu_limit: float = 0.0
+    figures: Mapping[str, float] = field(default_factory=dict)
+    ring: Mapping[str, int] = field(default_factory=dict)
 
 
 @dataclass(frozen=True, slots=True)

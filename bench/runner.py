@@ -7,24 +7,29 @@ that an interrupted run has a report as well.
 from __future__ import annotations
 
 import asyncio
+import time
 from collections.abc import AsyncIterator, Mapping, Sequence
 from contextlib import AsyncExitStack, ExitStack, asynccontextmanager
+from dataclasses import replace
 from functools import cache
 from itertools import groupby
 from pathlib import Path
 from typing import Protocol, TypeAlias
 
+from ringward.bench.cpu_limit import CpuLimitUnavailable, limited_cpu
 from ringward.bench.figures import row_text
 from ringward.bench.generator import GeneratorFailed, LoadGenerator
 from ringward.bench.h2load import H2load, H2loadFailed, h2load_version
 from ringward.bench.latency import encode_latencies
-from ringward.bench.load import WRONG, Schedule
-from ringward.bench.node_metrics import MetricsUnavailable
+from ringward.bench.load import WRONG, CallRecord, Schedule
+from ringward.bench.node_metrics import MetricsUnavailable, read_ring_counts
 from ringward.bench.operations import Answer, BenchEndpoint, Check, Operation, RequestFailed
 from ringward.bench.options import BenchOptions
+from ringward.bench.overload import CAPACITY_S, overload_sample, overload_schedule
 from ringward.bench.postgres_server import PostgresMissing, PostgresServer
-from ringward.bench.processes import CpuMeter
+from ringward.bench.processes import CpuMeter, idle_s
 from ringward.bench.results import BenchRun, ResultRow, Sample, SystemRecord
+from ringward.bench.scale_out import add_carried
 from ringward.bench.systems.permify import PermifyEndpoint
 from ringward.bench.systems.system import BenchSystem, NotStarted, RunningSystem, durable_server
 from ringward.bench.tenant_index import (
@@ -40,7 +45,7 @@ from ringward.cluster.task_group import all_results
 _MOST_DIFFERENCES = 5  # shown for each workload
 _CALLERS_BESIDE = 4
 _Endpoints: TypeAlias = Mapping[BenchSystem, BenchEndpoint]
-_FAILURES = (RequestFailed, GeneratorFailed, H2loadFailed, MetricsUnavailable, IndexNotLoaded)
+_FAILURES = (RequestFailed, GeneratorFailed, H2loadFailed, MetricsUnavailable, IndexNotLoaded, CpuLimitUnavailable)
 
 
 class RunProgress(Protocol):
@@ -181,9 +186,8 @@ class Runner:
                 where = f"{workload} on {_text(system)}"
                 self._say(f"{where}, {turn + 1} of {self._options.runs}")
                 try:
-                    schedule = schedule_of(workload, self._options, turn, nodes=_nodes(system))
                     async with _load_beside(workload, endpoints[system]):
-                        sample = await self._sample(system, generators[system], schedule)
+                        sample = await self._sample(system, generators[system], workload=workload, turn=turn)
                 except _FAILURES as error:
                     self._problems.append(f"{where}: {error}")
                     del generators[system]
@@ -191,6 +195,7 @@ class Runner:
                         failed.kill()
                 else:
                     self._add_sample(rows[system], sample)
+            add_carried(list(rows.values()), turn)
 
     async def _generator(
         self, system: BenchSystem, workload: Workload, endpoint: BenchEndpoint
@@ -204,16 +209,42 @@ class Runner:
             self._generators[system] = await self._stack.enter_async_context(started)
         return self._generators[system]
 
-    async def _sample(self, system: BenchSystem, generator: LoadGenerator | H2load, schedule: Schedule) -> Sample:
-        running = self._running[system]
-        await generator.warm_up(schedule, self._options.warm_up)
+    async def _sample(
+        self, system: BenchSystem, generator: LoadGenerator | H2load, *, workload: Workload, turn: int
+    ) -> Sample:
+        options = self._options
+        schedule = schedule_of(workload, options, turn, nodes=_nodes(system))
+        if workload.offered:  # the capacity comes first, each time, because the speed of a machine drifts
+            schedule = replace(schedule, duration_s=min(options.duration, CAPACITY_S))
+        await generator.warm_up(schedule, options.warm_up)
+        sample, _ = await self._send_load(self._running[system], generator)
+        if not workload.offered:
+            return sample
+        if sample.errors or not sample.completed:  # a capacity that is too low would flatter the system
+            raise RequestFailed(", ".join(sample.errors), "checks failed while the capacity was measured")
+        capacity_per_s = sample.completed / sample.elapsed_s
+        schedule = Schedule(options.duration, arrivals=options.arrivals, seed=turn)
+        schedule = overload_schedule(schedule, offered=workload.offered, capacity_per_s=capacity_per_s)
+        await generator.warm_up(schedule, 0.0)
+        sample, calls = await self._send_load(self._running[system], generator)
+        return overload_sample(sample, calls, schedule=schedule, capacity_per_s=capacity_per_s)
+
+    async def _send_load(
+        self, running: RunningSystem, generator: LoadGenerator | H2load
+    ) -> tuple[Sample, Sequence[CallRecord]]:
+        """Measure the load that the generator has prepared. The CPU limit applies only meanwhile."""
+        servers = [pid for name, pid in running.processes.items() if name != "database"]
+        cpu_limit = self._options.cpu_limit if servers else 0.0
         await wait_until_loaded(running)
         before = await running.check_counts()
-        meter = CpuMeter(running.processes)
-        result = await generator.measure()
-        processes = meter.read()
+        ring_before = await read_ring_counts(running.metrics) if cpu_limit else {}
+        with limited_cpu(servers, cpu_limit):
+            meter, idle_before_s, began_s = CpuMeter(running.processes), idle_s(), time.monotonic()
+            result = await generator.measure()
+            processes, idle_cores = meter.read(), (idle_s() - idle_before_s) / (time.monotonic() - began_s)
+        ring = await read_ring_counts(running.metrics) if cpu_limit else {}
         after = await running.check_counts()
-        return Sample(
+        sample = Sample(
             sent=result.sent,
             completed=result.completed,
             errors=dict(result.errors),
@@ -223,7 +254,11 @@ class Runner:
             lateness_p99_ms=sorted(result.delays_s)[len(result.delays_s) * 99 // 100] * 1e3 if result.delays_s else 0.0,
             processes=processes,
             checks=after.since(before) if before and after else None,
+            cpu_limit=cpu_limit,
+            figures={"idle_cores": idle_cores} if cpu_limit else {},
+            ring={name: count - ring_before[name] for name, count in ring.items()},
         )
+        return sample, result.calls
 
     def _row(self, workload: Workload, system: BenchSystem) -> ResultRow:
         schedule = schedule_of(workload, self._options, nodes=_nodes(system))
@@ -231,7 +266,7 @@ class Runner:
             workload=workload.name,
             system=system.name,
             parameters={**workload.parameters, **system.parameters},
-            loop="closed" if schedule.rate_per_s is None else "open",
+            loop="closed" if schedule.rate_per_s is None and not workload.offered else "open",
             rate_per_s=schedule.rate_per_s,
             callers=schedule.callers,
             items=workload.items,

@@ -4,6 +4,8 @@ A ``[[target]]`` applies to the rows of a workload and system; parameters, loop,
 and ``at_least`` limit the median of figures (see ``FIGURES``). ``against`` limits a figure relative to that of another
 system under the same load in the same run, or under the load with other ``parameters``; if that system was not
 measured, ``otherwise`` is the limit, if given. The system or size of an ``is_optional`` target need not be in the run.
+With ``in_every_sample``, ``at_most`` and ``at_least`` limit the worst sample instead of the median. A target with a
+``benchmark`` is checked only by that option, ``--scale-out`` or ``--overload``, and is never met without a CPU limit.
 A ``[[measure]]`` limits a figure that is taken once. ``source`` explains the limit.
 """
 
@@ -16,7 +18,16 @@ from enum import Enum
 from pathlib import Path
 from typing import Literal
 
-from ringward.bench.figures import FIGURES, MOST_FAILURES, failure_ratio, lateness_ms, load_text, medians_of, size_text
+from ringward.bench.figures import (
+    FIGURES,
+    MOST_FAILURES,
+    failure_ratio,
+    figures_of,
+    lateness_ms,
+    load_text,
+    medians_of,
+    size_text,
+)
 from ringward.bench.results import BenchRun, Parameter, ResultRow
 from ringward.bench.typed_values import UnexpectedValue, to_dataclass
 
@@ -53,6 +64,8 @@ class PerformanceTarget:
     at_least: Mapping[str, float] = field(default_factory=dict)
     against: Sequence[RelativeLimit] = ()
     is_optional: bool = False
+    in_every_sample: bool = False
+    benchmark: Literal["scale-out", "overload"] | None = None
 
     def applies_to(self, row: ResultRow) -> bool:
         """Whether the row is limited."""
@@ -79,6 +92,12 @@ class Targets:
 
     target: Sequence[PerformanceTarget] = ()
     measure: Sequence[MeasureTarget] = ()
+
+    def of_benchmark(self, name: str | None) -> Targets:
+        """The targets that name this benchmark; if there are none, those that name no benchmark."""
+        if name and (named := [each for each in self.target if each.benchmark == name]):
+            return Targets(named)
+        return replace(self, target=[each for each in self.target if each.benchmark is None])
 
 
 class Outcome(Enum):
@@ -141,9 +160,9 @@ def compare_with_targets(run: BenchRun, targets: Targets) -> Sequence[TargetResu
 def row_results(run: BenchRun, row: ResultRow, target: PerformanceTarget) -> Iterator[TargetResult]:
     """The result of each limit of a target for one row."""
     for name, limit in target.at_most.items():
-        yield _absolute(row, name, limit, is_maximum=True)
+        yield _absolute(row, name, limit, is_maximum=True, in_every_sample=target.in_every_sample)
     for name, limit in target.at_least.items():
-        yield _absolute(row, name, limit, is_maximum=False)
+        yield _absolute(row, name, limit, is_maximum=False, in_every_sample=target.in_every_sample)
     for relative in target.against:
         yield from _relative(run, row, relative)
 
@@ -197,7 +216,11 @@ def _check_limit(limit: float, place: str) -> None:
 def _results(run: BenchRun, target: PerformanceTarget) -> Iterator[TargetResult]:
     rows = [row for row in run.rows if target.applies_to(row)]
     for row in rows:
-        yield from row_results(run, row, target)
+        lacks_limit = target.benchmark and not all(sample.cpu_limit for sample in row.samples)
+        for result in row_results(run, row, target):
+            yield (
+                replace(result, outcome=Outcome.NOT_MEASURED, note="there was no CPU limit") if lacks_limit else result
+            )
     if not rows:
         subject = f"{load_text(target.workload, target.parameters, target.rate_per_s)} on {target.system}"
         names = [*target.at_most, *target.at_least, *(relative.figure for relative in target.against)]
@@ -216,10 +239,14 @@ def _absence(run: BenchRun, target: PerformanceTarget) -> str:
     return ""
 
 
-def _absolute(row: ResultRow, name: str, limit: float, *, is_maximum: bool) -> TargetResult:
+def _absolute(
+    row: ResultRow, name: str, limit: float, *, is_maximum: bool, in_every_sample: bool = False
+) -> TargetResult:
     value, wanted = medians_of(row).get(name), f"at {'most' if is_maximum else 'least'} {size_text(limit)}"
     if value is None:
         return _result(row, name, wanted, Outcome.NOT_MEASURED)
+    if in_every_sample:
+        value, wanted = (max if is_maximum else min)(figures_of(row)[name]), f"{wanted} in every sample"
     outcome, note = _outcome(value <= limit if is_maximum else value >= limit), _failures(row)
     if outcome is Outcome.MISSED and name.endswith("_ms") and lateness_ms(row) > limit / 2:
         note = note or f"the load generator itself was {lateness_ms(row):.1f} ms late"

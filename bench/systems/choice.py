@@ -39,7 +39,8 @@ def choose_systems(options: BenchOptions) -> Sequence[BenchSystem]:
     peers = [name for name in PEERS if getattr(options, name)]
     names = list(dict.fromkeys((*(options.systems or RINGWARD[:2]), *peers)))
     if options.baseline is not None and not any(name.endswith("-baseline") for name in names):
-        names = [each for name in names for each in ((name, f"{name}-baseline") if name in _SINGLE_NODES else (name,))]
+        paired = RINGWARD if options.overload else _SINGLE_NODES
+        names = [each for name in names for each in ((name, f"{name}-baseline") if name in paired else (name,))]
     return [system for name in names for system in _systems(name, options)]
 
 

@@ -185,9 +185,15 @@ class DriveApplication(Application):
         """The number of documents."""
         return DriveData(self.size).documents
 
-    def facts(self, tenant: int) -> Iterator[Fact]:  # noqa: ARG002 - there is only one
+    def facts(self, tenant: int) -> Iterator[Fact]:  # noqa: ARG002 - all have the same data
         """Generate groups, folders and documents."""
         return DriveData(self.size).tuples()
+
+
+class TwoDrivesApplication(DriveApplication):
+    """Two tenants with the same document store; here ``size`` is that of each."""
+
+    tenants = 2
 
 
 class ProjectsApplication(Application):

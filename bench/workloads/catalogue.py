@@ -10,11 +10,17 @@ from typing import Any
 from ringward.bench.operations import Dataset, RequestStyle
 from ringward.bench.options import BenchOptions
 from ringward.bench.results import Parameter
-from ringward.bench.workloads.applications import Application, DriveApplication, ProjectsApplication, RolesApplication
+from ringward.bench.workloads.applications import (
+    Application,
+    DriveApplication,
+    ProjectsApplication,
+    RolesApplication,
+    TwoDrivesApplication,
+)
 from ringward.bench.workloads.drive import DriveData
 from ringward.bench.workloads.drive_operations import PARTS, DriveChecks, DriveLookups, DriveWrites
 from ringward.bench.workloads.expiring import ExpiringData
-from ringward.bench.workloads.requests import LookupRequests, NewRequests, RepeatedChecks, SingleWrites
+from ringward.bench.workloads.requests import LookupRequests, NewRequests, RepeatedChecks, SingleWrites, UnevenChecks
 from ringward.bench.workloads.sessions import Sessions
 from ringward.bench.workloads.shapes import ShapeChecks, ShapesData
 from ringward.bench.workloads.workload import OperationSource, Repeats, Workload
@@ -24,6 +30,9 @@ PEAK = "cached-peak"
 _SESSIONS_SEED = 2  # data of its own: no answers are cached for it
 _BATCH = 500
 _WIDTH = 300  # groups that an expensive check visits
+_SATURATING_CALLERS = 64  # for each node: they must last for a period of its CPU limit, also while peers are throttled
+_OFFERED = (0.5, 0.9, 1.3, 2, 3)
+_FLOOD, _QUIET = 2, 0.05
 
 
 def choose_workloads(options: BenchOptions) -> Sequence[Workload]:
@@ -45,7 +54,10 @@ def choose_workloads(options: BenchOptions) -> Sequence[Workload]:
 def all_workloads(options: BenchOptions) -> Iterator[Workload]:
     """All workloads in the sizes of the options. Those that write to a dataset come after the others on it."""
     if options.scale_out:
-        yield from _scale_out_workloads(min(options.tuples))
+        yield from _scale_out_workloads(min(options.tuples), _SATURATING_CALLERS if options.cpu_limit else 16)
+        return
+    if options.overload:
+        yield from _overload_workloads(min(options.tuples))
         return
     for size in options.tuples:
         yield from _drive_workloads(size)
@@ -85,9 +97,17 @@ def cluster_workloads(size: int, names: Sequence[str]) -> Sequence[Workload]:
     return [workload for workload in workloads if workload.name in names or not names]
 
 
-def _scale_out_workloads(size: int) -> Iterator[Workload]:
+def _overload_workloads(size: int) -> Iterator[Workload]:
+    data, callers = TwoDrivesApplication(size // 2), _SATURATING_CALLERS
+    for part, offered in enumerate(_OFFERED, 2):
+        yield Workload("overload", {"offered": offered}, data, UnevenChecks(data, part=part), callers_per_node=callers)
+    both = UnevenChecks(data, part=1, quiet_share=_QUIET / (_FLOOD + _QUIET))
+    yield Workload("overload-tenants", {"offered": _FLOOD, "quiet": _QUIET}, data, both, callers_per_node=callers)
+
+
+def _scale_out_workloads(size: int, callers: int) -> Iterator[Workload]:
     def scaled(name: str, data: Dataset, source: OperationSource, **others: Any) -> Workload:
-        return Workload(f"scale-{name}", {"tuples": size}, data, source, callers_per_node=16, **others)
+        return Workload(f"scale-{name}", {"tuples": size}, data, source, callers_per_node=callers, **others)
 
     drive, roles, wide = DriveApplication(size), RolesApplication(10_000), ShapesData(widths=(_WIDTH,))
     yield scaled("new", drive, NewRequests(drive, part=1))

@@ -104,6 +104,17 @@ class NewRequests:
 
 
 @dataclass(frozen=True, slots=True)
+class UnevenChecks(NewRequests):
+    """New checks of the first tenant. quiet_share: the part of them that goes to the second instead."""
+
+    quiet_share: float = 0.0
+
+    def _request(self, questions: NewQuestions, tenant: int, chance: random.Random) -> Operation:
+        tenant = int(chance.random() < self.quiet_share)
+        return Check(questions.draw(tenant), tenant=tenant)
+
+
+@dataclass(frozen=True, slots=True)
 class RepeatedChecks:
     """The same checks again and again.
 

@@ -62,6 +62,11 @@ class Workload:
     beside: OperationSource | None = None
 
     @property
+    def offered(self) -> float:
+        """The load as a multiple of the system's capacity, for all tenants together; 0 if it is not given that way."""
+        return float(self.parameters.get("offered", 0)) + float(self.parameters.get("quiet", 0))
+
+    @property
     def needs(self) -> frozenset[Feature]:
         """The workload is skipped on systems that lack one of these."""
         needed: dict[Feature, bool] = {

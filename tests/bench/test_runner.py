@@ -216,3 +216,11 @@ async def test_a_system_skips_workloads_that_need_a_feature_it_lacks(tmp_path: P
     session = Session(tmp_path, StubSystem("a", is_full=True))
     await session.run(stub_workload(style=RequestStyle("http")))
     assert (session.results.rows, session.problems, session.results.complete) == ([], [], True)
+
+
+async def test_a_multiple_of_the_capacity_is_sent_after_measuring_it(tmp_path: Path) -> None:
+    session = Session(tmp_path, StubSystem("a"), options=BenchOptions(runs=1, duration=0.1, warm_up=0, generators=1))
+    await session.run(stub_workload("overload", {"offered": 0.5}))
+    (row,) = session.results.rows
+    schedule = Schedule(0.1, rate_per_s=row.samples[0].figures["capacity_per_s"] / 2)
+    assert (row.loop, row.samples[0].sent) == ("open", len(list(schedule.starts_s())))

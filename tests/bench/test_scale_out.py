@@ -1,5 +1,6 @@
 """The scale-out workloads, and the table that compares nodes with and without a ring."""
 
+from dataclasses import replace
 from itertools import islice
 
 from ringward.bench import scale_out
@@ -8,9 +9,11 @@ from ringward.bench.options import BenchOptions
 from ringward.bench.results import ProcessUse, ResultRow, Sample
 from ringward.bench.runner import schedule_of
 from ringward.bench.systems.choice import choose_systems
+from ringward.bench.targets import compare_with_targets, read_targets
 from ringward.bench.workloads.catalogue import choose_workloads
+from tests.support.bench_results import bench_run, sample
 
-OPTIONS = BenchOptions(scale_out=True, systems=scale_out.SYSTEMS, nodes=scale_out.NODES, tuples=(2_000,))
+OPTIONS = BenchOptions(scale_out=True, systems=scale_out.SYSTEMS, nodes=(3, 6), tuples=(2_000,))
 
 
 def row(system, cpu_us, workload="scale-new", **parameters):
@@ -26,12 +29,29 @@ def test_efficiency_is_relative_to_one_node_and_to_as_many_without_a_ring():
         row("ringward-cluster", 400, nodes=6),
         row("ringward-cluster", 1, "new-check", nodes=3),
     ]
-    assert [line[1:] for line in scale_out.scale_out_table(rows).rows] == [
-        ("ringward-no-ring", "3", "125", "0.80", "1.00"),
-        ("ringward-cluster", "3", "250", "0.40", "0.50"),
-        ("ringward-cluster", "6", "400", "0.25", "\N{EN DASH}"),
+    (table,) = scale_out.scale_out_tables(rows)
+    assert [(line[1], *line[4:]) for line in table.rows] == [
+        ("ringward-no-ring, 3 nodes", "125", "0.80", "1.00"),
+        ("ringward-cluster, 3 nodes", "250", "0.40", "0.50"),
+        ("ringward-cluster, 6 nodes", "400", "0.25", "\N{EN DASH}"),
     ]
-    assert scale_out.scale_out_table(rows[:1]) is None
+    assert not list(scale_out.scale_out_tables(rows[:1]))
+
+
+def test_clusters_are_compared_with_one_node_of_the_same_turn_and_a_full_ring_by_its_lowest():
+    def limited(system, rates, **parameters):
+        samples = [replace(sample(per_s=rate), cpu_limit=0.2, ring={"failed": 7}) for rate in rates]
+        return replace(row(system, 0, **parameters), samples=samples)
+
+    rings = [limited(name, (300, 600, 150), nodes=3) for name in scale_out.SYSTEMS[2:]]
+    rows = [limited("ringward-postgres", (100, 200, 100)), *rings]
+    for turn in range(3):
+        scale_out.add_carried(rows, turn)
+    summary, samples = scale_out.scale_out_tables(rows)
+    assert summary.rows[0][2:4] == ("3.00", "1.50")
+    assert [line[samples.columns.index("failed")] for line in samples.rows] == ["7"] * 9
+    results = compare_with_targets(bench_run(*rows), read_targets().of_benchmark("scale-out"))
+    assert {each.measured: each.outcome.value for each in results if each.measured} == {"3.00": "met", "1.50": "missed"}
 
 
 def test_only_rings_get_the_options_of_peers():

@@ -128,23 +128,30 @@ def test_shipped_targets_are_valid_and_name_known_systems() -> None:
     assert others <= {*RINGWARD, *(f"{name}-baseline" for name in RINGWARD), *PEERS}
 
 
-def test_each_of_our_targets_selects_something_a_run_measures() -> None:
+@pytest.mark.parametrize("name", [None, "scale-out", "overload"])
+def test_each_of_our_targets_selects_something_a_run_measures(name: str | None) -> None:
+    options = BenchOptions(tuples=(100_000, 10_000_000), scale_out=name == "scale-out", overload=name == "overload")
     rows = [
         row(
             each.name,
             target_system,
-            parameters={**each.parameters, "nodes": 3} if "cluster" in target_system else each.parameters,
+            parameters={**each.parameters, "nodes": nodes} if "cluster" in target_system else each.parameters,
             loop="closed" if each.rate_per_s is None else "open",
             rate_per_s=each.rate_per_s,
             callers=each.callers,
         )
-        for each in choose_workloads(BenchOptions(tuples=(100_000, 10_000_000)))
+        for each in choose_workloads(options)
+        for nodes in (3, 6)
         for target_system in RINGWARD
     ]
-    idle = [target for target in read_targets().target if not any(map(target.applies_to, rows))]
+    idle = [target for target in read_targets().of_benchmark(name).target if not any(map(target.applies_to, rows))]
     assert idle == []
 
 
 def test_our_targets_are_shipped_beside_the_benchmarks() -> None:
     assert TARGETS.name == "targets.toml"
     assert TARGETS.parent.name == "bench"
+
+
+def test_a_file_that_names_no_benchmark_applies_to_each(tmp_path: Path) -> None:
+    assert read(tmp_path, GOOD).of_benchmark("scale-out") == read(tmp_path, GOOD)

@@ -7,10 +7,12 @@ import subprocess
 import sys
 from collections.abc import Sequence
 from pathlib import Path
+from unittest.mock import Mock
 
 import pytest
 from click.testing import CliRunner, Result
 
+from ringward.bench.cpu_limit import CpuLimitUnavailable
 from ringward.bench.figures import row_text
 from ringward.bench.latency import encode_latencies, percentiles_ms
 from ringward.bench.results import BenchRun, ProcessUse, ResultRow, Sample, from_json, to_json
@@ -154,6 +156,26 @@ def test_a_list_shows_workloads_load_and_systems_and_starts_nothing() -> None:
 def test_given_peer_is_added_to_the_selected_systems() -> None:
     result = invoke("--list", "--workload=nesting", "--depth=1", "--system=ringward", "--openfga=127.0.0.1:1")
     assert result.output.splitlines()[1].endswith("ringward, openfga")
+
+
+def test_overload_has_a_baseline_for_each_system() -> None:
+    result = invoke("--list", "--overload", "-w", "*=1.3", "--nodes=2", f"--baseline={sys.executable}")
+    _, line = result.output.splitlines()
+    assert "1.3 times the capacity" in line
+    assert line.endswith("ringward-cluster-costly nodes=2, ringward-cluster-costly-baseline nodes=2")
+
+
+@pytest.mark.parametrize("option", ["--scale-out", "--rate=5", "--cpu-limit=0.001", "--cpu-limit=nan"])
+def test_overload_rejects_options_that_cannot_apply(option: str) -> None:
+    assert invoke("--list", "--overload", option).exit_code == 2
+
+
+def test_without_cgroups_a_run_warns_and_has_no_limit(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("ringward.cli.bench_run.try_cpu_limit", Mock(side_effect=CpuLimitUnavailable("read-only")))
+    monkeypatch.setattr("ringward.cli.bench_run._measure", measure := Mock(return_value=True))
+    result = invoke("--scale-out")
+    assert (result.exit_code, measure.call_args.args[0].cpu_limit) == (0, 0)
+    assert "warning: measuring without a CPU limit" in result.stderr
 
 
 def test_run_is_the_default_subcommand() -> None:

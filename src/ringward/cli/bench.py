@@ -10,6 +10,7 @@ from pathlib import Path
 from typing import Any, NoReturn
 
 import click
+from click.core import ParameterSource
 
 from ringward.cli.node_commands.command import ClientCommand
 from ringward.cli.terminal import give_up
@@ -25,6 +26,7 @@ Examples:
   ringward bench -s ringward-postgres-away -w sessions --baseline ../before/.venv/bin/ringward
   ringward bench -s ringward-postgres -w '* schema=*'     all request shapes, on three schemas
   ringward bench --scale-out                              three and six nodes, with and without a ring
+  ringward bench --overload --check                       up to three times the capacity, with deadlines
   ringward bench compare before/ after/
   ringward bench load --address node1:3478 --rate 2000    load a running cluster
 
@@ -41,6 +43,7 @@ Exit code: 0 if all requests were answered and no answer was wrong, 1 if not, 13
 
 _RUN = "run"
 _DEFAULT_RATE = 1_000.0
+_LEAST_CPU_LIMIT = 0.01  # the smallest quota of Linux, 1 ms
 
 
 class _RunByDefault(click.Group):
@@ -87,6 +90,16 @@ def bench() -> None:
     "--nodes", type=click.IntRange(1, 16), multiple=True, metavar="N", help="Sizes of ringward-cluster; default 1 2 3."
 )
 @click.option("--scale-out", is_flag=True, help="Compare one node with 3 and 6, with and without a ring.")
+@click.option(
+    "--overload", is_flag=True, help="Offer multiples of the capacity to one node and 3; by default one run of 12 s."
+)
+@click.option(
+    "--cpu-limit",
+    type=click.FloatRange(0, 1_024),
+    default=0.0,
+    metavar="CORES",
+    help="For each server, by cgroups; 0 for none. Default 0.2 with --scale-out and --overload, else none.",
+)
 @click.option(
     "--baseline",
     type=click.Path(exists=True, dir_okay=False, path_type=Path),
@@ -154,14 +167,20 @@ def run(*, output: Path, targets: Path | None, check: bool, is_list: bool, **giv
 
     By default Ringward is measured over a file and over PostgreSQL, with each peer whose program or address is given.
     """
+    if given["overload"] and (given["scale_out"] or given["rate"]):
+        raise click.UsageError("--overload excludes --scale-out and --rate")
+    if given["cpu_limit"] and not given["cpu_limit"] >= _LEAST_CPU_LIMIT:
+        raise click.UsageError(f"--cpu-limit must be 0 or at least {_LEAST_CPU_LIMIT}, got {given['cpu_limit']}")
     try:
-        from ringward.bench import scale_out  # noqa: PLC0415 - see above
+        from ringward.bench import overload, scale_out  # noqa: PLC0415 - see above
         from ringward.bench.options import BenchOptions  # noqa: PLC0415 - see above
         from ringward.cli.bench_run import run_bench  # noqa: PLC0415 - see above
     except ModuleNotFoundError as error:
         _give_up_without(error)
-    defaults: dict[str, Any] = {"systems": scale_out.SYSTEMS, "nodes": scale_out.NODES} if given["scale_out"] else {}
-    options = BenchOptions(**defaults | {name: value for name, value in given.items() if value != ()})
+    defaults = scale_out.DEFAULTS if given["scale_out"] else overload.DEFAULTS if given["overload"] else {}
+    source_of = click.get_current_context().get_parameter_source
+    given |= {name: value for name, value in defaults.items() if source_of(name) is ParameterSource.DEFAULT}
+    options = BenchOptions(**{name: value for name, value in given.items() if value != ()})
     code = run_bench(options, output=output, targets_file=targets, is_check=check, is_list=is_list)
     raise click.exceptions.Exit(code)
 

@@ -10,6 +10,7 @@ import tempfile
 from collections import Counter
 from collections.abc import Sequence
 from contextlib import aclosing, suppress
+from dataclasses import replace
 from datetime import UTC, datetime
 from pathlib import Path
 
@@ -17,13 +18,16 @@ from rich.progress import BarColumn, MofNCompleteColumn, Progress, TextColumn, T
 
 from ringward.bench import application
 from ringward.bench.cache_memory import MEASURE, bytes_per_answer
+from ringward.bench.cpu_limit import CpuLimitUnavailable, try_cpu_limit
 from ringward.bench.figures import FIGURES, medians_of
 from ringward.bench.key_cost import KEY_COST, scoped_key_cost_us
 from ringward.bench.options import BenchOptions
+from ringward.bench.overload import overload_table
 from ringward.bench.postgres_server import PostgresMissing
 from ringward.bench.processes import machine, machine_state
 from ringward.bench.results import BenchRun
 from ringward.bench.runner import Runner, schedule_of
+from ringward.bench.scale_out import scale_out_tables
 from ringward.bench.shares import share_tables
 from ringward.bench.systems.choice import choose_systems
 from ringward.bench.systems.running_cluster import RunningCluster
@@ -40,8 +44,11 @@ _SECRETS = ("--token", "--spicedb-key")
 
 def run_bench(options: BenchOptions, *, output: Path, targets_file: Path | None, is_check: bool, is_list: bool) -> int:
     """Measure, write the report and return the exit code. is_check: compare with the targets. is_list: only list."""
+    if options.cpu_limit and not is_list:
+        options = _with_possible_limit(options)
+    benchmark = "scale-out" if options.scale_out else "overload" if options.overload else None
     try:
-        targets = read_targets(targets_file or TARGETS)
+        targets = read_targets(targets_file or TARGETS).of_benchmark(benchmark)
         workloads, systems = choose_workloads(options), choose_systems(options)
     except (OSError, ValueError) as error:
         give_up(str(error))
@@ -51,13 +58,18 @@ def run_bench(options: BenchOptions, *, output: Path, targets_file: Path | None,
     results = _new_run(options)
     problems: list[str] = []
     try:
-        is_complete = _measure(options, workloads, systems, results, problems, is_check=is_check)
+        is_complete = _measure(
+            options, workloads, systems, results, problems, is_check=is_check and bool(targets.measure)
+        )
     finally:
         compared = compare_with_targets(results, targets)
         _write_report(results, compared, output)
     for table in share_tables(results, targets):
         say(f"\n{table.title}")
         TextTable(table.columns, table.rows, numbers=frozenset(range(2, len(table.columns) - 1))).print()
+    for table in filter(None, (*scale_out_tables(results.rows), overload_table(results.rows))):
+        say(f"\n{table.title}")
+        TextTable(table.columns, table.rows, numbers=frozenset(range(2, len(table.columns)))).print()
     if is_check:
         for result in compared:
             if not result.is_failure:
@@ -88,6 +100,20 @@ def load_cluster(options: BenchOptions, cluster: RunningCluster, *, output: Path
     return _exit_code(problems, is_complete=is_complete)
 
 
+def _with_possible_limit(options: BenchOptions) -> BenchOptions:
+    """The options, without their CPU limit and with a warning if the system does not allow it."""
+    try:
+        try_cpu_limit(options.cpu_limit)
+    except CpuLimitUnavailable as error:
+        warning = (
+            f"warning: measuring without a CPU limit, so targets that need one can't be met: {error}. "
+            "Run in a cgroup that you may write to, such as with `systemd-run --user --scope -p Delegate=yes`."
+        )
+        say(warning, style="yellow", is_error=True)
+        return replace(options, cpu_limit=0.0)
+    return options
+
+
 def _new_run(options: BenchOptions) -> BenchRun:
     words = ["ringward"]
     for word in sys.argv[1:]:  # reports are passed around, so keys are masked
@@ -98,6 +124,8 @@ def _new_run(options: BenchOptions) -> BenchRun:
         "samples": f"{options.runs} of {options.duration:g} s each, after {options.warm_up:g} s of warm-up",
         "load generators": f"{options.generators} on this machine",
     }
+    if options.cpu_limit or options.scale_out or options.overload:
+        conditions["CPU limit"] = f"{options.cpu_limit:g} cores for each server" if options.cpu_limit else "none"
     began = datetime.now(UTC).isoformat(timespec="seconds")
     return BenchRun(machine(), began, shlex.join(words), conditions=conditions)
 
@@ -177,10 +205,13 @@ def _measure(
 
 def _print_list(workloads: Sequence[Workload], systems: Sequence[BenchSystem], options: BenchOptions) -> None:
     names = ", ".join(" ".join((each.name, *(f"{k}={v}" for k, v in each.parameters.items()))) for each in systems)
-    rows = [
-        (str(workload), f"{schedule_of(workload, options)}{' of h2load' if workload.uses_h2load else ''}", names)
-        for workload in workloads
-    ]
+
+    def load(workload: Workload) -> str:
+        if workload.offered:
+            return f"{workload.offered:g} times the capacity, {options.arrivals}"
+        return f"{schedule_of(workload, options)}{' of h2load' if workload.uses_h2load else ''}"
+
+    rows = [(str(workload), load(workload), names) for workload in workloads]
     TextTable(("WORKLOAD", "LOAD", "SYSTEMS"), rows).print()
 
 
