@@ -77,7 +77,8 @@ class Schedule:
     requests: send this number in a closed loop, however long it takes. seed: for the random arrivals. most_open: an
     open loop drops requests while this many are unanswered. most_requests: the load ends early after this many.
     deadline_s: requests time out so long after their intended start, and none is dropped. before, after: phases of an
-    open loop at other rates, in addition to the duration.
+    open loop at other rates, in addition to the duration. pins_callers: each caller stays with one server. Otherwise
+    callers gather at a server that is throttled, and the others are not saturated.
     """
 
     duration_s: float
@@ -91,6 +92,7 @@ class Schedule:
     deadline_s: float | None = None
     before: Phase | None = None
     after: Phase | None = None
+    pins_callers: bool = False
 
     def __str__(self) -> str:
         if self.rate_per_s is not None:
@@ -174,7 +176,7 @@ async def generate_load(
                 if schedule.requests is not None:
                     calls = islice(calls, len(range(process, schedule.requests, processes)))
                 callers = len(range(process, schedule.callers, processes))
-                await _closed_loop(recorder, calls, callers, duration_s)
+                await _closed_loop(recorder, calls, callers=callers, duration_s=duration_s, pins=schedule.pins_callers)
     recorder.check_answers(endpoint)
     return recorder.result
 
@@ -260,17 +262,20 @@ async def _open_loop(recorder: _Recorder, calls: Iterator[Call], starts_s: Itera
                 task.add_done_callback(unanswered.discard)
 
 
-async def _closed_loop(recorder: _Recorder, calls: Iterator[Call], callers: int, duration_s: float) -> None:
+async def _closed_loop(
+    recorder: _Recorder, calls: Iterator[Call], *, callers: int, duration_s: float, pins: bool
+) -> None:
     result = recorder.result
     result.began_s = result.ended_s = time.monotonic()
 
-    async def call_repeatedly() -> None:
+    async def call_repeatedly(caller: int) -> None:
         while time.monotonic() < result.began_s + duration_s and (call := next(calls, None)) is not None:
-            await recorder.send(call, time.monotonic())
+            operation, request = call
+            await recorder.send((operation, request._replace(caller=caller)) if pins else call, time.monotonic())
 
     async with asyncio.TaskGroup() as group:
-        for _ in range(callers):
-            group.create_task(call_repeatedly())
+        for caller in range(callers):
+            group.create_task(call_repeatedly(caller))
 
 
 @contextmanager

@@ -113,12 +113,14 @@ Reply: TypeAlias = Sequence[bytes]
 class Request(NamedTuple):
     """An encoded operation. method: ``/package.Service/Method`` for gRPC, the path for HTTP.
 
-    timeout_s: the deadline that a gRPC server receives with it.
+    timeout_s: the deadline that a gRPC server receives with it. caller: requests with the same number use the same gRPC
+    connection; consecutive numbers go to different servers.
     """
 
     method: str
     body: bytes
     timeout_s: float | None = None
+    caller: int | None = None
 
 
 class RequestFailed(Exception):

@@ -300,7 +300,9 @@ def schedule_of(workload: Workload, options: BenchOptions, turn: int = 0, *, nod
     requests = None if workload.uses_h2load else workload.requests
     most = None if workload.supply is None else max(1, int(workload.supply * 0.9) // options.runs)  # the rest warms up
     callers = options.callers or workload.callers_per_node * nodes or workload.callers
-    return Schedule(options.duration, callers=callers, requests=requests, most_requests=most)
+    return Schedule(
+        options.duration, callers=callers, requests=requests, most_requests=most, pins_callers=bool(options.cpu_limit)
+    )
 
 
 @asynccontextmanager

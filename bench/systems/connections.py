@@ -13,7 +13,7 @@ from contextlib import AsyncExitStack, asynccontextmanager
 from http import HTTPStatus
 from importlib.util import find_spec
 from itertools import cycle
-from typing import TYPE_CHECKING, cast
+from typing import TYPE_CHECKING, Generic, TypeVar, cast
 
 import grpc.aio
 import httptools
@@ -25,6 +25,8 @@ from ringward.transport.calls import Bounds, StatusError
 if TYPE_CHECKING:
     from ringward import _native as native
     from ringward.transport.native import NativeTransport
+
+C = TypeVar("C")
 
 _BOUNDS = Bounds(
     message_bytes=2**30, metadata_bytes=2**20, connections=0, calls_per_connection=0, ping_s=60.0, pong_s=20.0
@@ -73,19 +75,28 @@ def _channel(target: str, access: NodeAccess) -> grpc.aio.Channel:
     )
 
 
+class _Channels(Generic[C]):
+    def __init__(self, channels: Sequence[C]) -> None:
+        self._all = channels
+        self._in_turn = cycle(channels)
+
+    def pick(self, request: Request) -> C:
+        return next(self._in_turn) if request.caller is None else self._all[request.caller % len(self._all)]
+
+
 class _NativeConnection:
     def __init__(
         self, transport: NativeTransport, channels: Sequence[native.Channel], headers: Mapping[str, str]
     ) -> None:
         self._transport = transport
-        self._channels = cycle(channels)
+        self._channels = _Channels(channels)
         self._metadata = tuple(headers.items())
 
     async def call(self, request: Request) -> Reply:
         metadata = self._metadata
         if request.timeout_s is not None:
             metadata += (("grpc-timeout", f"{round(request.timeout_s * 1e3)}m"),)
-        call = self._transport.call(next(self._channels), request.method, metadata, request.body)
+        call = self._transport.call(self._channels.pick(request), request.method, metadata, request.body)
         messages = []
         try:
             while (message := await call.next()) is not None:
@@ -99,12 +110,13 @@ class _NativeConnection:
 
 class _GrpcConnection:
     def __init__(self, channels: Sequence[grpc.aio.Channel], headers: Mapping[str, str]) -> None:
-        self._channels = cycle(channels)
+        self._channels = _Channels(channels)
         self._metadata = tuple(headers.items())
 
     async def call(self, request: Request) -> Reply:
         # A method with a single response looks like a stream of one message.
-        method: grpc.aio.UnaryStreamMultiCallable[bytes, bytes] = next(self._channels).unary_stream(request.method)
+        channel = self._channels.pick(request)
+        method: grpc.aio.UnaryStreamMultiCallable[bytes, bytes] = channel.unary_stream(request.method)
         try:
             return [each async for each in method(request.body, metadata=self._metadata, timeout=request.timeout_s)]
         except grpc.aio.AioRpcError as error:

@@ -93,3 +93,11 @@ async def test_the_server_receives_the_deadline() -> None:
     async with echoing("a", Counter()) as address, connect_grpc([address], 1, {}) as connection:
         (left,) = await connection.call(Request(ECHO, b"deadline", timeout_s=3_600))
     assert round(float(left) / 3_600) == 1
+
+
+async def test_a_numbered_caller_stays_with_one_server() -> None:
+    seen: Counter[str] = Counter()
+    async with echoing("a", seen) as a, echoing("b", seen) as b, connect_grpc([a, b], 2, {}) as connection:
+        for caller in (0, 1, 1, 3, 5):
+            await connection.call(Request(ECHO, b"", caller=caller))
+    assert seen == {"a": 1, "b": 4}
