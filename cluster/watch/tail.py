@@ -28,15 +28,15 @@ _NOT_IN_TAIL = -1  # the number of a cursor that reads from the store
 _WOKEN_PER_TURN = 25
 """Each sends its message right away, which takes some 90 µs. Were 1000 woken at once, another call right after a write
 would wait 110 ms; so it waits 40."""
-_MOST_CHANGES_KEPT = 50_000  # some 20 MB; commits may be of any size, so their number alone bounds nothing
+_CHANGE_BYTES = 400  # the messages of a change, without their strings
 
 
 class Entry(NamedTuple, Generic[T]):
-    """A commit as followers get it. snapshot: the first that includes it. changes: how many it has."""
+    """A commit as followers get it. snapshot: the first that includes it."""
 
     snapshot: Snapshot
     item: T
-    changes: int
+    size_bytes: int
 
 
 class Tail(Generic[T]):
@@ -54,6 +54,7 @@ class Tail(Generic[T]):
         *,
         kept_commits: int,
         refresh_s: float,
+        size_of: Callable[[T], int],
     ) -> None:
         self.tenant = tenant
         self.followers = 0
@@ -61,7 +62,8 @@ class Tail(Generic[T]):
         self.first = 0
         self.behind_since_s: float | None = None
         self._entries: deque[Entry[T]] = deque()
-        self._changes_kept = 0
+        self._size_bytes = self._max_bytes = 0
+        self._size_of = size_of
         self._failure: Exception | None = None
         self._waiting: set[asyncio.Future[None]] = set()
         self._storage = storage
@@ -111,7 +113,8 @@ class Tail(Generic[T]):
             if commits:
                 for commit in commits:
                     changes = len(commit.changes) + len(commit.with_times or ())
-                    self._keep(Entry(commit.snapshot, await self._make(commit), changes))
+                    item = await self._make(commit)
+                    self._keep(Entry(commit.snapshot, item, changes * _CHANGE_BYTES + self._size_of(item)))
                 ahead = self.position
                 continue
             self.position = ahead
@@ -123,17 +126,20 @@ class Tail(Generic[T]):
             except TimeoutError:
                 ahead = (await self._storage.head(self.tenant)).snapshot
 
-    def _keep(self, entry: Entry[T]) -> None:
-        self._entries.append(entry)
-        self._changes_kept += entry.changes
-        self.position = entry.snapshot
-        while len(self._entries) > 1 and (
-            len(self._entries) > self._kept_commits or self._changes_kept > _MOST_CHANGES_KEPT
-        ):
+    def limit(self, max_bytes: int) -> None:
+        """Keep commits of this size at most, but always the newest."""
+        self._max_bytes = max_bytes
+        while len(self._entries) > 1 and (len(self._entries) > self._kept_commits or self._size_bytes > max_bytes):
             gone = self._entries.popleft()
-            self._changes_kept -= gone.changes
+            self._size_bytes -= gone.size_bytes
             self.base = gone.snapshot
             self.first += 1
+
+    def _keep(self, entry: Entry[T]) -> None:
+        self._entries.append(entry)
+        self._size_bytes += entry.size_bytes
+        self.position = entry.snapshot
+        self.limit(self._max_bytes)
         self._wake()
 
     def _wake(self) -> None:

@@ -22,14 +22,24 @@ class Tails(Generic[T]):
 
     make: turns a commit into what followers get, once for all of them. kept_commits: how many recent commits a tail
     keeps; a follower further behind reads from the store. refresh_s: how often an idle tail moves up to the head.
-    commits: how many all tails have read so far.
+    size_of: the serialized size of what followers get. commits: how many all tails have read so far.
     """
 
+    max_bytes = 20 * 2**20
+    """The memory for kept commits, of which each tail has an equal share."""
+
     def __init__(
-        self, storage: Storage, make: Callable[[Commit], Awaitable[T]], *, kept_commits: int, refresh_s: float
+        self,
+        storage: Storage,
+        make: Callable[[Commit], Awaitable[T]],
+        *,
+        kept_commits: int,
+        refresh_s: float,
+        size_of: Callable[[T], int] = lambda _: 0,
     ) -> None:
         self._storage = storage
         self._make = make
+        self._size_of = size_of
         self._kept_commits = kept_commits
         self._refresh_s = refresh_s
         self._tails: dict[str, tuple[Tail[T], asyncio.Task[None]]] = {}
@@ -84,6 +94,7 @@ class Tails(Generic[T]):
             tail.followers -= 1
             if not tail.followers:
                 self._stop(tail)
+                self._divide_memory()
 
     def _tail_of(self, tenant: str, head: Snapshot) -> Tail[T]:
         if self._group is None:
@@ -96,10 +107,16 @@ class Tails(Generic[T]):
                 head,
                 kept_commits=self._kept_commits,
                 refresh_s=self._refresh_s,
+                size_of=self._size_of,
             )
             # In a context of its own, not that of the first follower's call.
             self._tails[tenant] = tail, self._group.create_task(self._supervise(tail), context=Context())
+            self._divide_memory()
         return self._tails[tenant][0]
+
+    def _divide_memory(self) -> None:
+        for tail, _ in self._tails.values():
+            tail.limit(self.max_bytes // len(self._tails))
 
     async def _made(self, commit: Commit) -> T:
         self.commits += 1

@@ -265,6 +265,7 @@ def _tails(settings: NodeSettings, storage: Storage) -> Tails[CommitMessages]:
         partial(messages_of, mark=storage.mark),
         kept_commits=settings.database.watch_buffer_size,
         refresh_s=settings.watch.heartbeat_interval_s,
+        size_of=CommitMessages.size_bytes,
     )
 
 

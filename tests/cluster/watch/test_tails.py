@@ -158,7 +158,7 @@ async def test_a_tail_keeps_no_more_than_its_bound(storage: CountingStorage, tai
 async def test_a_tail_keeps_few_commits_if_they_are_large_but_always_the_newest(
     storage: CountingStorage, tails: Tails[int], monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(tail_module, "_MOST_CHANGES_KEPT", 10)
+    monkeypatch.setattr(tail_module, "_CHANGE_BYTES", tails.max_bytes // 10)
 
     async def write_rows(many: int) -> int:
         rows = [RelationTuple("doc", str(many), "viewer", "user", str(i)) for i in range(many)]
@@ -397,3 +397,13 @@ async def test_slow_read_shows_as_lag(
         assert await waiting == 1
         await asyncio.sleep(0.01)
         await wait_until(lambda: tails.lag_s == 0)
+
+
+async def test_tails_share_one_budget_of_bytes(storage: CountingStorage) -> None:
+    tails = Tails(storage, number_of, kept_commits=100, refresh_s=60.0, size_of=lambda _: Tails.max_bytes // 4)
+    async with asyncio.timeout(PATIENCE_S), tails.running(), tails.following("t1", None) as cursor:
+        tail = await tail_at(tails, await write(storage, times=6))
+        assert tail.end - tail.first == 4
+        async with tails.following("t2", None):
+            assert tail.end - tail.first == 2
+            assert await take(cursor, 6) == [1, 2, 3, 4, 5, 6]

@@ -39,6 +39,10 @@ class CommitMessages(NamedTuple):
     watch: Sequence[WatchResponse]
     feed: Sequence[FeedResponse] | None = None
 
+    def size_bytes(self) -> int:
+        """The size of all messages on the wire."""
+        return sum(message.ByteSize() for messages in (self.watch, self.feed or ()) for message in messages)
+
     def responses(self, token_before: str, *, is_feed: bool) -> Iterator[WatchResponse | FeedResponse]:
         """The messages for one stream. token_before: that of its previous message."""
         *parts, last = self.feed if is_feed and self.feed else self.watch
