@@ -29,16 +29,17 @@ Peek = Callable[[EntityKey], Record | None]
 
 EMPTY_RECORD: Record = {}
 
+_CACHED_SLOTS = 10_000  # up to 600 bytes each; contextual tuples can name any slot
 _STORED_ORDER = itemgetter(2, 0, 1)
 
 
-@lru_cache(100_000)
+@lru_cache(_CACHED_SLOTS)
 def slot_of(relation: str, subject_type: str, subject_relation: str) -> str:
     """The slot for one type of subject in a relation. Cached, so that records share the strings."""
     return f"{relation}@{subject_type}#{subject_relation}" if subject_relation else f"{relation}@{subject_type}"
 
 
-@lru_cache(100_000)
+@lru_cache(_CACHED_SLOTS)
 def parse_slot(slot: str) -> tuple[str, str, str]:
     """The inverse of ``slot_of``. The subject type is empty for the name of an attribute."""
     relation, _, target = slot.partition("@")

@@ -64,7 +64,7 @@ _MOST_PARTS = 100  # SQLite takes 500
 _MOST_SUBJECTS = 500
 
 _FEW = 8  # so many reads are tried without a transaction first, as for a chain of folders
-_MOST_PREPARED = 10_000  # about 1 kB each; schemas in use have far fewer
+_MAX_CACHED_PARTS = 10_000  # of all cached statements, about 500 bytes each
 
 Prepared = tuple[tuple[str, tuple[str, ...]], ...]
 """Statements, each with the names it asks for."""
@@ -78,6 +78,7 @@ class SqliteEntityReader:
     def __init__(self, reader: Reader, commit_range: CommitRange) -> None:
         self._reader = reader
         self._commit_range = commit_range
+        self._cached_parts = 0
         self._prepared: dict[Wanted, Prepared] = {}
         self._whole: dict[Wanted, tuple[str, tuple[str, ...]]] = {}
 
@@ -138,8 +139,7 @@ class SqliteEntityReader:
     def _prepare_whole(self, wanted: Wanted) -> tuple[str, tuple[str, ...]]:
         """Return one statement for the whole selection, with a limit for all rows together, and the names it takes."""
         sorts, names = _parts_of(wanted)
-        if len(self._whole) >= _MOST_PREPARED:
-            self._whole.clear()
+        self._make_room(len(names))
         self._whole[wanted] = f"{statement_of(sorts, _UNLIMITED_PARTS)} LIMIT ?8", names
         return self._whole[wanted]
 
@@ -148,10 +148,16 @@ class SqliteEntityReader:
         sorts, names = _parts_of(wanted)
         parts = [slice(start, start + _MOST_PARTS) for start in range(0, len(names), _MOST_PARTS)]
         prepared = tuple((statement_of(sorts[part]), names[part]) for part in parts)
-        if len(self._prepared) >= _MOST_PREPARED:
-            self._prepared.clear()
+        self._make_room(len(names))
         self._prepared[wanted] = prepared
         return prepared
+
+    def _make_room(self, parts: int) -> None:
+        self._cached_parts += parts
+        if self._cached_parts > _MAX_CACHED_PARTS:
+            self._whole.clear()
+            self._prepared.clear()
+            self._cached_parts = parts
 
 
 def statement_of(sorts: Sequence[int], forms: Sequence[str] = _PARTS) -> str:

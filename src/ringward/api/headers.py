@@ -47,7 +47,7 @@ def staleness_bound_of(call: CallHead, default: StalenessBound) -> StalenessBoun
     Raises InvalidRequest for a header that is no number of seconds.
     """
     text = call.header(MAX_STALENESS)
-    return default if text is None else _parse(text)
+    return default if text is None else _parse(text.strip())
 
 
 class CallStaleness:
@@ -96,7 +96,7 @@ def staleness_headers(state: State | None = None) -> Metadata:
 
 @lru_cache(1_000)
 def _parse(text: str) -> StalenessBound:
-    found = _SECONDS.fullmatch(text.strip())
+    found = _SECONDS.fullmatch(text)
     if found is None:
         raise InvalidRequest(f"{MAX_STALENESS}: expected seconds, as in 5, 0.5 or 5s, got {text[:_MOST_QUOTED]!r}")
     seconds = float(found[1])

@@ -28,8 +28,10 @@ from ringward.model.current_call import note_origin
 from ringward.model.errors import InvalidRequest
 from ringward.proto.served import SERVICE_FILES
 from ringward.telemetry.spans import current_span
+from ringward.text.value_forms import usable_memory_bytes
 
-REMEMBERED = 10_000  # requests of an RPC, about 1 KiB each
+# Parsed requests of an RPC. One usually takes 1 kB, so they get a hundredth of the memory at most.
+REMEMBERED = min(10_000, usable_memory_bytes() // 100_000)
 MOST_BYTES_REMEMBERED = 512  # of one that is remembered; larger ones bring contexts along, which hardly come again
 MOST_BYTES_AT_ONCE = 16 * 1024  # read without a thread, in five milliseconds at most
 _VERBS_OF_WRITES = ("Write", "PartialWrite", "Delete", "Run", "Create", "Apply", "Add", "Erase")

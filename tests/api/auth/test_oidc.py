@@ -14,7 +14,7 @@ from aiohttp import web
 from structlog.testing import capture_logs
 
 from ringward.api.auth.oidc import GoodTokens
-from ringward.model.caller import ANONYMOUS
+from ringward.model.caller import ANONYMOUS, Caller, TenantScope
 from ringward.node.node import open_node
 from ringward.node.settings import NodeSettings
 from ringward.proto.base.v1 import service_pb2 as pb
@@ -247,6 +247,15 @@ async def cut_off(request: web.Request) -> web.StreamResponse:
 
 
 # --- what is remembered ---
+
+
+def test_token_cache_keeps_fewer_tokens_if_they_list_many_tenants() -> None:
+    memory = GoodTokens(most=30)
+    keys: Any = object()
+    caller = Caller("", roles=frozenset(), tenants=TenantScope(map(str, range(100))))
+    for name in (b"a", b"b", b"c", b"c"):
+        memory.remember(name, keys, expires_s=10.0, caller=caller)
+    assert [memory.get(name, keys, 0.0) for name in (b"a", b"b", b"c")] == [None, caller, caller]
 
 
 def test_token_cache_is_bounded_and_cleared_when_keys_change() -> None:

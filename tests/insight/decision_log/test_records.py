@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import weakref
 from datetime import UTC, datetime, timedelta
 from time import perf_counter
 
@@ -117,3 +118,12 @@ def test_search_ignores_matches_inside_the_context() -> None:
     assert LineFilter(DecisionQuery("t1", since=now - hour, until=now + hour))(line)
     assert not LineFilter(DecisionQuery("t1", since=now + hour))(line)
     assert not LineFilter(DecisionQuery("t1", until=now - hour))(line)
+
+
+def test_the_encoder_does_not_keep_contexts_in_memory() -> None:
+    encoder, context = DecisionEncoder("n", MARK), Context(data=DATA)
+    question = Question(EntityRef("document", "1"), "view", SubjectRef("user", "ann"))
+    encoder.cached_answer(CheckRequest("t1", (question,), 20, context=context), results(), 1)
+    alive = weakref.ref(context)
+    del context
+    assert alive() is None

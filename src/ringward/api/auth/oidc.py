@@ -22,7 +22,8 @@ from ringward.api.settings import OidcSettings
 from ringward.model.caller import Caller
 from ringward.model.errors import ErrorCode, Unauthenticated
 
-_MOST_REMEMBERED = 10_000  # tokens, some 500 bytes each
+_MOST_REMEMBERED = 10_000  # tokens, about 1 kB each
+_TENANTS_PER_ENTRY = 8  # so many tenants of a token take as much memory as a token
 _LONGEST_KEY_ID = 1_000  # characters
 _JWS = PyJWS()
 
@@ -128,6 +129,7 @@ class GoodTokens:
         self._most = most
         self._entries: dict[bytes, tuple[float, Caller]] = {}
         self._keys: IssuerKeys | None = None
+        self._weight = 0
 
     def __repr__(self) -> str:
         return f"<GoodTokens {len(self._entries)} of {self._most}>"
@@ -140,11 +142,17 @@ class GoodTokens:
     def remember(self, digest: bytes, keys: IssuerKeys, expires_s: float, caller: Caller) -> None:
         """Add a token that is valid under these keys; evicts the oldest if the cache is full."""
         if keys is not self._keys:
-            self._entries, self._keys = {}, keys
-        self._entries.pop(digest, None)
-        while len(self._entries) >= self._most:
-            del self._entries[next(iter(self._entries))]
+            self._entries, self._keys, self._weight = {}, keys, 0
+        if known := self._entries.pop(digest, None):
+            self._weight -= _weight_of(known[1])
         self._entries[digest] = expires_s, caller
+        self._weight += _weight_of(caller)
+        while self._weight > self._most:
+            self._weight -= _weight_of(self._entries.pop(next(iter(self._entries)))[1])
+
+
+def _weight_of(caller: Caller) -> int:
+    return 1 + len(caller.tenants.patterns) // _TENANTS_PER_ENTRY
 
 
 def _invalid(text: str) -> Unauthenticated:

@@ -138,7 +138,7 @@ class DecisionRecorder:
     def _call_text(self, call: CallHead, caller: Caller, *, request_id: str = "", trace_id: str = "") -> str:
         """The part of a record that tells of a call. Its own ids count if none are given."""
         header = call.header
-        text = _caller_text(caller.name, getattr(call, "peer", ""), header("user-agent"))
+        text = _caller_text(caller.name, getattr(call, "peer", ""), (header("user-agent") or "")[:_MOST_AGENT])
         if request_id or (request_id := usable_id(header(REQUEST_ID))):
             text += f',"request_id":{quoted(request_id)}'
         if trace_id or (trace_id := _trace_id(header("traceparent"))):
@@ -147,8 +147,8 @@ class DecisionRecorder:
 
 
 @lru_cache(1_000)
-def _caller_text(name: str, address: str, agent: str | None) -> str:
-    known = {"key_id": name, "address": address, "agent": (agent or "")[:_MOST_AGENT]}
+def _caller_text(name: str, address: str, agent: str) -> str:
+    known = {"key_id": name, "address": address, "agent": agent}
     return f',"caller":{json.dumps({key: value for key, value in known.items() if value}, separators=(",", ":"))}'
 
 

@@ -23,7 +23,7 @@ from ringward.api.errors import code_of, explanation_of, shorten
 from ringward.cluster.invoker.results import CheckResults
 from ringward.engine.decisions import Reason
 from ringward.insight.decision_log.search import RESULT_NAMES
-from ringward.model.check import CheckRequest, Context, Verdict
+from ringward.model.check import NO_CONTEXT, CheckRequest, Context, Verdict
 from ringward.model.context_mask import apply_masks
 from ringward.model.decision_log import id_prefix
 from ringward.model.errors import AuthzError, RuleFailed
@@ -32,6 +32,7 @@ from ringward.model.snapshot import Snapshot, encode_snap_token
 _MOST_CONTEXT_CHARACTERS = 16 * 1024
 _MOST_CONTEXTUAL = 100
 _REMEMBERED = 4_096  # about 1 kB each
+_MAX_REMEMBERED_CHARACTERS = 2_000
 _MASKED = ',"masked":true'
 _MASKED_FAILURE = RuleFailed("failed to evaluate expression: details omitted, as they may quote masked context data")
 
@@ -65,10 +66,12 @@ class DecisionEncoder:
         """The same as ``answer`` for a single question that is answered from the cache."""
         known = self._known.get(id(request))
         if known is None or not known.is_of(request, results):
+            text = self.answer("Check", request, 0, results, rate)
+            if request.context is not NO_CONTEXT or len(text) > _MAX_REMEMBERED_CHARACTERS:  # an entry holds both
+                return text
             if len(self._known) >= _REMEMBERED:
                 self._known.clear()
-            known = _KnownAnswer(request, results, self.answer("Check", request, 0, results, rate))
-            self._known[id(request)] = known
+            known = self._known[id(request)] = _KnownAnswer(request, results, text)
         return known.text
 
     def answer(
