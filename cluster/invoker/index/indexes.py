@@ -10,8 +10,9 @@ from __future__ import annotations
 import asyncio
 from collections import deque
 from collections.abc import Callable, Iterator
-from contextlib import aclosing
+from contextlib import aclosing, suppress
 from dataclasses import dataclass, field
+from math import ceil, inf
 
 import structlog
 from cachetools import LRUCache
@@ -23,6 +24,7 @@ from ringward.model.errors import AuthzError
 from ringward.model.snapshot import Snapshot
 from ringward.model.turns import give_way
 from ringward.storage.versions import VersionReader, Versions
+from ringward.text.value_forms import print_size
 
 log = structlog.get_logger(__name__)
 
@@ -34,6 +36,10 @@ ROWS_PER_TURN = 100  # applied in less than a millisecond
 _COMPLETE_SHARE = 0.9  # of the budget; the rest is left for hot entities of other tenants
 _SPARE_SHARE = 0.8  # of that; a fuller index takes no tenant that is placed elsewhere
 _MIN_ROW_BYTES = 150  # a tenant that does not fit at this size is not tried
+_USUAL_ROW_BYTES = 300  # with UUIDs; for the warning about a tenant that is not tried
+_HEADROOM = 1.1  # of the size that the warning names
+_MAX_COUNTED_ROWS = 25_000_000  # some seconds of work for the database
+_WARNING_INTERVAL_S = 3_600.0
 _RETRY_S = 1.0
 _NO_ROOM_PAUSE = 100  # times the duration of an attempt that found no room, so that attempts take 1 % of the time
 _RELOAD_S = 3_600.0  # for an index that is full of expired rows, once garbage collection has removed some
@@ -72,6 +78,7 @@ class Indexes:
         self._queue: asyncio.Queue[TenantHead] = asyncio.Queue()
         self._chores: asyncio.Queue[Iterator[None]] = asyncio.Queue()
         self._retry_at: LRUCache[str, float] = LRUCache(MAX_TENANTS)
+        self._next_warning_at = -inf
         heads.on_change = self._follow
 
     @property
@@ -149,8 +156,6 @@ class Indexes:
             self._drop(tenant)
             log.warning("a tenant could not be loaded into memory", tenant=tenant.name, reason=str(error))
         taken_s = self._heads.now() - began_at
-        if not fits:
-            log.info("a tenant does not fit into the index", tenant=tenant.name, max_bytes=self.max_bytes)
         pause_s = max(_RETRY_S, 2 * taken_s) if fits else max(IDLE_S, _NO_ROOM_PAUSE * taken_s)
         self._retry_at[tenant.name] = began_at + pause_s
 
@@ -158,12 +163,16 @@ class Indexes:
         """Load a tenant; False if there is no room, or it was dropped meanwhile."""
         rows = await self._store.count_versions(tenant.name, self.max_bytes // _MIN_ROW_BYTES + 1)
         if tenant.log.is_closed or not self._make_room(rows * _MIN_ROW_BYTES, tenant):
+            await self._warn_of_size(tenant, rows, _USUAL_ROW_BYTES)
             return False
         loaded = self._loaded[tenant] = LoadedTenant(TenantIndex(rows), self._heads.now())
+        live_rows = 0
         async with aclosing(self._store.scan_versions(tenant.name, tenant.reading.head.snapshot)) as pages:
             async for page in pages:
                 for part in _parts(page):
+                    live_rows += sum(not row[-1] for row in part.tuples or part.attributes)
                     if not self._apply(tenant, loaded, part):
+                        await self._warn_of_size(tenant, rows, loaded.index.size_bytes / max(1, live_rows))
                         return False
                     await give_way()
         await self._heads.read([tenant.name])  # drops the tenant if the pages may be of another timeline
@@ -172,6 +181,26 @@ class Indexes:
         loaded.horizon = tenant.reading.head.horizon
         self.loads += tenant in self._loaded
         return tenant in self._loaded
+
+    async def _warn_of_size(self, tenant: TenantHead, rows: int, row_bytes: float) -> None:
+        """Log the budget that a tenant needs beside the others in use, unless a warning was logged recently."""
+        if tenant.log.is_closed or not self.is_placed_here(tenant.name) or self._heads.now() < self._next_warning_at:
+            return
+        if rows * _MIN_ROW_BYTES > self.max_bytes:  # the count stopped at its limit
+            with suppress(AuthzError):
+                rows = await self._store.count_versions(tenant.name, max(rows, _MAX_COUNTED_ROWS))
+        in_use = self._complete_bytes - sum(self._loaded[one].index.size_bytes for one in self._evictable())
+        needed = (in_use + rows * row_bytes) / _COMPLETE_SHARE
+        if needed > self.max_bytes:
+            self._next_warning_at = self._heads.now() + _WARNING_INTERVAL_S
+            log.warning(
+                "a tenant does not fit into the index, so its checks read the database;"
+                " raise service.permission.index.max_size or the memory limit",
+                tenant=tenant.name,
+                rows=rows,
+                needed=f"{ceil(needed * _HEADROOM / 2**20)}MiB",
+                max_size=print_size(self.max_bytes),
+            )
 
     def _follow(self, tenant: TenantHead, changes: Versions | None) -> None:
         loaded = self._loaded.get(tenant)
@@ -219,8 +248,7 @@ class Indexes:
             return True
         if not self.is_placed_here(wanted.name):
             return False
-        idle_since = self._heads.now() - IDLE_S
-        idle = [one for one in self._loaded if one.used_at <= idle_since or not self.is_placed_here(one.name)]
+        idle = self._evictable()
         if sum(self._loaded[one].index.size_bytes for one in idle) < missing:
             return False
         for tenant in sorted(idle, key=lambda one: one.used_at):
@@ -228,6 +256,10 @@ class Indexes:
                 self.evictions += 1
                 self._drop(tenant)
         return True
+
+    def _evictable(self) -> list[TenantHead]:
+        idle_since = self._heads.now() - IDLE_S
+        return [one for one in self._loaded if one.used_at <= idle_since or not self.is_placed_here(one.name)]
 
     def _drop(self, tenant: TenantHead) -> None:
         if (loaded := self._loaded.pop(tenant, None)) is not None:

@@ -148,3 +148,27 @@ async def test_a_budget_of_zero_turns_the_index_off(storage):
     assert await pipeline.can("ann") == [True]
     assert set(pipeline.store.calls) == {"read_head", "read_schema", "read"}
     assert pipeline.indexes.size_bytes == 0
+
+
+@pytest.mark.parametrize("index_bytes", [10_000, 200_000], ids=["not tried", "abandoned"])
+async def test_a_tenant_that_does_not_fit_is_reported_rarely_with_a_size_that_is_enough(storage, index_bytes):
+    await write(storage, *viewers(1000))
+    pipeline = Pipeline(storage, index_bytes=index_bytes)
+    pipeline.heads.now = lambda: pipeline.skipped_s
+    with capture_logs() as logs:
+        for pause_s in (0, IDLE_S, 3600):
+            pipeline.skipped_s += pause_s
+            assert await pipeline.load() is None
+    warning, _ = [line for line in logs if line["log_level"] == "warning"]
+    assert "service.permission.index.max_size" in warning["event"]
+    assert (warning["tenant"], warning["rows"], warning["needed"]) == ("t1", 1002, "1MiB")
+    assert await Pipeline(storage, index_bytes=2**20).load()
+
+
+async def test_a_tenant_that_is_placed_elsewhere_is_not_reported(storage):
+    await write(storage, *viewers(100))
+    pipeline = Pipeline(storage, index_bytes=10_000)
+    pipeline.indexes.is_placed_here, pipeline.indexes.fills_room = lambda _: False, True
+    with capture_logs() as logs:
+        assert await pipeline.load() is None
+    assert logs == []
