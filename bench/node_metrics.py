@@ -16,6 +16,7 @@ RING_COUNTS = {
     "given up": ("ringward_peer_asks_total", {"outcome": "given_up"}),
     "breakers": ("ringward_peer_breaker_open", {}),
     "index loads": ("ringward_index_loads_total", {}),
+    "still loading": ("ringward_index_tenants", {"state": "loading"}),
     "head reads": ("ringward_head_reads_total", {}),
 }
 """Metrics and their labels that can explain a slow sample of a cluster."""

@@ -44,11 +44,13 @@ _COLUMNS = {
     "recovery_s": "recovery, s",
     "quiet_answered": "quiet tenant",
     "cpu_used": "CPU used",
+    "idle_cores": "idle cores",
 }
 _TEXT = (
     "A line for each sample. Capacity is checks a second in a closed loop just before it; offered and answered are "
     f"relative to that. Refused and timed out are shares of the calls. A recovery of {_AFTER_S:g} s means that latency "
-    "was not usual again by the end. CPU used is a share of the limit, over all phases."
+    "was not usual again by the end. CPU used is a share of the limit, over all phases. Late is the delay of the load "
+    "generator at p99, which counts as latency."
 )
 
 
@@ -90,8 +92,11 @@ def overload_table(rows: Sequence[ResultRow]) -> ReportTable | None:
     lines = []
     for row in sorted((row for row in rows if "offered" in row.parameters), key=system_text):
         load = load_text(row.workload, {"offered": row.parameters["offered"]}, None)
-        lines += [(load, system_text(row), *figure_cells(sample, _COLUMNS)) for sample in row.samples]
-    return ReportTable("Overload", ("load", "system", *_COLUMNS.values()), lines, _TEXT) if lines else None
+        lines += [
+            (load, system_text(row), *figure_cells(sample, _COLUMNS), f"{sample.lateness_p99_ms:.0f}")
+            for sample in row.samples
+        ]
+    return ReportTable("Overload", ("load", "system", *_COLUMNS.values(), "late, ms"), lines, _TEXT) if lines else None
 
 
 def _recovery_s(calls: Sequence[CallRecord], *, ended_s: float, usual_s: float) -> float:

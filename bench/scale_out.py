@@ -29,12 +29,13 @@ _SAMPLE_COLUMNS = {
     _CPU: "CPU, µs",
     "cpu_used": "CPU used",
     "idle_cores": "idle cores",
+    "round_trips": "rounds",
     "max_ms": "slowest, ms",
 }
 _SAMPLES_TEXT = (
     "CPU used is a share of the limit. If it is well below 1, the nodes waited: for a core if none was idle, else for "
     "each other or for callers. Failed and given up are forwards without an answer; breakers is the change in the "
-    "number of open ones."
+    "number of open ones. More than one round for a new check means that a node read from the database."
 )
 
 
