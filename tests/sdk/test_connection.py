@@ -10,7 +10,8 @@ import grpc
 import pytest
 import trustme
 
-from ringward_client import Attribute, Client, Commit, Relationship, Tls, Unavailable
+from ringward_client import Attribute, Client, Commit, Relationship, Tls, Unavailable, steps
+from ringward_client.clients import stored_rows
 from tests.sdk.awaited import Awaited
 from tests.support.patience import PATIENCE_S
 from tests.support.programs import ROOT, finished
@@ -40,6 +41,22 @@ async def test_a_change_that_a_busy_node_refused_is_retried(new_relay, connect):
     with pytest.raises(Unavailable, match="too many calls"):
         await authz.delete("document:plan#owner@user:ann")
     assert await authz.check(*QUESTION)
+
+
+async def test_refused_reads_share_a_budget_that_spares_changes_and_the_outbox(new_relay, connect, monkeypatch):
+    monkeypatch.setattr(steps, "monotonic", lambda: 0)
+    relay = new_relay()
+    authz = connect(relay.address)
+    relay.refusals = 1000
+    for _ in range(2):
+        relay.calls.clear()
+        checks = [Awaited(authz.client.using(timeout=50)).check(*QUESTION) for _ in range(20)]
+        assert {type(each) for each in await asyncio.gather(*checks, return_exceptions=True)} == {Unavailable}
+    assert len(relay.calls) <= 22
+    relay.refusals = 4
+    await authz.delete("document:plan#owner@user:ann")
+    relay.refusals = 4
+    assert stored_rows(authz.client).schema()
 
 
 async def test_an_outage_is_an_exception(new_relay, connect):

@@ -24,7 +24,7 @@ from .connection import (
 from .operations import Scope
 from .pending import Pending, PendingMethod
 from .rows import StoredRows
-from .steps import Items, Steps
+from .steps import Items, RetryBudget, Steps
 from .tokens import TokenFunction, validated
 
 P = ParamSpec("P")
@@ -72,7 +72,7 @@ class _Base:
         )
         access = NodeAccess(address, fixed_token, tenant, bool(tls), ca, certificate, key, files.server_name, timeout)
         channels = Channels(access, [*_CHANNEL_OPTIONS, *keepalive_options()])
-        self._scope = Scope(address, tenant, depth, timeout, renews_token=callable(token))
+        self._scope = Scope(address, tenant, depth, timeout, callable(token), RetryBudget(), RetryBudget())
         self._blocking = Connection(channels, access, token_function)
         self._async = AsyncConnection(channels, access, token_function)
 

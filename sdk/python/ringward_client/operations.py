@@ -15,7 +15,7 @@ from .contract import message
 from .encoding import Fields
 from .errors import CallFailed, Denied, TooLarge, TooMany, Unavailable, resume_token
 from .keys import LIMIT
-from .steps import Call, Items, Pause, Receive, Steps, collected, retried, turn_page
+from .steps import Call, Items, Pause, Receive, RetryBudget, Steps, collected, retried, turn_page
 from .values import Commit, Condition, Explanation, Fact, Match, Relationship, Selection, SnapToken, Subject, Subjects
 
 log = logging.getLogger("ringward_client")
@@ -39,6 +39,8 @@ class Scope(NamedTuple):
     depth: int
     timeout_s: float
     renews_token: bool = False
+    read_budget: RetryBudget | None = None
+    write_budget: RetryBudget | None = None  # separate, so that a flood of checks does not fail a revocation
 
 
 class Options(TypedDict, total=False):
@@ -71,7 +73,7 @@ def check_many(
     for start in range(0, len(questions), _BULK_ITEMS):
         items = questions[start : start + _BULK_ITEMS]
         call = new_call(scope, "/base.v1.Permission/BulkCheck", "base.v1.PermissionBulkCheck", items=items, **shared)
-        response = yield from retried(call, read_policy)
+        response = yield from retried(call, read_policy, scope.read_budget)
         for question, result in zip(items, response.results, strict=True):
             # BulkCheck reports an item's error as a denial with a count of 1. Check tells the two apart.
             is_doubtful = result.can != _ALLOWED and result.metadata.check_count == 1
@@ -110,7 +112,7 @@ def lookup_entities(
     call = new_call(scope, method, "base.v1.PermissionLookupEntity", page_size=_PAGE_SIZE, **fields)
     count = 0
     while True:
-        page = yield from retried(call, read_policy)
+        page = yield from retried(call, read_policy, scope.read_budget)
         count += len(page.entity_ids)
         if limit is not None and count > limit:
             raise TooMany(
@@ -140,7 +142,7 @@ def lookup_filter(
     call = new_call(
         scope, "/ringward.v1.Lookup/Filter", "ringward.v1.Filter", columns=encoding.listed(columns), **fields
     )
-    response = yield from retried(call, read_policy)
+    response = yield from retried(call, read_policy, scope.read_budget)
     return replace(encoding.condition_of(response.condition), snap_token=response.snap_token)
 
 
@@ -205,7 +207,7 @@ def relationships(
     fields = {"tenant_id": scope.tenant, "filter": where, "page_size": _PAGE_SIZE}
     call = new_call(scope, "/ringward.v1.Relationships/Read", "ringward.v1.ReadRelationships", **fields)
     while True:
-        page = yield from retried(call, read_policy)
+        page = yield from retried(call, read_policy, scope.read_budget)
         yield [*map(encoding.changed_fact_of, page.relationships)]
         if not turn_page(call, page, address=scope.address):
             return
@@ -217,7 +219,7 @@ def explain(
     """Return why a check is allowed or denied. The key needs the role ``insight``."""
     fields = _shared(scope, **options) | encoding.question_fields(subject, permission, entity)
     call = new_call(scope, "/ringward.v1.Insight/Explain", "ringward.v1.Explain", **fields)
-    answer = yield from retried(call, read_policy)
+    answer = yield from retried(call, read_policy, scope.read_budget)
     evidence = tuple(map(encoding.fact_of, answer.evidence))
     return Explanation(answer.can == _ALLOWED, answer.sentence, answer.text, evidence)
 
@@ -235,7 +237,7 @@ def add(scope: Scope, *facts: Fact, reason: str = "") -> Steps[SnapToken]:
     written, attributes = encoding.fact_fields(facts)
     request = message("ringward.v1.AddRequest")(tenant_id=scope.tenant, relationships=written, attributes=attributes)
     call = Call("/ringward.v1.Changes/Add", request, message("ringward.v1.ApplyResponse"), scope.timeout_s, reason)
-    token = SnapToken((yield from retried(call, write_policy)).snap_token)
+    token = SnapToken((yield from retried(call, write_policy, scope.write_budget)).snap_token)
     token.deleted = 0
     return token
 
@@ -276,7 +278,7 @@ def apply(
         relationships=written,
         attributes=attributes,
     )
-    response = yield from retried(call._replace(reason=reason), write_policy)
+    response = yield from retried(call._replace(reason=reason), write_policy, scope.write_budget)
     token = SnapToken(response.snap_token)
     if response.HasField("deleted") or not call.request.deletes:
         token.deleted = response.deleted
@@ -286,7 +288,7 @@ def apply(
 def write_schema(scope: Scope, schema: str, *, reason: str = "") -> Steps[str]:
     """Store the text of a schema as the tenant's newest; return its version."""
     call = new_call(scope, "/base.v1.Schema/Write", "base.v1.SchemaWrite", tenant_id=scope.tenant, schema=schema)
-    return str((yield from retried(call._replace(reason=reason), write_policy)).schema_version)
+    return str((yield from retried(call._replace(reason=reason), write_policy, scope.write_budget)).schema_version)
 
 
 def watch(scope: Scope, snap_token: str = "") -> Items[Commit]:
@@ -347,7 +349,7 @@ def _subject_pages(scope: Scope, call: Call) -> Steps[list[Any]]:
     pages: list[Any] = []
     while not pages or turn_page(call, pages[-1], address=scope.address):
         try:
-            pages.append((yield from retried(call, read_policy)))
+            pages.append((yield from retried(call, read_policy, scope.read_budget)))
         except CallFailed as error:
             if not pages or error.reason != "ERROR_CODE_INVALID_CONTINUOUS_TOKEN":
                 raise
@@ -370,7 +372,7 @@ def _present_token(scope: Scope) -> Steps[str]:
 
 def _check(scope: Scope, shared: Fields, question: Fields) -> Steps[bool]:
     call = new_call(scope, "/base.v1.Permission/Check", "base.v1.PermissionCheck", **shared, **question)
-    return bool((yield from retried(call, read_policy)).can == _ALLOWED)
+    return bool((yield from retried(call, read_policy, scope.read_budget)).can == _ALLOWED)
 
 
 def new_call(scope: Scope, method: str, stem: str, /, **fields: Any) -> Call:

@@ -6,6 +6,7 @@ An operation yields steps and does no I/O. A connection performs each step and s
 
 from __future__ import annotations
 
+from collections import deque
 from collections.abc import Callable, Generator
 from contextlib import suppress
 from dataclasses import dataclass
@@ -17,6 +18,11 @@ import grpc
 from .errors import CallFailed
 
 T = TypeVar("T")
+
+_OVERLOAD_FAILURES = 10
+_OVERLOAD_WINDOW_S = 5.0
+_CALLS_PER_RETRY = 10
+_MAX_SAVED_RETRIES = 10
 
 
 class Call(NamedTuple):
@@ -61,20 +67,56 @@ RetryPolicy = Callable[[CallFailed, int], float | None]
 """Returns the pause after an error, given the number of retries so far; None gives up."""
 
 
-def retried(call: Call, policy: RetryPolicy) -> Steps[Any]:
-    """Repeat a call as the policy says. If the call has its own timeout, all attempts and pauses share it."""
+class RetryBudget:
+    """Limits the retries after refusals to a tenth of the calls, while refused calls keep failing.
+
+    Refusals alone don't start the limit: a job that a rate limit paces needs many retries, and all its calls succeed.
+    There is no lock, which a fork could leave held. A race between threads miscounts one retry.
+    """
+
+    def __init__(self) -> None:
+        self._credit = 0
+        self._failed_at = deque([float("-inf")] * _OVERLOAD_FAILURES, maxlen=_OVERLOAD_FAILURES)
+
+    def record_call(self) -> None:
+        """Earn a part of a retry."""
+        self._credit = min(self._credit + 1, _MAX_SAVED_RETRIES * _CALLS_PER_RETRY)
+
+    def record_failure(self) -> None:
+        """Record that a refusal was raised to the caller."""
+        self._failed_at.append(monotonic())
+
+    def take_retry(self) -> bool:
+        """Return whether a refused call may be sent again."""
+        if self._credit >= _CALLS_PER_RETRY:
+            self._credit -= _CALLS_PER_RETRY
+            return True
+        return monotonic() - self._failed_at[0] > _OVERLOAD_WINDOW_S
+
+
+def retried(call: Call, policy: RetryPolicy, budget: RetryBudget | None = None) -> Steps[Any]:
+    """Repeat a call as the policy says. If the call has its own timeout, all attempts and pauses share it.
+
+    A retry beyond the budget is skipped, but not its pause: callers in a loop would send more if they failed sooner.
+    """
     deadline = None if call.timeout_s is None else monotonic() + call.timeout_s
     retries = 0
+    if budget:
+        budget.record_call()
     while True:
         try:
             return (yield call)
         except CallFailed as error:
-            pause_s = policy(error, retries)
-            if pause_s is None or (deadline is not None and monotonic() + pause_s >= deadline):
-                raise
-            if (yield Pause(pause_s)):
-                raise
-        retries += 1
+            limit = None if error.retry_after_s is None else budget
+            while True:
+                pause_s = policy(error, retries)
+                retries += 1
+                if pause_s is None or (deadline and monotonic() + pause_s >= deadline) or (yield Pause(pause_s)):
+                    if limit:
+                        limit.record_failure()
+                    raise
+                if not limit or limit.take_retry():
+                    break
         if deadline is not None:
             call = call._replace(timeout_s=deadline - monotonic())
 
