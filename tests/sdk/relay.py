@@ -21,6 +21,7 @@ class Relay(grpc.GenericRpcHandler):
         self.failures = 0
         self.hang = None
         self.refusals = 0
+        self.retry_after_s = 0.001
         self.stream_errors = []
         self.on_stream = lambda: None
         self.on_apply = lambda send: send()
@@ -32,7 +33,7 @@ class Relay(grpc.GenericRpcHandler):
                 self.hang.wait()
             if self.refusals:
                 self.refusals -= 1
-                _abort(context, LimitExceeded("too many calls", retry_after_s=0.001))
+                _abort(context, LimitExceeded("too many calls", retry_after_s=self.retry_after_s))
             if self.failures:
                 self.failures -= 1
                 context.abort(grpc.StatusCode.UNAVAILABLE, "restarting")

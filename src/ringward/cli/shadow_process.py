@@ -83,7 +83,10 @@ async def _compare_calls() -> int:
     await asyncio.get_running_loop().connect_read_pipe(lambda: protocol, sys.stdin.buffer)
     items = _items(pipe)
     settings = ComparisonSettings.of(await anext(items))
-    with connected(settings.primary) as first, connected(settings.second) as second:
+    with (
+        connected(settings.primary, waits_if_busy=False) as first,
+        connected(settings.second, waits_if_busy=False) as second,
+    ):
         systems = ComparedSystem(first, token=""), ComparedSystem(second, token=settings.second.token)
         comparer = CallComparer(
             settings,

@@ -2,15 +2,17 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+import time
+from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from dataclasses import replace
-from typing import TypeVar, cast
+from typing import Any, TypeVar, cast
 
 import grpc
 from google.protobuf.message import Message
 from grpc_health.v1 import health_pb2
 
+from ringward.model.backoff import Backoff
 from ringward.sdk.connection import (
     DEFAULT_ADDRESS,
     DEFAULT_TENANT,
@@ -22,7 +24,7 @@ from ringward.sdk.connection import (
     keepalive_options,
 )
 from ringward.sdk.errors import CallFailed
-from ringward.sdk.steps import Call, Receive
+from ringward.sdk.steps import Call, Pause, Receive
 
 __all__ = [
     "DEFAULT_ADDRESS",
@@ -35,21 +37,52 @@ __all__ = [
     "connected",
 ]
 
+_BACKOFF = Backoff(0.05, 2.0, jitter=(0.5, 1.0))  # on top of the node's hint
+
 _M = TypeVar("_M", bound=Message)
 
 
-class NodeClient(Connection):
+class _WaitingConnection(Connection):
+    """Repeats a call that a busy node refused, for up to busy_wait_s. A refusal has no effect, so changes are safe."""
+
+    def __init__(self, channels: Channels, access: NodeAccess, *, busy_wait_s: float) -> None:
+        super().__init__(channels, access)
+        self._busy_wait_s = busy_wait_s
+
+    def perform(self, step: Call | Pause | Receive, sleep: Callable[[float], object] = time.sleep) -> Any:
+        """See ``Connection``. A stream is opened again only before its first message."""
+        if isinstance(step, Receive) and step.stream is not None:
+            return super().perform(step)
+        timeout_s = step.timeout_s if isinstance(step, Call) else None
+        deadline, retries = time.monotonic() + (timeout_s or self._busy_wait_s), 0
+        while True:
+            try:
+                return super().perform(step, sleep)
+            except CallFailed as error:
+                if error.retry_after_s is None:
+                    raise
+                pause_s = error.retry_after_s + _BACKOFF.pause_s(retries)
+                if time.monotonic() + pause_s >= deadline or sleep(pause_s):
+                    raise
+            retries += 1
+            if isinstance(step, Receive):
+                step.stream = None
+
+
+class NodeClient(_WaitingConnection):
     """Calls any method of one node. tenant: the one that requests are for."""
 
-    def __init__(self, channels: Channels, access: NodeAccess) -> None:
-        super().__init__(channels, access)
+    def __init__(self, channels: Channels, access: NodeAccess, *, busy_wait_s: float) -> None:
+        super().__init__(channels, access, busy_wait_s=busy_wait_s)
         self.tenant = access.tenant
         self.address = access.address
-        self._pinged = Connection(Channels(access, keepalive_options()), access)
+        self._pinged = _WaitingConnection(Channels(access, keepalive_options()), access, busy_wait_s=busy_wait_s)
 
     def acting_for(self, token: str, tenant: str) -> NodeClient:
         """A client over the same connection, with another token and tenant."""
-        return NodeClient(self.channels, replace(self.access, token=token, tenant=tenant))
+        return NodeClient(
+            self.channels, replace(self.access, token=token, tenant=tenant), busy_wait_s=self._busy_wait_s
+        )
 
     def call(self, method: str, request: Message, response: type[_M]) -> _M:
         """The answer of a method such as ``/base.v1.Permission/Check``. Raises CallFailed."""
@@ -87,9 +120,9 @@ class NodeClient(Connection):
 
 
 @contextmanager
-def connected(access: NodeAccess) -> Iterator[NodeClient]:
+def connected(access: NodeAccess, *, waits_if_busy: bool = True) -> Iterator[NodeClient]:
     """A client while the context lasts. Nothing is sent before its first call."""
-    node = NodeClient(Channels(access), access)
+    node = NodeClient(Channels(access), access, busy_wait_s=access.timeout_s if waits_if_busy else 0)
     try:
         yield node
     finally:

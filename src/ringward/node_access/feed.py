@@ -24,7 +24,7 @@ _RETRIED = (grpc.StatusCode.UNAVAILABLE, grpc.StatusCode.RESOURCE_EXHAUSTED)
 
 
 def follow(node: NodeClient, snap_token: str) -> Iterator[FeedCommit]:
-    """Yield each transaction after a token, or from now on. Raises CallFailed after a minute of failures."""
+    """Yield each transaction after a token, or from now on. Raises CallFailed after 60 failures in a row."""
     failures = 0
     while True:
         commit = FeedCommit()

@@ -126,7 +126,7 @@ def current_snap_token(node: NodeClient) -> str:
     try:
         return node.call("/base.v1.Data/Write", request, pb.DataWriteResponse).snap_token
     except CallFailed as error:
-        if error.reason:
+        if error.reason and error.retry_after_s is None:
             return ""
         raise
 

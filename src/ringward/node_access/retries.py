@@ -38,7 +38,7 @@ class RetryingCaller:
 
         def policy(error: CallFailed, retries: int) -> float | None:
             is_large = error.code is grpc.StatusCode.RESOURCE_EXHAUSTED and request.ByteSize() > _LARGE_BYTES
-            if is_large or isinstance(error, TooLarge):
+            if (is_large and error.retry_after_s is None) or isinstance(error, TooLarge):
                 raise CallFailed(str(error), grpc.StatusCode.OUT_OF_RANGE, error.reason) from error
             return PAUSES_S[retries] if error.code in self._waits_for and retries < len(PAUSES_S) else None
 

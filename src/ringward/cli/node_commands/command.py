@@ -138,7 +138,12 @@ def _options() -> list[click.Parameter]:
         file_option("--tls-key", "Key of that certificate."),
         text_option("--tls-name", "Whom its certificate is made out to, if not to HOST.", metavar="NAME"),
         text_option(
-            "--timeout", "For each call.", default="30s", callback=read_duration, show_default=True, metavar="DURATION"
+            "--timeout",
+            "For each call, and for waiting while the node is busy.",
+            default="30s",
+            callback=read_duration,
+            show_default=True,
+            metavar="DURATION",
         ),
     ]
 
