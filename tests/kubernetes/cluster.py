@@ -168,7 +168,7 @@ def _write_images(folder: Path) -> None:
     home.mkdir()
     version = yaml.safe_load((ROOT / "helm" / "ringward" / "Chart.yaml").read_text())["appVersion"]
     programs = {
-        version: "from ringward.cli.main import main; main()",
+        version: f"import sys; sys.path.insert(0, {str(ROOT / 'src')!r}); from ringward.cli.main import main; main()",
         "first": program_of(FIRST_CHART),
     }
     images: dict[str, Object] = {
