@@ -81,6 +81,7 @@ BOUNDS: Mapping[str, Schema] = {
     "autoscaling.cpuPercent": _whole(1, 1000),
     "autoscaling.maxReplicas": _whole(1, 1000),
     "autoscaling.minReplicas": _whole(1, 1000),
+    "autoscaling.queueWaitMilliseconds": _whole(0, 1000),
     "autoscaling.scaleDownSeconds": _whole(0, 3600),
     "cluster.forward": _one_of("all", "costly"),
     "cluster.ipFamily": _one_of("IPv4", "IPv6"),

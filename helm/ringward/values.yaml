@@ -34,9 +34,11 @@ autoscaling:
   minReplicas: 3
   # Largest number of nodes. The database must allow this many times the connections of a node.
   maxReplicas: 9
-  # Target CPU use in percent of the request, averaged over all nodes. A target above one core, which a node hardly
-  # reaches, becomes 0.8 cores.
-  cpuPercent: 70
+  # Target CPU use in percent of the request, averaged over all nodes. A target of 90 % or more of a node's
+  # [capacity](#autoscaling) becomes 60 % of it.
+  cpuPercent: 60
+  # Target for the mean time that calls wait in a node, such as 20; needs a metrics adapter. 0 turns this metric off.
+  queueWaitMilliseconds: 0
   # Target number of calls in progress per node (`ringward_concurrency_in_use`); needs a metrics adapter. 0 turns this
   # metric off.
   callsInProgress: 0

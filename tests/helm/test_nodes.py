@@ -16,7 +16,7 @@ from tests.support.chart import RELEASE, ROOT, Rendered, container, environment,
 pytestmark = pytest.mark.extended
 
 DATABASE: dict[str, Any] = {"database__uriSecret__name": "database"}
-WITH_PODS = ("aurora", "one-node", "three-az")
+WITH_PODS = ("aurora", "gossip", "one-node", "three-az")
 
 
 def pods(release: Rendered) -> list[dict[str, Any]]:
@@ -98,7 +98,7 @@ def test_the_autoscaler_uses_cpu_and_calls_and_owns_the_replica_count() -> None:
     release = rendered("three-az")
     spec = release.one("HorizontalPodAutoscaler")["spec"]
     cpu, calls = spec["metrics"]
-    assert cpu["resource"]["target"] == {"type": "Utilization", "averageUtilization": 70}
+    assert cpu["resource"]["target"] == {"type": "Utilization", "averageUtilization": 60}
     assert calls["pods"]["metric"]["name"] == "ringward_concurrency_in_use"
     assert calls["pods"]["target"]["averageValue"] == "200"
     assert "replicas" not in release.one("Deployment")["spec"]
@@ -109,14 +109,18 @@ def test_the_autoscaler_uses_cpu_and_calls_and_owns_the_replica_count() -> None:
 @pytest.mark.parametrize(
     ("values", "cores"),
     [
-        ({"size": "small"}, 0.175),
-        ({"size": "medium"}, 0.7),
-        ({"size": "large"}, 0.7),
-        ({"autoscaling__cpuPercent": 150}, 0.8),
-        ({"resources": {"requests": {"cpu": 2}}}, 0.8),
-        ({"resources": {"requests": {"cpu": "1500m"}}}, 0.8),
-        ({"resources": {"requests": {"cpu": 0.5}}}, 0.35),
-        ({"resources": {"limits": {"memory": "1Gi"}}}, 0.8),
+        ({"size": "small"}, 0.15),
+        ({"size": "medium"}, 0.6),
+        ({"size": "large"}, 0.6),
+        ({"autoscaling__cpuPercent": 150}, 0.6),
+        ({"resources": {"requests": {"cpu": 2}}}, 0.6),
+        ({"resources": {"requests": {"cpu": "1500m"}}}, 0.6),
+        ({"resources": {"requests": {"cpu": 0.5}}}, 0.3),
+        ({"autoscaling__cpuPercent": 80}, 0.8),
+        ({"autoscaling__cpuPercent": 95}, 0.6),
+        ({"resources": {"limits": {"cpu": 4}}}, 0.6),
+        ({"resources": {"requests": {"cpu": "250m"}, "limits": {"cpu": 0.5}}, "autoscaling__cpuPercent": 200}, 0.3),
+        ({"resources": {"limits": {"memory": "1Gi"}}}, 0.6),
     ],
 )
 def test_the_autoscaler_adds_a_node_before_one_is_full(values, cores) -> None:
@@ -126,6 +130,19 @@ def test_the_autoscaler_adds_a_node_before_one_is_full(values, cores) -> None:
     quantity = str(target.get("averageValue") or container["resources"]["requests"]["cpu"])
     of = float(quantity.removesuffix("m")) / (1000 if quantity.endswith("m") else 1)
     assert of * target.get("averageUtilization", 100) / 100 == pytest.approx(cores)
+
+
+def test_the_autoscaler_can_follow_waiting_time_and_double_the_nodes() -> None:
+    spec = rendered("three-az", autoscaling__queueWaitMilliseconds=20).one("HorizontalPodAutoscaler")["spec"]
+    assert spec["metrics"][-1]["pods"] == {
+        "metric": {"name": "ringward_queue_wait_seconds_mean"},
+        "target": {"type": "AverageValue", "averageValue": "20m"},
+    }
+    assert {"type": "Percent", "value": 100, "periodSeconds": 60} in spec["behavior"]["scaleUp"]["policies"]
+
+
+def test_three_zones_forward_only_costly_checks() -> None:
+    assert "forward: costly" in rendered("three-az").files["config.yaml"]
 
 
 def test_forwarding_reaches_the_configuration() -> None:

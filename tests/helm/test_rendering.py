@@ -51,7 +51,7 @@ def test_an_old_kubernetes_version_is_rejected_with_a_reason() -> None:
 @pytest.mark.parametrize("file", VALUE_FILES)
 def test_notes_show_the_address_and_warn_of_unauthenticated_access(file: str, tmp_path: Path) -> None:
     notes = notes_of(file, tmp_path)
-    assert ("whoever reaches the Service may ask" in notes) == (file in ("one-node", "aurora"))
+    assert ("whoever reaches the Service may ask" in notes) == (file in ("one-node", "aurora", "gossip"))
     assert ("whoever reaches a pod may ask" in notes) == (file == "sidecar")
     assert ("ringward.authz.svc:3478" in notes) == (file != "sidecar")
 

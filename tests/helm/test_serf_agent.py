@@ -27,8 +27,7 @@ class Agent:
 
     def __init__(self, name: str, keyring: Path) -> None:
         self.name, self.gossip, self._rpc, self._keyring = name, free_port(), free_port(), keyring
-        engine = {"engine": "serf", "serf": {"keyringSecret": {"name": "gossip"}}}
-        release = rendered("aurora", cluster__membership=engine, ports__gossip=self.gossip)
+        release = rendered("gossip", ports__gossip=self.gossip)
         written(release, keyring.parent)
         self._container: Object = container(release.pod, "serf")
 

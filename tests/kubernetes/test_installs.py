@@ -2,7 +2,10 @@
 
 from __future__ import annotations
 
+import base64
 import hashlib
+import json
+import re
 from pathlib import Path
 
 import trustme
@@ -93,10 +96,20 @@ def test_extra_volumes_and_a_password_reach_the_node_and_the_migrations(release:
 
 
 def test_serf_agents_find_each_other_and_leave_when_their_pod_stops(release: Release) -> None:
-    release.put_secret("gossip", {"keyring.json": '["cg8StVXbQJ0gPvMd9o7yrg=="]'})
-    membership = {"engine": "serf", "serf": {"keyringSecret": {"name": "gossip"}}}
-    release.deploy("--wait", **ONE_POD | {"replicas": 2}, cluster__membership=membership)
-    staying, leaving = release.wait_for_pods(2)
+    keyring = json.dumps([base64.b64encode(bytes(range(32))).decode()])
+    release.kubectl("patch", "secret", "ringward", "--patch", json.dumps({"stringData": {"keyring.json": keyring}}))
+    release.deploy("--values", values_file("gossip"), "--wait", shutdown__drainSeconds=3)
+    staying, leaving, _ = pods = release.wait_for_pods(3)
+
+    def logs() -> list[str]:
+        return [release.output(pod, "ringward.log") for pod in pods]
+
+    until(lambda: all(re.search(r'"members": ?3', log) for log in logs()), "the ring is complete")
+    warnings = [
+        line for line in "".join(logs()).splitlines() if re.search(r'"(warn|warning|error)"', line, re.IGNORECASE)
+    ]
+    assert all("no authentication" in line for line in warnings), warnings
+    assert release.passes_helm_test()
     name = leaving["metadata"]["name"]
     until(lambda: f"EventMemberJoin: {name}" in release.output(staying, "serf.log"), "the agents have met")
     release.kubectl("delete", "pod", name)

@@ -21,6 +21,7 @@ BALANCER = {
 EVERYTHING: dict[str, Any] = {
     "autoscaling__callsInProgress": 50,
     "autoscaling__enabled": True,
+    "autoscaling__queueWaitMilliseconds": 20,
     "cluster__membership": {"engine": "serf", "serf": {"image": "serf:0.10", "keyringSecret": {"name": "gossip"}}},
     "database": {"writer": {"uri": "postgres://app@w/db"}, "reader": {"uri": "postgres://app@r/db"}},
     "database__passwordSecret__name": "password",

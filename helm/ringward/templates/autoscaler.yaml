@@ -13,11 +13,12 @@ spec:
       resource:
         name: cpu
         {{- $resources := .Values.resources | default (include "ringward.size" . | fromYaml).resources }}
-        {{- $cpu := dig "requests" "cpu" (dig "limits" "cpu" 0 $resources) $resources | toString }}
-        {{- $cores := hasSuffix "m" $cpu | ternary (divf (trimSuffix "m" $cpu) 1000) (float64 $cpu) }}
-        {{- /* A node can't reach a higher target, and a share of no request is unknown: neither would ever add a node. */}}
-        {{- if or (not $cores) (gt (mulf $cores .Values.autoscaling.cpuPercent) 100.0) }}
-        target: {type: AverageValue, averageValue: 800m}
+        {{- $limit := dig "limits" "cpu" 0 $resources }}
+        {{- $request := include "ringward.millicores" (dig "requests" "cpu" $limit $resources) | int }}
+        {{- $capacity := include "ringward.millicores" $limit | int | default 1000 | min 1000 }}
+        {{- /* The autoscaler acts at 1.1 times the target, which a node must reach. A share of no request is unknown. */}}
+        {{- if or (not $request) (ge (mul $request .Values.autoscaling.cpuPercent) (mul $capacity 90)) }}
+        target: {type: AverageValue, averageValue: {{ div (mul $capacity 60) 100 }}m}
         {{- else }}
         target: {type: Utilization, averageUtilization: {{ .Values.autoscaling.cpuPercent }}}
         {{- end }}
@@ -29,11 +30,22 @@ spec:
           selector: {matchLabels: {kind: calls}}
         target: {type: AverageValue, averageValue: {{ .Values.autoscaling.callsInProgress | quote }}}
     {{- end }}
+    {{- with .Values.autoscaling.queueWaitMilliseconds }}
+    - type: Pods
+      pods:
+        metric: {name: ringward_queue_wait_seconds_mean}
+        target: {type: AverageValue, averageValue: {{ . }}m}
+    {{- end }}
   behavior:
     scaleUp:
       stabilizationWindowSeconds: 0
-      policies: [{type: Pods, value: 2, periodSeconds: 60}]
+      policies: [{type: Pods, value: 2, periodSeconds: 60}, {type: Percent, value: 100, periodSeconds: 60}]
     scaleDown:
       stabilizationWindowSeconds: {{ .Values.autoscaling.scaleDownSeconds }}
       policies: [{type: Pods, value: 1, periodSeconds: {{ max 1 (min .Values.autoscaling.scaleDownSeconds 1800) }}}]
+{{- end }}
+
+{{- define "ringward.millicores" -}}
+{{- $cpu := toString . -}}
+{{- hasSuffix "m" $cpu | ternary (float64 (trimSuffix "m" $cpu)) (mulf $cpu 1000) | int -}}
 {{- end }}

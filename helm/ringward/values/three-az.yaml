@@ -10,6 +10,9 @@ autoscaling:
   maxReplicas: 12
   callsInProgress: 200
 
+config:
+  server: {max_connection_age: 1m} # gRPC clients find an added node only when they reconnect
+
 spread:
   zones: DoNotSchedule
   minZones: 3
@@ -24,6 +27,7 @@ zone: {from: node} # from Kubernetes 1.35 on leave this out: pods carry the labe
 
 cluster:
   scope: zone
+  forward: costly # nearly every node of a zone holds each tenant anyway
   keySecret: {name: ringward}
 
 database:
