@@ -33,6 +33,7 @@ _JOINING_S = 12.0  # the agent allows 10 s for an address
 _WITHDRAWING_S = 1.0
 _STARTING_S = 10.0
 _ATTEMPTS_APART_S = 0.05
+_FIRST_JOIN_S = 1.0  # how long a silent address may delay the first view
 
 _GOSSIP_PORT = 7946
 _RPC_PORT = 7373
@@ -55,7 +56,7 @@ class SerfSettings:
     shown: the URL without its secrets. host, port: of the agent's RPC. agent: how to start an agent; None if it is
     running already. join: where other agents gossip, as host:port; only for an agent that the node starts. reply_s: how
     long the agent may take to answer. poll_s: how often to ask for the members without an event, since an agent may
-    drop events for slow clients.
+    drop events for slow clients. absence_s: how long an address to join may be unreachable without a warning.
     """
 
     shown: str
@@ -67,6 +68,7 @@ class SerfSettings:
     join: Sequence[str] = ()
     reply_s: float = 5.0
     poll_s: float = 10.0
+    absence_s: float = 300.0
 
 
 class SerfMembership:
@@ -78,6 +80,9 @@ class SerfMembership:
 
     def __init__(self, settings: SerfSettings) -> None:
         self._settings = settings
+        self._start_is_over = asyncio.Event()
+        self._failing_since_s: dict[str, float] = {}  # by address to join
+        self._warned_of: set[str] = set()
 
     def __repr__(self) -> str:
         return f"<SerfMembership {self._settings.shown}>"
@@ -95,12 +100,19 @@ class SerfMembership:
         """
         with self._named_in_errors():
             if self._settings.agent is not None:
-                await self._keep_agent_running(self._settings.agent, me)
+                try:
+                    await self._keep_agent_running(self._settings.agent, me)
+                finally:
+                    self._start_is_over.set()
             async with self._connected() as rpc:
                 await self._stay_announced(rpc, me)
 
     async def views(self) -> AsyncGenerator[frozenset[Member]]:
-        """See ``Membership``."""
+        """See ``Membership``. Waits for the node's own agent to start and join, so that the warm-up finds peers."""
+        if self._settings.agent is not None:
+            with suppress(TimeoutError):
+                async with asyncio.timeout(_STARTING_S):
+                    await self._start_is_over.wait()
         known: frozenset[Member] | None = None
         warnings: dict[str, str] = {}
         with self._named_in_errors():
@@ -142,16 +154,35 @@ class SerfMembership:
             await _withdraw(rpc, own_name, tags)
 
     async def _join(self) -> None:
-        """Have the agent join the given addresses. It logs itself why one does not answer."""
+        """Have the agent join the given addresses."""
         async with asyncio.TaskGroup() as group:
-            for address in self._settings.join:
-                group.create_task(self._join_one(address))
+            if joins := [group.create_task(self._join_one(address)) for address in self._settings.join]:
+                await asyncio.wait(joins, timeout=_FIRST_JOIN_S)
+            self._start_is_over.set()
 
     async def _join_one(self, address: str) -> None:
         """Join over a connection of its own, since an agent handles nothing else on it meanwhile."""
-        with suppress(Unavailable):
+        try:
             async with self._connected() as rpc:
                 await rpc.join(address, within_s=_JOINING_S)
+        except Unavailable as error:
+            self._log_failed_join(address, " ".join(str(error).split()))
+        else:
+            self._warned_of.discard(address)
+            if self._failing_since_s.pop(address, None) is not None:
+                log.info("joined a serf agent", address=address)
+
+    def _log_failed_join(self, address: str, reason: str) -> None:
+        """Warn once. Hosts start in any order, so one that accepts no connection is given time."""
+        reason = reason.rpartition("occurred: * ")[2]
+        if address not in self._failing_since_s:
+            self._failing_since_s[address] = _now_s()
+            log.info("waiting for a serf agent", address=address, reason=reason)
+        is_rejected = reason.startswith("Failed to join") and "dial tcp" not in reason
+        is_overdue = _now_s() - self._failing_since_s[address] >= self._settings.absence_s
+        if (is_rejected or is_overdue) and address not in self._warned_of:
+            self._warned_of.add(address)
+            log.warning("cannot join a serf agent; check its address, port and key", address=address, reason=reason)
 
     async def _keep_agent_running(self, settings: AgentSettings, me: Member) -> None:
         restarts = 0

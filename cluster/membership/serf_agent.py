@@ -14,7 +14,8 @@ import os
 import re
 import shutil
 import signal
-from collections.abc import AsyncIterator, Iterator, Mapping
+import time
+from collections.abc import AsyncIterator, Callable, Iterator, Mapping
 from contextlib import asynccontextmanager, contextmanager, suppress
 from dataclasses import dataclass, field
 
@@ -27,6 +28,7 @@ log = structlog.get_logger(__name__)
 
 _LEAVING_S = 5.0  # serf gives itself 3
 _DYING_S = 1.0
+_REJOINING_S = 15.0
 _LINES_KEPT = 3
 _LONGEST_LINE_BYTES = 8192
 _LOG_LINE = re.compile(r"\S+ \S+ \[(?P<level>[A-Z]+)\] (?P<text>.*)")
@@ -56,7 +58,9 @@ class AgentSettings:
 class SerfAgent(asyncio.SubprocessProtocol):
     """The process of an agent. Its log lines are passed on to ours."""
 
-    def __init__(self) -> None:
+    def __init__(self, clock: Callable[[], float] = time.monotonic) -> None:
+        self._clock = clock
+        self._started_at_s = clock()
         self._ended = asyncio.Event()
         self._unfinished_line = b""
         self._last_lines: list[str] = []
@@ -97,10 +101,15 @@ class SerfAgent(asyncio.SubprocessProtocol):
             return
         self._last_lines = [*self._last_lines, line][-_LINES_KEPT:]
         match = _LOG_LINE.fullmatch(line)
-        if match is None:
+        if match is None or self._is_routine(match["text"]):
             log.debug("serf agent", says=line)
         else:
             log.log(_LEVELS.get(match["level"], logging.DEBUG), "serf agent", says=match["text"])
+
+    def _is_routine(self, text: str) -> bool:
+        if text.startswith("memberlist: Refuting"):  # after a restart, the others still list the agent as dead
+            return self._clock() - self._started_at_s < _REJOINING_S
+        return text.startswith("agent: error joining")  # serf.py reports it, with address and reason
 
 
 @asynccontextmanager

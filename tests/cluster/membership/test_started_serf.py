@@ -16,6 +16,7 @@ from structlog.testing import capture_logs
 
 from ringward.cluster.member import Member
 from ringward.cluster.membership.serf import SerfMembership, serf_settings
+from ringward.cluster.membership.serf_agent import SerfAgent
 from ringward.cluster.service_url import ServiceUrl
 from ringward.model.errors import Misconfigured, Unavailable
 from tests.support.eventually import wait_until
@@ -31,6 +32,7 @@ pytestmark = pytest.mark.extended
 
 ANN = Member("10.0.0.1:5000", zone="a", weight=3, release="0.1.0")
 BEN = Member("[fd00::2]:5000")
+CANNOT_JOIN = "cannot join a serf agent; check its address, port and key"
 AUTH = "open-sesame"
 KEY = "MDEyMzQ1Njc4OTAxMjM0NTY3ODkwMTIzNDU2Nzg5MDE="
 OTHER_KEY = "MTEyMzQ1Njc4OTAxMjM0NTY3ODkwMTIzNDU2Nzg5MDE="
@@ -156,7 +158,7 @@ async def test_an_interrupt_from_the_terminal_does_not_reach_the_agent(serf: Not
 @pytest.mark.parametrize("end", [signal.SIGKILL, signal.SIGTERM])
 async def test_an_agent_does_not_outlive_its_node(serf: NotedSerf, node: Node, end: signal.Signals) -> None:
     with process_announcing(node.url(), BEN) as process:
-        await wait_for_members(node.membership(), BEN)
+        await wait_for_members(SerfMembership.of(f"serf://127.0.0.1:{node.rpc_port}"), BEN)
         assert len(serf.running()) == 1
         process.send_signal(end)
         process.wait()
@@ -253,14 +255,29 @@ async def test_foreign_agent_on_the_port_is_left_alone(serf: NotedSerf) -> None:
     assert serf.running() == []
 
 
-async def test_agent_warnings_are_logged(node: Node) -> None:
-    one = node.membership(f"join=127.0.0.1:{free_port()}")
+async def test_a_wrong_key_is_warned_of_on_both_sides(node: Node, other: Node) -> None:
+    one, two = node.membership(f"key={KEY}"), other.membership(f"key={OTHER_KEY}", f"join={node.gossip}")
     with capture_logs() as events:
-        async with announced(one, ANN):
-            await wait_until(lambda: "warning" in levels_of_agent(events))
-
-    assert levels_of_agent(events) <= {"debug", "warning", "error"}
+        async with announced(one, ANN), announced(two, BEN):
+            await wait_until(lambda: {"serf agent", CANNOT_JOIN} <= set(warnings_in(events)))
 
 
-def levels_of_agent(events: Sequence[Mapping[str, object]]) -> set[object]:
-    return {event["log_level"] for event in events if event["event"] == "serf agent"}
+@pytest.mark.parametrize(("absence_s", "expected"), [(300, []), (0, [CANNOT_JOIN])])
+async def test_only_a_long_absence_is_warned_of(node: Node, absence_s: float, expected: list[str]) -> None:
+    settings = serf_settings(ServiceUrl.parse(node.url(f"join=127.0.0.1:{free_port()}")))
+    with capture_logs() as events:
+        async with announced(SerfMembership(replace(settings, absence_s=absence_s)), ANN):
+            await wait_until(lambda: str(events).count("error joining") >= 3)
+            assert warnings_in(events) == expected
+
+
+@pytest.mark.parametrize(("age_s", "expected"), [(1, []), (60, ["serf agent"])])
+def test_refuting_its_death_is_routine_only_after_a_restart(age_s: float, expected: list[str]) -> None:
+    agent = SerfAgent(clock=iter([0, age_s]).__next__)
+    with capture_logs() as events:
+        agent.pipe_data_received(1, b"2026/01/01 12:00:00 [WARN] memberlist: Refuting a dead message (from: a)\n")
+    assert warnings_in(events) == expected
+
+
+def warnings_in(events: Sequence[Mapping[str, object]]) -> list[object]:
+    return [event["event"] for event in events if event["log_level"] in {"warning", "error"}]
