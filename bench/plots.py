@@ -89,7 +89,9 @@ def _overload(rows: Sequence[ResultRow], machine: str) -> Drawing:
         axes.set_title(title, fontsize=10, loc="left")
         axes.set(xlabel="offered load, relative to the capacity", xlim=(0, most * 1.05), ylim=(0, None))
         axes.grid(linewidth=0.3)
-    drawing.legend(handles=answered.lines, loc="outside upper center", ncols=4, frameon=False, fontsize=8)
+    drawing.legend(
+        handles=answered.lines, loc="outside upper center", ncols=4, frameon=False, fontsize=8, handlelength=4
+    )
     drawing.supxlabel(machine, fontsize=7, color="#555555", parse_math=False)
     return drawing
 
