@@ -6,20 +6,18 @@ never allow such a subject are left out.
 
 from __future__ import annotations
 
-from collections import OrderedDict
-from collections.abc import Iterable, Iterator, Mapping
-from dataclasses import dataclass
+from collections.abc import Callable, Hashable, Iterable, Iterator, Mapping
 from functools import cached_property, partial
 from itertools import chain
-from typing import NamedTuple
-from weakref import WeakValueDictionary
+from typing import Any, NamedTuple, TypeVar, cast
+from weakref import finalize, ref
 
 from ringward.engine.planner import joined_wanted, plan_members
 from ringward.engine.rewrites import MemberPlan, WholePlan
+from ringward.engine.sizes import derived_bytes, schema_bytes
 from ringward.engine.thread_jobs import ThreadJobs
-from ringward.engine.unions import Union, compile_unions
+from ringward.engine.unions import Union, compile_unions, unlink_unions
 from ringward.model.check import CheckRequest, Context
-from ringward.model.errors import ErrorCode, NotFound
 from ringward.model.tuples import SubjectRef
 from ringward.schema.compiled import (
     Arrow,
@@ -30,10 +28,12 @@ from ringward.schema.compiled import (
     SubjectArrow,
     leaves_of,
 )
-from ringward.schema.compiler import compile_schema
-from ringward.storage.base import SchemaStore
 
 _MOST_MEMBERS_AT_ONCE = 200  # of a schema that is planned on the event loop, in some 20 ms
+
+_CORE_PARTS = 16  # few applications ask about more types of subject
+
+_PART_BYTES = 300  # its key, and its place in a dict
 
 _UNDECLARED = RelationTarget("")  # stands for all subjects that no relation mentions; no entity has an empty name
 
@@ -41,22 +41,29 @@ _ANY_MEMBER = ("", "")
 
 _PlanKey = tuple[RelationTarget, bool]
 
+T = TypeVar("T")
+
 
 class _SubjectPlan(NamedTuple):
     """The members of all entity types for one type of subject, by entity type and name."""
 
     members: Mapping[tuple[str, str], MemberPlan]
     unions: Mapping[tuple[str, str], Union]
+    size_bytes: int
 
 
 class Plan:
-    """One schema version. Its size depends on the schema alone, not on what clients send."""
+    """One schema version, with the parts that requests have derived from it.
+
+    size_bytes: an estimate. on_growth: is called with the size of each new part.
+    """
 
     def __init__(self, schema: CompiledSchema) -> None:
         self.schema = schema
         self._members: dict[_PlanKey, _SubjectPlan] = {}
         self._planning: ThreadJobs[_PlanKey, _SubjectPlan] = ThreadJobs()
         self._whole: dict[tuple[RelationTarget, bool, str], WholePlan] = {}
+        self._derived: dict[Hashable, Any] = {}
         self._unions: dict[tuple[str, str], Mapping[tuple[str, str], Union]] = {}
         self._context_keys: dict[tuple[str, str], frozenset[str] | None] = {}
         self._declared = frozenset(
@@ -67,9 +74,17 @@ class Plan:
                 *(RelationTarget(entity.name, name) for name in (*entity.relations, *entity.permissions)),
             )
         ).union(map(RelationTarget, schema.wildcard_types | schema.subject_arrow_types))
+        self.size_bytes = self._schema_bytes = schema_bytes(schema) + derived_bytes(self._declared)
+        self.on_growth: Callable[[int], None] | None = None
+        self._largest_part_bytes = 0
 
     def __repr__(self) -> str:
         return f"<Plan of {len(self.schema.entities)} entity types for {len(self._members)} types of subject>"
+
+    @property
+    def core_bytes(self) -> int:
+        """The size, up to what ordinary use needs. Parts for all types of subject would take quadratic memory."""
+        return min(self.size_bytes, self._schema_bytes + _CORE_PARTS * self._largest_part_bytes)
 
     @cached_property
     def arrow_relations(self) -> frozenset[str]:
@@ -87,7 +102,7 @@ class Plan:
                 self.members_for(target, fits_schema=fits_schema)
             else:
                 work = partial(self._compile, key)
-                await self._planning.join(key, work, self._members.setdefault)
+                await self._planning.join(key, work, self._keep)
 
     def members_for(self, target: RelationTarget, *, fits_schema: bool = True) -> Mapping[tuple[str, str], MemberPlan]:
         """Member plans by (entity type, name) for one type of subject; members that can never allow it have none.
@@ -97,7 +112,10 @@ class Plan:
         return self._subject_plan((self._declared_or_not(target), fits_schema)).members
 
     def unions_for(self, subject: SubjectRef) -> Mapping[tuple[str, str], Union]:
-        """The compiled members for the type of a subject; none for a long schema until ``prepare`` has made them."""
+        """The compiled members for the type of a subject; none for a long schema until ``prepare`` has made them.
+
+        They are valid only as long as the caller holds the plan.
+        """
         unions = self._unions.get((subject[0], subject[2]))
         if unions is None:
             target = self._declared_or_not(RelationTarget(subject.type, subject.relation))
@@ -115,7 +133,26 @@ class Plan:
             plans = [plan for (kind, _), plan in members.items() if kind == entity_type]
             covers = frozenset(chain.from_iterable({id(plan.covers): plan.covers for plan in plans}.values()))
             whole = self._whole[key] = WholePlan(joined_wanted(plans), covers)
+            self._grow(derived_bytes(whole))
         return whole
+
+    def derived(self, make: Callable[..., T], *arguments: Hashable) -> T:
+        """``make(plan, *arguments)``, cached as a part of this plan. It must be plain data without the plan."""
+        key = (make, *arguments)
+        if key not in self._derived:
+            self._derived[key] = make(self, *arguments)
+            self._grow(derived_bytes((arguments, self._derived[key])))
+        return cast("T", self._derived[key])
+
+    def variant(self, change: Callable[..., CompiledSchema], *arguments: Hashable) -> Plan:
+        """The plan of ``change(schema, *arguments)``, cached as a part of this plan."""
+        key = (change, *arguments)
+        if key not in self._derived:
+            variant = self._derived[key] = Plan(change(self.schema, *arguments))
+            owner = ref(self)  # a cycle would keep both in memory
+            variant.on_growth = lambda size_bytes: Plan._grow(plan, size_bytes) if (plan := owner()) else None
+            self._grow(variant.size_bytes)
+        return cast("Plan", self._derived[key])
 
     def context_digest(self, request: CheckRequest) -> str:
         """The digest of a request's context, without the data that its permissions can't read."""
@@ -130,6 +167,7 @@ class Plan:
             if member not in self._context_keys:
                 keys = [self.schema.rules[name].context_keys for name in self._rules_below(member)]
                 self._context_keys[member] = None if None in keys else frozenset().union(*filter(None, keys))
+                self._grow(derived_bytes(self._context_keys[member]))
             if (found := self._context_keys[member]) is None:
                 return context.digest
             readable |= found
@@ -160,82 +198,25 @@ class Plan:
                     stack.append((kind, leaf.name))
 
     def _subject_plan(self, key: _PlanKey) -> _SubjectPlan:
-        return self._members.get(key) or self._members.setdefault(key, self._compile(key))
+        return self._members.get(key) or self._keep(key, self._compile(key))
+
+    def _keep(self, key: _PlanKey, made: _SubjectPlan) -> _SubjectPlan:
+        finalize(self, unlink_unions, made.unions).atexit = False
+        self._grow(made.size_bytes)
+        return self._members.setdefault(key, made)
+
+    def _grow(self, size_bytes: int) -> None:
+        size_bytes += _PART_BYTES
+        self.size_bytes += size_bytes
+        self._largest_part_bytes = max(self._largest_part_bytes, size_bytes)
+        if self.on_growth:
+            self.on_growth(size_bytes)
 
     def _compile(self, key: _PlanKey) -> _SubjectPlan:
         target, fits_schema = key
         members = plan_members(self.schema, target, leave_out=fits_schema)
-        return _SubjectPlan(members, compile_unions(members, target) if fits_schema else {})
+        unions = compile_unions(members, target) if fits_schema else {}
+        return _SubjectPlan(members, unions, derived_bytes((members, unions)))
 
     def _declared_or_not(self, target: RelationTarget) -> RelationTarget:
         return target if target in self._declared else _UNDECLARED
-
-
-@dataclass(frozen=True, slots=True)
-class _CachedPlan:
-    plan: Plan
-    incarnation: object
-
-
-class SchemaCatalog:
-    """Plans by tenant and schema version. A version never changes; it disappears only when its tenant is deleted.
-
-    entries: how many plans are kept, least recently used first out; each takes a few hundred kilobytes.
-    """
-
-    def __init__(self, store: SchemaStore, entries: int) -> None:
-        self._store = store
-        self._plans: OrderedDict[tuple[str, str], _CachedPlan] = OrderedDict()
-        self._entries = entries
-        self._by_text: WeakValueDictionary[str, Plan] = WeakValueDictionary()  # tenants often share a schema
-        self._compiling: ThreadJobs[str, Plan] = ThreadJobs()
-
-    def __repr__(self) -> str:
-        return f"<SchemaCatalog {len(self._plans)} of {self._entries} plans>"
-
-    def __len__(self) -> int:
-        return len(self._plans)
-
-    @property
-    def compiled(self) -> int:
-        """How many compilations were started."""
-        return self._compiling.started
-
-    async def plan(self, tenant: str, version: str, incarnation: object = None) -> Plan:
-        """The plan of a stored version. Raises NotFound (SCHEMA_NOT_FOUND) if the tenant has none with that id.
-
-        incarnation: a new object whenever the tenant may have been deleted; then the store is asked whether it still
-        has the version. None if the caller does not know.
-        """
-        key = (tenant, version)
-        if plan := self.peek(tenant, version, incarnation):
-            return plan
-        record = await self._store.read(tenant, version)
-        if record is None:
-            self._plans.pop(key, None)
-            raise NotFound(f"tenant {tenant!r} has no schema version {version!r}", ErrorCode.SCHEMA_NOT_FOUND)
-
-        def keep(text: str, compiled: Plan) -> None:
-            self._by_text[text] = compiled
-            self._plans[key] = _CachedPlan(compiled, incarnation)
-            if len(self._plans) > self._entries:
-                self._plans.popitem(last=False)
-
-        text = record.text
-        plan = self._by_text.get(text) or await self._compiling.join(text, lambda: Plan(compile_schema(text)), keep)
-        keep(text, plan)
-        return plan
-
-    def peek(self, tenant: str, version: str, incarnation: object) -> Plan | None:
-        """The result of ``plan`` if it needs no read."""
-        key = (tenant, version)
-        cached = self._plans.get(key)
-        if cached is None or (incarnation is not None and incarnation is not cached.incarnation):
-            return None
-        self._plans.move_to_end(key)
-        return cached.plan
-
-    def forget(self, tenant: str) -> None:
-        """Drop the plans of a deleted tenant."""
-        for key in [key for key in self._plans if key[0] == tenant]:
-            del self._plans[key]

@@ -80,6 +80,19 @@ def compile_unions(
     return _Compiler(members, target).compile()
 
 
+def unlink_unions(unions: Mapping[tuple[str, str], Union]) -> None:
+    """Break the reference cycles of recursive members, which a node's garbage collector would find very late.
+
+    Evaluating one of the unions afterwards raises AttributeError.
+    """
+    stack = list(unions.values())
+    while stack:
+        union = stack.pop()
+        if hasattr(union, "conditions"):
+            stack += [one for each in union.conditions if isinstance(each, Intersection) for one, _ in each.operands]
+            del union.hops, union.conditions
+
+
 class _Operand(NamedTuple):
     """A part of a rewrite, and the level of the permission that it belongs to."""
 

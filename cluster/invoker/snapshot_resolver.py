@@ -19,7 +19,8 @@ from ringward.cluster.invoker.state import (
     no_schema,
     retry_of,
 )
-from ringward.engine.plan import Plan, SchemaCatalog
+from ringward.engine.plan import Plan
+from ringward.engine.schema_catalog import SchemaCatalog
 from ringward.model.current_call import EXACT, StalenessBound, set_writer_lost
 from ringward.model.errors import AuthzError, Unavailable
 from ringward.model.snapshot import decode_snap_token

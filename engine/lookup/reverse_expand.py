@@ -13,7 +13,6 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Iterator, Mapping, Set
 from dataclasses import dataclass
-from functools import lru_cache
 from typing import NamedTuple
 
 from ringward.engine.overlay import NO_OVERLAY, Overlay
@@ -188,10 +187,9 @@ def reverse_expand(plan: Plan, goal: Member, subject: SubjectRef, overlay: Overl
     target = RelationTarget(subject.type, subject.relation)
     if overlay.subjects:
         return _Reversal(plan, target, overlay).whole(goal)
-    return _reverse_without_context(plan, goal, target)
+    return plan.derived(_reverse_without_context, goal, target)  # a tenth of the engine's CPU for a lookup
 
 
-@lru_cache(maxsize=256)  # a tenth of the engine's CPU for a lookup
 def _reverse_without_context(plan: Plan, goal: Member, target: RelationTarget) -> ReverseExpansion:
     return _Reversal(plan, target, NO_OVERLAY).whole(goal)
 

@@ -499,7 +499,7 @@ def test_values_are_trimmed() -> None:
 
 @pytest.mark.parametrize(
     ("usable_mib", "size", "expected_mib"),
-    [(256, "", 64), (2048, "", 512), (65536, "", 512), (256, "512MiB", 512), (256, "0", 0)],
+    [(256, "", 57), (2048, "", 1024), (65536, "", 32768), (256, "512MiB", 512), (256, "0", 0)],
 )
 def test_index_size_is_limited_by_usable_memory_unless_set(
     monkeypatch: pytest.MonkeyPatch, usable_mib: int, size: str, expected_mib: int

@@ -9,7 +9,8 @@ from collections.abc import AsyncIterator
 import pytest
 
 import ringward.engine.plan
-from ringward.engine.plan import Plan, SchemaCatalog
+from ringward.engine.plan import Plan
+from ringward.engine.schema_catalog import SchemaCatalog
 from ringward.model.errors import ErrorCode, InvalidSchema, NotFound
 from ringward.schema.compiled import RelationTarget
 from ringward.schema.compiler import compile_schema
@@ -99,13 +100,14 @@ async def test_catalog_repr_shows_size_and_capacity(storage: CountingStorage) ->
 
 
 class HeldFunction:
-    """Replaces a function of engine/plan.py: counts its calls, and holds them until ``release`` is set."""
+    """Replaces a function of the engine: counts its calls, and holds them until ``release`` is set."""
 
     def __init__(self, monkeypatch, name):
         self.calls = 0
         self.release = threading.Event()
-        self._function = getattr(ringward.engine.plan, name)
-        monkeypatch.setattr(ringward.engine.plan, name, self)
+        module = ringward.engine.schema_catalog if name == "compile_schema" else ringward.engine.plan
+        self._function = getattr(module, name)
+        monkeypatch.setattr(module, name, self)
 
     def __call__(self, *arguments, **options):
         self.calls += 1

@@ -198,15 +198,24 @@ def test_the_cache_is_a_share_of_the_memory_limit_if_there_is_one() -> None:
     def cache(**resources: Any) -> str:
         return str(rendered(**DATABASE, resources=resources).config["service"]["permission"]["cache"]["max_cost"])
 
-    assert cache() == cache(limits={"memory": "2Gi"}) == "25%"
+    assert cache() == cache(limits={"memory": "2Gi"}) == "20%"
     assert cache(requests={"cpu": 4}) == "256MiB"
+
+
+def test_index_and_schemas_take_no_share_of_the_machine() -> None:
+    service = rendered(**DATABASE, size="large", resources={"requests": {"cpu": 1}}).config["service"]
+    assert (service["permission"]["index"], service["schema"]["cache"]) == (
+        {"max_size": "2GiB"},
+        {"max_size": "400MiB"},
+    )
+    assert "index" not in rendered(**DATABASE).config["service"]["permission"]
 
 
 def test_config_wins_over_the_size() -> None:
     release = rendered(**DATABASE, config={"database": {"max_connections": 7}, "service": {"watch": {"enabled": True}}})
     assert release.config["database"]["max_connections"] == 7
     assert release.config["service"]["watch"] == {"enabled": True}
-    assert release.config["service"]["permission"]["cache"]["max_cost"] == "25%"
+    assert release.config["service"]["permission"]["cache"]["max_cost"] == "20%"
     assert rendered(**DATABASE, resources={"requests": {"cpu": 4}}).node["resources"] == {"requests": {"cpu": 4}}
 
 

@@ -52,6 +52,11 @@ authn:
 service:
   permission:
     cache: {{- $size.cache | toYaml | nindent 6 }}
+  {{- with $size.fixed }}
+    index: {max_size: {{ .index }}}
+  schema:
+    cache: {max_size: {{ .schemas }}}
+  {{- end }}
 database:
   engine: {{ .Values.database.engine }}
   {{- if eq .Values.database.engine "sqlite" }}

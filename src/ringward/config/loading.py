@@ -176,6 +176,7 @@ def node_settings(configuration: Configuration) -> NodeSettings:
         connection_age_s=age_s,
         connection_age_grace_s=age_grace_s,
         schema_cache_entries=configuration.integer("service.schema.cache.number_of_counters"),
+        schema_cache_bytes=configuration.integer("service.schema.cache.max_size"),
         answer_cache_entries=configuration.integer("service.permission.cache.number_of_counters"),
         answer_cache_bytes=configuration.integer("service.permission.cache.max_cost"),
         index_bytes=configuration.integer("service.permission.index.max_size"),

@@ -362,7 +362,14 @@ SETTINGS: tuple[Setting, ...] = (
         least=1,
     ),
     Setting(
-        "service.schema.cache.max_cost", "Most memory for compiled schemas.", ValueKind.SIZE, "10MiB", has_effect=False
+        "service.schema.cache.max_size",
+        "Most memory for compiled schemas, not counting the largest. "
+        "The default is lowered to fit the memory the node may use.",
+        ValueKind.SIZE,
+        "10%",
+    ),
+    Setting(
+        "service.schema.cache.max_cost", "See service.schema.cache.max_size.", ValueKind.SIZE, "10MiB", has_effect=False
     ),
     Setting(
         "service.permission.bulk_limit",
@@ -398,7 +405,7 @@ SETTINGS: tuple[Setting, ...] = (
         "Most memory for the tenant index, which holds relationships and attributes; 0 turns it off. "
         "The default is lowered to fit the memory the node may use.",
         ValueKind.SIZE,
-        "512MiB",
+        "50%",
     ),
     Setting(
         "service.snap_tokens",

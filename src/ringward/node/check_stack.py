@@ -11,7 +11,7 @@ from ringward.cluster.invoker.invoker import Invoker
 from ringward.cluster.invoker.routed_checker import RoutedChecker
 from ringward.cluster.invoker.snapshot_resolver import SnapshotResolver
 from ringward.cluster.invoker.stages import CachingChecker, EvaluatingChecker, SingleFlightChecker
-from ringward.engine.plan import SchemaCatalog
+from ringward.engine.schema_catalog import SchemaCatalog
 from ringward.node.settings import NodeSettings
 from ringward.node.stores import replica_of
 from ringward.storage.base import Storage
@@ -36,7 +36,7 @@ class CheckStack:
         """New parts with empty caches. is_traced: record the reads of traced calls as spans."""
         heads = HeadTracker(storage, mark=storage.mark, replica=replica_of(storage, settings.database))
         indexes = Indexes(storage, heads, settings.index_bytes)
-        catalog = SchemaCatalog(storage.schemas, settings.schema_cache_entries)
+        catalog = SchemaCatalog(storage.schemas, settings.schema_cache_entries, max_bytes=settings.schema_cache_bytes)
         resolver = SnapshotResolver(heads, catalog, is_in_memory=indexes.find, advances_tokens=settings.advances_tokens)
         cache = AnswerCache(max_bytes=settings.answer_cache_bytes, max_entries=settings.answer_cache_entries)
         evaluator = EvaluatingChecker(TracedReads(storage) if is_traced else storage, indexes, cache)

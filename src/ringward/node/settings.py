@@ -113,7 +113,7 @@ class NodeSettings:
 
     max_message_bytes bounds one inbound message. connection_age_s: after about this time the node has a client replace
     its connection, so that it finds new nodes; connection_age_grace_s: how long gRPC calls in progress on the old one
-    may then go on. schema_cache_entries: compiled schema versions kept in memory, a few hundred kilobytes each.
+    may then go on. schema_cache_entries and schema_cache_bytes: limits of the compiled schema versions in memory.
     answer_cache_entries and answer_cache_bytes: how many answers to checks stay cached, and in about how much memory;
     an answer takes 1 to 3 kilobytes. grace_s: how long running calls may go on once the node is told to stop. http:
     where REST is served; None means nowhere. auth: who may ask; None means anybody. insight: who of them may have
@@ -134,6 +134,7 @@ class NodeSettings:
     connection_age_s: float = 300.0
     connection_age_grace_s: float = math.inf
     schema_cache_entries: int = 1000
+    schema_cache_bytes: int = 64 * 2**20
     answer_cache_entries: int = 1_000_000
     answer_cache_bytes: int = 64 * 2**20
     index_bytes: int = 256 * 2**20

@@ -39,6 +39,7 @@ from ringward.engine.decisions import FAILED
 from ringward.engine.lookup.entities import lookup_entities
 from ringward.engine.lookup.subjects import lookup_subjects
 from ringward.engine.plan import Plan
+from ringward.engine.schema_catalog import text_digest
 from ringward.model.attributes import Attribute, AttributeKind, AttributeValue
 from ringward.model.check import NO_CONTEXT, CheckRequest, Question
 from ringward.model.current_call import EXACT
@@ -110,7 +111,8 @@ class Node:
         )
         self.stack = stack = CheckStack.over(history.store, limits)
         stack.heads.now = count().__next__  # so that a history can be replayed
-        stack.catalog._by_text.update({text: _plan(text) for text in history.schemas})  # no threads, for the same
+        plans = {text_digest(text): _plan(text) for text in history.schemas}
+        stack.catalog._by_digest.update(plans)  # no threads, for the same
         self.me = address
         self.ring = _ring_of(frozenset({address}))
         router = RoutedChecker(

@@ -76,7 +76,7 @@ def breadth_of(changes: Iterable[FactChange], evaluation: Evaluation) -> int:
 def _is_personal(change: FactChange, evaluation: Evaluation) -> bool:
     subject, place = evaluation.subject, place_of(change)
     if isinstance(change.fact, Attribute) and subject == (*place[0], ""):
-        return reverse_schema(evaluation.plan.schema).is_private(kind_of(place))
+        return reverse_schema(evaluation.plan).is_private(kind_of(place))
     return change.names(subject)
 
 
@@ -91,7 +91,7 @@ async def candidate_changes(members: Members, place: Place, *, read_all: bool) -
     These are the smallest and nearest sets, then those that the fewest permissions of the schema depend on. Sets that
     name only the subject are preferred in both. read_all: whether to look for ways beyond the nearest.
     """
-    evaluation, reverse = members.evaluation, reverse_schema(members.evaluation.plan.schema)
+    evaluation, reverse = members.evaluation, reverse_schema(members.evaluation.plan)
     reversal = Reversal(members)
 
     def nearest(facts: FactSet) -> tuple[object, ...]:
@@ -173,7 +173,7 @@ async def _allows(evaluation: Evaluation, place: Place, changes: Sequence[FactCh
 
 def _only_add(evaluation: Evaluation, place: Place, changes: Sequence[FactChange]) -> bool:
     """True for new relationships that cannot exclude anybody from a place. They need not be tried out."""
-    excluding = exclusions_of(evaluation.plan.schema, (place[0].type, place[1])).members
+    excluding = exclusions_of(evaluation.plan, (place[0].type, place[1])).members
     return evaluation.overlay.fits_schema and all(
         one.adds and isinstance(one.fact, RelationTuple) and (one.fact.entity_type, one.fact.relation) not in excluding
         for one in changes

@@ -4,25 +4,25 @@ from __future__ import annotations
 
 from collections import Counter, defaultdict
 from collections.abc import Awaitable, Callable, Iterable, Iterator, Mapping, Sequence
-from operator import attrgetter
 from typing import NamedTuple
 
-from cachetools import LRUCache, cached
+from cachetools import LRUCache
 
+from ringward.engine.plan import Plan
 from ringward.insight.explain.evaluation import Evaluation
 from ringward.insight.explain.explanation import FactChange
 from ringward.insight.explain.members import Place
 from ringward.insight.explain.witness import negated_leaves
 from ringward.model.attributes import Attribute
 from ringward.model.tuples import EntityRef
-from ringward.schema.compiled import Arrow, CompiledSchema, RuleCall, SubjectArrow
+from ringward.schema.compiled import Arrow, RuleCall, SubjectArrow
 from ringward.storage.reads import EntitiesHolding, IdRange
 
 MAX_ENTITIES = 25
 """Entities that are followed for each relation or permission of the schema."""
 
 _MAX_PLACES = 250  # beyond these, one entity is followed for each relation or permission
-_MAX_SCHEMAS = 16
+_MAX_CACHED_MEMBERS = 64  # the dependents of all members would take quadratic memory
 
 MemberKind = tuple[str, str]
 """An entity type, and one of its relations, permissions or attributes."""
@@ -54,11 +54,11 @@ class _Edge(NamedTuple):
 class ReverseSchema:
     """edges: what depends on each member. arrows: the permissions that follow each relation to other entities."""
 
-    def __init__(self, schema: CompiledSchema) -> None:
+    def __init__(self, plan: Plan) -> None:
         self.edges: dict[MemberKind, list[_Edge]] = defaultdict(list)
         self.arrows: dict[MemberKind, list[_Edge]] = defaultdict(list)
-        self._schema = schema
-        self._permissions: dict[MemberKind, frozenset[MemberKind]] = {}
+        self._schema = schema = plan.schema
+        self._permissions: LRUCache[MemberKind, frozenset[MemberKind]] = LRUCache(_MAX_CACHED_MEMBERS)
         for entity in schema.entities.values():
             for relation, targets in entity.relations.items():
                 for target in targets:
@@ -105,10 +105,9 @@ class ReverseSchema:
                     self.edges[entity_type, leaf.name].append(edge)
 
 
-@cached(LRUCache(_MAX_SCHEMAS), key=attrgetter("text"))
-def reverse_schema(schema: CompiledSchema) -> ReverseSchema:
+def reverse_schema(plan: Plan) -> ReverseSchema:
     """The dependencies of a schema in reverse; cached."""
-    return ReverseSchema(schema)
+    return plan.derived(ReverseSchema)
 
 
 def place_of(change: FactChange) -> Place:
@@ -125,7 +124,7 @@ async def influences_of(
     changes: Iterable[FactChange], evaluation: Evaluation, list_ids: ListIds
 ) -> tuple[Sequence[Influence], bool]:
     """What the changes can affect, nearest first, and whether that is all of it."""
-    reverse = reverse_schema(evaluation.plan.schema)
+    reverse = reverse_schema(evaluation.plan)
     found: dict[Influence, None] = {}
     places: set[Place] = set()
     counts: Counter[MemberKind] = Counter()
@@ -171,7 +170,7 @@ def _direct_influences(change: FactChange, evaluation: Evaluation) -> Iterator[I
         yield Influence(place, change.adds and bool(change.fact.value.value), on_others=True)
         return
     yield Influence(place, change.adds, on_others=not change.names(evaluation.subject))
-    for edge in reverse_schema(evaluation.plan.schema).arrows[kind_of(place)]:
+    for edge in reverse_schema(evaluation.plan).arrows[kind_of(place)]:
         yield Influence((place[0], edge.kind[1]), change.adds != edge.negates, on_others=True)
 
 

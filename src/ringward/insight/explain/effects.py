@@ -45,7 +45,7 @@ async def ranked_proposals(
 
 
 def _rank(evaluation: Evaluation, proposal: Proposal) -> tuple[int, ...]:
-    reverse = reverse_schema(evaluation.plan.schema)
+    reverse = reverse_schema(evaluation.plan)
     effects = [one for one in proposal.effects if reverse.is_permission((one.entity.type, one.name))]
     gained = [(one.entity.type, one.name) for one in effects if one.grants]
     lost = [(one.entity.type, one.name) for one in effects if not one.grants]
@@ -57,7 +57,7 @@ def _rank(evaluation: Evaluation, proposal: Proposal) -> tuple[int, ...]:
 async def _proposal(
     evaluation: Evaluation, changes: Changes, found: Sequence[Influence], *, is_complete: bool
 ) -> Proposal:
-    reverse = reverse_schema(evaluation.plan.schema)
+    reverse = reverse_schema(evaluation.plan)
     changed = set(map(place_of, changes))
     influences = [one for one in found if one.place not in changed]
     influences.sort(key=lambda one: not reverse.is_permission(kind_of(one.place)))

@@ -124,7 +124,7 @@ class _Timeline:
         self._pending_count = 0
         self._work = 0
         question = request.question
-        self._excluding = exclusions_of(plan.schema, (question.entity.type, question.permission)).members
+        self._excluding = exclusions_of(plan, (question.entity.type, question.permission)).members
         self._fits_schema = overlay_of(request.check.context, plan.schema).fits_schema
 
     def only_grants(self, row: RelationTuple) -> bool:

@@ -7,9 +7,8 @@ from collections.abc import Iterable, Iterator, Sequence
 from itertools import islice
 from typing import NamedTuple, cast
 
-from cachetools import LRUCache, cached
-
 from ringward.engine.decisions import ALLOWED, DENIED, Outcome
+from ringward.engine.plan import Plan
 from ringward.insight.explain.explanation import Fact
 from ringward.insight.explain.members import (
     AllOf,
@@ -29,7 +28,6 @@ from ringward.model.check import Verdict
 from ringward.model.errors import LimitExceeded
 from ringward.schema.compiled import (
     Arrow,
-    CompiledSchema,
     ComputedUserset,
     Operator,
     Rewrite,
@@ -39,7 +37,6 @@ from ringward.schema.compiled import (
     SubjectArrow,
 )
 
-_MOST_PERMISSIONS = 256  # of which it is remembered what they exclude
 MOST_MEMBERS = 5_000
 """Relations and permissions that one explanation reads, some 10 microseconds each."""
 
@@ -175,7 +172,7 @@ async def _read_everything(members: Members, place: Place) -> None:
 
 async def _is_enough(members: Members, place: Place, facts: FactSet) -> bool:
     evaluation = members.evaluation
-    if evaluation.overlay.fits_schema and exclusions_of(evaluation.plan.schema, (place[0].type, place[1])).are_plain:
+    if evaluation.overlay.fits_schema and exclusions_of(evaluation.plan, (place[0].type, place[1])).are_plain:
         return True  # what was denied behind a ``not`` is denied as well if less is stored
     answer = await evaluation.reduced_to(_facts(facts)).answer_about(place)
     return answer.outcome is Verdict.ALLOWED
@@ -192,9 +189,13 @@ class Exclusions(NamedTuple):
     are_plain: bool
 
 
-@cached(LRUCache(_MOST_PERMISSIONS), key=lambda schema, member: (schema.text, member))
-def exclusions_of(schema: CompiledSchema, member: tuple[str, str]) -> Exclusions:
-    """What excludes a member of an entity type, given as (entity type, name)."""
+def exclusions_of(plan: Plan, member: tuple[str, str]) -> Exclusions:
+    """What excludes a member of an entity type, given as (entity type, name); cached."""
+    return plan.derived(_find_exclusions, member)
+
+
+def _find_exclusions(plan: Plan, member: tuple[str, str]) -> Exclusions:
+    schema = plan.schema
     seen: set[tuple[tuple[str, str], int]] = set()
     are_plain = True
     stack = [(member, 0)]

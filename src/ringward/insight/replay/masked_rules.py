@@ -10,6 +10,7 @@ from collections.abc import Collection, Mapping
 from dataclasses import fields, replace
 from typing import Any
 
+from ringward.engine.plan import Plan
 from ringward.model.attributes import PlainValue
 from ringward.model.context_mask import mask_affects
 from ringward.model.errors import RuleFailed
@@ -18,14 +19,24 @@ from ringward.schema.compiled import CompiledSchema
 from ringward.schema.rules import Rule
 
 
-def with_masked_rules(schema: CompiledSchema, masks: Collection[str]) -> CompiledSchema:
-    """The schema in which rules that may read masked fields raise RuleFailed; the same object if none does."""
+def masked_plan(plan: Plan, masks: Collection[str]) -> Plan:
+    """The plan in which rules that may read masked fields raise RuleFailed; the same object if none does."""
+    paths = plan.derived(_context_paths) if masks else ()
+    names = frozenset(name for name, path in paths if any(mask_affects(mask, path) for mask in masks))
+    return plan.variant(_with_failing_rules, names) if names else plan
+
+
+def _context_paths(plan: Plan) -> list[tuple[str, tuple[str, ...]]]:
+    rules = plan.schema.rules.values()
+    return [(rule.name, path) for rule in rules for path in context_paths(tree_of(rule.checked_expr))]
+
+
+def _with_failing_rules(schema: CompiledSchema, names: Collection[str]) -> CompiledSchema:
     masked = {
-        name: _MaskedRule(**{field.name: getattr(rule, field.name) for field in fields(rule)})
-        for name, rule in schema.rules.items()
-        if any(mask_affects(mask, path) for path in context_paths(tree_of(rule.checked_expr)) for mask in masks)
+        name: _MaskedRule(**{field.name: getattr(schema.rules[name], field.name) for field in fields(Rule)})
+        for name in names
     }
-    return replace(schema, rules={**schema.rules, **masked}) if masked else schema
+    return replace(schema, rules={**schema.rules, **masked})
 
 
 class _MaskedRule(Rule):

@@ -6,10 +6,7 @@ from collections.abc import Collection, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, replace
 from functools import partial
-from hashlib import sha256
 from typing import NamedTuple
-
-from cachetools import LRUCache
 
 from ringward.cluster.invoker.head_tracker import TenantHead
 from ringward.cluster.invoker.invoker import Invoker
@@ -18,16 +15,13 @@ from ringward.cluster.invoker.state import Known, State, StateRequest, TokenUse,
 from ringward.cluster.task_group import all_results
 from ringward.engine.check.check import check
 from ringward.engine.plan import Plan
-from ringward.engine.thread_jobs import ThreadJobs
+from ringward.engine.schema_catalog import text_digest
 from ringward.insight.explain.explain import sentence_of
-from ringward.insight.replay.masked_rules import with_masked_rules
+from ringward.insight.replay.masked_rules import masked_plan
 from ringward.model.check import CheckRequest, Context, Question, Verdict
 from ringward.model.errors import AuthzError, InvalidRequest, LimitExceeded, NotFound, RuleFailed, SnapshotExpired
 from ringward.model.snapshot import is_of_store
-from ringward.schema.compiler import compile_schema
 
-_MOST_CANDIDATES = 8  # plans of schemas that are not stored
-_MOST_MASKED_PLANS = 32
 _ANY_VERSION = "any"  # each check has its own, and a draft needs no stored one
 _CHECKS_AT_ONCE = 32
 
@@ -70,12 +64,6 @@ class Replayer:
     def __init__(self, invoker: Invoker, *, mark: int) -> None:
         self._invoker = invoker
         self._mark = mark
-        self._candidates: LRUCache[str, Plan] = LRUCache(_MOST_CANDIDATES)
-        self._compiling: ThreadJobs[str, Plan] = ThreadJobs()
-        self._masked_plans: LRUCache[tuple[Plan, tuple[str, ...]], Plan] = LRUCache(_MOST_MASKED_PLANS)
-
-    def __repr__(self) -> str:
-        return f"<Replayer with {len(self._candidates)} schemas>"
 
     async def replay(
         self, tenant: str, schema: str, checks: Sequence[RecordedCheck], *, explains: bool
@@ -86,8 +74,9 @@ class Replayer:
         same for all. explains: whether to tell the reasons of answers that differ. Raises InvalidSchema for the text.
         """
         if schema:
-            name = f"unstored {sha256(schema.encode()).hexdigest()}"  # for the keys of cached sub-checks
-            plans: _Plans = dict.fromkeys((one.schema_version for one in checks), (name, await self._candidate(schema)))
+            name = f"unstored {text_digest(schema)}"  # for the keys of cached sub-checks
+            draft = await self._invoker.resolver.catalog.draft(schema)
+            plans: _Plans = dict.fromkeys((one.schema_version for one in checks), (name, draft))
         else:
             plans = await self._plans(tenant, {one.schema_version for one in checks})
         wanted = StateRequest(tenant, schema_version=_ANY_VERSION)
@@ -123,7 +112,7 @@ class Replayer:
         self, tenant: str, one: RecordedCheck, at: ResolvedRequest, *, explains: bool
     ) -> ReplayedCheck:
         request = CheckRequest(tenant, (one.question,), one.depth, context=one.context)
-        plan = self._masked_plan(at.plan, one.masks)
+        plan = masked_plan(at.plan, one.masks)
         if has_masked_rules := plan is not at.plan:
             version = f"{at.state.schema_version} without {one.masks}"  # for cache keys of its own
             at = ResolvedRequest(replace(at.state, schema_version=version), plan, at.tenant)
@@ -143,15 +132,6 @@ class Replayer:
                 sentence = await sentence_of(memory, at.plan, at.snapshot, request)
         return ReplayedCheck(answer.outcome, is_at_present=False, sentence=sentence)
 
-    def _masked_plan(self, plan: Plan, masks: tuple[str, ...]) -> Plan:
-        """The plan in which rules fail that read masked data; the same plan if there are none."""
-        if not masks:
-            return plan
-        if (plan, masks) not in self._masked_plans:
-            schema = with_masked_rules(plan.schema, masks)
-            self._masked_plans[plan, masks] = plan if schema is plan.schema else Plan(schema)
-        return self._masked_plans[plan, masks]
-
     async def _plans(self, tenant: str, versions: Collection[str]) -> _Plans:
         """The plans of stored versions, or why there is none; the empty version is the latest."""
         plans: _Plans = {}
@@ -162,12 +142,6 @@ class Replayer:
             except NotFound as error:
                 plans[version] = error
         return plans
-
-    async def _candidate(self, text: str) -> Plan:
-        plan = self._candidates.get(text)
-        if plan is None:
-            plan = await self._compiling.join(text, lambda: Plan(compile_schema(text)), self._candidates.setdefault)
-        return plan
 
     def _readable(self, snap_token: str) -> str:
         """The token, if it is one of this store."""

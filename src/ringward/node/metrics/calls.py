@@ -162,4 +162,5 @@ def _declare_sharing(metrics: Metrics, answering: CheckStack) -> None:
         lambda: {("allowed",): heads.reused, ("outage",): heads.reused_in_outage},
     )
     metrics.gauge("ringward_schema_cache_entries", "Compiled schema versions held.", lambda: len(catalog))
+    metrics.gauge("ringward_schema_cache_bytes", "Estimated memory of compiled schemas.", lambda: catalog.size_bytes)
     metrics.counter("ringward_schema_compilations_total", "Schema versions compiled.", lambda: catalog.compiled)

@@ -1,0 +1,153 @@
+"""Caches the plans of schema versions and drafts within one memory budget.
+
+The largest plan is not counted, so a schema that exceeds the budget is compiled once and evicts no other one.
+"""
+
+from __future__ import annotations
+
+import sys
+import time
+from collections import Counter, OrderedDict
+from dataclasses import dataclass
+from functools import partial
+from hashlib import sha256
+from math import inf
+
+import structlog
+from cachetools import TTLCache
+
+from ringward.engine.plan import Plan
+from ringward.engine.thread_jobs import ThreadJobs
+from ringward.model.errors import ErrorCode, NotFound
+from ringward.schema.compiler import compile_schema
+from ringward.storage.base import SchemaStore
+from ringward.text.value_forms import print_size
+
+log = structlog.get_logger(__name__)
+
+_RECENT_S = 60.0
+_WARNING_INTERVAL_S = 600.0
+
+_Key = tuple[str | None, str]
+"""A tenant and a version, or None and the digest of a draft."""
+
+
+@dataclass(frozen=True, slots=True)
+class _CachedPlan:
+    plan: Plan
+    incarnation: object
+
+
+class SchemaCatalog:
+    """Plans by tenant and schema version. A version never changes; it disappears only when its tenant is deleted.
+
+    Beyond ``entries`` versions or ``max_bytes``, the least recently used are evicted. Equal texts share one plan.
+    """
+
+    def __init__(self, store: SchemaStore, entries: int, *, max_bytes: int = sys.maxsize) -> None:
+        self.max_bytes = max_bytes
+        self.size_bytes = 0
+        self._store = store
+        self._plans: OrderedDict[_Key, _CachedPlan] = OrderedDict()
+        self._entries = entries
+        self._by_digest: dict[str, Plan] = {}
+        self._digests: dict[Plan, str] = {}
+        self._versions: Counter[Plan] = Counter()
+        self._compiling: ThreadJobs[str, Plan] = ThreadJobs()
+        self._evicted: TTLCache[_Key, None] = TTLCache(entries, _RECENT_S)
+        self._warned_at = -inf
+
+    def __repr__(self) -> str:
+        return f"<SchemaCatalog {len(self._plans)} of {self._entries} plans>"
+
+    def __len__(self) -> int:
+        return len(self._plans)
+
+    @property
+    def compiled(self) -> int:
+        """How many compilations were started."""
+        return self._compiling.started
+
+    async def plan(self, tenant: str, version: str, incarnation: object = None) -> Plan:
+        """The plan of a stored version. Raises NotFound (SCHEMA_NOT_FOUND) if the tenant has none with that id.
+
+        incarnation: a new object whenever the tenant may have been deleted; then the store is asked whether it still
+        has the version. None if the caller does not know.
+        """
+        if plan := self.peek(tenant, version, incarnation):
+            return plan
+        record = await self._store.read(tenant, version)
+        if record is None:
+            self._remove((tenant, version))
+            raise NotFound(f"tenant {tenant!r} has no schema version {version!r}", ErrorCode.SCHEMA_NOT_FOUND)
+        return await self._compile((tenant, version), record.text, incarnation)
+
+    async def draft(self, text: str) -> Plan:
+        """The plan of a schema that is not stored. Raises as ``compile_schema``."""
+        return await self._compile((None, text_digest(text)), text, None)
+
+    def peek(self, tenant: str, version: str, incarnation: object) -> Plan | None:
+        """The result of ``plan`` if it needs no read."""
+        key = (tenant, version)
+        cached = self._plans.get(key)
+        if cached is None or (incarnation is not None and incarnation is not cached.incarnation):
+            return None
+        self._plans.move_to_end(key)
+        return cached.plan
+
+    def forget(self, tenant: str) -> None:
+        """Drop the plans of a deleted tenant."""
+        for key in [key for key in self._plans if key[0] == tenant]:
+            self._remove(key)
+
+    async def _compile(self, key: _Key, text: str, incarnation: object) -> Plan:
+        digest, keep = text_digest(text), partial(self._keep, key, incarnation)
+        plan = self._by_digest.get(digest)
+        if plan is None:
+            self._warn_if_evicted(key)
+            plan = await self._compiling.join(digest, lambda: Plan(compile_schema(text)), keep)
+        keep(digest, plan)
+        return plan
+
+    def _keep(self, key: _Key, incarnation: object, digest: str, plan: Plan) -> None:
+        self._remove(key)
+        plan = self._by_digest.setdefault(digest, plan)
+        self._plans[key] = _CachedPlan(plan, incarnation)
+        self._versions[plan] += 1
+        if len(self._plans) > self._entries:
+            self._remove(next(iter(self._plans)))
+        if plan not in self._digests:
+            self._digests[plan], plan.on_growth = digest, self._grow
+            self._grow(plan.size_bytes)
+
+    def _grow(self, size_bytes: int) -> None:
+        self.size_bytes += size_bytes
+        while (excess := self.size_bytes - self.max_bytes) > 0:
+            if any(plan.core_bytes >= excess for plan in self._versions):  # the rest fits without that one
+                return
+            key = next(iter(self._plans))
+            self._evicted[key] = None
+            self._remove(key)
+
+    def _remove(self, key: _Key) -> None:
+        if key not in self._plans:
+            return
+        plan = self._plans.pop(key).plan
+        self._versions[plan] -= 1
+        if not self._versions[plan]:
+            del self._versions[plan], self._by_digest[self._digests.pop(plan)]
+            self.size_bytes -= plan.size_bytes
+            plan.on_growth = None
+
+    def _warn_if_evicted(self, key: _Key) -> None:
+        if key in self._evicted and time.monotonic() - self._warned_at >= _WARNING_INTERVAL_S:
+            self._warned_at = time.monotonic()
+            log.warning(
+                "the schemas in use do not fit into memory and are recompiled; raise service.schema.cache.max_size",
+                max_size=print_size(self.max_bytes),
+            )
+
+
+def text_digest(text: str) -> str:
+    """Identifies a schema text."""
+    return sha256(text.encode(errors="surrogatepass")).hexdigest()

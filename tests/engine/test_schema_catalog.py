@@ -1,0 +1,121 @@
+"""Compiled schemas, and all that is derived from them, stay within one memory budget."""
+
+import gc
+import sys
+import tracemalloc
+import weakref
+
+import pytest
+from structlog.testing import capture_logs
+
+from ringward.engine.lookup.reverse_expand import reverse_expand
+from ringward.engine.overlay import NO_OVERLAY
+from ringward.engine.plan import Plan
+from ringward.engine.schema_catalog import SchemaCatalog
+from ringward.insight.explain.dependents import reverse_schema
+from ringward.insight.replay.masked_rules import masked_plan
+from ringward.model.tuples import SubjectRef
+from ringward.schema.compiler import compile_schema
+from ringward.storage.sqlite import SqliteStorage
+
+ANN = SubjectRef("user", "ann")
+WITH_RULE = """entity user {}
+entity doc {
+    relation parent @doc
+    attribute size integer
+    permission view = (parent.view and small(size)) or parent.view
+}
+rule small(size integer) { size < context.data.limit }"""
+
+
+def schema(name, types=1):
+    members = "relation owner @user\n attribute public boolean\n permission view = owner or public"
+    return "entity user {}\n" + "".join(f"entity {name}{'x' * n} {{\n{members}\n}}\n" for n in range(types))
+
+
+@pytest.fixture
+async def store():
+    storage = await SqliteStorage.open(None)
+    yield storage.schemas
+    await storage.close()
+
+
+@pytest.fixture
+def catalog(store):
+    """Has room for three small schemas besides the largest."""
+    return SchemaCatalog(store, 1000, max_bytes=3 * Plan(compile_schema(schema("a"))).size_bytes + 100)
+
+
+async def test_versions_and_drafts_beyond_the_budget_are_evicted(store, catalog):
+    for name in "abcde":
+        await catalog.plan("t1", await store.write("t1", schema(name)))
+        assert await catalog.draft(schema(name.upper())) is await catalog.draft(schema(name.upper()))
+    assert (len(catalog), catalog.compiled) == (4, 10)
+
+
+async def test_a_schema_larger_than_the_budget_stays_beside_small_ones(store, catalog):
+    versions = [await store.write("t1", text) for text in (schema("a", 30), schema("b"), schema("c"))]
+    large = await catalog.plan("t1", versions[0])
+    assert large.size_bytes > catalog.max_bytes
+    large.unions_for(ANN)
+    for version in versions * 3:
+        await catalog.plan("t1", version)
+    assert catalog.compiled == 3
+
+
+async def test_a_shared_schema_counts_once_until_its_last_tenant_is_deleted(store, catalog):
+    for tenant in "abcdefgh":
+        plan = await catalog.plan(tenant, await store.write(tenant, schema("a")))
+    plan.unions_for(ANN)
+    for tenant in "abcdefgh":
+        assert (catalog.size_bytes, catalog.compiled) == (plan.size_bytes, 1)
+        catalog.forget(tenant)
+    plan.unions_for(SubjectRef("a", "1", "owner"))
+    assert catalog.size_bytes == 0
+
+
+async def test_a_plan_cannot_grow_with_every_type_of_subject(catalog):
+    plan = await catalog.draft(schema("a", 20))
+    for kind in plan.schema.entities:
+        plan.unions_for(SubjectRef(kind, "1", "owner"))
+    assert catalog.size_bytes == 0
+
+
+async def test_recompiling_schemas_in_use_logs_one_warning(catalog):
+    for rounds, warnings in ((1, 0), (2, 1)):
+        with capture_logs() as logs:
+            for name in "abcde" * rounds:
+                await catalog.draft(schema(name))
+        assert sum("service.schema.cache.max_size" in line["event"] for line in logs) == warnings
+
+
+@pytest.mark.parametrize(
+    "derive",
+    [
+        lambda plan: plan.unions_for(ANN),
+        lambda plan: reverse_expand(plan, ("doc", "view"), ANN, NO_OVERLAY),
+        lambda plan: masked_plan(plan, ["limit"]).unions_for(ANN),
+        reverse_schema,
+    ],
+)
+def test_derived_parts_are_counted_and_freed_without_the_garbage_collector(derive):
+    plan = Plan(compile_schema(WITH_RULE))
+    before, alive, expression = plan.size_bytes, weakref.ref(plan), plan.schema.rules["small"].checked_expr
+    derive(plan)
+    assert plan.size_bytes > before
+    del plan
+    references = sys.getrefcount(expression)
+    assert (alive(), references) == (None, 2)
+
+
+def test_the_estimate_is_near_the_allocated_memory():
+    compile_schema(schema("a"))
+    tracemalloc.start()
+    try:
+        plan = Plan(compile_schema(schema("a", 30)))
+        plan.unions_for(ANN)
+        gc.collect()
+        allocated, _ = tracemalloc.get_traced_memory()
+    finally:
+        tracemalloc.stop()
+    assert 0.7 < plan.size_bytes / allocated < 2
