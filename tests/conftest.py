@@ -25,6 +25,7 @@ providers.is_local_module_file = lambda _path: False
 
 # In this process long work yields one turn at each chance, so that the speed of the machine decides no interleaving.
 turns.SLICE_S, turns.QUIET_S = 0, -1
+turns.CHECK_SLICE_S = turns.BEGINNING_S = turns.BATCH_S = 3600
 
 # Tests start Python hundreds of times, and without cached bytecode each start compiles every library again.
 os.environ.pop("PYTHONDONTWRITEBYTECODE", None)

@@ -109,7 +109,7 @@ class Invoker:
                 return begun[1]()
             return completed(self._local.check(request, at) if router is None else router.check(request, wanted, at))
 
-        with as_check():
+        with as_check(request.tenant):
             return await self.resolver.answer(wanted, attempt, arrived=arrived, first=begun[0] if begun else None)
 
     def revision(self, tenant: str, arrived: float) -> object | None:

@@ -41,6 +41,7 @@ pub struct Call {
     /// Where it comes from; of a call that was made, where it goes.
     pub peer: String,
     pub deadline: Option<Instant>,
+    pub arrived: Instant,
     replies: Mutex<Waiting>,
     unsent: Arc<Unsent>,
     /// `OVER` and `TAKEN`.
@@ -82,6 +83,7 @@ impl Call {
             headers,
             peer,
             deadline,
+            arrived: Instant::now(),
             replies: Mutex::default(),
             unsent: Arc::new(unsent),
             state: AtomicU8::new(0),

@@ -78,6 +78,10 @@ impl PyCall {
         Some(deadline.saturating_duration_since(Instant::now()).as_secs_f64())
     }
 
+    fn waited_s(&self) -> f64 {
+        self.call.arrived.elapsed().as_secs_f64()
+    }
+
     fn reply(&self, message: &[u8]) -> PyResult<()> {
         self.say(Reply::Only(self.call.message(framed(bounded(message)?))));
         Ok(())
@@ -104,8 +108,8 @@ impl PyCall {
         self.say(Reply::End(Status::ok()));
     }
 
-    fn fail(&self, code: i32, message: String, details: Vec<u8>) {
-        self.say(Reply::End(Status { code, message, details }));
+    fn fail(&self, code: i32, message: String, details: &[u8]) {
+        self.say(Reply::End(Status { code, message, details: details.to_vec() }));
     }
 
     #[pyo3(signature = (messages=1))]

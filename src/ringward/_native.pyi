@@ -54,6 +54,9 @@ class Call:
     def time_left_s(self) -> float | None:
         """Seconds until the client's deadline, at least 0; None if it has none."""
 
+    def waited_s(self) -> float:
+        """Seconds since the request has arrived."""
+
     def reply(self, message: bytes) -> None:
         """End a call that was taken with its only message. Raises ValueError for one of 4 GiB or more."""
 

@@ -13,7 +13,7 @@ from google.rpc.status_pb2 import Status
 from grpc_health.v1.health_pb2 import HealthCheckRequest, HealthCheckResponse
 from grpc_reflection.v1alpha.reflection_pb2 import ServerReflectionRequest, ServerReflectionResponse
 
-from ringward.api.admission import AdmissionControl, CallOrigin
+from ringward.api.admission import AdmissionControl, CallOrigin, ConcurrencyLimit, TokenBucket
 from ringward.api.auth.authenticator import Authenticator
 from ringward.api.auth.keys import Keys
 from ringward.api.settings import LimitSettings, PresharedSettings
@@ -171,3 +171,20 @@ async def test_reflection_requires_authentication(node_settings: NodeSettings, v
         metadata = (("authorization", f"Bearer {KEY}"),)
         (listed,) = [response async for response in reflect(iter(requests), metadata=metadata)]
         assert listed.list_services_response.service
+
+
+@pytest.mark.parametrize("make", [lambda: TokenBucket(100, lambda: 0.0), lambda: ConcurrencyLimit(100, "calls")])
+def test_a_flood_leaves_a_tenth_of_a_limit_to_writes_and_other_tenants(make) -> None:
+    limit = make()
+
+    def admitted(rpc, tenant, calls):
+        before = limit.refused
+        for _ in range(calls):
+            with suppress(LimitExceeded):
+                limit.take(rpc, tenant)
+        return calls - (limit.refused - before)
+
+    assert admitted(CHECK, "busy", 1000) == 100
+    assert admitted("/base.v1.Data/Delete", "busy", 3) == 3
+    assert admitted(CHECK, "busy", 10) == 0
+    assert admitted(CHECK, "quiet", 20) == 7

@@ -229,9 +229,12 @@ async def test_a_deadline_that_passes_while_the_batch_waits_ends_its_call() -> N
 
 async def test_a_long_batch_yields_to_other_tasks(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("ringward.api.batches.perf_counter", count().__next__)
+    monkeypatch.setattr("ringward.model.turns.CHECK_SLICE_S", 0)
     order: list[str] = []
 
     class Member:
+        flow = None
+
         def run(self, _arrived: float) -> None:
             order.append("member")
             asyncio.get_running_loop().call_soon(order.append, "other")
@@ -239,8 +242,43 @@ async def test_a_long_batch_yields_to_other_tasks(monkeypatch: pytest.MonkeyPatc
     batches = CheckBatches(FakePipeline())
     for _ in range(3):
         batches.join(Member(), ["t1"], EXACT)
-    await batches.wait("t1")
+    await batches.run("t1", lambda arrived: arrived)
     assert order == ["member", "other"] * 3
+
+
+@pytest.fixture
+def short_slices(monkeypatch):
+    for name in ("CHECK_SLICE_S", "BEGINNING_S", "BATCH_S"):
+        monkeypatch.setattr(f"ringward.model.turns.{name}", 0)
+
+
+@pytest.mark.usefixtures("short_slices")
+async def test_a_tenant_overtakes_the_backlog_of_another_after_its_own_head_read(monkeypatch):
+    pipeline, order = FakePipeline(), []
+    batches = CheckBatches(pipeline)
+
+    def call(tenant, number):
+        return batches.run(tenant, lambda _: order.append((tenant, number, len(pipeline.readings))))
+
+    monkeypatch.setattr("ringward.model.turns.CHECK_SLICE_S", 20)
+    monkeypatch.setattr("ringward.api.batches.perf_counter", lambda: 100 * len(order) + next(ticks) / 1000)
+    ticks = count()
+    flood = asyncio.gather(*(call("busy", number) for number in range(200)))
+    while not order:  # noqa: ASYNC110
+        await asyncio.sleep(0)
+    assert batches.backlog_s(("busy", "", False)) > 0
+    await asyncio.gather(call("quiet", 0), call("busy", 200), flood)
+    assert order.index(("quiet", 0, 2)) < 20
+    assert [number for tenant, number, _ in order if tenant == "busy"] == list(range(201))
+    assert batches.backlog_s(("busy", "", False)) == 0
+
+
+@pytest.mark.usefixtures("short_slices")
+async def test_calls_that_wait_in_the_transport_and_in_backlogs_get_their_own_answers():
+    async with serving(FakePipeline()) as (wire, onlooker, admission):
+        assert await ask(wire, *["new", "missing", "stored"] * 20) == [OK, NOT_FOUND, OK] * 20
+    assert (len(onlooker.codes), admission.calls.taken) == (60, 0)
+    assert repr(admission.overload) == "<OverloadControl 0 flows>"
 
 
 async def test_calls_are_submitted_after_a_failed_head_read() -> None:
@@ -263,8 +301,12 @@ async def test_cancelling_a_call_before_its_task_starts_cleans_up() -> None:
 
         def header(self, _name: str) -> None: ...
         def time_left_s(self) -> None: ...
+        def waited_s(self) -> float:
+            return 0.0
 
     class Canceller:
+        flow = None
+
         def run(self, _arrived: float) -> None:
             transport.taskless[1].cancel()
 

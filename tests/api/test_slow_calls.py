@@ -22,6 +22,7 @@ def test_log_line_has_the_caller_and_phase_timings(monkeypatch):
         nonlocal now_s
         set_call(CurrentCall(None, None))
         note_origin("acme", "hr-sync")
+        current_call.current_call().peer = "b:5000"
         with waiting_for("head"), waiting_for("store"):
             now_s += 0.25
         now_s += 0.125
@@ -35,7 +36,9 @@ def test_log_line_has_the_caller_and_phase_timings(monkeypatch):
         Context().run(call)
     origin = {"method": WRITE[1:], "transport": "http", "tenant": "acme", "caller": "hr-sync", "code": "CANCELLED"}
     times = {"took_ms": 7875, "head_ms": 250, "store_ms": 500, "lock_ms": 7000, "engine_ms": 125}
-    assert logs == [{"event": "a call was slow", "log_level": "warning", **origin, **times, "skipped": 0}]
+    assert logs == [
+        {"event": "a call was slow", "log_level": "warning", **origin, **times, "peer": "b:5000", "skipped": 0}
+    ]
 
 
 @pytest.mark.parametrize(("rpc", "taken_s"), [(WRITE, 0.99), (WATCH, 60), ("/grpc.health.v1.Health/Watch", 60)])

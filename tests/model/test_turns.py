@@ -1,10 +1,12 @@
 """Long work runs one slice at a time, behind checks."""
 
 import asyncio
+from contextlib import nullcontext
 
 import pytest
 
 from ringward.model import turns
+from ringward.model.current_call import CurrentCall, note_origin, set_call
 from ringward.model.turns import as_check, give_way
 
 
@@ -21,7 +23,7 @@ async def work(name, steps, done):
 
 
 async def check(steps, done):
-    with as_check():
+    with as_check("t1"):
         await work("c", steps, done)
 
 
@@ -60,3 +62,18 @@ async def test_without_checks_slices_follow_each_other_directly(monkeypatch):
     done = []
     await asyncio.gather(work("a", 3, done), check(4, done))
     assert done[-1] == "c"
+
+
+@pytest.mark.parametrize("kind", [as_check, nullcontext])
+async def test_tenants_take_turns_however_many_tasks_they_have(monkeypatch, kind):
+    monkeypatch.setattr(turns, "CHECK_SLICE_S", 0)
+    done = []
+
+    async def call(tenant):
+        set_call(CurrentCall(None, None))
+        note_origin(tenant, "")
+        with kind(tenant):
+            await work(tenant, 3, done)
+
+    await asyncio.gather(*map(call, "a" * 50 + "b"))
+    assert (done[:6], len(done)) == (list("ababab"), 153)

@@ -105,9 +105,11 @@ class AnswerDetails(_message.Message):
         CAUSE_UNSPECIFIED: _ClassVar[AnswerDetails.Cause]
         CAUSE_REQUEST: _ClassVar[AnswerDetails.Cause]
         CAUSE_FAILURE: _ClassVar[AnswerDetails.Cause]
+        CAUSE_OVERLOAD: _ClassVar[AnswerDetails.Cause]
     CAUSE_UNSPECIFIED: AnswerDetails.Cause
     CAUSE_REQUEST: AnswerDetails.Cause
     CAUSE_FAILURE: AnswerDetails.Cause
+    CAUSE_OVERLOAD: AnswerDetails.Cause
     ID_FIELD_NUMBER: _ClassVar[int]
     REFUSAL_FIELD_NUMBER: _ClassVar[int]
     CAUSE_FIELD_NUMBER: _ClassVar[int]

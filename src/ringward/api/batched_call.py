@@ -17,22 +17,26 @@ from collections.abc import Awaitable, Callable
 from contextvars import Context
 from dataclasses import dataclass
 from functools import partial
+from math import inf
 from time import perf_counter
 
 from ringward.api.admission import AdmissionControl
-from ringward.api.batches import NOTED_WAIT_S, Batch
+from ringward.api.batches import Batch
 from ringward.api.check_handler import CheckHandler
 from ringward.api.headers import reason_headers, staleness_bound_of, staleness_headers, want_reason
 from ringward.api.observation import CallHead, CallRecord, GroupRecord, RpcRecords
+from ringward.api.overload import NOTED_WAIT_S, OVERLOADED, FlowKey
 from ringward.api.traces import describe
 from ringward.cluster.invoker.results import Checked, CheckResults, PeerCall, Pending
 from ringward.cluster.invoker.state import PeerTerms
-from ringward.model.caller import Caller, set_caller
+from ringward.model.caller import Caller, Role, set_caller
 from ringward.model.check import CheckRequest
-from ringward.model.current_call import EXACT, note_origin, time_limited
+from ringward.model.current_call import EXACT, note_origin, note_queue_wait, time_limited
 from ringward.model.errors import AuthzError, Unavailable
 from ringward.telemetry.spans import current_span
 from ringward.transport.calls import Metadata
+
+_CHECK = Role.CHECK  # members of an enum are slow to look up
 
 
 @dataclass(frozen=True, slots=True)
@@ -43,6 +47,13 @@ class CheckRoute:
     handler: CheckHandler
     admission: AdmissionControl
     records: RpcRecords
+
+    def is_overloaded(self, flow: FlowKey, caller: Caller) -> bool:
+        """Whether a call that has arrived must be refused with ``OVERLOADED``; if so, it is counted."""
+        if _CHECK in caller.roles and self.admission.overload.refuses(flow):
+            self.records.count_refused()
+            return True
+        return False
 
 
 class BatchedCall(ABC):
@@ -59,8 +70,10 @@ class BatchedCall(ABC):
         "_sent",
         "_task",
         "_terms",
+        "flow",
     )
 
+    flow: FlowKey
     _began_s: float
     _context: Context
     _request: CheckRequest
@@ -69,6 +82,9 @@ class BatchedCall(ABC):
         """See ``BatchMember``."""
         if perf_counter() - self._began_s >= NOTED_WAIT_S:
             self._note_wait()
+            if self._is_dropped():
+                self._context.run(self._fail, OVERLOADED.error)
+                return
         self._context.run(self._submit, arrived)
 
     @abstractmethod
@@ -82,6 +98,10 @@ class BatchedCall(ABC):
     def _time_left_s(self) -> float | None:
         """Seconds until the deadline, at which the transport cancels the call; None without one."""
         return None
+
+    def _is_dropped(self) -> bool:
+        """See ``OverloadControl.drops``."""
+        return False
 
     def _received_message(self) -> bytes | None:
         """The request as serialized protobuf, if it came as that."""
@@ -156,14 +176,18 @@ class BatchedCall(ABC):
 class ClientCheck(BatchedCall):
     """A call of an ``AdmissionControl.known_caller``. A subclass connects it to its transport."""
 
-    __slots__ = ("_caller", "_head", "_record", "_route")
+    __slots__ = ("_caller", "_deadline_s", "_entered", "_head", "_record", "_route")
 
-    def begin(self, route: CheckRoute, head: CallHead, caller: Caller) -> None:
-        """Observe, admit and parse the call, and join a batch."""
+    def __init__(self, flow: FlowKey, left_s: float | None) -> None:
+        self.flow = flow
+        self._deadline_s = inf if left_s is None else perf_counter() + left_s
+
+    def begin(self, route: CheckRoute, head: CallHead, caller: Caller, waited_s: float = 0.0) -> None:
+        """Observe, admit and parse the call, and join a batch. waited_s: since it arrived in the transport."""
         self._route, self._head, self._caller = route, head, caller
         self._is_open = False
         self._context = Context()
-        self._context.run(self._begin)
+        self._context.run(self._begin, waited_s)
 
     def begin_from_group(
         self, route: CheckRoute, head: CallHead, *, caller: Caller, group: GroupRecord, batch: Batch
@@ -172,7 +196,12 @@ class ClientCheck(BatchedCall):
         self._route, self._head, self._caller = route, head, caller
         self._context = Context()
         self._record = self._context.run(route.records.split, group, head)
+        self._began_s = group.began_s
+        is_refused = route.admission.overload.refuses(self.flow)
         self._context.run(self._prepare)
+        if is_refused:
+            self.cancel(OVERLOADED.error)
+            return
         self._batch = batch
         batch.members[self] = (self._request.tenant,)
 
@@ -181,6 +210,7 @@ class ClientCheck(BatchedCall):
         if not self._is_open:
             return
         self._stop()
+        self._deadline_s = 0.0
         if error is None:
             self._context.run(self._end, "CANCELLED")
         else:
@@ -205,11 +235,23 @@ class ClientCheck(BatchedCall):
     def _remember(self, response: bytes, results: CheckResults, arrived: float) -> None:
         """Keep a response that came from the cache without I/O and has no headers, if the transport replays them."""
 
-    def _begin(self) -> None:
+    def _time_left_s(self) -> float | None:
+        return None if self._deadline_s == inf else max(0.0, self._deadline_s - perf_counter())
+
+    def _is_dropped(self) -> bool:
+        if is_dropped := self._route.admission.overload.drops(self._entered, self._record.began_s, self._deadline_s):
+            self._deadline_s = 0.0
+        return is_dropped
+
+    def _begin(self, waited_s: float) -> None:
         route = self._route
         self._record = route.records.begin(self._head)
+        self._began_s = self._record.began_s
+        if waited_s >= NOTED_WAIT_S:
+            self._record.began_s -= waited_s
+            note_queue_wait(waited_s)
         try:
-            route.admission.admit(route.rpc, self._caller)
+            route.admission.admit(route.rpc, self._caller, self.flow[0])
         except AuthzError as error:
             self._send_error(error, self._record)
             self._release()
@@ -225,7 +267,7 @@ class ClientCheck(BatchedCall):
     def _prepare(self) -> None:
         """Read the headers and the request of an admitted call."""
         self._open(self._route.handler)
-        self._began_s = self._record.began_s
+        self._entered = self._route.admission.overload.enter(self.flow)
         set_caller(self._caller)
         want_reason(self._head)
         self._bound = staleness_bound_of(self._head, self._route.admission.staleness)
@@ -253,5 +295,6 @@ class ClientCheck(BatchedCall):
     def _end(self, code: str) -> None:
         self._is_open = False
         self._route.admission.calls.give_back()
+        self._route.admission.overload.leave(self._entered, self._record.began_s, self._deadline_s)
         self._release()
         self._record.end(code)

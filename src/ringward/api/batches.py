@@ -6,6 +6,9 @@ A batch holds the exact calls of all tenants and transports. While it runs, late
 head is always read after the calls of its batch have arrived, and each answer shows every write that was acknowledged
 before its call.
 
+A batch runs for a few milliseconds. The calls that are left, and later ones of their flows, go into a backlog for each
+flow, where tenants take turns. So a tenant with few calls never waits behind another's many.
+
 Calls that accept an older head are batched by bound and tenant: a tenant whose known head is recent enough must not
 wait for another tenant's read, which hangs in an outage. The invoker still combines their reads.
 """
@@ -13,26 +16,26 @@ wait for another tenant's read, which hangs in an outage. The invoker still comb
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Collection, Sequence
+from collections import deque
+from collections.abc import Callable, Collection, Sequence
 from contextlib import suppress
-from contextvars import Context
+from contextvars import Context, copy_context
 from math import inf
 from time import perf_counter
-from typing import Protocol
+from typing import Generic, Protocol, TypeVar
 
 import structlog
 
 from ringward.api.headers import staleness_bound
-from ringward.model.current_call import EXACT, StalenessBound, current_call
-from ringward.model.turns import note_checks
+from ringward.api.overload import NOTED_WAIT_S, FlowKey, flow_key
+from ringward.model import turns
+from ringward.model.current_call import EXACT, StalenessBound, current_call, time_left_s
+from ringward.model.turns import as_check, give_way, note_checks
 from ringward.telemetry.spans import Span, current_span, set_span
 
 log = structlog.get_logger(__name__)
 
-_SLICE_S = 0.001  # of work before other tasks get a turn
-
-NOTED_WAIT_S = 0.02
-"""Shorter waits in a batch are not worth counting for the log of slow calls."""
+T = TypeVar("T")
 
 _Lane = tuple[StalenessBound, str]
 """A bound and a tenant, whose batches run one after the other."""
@@ -51,7 +54,10 @@ class HeadRefresher(Protocol):
 
 
 class BatchMember(Protocol):
-    """One or more calls that wait for the head."""
+    """One or more calls that wait for the head. flow: None for calls that cost too little to go into a backlog."""
+
+    @property
+    def flow(self) -> FlowKey | None: ...  # noqa: D102
 
     def run(self, arrived: float) -> None:
         """Continue after the head read, even if it failed. arrived: a time between the call's arrival and the read."""
@@ -63,19 +69,19 @@ class Batch:
     members: in order of arrival, each with its tenants. span: of a traced member, whose trace shows the read.
     """
 
-    __slots__ = ("_read_from_s", "_read_until_s", "_reader", "members", "span")
+    __slots__ = ("_arrived", "_reader", "members", "read_until_s", "span")
 
     def __init__(self) -> None:
         self.members: dict[BatchMember, Sequence[str]] = {}
         self.span: Span | None = None
+        self.read_until_s = self._arrived = inf
         self._reader: asyncio.Task[None] | None = None
-        self._read_from_s = self._read_until_s = inf
 
     def note_wait(self, since_s: float) -> None:
         """Count for the current call that it has waited in this batch until now. since_s: by ``perf_counter``."""
         now_s = perf_counter()
         if now_s - since_s >= NOTED_WAIT_S and (call := current_call()) is not None:
-            head_s = max(0.0, min(now_s, self._read_until_s) - self._read_from_s)
+            head_s = max(0.0, min(now_s, self.read_until_s) - since_s)
             call.add_wait("head", head_s)
             call.add_wait("queue", now_s - since_s - head_s)
 
@@ -84,30 +90,17 @@ class Batch:
         if self.members.pop(member, None) is not None and not self.members and self._reader is not None:
             self._reader.cancel()
 
-    async def run(self, heads: HeadRefresher, bound: StalenessBound) -> None:
-        """Read the head, then run all members."""
-        members = self.members
-        if not members:
-            return
-        arrived = heads.now()
-        self._read_from_s = perf_counter()
-        await self._refresh(heads, bound)
-        self._read_until_s = perf_counter()
-        yield_at_s = self._read_until_s + _SLICE_S
-        while members:  # a member may replace itself with its single calls
-            for member in tuple(members):
-                if perf_counter() > yield_at_s:
-                    await asyncio.sleep(0)
-                    yield_at_s = perf_counter() + _SLICE_S
-                if members.pop(member, None) is not None:
-                    try:
-                        member.run(arrived)
-                    except Exception:  # a bug must not leave the other members waiting
-                        log.exception("a call failed in its batch")
+    def run(self, member: BatchMember) -> None:
+        """Run a member after ``read_head``, unless it was discarded."""
+        if self.members.pop(member, None) is not None:
+            try:
+                member.run(self._arrived)
+            except Exception:  # a bug must not leave the other members waiting
+                log.exception("a call failed in its batch")
 
-    async def _refresh(self, heads: HeadRefresher, bound: StalenessBound) -> None:
+    async def read_head(self, heads: HeadRefresher, bound: StalenessBound) -> None:
         """Errors are ignored: each call then meets the error itself, or falls back to an older head."""
-        self._reader = asyncio.current_task()
+        self._arrived, self._reader = heads.now(), asyncio.current_task()
         set_span(self.span)
         try:
             with suppress(Exception):
@@ -116,17 +109,18 @@ class Batch:
             if self._reader is None or self._reader.cancelling():  # otherwise only a shared read was cancelled
                 raise
         finally:
-            self._reader = None
+            self._reader, self.read_until_s = None, perf_counter()
             set_span(None)
 
 
 class CheckBatches:
-    """The batches of a node. The task of a batch ends with its last member."""
+    """The batches of a node. The task of a batch or a backlog ends with its last member."""
 
     def __init__(self, heads: HeadRefresher) -> None:
         self._heads = heads
         self._gathering: dict[_Lane, Batch] = {}
         self._running: dict[_Lane, asyncio.Task[None]] = {}
+        self._backlogs: dict[FlowKey, tuple[deque[tuple[Batch, BatchMember]], asyncio.Task[None]]] = {}
 
     def join(self, member: BatchMember, tenants: tuple[str] | list[str], bound: StalenessBound) -> Batch:
         """Add a member to the next batch of its lane. tenants: exactly one, unless the bound is exact."""
@@ -142,34 +136,87 @@ class CheckBatches:
             batch.span = current_span()
         return batch
 
-    async def wait(self, tenant: str) -> float:
-        """Wait in a batch, for a call that has a task. Returns ``arrived``, see ``BatchMember``."""
-        member, since_s = _WaitingTask(), perf_counter()
+    async def run(self, tenant: str, work: Callable[[float], T]) -> T:
+        """Do work in a batch, for a call that has a task. work: takes ``arrived``, see ``BatchMember``."""
+        member, since_s = _WaitingTask(flow_key(tenant, "", time_left_s()), work), perf_counter()
         batch = self.join(member, (tenant,), staleness_bound())
         try:
-            return await member.arrived
+            return await member.result
         finally:
             batch.discard(member)
             batch.note_wait(since_s)
+
+    def backlog_s(self, flow: FlowKey) -> float:
+        """How long the first call in the backlog of a flow has waited; 0 if there is none."""
+        backlog = self._backlogs.get(flow)
+        return perf_counter() - backlog[0][0][0].read_until_s if backlog and backlog[0] else 0.0
 
     def _start(self, lane: _Lane) -> None:
         self._running[lane] = asyncio.get_running_loop().create_task(self._run(lane), context=Context())
 
     async def _run(self, lane: _Lane) -> None:
         try:
-            await self._gathering.pop(lane).run(self._heads, bound=lane[0])
+            if (batch := self._gathering.pop(lane)).members:
+                await batch.read_head(self._heads, bound=lane[0])
+                await self._run_members(batch)
         finally:
             del self._running[lane]
             if lane in self._gathering:
                 self._start(lane)
 
+    async def _run_members(self, batch: Batch) -> None:
+        backlogs, deferred, working = self._backlogs, set[BatchMember](), None
+        yield_at_s, until_s = batch.read_until_s + turns.CHECK_SLICE_S, batch.read_until_s + turns.BATCH_S
+        while members := [each for each in batch.members if each not in deferred]:  # a group may add its single calls
+            for member in members:
+                if (now_s := perf_counter()) > yield_at_s:
+                    await asyncio.sleep(0)
+                    yield_at_s = perf_counter() + turns.CHECK_SLICE_S
+                if (now_s > until_s or (backlogs and member.flow in backlogs)) and member.flow:
+                    deferred.add(member)
+                    working = self._defer(batch, member, member.flow)
+                else:
+                    batch.run(member)
+        if working is not None and (left_s := until_s - perf_counter()) > 0:
+            await asyncio.wait([working], timeout=left_s)  # more head reads would only take time from the backlog
 
-class _WaitingTask:
-    """A ``BatchMember`` that wakes a task."""
+    def _defer(self, batch: Batch, member: BatchMember, flow: FlowKey) -> asyncio.Task[None]:
+        if flow not in self._backlogs:
+            self._backlogs[flow] = deque(), asyncio.create_task(self._run_backlog(flow))
+        waiting, task = self._backlogs[flow]
+        waiting.append((batch, member))
+        return task
 
-    def __init__(self) -> None:
-        self.arrived: asyncio.Future[float] = asyncio.get_running_loop().create_future()
+    async def _run_backlog(self, flow: FlowKey) -> None:
+        waiting, _ = self._backlogs[flow]
+        try:
+            while waiting:
+                with as_check(flow[0]):
+                    await give_way()
+                until_s = perf_counter() + turns.CHECK_SLICE_S
+                while waiting:
+                    Batch.run(*waiting.popleft())
+                    if perf_counter() > until_s:
+                        break
+        finally:
+            del self._backlogs[flow]
+
+
+class _WaitingTask(Generic[T]):
+    """A ``BatchMember`` that works in the context of a task, and then wakes it."""
+
+    def __init__(self, flow: FlowKey, work: Callable[[float], T]) -> None:
+        self.flow = flow
+        self.result: asyncio.Future[T] = asyncio.get_running_loop().create_future()
+        self._context = copy_context()
+        self._work = work
 
     def run(self, arrived: float) -> None:
-        if not self.arrived.done():
-            self.arrived.set_result(arrived)
+        result = self.result
+        if not result.done():
+            try:
+                result.set_result(self._context.run(self._work, arrived))
+            except Exception as error:
+                result.set_exception(error)
+                result.exception()  # marks it as retrieved: the task may be cancelled before it wakes
+                del self.result, result  # the error refers to this frame

@@ -86,13 +86,18 @@ class CheckHandler:
 
     async def __call__(self, request: CheckRequest) -> Message:
         """Wait in a batch, then answer. Raises AuthzError."""
-        began_s = perf_counter()
-        results = await self.results(request, await self.batches.wait(request.tenant), began_s)
-        return self.response_type.FromString(self.encode(results))
+        return self.response_type.FromString(self.encode(await self.results(request, perf_counter())))
 
-    async def results(self, request: CheckRequest, arrived: float, began_s: float) -> CheckResults:
-        """``submit`` and ``recorded`` for a call that has a task. began_s: by ``perf_counter``."""
-        results = await completed(self.recorded(request, self.submit(request, arrived, staleness_bound()), began_s))
+    async def results(self, request: CheckRequest, began_s: float, arrived: float | None = None) -> CheckResults:
+        """``submit`` and ``recorded`` for a call that has a task. began_s: by ``perf_counter``.
+
+        arrived: given if the call has waited in a batch already.
+        """
+        if self.recorder is not None:
+            set_wants_reasons(True)  # the batch works in a copy of this context
+        submit = partial(self.submit, request, bound=staleness_bound())
+        outcome = await self.batches.run(request.tenant, submit) if arrived is None else submit(arrived)
+        results = await completed(self.recorded(request, outcome, began_s))
         note_state(results.state)
         return results
 

@@ -6,6 +6,8 @@ text where there is none. The explanation that quotes the offending value travel
 
 from __future__ import annotations
 
+from functools import lru_cache
+from math import ceil
 from typing import NamedTuple
 
 import structlog
@@ -136,8 +138,38 @@ def rich_status(error: AuthzError) -> Status:
     return Status(code=number, message=message_of(error), details=details)
 
 
+class Refusal(NamedTuple):
+    """A LimitExceeded as the key of a cache: building its status would cost half as much as answering a check."""
+
+    text: str
+    retry_after_ms: int
+
+    @property
+    def error(self) -> LimitExceeded:
+        """An equal error."""
+        return LimitExceeded(self.text, retry_after_s=self.retry_after_ms / 1000)
+
+
+def refusal_of(error: Exception) -> Refusal | None:
+    """None unless the error is that of a limit, after which the call may be retried."""
+    if type(error) is LimitExceeded and error.retry_after_s is not None and error.code is None:
+        return Refusal(shorten(str(error)), ceil(error.retry_after_s * 1000))
+    return None
+
+
+@lru_cache(256)
+def details_of(refusal: Refusal) -> bytes:
+    """The serialized google.rpc.Status."""
+    serialized: bytes = rich_status(refusal.error).SerializeToString()
+    return serialized
+
+
 def fail_call(rpc: str, call: Call, record: CallRecord, error: Exception) -> None:
     """End a gRPC call with the status of an error. A bug is logged: its traceback is not for clients."""
+    if refusal := refusal_of(error):
+        record.failed(StatusCode.RESOURCE_EXHAUSTED, error)
+        call.fail(StatusCode.RESOURCE_EXHAUSTED, refusal.text, details_of(refusal))
+        return
     if isinstance(error, AuthzError):
         if isinstance(error, StorageFailed):
             log.error("the store failed", method=rpc, error=str(error))

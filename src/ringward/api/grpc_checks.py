@@ -14,12 +14,15 @@ from contextvars import Context
 from time import perf_counter
 from typing import TYPE_CHECKING
 
+from grpc import StatusCode
+
+from ringward.api.admission import flow_of, tenant_in
 from ringward.api.auth.roles import authorize
 from ringward.api.batched_call import CheckRoute, ClientCheck
-from ringward.api.batches import NOTED_WAIT_S
-from ringward.api.errors import fail_call
+from ringward.api.errors import details_of, fail_call
 from ringward.api.headers import MAX_STALENESS, REASON, asks_for_reason, staleness_bound_of
 from ringward.api.observation import CallRecord
+from ringward.api.overload import NOTED_WAIT_S, OVERLOADED, FlowKey, flow_key
 from ringward.api.request_memory import SMALL_REQUEST_BYTES
 from ringward.api.services import MOST_BYTES_REMEMBERED, REMEMBERED, ParsedRequest
 from ringward.cluster.invoker.results import CheckResults
@@ -45,16 +48,25 @@ class GrpcChecks:
         self.read = read
         self.transport = transport
         self.answers = None
+        self._refused: list[native.Call] = []
         self._group_headers = (*_GROUP_HEADERS, *route.records.tell_apart)
         if route.handler.is_replayable and route.records.may_begin_together:
             self.answers = transport.known_answers(self._group_headers, REMEMBERED)
 
     def handle(self, call: native.Call, message: bytes) -> None:
         """See ``BatchHandler``."""
-        if len(message) <= SMALL_REQUEST_BYTES and (caller := self.route.admission.known_caller(call)):
-            _GrpcCheck(self, call, message).begin(self.route, call, caller)
-        else:
+        route = self.route
+        if len(message) > SMALL_REQUEST_BYTES or (caller := route.admission.known_caller(call)) is None:
             self.transport.start(call, message)
+            return
+        left_s = call.time_left_s()
+        flow = flow_of(route.rpc, caller, tenant_in(message), left_s)
+        if not route.is_overloaded(flow, caller):
+            _GrpcCheck(self, call, message, flow, left_s).begin(route, call, caller, call.waited_s())
+            return
+        if not self._refused:
+            asyncio.get_running_loop().call_soon(self._send_refusals)
+        self._refused.append(call)
 
     def handle_known(self, arrived: Sequence[native.KnownCalls]) -> None:
         """See ``BatchHandler``. Calls with equal headers form one group, whatever their tenants."""
@@ -63,6 +75,12 @@ class GrpcChecks:
             groups.setdefault(tuple(map(calls.header, self._group_headers)), []).append(calls)
         for parts in groups.values():
             self._begin_group(parts)
+
+    def _send_refusals(self) -> None:
+        """Together, so that the transport's thread wakes once."""
+        code, details = StatusCode.RESOURCE_EXHAUSTED.value[0], details_of(OVERLOADED)
+        while self._refused:
+            self._refused.pop().fail(code, OVERLOADED.text, details)
 
     def _begin_group(self, parts: Sequence[native.KnownCalls]) -> None:
         admission, calls, count = self.route.admission, parts[0], sum(map(len, parts))
@@ -101,7 +119,10 @@ class _GrpcCheck(ClientCheck):
 
     __slots__ = ("_checks", "_message", "native")
 
-    def __init__(self, checks: GrpcChecks, call: native.Call, message: bytes) -> None:
+    def __init__(
+        self, checks: GrpcChecks, call: native.Call, message: bytes, flow: FlowKey, left_s: float | None
+    ) -> None:
+        ClientCheck.__init__(self, flow, left_s)
         self._checks = checks
         self._message = message
         self.native = call
@@ -110,9 +131,6 @@ class _GrpcCheck(ClientCheck):
     def _read(self) -> CheckRequest:
         request: CheckRequest = self._checks.read(self._message).argument
         return request
-
-    def _time_left_s(self) -> float | None:
-        return self.native.time_left_s()
 
     def _received_message(self) -> bytes:
         return self._message
@@ -143,6 +161,8 @@ class _RepeatedChecks:
 
     __slots__ = ("_batch", "_caller", "_checks", "_record", "parts")
 
+    flow = None
+
     def __init__(
         self, checks: GrpcChecks, parts: Sequence[native.KnownCalls], *, bound: StalenessBound, caller: Caller
     ) -> None:
@@ -167,7 +187,8 @@ class _RepeatedChecks:
         checks = self._checks
         for calls in self.parts:
             for call, message in calls.take():
-                check = _GrpcCheck(checks, call, message)
+                left_s = call.time_left_s()
+                check = _GrpcCheck(checks, call, message, flow_key(calls.tenant, checks.route.rpc, left_s), left_s)
                 check.begin_from_group(checks.route, call, caller=self._caller, group=self._record, batch=self._batch)
         self._batch.discard(self)
         checks.transport.groups.discard(self)

@@ -14,7 +14,7 @@ from functools import partial
 from google.protobuf.message import Message
 
 from ringward.api.addresses import local_address, wanted_address
-from ringward.api.admission import Admission, AdmissionControl, CallOrigin
+from ringward.api.admission import Admission, AdmissionControl, CallOrigin, tenant_in
 from ringward.api.auth.roles import is_public
 from ringward.api.batched_call import CheckRoute
 from ringward.api.check_handler import CheckHandler
@@ -184,11 +184,13 @@ class UnaryHandler:
         """Handle a call. Raises nothing but cancellation."""
         with self._observe(call) as record:
             try:
-                async with admitted(self._rpc, self._admission, call):
+                raw = call.take_message() or b""
+                record.began_s -= call.waited_s()
+                async with _admitted(self._rpc, self._admission, call, raw):
                     want_reason(call)
                     bound = staleness_bound_of(call, self._admission.staleness)
                     with time_limited(call.time_left_s()), Reservation(self._admission.memory) as reservation:
-                        raw = await _request_of(call, reservation)
+                        await _reserve(raw, reservation)
                         if bound == EXACT:  # as for most calls, which are spared the context
                             response = await self._answer(raw)
                             metadata = staleness_headers()
@@ -201,17 +203,15 @@ class UnaryHandler:
                 fail_call(self._rpc, call, record, error)
 
 
-def admitted(rpc: str, admission: AdmissionControl, call: Call) -> Admission:
-    """The admission of a call, see ``AdmissionControl.admitted``."""
-    return admission.admitted(CallOrigin(rpc, call.header("authorization")))
+def _admitted(rpc: str, admission: AdmissionControl, call: Call, raw: bytes) -> Admission:
+    origin = CallOrigin(rpc, call.header("authorization"), tenant_in(raw), call.time_left_s(), call.waited_s())
+    return admission.admitted(origin)
 
 
-async def _request_of(call: Call, reservation: Reservation) -> bytes:
-    """The bytes of the request, once there is memory to parse them. Raises LimitExceeded."""
-    raw = call.take_message() or b""
+async def _reserve(raw: bytes, reservation: Reservation) -> None:
+    """Wait until there is memory to parse a request. Raises LimitExceeded."""
     reservation.receive(len(raw))
     await reservation.wait_to_parse()
-    return raw
 
 
 def _streaming(endpoint: StreamEndpoint, admission: AdmissionControl) -> Handle:
@@ -219,10 +219,13 @@ def _streaming(endpoint: StreamEndpoint, admission: AdmissionControl) -> Handle:
     serialize = SharedSerializer()
 
     async def handle(call: Call) -> None:
-        async with admitted(endpoint.rpc.name, admission, call):
+        raw = call.take_message() or b""
+        async with _admitted(endpoint.rpc.name, admission, call, raw):
             bound = staleness_bound_of(call, admission.staleness)
             with CallStaleness(bound), Reservation(admission.memory) as reservation:
-                request = endpoint.rpc.parse(await _request_of(call, reservation))
+                await _reserve(raw, reservation)
+                request = endpoint.rpc.parse(raw)
+                del raw  # a stream may last for days
                 await endpoint.pour(request, _GrpcResponses(call, serialize))
 
     return handle

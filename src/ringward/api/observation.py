@@ -132,6 +132,12 @@ class RpcRecords:
         """The record of so many calls that have come together."""
         return GroupRecord(self._groups, calls)
 
+    def count_refused(self) -> None:
+        """Count a call that was refused for overload. It has no record, which would cost more than the refusal."""
+        for observer in self._groups if self.may_begin_together else ():
+            if ended := observer.began_together(1):
+                ended("RESOURCE_EXHAUSTED", None, 0.0)
+
     def split(self, group: GroupRecord, call: CallHead) -> CallRecord:
         """The record of a call that leaves its group and continues in the current context."""
         for begin in self._only_context:

@@ -79,6 +79,7 @@ class _SlowCallsOfRpc:
             tenant=call.tenant if call else "",
             caller=call.caller if call else "",
             code=code,
+            **({"peer": call.peer} if call and call.peer else {}),
             **{f"{name}_ms": round(each_s * 1000) for name, each_s in times_s if each_s >= 0.0005},
             skipped=self._skipped,
         )

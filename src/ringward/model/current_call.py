@@ -48,10 +48,10 @@ class CurrentCall:
     """The call that is being served. new_id: makes an id if the client gave none.
 
     traceparent, tracestate: set for calls of a peer that traces them, otherwise empty. tenant, caller: once they are
-    known.
+    known. peer: the node that it was last forwarded to.
     """
 
-    traceparent = tracestate = tenant = caller = ""
+    traceparent = tracestate = tenant = caller = peer = ""
     phase: Phase | None = None
     _since_s = 0.0
     _waited_s: dict[Phase, float] | None = None
@@ -130,6 +130,12 @@ def note_origin(tenant: str, caller: str) -> None:
     """Note whose call the current one is."""
     if (call := _call.get()) is not None:
         call.tenant, call.caller = tenant, caller
+
+
+def note_queue_wait(waited_s: float) -> None:
+    """Note how long the current call has waited in its transport."""
+    if waited_s and (call := _call.get()) is not None:
+        call.add_wait("queue", waited_s)
 
 
 class waiting_for:  # noqa: N801 - used like a function

@@ -1,41 +1,44 @@
-"""Shares the event loop between checks and long work: lookups, explanations, exports, loading tenants.
+"""Shares the event loop among tenants, and between checks and long work: lookups, explanations, exports, loading.
 
-Long work runs in slices, one at a time and in order of arrival. Between two slices the loop turns often enough for a
-waiting check to get to its next I/O. So a check waits for one slice at each I/O, however much long work there is, and
-long work goes on however many checks there are. Without checks, slices are longer and follow each other directly.
+Work runs in slices, and the tenants that wait for one take turns. A turn of the event loop has one slice of checks, so
+health checks, head reads and writes never wait for more.
+
+Between two slices of long work the loop turns often enough for a waiting check to get to its next I/O. So a check waits
+for one slice at each I/O, however much long work there is, and long work gets a fifth of the time, however many checks
+there are. Without checks, slices are longer and follow each other directly.
 """
 
 from __future__ import annotations
 
 import asyncio
-from contextvars import ContextVar
-from dataclasses import dataclass, field
+from collections import OrderedDict
+from contextvars import Context, ContextVar
+from itertools import chain, islice
+from math import inf
 from time import perf_counter
 
-from ringward.model.current_call import waiting_for
+from ringward.model.current_call import current_call, waiting_for
 
 SLICE_S = 0.0005
 """How long long work runs before the next ``give_way`` waits."""
+
+CHECK_SLICE_S = 0.001
+"""How long checks run before other tasks get a turn."""
+
+BEGINNING_S = 0.005
+"""How long the native transport admits and parses checks before other tasks get a turn."""
+
+BATCH_S = 0.01
+"""How long a batch of checks runs before the rest goes into backlogs, and the next head read begins."""
 
 QUIET_S = 1.0
 """After this long without a check, slices are ``_QUIET_SLICES`` times as long, since changing them costs a fifth."""
 
 _QUIET_SLICES = 8
 _TURNS_FOR_CHECKS = 6  # from the arrival of a check to its head read, or from there to its reply
+_CHECKS_PER_SLICE = 16  # tasks that are woken; those that find the slice used up keep their places
 
-
-@dataclass(slots=True)
-class _Slices:
-    """Shared by all work of a node, which has one event loop. queue: belongs to ``loop``."""
-
-    loop: asyncio.AbstractEventLoop | None = None
-    queue: asyncio.Lock = field(default_factory=asyncio.Lock)
-    ends_at_s: float = 0.0
-    checked_at_s: float = 0.0
-
-
-_slices = _Slices()
-_is_check: ContextVar[bool] = ContextVar("is_check", default=False)
+_check_tenant: ContextVar[str | None] = ContextVar("check_tenant", default=None)
 
 
 def note_checks() -> None:
@@ -44,33 +47,91 @@ def note_checks() -> None:
 
 
 class as_check:  # noqa: N801 - used like a function
-    """A context whose work is that of a check, and so waits for no slice."""
+    """A context whose work is that of a tenant's checks, and so goes before long work."""
 
-    __slots__ = ("_token",)
+    __slots__ = ("_tenant", "_token")
+
+    def __init__(self, tenant: str) -> None:
+        self._tenant = tenant
 
     def __enter__(self) -> None:
-        self._token = _is_check.set(True)
+        self._token = _check_tenant.set(self._tenant)
         note_checks()
 
     def __exit__(self, *_: object) -> None:
-        _is_check.reset(self._token)
+        _check_tenant.reset(self._token)
 
 
 async def give_way() -> None:
     """Let other tasks run. Long work calls this at least once in ``SLICE_S``; it is cheap while the slice lasts."""
-    if _is_check.get():
-        await asyncio.sleep(0)
-    elif perf_counter() >= _slices.ends_at_s:
-        with waiting_for("queue"):
-            await _next_slice()
+    if (tenant := _check_tenant.get()) is not None:
+        await _slices.of_this_loop().checks.wait(tenant)
+    elif (now_s := perf_counter()) >= _slices.ends_at_s:
+        call = current_call()
+        await _slices.of_this_loop().long_work.wait(call.tenant if call else "")
+        paused_s = inf if _is_quiet() else perf_counter() - max(now_s, _slices.ends_at_s)
+        _slices.ends_at_s = perf_counter() + min(max(SLICE_S, paused_s / 4), SLICE_S * _QUIET_SLICES)
 
 
-async def _next_slice() -> None:
-    if _slices.loop is not (loop := asyncio.get_running_loop()):
-        _slices.loop, _slices.queue = loop, asyncio.Lock()
-    async with _slices.queue:
-        for _ in range(_TURNS_FOR_CHECKS):
-            await asyncio.sleep(0)
-            if is_quiet := perf_counter() - _slices.checked_at_s > QUIET_S:
-                break
-    _slices.ends_at_s = perf_counter() + SLICE_S * (_QUIET_SLICES if is_quiet else 1)
+class _RoundRobin:
+    """Tasks that wait for a slice, by tenant. at_once: how many may share one. turns: of the loop, for each slice."""
+
+    def __init__(self, *, at_once: int, turns: int) -> None:
+        self._at_once = at_once
+        self._turns = turns
+        self._waiting: OrderedDict[str, OrderedDict[object, asyncio.Future[None]]] = OrderedDict()
+        self._context = Context()
+        self._is_waking = False
+        self._began_s = inf
+
+    async def wait(self, tenant: str) -> None:
+        loop, me = asyncio.get_running_loop(), object()
+        queue = self._waiting.get(tenant) or self._waiting.setdefault(tenant, OrderedDict())
+        if not self._is_waking:
+            self._is_waking = True
+            loop.call_soon(self._wake, 1, context=self._context)
+        try:
+            with waiting_for("queue"):
+                while True:
+                    woken = queue[me] = loop.create_future()
+                    await woken
+                    self._began_s = min(self._began_s, now_s := perf_counter())
+                    if now_s - self._began_s <= CHECK_SLICE_S:
+                        self._waiting.move_to_end(tenant)
+                        return
+        finally:
+            del queue[me]
+            if not queue:
+                del self._waiting[tenant]
+
+    def _wake(self, turn: int) -> None:
+        if not self._waiting:
+            self._is_waking = False
+            return
+        if turn >= self._turns or _is_quiet():
+            turn, self._began_s = 0, inf
+            for woken in islice(chain.from_iterable(map(OrderedDict.values, self._waiting.values())), self._at_once):
+                if not woken.done():
+                    woken.set_result(None)
+        asyncio.get_running_loop().call_soon(self._wake, turn + 1, context=self._context)  # after the woken tasks
+
+
+class _Slices:
+    """Shared by all work of a node, which has one event loop."""
+
+    loop: asyncio.AbstractEventLoop | None = None
+    ends_at_s = checked_at_s = 0.0
+
+    def of_this_loop(self) -> _Slices:
+        if self.loop is not (loop := asyncio.get_running_loop()):
+            self.loop = loop
+            self.checks = _RoundRobin(at_once=_CHECKS_PER_SLICE, turns=1)
+            self.long_work = _RoundRobin(at_once=1, turns=_TURNS_FOR_CHECKS)
+        return self
+
+
+_slices = _Slices()
+
+
+def _is_quiet() -> bool:
+    return perf_counter() - _slices.checked_at_s > QUIET_S

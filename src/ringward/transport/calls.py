@@ -94,6 +94,9 @@ class Call(Protocol):
     def time_left_s(self) -> float | None:
         """Seconds until the client's deadline, at least 0; None if it has none."""
 
+    def waited_s(self) -> float:
+        """Seconds since the request has arrived in the transport; 0 if that is not known."""
+
     def take_message(self) -> bytes | None:
         """The first message, once; the call keeps nothing of it, since a stream may last for days.
 

@@ -150,6 +150,10 @@ class GrpcioCall:
         """See ``Call``."""
         return self._context.time_remaining()
 
+    def waited_s(self) -> float:
+        """See ``Call``."""
+        return 0.0
+
     def take_message(self) -> bytes | None:
         """See ``Call``."""
         message, self._message = self._message, None

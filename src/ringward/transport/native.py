@@ -2,20 +2,26 @@
 
 Events lie in a queue whose descriptor becomes readable, and the loop empties it whole. All listeners and clients of a
 node share one transport, so that its thread and this loop are woken less often, each time for more.
+
+Checks are begun for a few milliseconds in each turn of the loop, and the rest wait for the next turns. So health
+checks, writes and the frames of peers overtake a flood of them.
 """
 
 from __future__ import annotations
 
 import asyncio
+from collections import OrderedDict
 from collections.abc import AsyncIterator, Sequence
 from contextlib import asynccontextmanager, suppress
 from dataclasses import replace
+from time import perf_counter
 from typing import Any, NamedTuple, Protocol
 
 import structlog
 from grpc import StatusCode
 
 from ringward import _native as native
+from ringward.model import turns
 from ringward.model.errors import Unavailable
 from ringward.transport.calls import BatchHandler, Bounds, Handle, Metadata, Method, MethodKind, StatusError
 from ringward.transport.native_calls import NativeCall, NativeClientCall
@@ -76,6 +82,8 @@ class NativeTransport:
         self._replies: list[tuple[native.Call, bytes]] = []
         self._methods: list[_Served] = []
         self._batched: dict[int, BatchHandler] = {}
+        self._unbegun: OrderedDict[int, tuple[native.Call, bytes]] = OrderedDict()
+        self._beginning: asyncio.Handle | None = None
         self._served: dict[int, NativeCall] = {}
         self.taskless: dict[int, TasklessCall] = {}
         self.groups: set[CallGroup] = set()
@@ -196,7 +204,8 @@ class NativeTransport:
             if group.parts[0].method in methods:
                 group.split()
         calls: list[TasklessCall] = [*self._served.values(), *self.taskless.values()]
-        return [call.native for call in calls if call.native.method in methods]
+        found = [*(call.native for call in calls), *(call for call, _ in self._unbegun.values())]
+        return [call for call in found if call.method in methods]
 
     def _drain(self) -> None:
         self._handle_events(self._native.drain())
@@ -209,18 +218,32 @@ class NativeTransport:
                     known.setdefault(subject.method, []).append(subject)
                 elif kind != native.BEGAN:
                     self._dispatch(kind, subject, value)
-                elif batched := self._batched.get(subject.method):
-                    batched.handle(subject, value)
+                elif subject.method in self._batched:
+                    self._unbegun[subject.id] = subject, value
                 else:
                     self.start(subject, value)
             except Exception:  # a bug in the handling of one call; the events of others follow
                 self._abort(subject)
+        if self._unbegun and self._beginning is None:
+            self._begin_some()
         for method, arrived in known.items():
             try:
                 self._batched[method].handle_known(arrived)
             except Exception:
                 for calls in arrived:
                     self._abort(calls)
+
+    def _begin_some(self) -> None:
+        unbegun, until_s = self._unbegun, perf_counter() + turns.BEGINNING_S
+        while unbegun:
+            _, (call, message) = unbegun.popitem(last=False)
+            try:
+                self._batched[call.method].handle(call, message)
+            except Exception:
+                self._abort(call)
+            if perf_counter() > until_s:
+                break
+        self._beginning = asyncio.get_running_loop().call_soon(self._begin_some) if unbegun else None
 
     def _dispatch(self, kind: int, subject: Any, value: Any) -> None:
         """Pass an event on to whom it concerns, who may be gone."""
@@ -286,6 +309,8 @@ class NativeTransport:
         if served := self._served.get(call_id):
             served.cancel()
             served.task.add_done_callback(lambda _: self._served.pop(call_id, None))
+            return
+        if self._unbegun.pop(call_id, None):
             return
         if call_id not in self.taskless:
             for group in [group for group in self.groups if any(calls.has(call_id) for calls in group.parts)]:

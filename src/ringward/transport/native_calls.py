@@ -192,6 +192,10 @@ class NativeCall:
         """See ``Call``."""
         return self.native.time_left_s()
 
+    def waited_s(self) -> float:
+        """See ``Call``."""
+        return self.native.waited_s()
+
     def take_message(self) -> bytes | None:
         """See ``Call``."""
         message, self.message = self.message, None

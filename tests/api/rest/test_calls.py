@@ -182,7 +182,7 @@ async def test_admission_rejects_before_the_body_is_read() -> None:
     async with served(check_by(allow), admission=doorman) as rest:
         answer = await rest.call("POST", CHECK, data=endless(), headers={"Authorization": "Bearer x"})
     assert answer.status == 401
-    assert doorman.came == [CallOrigin("/base.v1.Permission/Check", "Bearer x")]
+    assert doorman.came == [CallOrigin("/base.v1.Permission/Check", "Bearer x", "t1")]
 
 
 async def test_health_and_unknown_paths_bypass_admission() -> None:

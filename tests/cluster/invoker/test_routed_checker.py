@@ -60,8 +60,8 @@ async def unshare(storage: SqliteStorage, user: str, doc: str = "plan") -> None:
 
 async def may_view(node: TwoStacks, *users: str, doc: str = "plan", version: str = "", token: str = "") -> list[bool]:
     questions = tuple(_question(user, doc) for user in users)
-    arrived = await CheckBatches(node.invoker).wait("t1")
-    answered = await node.permission.check.results(CheckRequest("t1", questions, 20, token, version), arrived, 0.0)
+    arrived = await CheckBatches(node.invoker).run("t1", lambda arrived: arrived)
+    answered = await node.permission.check.results(CheckRequest("t1", questions, 20, token, version), 0.0, arrived)
     return [answer.verdict() is Verdict.ALLOWED for answer in answered.answers]
 
 
@@ -160,7 +160,7 @@ async def test_a_node_that_cannot_read_the_head_asks_the_owner(
     await unshare(storage, user)
     with monkeypatch.context() as patch:
         patch.setattr(outage, "PATIENCE_S", 0.01)
-        await CheckBatches(node.invoker).wait("t1")
+        await CheckBatches(node.invoker).run("t1", lambda arrived: arrived)
     assert [await may_view(node, user) for _ in range(3)] == [[False]] * 3
     assert len(node.asked) == asked + 3
     assert node.store.reads <= reads + 1, "only the first batch waits for the database"

@@ -153,8 +153,8 @@ class HttpCallContext:
         for what is no request, or has a header that cannot be read; and at any time ClientLeft, DeadlineExceeded, or
         Unavailable when the node stops.
         """
-        call = CallOrigin(name, exchange.request.header("authorization"))
-        async with self.limits.limited(exchange.timeout_s()) as limit, self.admission.admitted(call):
+        call = CallOrigin(name, exchange.request.header("authorization"), exchange.tenant, exchange.timeout_s())
+        async with self.limits.limited(call.left_s) as limit, self.admission.admitted(call):
             staleness = CallStaleness(staleness_bound_of(exchange.request, self.admission.staleness))
             with Reservation(self.admission.memory) as reservation:
                 body = await exchange.read_body(self.max_message_bytes, reservation) if has_body else b""

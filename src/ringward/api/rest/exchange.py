@@ -5,13 +5,14 @@ from __future__ import annotations
 import asyncio
 import math
 from collections.abc import Collection, Mapping
+from functools import lru_cache
 from typing import Any, NamedTuple
 
 import structlog
 from google.rpc.status_pb2 import Status
 from grpc import StatusCode
 
-from ringward.api.errors import code_of, rich_status, status_of, status_of_bug
+from ringward.api.errors import Refusal, code_of, refusal_of, rich_status, status_of, status_of_bug
 from ringward.api.observation import CallRecord
 from ringward.api.request_memory import Reservation
 from ringward.api.rest.json_form import print_json, to_object
@@ -41,6 +42,11 @@ class Exchange:
         self.request = request
         self.path_fields = path_fields
         self._cors_headers = cors_headers
+
+    @property
+    def tenant(self) -> str:
+        """The tenant in the path, not validated; empty if there is none."""
+        return self.path_fields[0][1] if self.path_fields else ""
 
     def timeout_s(self) -> float | None:
         """How long the client waits, if it says so. Raises InvalidRequest for a header that cannot be read."""
@@ -77,9 +83,18 @@ class Exchange:
 
     def refuse(self, error: Exception, rpc: str, record: CallRecord) -> None:
         """Send the response for an error, and note it in the record."""
+        if limited := refusal_of(error):
+            record.failed(StatusCode.RESOURCE_EXHAUSTED, error)
+            self.send_refusal(limited)
+            return
         refusal = ErrorResponse.of(error, rpc)
         record.failed(code_of(error), error)
         self.respond(refusal.body, refusal.http_status, refusal.headers.items())
+
+    def send_refusal(self, refusal: Refusal) -> None:
+        """Send the response for a limit, cheaply."""
+        http_status, headers, body = _response_to(refusal)
+        self.request.respond(http_status, self._encoded(()) + headers, body)
 
     def begin(self, http_status: int = 200, headers: Collection[tuple[str, str]] = ()) -> None:
         """Send the head of a response that has many lines, unless it is sent already."""
@@ -140,6 +155,12 @@ class ErrorResponse(NamedTuple):
     def line(self) -> bytes:
         """The content as the line that ends a stream."""
         return print_json({"error": self.content}) + b"\n"
+
+
+@lru_cache(256)
+def _response_to(refusal: Refusal) -> tuple[int, bytes, bytes]:
+    response = ErrorResponse.of(refusal.error, "")
+    return response.http_status, encode_headers(response.headers.items()), response.body
 
 
 def _headers(error: AuthzError) -> Mapping[str, str]:

@@ -18,6 +18,7 @@ BACKLOG = 2048
 """How many connections may wait to be accepted."""
 
 _ACCEPT_PAUSE_S = 0.1  # after a connection could not be accepted
+_ACCEPTS_PER_TURN = 32  # a busy loop turns slowly, and health checks wait in the backlog too
 _LOOK_AGAIN_S = 0.01
 _COMPLAIN_EVERY_S = 60.0
 
@@ -116,7 +117,8 @@ class HttpListener:
         while True:
             await _readable(self._socket)  # where no file can be opened, accept fails even if nobody connects
             try:
-                self._accept(group)
+                for _ in range(_ACCEPTS_PER_TURN if len(self._connections) + _ACCEPTS_PER_TURN < self._most else 1):
+                    self._accept(group)
             except BlockingIOError:
                 continue
             except OSError:  # mostly for want of files

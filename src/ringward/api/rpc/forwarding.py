@@ -118,7 +118,7 @@ class _ForwardedCall(Ask, Generic[T]):
         self._refusal: asyncio.Handle | None = None
         request_id = ""
         if call is not None:
-            request_id = call.given_id
+            request_id, call.peer = call.given_id, self._address
             call.wait_for("peer")
         if self._method or request_id or span or wants_reasons():
             self.options = pb.AskOptions(method=self._method, request_id=request_id, wants_reasons=wants_reasons())

@@ -32,6 +32,7 @@ from ringward.cluster.peers.wire import decode_terms
 from ringward.model.current_call import (
     EXACT,
     CurrentCall,
+    note_origin,
     set_call,
     set_wants_reasons,
 )
@@ -46,6 +47,9 @@ if TYPE_CHECKING:
     from ringward.telemetry.tracing import Tracer
 
 log = structlog.get_logger(__name__)
+
+MAX_BACKLOG_S = 0.25
+"""While a tenant's forwarded checks wait longer, further ones are refused at once, so that none is evaluated twice."""
 
 
 class PeerCalls:
@@ -136,10 +140,18 @@ class _PeerCall(BatchedCall):
         tenant = (request.of if isinstance(request, PageOf) else request).tenant
         calls.count_received(tenant)
         if not isinstance(handler, CheckHandler):
+            note_origin(tenant, "")
             self._task = asyncio.get_running_loop().create_task(self._answer_read(handler, request))
             return
-        self._handler, self._request = handler, request
-        if not must_wait and (known := calls.known(tenant)) and has_reached(known, terms, request.snap_token):
+        self._handler, self._request, self.flow = handler, request, (tenant, "", False)
+        backlog_s = handler.batches.backlog_s(self.flow)
+        if backlog_s > MAX_BACKLOG_S:
+            self._end(b"", pb.AnswerDetails(refusal="it is overloaded", cause=pb.AnswerDetails.CAUSE_OVERLOAD))
+        elif (
+            not (must_wait or backlog_s)
+            and (known := calls.known(tenant))
+            and has_reached(known, terms, request.snap_token)
+        ):
             self._submit(inf)
         else:
             self._batch = handler.batches.join(self, (tenant,), EXACT if terms.schema_version else terms.bound)

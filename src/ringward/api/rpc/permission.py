@@ -255,7 +255,7 @@ class PermissionService:
             note_state(results.state)
             return checks, results
 
-        with as_check():
+        with as_check(request.tenant):
             return await self._invoker.resolver.answer(wanted, decided)
 
     async def _recorded_permissions(self, request: PermissionsRequest) -> AnsweredChecks:

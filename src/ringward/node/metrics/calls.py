@@ -46,12 +46,18 @@ def declare_admission(metrics: Metrics, admission: AdmissionControl) -> None:
         ("reason",),
         lambda: {
             ("unauthenticated",): admission.unauthenticated,
+            ("overload",): admission.overload.refused,
             ("rate_limit",): admission.bucket.refused,
             ("cluster_rate_limit",): admission.cluster_limit.refused if admission.cluster_limit else 0,
             ("calls_at_once",): admission.calls.refused,
             ("streams_at_once",): admission.streams.refused,
             ("request_memory",): admission.memory.refused,
         },
+    )
+    metrics.histogram(
+        "ringward_queue_wait_seconds",
+        "How long checks and lookups have waited for their turns on this node.",
+        lambda: admission.overload.waits_s,
     )
     metrics.gauge(
         "ringward_key_file_invalid",

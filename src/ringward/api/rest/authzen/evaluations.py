@@ -27,6 +27,7 @@ from ringward.api.traces import describe
 from ringward.cluster.invoker.results import CheckResults
 from ringward.model.check import CheckRequest, Context, Question, Verdict
 from ringward.model.errors import AuthzError, InvalidRequest, NotFound
+from ringward.model.turns import as_check, give_way
 from ringward.telemetry.spans import current_span
 
 MAX_ITEMS = 1_000
@@ -78,15 +79,17 @@ class Evaluator:
         if (span := current_span()) is not None:
             describe(span, request)
         began_s = perf_counter()
-        arrived = await self.single.batches.wait(request.tenant)
         if isinstance(request, CheckRequest):
-            return self.single.encode(await self.single.results(request, arrived, began_s))
+            return self.single.encode(await self.single.results(request, began_s))
+        arrived = await self.single.batches.run(request.tenant, lambda arrived: arrived)
         decisions: list[bytes] = []
         for step in request.steps:
             if isinstance(step, AuthzError):
                 decisions.append(with_reason(DENIED, step))
             else:
-                results = await self._bulk.results(step, arrived, began_s)
+                with as_check(request.tenant):
+                    await give_way()
+                results = await self._bulk.results(step, began_s, arrived)
                 decisions += (_decision(answer.outcome) for answer in results.answers)
             if (decisions[-1] == _TRUE) is request.stops_at:
                 break

@@ -3,8 +3,9 @@
 from __future__ import annotations
 
 from collections.abc import Collection, Mapping
+from math import ceil
 
-from ringward.api.errors import code_of, explanation_of, shorten, status_of
+from ringward.api.errors import Refusal, code_of, explanation_of, shorten, status_of
 from ringward.api.observation import CallRecord
 from ringward.api.rest.exchange import ErrorResponse, Exchange, PathFields
 from ringward.api.rest.json_form import print_json
@@ -70,6 +71,11 @@ class AuthzenExchange(Exchange):
 
     __slots__ = ()
 
+    @property
+    def tenant(self) -> str:
+        """See ``Exchange``."""
+        return super().tenant or DEFAULT_TENANT
+
     def refuse(self, error: Exception, rpc: str, record: CallRecord) -> None:
         """See ``Exchange``."""
         if isinstance(error, Unanswerable):
@@ -80,6 +86,10 @@ class AuthzenExchange(Exchange):
         record.failed(code_of(error), error)
         message = shorten(explanation_of(error)) if isinstance(error, AuthzError) else refusal.content["message"]
         self.respond(print_json(message), refusal.http_status, refusal.headers.items())
+
+    def send_refusal(self, refusal: Refusal) -> None:
+        """See ``Exchange``."""
+        self.respond(print_json(refusal.text), 429, [("Retry-After", str(ceil(refusal.retry_after_ms / 1000)))])
 
     def _encoded(self, headers: Collection[tuple[str, str]]) -> bytes:
         if (given_id := self.request.headers.get(REQUEST_ID)) is not None:

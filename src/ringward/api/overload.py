@@ -1,0 +1,244 @@
+"""Refuses calls early while they would wait too long for their turn, and only those of the tenants that cause it.
+
+A *flow* is the calls of one tenant to one method, either with tight deadlines or without. Tenants take turns on the
+event loop (``model/turns.py``), so only a flow that asks for more than its share waits long. Its ``QueueLimit`` learns
+from each call that ends how long it has waited:
+
+    no limit ── calls keep missing their deadlines, or the queue keeps growing ──▸ a limit of calls in progress
+        ▴                                                                              │
+        └────────────────────────── no refusal for a second ───────────────────────────┘
+
+A burst, a pause of the node, and callers that each wait for their answer also make long queues, but meet neither
+condition. If such callers send again as soon as they are refused, they would keep a limit for ever; so it is raised for
+a few seconds now and then.
+
+Flows with few calls in progress share one limit, since thousands of them can overload a node together.
+"""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+from math import inf
+from time import perf_counter
+
+import structlog
+
+from ringward.api.errors import Refusal
+from ringward.model.current_call import current_call
+from ringward.telemetry.histogram import SECONDS, Histogram
+
+log = structlog.get_logger(__name__)
+
+TARGET_S = 0.125
+"""How long admitted calls take under a limit, waiting included. A CPU quota stops a process for up to 0.1 s."""
+
+NOTED_WAIT_S = 0.01
+"""Shorter waits count as none."""
+
+TIGHT_DEADLINE_S = 3.0
+
+OVERLOADED = Refusal("this node is overloaded; the call had no effect, please retry later", retry_after_ms=250)
+
+_WINDOW_S = 0.25
+_MAX_GROWING_S = 5.0  # longer than a client takes to send a burst
+_LONG_WAIT_S = 1.0
+_CALM_S = 1.0
+_RAISED_EVERY_S = 30.0
+_RAISED_FOR_S = 3.0
+_SHARING_CALLS = 4  # a flow with more in progress gets its own limit
+_LOG_EVERY_S = 10.0
+
+FlowKey = tuple[str, str, bool]
+"""A tenant, the full name of an RPC, and whether deadlines are tight."""
+
+
+def flow_key(tenant: str, rpc: str, left_s: float | None) -> FlowKey:
+    """The flow of a call. left_s: until its deadline."""
+    return tenant, rpc, left_s is not None and left_s < TIGHT_DEADLINE_S
+
+
+@dataclass(slots=True)
+class _Window:
+    """Sums over the calls that have ended since ``from_s``.
+
+    missed_s: the waits of those that missed their deadlines, or nearly. wanted_s: how long the answered ones would have
+    taken under the right limit.
+    """
+
+    from_s: float
+    calls: int = 0
+    waited_s: float = 0.0
+    missed_s: float = 0.0
+    wanted_s: float = 0.0
+    has_late_call: bool = False
+
+
+class QueueLimit:
+    """Decides how many calls may be in progress, while calls wait. least: the lowest limit.
+
+    most, since_s: the limit and its beginning; infinite without overload. until_s: after this time, what it has seen
+    says nothing about the present.
+    """
+
+    def __init__(self, now_s: float, *, least: int) -> None:
+        self.most = self.since_s = self.until_s = inf
+        self._least = least
+        self._fitting = float(least)
+        self._window = _Window(now_s)
+        self._late_since_s = inf
+        self._growing_since_s = self._grown_at_s = now_s
+        self._first_peak = self._peak = 0
+
+    def refuses(self, now_s: float) -> bool:
+        """Whether a call beyond ``most`` is refused."""
+        if now_s > self.until_s:
+            return False
+        self.until_s = now_s + _CALM_S
+        return True
+
+    def observe(self, now_s: float, *, took_s: float, waited_s: float, left_s: float, in_progress: int) -> None:
+        """Record a call that has ended. left_s: until its deadline; 0 if it was given up."""
+        window = self._window
+        window.calls += 1
+        window.waited_s += waited_s
+        if left_s:
+            window.wanted_s += max(1.25 * (took_s - waited_s), self._target_s(now_s, timeout_s=took_s + left_s))
+        is_overloaded = False
+        if self.most == inf and waited_s >= NOTED_WAIT_S:
+            self.until_s = now_s + max(_CALM_S, 2 * took_s)
+            self._note_lateness(now_s, took_s=took_s, waited_s=waited_s, left_s=left_s)
+            growing_s, timeout_s = self._growing_s(now_s, in_progress), took_s + left_s
+            if timeout_s < TIGHT_DEADLINE_S and left_s:
+                is_overloaded = growing_s >= max(_WINDOW_S, timeout_s / 2) and waited_s >= timeout_s / 3
+            else:
+                is_overloaded = growing_s >= _MAX_GROWING_S and waited_s >= _LONG_WAIT_S
+        if now_s - window.from_s >= _WINDOW_S:
+            self._window = _Window(now_s)
+            fitting = max(self._least, window.wanted_s / (now_s - window.from_s))  # Little's law
+            self._fitting = (self._fitting + fitting) / 2
+            is_overloaded |= window.waited_s > window.calls * NOTED_WAIT_S and window.missed_s > window.waited_s / 4
+            if not window.has_late_call:
+                self._late_since_s = inf
+        if self.most < inf:
+            self.most = self._fitting
+        elif is_overloaded:
+            self.most, self.until_s, self.since_s = self._fitting, now_s + _CALM_S, now_s
+
+    def _target_s(self, now_s: float, *, timeout_s: float) -> float:
+        is_raised = now_s > self.since_s and (now_s - self.since_s) % _RAISED_EVERY_S > _RAISED_EVERY_S - _RAISED_FOR_S
+        return min(timeout_s / 2, 2 * _LONG_WAIT_S if is_raised else TARGET_S)
+
+    def _note_lateness(self, now_s: float, *, took_s: float, waited_s: float, left_s: float) -> None:
+        """A call is late if it has waited for half of its time, and misses its deadline at two thirds."""
+        if left_s < (margin_s := min(waited_s, _LONG_WAIT_S)):
+            self._window.has_late_call = True
+            self._late_since_s = min(self._late_since_s, now_s)
+            # After a pause of the node only the calls that arrived before its end are late.
+            if left_s < margin_s / 2 and now_s - took_s > self._late_since_s:
+                self._window.missed_s += waited_s
+
+    def _growing_s(self, now_s: float, in_progress: int) -> float:
+        """For how long the queue has grown without a break, if it has just grown by a tenth and has doubled; else 0."""
+        if now_s - self._grown_at_s > max(2 * _WINDOW_S, (self._grown_at_s - self._growing_since_s) / 2):
+            self._growing_since_s = self._grown_at_s = now_s
+            self._first_peak = self._peak = in_progress
+        if in_progress <= 1.1 * self._peak:
+            return 0.0
+        self._peak, self._grown_at_s = in_progress, now_s
+        if now_s - self._growing_since_s < TARGET_S:  # the queue may have been between two batches
+            self._first_peak = in_progress
+        return now_s - self._growing_since_s if in_progress >= 2 * self._first_peak else 0.0
+
+
+class Flow:
+    """calls: in progress. shared: counts and limits them too, while they are few. limit: None while none waits."""
+
+    __slots__ = ("calls", "key", "limit", "shared")
+
+    def __init__(self, key: FlowKey, shared: Flow | None) -> None:
+        self.key = key
+        self.shared = shared
+        self.calls = 0
+        self.limit: QueueLimit | None = None
+
+
+class OverloadControl:
+    """The flows of a node. refused: how many calls were. waits_s: how long calls have waited for their turns."""
+
+    def __init__(self) -> None:
+        self.refused = 0
+        self.waits_s = Histogram([bound for bound in SECONDS if bound >= NOTED_WAIT_S])
+        self._flows: dict[FlowKey, Flow] = {}
+        self._shared = Flow(("", "", False), None)
+        self._swept_at_s = self._logged_at_s = -inf
+
+    def __repr__(self) -> str:
+        return f"<OverloadControl {len(self._flows)} flows>"
+
+    def refuses(self, key: FlowKey) -> bool:
+        """Whether a call that arrives must be refused, with ``OVERLOADED``."""
+        flow = self._flows.get(key)
+        flow = self._shared if flow is None else flow.shared or flow
+        if flow.limit is None or flow.calls < flow.limit.most or not flow.limit.refuses(perf_counter()):
+            return False
+        self.refused += 1
+        return True
+
+    def enter(self, key: FlowKey) -> Flow:
+        """Count an admitted call until ``leave``."""
+        flow = self._flows.get(key)
+        if flow is None:
+            flow = self._flows[key] = Flow(key, self._shared)
+        if flow.shared is not None:
+            if flow.calls < _SHARING_CALLS:
+                flow.shared.calls += 1
+            else:
+                flow.shared.calls -= flow.calls
+                flow.shared = None
+        flow.calls += 1
+        return flow
+
+    def drops(self, flow: Flow, began_s: float, deadline_s: float) -> bool:
+        """Whether a call whose turn has come is refused after all: it is late, and was admitted before the limit."""
+        limit, now_s = (flow.shared or flow).limit, perf_counter()
+        if limit and began_s < limit.since_s < inf and now_s - began_s > min(_LONG_WAIT_S, deadline_s - now_s):
+            self.refused += 1
+            return True
+        return False
+
+    def leave(self, flow: Flow, began_s: float, deadline_s: float) -> None:
+        """End the current call. Times are by ``perf_counter``; the deadline of a call that was given up is 0."""
+        limited, now_s = flow.shared or flow, perf_counter()
+        if limited.limit is None and now_s - began_s < NOTED_WAIT_S:
+            self.waits_s.observe(0.0)
+        else:
+            self._observe(limited, now_s, took_s=now_s - began_s, left_s=max(0.0, deadline_s - now_s))
+        flow.calls -= 1
+        if limited is not flow:
+            limited.calls -= 1
+        if not flow.calls and flow.limit is None:
+            del self._flows[flow.key]
+
+    def _observe(self, flow: Flow, now_s: float, *, took_s: float, left_s: float) -> None:
+        call = current_call()
+        waited_s = call.waits_s().get("queue", 0.0) if call and took_s >= NOTED_WAIT_S else 0.0
+        self.waits_s.observe(waited_s)
+        if flow.limit is None or now_s > flow.limit.until_s:
+            if waited_s < NOTED_WAIT_S:
+                flow.limit = None
+                return
+            flow.limit = QueueLimit(now_s, least=2 * _SHARING_CALLS if flow is self._shared else 1)
+            self._sweep(now_s)
+        before = flow.limit.most
+        flow.limit.observe(now_s, took_s=took_s, waited_s=waited_s, left_s=left_s, in_progress=flow.calls)
+        if flow.limit.most < before == inf and now_s - self._logged_at_s >= _LOG_EVERY_S:
+            self._logged_at_s, (tenant, rpc, _) = now_s, flow.key
+            log.warning("the node is overloaded and refuses calls", tenant=tenant or "*", method=rpc[1:] or "*")
+
+    def _sweep(self, now_s: float) -> None:
+        """Forget the flows that were kept only for a limit that has ended."""
+        if now_s - self._swept_at_s >= _CALM_S:
+            self._swept_at_s = now_s
+            for flow in tuple(self._flows.values()):
+                if not flow.calls and flow.limit is not None and now_s > flow.limit.until_s:
+                    del self._flows[flow.key]

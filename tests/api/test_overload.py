@@ -1,0 +1,209 @@
+"""Overload control, first in front of a simulated node, then on each transport."""
+
+import heapq
+from collections import Counter, defaultdict, deque
+from math import inf
+from statistics import median
+
+import grpc
+import pytest
+from grpc_health.v1.health_pb2 import HealthCheckRequest
+from grpc_health.v1.health_pb2_grpc import HealthStub
+
+from ringward.api import overload
+from ringward.api.admission import flow_of, tenant_in
+from ringward.api.auth.roles import REQUIREMENTS
+from ringward.api.overload import OverloadControl, flow_key
+from ringward.api.settings import RestSettings
+from ringward.model.caller import ALL_ROLES, Caller, TenantScope
+from ringward.model.current_call import CurrentCall
+from ringward.node.node import open_node
+from ringward.node.settings import NodeSettings
+from ringward.proto.base.v1 import service_pb2 as pb
+from ringward.proto.served import SERVICE_FILES
+from tests.api.test_admission import CHECK, retry_delay_s
+from tests.support.client import Client
+from tests.support.rest import CAN, client_of
+
+CAPACITY = 500
+
+
+class Simulation:
+    """Answers ``CAPACITY`` calls a second, taking tenants in turn. ended: arrival, tenant, code, latency."""
+
+    def __init__(self):
+        self.control, self.now_s, self.call = OverloadControl(), 0.0, None
+        self.arrivals, self.queues, self.ended = [], defaultdict(deque), []
+
+    def offer(self, load, seconds, *, from_s=0, tenant="a", tenants=1, timeout_s=1.0):
+        for number in range(int(load * CAPACITY * seconds)):
+            name = tenant if tenants == 1 else str(number % tenants)
+            heapq.heappush(self.arrivals, (from_s + number / load / CAPACITY, name, timeout_s, 0))
+
+    def callers(self, count, *, until_s, timeout_s):
+        for _ in range(count):
+            heapq.heappush(self.arrivals, (0, "a", timeout_s, until_s))
+
+    def run(self, *, pause_at_s=inf):
+        while self.arrivals or self.queues:
+            if self.now_s >= pause_at_s:
+                self.now_s, pause_at_s = self.now_s + 0.9, inf
+            if self.arrivals and (not self.queues or self.arrivals[0][0] <= self.now_s):
+                self._arrive(heapq.heappop(self.arrivals))
+            else:
+                queue = self.queues.pop(tenant := next(iter(self.queues)))
+                self._serve(*queue.popleft())
+                if queue:
+                    self.queues[tenant] = queue
+
+    def codes(self, *, from_s=0, tenant=None):
+        return Counter(code for at_s, name, code, _ in self.ended if at_s >= from_s and tenant in (None, name))
+
+    def latency_s(self, from_s=0):
+        return median(took_s for at_s, _, code, took_s in self.ended if code == "ok" and at_s >= from_s)
+
+    def _arrive(self, call):
+        at_s, tenant, timeout_s, _ = call
+        self.now_s = max(self.now_s, at_s)
+        if self.control.refuses(key := flow_key(tenant, CHECK, timeout_s)):
+            self._end(call, "refused", pause_s=0.1)
+        else:
+            self.queues[tenant].append((call, self.control.enter(key)))
+
+    def _serve(self, call, flow):
+        at_s, deadline_s, self.call = call[0], call[0] + call[2], CurrentCall(None, None)
+        self.call.add_wait("queue", self.now_s - at_s)
+        if self.now_s > deadline_s:
+            code = "late"
+        elif self.control.drops(flow, at_s, deadline_s):
+            code = "refused"
+        else:
+            self.now_s += 1 / CAPACITY
+            code = "ok" if self.now_s < deadline_s else "late"
+        self.control.leave(flow, at_s, deadline_s if code == "ok" else 0)
+        self._end(call, code)
+
+    def _end(self, call, code, pause_s=0.0):
+        self.ended.append((*call[:2], code, self.now_s - call[0]))
+        if self.now_s < call[3]:
+            heapq.heappush(self.arrivals, (self.now_s + pause_s, *call[1:]))
+
+
+@pytest.fixture
+def simulated(monkeypatch):
+    node = Simulation()
+    monkeypatch.setattr(overload, "perf_counter", lambda: node.now_s)
+    monkeypatch.setattr(overload, "current_call", lambda: node.call)
+    return node
+
+
+@pytest.mark.parametrize(
+    ("load", "timeout_s", "tenants"),
+    [(1.3, 1, 1), (2, 1, 1), (5, 1, 1), (2, 0.1, 1), (1.5, 10, 1), (1.5, inf, 1), (2, 1, 2000)],
+)
+def test_overload_is_refused_and_the_capacity_answered_quickly(simulated, load, timeout_s, tenants):
+    simulated.offer(load, 15, timeout_s=timeout_s, tenants=tenants)
+    simulated.offer(0.5, 3, from_s=15)
+    simulated.run()
+    assert simulated.codes()["ok"] - simulated.codes(from_s=15)["ok"] > 0.9 * 15 * CAPACITY
+    assert simulated.latency_s() < 0.2
+    assert simulated.codes(from_s=2)["late"] == 0
+    assert simulated.control.refused == simulated.codes()["refused"]
+    assert set(simulated.codes(from_s=16)) == {"ok"}
+    assert simulated.latency_s(from_s=16) < 0.01
+
+
+def test_the_tenant_that_floods_bears_the_refusals(simulated):
+    simulated.offer(2, 5)
+    simulated.offer(0.3, 5, tenant="b")
+    simulated.run()
+    assert set(simulated.codes(tenant="b")) == {"ok"}
+    assert simulated.codes(tenant="a")["refused"] > 5 * CAPACITY
+
+
+@pytest.mark.parametrize("timeout_s", [inf, 12])
+@pytest.mark.parametrize("sent_in_s", [0.01, 4])
+def test_a_burst_is_not_refused(simulated, sent_in_s, timeout_s):
+    simulated.offer(5000 / CAPACITY / sent_in_s, sent_in_s, timeout_s=timeout_s)
+    simulated.run()
+    assert simulated.codes() == {"ok": 5000}
+
+
+@pytest.mark.parametrize(("callers", "timeout_s"), [(256, 1), (2000, inf)])
+def test_callers_that_wait_for_their_answers_are_not_refused(simulated, callers, timeout_s):
+    simulated.callers(callers, until_s=20, timeout_s=timeout_s)
+    simulated.run()
+    assert set(simulated.codes()) == {"ok"}
+
+
+@pytest.mark.parametrize(("callers", "load"), [(200, 0), (0, 0.5)])
+def test_a_pause_of_the_node_starts_no_refusals(simulated, callers, load):
+    simulated.callers(callers, until_s=6, timeout_s=1)
+    simulated.offer(load, 6)
+    simulated.run(pause_at_s=2)
+    assert simulated.codes()["refused"] == 0
+
+
+def test_callers_that_always_miss_their_deadlines_are_limited(simulated):
+    simulated.callers(600, until_s=6, timeout_s=1)
+    simulated.run()
+    assert set(simulated.codes(from_s=3)) == {"ok", "refused"}
+
+
+def test_callers_that_send_again_after_a_refusal_do_not_keep_the_limit(simulated):
+    simulated.callers(200, until_s=35, timeout_s=1)
+    simulated.offer(2, 3)
+    simulated.run()
+    assert simulated.codes(from_s=10)["refused"] > 0
+    assert set(simulated.codes(from_s=32)) == {"ok"}
+
+
+def test_idle_flows_are_forgotten(simulated):
+    for number in range(10):
+        simulated.offer(2, 0.3, from_s=3 * number, tenant=str(number))
+    simulated.run()
+    assert repr(simulated.control) == "<OverloadControl 1 flows>"
+
+
+def test_the_tenant_is_the_first_field_of_every_request():
+    for method in (each for file in SERVICE_FILES for one in file.services_by_name.values() for each in one.methods):
+        if field := REQUIREMENTS[f"/{method.containing_service.full_name}/{method.name}"].tenant_field:
+            assert method.input_type.fields_by_name[field].number == 1
+    twice = b"".join(pb.PermissionCheckRequest(tenant_id=name, **CAN).SerializeToString() for name in "ab")
+    assert tenant_in(twice) == pb.PermissionCheckRequest.FromString(twice).tenant_id
+    assert tenant_in(b"\xff") == ""
+
+
+def test_a_caller_cannot_use_up_the_share_of_a_tenant_that_is_not_its_own():
+    caller = Caller("key", roles=ALL_ROLES, tenants=TenantScope(["a*"]))
+    assert [flow_of(CHECK, caller, tenant, None)[0] for tenant in ("a", "b", "a" * 200)] == ["a", "", ""]
+
+
+@pytest.mark.both_transports
+async def test_an_overloaded_node_refuses_checks_and_lookups_but_not_writes_or_health(transport, monkeypatch):
+    monkeypatch.setattr(OverloadControl, "refuses", lambda _, key: key[0] == "t1")
+    settings = NodeSettings(
+        host="127.0.0.1", grpc_port=0, grpc_transport=transport, grace_s=0.1, http=RestSettings(port=0)
+    )
+    async with (
+        open_node(settings) as node,
+        grpc.aio.insecure_channel(node.grpc_address) as channel,
+        client_of(node.rest_url) as rest,
+    ):
+        client = Client(channel)
+        await client.call("Schema.Write", pb.SchemaWriteRequest(tenant_id="t1", schema="entity doc {}"))
+        await HealthStub(channel).Check(HealthCheckRequest())
+        revocation = {"tuple_filter": {"entity": {"type": "doc"}}, "attribute_filter": {}}
+        assert (await rest.post("/v1/tenants/t1/data/delete", revocation)).status == 200
+        assert (await rest.post("/v1/tenants/t2/permissions/check", CAN)).status == 404
+        for name in ("Check", "BulkCheck", "LookupEntity", "Expand"):
+            with pytest.raises(grpc.aio.AioRpcError) as refused:
+                await client.call(f"Permission.{name}", getattr(pb, f"Permission{name}Request")(tenant_id="t1"))
+            assert (refused.value.code().name, retry_delay_s(refused.value)) == ("RESOURCE_EXHAUSTED", 0.25)
+        for path in (
+            *(f"/v1/tenants/t1/permissions/{name}" for name in ("check", "lookup-entity", "lookup-entity-stream")),
+            *("/access/v1/evaluation", "/t1/access/v1/search/subject"),
+        ):
+            answer = await rest.post(path, CAN)
+            assert (answer.status, answer.headers["Retry-After"]) == (429, "1")
+            assert "the call had no effect" in str(answer.body)
