@@ -29,6 +29,7 @@ from ringward.cluster.invoker.stages import CACHE
 from ringward.cluster.invoker.state import State, StateRequest
 from ringward.model.check import NO_CONTEXT, CheckRequest, Context
 from ringward.model.tuples import EntityRef, SubjectRef
+from ringward.model.turns import give_way
 from ringward.telemetry.spans import set_attribute
 
 CHEAP_STEPS = 100
@@ -44,8 +45,9 @@ _MAX_FORWARDED_CONTEXT = 1_000  # tuples and attributes
 class RoutingCounts:
     """What became of checks since the node started; each is in one of the first three.
 
-    owned: this node is the owner. near: another one is, but the question is hot or cheap. passed_on: another one was
-    asked; unanswered: how many of these it gave no answer to, so that this node did; bad requests aside.
+    owned: this node is the owner. near: another one is, but the question is hot or cheap, or the owner is avoided.
+    passed_on: another one was asked.
+    unanswered: how many of these it gave no answer to, so that this node did; bad requests aside.
     """
 
     owned: int = 0
@@ -60,6 +62,7 @@ class RoutedChecker:
     Questions asked together go together, to the owner of the first. Mostly they are about one subject, whose sub-checks
     are there. If they are about several, dividing them would take a request to each owner, and before that a snapshot
     for all of them to answer at. me: the address of this node. forwards_all: also what is cheap to answer here.
+    is_avoided: whether the node at an address is too slow to be asked.
     """
 
     def __init__(
@@ -75,6 +78,7 @@ class RoutedChecker:
     ) -> None:
         self.placement = Placement(rings)
         self.counts = RoutingCounts()
+        self.is_avoided: Callable[[str], bool] = lambda _: False
         self._local = local
         self._new_call = new_call
         self._me = me
@@ -91,7 +95,7 @@ class RoutedChecker:
             return self._local.check(request, at)
         results: Checked | None = None if self._forwards_all else self._cheap_results(request, at)
         if results is None:
-            if len(request.questions) > 1 or not self._is_hot(request):
+            if not self._avoids(owner) and (len(request.questions) > 1 or not self._is_hot(request)):
                 return self.forward(owner, request, wanted, at.state, partial(self._local.check, request, at))
             results = self._local.check(request, at)
         self.counts.near += 1
@@ -117,7 +121,8 @@ class RoutedChecker:
         known = self._heads.known(tenant)
         if _is_large(context) or (known is not None and self._indexes.find(known) is not None):
             return None
-        return self.placement.holder(tenant, about, me=self._me)
+        holder = self.placement.holder(tenant, about, me=self._me)
+        return None if holder and self._avoids(holder) else holder
 
     def count_replayed(self, request: CheckRequest) -> None:
         """Count a request whose response was sent again without ``check``."""
@@ -127,6 +132,7 @@ class RoutedChecker:
             self.counts.near += 1
 
     async def _unanswered(self, here: Callable[[], Checked]) -> CheckResults:
+        await give_way()  # all calls in flight may have ended at once
         results = await completed(here())
         self.counts.unanswered += not any(isinstance(each.outcome, OF_THE_REQUEST) for each in results.answers)
         return results
@@ -139,6 +145,10 @@ class RoutedChecker:
         results = self._local.check(request, at)
         at.max_steps = None
         return results if isinstance(results, CheckResults) else None
+
+    def _avoids(self, owner: str) -> bool:
+        """Without the database a slow owner is better than none."""
+        return self.is_avoided(owner) and not self._heads.outage.is_lost
 
     def _owner_of(self, request: CheckRequest) -> str:
         if request.context is not NO_CONTEXT and _is_large(request.context):

@@ -11,14 +11,22 @@ An ask may fail for two reasons, and the first must be found out at once. The pe
 it since it was asked, for longer than a busy node would make anyone wait. Or it answers others, in time or with what
 keeps it from answering: then this may have been a hard question, and it takes several, weighed against the answers in
 time, until the peer counts as failing.
+
+A peer that answers, but stands still again and again or is overloaded, keeps its stream. ``Avoidance`` decides for how
+long it gets no calls.
 """
 
 from __future__ import annotations
 
 from dataclasses import dataclass
 from enum import Enum
+from math import inf
 
 from ringward.model.backoff import Backoff
+
+_PAUSES = Backoff(1.0, 16.0)
+_TRIAL_S = 1.0
+_REMEMBERED_S = 3.0
 
 
 @dataclass(frozen=True, slots=True)
@@ -106,3 +114,32 @@ class Breaker:
         """The stream stands; one ask may try whether the peer answers, unless that was never in doubt."""
         if self.state is BreakerState.OPEN:
             self.state = BreakerState.HALF_OPEN
+
+
+class Avoidance:
+    """Keeps calls away from a peer that was slow twice in a row; one pause says little.
+
+    First it gets no call until ``pause_until_s``, and then one at a time until ``trial_until_s``. If it is slow again,
+    the next pause is twice as long.
+    """
+
+    def __init__(self) -> None:
+        self.pause_until_s = self.trial_until_s = self._slow_at_s = -inf
+        self._pauses = 0
+
+    def avoids(self, now_s: float, in_flight: int) -> bool:
+        """Whether a call should be answered without the peer."""
+        return now_s < (self.trial_until_s if in_flight else self.pause_until_s)
+
+    def was_slow(self, now_s: float) -> bool:
+        """Record that the peer was slow; True if that begins the first of its pauses."""
+        if now_s < self.pause_until_s:
+            return False
+        before_s, self._slow_at_s = max(self._slow_at_s, self.trial_until_s), now_s
+        if now_s - before_s > _REMEMBERED_S:
+            self._pauses = 0
+            return False
+        self.pause_until_s = now_s + _PAUSES.pause_s(self._pauses)
+        self.trial_until_s = self.pause_until_s + _TRIAL_S
+        self._pauses += 1
+        return self._pauses == 1

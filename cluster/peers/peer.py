@@ -16,12 +16,13 @@ import asyncio
 import random
 from collections.abc import Callable
 from dataclasses import dataclass
+from functools import partial
 
 import structlog
 from google.protobuf.message import DecodeError
 
 from ringward.cluster.invoker.results import NoAnswer
-from ringward.cluster.peers.breaker import Breaker, BreakerState
+from ringward.cluster.peers.breaker import Avoidance, Breaker, BreakerState
 from ringward.cluster.peers.client import PeerClient
 from ringward.cluster.peers.handshake import HandshakeResult
 from ringward.cluster.peers.node_info import PeerRefused
@@ -76,6 +77,7 @@ class Peer:
         self._on_leave = on_leave
         self._on_suspect = on_suspect
         self._breaker = Breaker(settings.breaker)
+        self._avoidance = Avoidance()
         self._stream: PeerStream | None = None
         self._attempt: asyncio.Task[None] | None = None
         self._is_wanted = asyncio.Event()
@@ -102,6 +104,14 @@ class Peer:
             protocol=self._protocol,
             trouble=self._trouble,
             given_up=self._given_up,
+        )
+
+    @property
+    def is_avoided(self) -> bool:
+        """Whether this node had better answer a call itself, since the peer is slow."""
+        now_s, avoidance = self._clock(), self._avoidance
+        return now_s < avoidance.trial_until_s and avoidance.avoids(
+            now_s, self._stream.in_flight if self._stream else 0
         )
 
     def ask(self, ask: Ask) -> None:
@@ -159,7 +169,17 @@ class Peer:
         return False
 
     def _new_stream(self) -> PeerStream:
-        return PeerStream(self._settings, self._clock, on_end=self._call_ended, on_leave=self._peer_leaves)
+        return PeerStream(
+            self._settings,
+            self._clock,
+            on_end=self._call_ended,
+            on_leave=self._peer_leaves,
+            on_stall=partial(self._was_slow, "it stands still"),
+        )
+
+    def _was_slow(self, reason: str) -> None:
+        if self._avoidance.was_slow(self._clock()):
+            log.warning("a peer is slow, and is avoided until it recovers", peer=self._address, reason=reason)
 
     def _call_ended(self, stream: PeerStream, ask: Ask) -> None:
         self.durations_s.observe(self._clock() - ask.began_s)
@@ -180,6 +200,8 @@ class Peer:
         has_failed = ask.cause == pb.AnswerDetails.CAUSE_FAILURE and not stream.is_leaving
         if not self._counts(stream):
             return
+        if ask.cause == pb.AnswerDetails.CAUSE_OVERLOAD:
+            self._was_slow(ask.failure)
         if not (has_failed or ask.is_late):
             self._breaker.left()
         elif self._breaker.failed(silent_s=stream.silent_s):

@@ -60,6 +60,11 @@ class Peers:
         known = self._peers.get(address)
         return known[0] if known else self._add(address)
 
+    def is_avoided(self, address: str) -> bool:
+        """See ``Peer``."""
+        known = self._peers.get(address)
+        return known is not None and known[0].is_avoided
+
     async def fetch_node_info(self, address: str) -> NodeInfo:
         """See ``PeerClient``."""
         return await self._client.fetch_node_info(address)

@@ -6,7 +6,7 @@ A frame takes along all calls that wait when it is written, which is after the p
 batch sends one frame to each owner. Calls that are not sent yet are kept and counted here, so a peer that does not read
 costs no more memory than ``PeerSettings`` allows.
 
-A call has no task, future or timer: the stream has one timer, for the call that is due first. Only ``run`` waits. Calls
+A call has no task, future or timer: the stream has a timer for the call that is due first. Only ``run`` waits. Calls
 are added and given up synchronously, also before the stream is open.
 """
 
@@ -20,11 +20,12 @@ from math import inf
 from google.protobuf.message import DecodeError
 
 from ringward.cluster.invoker.results import NoAnswer
-from ringward.cluster.peers.settings import PeerSettings
+from ringward.cluster.peers.settings import KEEP_ALIVE_S, PeerSettings
 from ringward.proto.dispatch.v1 import dispatch_pb2 as pb
 from ringward.transport.calls import BidiStream
 
 _TIMER_STEP_S = 0.002  # so that calls that are due one after the other don't cause a search each
+_SILENT_TICKS = 4  # of KEEP_ALIVE_S. Ticks, not time: a pause of this node must not count against the peer
 
 
 class Ask:
@@ -74,7 +75,7 @@ class Ask:
 class PeerStream:
     """A stream of calls to one peer. on_end: called with each call that has ended, also if it is late.
 
-    on_leave: called when the peer announces its leave.
+    on_leave: called when the peer announces its leave. on_stall: called when it owes answers and stands still.
     """
 
     def __init__(
@@ -84,6 +85,7 @@ class PeerStream:
         *,
         on_end: Callable[[PeerStream, Ask], None],
         on_leave: Callable[[], None],
+        on_stall: Callable[[], None],
     ) -> None:
         self._settings = settings
         self._clock = clock
@@ -91,6 +93,8 @@ class PeerStream:
         self._context = Context()  # of the timer and the writing, which serve many calls
         self._on_end = on_end
         self._on_leave = on_leave
+        self._on_stall = on_stall
+        self._is_ticking = False
         self._waiting: dict[Ask, None] = {}
         self._sent: dict[int, Ask] = {}
         self._waiting_bytes = 0
@@ -133,6 +137,8 @@ class PeerStream:
         self._waiting_bytes += size_bytes
         if ask.until_s < self._timer_at_s:
             self._set_timer(ask.until_s)
+        if not self._is_ticking:
+            self._tick(0, self._owed_since_s)
         if not self._is_writing_soon:
             self._write_soon()
 
@@ -172,6 +178,16 @@ class PeerStream:
             self.give_up(ask)
             ask.failure, ask.is_late = reason, is_late
             self._on_end(self, ask)
+
+    def _tick(self, ticks: int, owed_since_s: float) -> None:
+        """Count the ticks without a frame of the peer, while calls are in flight."""
+        if owed_since_s != self._owed_since_s or self._frames is None:
+            ticks = 0
+        self._is_ticking = self.in_flight > 0
+        if self._is_ticking:
+            self._loop.call_later(KEEP_ALIVE_S, self._tick, ticks + 1, self._owed_since_s, context=self._context)
+            if ticks == _SILENT_TICKS:
+                self._on_stall()
 
     def _set_timer(self, at_s: float) -> None:
         if self._timer is not None:

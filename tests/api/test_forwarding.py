@@ -298,3 +298,17 @@ async def test_read_reports_a_token_that_was_replaced(node, storage):
 async def test_a_bad_read_fails_as_on_one_node(node):
     with pytest.raises(NotFound, match="fly"):
         await node.permission.lookup_subject(PageOf(SubjectsRequest("t1", DOC, "fly", "user"), 5))
+
+
+async def test_an_overloaded_owner_evaluates_nothing_and_is_then_avoided(node, monkeypatch):
+    monkeypatch.setattr(node.calls.check.batches, "backlog_s", lambda _flow: 1.0)
+    monkeypatch.setattr(node.connection, "_clock", lambda: 0.0)
+    node.routed.is_avoided = lambda _: node.connection.is_avoided
+    set_call(CurrentCall(None, None))
+    with capture_logs() as logs:
+        results = [await node.invoker.check(request(user)) for user in ("ann", "eve", "bob", "zoe")]
+    assert [each.answers[0].outcome for each in results] == [Verdict.ALLOWED, Verdict.DENIED] * 2
+    assert (len(node.sent), node.peer.evaluator.rounds.count) == (2, 0)
+    assert [line["reason"] for line in logs if line["log_level"] == "warning"] == ["it is overloaded"]
+    assert current_call().peer == node.asked[-1]
+    assert node.invoker.holder_of("t1", ANN, CONTEXT) is None

@@ -108,6 +108,7 @@ class Cluster:
             indexes=answering.indexes,
             forwards_all=settings.forwards_all,
         )
+        self.checks.is_avoided = self.peers.is_avoided
         self._indexes = answering.indexes
         self._indexes.is_placed_here = partial(self.checks.placement.is_placed_here, me=me.address)
         self._indexes.fills_room = not settings.forwards_all

@@ -6,7 +6,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 from hypothesis.stateful import RuleBasedStateMachine, invariant, precondition, rule
 
-from ringward.cluster.peers.breaker import Breaker, BreakerSettings, BreakerState
+from ringward.cluster.peers.breaker import Avoidance, Breaker, BreakerSettings, BreakerState
 
 SETTINGS = BreakerSettings(silence_s=0.1, strikes=3, answers_per_strike=4, first_pause_s=1.0, most_pause_s=5.0)
 
@@ -186,3 +186,25 @@ class BreakerMachine(RuleBasedStateMachine):
 
 
 TestBreakerMachine = BreakerMachine.TestCase
+
+
+def test_a_peer_that_pauses_now_and_then_is_not_avoided() -> None:
+    avoidance = Avoidance()
+    assert not any(avoidance.was_slow(now_s) or avoidance.avoids(now_s, 5) for now_s in (0, 10, 20))
+
+
+def test_a_slow_peer_gets_no_call_then_one_at_a_time_then_all() -> None:
+    avoidance = Avoidance()
+    assert [avoidance.was_slow(now_s) for now_s in (0, 1, 1.1)] == [False, True, False]
+    avoided = [[avoidance.avoids(now_s, in_flight) for in_flight in (0, 1)] for now_s in (1.5, 2.5, 3.5)]
+    assert avoided == [[True, True], [False, True], [False, False]]
+
+
+def test_pauses_double_while_a_peer_stays_slow() -> None:
+    avoidance, now_s, pauses_s = Avoidance(), 0.0, []
+    avoidance.was_slow(now_s)
+    for _ in range(6):
+        avoidance.was_slow(now_s)
+        pauses_s.append(avoidance.pause_until_s - now_s)
+        now_s = avoidance.pause_until_s + 0.5
+    assert pauses_s == [1, 2, 4, 8, 16, 16]

@@ -14,6 +14,7 @@ from ringward.cluster.peers.stream import Ask, PeerStream
 from ringward.proto.dispatch.v1 import dispatch_pb2 as pb
 from tests.cluster.peers.wire import Wire, turns
 from tests.support.eventually import wait_until
+from tests.support.leaping_loop import leaping
 
 SETTINGS = PeerSettings(most_asks=1000, most_asks_per_frame=4)
 
@@ -23,12 +24,13 @@ class Asking:
 
     def __init__(self, clock=monotonic, **settings):
         self.wire = Wire(reads=pb.Asks, speaks=pb.Answers)
-        self.ended, self.farewells = [], []
+        self.ended, self.farewells, self.stalls = [], [], []
         self.stream = PeerStream(
             replace(SETTINGS, **settings),
             clock,
             on_end=lambda _, ask: self.ended.append(ask),
             on_leave=lambda: self.farewells.append(1),
+            on_stall=lambda: self.stalls.append(1),
         )
 
     @asynccontextmanager
@@ -187,3 +189,20 @@ async def test_nothing_piles_up_for_a_peer_that_does_not_read():
         stream = asking.stream
         assert len(stream._cancellations) <= SETTINGS.most_asks_per_frame
         assert (stream.in_flight, stream._waiting_bytes) == (0, 0)
+
+
+@pytest.mark.parametrize(("who_pauses", "stalls"), [("peer", [1]), ("this node", []), ("nobody", [])])
+def test_a_peer_stalls_only_if_it_is_silent_while_this_node_runs(who_pauses, stalls):
+    async def story():
+        loop = asyncio.get_running_loop()
+        async with Asking(loop.time).connected() as asking:
+            asking.put()
+            for _ in range(10):
+                await asyncio.sleep(0.06)
+                if who_pauses == "this node":
+                    loop.leap(0.6)
+                if who_pauses != "peer":
+                    asking.wire.says()
+        return asking.stalls
+
+    assert leaping(story()) == stalls
