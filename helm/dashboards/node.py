@@ -130,9 +130,34 @@ _LOOP = PanelRow(
     ),
 )
 
+_WAITS = "rate(ringward_queue_wait_seconds_bucket{<nodes>}[$__rate_interval])"
+
 _LIMITS = PanelRow(
     "Limits",
     (
+        Panel(
+            "Waiting time of checks and lookups",
+            "Up to 10 ms, the least that is measured.",
+            "At 0.1 s the node is overloaded, and soon refuses calls: see RingwardOverloaded in the runbook.",
+            tuple(
+                Query(f"histogram_quantile({part}, sum by (le, instance) ({_WAITS}))", f"{name} {{{{instance}}}}")
+                for name, part in (("median", 0.5), ("p99", 0.99))
+            ),
+            Unit.SECONDS,
+            warns_at=0.1,
+        ),
+        Panel(
+            "Calls refused for overload",
+            "0.",
+            "The node's log names the tenant. Add nodes, or stop that tenant's load.",
+            (
+                Query(
+                    'rate(ringward_requests_refused_total{<nodes>, reason="overload"}[$__rate_interval])',
+                    "{{instance}}",
+                ),
+            ),
+            Unit.CALLS_PER_SECOND,
+        ),
         Panel(
             "Calls and streams in progress, of the most",
             "Well below 1. Empty where there is no limit.",

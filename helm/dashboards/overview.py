@@ -162,7 +162,7 @@ _REQUESTS = PanelRow(
             "Rejected calls",
             "Empty.",
             "rate_limit and *_at_once: callers ask more than is allowed; raise the limit if the nodes are idle, else "
-            "add nodes. unauthenticated: somebody has no key, or an old one.",
+            "add nodes. overload: add nodes. unauthenticated: somebody has no key, or an old one.",
             (
                 Query(
                     "sum by (reason) (rate(ringward_requests_refused_total{<nodes>}[$__rate_interval]))", "{{reason}}"

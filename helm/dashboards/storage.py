@@ -189,6 +189,7 @@ _CACHE = PanelRow(
             (
                 Query("ringward_cache_bytes{<nodes>}", "{{instance}}"),
                 Query("max(ringward_cache_limit_bytes{<nodes>})", "limit"),
+                Query("ringward_schema_cache_bytes{<nodes>}", "schemas: {{instance}}"),
             ),
             Unit.BYTES,
         ),

@@ -529,9 +529,26 @@ groups:
 
   - name: ringward-admission
     rules:
+      - alert: RingwardOverloaded
+        expr: |
+          sum by (namespace, job, instance) (rate(ringward_requests_refused_total{reason="overload"}[2m]))
+          /
+          sum by (namespace, job, instance) (rate(ringward_requests_total[2m])) > 0.01
+          or
+          sum by (namespace, job, instance) (rate(ringward_queue_wait_seconds_sum[2m]))
+          /
+          sum by (namespace, job, instance) (rate(ringward_queue_wait_seconds_count[2m])) > 0.1
+        for: 2m
+        labels:
+          severity: warning
+        annotations:
+          summary: A Ringward node is overloaded
+          description: "{{ $labels.instance }} gets more checks and lookups than it can answer, so they wait or are refused."
+          runbook_url: docs/reference/alerts.md#ringwardoverloaded
+
       - alert: RingwardRateLimited
         expr: |
-          sum by (namespace, job) (rate(ringward_requests_refused_total{reason!="unauthenticated"}[5m]))
+          sum by (namespace, job) (rate(ringward_requests_refused_total{reason!~"unauthenticated|overload"}[5m]))
           /
           sum by (namespace, job) (rate(ringward_requests_total[5m])) > 0.05
         for: 10m

@@ -16,6 +16,9 @@ ADMISSION = (
         for alert, title, reason, refused, firing in (
             ("RingwardRateLimited", "one in nine is refused", "rate_limit", "0+100x30", ("",)),
             ("RingwardRateLimited", "one in ninety is refused", "rate_limit", "0+10x30", ()),
+            ("RingwardRateLimited", "a node is overloaded", "overload", "0+100x30", ()),
+            ("RingwardOverloaded", "one in nine is refused", "overload", "0+100x30", ('instance="a:9464"',)),
+            ("RingwardOverloaded", "one in 900 is refused", "overload", "0+1x30", ()),
             ("RingwardRateLimited", "callers have no key", "unauthenticated", "0+300x30", ()),
             ("RingwardUnauthenticatedCalls", "a third has no key", "unauthenticated", "0+300x30", ("",)),
             ("RingwardUnauthenticatedCalls", "one in ninety has none", "unauthenticated", "0+10x30", ()),
@@ -36,6 +39,19 @@ ADMISSION = (
             ("19 of 20 are in progress", "19x20", "20x20", ('kind="calls"',)),
             ("half are", "10x20", "20x20", ()),
             ("there is no limit", "1000x20", "0x20", ()),
+        )
+    ),
+    *(
+        Story(
+            "RingwardOverloaded",
+            title,
+            {"ringward_queue_wait_seconds_sum{<a>}": waited, "ringward_queue_wait_seconds_count{<a>}": "0+1000x20"},
+            "10m",
+            firing,
+        )
+        for title, waited, firing in (
+            ("calls wait for 0.3 s", "0+300x20", ('instance="a:9464"',)),
+            ("calls wait for 20 ms", "0+20x20", ()),
         )
     ),
     Story(
