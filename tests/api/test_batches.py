@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Collection, Sequence
 from itertools import count
+from types import SimpleNamespace
 from typing import cast
 
 import pytest
@@ -266,11 +267,11 @@ async def test_a_tenant_overtakes_the_backlog_of_another_after_its_own_head_read
     flood = asyncio.gather(*(call("busy", number) for number in range(200)))
     while not order:  # noqa: ASYNC110
         await asyncio.sleep(0)
-    assert batches.backlog_s(("busy", "", False)) > 0
+    assert batches.backlog_s(SimpleNamespace(flow=("busy", "", False))) > 0
     await asyncio.gather(call("quiet", 0), call("busy", 200), flood)
     assert order.index(("quiet", 0, 2)) < 20
     assert [number for tenant, number, _ in order if tenant == "busy"] == list(range(201))
-    assert batches.backlog_s(("busy", "", False)) == 0
+    assert batches.backlog_s(SimpleNamespace(flow=("busy", "", False))) == 0
 
 
 @pytest.mark.usefixtures("short_slices")
@@ -278,7 +279,16 @@ async def test_calls_that_wait_in_the_transport_and_in_backlogs_get_their_own_an
     async with serving(FakePipeline()) as (wire, onlooker, admission):
         assert await ask(wire, *["new", "missing", "stored"] * 20) == [OK, NOT_FOUND, OK] * 20
     assert (len(onlooker.codes), admission.calls.taken) == (60, 0)
-    assert repr(admission.overload) == "<OverloadControl 0 flows>"
+    assert admission.overload.waits_s.count == 60
+
+
+@pytest.mark.parametrize(("noted_s", "is_busy"), [(0, True), (3600, False)])
+async def test_a_call_that_waits_makes_the_node_busy(monkeypatch, noted_s, is_busy):
+    for module in ("batches", "batched_call", "overload"):
+        monkeypatch.setattr(f"ringward.api.{module}.NOTED_WAIT_S", noted_s)
+    async with serving(FakePipeline()) as (wire, _, admission):
+        assert await ask(wire, "new", "stored") == [OK, OK]
+    assert (admission.overload.is_busy, admission.overload.waits_s.count) == (is_busy, 2)
 
 
 async def test_calls_are_submitted_after_a_failed_head_read() -> None:

@@ -103,7 +103,7 @@ def simulated(monkeypatch):
 )
 def test_overload_is_refused_and_the_capacity_answered_quickly(simulated, load, timeout_s, tenants):
     simulated.offer(load, 15, timeout_s=timeout_s, tenants=tenants)
-    simulated.offer(0.5, 3, from_s=15)
+    simulated.offer(0.5, 4, from_s=15)
     simulated.run()
     assert simulated.codes()["ok"] - simulated.codes(from_s=15)["ok"] > 0.9 * 15 * CAPACITY
     assert simulated.latency_s() < 0.2
@@ -111,6 +111,7 @@ def test_overload_is_refused_and_the_capacity_answered_quickly(simulated, load, 
     assert simulated.control.refused == simulated.codes()["refused"]
     assert set(simulated.codes(from_s=16)) == {"ok"}
     assert simulated.latency_s(from_s=16) < 0.01
+    assert not simulated.control.is_busy
 
 
 def test_the_tenant_that_floods_bears_the_refusals(simulated):
@@ -182,6 +183,7 @@ def test_a_caller_cannot_use_up_the_share_of_a_tenant_that_is_not_its_own():
 @pytest.mark.both_transports
 async def test_an_overloaded_node_refuses_checks_and_lookups_but_not_writes_or_health(transport, monkeypatch):
     monkeypatch.setattr(OverloadControl, "refuses", lambda _, key: key[0] == "t1")
+    monkeypatch.setattr(OverloadControl, "is_busy", property(lambda _: True, lambda *_: None), raising=False)
     settings = NodeSettings(
         host="127.0.0.1", grpc_port=0, grpc_transport=transport, grace_s=0.1, http=RestSettings(port=0)
     )

@@ -25,14 +25,14 @@ from ringward.api.batches import Batch
 from ringward.api.check_handler import CheckHandler
 from ringward.api.headers import reason_headers, staleness_bound_of, staleness_headers, want_reason
 from ringward.api.observation import CallHead, CallRecord, GroupRecord, RpcRecords
-from ringward.api.overload import NOTED_WAIT_S, OVERLOADED, FlowKey
+from ringward.api.overload import NOTED_WAIT_S, OVERLOADED, Flow, FlowKey, flow_key
 from ringward.api.traces import describe
 from ringward.cluster.invoker.results import Checked, CheckResults, PeerCall, Pending
 from ringward.cluster.invoker.state import PeerTerms
 from ringward.model.caller import Caller, Role, set_caller
 from ringward.model.check import CheckRequest
 from ringward.model.current_call import EXACT, note_origin, note_queue_wait, time_limited
-from ringward.model.errors import AuthzError, Unavailable
+from ringward.model.errors import AuthzError, LimitExceeded, Unavailable
 from ringward.telemetry.spans import current_span
 from ringward.transport.calls import Metadata
 
@@ -70,13 +70,16 @@ class BatchedCall(ABC):
         "_sent",
         "_task",
         "_terms",
-        "flow",
     )
 
-    flow: FlowKey
     _began_s: float
     _context: Context
     _request: CheckRequest
+
+    @property
+    def flow(self) -> FlowKey:
+        """See ``BatchMember``."""
+        return flow_key(self._request.tenant, "", self._time_left_s())
 
     def run(self, arrived: float) -> None:
         """See ``BatchMember``."""
@@ -97,6 +100,10 @@ class BatchedCall(ABC):
 
     def _time_left_s(self) -> float | None:
         """Seconds until the deadline, at which the transport cancels the call; None without one."""
+        return None
+
+    def _enter(self) -> Flow | None:
+        """Count a client's call in its flow, unless it is counted already."""
         return None
 
     def _is_dropped(self) -> bool:
@@ -156,6 +163,7 @@ class BatchedCall(ABC):
         if isinstance(results, CheckResults):
             self._reply(results, arrived)
         else:
+            self._enter()
             self._task = asyncio.get_running_loop().create_task(self._reply_later(results))
 
     async def _reply_later(self, pending: Awaitable[CheckResults]) -> None:
@@ -178,16 +186,17 @@ class ClientCheck(BatchedCall):
 
     __slots__ = ("_caller", "_deadline_s", "_entered", "_head", "_record", "_route")
 
-    def __init__(self, flow: FlowKey, left_s: float | None) -> None:
-        self.flow = flow
-        self._deadline_s = inf if left_s is None else perf_counter() + left_s
+    _entered: Flow | None
 
-    def begin(self, route: CheckRoute, head: CallHead, caller: Caller, waited_s: float = 0.0) -> None:
-        """Observe, admit and parse the call, and join a batch. waited_s: since it arrived in the transport."""
+    def begin(self, route: CheckRoute, head: CallHead, caller: Caller, tenant: str, waited_s: float = 0.0) -> None:
+        """Observe, admit and parse the call, and join a batch.
+
+        tenant: of its flow, while the node is busy. waited_s: since it arrived in the transport.
+        """
         self._route, self._head, self._caller = route, head, caller
         self._is_open = False
         self._context = Context()
-        self._context.run(self._begin, waited_s)
+        self._context.run(self._begin, tenant, waited_s)
 
     def begin_from_group(
         self, route: CheckRoute, head: CallHead, *, caller: Caller, group: GroupRecord, batch: Batch
@@ -197,11 +206,12 @@ class ClientCheck(BatchedCall):
         self._context = Context()
         self._record = self._context.run(route.records.split, group, head)
         self._began_s = group.began_s
-        is_refused = route.admission.overload.refuses(self.flow)
         self._context.run(self._prepare)
-        if is_refused:
-            self.cancel(OVERLOADED.error)
-            return
+        if route.admission.overload.is_busy:
+            if route.admission.overload.refuses(flow_key(self._request.tenant, route.rpc, self._time_left_s())):
+                self.cancel(OVERLOADED.error)
+                return
+            self._enter()
         self._batch = batch
         batch.members[self] = (self._request.tenant,)
 
@@ -235,24 +245,32 @@ class ClientCheck(BatchedCall):
     def _remember(self, response: bytes, results: CheckResults, arrived: float) -> None:
         """Keep a response that came from the cache without I/O and has no headers, if the transport replays them."""
 
-    def _time_left_s(self) -> float | None:
-        return None if self._deadline_s == inf else max(0.0, self._deadline_s - perf_counter())
+    def _enter(self) -> Flow:
+        if self._entered is None:
+            route, left_s = self._route, self._time_left_s()
+            self._entered = route.admission.overload.enter(flow_key(self._request.tenant, route.rpc, left_s))
+            self._deadline_s = inf if left_s is None else perf_counter() + left_s
+        return self._entered
 
     def _is_dropped(self) -> bool:
-        if is_dropped := self._route.admission.overload.drops(self._entered, self._record.began_s, self._deadline_s):
+        flow = self._enter()
+        if is_dropped := self._route.admission.overload.drops(flow, self._record.began_s, self._deadline_s):
             self._deadline_s = 0.0
         return is_dropped
 
-    def _begin(self, waited_s: float) -> None:
+    def _begin(self, tenant: str, waited_s: float) -> None:
         route = self._route
         self._record = route.records.begin(self._head)
         self._began_s = self._record.began_s
         if waited_s >= NOTED_WAIT_S:
             self._record.began_s -= waited_s
             note_queue_wait(waited_s)
+            route.admission.overload.note_busy()
         try:
-            route.admission.admit(route.rpc, self._caller, self.flow[0])
+            route.admission.admit(route.rpc, self._caller, tenant)
         except AuthzError as error:
+            if isinstance(error, LimitExceeded):
+                route.admission.overload.note_busy()  # the limits are fair only if they know the tenants
             self._send_error(error, self._record)
             self._release()
             self._record.end("")
@@ -262,12 +280,14 @@ class ClientCheck(BatchedCall):
         except Exception as error:
             self._fail(error)
         else:
+            if route.admission.overload.is_busy:
+                self._enter()
             self._batch = route.handler.batches.join(self, (self._request.tenant,), self._bound)
 
     def _prepare(self) -> None:
         """Read the headers and the request of an admitted call."""
         self._open(self._route.handler)
-        self._entered = self._route.admission.overload.enter(self.flow)
+        self._entered = None
         set_caller(self._caller)
         want_reason(self._head)
         self._bound = staleness_bound_of(self._head, self._route.admission.staleness)
@@ -294,7 +314,11 @@ class ClientCheck(BatchedCall):
 
     def _end(self, code: str) -> None:
         self._is_open = False
-        self._route.admission.calls.give_back()
-        self._route.admission.overload.leave(self._entered, self._record.began_s, self._deadline_s)
+        admission = self._route.admission
+        admission.calls.give_back()
+        if self._entered is None:
+            admission.overload.unentered += 1
+        else:
+            admission.overload.leave(self._entered, self._record.began_s, self._deadline_s)
         self._release()
         self._record.end(code)

@@ -146,10 +146,12 @@ class CheckBatches:
             batch.discard(member)
             batch.note_wait(since_s)
 
-    def backlog_s(self, flow: FlowKey) -> float:
-        """How long the first call in the backlog of a flow has waited; 0 if there is none."""
-        backlog = self._backlogs.get(flow)
-        return perf_counter() - backlog[0][0][0].read_until_s if backlog and backlog[0] else 0.0
+    def backlog_s(self, member: BatchMember) -> float:
+        """How long the first call in the backlog of a member's flow has waited; 0 if there is none."""
+        if self._backlogs and (flow := member.flow) and flow in self._backlogs:
+            for batch, _ in self._backlogs[flow][0]:
+                return perf_counter() - batch.read_until_s
+        return 0.0
 
     def _start(self, lane: _Lane) -> None:
         self._running[lane] = asyncio.get_running_loop().create_task(self._run(lane), context=Context())
@@ -172,9 +174,9 @@ class CheckBatches:
                 if (now_s := perf_counter()) > yield_at_s:
                     await asyncio.sleep(0)
                     yield_at_s = perf_counter() + turns.CHECK_SLICE_S
-                if (now_s > until_s or (backlogs and member.flow in backlogs)) and member.flow:
+                if (backlogs or now_s > until_s) and (flow := member.flow) and (flow in backlogs or now_s > until_s):
                     deferred.add(member)
-                    working = self._defer(batch, member, member.flow)
+                    working = self._defer(batch, member, flow)
                 else:
                     batch.run(member)
         if working is not None and (left_s := until_s - perf_counter()) > 0:

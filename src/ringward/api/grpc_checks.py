@@ -22,7 +22,7 @@ from ringward.api.batched_call import CheckRoute, ClientCheck
 from ringward.api.errors import details_of, fail_call
 from ringward.api.headers import MAX_STALENESS, REASON, asks_for_reason, staleness_bound_of
 from ringward.api.observation import CallRecord
-from ringward.api.overload import NOTED_WAIT_S, OVERLOADED, FlowKey, flow_key
+from ringward.api.overload import NOTED_WAIT_S, OVERLOADED
 from ringward.api.request_memory import SMALL_REQUEST_BYTES
 from ringward.api.services import MOST_BYTES_REMEMBERED, REMEMBERED, ParsedRequest
 from ringward.cluster.invoker.results import CheckResults
@@ -59,14 +59,15 @@ class GrpcChecks:
         if len(message) > SMALL_REQUEST_BYTES or (caller := route.admission.known_caller(call)) is None:
             self.transport.start(call, message)
             return
-        left_s = call.time_left_s()
-        flow = flow_of(route.rpc, caller, tenant_in(message), left_s)
-        if not route.is_overloaded(flow, caller):
-            _GrpcCheck(self, call, message, flow, left_s).begin(route, call, caller, call.waited_s())
-            return
-        if not self._refused:
-            asyncio.get_running_loop().call_soon(self._send_refusals)
-        self._refused.append(call)
+        tenant = ""
+        if route.admission.overload.is_busy:
+            tenant, _, _ = flow = flow_of(route.rpc, caller, tenant_in(message), call.time_left_s())
+            if route.is_overloaded(flow, caller):
+                if not self._refused:
+                    asyncio.get_running_loop().call_soon(self._send_refusals)
+                self._refused.append(call)
+                return
+        _GrpcCheck(self, call, message).begin(route, call, caller, tenant, call.waited_s())
 
     def handle_known(self, arrived: Sequence[native.KnownCalls]) -> None:
         """See ``BatchHandler``. Calls with equal headers form one group, whatever their tenants."""
@@ -119,10 +120,7 @@ class _GrpcCheck(ClientCheck):
 
     __slots__ = ("_checks", "_message", "native")
 
-    def __init__(
-        self, checks: GrpcChecks, call: native.Call, message: bytes, flow: FlowKey, left_s: float | None
-    ) -> None:
-        ClientCheck.__init__(self, flow, left_s)
+    def __init__(self, checks: GrpcChecks, call: native.Call, message: bytes) -> None:
         self._checks = checks
         self._message = message
         self.native = call
@@ -131,6 +129,9 @@ class _GrpcCheck(ClientCheck):
     def _read(self) -> CheckRequest:
         request: CheckRequest = self._checks.read(self._message).argument
         return request
+
+    def _time_left_s(self) -> float | None:
+        return self.native.time_left_s()
 
     def _received_message(self) -> bytes:
         return self._message
@@ -187,8 +188,7 @@ class _RepeatedChecks:
         checks = self._checks
         for calls in self.parts:
             for call, message in calls.take():
-                left_s = call.time_left_s()
-                check = _GrpcCheck(checks, call, message, flow_key(calls.tenant, checks.route.rpc, left_s), left_s)
+                check = _GrpcCheck(checks, call, message)
                 check.begin_from_group(checks.route, call, caller=self._caller, group=self._record, batch=self._batch)
         self._batch.discard(self)
         checks.transport.groups.discard(self)

@@ -29,8 +29,11 @@ from ringward.telemetry.histogram import SECONDS, Histogram
 
 log = structlog.get_logger(__name__)
 
-TARGET_S = 0.125
-"""How long admitted calls take under a limit, waiting included. A CPU quota stops a process for up to 0.1 s."""
+TARGET_S = 0.16
+"""How long admitted calls take under a limit, waiting included.
+
+The queue must outlast a period of a CPU quota. If it runs empty, the rest of the quota goes to small, costly batches.
+"""
 
 NOTED_WAIT_S = 0.01
 """Shorter waits count as none."""
@@ -145,7 +148,7 @@ class QueueLimit:
         if in_progress <= 1.1 * self._peak:
             return 0.0
         self._peak, self._grown_at_s = in_progress, now_s
-        if now_s - self._growing_since_s < TARGET_S:  # the queue may have been between two batches
+        if now_s - self._growing_since_s < _WINDOW_S / 2:  # the queue may have been between two batches
             self._first_peak = in_progress
         return now_s - self._growing_since_s if in_progress >= 2 * self._first_peak else 0.0
 
@@ -163,17 +166,33 @@ class Flow:
 
 
 class OverloadControl:
-    """The flows of a node. refused: how many calls were. waits_s: how long calls have waited for their turns."""
+    """The flows of a node. refused: how many calls were.
+
+    is_busy: calls have recently waited or met a limit. Otherwise a check need not ``enter`` until it waits itself,
+    which saves a twentieth of its cost. unentered: how many have ended like that, and are not in ``waits_s`` yet.
+    """
 
     def __init__(self) -> None:
-        self.refused = 0
-        self.waits_s = Histogram([bound for bound in SECONDS if bound >= NOTED_WAIT_S])
+        self.refused = self.unentered = 0
+        self.is_busy = False
+        self._waits_s = Histogram([bound for bound in SECONDS if bound >= NOTED_WAIT_S])
         self._flows: dict[FlowKey, Flow] = {}
         self._shared = Flow(("", "", False), None)
-        self._swept_at_s = self._logged_at_s = -inf
+        self._busy_until_s = self._swept_at_s = self._logged_at_s = -inf
 
     def __repr__(self) -> str:
         return f"<OverloadControl {len(self._flows)} flows>"
+
+    @property
+    def waits_s(self) -> Histogram:
+        """How long calls have waited for their turns."""
+        self._waits_s.observe(0.0, self.unentered)
+        self.unentered = 0
+        return self._waits_s
+
+    def note_busy(self) -> None:
+        """Set ``is_busy`` for a while."""
+        self.is_busy, self._busy_until_s = True, perf_counter() + 2 * _CALM_S
 
     def refuses(self, key: FlowKey) -> bool:
         """Whether a call that arrives must be refused, with ``OVERLOADED``."""
@@ -209,8 +228,9 @@ class OverloadControl:
     def leave(self, flow: Flow, began_s: float, deadline_s: float) -> None:
         """End the current call. Times are by ``perf_counter``; the deadline of a call that was given up is 0."""
         limited, now_s = flow.shared or flow, perf_counter()
+        self.is_busy = now_s < self._busy_until_s
         if limited.limit is None and now_s - began_s < NOTED_WAIT_S:
-            self.waits_s.observe(0.0)
+            self._waits_s.observe(0.0)
         else:
             self._observe(limited, now_s, took_s=now_s - began_s, left_s=max(0.0, deadline_s - now_s))
         flow.calls -= 1
@@ -222,13 +242,14 @@ class OverloadControl:
     def _observe(self, flow: Flow, now_s: float, *, took_s: float, left_s: float) -> None:
         call = current_call()
         waited_s = call.waits_s().get("queue", 0.0) if call and took_s >= NOTED_WAIT_S else 0.0
-        self.waits_s.observe(waited_s)
+        self._waits_s.observe(waited_s)
         if flow.limit is None or now_s > flow.limit.until_s:
             if waited_s < NOTED_WAIT_S:
                 flow.limit = None
                 return
             flow.limit = QueueLimit(now_s, least=2 * _SHARING_CALLS if flow is self._shared else 1)
             self._sweep(now_s)
+        self.note_busy()
         before = flow.limit.most
         flow.limit.observe(now_s, took_s=took_s, waited_s=waited_s, left_s=left_s, in_progress=flow.calls)
         if flow.limit.most < before == inf and now_s - self._logged_at_s >= _LOG_EVERY_S:

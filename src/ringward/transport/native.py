@@ -212,20 +212,27 @@ class NativeTransport:
 
     def _handle_events(self, events: Sequence[tuple[int, Any, Any]]) -> None:
         known: dict[int, list[native.KnownCalls]] = {}
+        until_s = perf_counter() + turns.BEGINNING_S
         for kind, subject, value in events:
             try:
                 if kind == native.KNOWN:
                     known.setdefault(subject.method, []).append(subject)
                 elif kind != native.BEGAN:
                     self._dispatch(kind, subject, value)
-                elif subject.method in self._batched:
+                elif (batched := self._batched.get(subject.method)) is None:
+                    self.start(subject, value)
+                elif self._unbegun or perf_counter() > until_s:
                     self._unbegun[subject.id] = subject, value
                 else:
-                    self.start(subject, value)
+                    batched.handle(subject, value)
             except Exception:  # a bug in the handling of one call; the events of others follow
                 self._abort(subject)
         if self._unbegun and self._beginning is None:
-            self._begin_some()
+            self._beginning = asyncio.get_running_loop().call_soon(self._begin_some)
+        if known:
+            self._handle_known(known)
+
+    def _handle_known(self, known: dict[int, list[native.KnownCalls]]) -> None:
         for method, arrived in known.items():
             try:
                 self._batched[method].handle_known(arrived)

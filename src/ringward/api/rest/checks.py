@@ -11,7 +11,7 @@ from ringward.api.admission import flow_of
 from ringward.api.batched_call import CheckRoute, ClientCheck
 from ringward.api.check_handler import CheckHandler
 from ringward.api.observation import CallRecord, EdgeTransport, Observation
-from ringward.api.overload import OVERLOADED, FlowKey
+from ringward.api.overload import OVERLOADED
 from ringward.api.request_memory import SMALL_REQUEST_BYTES
 from ringward.api.rest.calls import Binding, HttpCall, HttpCallContext, UnaryCall, parse_request
 from ringward.api.rest.exchange import Exchange, PathFields
@@ -78,29 +78,31 @@ class RestChecks:
             or (caller := self._route.admission.known_caller(request)) is None
         ):
             return self._in_task(exchange)
-        try:
-            timeout_s = exchange.timeout_s()
-        except InvalidRequest:
-            return self._in_task(exchange)  # which refuses it
-        flow = flow_of(self._route.rpc, caller, exchange.tenant, timeout_s)
-        if self._route.is_overloaded(flow, caller):
-            exchange.send_refusal(OVERLOADED)
-        else:
-            _RestCheck(self, exchange, flow, timeout_s).begin(self._route, request, caller)
+        tenant = ""
+        if self._route.admission.overload.is_busy:
+            try:
+                tenant, _, _ = flow = flow_of(self._route.rpc, caller, exchange.tenant, exchange.timeout_s())
+            except InvalidRequest:
+                return self._in_task(exchange)  # which refuses it
+            if self._route.is_overloaded(flow, caller):
+                exchange.send_refusal(OVERLOADED)
+                return None
+        _RestCheck(self, exchange).begin(self._route, request, caller, tenant)
         return None
 
     def read(self, exchange: Exchange) -> CheckRequest:
         """Parse and validate a request; small ones are cached, as in ``RequestReader``. Raises InvalidRequest."""
         body, fields = bytes(exchange.request.body), exchange.path_fields
-        is_small = len(body) <= MOST_BYTES_REMEMBERED and body.count(b"{") + body.count(b"[") <= _MOST_NESTED
+        is_small = len(body) <= MOST_BYTES_REMEMBERED // 2 or (
+            len(body) <= MOST_BYTES_REMEMBERED and body.count(b"{") + body.count(b"[") <= _MOST_NESTED
+        )
         return self._parse_cached(body, fields) if is_small else self._parse(body, fields)
 
 
 class _RestCheck(ClientCheck):
-    __slots__ = ("_checks", "_exchange", "_timer")
+    __slots__ = ("_checks", "_exchange", "_timer", "_timer_at_s")
 
-    def __init__(self, checks: RestChecks, exchange: Exchange, flow: FlowKey, timeout_s: float | None) -> None:
-        ClientCheck.__init__(self, flow, timeout_s)
+    def __init__(self, checks: RestChecks, exchange: Exchange) -> None:
         self._checks = checks
         self._exchange = exchange
         self._timer: asyncio.TimerHandle | None = None
@@ -108,12 +110,18 @@ class _RestCheck(ClientCheck):
         checks.limits.running.add(self)
 
     def _read(self) -> CheckRequest:
-        if (left_s := self._time_left_s()) is not None:
-            self._timer = asyncio.get_running_loop().call_later(left_s, self._time_out)
-        return self._checks.read(self._exchange)
+        exchange = self._exchange
+        if (timeout_s := exchange.timeout_s()) is not None:
+            loop = asyncio.get_running_loop()
+            self._timer_at_s = loop.time() + timeout_s
+            self._timer = loop.call_later(timeout_s, self._time_out)
+        return self._checks.read(exchange)
 
     def _time_out(self) -> None:
         self.cancel(timed_out())
+
+    def _time_left_s(self) -> float | None:
+        return None if self._timer is None else max(0.0, self._timer_at_s - asyncio.get_running_loop().time())
 
     def _send(self, response: bytes, headers: Metadata) -> None:
         self._exchange.respond(self._checks.json_of(response), 200, headers)

@@ -143,8 +143,8 @@ class _PeerCall(BatchedCall):
             note_origin(tenant, "")
             self._task = asyncio.get_running_loop().create_task(self._answer_read(handler, request))
             return
-        self._handler, self._request, self.flow = handler, request, (tenant, "", False)
-        backlog_s = handler.batches.backlog_s(self.flow)
+        self._handler, self._request = handler, request
+        backlog_s = handler.batches.backlog_s(self)
         if backlog_s > MAX_BACKLOG_S:
             self._end(b"", pb.AnswerDetails(refusal="it is overloaded", cause=pb.AnswerDetails.CAUSE_OVERLOAD))
         elif (
