@@ -114,6 +114,14 @@ def test_overload_is_refused_and_the_capacity_answered_quickly(simulated, load, 
     assert not simulated.control.is_busy
 
 
+def test_the_limit_does_not_shrink_with_the_load_after_an_overload(simulated):
+    simulated.offer(2, 3)
+    for number in range(1, 20):
+        simulated.offer(100, 0.0012, from_s=3 + 0.3 * number)  # 60 calls at once
+    simulated.run()
+    assert set(simulated.codes(from_s=4)) == {"ok"}
+
+
 def test_the_tenant_that_floods_bears_the_refusals(simulated):
     simulated.offer(2, 5)
     simulated.offer(0.3, 5, tenant="b")

@@ -70,6 +70,7 @@ class _Window:
 
     from_s: float
     calls: int = 0
+    took_s: float = 0.0
     waited_s: float = 0.0
     missed_s: float = 0.0
     wanted_s: float = 0.0
@@ -103,6 +104,7 @@ class QueueLimit:
         """Record a call that has ended. left_s: until its deadline; 0 if it was given up."""
         window = self._window
         window.calls += 1
+        window.took_s += took_s
         window.waited_s += waited_s
         if left_s:
             window.wanted_s += max(1.25 * (took_s - waited_s), self._target_s(now_s, timeout_s=took_s + left_s))
@@ -118,7 +120,8 @@ class QueueLimit:
         if now_s - window.from_s >= _WINDOW_S:
             self._window = _Window(now_s)
             fitting = max(self._least, window.wanted_s / (now_s - window.from_s))  # Little's law
-            self._fitting = (self._fitting + fitting) / 2
+            if fitting > self._fitting or window.took_s > window.wanted_s:  # else there were only fewer calls
+                self._fitting = (self._fitting + fitting) / 2
             is_overloaded |= window.waited_s > window.calls * NOTED_WAIT_S and window.missed_s > window.waited_s / 4
             if not window.has_late_call:
                 self._late_since_s = inf
