@@ -282,6 +282,19 @@ async def test_calls_that_wait_in_the_transport_and_in_backlogs_get_their_own_an
     assert admission.overload.waits_s.count == 60
 
 
+@pytest.mark.usefixtures("short_slices")
+async def test_a_tenant_overtakes_the_burst_of_another_in_the_transport():
+    begun, transport = [], NativeTransport()
+    transport._batched[0] = SimpleNamespace(handle=lambda call, _: begun.append(call.id))
+    events = [
+        (native.BEGAN, SimpleNamespace(id=n, method=0), message_of("new", tenant=tenant, entity=n).SerializeToString())
+        for n, tenant in enumerate("aaaaab")
+    ]
+    transport._handle_events([*events, (native.GONE, 2, None)])
+    await transport.finished(range(1))
+    assert begun == [0, 5, 1, 3, 4]
+
+
 @pytest.mark.parametrize(("noted_s", "is_busy"), [(0, True), (3600, False)])
 async def test_a_call_that_waits_makes_the_node_busy(monkeypatch, noted_s, is_busy):
     for module in ("batches", "batched_call", "overload"):

@@ -44,11 +44,13 @@ class Simulation:
         for _ in range(count):
             heapq.heappush(self.arrivals, (0, "a", timeout_s, until_s))
 
-    def run(self, *, pause_at_s=inf):
+    def run(self, *, pause_at_s=inf, read_per_s=inf):
+        read = 0
         while self.arrivals or self.queues:
             if self.now_s >= pause_at_s:
                 self.now_s, pause_at_s = self.now_s + 0.9, inf
-            if self.arrivals and (not self.queues or self.arrivals[0][0] <= self.now_s):
+            if self.arrivals and (not self.queues or max(self.arrivals[0][0], read / read_per_s) <= self.now_s):
+                read += 1
                 self._arrive(heapq.heappop(self.arrivals))
             else:
                 queue = self.queues.pop(tenant := next(iter(self.queues)))
@@ -68,7 +70,7 @@ class Simulation:
         if self.control.refuses(key := flow_key(tenant, CHECK, timeout_s)):
             self._end(call, "refused", pause_s=0.1)
         else:
-            self.queues[tenant].append((call, self.control.enter(key)))
+            self.queues[tenant].append((call, self.control.enter(key, at_s)))
 
     def _serve(self, call, flow):
         at_s, deadline_s, self.call = call[0], call[0] + call[2], CurrentCall(None, None)
@@ -135,6 +137,12 @@ def test_the_tenant_that_floods_bears_the_refusals(simulated):
 def test_a_burst_is_not_refused(simulated, sent_in_s, timeout_s):
     simulated.offer(5000 / CAPACITY / sent_in_s, sent_in_s, timeout_s=timeout_s)
     simulated.run()
+    assert simulated.codes() == {"ok": 5000}
+
+
+def test_a_burst_that_the_node_reads_slowly_is_not_refused(simulated):
+    simulated.offer(1000, 0.01, timeout_s=60)
+    simulated.run(read_per_s=1.2 * CAPACITY)
     assert simulated.codes() == {"ok": 5000}
 
 

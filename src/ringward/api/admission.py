@@ -163,7 +163,7 @@ class Admission:
         if control.cluster_limit is not None:
             await self._take_of_cluster(control.cluster_limit)
         self._places.take(rpc, flow[0])
-        self._flow: Flow | None = control.overload.enter(flow) if rpc in _SHED_RPCS else None
+        self._flow: Flow | None = control.overload.enter(flow, self._began_s) if rpc in _SHED_RPCS else None
 
     async def __aexit__(
         self, kind: type[BaseException] | None, error: BaseException | None, traceback: TracebackType | None

@@ -248,7 +248,8 @@ class ClientCheck(BatchedCall):
     def _enter(self) -> Flow:
         if self._entered is None:
             route, left_s = self._route, self._time_left_s()
-            self._entered = route.admission.overload.enter(flow_key(self._request.tenant, route.rpc, left_s))
+            key = flow_key(self._request.tenant, route.rpc, left_s)
+            self._entered = route.admission.overload.enter(key, self._record.began_s)
             self._deadline_s = inf if left_s is None else perf_counter() + left_s
         return self._entered
 

@@ -90,7 +90,7 @@ class QueueLimit:
         self._fitting = float(least)
         self._window = _Window(now_s)
         self._late_since_s = inf
-        self._growing_since_s = self._grown_at_s = now_s
+        self.last_arrival_s = self._growing_since_s = self._grown_at_s = now_s
         self._first_peak = self._peak = 0
 
     def refuses(self, now_s: float) -> bool:
@@ -116,7 +116,8 @@ class QueueLimit:
             if timeout_s < TIGHT_DEADLINE_S and left_s:
                 is_overloaded = growing_s >= max(_WINDOW_S, timeout_s / 2) and waited_s >= timeout_s / 3
             else:
-                is_overloaded = growing_s >= _MAX_GROWING_S and waited_s >= _LONG_WAIT_S
+                arriving_s = self.last_arrival_s - self._growing_since_s  # a burst grows while it is read, too
+                is_overloaded = min(growing_s, arriving_s) >= _MAX_GROWING_S and waited_s >= _LONG_WAIT_S
         if now_s - window.from_s >= _WINDOW_S:
             self._window = _Window(now_s)
             fitting = max(self._least, window.wanted_s / (now_s - window.from_s))  # Little's law
@@ -206,8 +207,8 @@ class OverloadControl:
         self.refused += 1
         return True
 
-    def enter(self, key: FlowKey) -> Flow:
-        """Count an admitted call until ``leave``."""
+    def enter(self, key: FlowKey, began_s: float) -> Flow:
+        """Count an admitted call until ``leave``. began_s: its arrival in the transport."""
         flow = self._flows.get(key)
         if flow is None:
             flow = self._flows[key] = Flow(key, self._shared)
@@ -218,6 +219,8 @@ class OverloadControl:
                 flow.shared.calls -= flow.calls
                 flow.shared = None
         flow.calls += 1
+        if limit := (flow.shared or flow).limit:
+            limit.last_arrival_s = began_s
         return flow
 
     def drops(self, flow: Flow, began_s: float, deadline_s: float) -> bool:

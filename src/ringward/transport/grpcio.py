@@ -346,7 +346,7 @@ _UNLIMITED_MS = 2**31 - 1  # Source: gRPC, grpc/impl/channel_arg_names.h
 _LEAST_PING_PAUSE_S = 5.0
 """Clients that ping more often are cut off. Peers ping each ten seconds, and would be cut off by the default."""
 
-_MOST_PENDING_CALLS = 3_000
+_MOST_PENDING_CALLS = 6_000
 """Not yet taken by Python. By default gRPC cancels some at random above 1 000, fewer than a connection may send."""
 
 

@@ -3,14 +3,14 @@
 Events lie in a queue whose descriptor becomes readable, and the loop empties it whole. All listeners and clients of a
 node share one transport, so that its thread and this loop are woken less often, each time for more.
 
-Checks are begun for a few milliseconds in each turn of the loop, and the rest wait for the next turns. So health
-checks, writes and the frames of peers overtake a flood of them.
+Checks are begun for a few milliseconds in each turn of the loop, and the rest wait by tenant. So health checks,
+writes, the frames of peers and other tenants overtake a flood of them.
 """
 
 from __future__ import annotations
 
 import asyncio
-from collections import OrderedDict
+from collections import OrderedDict, deque
 from collections.abc import AsyncIterator, Sequence
 from contextlib import asynccontextmanager, suppress
 from dataclasses import replace
@@ -82,8 +82,8 @@ class NativeTransport:
         self._replies: list[tuple[native.Call, bytes]] = []
         self._methods: list[_Served] = []
         self._batched: dict[int, BatchHandler] = {}
-        self._unbegun: OrderedDict[int, tuple[native.Call, bytes]] = OrderedDict()
-        self._beginning: asyncio.Handle | None = None
+        self._unbegun: dict[int, tuple[native.Call, bytes]] = {}
+        self._unbegun_by_tenant: OrderedDict[bytes, deque[int]] = OrderedDict()
         self._served: dict[int, NativeCall] = {}
         self.taskless: dict[int, TasklessCall] = {}
         self.groups: set[CallGroup] = set()
@@ -222,13 +222,11 @@ class NativeTransport:
                 elif (batched := self._batched.get(subject.method)) is None:
                     self.start(subject, value)
                 elif self._unbegun or perf_counter() > until_s:
-                    self._unbegun[subject.id] = subject, value
+                    self._begin_later(subject, value)
                 else:
                     batched.handle(subject, value)
             except Exception:  # a bug in the handling of one call; the events of others follow
                 self._abort(subject)
-        if self._unbegun and self._beginning is None:
-            self._beginning = asyncio.get_running_loop().call_soon(self._begin_some)
         if known:
             self._handle_known(known)
 
@@ -240,17 +238,28 @@ class NativeTransport:
                 for calls in arrived:
                     self._abort(calls)
 
+    def _begin_later(self, call: native.Call, message: bytes) -> None:
+        if not self._unbegun_by_tenant:
+            asyncio.get_running_loop().call_soon(self._begin_some)
+        tenant = message[: 2 + sum(message[1:2])]  # the first field: a tag, a length and the text
+        self._unbegun[call.id] = call, message
+        self._unbegun_by_tenant.setdefault(tenant, deque()).append(call.id)
+
     def _begin_some(self) -> None:
-        unbegun, until_s = self._unbegun, perf_counter() + turns.BEGINNING_S
-        while unbegun:
-            _, (call, message) = unbegun.popitem(last=False)
-            try:
-                self._batched[call.method].handle(call, message)
-            except Exception:
-                self._abort(call)
-            if perf_counter() > until_s:
-                break
-        self._beginning = asyncio.get_running_loop().call_soon(self._begin_some) if unbegun else None
+        tenants, until_s = self._unbegun_by_tenant, perf_counter() + turns.BEGINNING_S
+        while tenants:
+            tenant, ids = tenants.popitem(last=False)
+            if found := self._unbegun.pop(ids.popleft(), None):  # else it was cancelled
+                call, message = found
+                try:
+                    self._batched[call.method].handle(call, message)
+                except Exception:
+                    self._abort(call)
+            if ids:
+                tenants[tenant] = ids
+            if tenants and perf_counter() > until_s:
+                asyncio.get_running_loop().call_soon(self._begin_some)
+                return
 
     def _dispatch(self, kind: int, subject: Any, value: Any) -> None:
         """Pass an event on to whom it concerns, who may be gone."""
