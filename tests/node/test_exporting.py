@@ -22,6 +22,7 @@ from opentelemetry.proto.trace.v1.trace_pb2 import Span
 from structlog.testing import capture_logs
 
 from ringward.api.settings import RestSettings
+from ringward.cluster.invoker.results import Pending
 from ringward.cluster.invoker.stages import SingleFlightChecker
 from ringward.node.node import Node, open_node
 from ringward.node.settings import GrpcTransport, NodeSettings
@@ -154,15 +155,15 @@ async def test_check_trace_has_a_span_for_each_step(
 async def test_batched_calls_have_separate_traces(settings: NodeSettings, collector: Collector, monkeypatch) -> None:
     join, arrived = SingleFlightChecker._join, []
 
-    async def join_held(checker, request, at, evaluate):
+    async def join_held(checker, request, at, rest):
         """A check that came just after the evaluation, before its result is cached, would be a second miss."""
 
         async def held():
             await wait_until(lambda: len(arrived) == 8)
-            return await evaluate()
+            return await rest
 
         arrived.append(request)
-        return await join(checker, request, at, held)
+        return await join(checker, request, at, Pending(held))
 
     monkeypatch.setattr(SingleFlightChecker, "_join", join_held)
     settings = replace(settings, index_bytes=0)  # so that every check waits for the store
