@@ -8,8 +8,6 @@ from dataclasses import replace
 
 import grpc
 import pytest
-from google.rpc.error_details_pb2 import RetryInfo
-from google.rpc.status_pb2 import Status
 from grpc_health.v1.health_pb2 import HealthCheckRequest, HealthCheckResponse
 from grpc_reflection.v1alpha.reflection_pb2 import ServerReflectionRequest, ServerReflectionResponse
 
@@ -22,7 +20,7 @@ from ringward.model.errors import LimitExceeded, Unauthenticated
 from ringward.node.node import open_node
 from ringward.node.settings import GrpcTransport, NodeSettings
 from ringward.proto.base.v1 import service_pb2 as pb
-from tests.support.client import Client
+from tests.support.client import Client, retry_delay_s
 
 KEY = "a-key-for-the-admission"
 CHECK = "/base.v1.Permission/Check"
@@ -111,15 +109,6 @@ async def test_call_cancelled_during_authentication_holds_no_slot() -> None:
 
 
 # --- on a node ---
-
-
-def retry_delay_s(error: grpc.aio.AioRpcError) -> float:
-    metadata = dict(error.trailing_metadata() or ())
-    raw = metadata["grpc-status-details-bin"]
-    assert isinstance(raw, bytes)
-    retry = RetryInfo()
-    assert any(detail.Unpack(retry) for detail in Status.FromString(raw).details)
-    return float(retry.retry_delay.ToNanoseconds() / 1e9)
 
 
 async def test_rate_limited_call_gets_a_retry_delay(node_settings: NodeSettings) -> None:

@@ -21,11 +21,11 @@ from ringward.node.node import open_node
 from ringward.node.settings import NodeSettings
 from ringward.proto.base.v1 import service_pb2 as pb
 from ringward.proto.served import SERVICE_FILES
-from tests.api.test_admission import CHECK, retry_delay_s
-from tests.support.client import Client
+from tests.support.client import Client, retry_delay_s
 from tests.support.rest import CAN, client_of
 
 CAPACITY = 500
+CHECK = "/base.v1.Permission/Check"
 
 
 class Simulation:

@@ -9,7 +9,7 @@ from typing import Any, NamedTuple, TypeVar
 import grpc
 from google.protobuf.message import Message
 from google.protobuf.message_factory import GetMessageClass
-from google.rpc.error_details_pb2 import ErrorInfo
+from google.rpc.error_details_pb2 import ErrorInfo, RetryInfo
 from google.rpc.status_pb2 import Status
 
 from ringward.api.convert import attribute_to_proto, tuple_to_proto
@@ -153,3 +153,12 @@ def explanation(error: grpc.aio.AioRpcError) -> str:
     info = ErrorInfo()
     status.details[0].Unpack(info)
     return str(info.metadata["explanation"])
+
+
+def retry_delay_s(error: grpc.aio.AioRpcError) -> float:
+    metadata = dict(error.trailing_metadata() or ())
+    raw = metadata["grpc-status-details-bin"]
+    assert isinstance(raw, bytes)
+    retry = RetryInfo()
+    assert any(detail.Unpack(retry) for detail in Status.FromString(raw).details)
+    return float(retry.retry_delay.ToNanoseconds() / 1e9)
