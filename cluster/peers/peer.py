@@ -33,6 +33,8 @@ from ringward.telemetry.histogram import Histogram
 
 log = structlog.get_logger(__name__)
 
+_MIN_TIMEOUT_S = 0.01  # a healthy peer may miss a shorter one, as of a call that has spent its deadline in a queue here
+
 
 @dataclass(frozen=True, slots=True)
 class PeerState:
@@ -202,7 +204,8 @@ class Peer:
             return
         if ask.cause == pb.AnswerDetails.CAUSE_OVERLOAD:
             self._was_slow(ask.failure)
-        if not (has_failed or ask.is_late):
+        had_time = ask.timeout_s >= _MIN_TIMEOUT_S or stream.silent_s >= self._settings.breaker.silence_s
+        if not (has_failed or (ask.is_late and had_time)):
             self._breaker.left()
         elif self._breaker.failed(silent_s=stream.silent_s):
             self._break_off(f"{self._address} fails: {ask.failure}")
