@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence, Set
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from typing import Generic, NamedTuple, Protocol, TypeVar
 
 from ringward.model.attributes import Attribute, AttributeValue
@@ -14,6 +14,9 @@ T = TypeVar("T")
 
 # --- facts about one entity, for checks ---
 
+FIRST_SUBJECTS = 32
+"""The subjects of a relation after which a partial read may stop."""
+
 
 @dataclass(frozen=True, slots=True, eq=False)
 class Wanted:
@@ -22,13 +25,15 @@ class Wanted:
     Compared by identity, so that a store can cache its prepared statements by selection.
 
     memberships: relations that may hold the subject itself. usersets: relations whose usersets are read. subjects:
-    relations whose subjects are all read. attributes: names. Each is sorted and has no duplicates.
+    relations whose subjects are all read. attributes: names. Each is sorted and has no duplicates. is_partial: the
+    store may end each list of usersets or subjects after ``FIRST_SUBJECTS``.
     """
 
     memberships: tuple[str, ...] = ()
     usersets: tuple[str, ...] = ()
     subjects: tuple[str, ...] = ()
     attributes: tuple[str, ...] = ()
+    is_partial: bool = field(default=False, kw_only=True)
 
 
 class EntityRead(NamedTuple):

@@ -6,7 +6,7 @@ statistics. ``OFFSET`` and ``LIMIT`` prevent it from turning the lines into a jo
 of the line, not by ``= ANY(names)``, which it would check row by row for an entity with many tuples. And subjects are
 read in the order of the one index that leads to all of them.
 
-So there are at most sixteen statements, whatever is wanted, and the cost of a line depends only on what it finds.
+So there are at most 32 statements, whatever is wanted, and the cost of a line depends only on what it finds.
 """
 
 from __future__ import annotations
@@ -24,7 +24,7 @@ from ringward.storage.encoding import decode_value
 from ringward.storage.postgres.reading import SnapshotReads
 from ringward.storage.postgres.snapshot_query import NO_ROWS, is_searchable
 from ringward.storage.postgres.snapshots import visible
-from ringward.storage.reads import EntityRead, Facts, Wanted
+from ringward.storage.reads import FIRST_SUBJECTS, EntityRead, Facts, Wanted
 from ringward.storage.statement_batcher import KeyedStatementBatcher
 
 _MEMBERSHIP, _USERSET, _SUBJECT, _ATTRIBUTE = range(4)
@@ -49,7 +49,7 @@ _SUBJECTS = f"""
 SELECT {{sort}} AS sort, place, name, found.* FROM {{lines}} CROSS JOIN LATERAL (
   SELECT subject_relation AS first, subject_type AS second, subject_id AS third FROM ringward.tuples
   WHERE {_OF_RELATION} {{bound}} AND {_VISIBLE}
-  ORDER BY subject_relation, subject_type, subject_id LIMIT {MOST_ROWS}
+  ORDER BY subject_relation, subject_type, subject_id LIMIT {{most}}
 ) AS found"""  # noqa: S608 - names are constants
 _PARTS = (
     f"""
@@ -126,7 +126,9 @@ class PostgresEntityReader:
         tenant, snapshot = scope
         sorts, arguments = _arguments_of(reads)
         if sorts:
-            rows = await self._reads.fetch_at_time(snapshot, statement_of(sorts), tenant, *arguments)
+            is_partial = all(one.is_partial for one in {read.wanted for read in reads} if one.usersets or one.subjects)
+            statement = statement_of(sorts, FIRST_SUBJECTS if is_partial else MOST_ROWS)
+            rows = await self._reads.fetch_at_time(snapshot, statement, tenant, *arguments)
         else:
             rows = await self._reads.fetch(snapshot, statement_of(sorts))
         if len(rows) >= MOST_ROWS and not _LISTED.isdisjoint(sorts):
@@ -156,9 +158,9 @@ class PostgresEntityReader:
             after = _place_in_order(found[-1])
 
 
-@lru_cache(maxsize=16)
-def statement_of(sorts: tuple[int, ...]) -> str:
-    """Return the statement that reads these kinds of facts."""
+@lru_cache(maxsize=32)
+def statement_of(sorts: tuple[int, ...], most: int = MOST_ROWS) -> str:
+    """Return the statement that reads these kinds of facts, and the most subjects of each relation."""
     if not sorts:
         return NO_ROWS
     subject = _FIRST_BOUND + len(sorts) + 1
@@ -170,7 +172,7 @@ def statement_of(sorts: tuple[int, ...]) -> str:
         lines = _LINES.replace("{columns}", ", ".join(columns)).replace("{arrays}", arrays)
         parts.append(_PARTS[sort].replace("{sort}", str(sort)).replace("{lines}", lines))
     limit = f" LIMIT {MOST_ROWS}" if not _LISTED.isdisjoint(sorts) else ""
-    return " UNION ALL ".join(parts) + limit
+    return " UNION ALL ".join(parts).replace("{most}", str(most)) + limit
 
 
 def _arguments_of(reads: Sequence[EntityRead]) -> tuple[tuple[int, ...], tuple[Sequence[object], ...]]:

@@ -12,7 +12,7 @@ from ringward.model.attributes import AttributeValue
 from ringward.model.snapshot import Snapshot
 from ringward.model.tuples import SubjectRef
 from ringward.storage.encoding import decode_value
-from ringward.storage.reads import EntityRead, Facts, Wanted
+from ringward.storage.reads import FIRST_SUBJECTS, EntityRead, Facts, Wanted
 from ringward.storage.sqlite.layout import CREATED
 from ringward.storage.sqlite.reader import STATEMENT_COST, CommitRange, Execute, Reader, Row, at_time, run_in_turns
 
@@ -109,11 +109,12 @@ class SqliteEntityReader:
             return NOTHING
         if len(names) > _MOST_PARTS:
             return None
-        scope = (tenant, entity_type, entity_id, *subject, number, _MOST_SUBJECTS, *names)
+        most = FIRST_SUBJECTS if wanted.is_partial else _MOST_SUBJECTS
+        scope = (tenant, entity_type, entity_id, *subject, number, most, *names)
         rows = self._reader.rows(statement, scope)
         if not rows:
             return NOTHING
-        return _facts_in(rows)[0] if len(rows) < _MOST_SUBJECTS else None
+        return _facts_in(rows)[0] if len(rows) < most else None
 
     def _steps(
         self, execute: Execute, *, tenant: str, number: int, reads: Sequence[EntityRead], facts: list[Facts]
@@ -121,8 +122,9 @@ class SqliteEntityReader:
         """Append the result of each read to ``facts``; yield the cost of each statement, in rows."""
         for entity_type, entity_id, subject, wanted in reads:
             rows: list[Row] = []
+            most = FIRST_SUBJECTS if wanted.is_partial else _MOST_SUBJECTS
             for statement, names in self._prepared.get(wanted) or self._prepare(wanted):
-                scope = (tenant, entity_type, entity_id, *subject, number, _MOST_SUBJECTS)
+                scope = (tenant, entity_type, entity_id, *subject, number, most)
                 rows += execute(statement, scope + names).fetchall()
                 yield STATEMENT_COST + len(rows)
             found, cut_short = _facts_in(rows)

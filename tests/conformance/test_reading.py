@@ -10,7 +10,7 @@ from ringward.model.attributes import Attribute, AttributeKind, AttributeValue, 
 from ringward.model.snapshot import Snapshot
 from ringward.model.tuples import RelationTuple, SubjectRef
 from ringward.storage.base import Changeset, Storage
-from ringward.storage.reads import AttributeFilter, EntityRead, Facts, Wanted
+from ringward.storage.reads import FIRST_SUBJECTS, AttributeFilter, EntityRead, Facts, Wanted
 from tests.support.store_examples import ALL, attributes, head_of, tuples
 
 _USER_1 = SubjectRef("user", "1")
@@ -35,6 +35,19 @@ async def test_answers_are_aligned_with_the_reads_which_may_repeat(store: Storag
     ]
     found = await store.read("t1", snapshot, asked)
     assert [facts.memberships for facts in found] == [{"owner"}, {"viewer"}, set(), {"owner"}, set()]
+
+
+async def test_a_partial_read_cuts_only_long_lists(store: Storage) -> None:
+    groups = tuples(*(f"doc:1#viewer@group:{number:03}#member" for number in range(100)))
+    snapshot = await store.write("t1", [Changeset([*groups, *tuples("doc:1#viewer@user:1", "doc:1#zone@user:1")])])
+    names, subjects = (("viewer",), ("viewer",), ("zone",)), [row.subject for row in groups]
+    partial = Wanted(*names, is_partial=True)
+    expected = Facts({"viewer"}, {"viewer": subjects[:FIRST_SUBJECTS]}, {"zone": [_USER_1]}, {})
+    assert await facts_of(store, snapshot, partial) == expected
+    _, whole = await store.read(
+        "t1", snapshot, [EntityRead("doc", "1", _USER_1, one) for one in (partial, Wanted(*names))]
+    )
+    assert whole.usersets == {"viewer": subjects}
 
 
 async def test_facts_are_grouped_by_kind(store: Storage) -> None:
