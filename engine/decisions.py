@@ -11,7 +11,7 @@ from collections.abc import Collection
 from dataclasses import dataclass
 from typing import Final, Protocol
 
-from ringward.engine.records import EntityKey, Peek
+from ringward.engine.records import EntityKey, Peek, PeekHolders
 from ringward.model.tuples import SubjectRef
 
 DENIED: Final = 0
@@ -30,12 +30,18 @@ Reason = tuple[str, ...]
 """The relationships and attributes that decided a check, in their text forms."""
 
 
+def holders_key(entity_type: str, slot: str, subject: EntityKey) -> EntityKey:
+    """A dependency that changes when any entity of a type gains a subject in a slot. It starts with ``@``."""
+    return f"@{entity_type}#{slot}:{subject}"
+
+
 @dataclass(slots=True, eq=False)
 class Decision:
     """The verdict of a check or sub-check. Never changed; not frozen, as that would triple the cost of making one.
 
-    outcome: ALLOWED or DENIED. levels: a depth that is enough for it. entities: all whose facts it depends on. count:
-    how many members were visited. reason: None unless it was asked for.
+    outcome: ALLOWED or DENIED. levels: a depth that is enough for it. entities: all whose facts it depends on, and
+    the ``holders_key`` of each lookup that pruned it. count: how many members were visited. reason: None unless it was
+    asked for.
     """
 
     outcome: Outcome
@@ -50,6 +56,9 @@ class CheckMemory(Protocol):
 
     def records(self) -> Peek:
         """The entity records that need no read."""
+
+    def holders(self) -> PeekHolders | None:
+        """The holders of subjects that need no read; None if nothing is kept in memory for this request."""
 
     def find(self, subject: SubjectRef, entity: EntityKey, name: str) -> Decision | None:
         """The cached decision of a sub-check, with its reason if the request wants reasons."""

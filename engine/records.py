@@ -27,6 +27,10 @@ Record = Mapping[str, Any]
 Peek = Callable[[EntityKey], Record | None]
 """Returns the record of an entity at one snapshot; None if it is not in memory. Valid until the next await."""
 
+PeekHolders = Callable[[str, str, EntityKey, int], Sequence[EntityKey] | None]
+"""Takes an entity type, a slot, a subject and a limit. Returns at least the entities that hold the subject there at one
+snapshot, but may stop at the limit; None if they are not in memory. Valid until the next await."""
+
 EMPTY_RECORD: Record = {}
 
 _CACHED_SLOTS = 10_000  # up to 600 bytes each; contextual tuples can name any slot

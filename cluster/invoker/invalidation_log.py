@@ -3,7 +3,8 @@
 The log moves in *steps*, one for each head read that brings changes. A result found at one step holds at a later one if
 no step in between changed an entity that it read, in an *aspect* that it can see. A direct subject matters only to
 checks about that subject and to arrows over its relation: a group may gain a thousand members without invalidating what
-is known about the others. See docs/adr/0010-the-exact-cache.md.
+is known about the others. A pruned result skipped entities, so a new tuple is also recorded by its subject.
+See docs/adr/0010-the-exact-cache.md.
 """
 
 from __future__ import annotations
@@ -11,13 +12,13 @@ from __future__ import annotations
 from collections import OrderedDict
 from collections.abc import Iterable
 
-from ringward.engine.decisions import ANY_ENTITY
-from ringward.engine.records import EntityKey
+from ringward.engine.decisions import ANY_ENTITY, holders_key
+from ringward.engine.records import EntityKey, slot_of
 from ringward.model.tuples import WILDCARD
 from ringward.storage.versions import Versions
 
 MAX_KEYS = 100_000
-"""Changes that all logs together remember, at about 200 bytes each; a tuple makes up to four."""
+"""Changes that all logs together remember, at about 200 bytes each; a tuple makes up to five."""
 
 MAX_ROWS_PER_STEP = 1_000
 """A step with more rows invalidates everything, since recording it would block the event loop."""
@@ -47,8 +48,11 @@ class InvalidationLog:
             self._forget()
             return
         for row in changes.tuples:
-            is_set = row[5] or row[4] == WILDCARD
-            self._record(f"{row[0]}:{row[1]}", (_ALL_CHECKS,) if is_set else (row[2], f"{row[3]}:{row[4]}"))
+            is_set, subject = row[5] or row[4] == WILDCARD, f"{row[3]}:{row[4]}"
+            self._record(f"{row[0]}:{row[1]}", (_ALL_CHECKS,) if is_set else (row[2], subject))
+            if not row[-1]:
+                self._changes[key := holders_key(row[0], slot_of(row[2], row[3], row[5]), subject)] = self.step
+                self._changes.move_to_end(key)
         for attribute in changes.attributes:
             self._record(f"{attribute[0]}:{attribute[1]}", (_ALL_CHECKS,))
         while len(self._changes) > MAX_KEYS // min(logs, _MAX_SHARES):
@@ -69,7 +73,9 @@ class InvalidationLog:
             return False
         last = self._changes.get
         for entity in entities:
-            if last(entity, 0) > step and any(last((entity, one), 0) > step for one in (_ALL_CHECKS, subject, *arrows)):
+            if last(entity, 0) > step and (
+                entity.startswith("@") or any(last((entity, one), 0) > step for one in (_ALL_CHECKS, subject, *arrows))
+            ):
                 return False
         return True
 

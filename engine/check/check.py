@@ -3,16 +3,19 @@
 Each question is first searched over the records in memory (``search.py``). If records are missing, they are read for
 all questions in one batch, and the search is repeated. What stays undecided goes to the walk (``walk.py``), which also
 finds the error of a question that fails. A result depends on the question, its depth and the data alone: never on what
-is in memory or cached, or on the other questions.
+is in memory or cached, or on the other questions. The exception is a wide check that would fail for depth or size:
+it gets its verdict instead if pruning finds that.
 """
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Collection, Mapping, Sequence
 from functools import lru_cache, partial
 from typing import cast
 
-from ringward.engine.check.reads import FactBatcher, FactReader, Tally
+from ringward.engine.check.ancestors import Ancestors
+from ringward.engine.check.pruning import STEPS_PER_ENTITY, Pruner
+from ringward.engine.check.reads import FactBatcher, Tally
 from ringward.engine.check.search import UnionSearch
 from ringward.engine.check.walk import walk_question
 from ringward.engine.decisions import ALLOWED, CheckMemory, Decision, Outcome
@@ -26,6 +29,7 @@ from ringward.model.snapshot import Snapshot
 from ringward.model.tuples import EntityRef, SubjectRef
 from ringward.model.turns import give_way
 from ringward.schema.compiled import RelationTarget
+from ringward.storage.reads import GraphReader
 from ringward.telemetry.spans import child_span, current_span
 
 STEPS_PER_TURN = 2_000
@@ -43,7 +47,7 @@ _SubCheck = tuple[SubjectRef, Union, EntityKey]
 
 
 async def check(
-    reader: FactReader,
+    reader: GraphReader,
     plan: Plan,
     snapshot: Snapshot,
     request: CheckRequest,
@@ -70,7 +74,7 @@ class CheckRun:
 
     def __init__(
         self,
-        reader: FactReader,
+        reader: GraphReader,
         plan: Plan,
         snapshot: Snapshot,
         request: CheckRequest,
@@ -92,6 +96,7 @@ class CheckRun:
         self._request = request
         self._memory = memory
         self._batcher: FactBatcher | None = None
+        self._pruning: Pruner | None = None
         self._results: list[Decision | AuthzError | None] = [None] * len(request.questions)
         self._searched = 0  # questions in this round
         self._sub_checks: dict[_SubCheck, Decision] = {}
@@ -114,9 +119,8 @@ class CheckRun:
             while self._searched < len(questions):
                 await give_way()
                 self._search_some(_STEPS_PER_SLICE, STEPS_PER_TURN)
-            if None not in self._results or not self._facts().pending:
+            if None not in self._results or not await self._read_pending():
                 break
-            await self._facts().read_pending()
             self._searched = 0
             self.tally.rounds += 1
         return [result or await self._walk(question) for result, question in zip(self._results, questions, strict=True)]
@@ -124,8 +128,20 @@ class CheckRun:
     def fetched_record(self, subject: SubjectRef, union: Union, entity: EntityKey) -> Record | None:
         """See ``SearchScope``."""
         entity_id = entity[len(union.entity_type) + 1 :]
-        known = self._facts().want(subject, (union.entity_type, entity_id, union.name), union.plan)
+        known = self._facts().want(subject, (union.entity_type, entity_id, union.name), union.plan, in_part=True)
         return None if known.is_being_read else known.record(subject)
+
+    def ancestors(self, subject: SubjectRef, member: Union, width: int) -> Ancestors | None:
+        """See ``SearchScope``."""
+        pruner = self._pruner()
+        before = pruner.steps
+        ancestors = pruner.ancestors(subject, member, width, max_steps=self.steps_left)
+        self.steps_left -= (pruner.steps - before) // STEPS_PER_ENTITY
+        return ancestors
+
+    def has_read(self, subject: SubjectRef, entity: EntityKey, slot: str, keys: Collection[EntityKey] | None) -> bool:
+        """See ``SearchScope``."""
+        return self._batcher is None or self._batcher.want_keys(subject, entity, slot, keys)
 
     def sub_check(self, subject: SubjectRef, union: Union, entity: EntityKey, depth: int) -> Decision | None:
         """See ``SearchScope``."""
@@ -148,6 +164,18 @@ class CheckRun:
         if self._memory is not None and (len(decision.entities) >= MIN_CACHED_COST or self.tally.reads):
             subject, union, entity = node
             self._memory.keep(subject, entity, union.name, decision)
+
+    async def _read_pending(self) -> bool:
+        """Read what the last searches lacked; False if that is nothing."""
+        if self._facts().pending:  # first, since a narrow branch may decide
+            await self._facts().read_pending(in_part=self._memory is not None)  # other readers may edit the lists
+            if self._pruning is not None:
+                self._pruning.pending.clear()
+        elif self._pruner().pending:
+            await self._pruner().read_pending()
+        else:
+            return False
+        return True
 
     def _search_some(self, turn_steps: int, max_steps: int) -> None:
         """Search the next undecided questions until turn_steps are taken. max_steps: for one question."""
@@ -185,7 +213,7 @@ class CheckRun:
     async def _walk(self, question: Question) -> Decision | AuthzError:
         """Walk the undecided sub-checks of a question, which other questions may share; else the question itself."""
         await give_way()
-        walk = partial(walk_question, self._facts(), wants_reason=self.wants_reasons)
+        walk = partial(walk_question, self._facts(), pruner=self._pruner(), wants_reason=self.wants_reasons)
         decision = self._search(question, STEPS_PER_TURN)
         undecided = list(self._undecided.items()) if len(self._undecided) <= _MAX_WALKED_SUB_CHECKS else []
         for (subject, union, entity), depth in undecided:
@@ -199,6 +227,12 @@ class CheckRun:
                 self._keep((subject, union, entity), found)
                 decision = self._search(question, STEPS_PER_TURN)
         return decision or await walk(question, self._request.depth)
+
+    def _pruner(self) -> Pruner:
+        if self._pruning is None:
+            list_ids = partial(self._reader.list_ids, self._request.tenant, self._snapshot)
+            self._pruning = Pruner(list_ids, self._plan, self.contextual, self.tally, self._memory)
+        return self._pruning
 
     def _facts(self) -> FactBatcher:
         if self._batcher is None:

@@ -1,32 +1,29 @@
-"""Reads the facts that a request needs in batches, each once, and counts the reads."""
+"""Reads the facts that a request needs in batches, each once, and counts the reads.
+
+The search reads only the first subjects of a relation. If there may be more, it then asks either whether the relation
+has the subject's ancestors, or for all of it.
+"""
 
 from __future__ import annotations
 
-from collections.abc import Sequence
-from dataclasses import dataclass
-from typing import Protocol
+from collections.abc import Collection, Iterator
+from dataclasses import dataclass, replace
 
 from ringward.engine.overlay import Overlay
 from ringward.engine.plan import Plan
-from ringward.engine.records import Record, record_from_facts
+from ringward.engine.records import EntityKey, Record, parse_slot, record_from_facts, slot_of
 from ringward.engine.rewrites import NodePlan, RuleLeaf
 from ringward.engine.wildcards import Read, wildcard_reader
-from ringward.model.snapshot import Snapshot
 from ringward.model.tuples import SubjectRef
 from ringward.schema.compiled import RelationTarget
-from ringward.storage.reads import EntityRead, Facts
+from ringward.storage.reads import FIRST_SUBJECTS, EntityRead, Facts, Wanted
 
 Member = tuple[str, str, str]
 """Entity type, entity id, and the name of a relation, permission, attribute or rule call."""
 
 NO_FACTS = Facts(frozenset(), {}, {}, {})
 
-
-class FactReader(Protocol):
-    """The part of ``GraphReader`` that checks need."""
-
-    async def read(self, tenant: str, snapshot: Snapshot, reads: Sequence[EntityRead]) -> Sequence[Facts]:
-        """Return the facts for each read, in the same order."""
+_PARTIAL_WIDTH = 200  # the size that is assumed for a slot that was read in part
 
 
 @dataclass(slots=True)
@@ -38,18 +35,37 @@ class Tally:
     entities_read: int = 0
 
 
+class _PartialSlot:
+    """A slot that was read in part. tested: the keys that it is known to have or lack."""
+
+    def __init__(self) -> None:
+        self.tested: dict[EntityKey, bool] = {}
+
+    def __contains__(self, key: EntityKey) -> bool:
+        return self.tested.get(key, False)
+
+    def __iter__(self) -> Iterator[EntityKey]:
+        raise AssertionError("a slot that was read in part cannot be listed")
+
+    def __len__(self) -> int:
+        return _PARTIAL_WIDTH
+
+
 class KnownFacts:
     """What was read of one entity; facts accumulate, as the snapshot is fixed.
 
-    covered: members whose facts are here or being read.
+    covered: members whose facts are here or being read. partial: the slots read in part, by ``partial_reads``.
+    is_whole: further reads must not be partial.
     """
 
-    __slots__ = ("_record", "covered", "facts", "is_being_read")
+    __slots__ = ("_record", "covered", "facts", "is_being_read", "is_whole", "partial", "partial_reads")
 
     def __init__(self) -> None:
         self.covered: frozenset[str] = frozenset()
         self.facts = NO_FACTS
-        self.is_being_read = False
+        self.is_being_read = self.is_whole = False
+        self.partial: dict[str, _PartialSlot] = {}
+        self.partial_reads: tuple[EntityRead, ...] = ()
         self._record: Record | None = None
 
     def cover(self, members: frozenset[str]) -> None:
@@ -61,6 +77,8 @@ class KnownFacts:
         """Add the result of a read."""
         self.is_being_read = False
         self._record = None
+        if self.is_whole:
+            self.partial.clear()
         if self.facts is NO_FACTS:
             self.facts = facts
             return
@@ -75,6 +93,9 @@ class KnownFacts:
         """The facts as a record. subject: the one they were read for."""
         if self._record is None:
             self._record = record_from_facts(self.facts, subject)
+            for slot, part in self.partial.items():
+                part.tested.update(dict.fromkeys(self._record.get(slot, ()), True))
+                self._record = {**self._record, slot: part}
         return self._record
 
 
@@ -88,11 +109,12 @@ class FactBatcher:
         self._read = wildcard_reader(read, plan.schema)
         self._known: dict[tuple[SubjectRef, str, str], KnownFacts] = {}
         self._pending: dict[tuple[KnownFacts, str], EntityRead] = {}
+        self._tests: dict[tuple[_PartialSlot, EntityKey], EntityRead] = {}
 
     @property
     def pending(self) -> int:
         """The number of reads in the next batch."""
-        return len(self._pending)
+        return len(self._pending) + len(self._tests)
 
     def trim(self, max_entities: int) -> None:
         """Forget all facts if there are too many, or those of a bulk check would add up. Call it between walks."""
@@ -100,12 +122,14 @@ class FactBatcher:
             self._known.clear()
             self._pending.clear()
 
-    def want(self, subject: SubjectRef, member: Member, plan: NodePlan) -> KnownFacts:
+    def want(self, subject: SubjectRef, member: Member, plan: NodePlan, *, in_part: bool = False) -> KnownFacts:
         """The facts of a member's entity. Those that the member lacks are added to the next batch."""
         entity_type, entity_id, name = member
         known = self._known.get((subject, entity_type, entity_id))
         if known is None:
             known = self._known[subject, entity_type, entity_id] = KnownFacts()
+        if known.partial and not in_part:
+            self._want_whole(known)
         if name in known.covered:
             return known
         wanted, key = plan.wanted, (known, name if isinstance(plan, RuleLeaf) else "")
@@ -118,10 +142,56 @@ class FactBatcher:
         self._pending[key] = EntityRead(entity_type, entity_id, subject, wanted)
         return known
 
-    async def read_pending(self) -> None:
-        """Read the next batch. Raises what the reader raises."""
+    def want_keys(self, subject: SubjectRef, entity: EntityKey, slot: str, keys: Collection[EntityKey] | None) -> bool:
+        """As ``SearchScope.has_read``. What is missing is added to the next batch."""
+        entity_type, _, entity_id = entity.partition(":")
+        known = self._known.get((subject, entity_type, entity_id))
+        if known is None or (part := known.partial.get(slot)) is None:
+            return True
+        if keys is None:
+            self._want_whole(known)
+            return False
+        relation, kind, subject_relation = parse_slot(slot)
+        wanted = self.plan.derived(_membership, relation)
+        untested = [key for key in keys if key not in part.tested]
+        for key in untested:
+            held = SubjectRef(kind, key[len(kind) + 1 :], subject_relation)
+            self._tests[part, key] = EntityRead(entity_type, entity_id, held, wanted)
+        return not untested
+
+    async def read_pending(self, *, in_part: bool = False) -> None:
+        """Read the next batch. in_part: only the first subjects of each relation. Raises what the reader raises."""
         self.tally.reads += 1
-        self.tally.entities_read += len(self._pending)
-        for (known, _), facts in zip(self._pending, await self._read(list(self._pending.values())), strict=True):
+        self.tally.entities_read += self.pending
+        reads = [
+            EntityRead(*read[:3], self.plan.derived(_partial, read.wanted)) if in_part and not known.is_whole else read
+            for (known, _), read in self._pending.items()
+        ]
+        found = await self._read([*reads, *self._tests.values()])
+        for ((known, _), read), facts in zip(self._pending.items(), found, strict=False):
             known.learn(facts)
+            if in_part and not known.is_whole:
+                self._note_partial(known, read, facts)
+        for (part, key), facts in zip(self._tests, found[len(reads) :], strict=True):
+            part.tested[key] = bool(facts.memberships)
         self._pending.clear()
+        self._tests.clear()
+
+    def _note_partial(self, known: KnownFacts, read: EntityRead, facts: Facts) -> None:
+        for relation, subjects in (*facts.usersets.items(), *facts.subjects.items()):
+            if len(subjects) >= FIRST_SUBJECTS:
+                known.partial_reads += () if read in known.partial_reads else (read,)
+                for target in self.plan.schema.entities[read.entity_type].relations[relation]:
+                    known.partial.setdefault(slot_of(relation, *target), _PartialSlot())
+
+    def _want_whole(self, known: KnownFacts) -> None:
+        known.is_being_read = known.is_whole = True
+        self._pending.update({(known, f"#{number}"): read for number, read in enumerate(known.partial_reads)})
+
+
+def _partial(_: Plan, wanted: Wanted) -> Wanted:
+    return replace(wanted, is_partial=True)
+
+
+def _membership(_: Plan, relation: str) -> Wanted:
+    return Wanted(memberships=(relation,))

@@ -4,13 +4,17 @@ A union holds if the subject can be reached, so it is a breadth-first search, an
 Each operand of an intersection is a nested search. Whatever the search can't tell is UNDECIDED, which combines as the
 unknown of Kleene's logic: a record that is not in memory, a cycle through an intersection, a failing rule, the end of
 the depth, too many steps. So a verdict found here is the verdict of the walk, which decides the rest.
+
+Once a member is asked for at many entities, the search visits only the subject's ancestors (``pruning.py``).
 """
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Collection, Mapping
 from typing import Final, Protocol
 
+from ringward.engine.check.ancestors import Ancestors
+from ringward.engine.check.pruning import MAX_NARROW_WIDTH
 from ringward.engine.check.reasons import MOST_FACTS
 from ringward.engine.decisions import ALLOWED, DENIED, FAILED, Decision, Outcome
 from ringward.engine.overlay import Overlay
@@ -23,7 +27,9 @@ from ringward.model.tuples import EntityRef, SubjectRef
 
 UNDECIDED: Final = FAILED
 
+_MIN_BRANCHES = 2  # of a hop that adds to the width: a chain is never wide
 _MAX_NESTING = 100  # of intersections; each takes three frames of Python's stack
+_KEYS_PER_STEP = 16  # looked up in the time of one step
 _BOOLEAN = AttributeKind.BOOLEAN
 
 _Step = tuple[Union, EntityKey, int, str, "_Step | None"]
@@ -42,6 +48,12 @@ class SearchScope(Protocol):
     def fetched_record(self, subject: SubjectRef, union: Union, entity: EntityKey) -> Record | None:
         """The record as far as it was read from the store; None if it has yet to be read."""
 
+    def ancestors(self, subject: SubjectRef, member: Union, width: int) -> Ancestors | None:
+        """The ancestors for a wide member: incomplete if they have yet to be read, None to do without them."""
+
+    def has_read(self, subject: SubjectRef, entity: EntityKey, slot: str, keys: Collection[EntityKey] | None) -> bool:
+        """True if the entity's record tells whether a slot has these keys; for None, if it has the whole slot."""
+
     def sub_check(self, subject: SubjectRef, union: Union, entity: EntityKey, depth: int) -> Decision | None:
         """Decide a member of another entity within a depth; None if it is undecided."""
 
@@ -58,9 +70,11 @@ class UnionSearch:
         "_intersections",
         "_levels",
         "_nesting",
+        "_pruned_by",
         "_scope",
         "_subject",
         "_subject_key",
+        "_widths",
     )
 
     def __init__(self, scope: SearchScope, subject: SubjectRef, depth: int, *, delegates: bool) -> None:
@@ -72,6 +86,8 @@ class UnionSearch:
         self._entities: list[EntityKey] = []
         self._facts: list[str] = []  # the reason so far; stays empty unless reasons are wanted
         self._intersections: dict[tuple[Intersection, EntityKey], tuple[Outcome, list[str]]] = {}
+        self._widths: dict[Union, int] = {}
+        self._pruned_by: tuple[Ancestors, ...] = ()
         self._count = self._nesting = 0
         self._levels = -1  # the deepest level visited
 
@@ -115,6 +131,11 @@ class UnionSearch:
                 if slot not in record:
                     continue
                 ends = record[slot]
+                if len(ends) >= _MIN_BRANCHES:
+                    self._widths[following] = width = self._widths.get(following, 0) + len(ends)
+                    if width > MAX_NARROW_WIDTH and (ends := self._pruned(entity, slot, following, ends)) is None:
+                        result = UNDECIDED
+                        continue
                 if len(queue) + len(ends) > scope.steps_left:
                     return UNDECIDED
                 for end in ends:
@@ -141,6 +162,29 @@ class UnionSearch:
                     return self._allow(step, facts_before, own_facts)
                 result |= outcome
         return result
+
+    def _pruned(
+        self, entity: EntityKey, slot: str, member: Union, ends: Collection[EntityKey]
+    ) -> Collection[EntityKey] | None:
+        """The ends of a wide hop at which the subject may hold the member; None if that takes a read."""
+        scope, subject = self._scope, self._subject
+        for ancestors in self._pruned_by:
+            if member in ancestors.found:
+                break
+        else:
+            new = scope.ancestors(subject, member, self._widths[member])
+            if new is None:
+                return ends if scope.has_read(subject, entity, slot, None) else None
+            if not new.is_complete:
+                return None
+            self._pruned_by += (ancestors := new,)
+            self._entities += ancestors.dependencies
+        found = ancestors.found[member]
+        fewer, more = (found, ends) if len(found) < len(ends) else (ends, found)
+        if not scope.has_read(subject, entity, slot, found if fewer is found else None):
+            return None
+        scope.steps_left -= len(fewer) // _KEYS_PER_STEP
+        return [key for key in fewer if key in more]
 
     def _record(self, union: Union, entity: EntityKey) -> Record | None:
         scope = self._scope

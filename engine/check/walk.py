@@ -4,17 +4,20 @@ A round takes the nodes of the frontier, reads in one batch what is not known of
 Facts settle what they can, and the members they lead to are the next frontier, one level deeper. The walk ends when
 every question is decided or no open node is left.
 
-A node is within the depth if its shortest path from the question is. A walk skips branches that are decided already, so
-it may reach a node by a longer path only. If it then fails, an exhaustive walk, which skips nothing, gives the result.
+A node is within the depth if its shortest path from the question is. A walk skips branches that are decided already or
+pruned, so it may reach a node by a longer path only. If it then fails, an exhaustive walk, which skips nothing, gives
+the result.
 """
 
 from __future__ import annotations
 
 from collections.abc import Callable, Sequence
 from contextlib import closing, suppress
+from itertools import compress
 
 from ringward.engine.check.gates import Gate, release, settle_cycles
 from ringward.engine.check.nodes import NODE_TYPES, SubCheck
+from ringward.engine.check.pruning import MAX_NARROW_WIDTH, Pruner
 from ringward.engine.check.reads import FactBatcher, Member
 from ringward.engine.check.reasons import reason_of
 from ringward.engine.decisions import ALLOWED, ANY_ENTITY, DENIED, FAILED, MAX_ENTITIES, Decision, Outcome
@@ -45,12 +48,13 @@ async def walk_question(
     question: Question,
     depth: int,
     *,
+    pruner: Pruner | None = None,
     wants_reason: bool = False,
     decided: dict[Member, Outcome] | None = None,
 ) -> Decision | AuthzError:
-    """The decision of a question, or its error. decided: see ``Walk``. Raises as ``Walk.run``."""
+    """The decision of a question, or its error. pruner, decided: see ``Walk``. Raises as ``Walk.run``."""
     facts.trim(MOST_NODES)
-    with closing(Walk(facts, question.subject, depth, decided=decided)) as walk:
+    with closing(Walk(facts, question.subject, depth, pruner=pruner, decided=decided)) as walk:
         result = await walk.decide(question, wants_reason=wants_reason)
     if isinstance(result, AuthzError) and walk.has_exceeded_depth:
         exhaustive = Walk(facts, question.subject, depth, is_exhaustive=True)
@@ -62,6 +66,7 @@ async def walk_question(
 class Walk:
     """One evaluation of questions about one subject. Close it afterwards.
 
+    pruner: denies the nodes of a wide frontier that are no ancestors of the subject, without reading them.
     decided: outcomes of earlier walks, which are used at any level; this walk adds its own when it is closed.
     is_plain: the subject is not a userset and there are no contextual tuples, so that the stored tuples of a relation
     tell all about it. count: members and rule calls visited so far.
@@ -74,6 +79,7 @@ class Walk:
         depth: int,
         *,
         is_exhaustive: bool = False,
+        pruner: Pruner | None = None,
         decided: dict[Member, Outcome] | None = None,
     ) -> None:
         self.subject = subject
@@ -87,6 +93,8 @@ class Walk:
         self._facts = facts
         self._depth = depth
         self._decided = decided
+        self._pruner = pruner if self.overlay.fits_schema else None
+        self._pruned_by: set[str] = set()  # dependencies
         self._level = 0
         self._nodes: dict[Member, SubCheck] = {}
         self._frontier: list[SubCheck] = []
@@ -139,6 +147,8 @@ class Walk:
             root.needed += 1
         while (roots := [root for root in roots if root.outcome is None]) and self._frontier:
             frontier, self._frontier = self._frontier, []
+            if self._pruner and len(frontier) > MAX_NARROW_WIDTH:
+                await self._prune(self._pruner, frontier)
             visited += len(frontier)
             if visited > MOST_NODES:
                 raise LimitExceeded(f"the check visits more than {MOST_NODES} relations and permissions")
@@ -169,7 +179,7 @@ class Walk:
 
     def _entities(self) -> tuple[str, ...]:
         """The entities whose facts were used, as ``Decision`` has them."""
-        entities = set()
+        entities = set(self._pruned_by)
         for (kind, entity_id, _), node in self._nodes.items():
             if node.known:
                 entities.add(f"{kind}:{entity_id}")
@@ -186,6 +196,11 @@ class Walk:
             raise schema.unknown_member(entity.type, name)
         call = RuleLeaf.of(schema.rules[name], tuple(question.arguments))
         return self.node(*entity, call.name, call)
+
+    async def _prune(self, pruner: Pruner, nodes: Sequence[SubCheck]) -> None:
+        denied, keys = await pruner.prune(self.subject, [(one.entity_type, one.entity_id, one.name) for one in nodes])
+        self._pruned_by.update(keys)
+        await self._in_turns(list(compress(nodes, denied)), lambda node: node.settle(DENIED))
 
     async def _round(self, nodes: Sequence[SubCheck], roots: Sequence[Gate]) -> None:
         if len(nodes) <= NODES_PER_BATCH:

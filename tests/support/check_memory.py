@@ -13,6 +13,9 @@ class DictMemory:
     def records(self):
         return self._index.record
 
+    def holders(self):
+        return self._index.holders
+
     def find(self, subject, entity, name):
         return self.kept.get((subject, entity, name))
 

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Sequence
 
+from ringward.engine.check import reads as engine_reads
 from ringward.model.attributes import Attribute, EntityAttribute
 from ringward.model.snapshot import Snapshot
 from ringward.model.tuples import EntityRelation, RelationTuple, SubjectRef
@@ -74,10 +75,11 @@ class MemoryReader:
         stored = {name: self._subjects(EntityRelation(entity_type, entity_id, name)) for name in _relations(wanted)}
         usersets = {name: [found for found in stored[name] if found.relation] for name in wanted.usersets}
         values = {name: self._values.get(EntityAttribute(entity_type, entity_id, name)) for name in wanted.attributes}
+        most = engine_reads.FIRST_SUBJECTS if wanted.is_partial else None
         return Facts(
             memberships={name for name in wanted.memberships if subject in stored[name]},
-            usersets={name: found for name, found in usersets.items() if found},
-            subjects={name: stored[name] for name in wanted.subjects if stored[name]},
+            usersets={name: found[:most] for name, found in usersets.items() if found},
+            subjects={name: stored[name][:most] for name in wanted.subjects if stored[name]},
             attributes={name: value for name, value in values.items() if value is not None},
         )
 

@@ -10,14 +10,14 @@ from bisect import bisect_right
 from collections.abc import Sequence
 from functools import partial
 
-from ringward.cluster.invoker.index.indexes import Indexes
+from ringward.cluster.invoker.index.indexes import Indexes, LoadedTenant
 from ringward.cluster.invoker.index.tenant_index import IndexedListing, TenantIndex
 from ringward.cluster.invoker.snapshot_resolver import ResolvedRequest
-from ringward.engine.records import EntityKey, Peek, facts_from_record
+from ringward.engine.records import EntityKey, Peek, PeekHolders, facts_from_record
 from ringward.model.snapshot import Snapshot
 from ringward.model.tuples import EntityRef
 from ringward.model.turns import give_way
-from ringward.storage.reads import EntityRead, Facts, IdRange, Listing, SubjectsHeld
+from ringward.storage.reads import EntitiesHolding, EntityRead, Facts, IdRange, Listing, SubjectsHeld
 from ringward.storage.versions import IndexedStore
 
 _WORK_PER_TURN = 300  # in units of about a microsecond
@@ -46,10 +46,20 @@ class IndexReader:
             return _not_in_memory if at.step is None else partial(self._indexes.hot.record, at.tenant.log, at.step)
         if at.step == at.tenant.log.step:
             return loaded.index.record
-        # An index that was loaded while the request waited may lack the rows of an erased subject.
-        if loaded.horizon is not None and at.snapshot.covers(loaded.horizon) and at.snapshot.sees(at.tenant.deleted_by):
-            return partial(loaded.index.record_at, at.snapshot)
-        return _not_in_memory
+        return partial(loaded.index.record_at, at.snapshot) if self._has_versions(loaded) else _not_in_memory
+
+    def holders(self) -> PeekHolders | None:
+        """See ``CheckMemory``."""
+        at = self._at
+        at.owns_keys = True
+        if at.tenant is None or at.snapshot.time or not self._indexes.max_bytes:
+            return None
+        loaded = self._indexes.find(at.tenant)
+        if loaded is None:
+            return None if at.step is None else partial(self._indexes.hot.holders, at.tenant.log, at.step)
+        if at.step == at.tenant.log.step:
+            return loaded.index.holders
+        return partial(loaded.index.holders_since, at.snapshot) if self._has_versions(loaded) else None
 
     async def read(self, tenant: str, snapshot: Snapshot, reads: Sequence[EntityRead]) -> Sequence[Facts]:
         """See ``GraphReader``."""
@@ -75,10 +85,20 @@ class IndexReader:
         """See ``GraphReader``. The reverse index has no versions, so older snapshots are listed by the store."""
         found = [await self._list(one, beyond, about) if isinstance(one, IndexedListing) else None for one in listings]
         missing = [listing for listing, ids in zip(listings, found, strict=True) if ids is None]
-        read = iter(
-            await self._store.list_ids(tenant, snapshot, missing, beyond=beyond, about=about) if missing else ()
-        )
-        return [ids or next(read) for ids in found]
+        read = await self._store.list_ids(tenant, snapshot, missing, beyond=beyond, about=about) if missing else ()
+        if read and not beyond:
+            self._keep_holders(missing, read)
+        rest = iter(read)
+        return [ids or next(rest) for ids in found]
+
+    def _keep_holders(self, listings: Sequence[Listing], found: Sequence[IdRange]) -> None:
+        tenant, step = self._at.tenant, self._at.step
+        if tenant is None or step is None or not self._indexes.max_bytes or self._indexes.find(tenant):
+            return
+        for listing, (ids, through) in zip(listings, found, strict=True):
+            if isinstance(listing, EntitiesHolding) and through is None:
+                self._indexes.hot.keep_holders(tenant.log, step, listing, ids)
+        self._indexes.shrink_hot()
 
     async def _read_whole_entities(self, reads: Sequence[EntityRead], found: dict[int, Facts]) -> None:
         """Read and keep the entities of the reads that are not found yet, except those with many rows."""
@@ -120,6 +140,11 @@ class IndexReader:
                 if self._current_index() is not index:
                     return None
         return IdRange([key[len(prefix) :] for key in sorted(keys)], last and last[len(prefix) :])
+
+    def _has_versions(self, loaded: LoadedTenant) -> bool:
+        """An index that was loaded while the request waited may lack the rows of an erased subject."""
+        snapshot, tenant = self._at.snapshot, self._at.tenant
+        return bool(tenant and loaded.horizon and snapshot.covers(loaded.horizon) and snapshot.sees(tenant.deleted_by))
 
     def _current_index(self) -> TenantIndex | None:
         tenant = self._at.tenant

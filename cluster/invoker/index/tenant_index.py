@@ -1,4 +1,4 @@
-"""All relationships and attributes of one tenant in memory: by entity for checks, and by subject for lookups.
+"""All relationships and attributes of one tenant in memory: by entity, and by subject for lookups and wide checks.
 
 Loading and following the store are the same operation: apply row versions. Large tables are split into shards, since a
 dict of a million entries blocks the event loop for 50 ms when it grows.
@@ -14,7 +14,9 @@ from operator import itemgetter
 from sys import intern
 from typing import Any
 
+from ringward.cluster.invoker.index.former_holders import FormerHolders
 from ringward.cluster.invoker.index.versioned_records import RecordEditor, WideSlot, record_at, record_bytes, untrack
+from ringward.engine.decisions import holders_key
 from ringward.engine.records import EMPTY_RECORD, EntityKey, Record, slot_of
 from ringward.model.snapshot import Snapshot
 from ringward.storage.reads import EntitiesHolding, SubjectsHeld, WithAttribute
@@ -26,6 +28,7 @@ IndexedListing = EntitiesHolding | SubjectsHeld | WithAttribute
 MIN_EXPIRED_ROWS = 10_000
 """A tenant keeps this many expired rows, or as many as it has live ones."""
 
+_LIVE_ROWS_PER_FORMER = 5  # the reverse index keeps fewer expired rows
 _ROWS_PER_SHARD = 30_000
 _FREED_PER_STEP = 1_000
 _ENTRY_BYTES = 90  # a string without its characters, and its place in a dict
@@ -55,6 +58,7 @@ class TenantIndex:
         )  # odd, or the keys of a shard would collide in their low bits
         self._records: list[dict[EntityKey, Record]] = [{} for _ in range(self._shards)]
         self._holders: dict[tuple[str, str, int], _Holders] = {}  # by entity type, slot and shard
+        self._former = [FormerHolders() for _ in range(self._shards)]
 
     def record(self, entity: EntityKey) -> Record:
         """The record of an entity after all versions applied so far."""
@@ -63,6 +67,19 @@ class TenantIndex:
     def record_at(self, snapshot: Snapshot, entity: EntityKey) -> Record | None:
         """The record at an older snapshot; None if the versions for that are not kept."""
         return record_at(self.record(entity), snapshot) if self.dropped < snapshot.xmin else None
+
+    def holders(self, entity_type: str, slot: str, subject: EntityKey, limit: int) -> Sequence[EntityKey]:
+        """A ``PeekHolders`` after all versions applied so far."""
+        table = self._holders.get((entity_type, slot, hash(subject) % self._shards))
+        holders = table.get(subject, ()) if table else ()
+        return (holders,) if isinstance(holders, str) else holders[1 : limit + 1]
+
+    def holders_since(
+        self, snapshot: Snapshot, entity_type: str, slot: str, subject: EntityKey, limit: int
+    ) -> Sequence[EntityKey] | None:
+        """A ``PeekHolders`` for an older snapshot: today's holders, and those that lost the subject since."""
+        former = self._former[hash(subject) % self._shards].since(snapshot, holders_key(entity_type, slot, subject))
+        return None if former is None else [*former, *self.holders(entity_type, slot, subject, limit)]
 
     def runs(self, listing: IndexedListing) -> Iterator[tuple[Sequence[EntityKey], int]]:
         """Sorted sequences of keys that together make up a listing, each with the position at which it starts."""
@@ -88,7 +105,7 @@ class TenantIndex:
 
     def clear(self) -> Iterator[None]:
         """Free the memory, in steps of about a millisecond."""
-        tables: list[dict[str, Any]] = [*self._holders.values(), *self._records]
+        tables: list[dict[str, Any]] = [*self._holders.values(), *self._records, *self._former]
         for table in tables:
             while table:
                 for _ in range(min(len(table), _FREED_PER_STEP)):
@@ -125,6 +142,9 @@ class TenantIndex:
                 self._unlink(entity_type, slot, subject, entity)
                 self.relationships -= 1
             self._keep_expired(editor, slot, subject, created, expired)
+            rows = max(MIN_EXPIRED_ROWS, max(self._expected_rows, self.relationships) // _LIVE_ROWS_PER_FORMER)
+            former, key = self._former[hash(subject) % self._shards], holders_key(entity_type, slot, subject)
+            self.size_bytes += former.add(key, entity, expired, max_rows=rows // self._shards)
             return
         if subject not in held:
             subject = self._link(entity_type, slot, subject, entity)

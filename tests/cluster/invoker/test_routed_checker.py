@@ -292,9 +292,12 @@ async def test_the_owner_has_half_of_the_time_that_is_left(node: TwoStacks, vers
 
 
 async def test_costly_mode_answers_cheap_in_memory_checks_locally(storage: SqliteStorage) -> None:
-    await storage.schemas.write("t1", SCHEMA.replace("@user", "@user @doc#viewer"))
+    schema = SCHEMA.replace("@user", "@user @doc#view  attribute public boolean").replace(
+        "= viewer", "= viewer or public"
+    )
+    await storage.schemas.write("t1", schema)
     groups = [
-        RelationTuple("doc", "wide", "viewer", "doc", str(n), "viewer") for n in range(2 * routed_checker.CHEAP_STEPS)
+        RelationTuple("doc", "wide", "viewer", "doc", str(n), "view") for n in range(2 * routed_checker.CHEAP_STEPS)
     ]
     await storage.write("t1", [Changeset(groups)])
     async with TwoStacks(storage, forwards_all=False).connected() as node:

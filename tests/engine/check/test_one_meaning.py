@@ -18,6 +18,9 @@ from ringward.schema.compiler import compile_schema
 from tests.support.check_memory import DictMemory
 from tests.support.memory_reader import MemoryReader
 from tests.support.naive import NaiveEvaluator, outcome_of
+from tests.support.width import assert_same_results, is_wide
+
+__all__ = ("is_wide",)
 
 DEEP = 10_000
 SNAPSHOT = Snapshot.at_commit(1)
@@ -55,11 +58,12 @@ async def _compare(plan, rows, subject):
     reader, memory = MemoryReader(rows), DictMemory(rows)
     facts = FactBatcher(partial(reader.read, "t1", SNAPSHOT), plan, Overlay(NO_CONTEXT, plan.schema), Tally())
     questions = [Question(EntityRef("f", "0"), name, subject) for name in "pqs"]
+    unlimited = None
     for depth in (DEEP, 1, 2, 3, 4):
         walked = [answer_of(await walk_question(facts, question, depth)) for question in questions]
         searched = await check(reader, plan, SNAPSHOT, CheckRequest("t1", questions, depth), memory=memory)
         case = (plan.schema.text, rows, subject, depth)
-        assert [str(one.outcome) for one in searched] == [str(one.outcome) for one in walked], case
+        assert_same_results(searched, walked, unlimited := unlimited or walked)
         if depth == DEEP and len(rows) < 5:  # the naive evaluator takes exponential time
             naive = NaiveEvaluator(plan.schema, rows)
             assert list(map(outcome_of, searched)) == list(map(naive.outcome, questions)), case

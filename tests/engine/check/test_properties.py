@@ -31,6 +31,9 @@ from tests.support.cases import IDS, TYPES, Case, cases
 from tests.support.check_memory import DictMemory
 from tests.support.memory_reader import MemoryReader
 from tests.support.naive import NaiveEvaluator, outcome_of
+from tests.support.width import assert_same_results, is_wide
+
+__all__ = ("is_wide",)
 
 DEEP = 10_000
 
@@ -104,12 +107,15 @@ def test_search_and_walk_agree_at_every_depth_whatever_is_cached(runner: asyncio
     plan, memory = Plan(_compiled(case.schema)), DictMemory(case.tuples, case.attributes)
     reader, snapshot = MemoryReader(case.tuples, case.attributes), Snapshot.at_commit(1)
 
+    walks = []
+
     async def compare(depth: int) -> None:
         request = CheckRequest("t1", case.questions, depth, context=case.context)
         facts = FactBatcher(partial(reader.read, "t1", snapshot), plan, overlay_of(case.context, plan.schema), Tally())
         walked = [answer_of(await walk_question(facts, question, depth)) for question in case.questions]
         searched = await check(reader, plan, snapshot, request, memory=memory)
-        assert [str(one.outcome) for one in searched] == [str(one.outcome) for one in walked]
+        walks.append(walked)
+        assert_same_results(searched, walked, walks[0])
 
     with pytest.MonkeyPatch.context() as patch:
         patch.setattr(ringward.engine.check.check, "MIN_CACHED_COST", 0)

@@ -20,6 +20,9 @@ from ringward.storage.sqlite import SqliteStorage
 from tests.insight.explain.explaining import SCHEMA
 from tests.support.cases import cases
 from tests.support.naive import NaiveEvaluator
+from tests.support.width import is_wide
+
+__all__ = ("is_wide",)
 
 NOW = 1000
 LAST = NOW + 5

@@ -25,6 +25,9 @@ from ringward.schema.compiler import compile_schema
 from tests.support.cases import cases
 from tests.support.memory_reader import MemoryReader
 from tests.support.naive import NaiveEvaluator
+from tests.support.width import is_wide
+
+__all__ = ("is_wide",)
 
 DEEP = 10_000
 

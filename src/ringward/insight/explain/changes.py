@@ -24,7 +24,7 @@ from ringward.insight.explain.members import (
 )
 from ringward.insight.explain.rule_values import values_for
 from ringward.insight.explain.search import IMPOSSIBLE, NOTHING_NEEDED, FactSet, Search, Sets
-from ringward.insight.explain.witness import MOST_MEMBERS, exclusions_of
+from ringward.insight.explain.witness import MOST_AT_ONCE, MOST_MEMBERS, exclusions_of
 from ringward.model.attributes import Attribute
 from ringward.model.check import Verdict
 from ringward.model.tuples import EntityRef, RelationTuple
@@ -112,17 +112,18 @@ async def candidate_changes(members: Members, place: Place, *, read_all: bool) -
 
     distances: dict[EntityRef, int] = {}  # how many entities are nearer
     seen = {place}
-    frontier = [place]
+    frontier = waiting = [place]
     while True:
         for entity, _ in frontier:
             distances.setdefault(entity, len(distances))
         await members.explore(frontier)
-        frontier = _open(members, frontier, seen)
+        waiting = _open(members, frontier, seen) + waiting[MOST_AT_ONCE:]
+        frontier = waiting[:MOST_AT_ONCE]
         if frontier and len(seen) <= (MOST_MEMBERS if read_all else _ENOUGH_MEMBERS):
             continue
         found = best(nearest)
         is_simple = bool(found) and len(found[0]) <= 1 and not breadth_of(found[0], evaluation)
-        if not frontier or is_simple or len(seen) > MOST_MEMBERS:
+        if not frontier or is_simple or (len(seen) if found else len(members.read)) > MOST_MEMBERS:
             return found if len(found) < _MOST_ALTERNATIVES else [*dict.fromkeys(found + best(weakest))]
 
 

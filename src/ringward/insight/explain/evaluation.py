@@ -6,14 +6,16 @@ from collections.abc import Collection, Iterable, Sequence
 from contextlib import closing
 from dataclasses import replace
 from functools import partial
-from typing import cast
+from typing import Any, cast
 
 from ringward.engine.check.check import answer_of, check
-from ringward.engine.check.reads import NO_FACTS, FactBatcher, FactReader, Member, Tally
+from ringward.engine.check.pruning import Pruner
+from ringward.engine.check.reads import NO_FACTS, FactBatcher, Member, Tally
 from ringward.engine.check.walk import Walk, walk_question
 from ringward.engine.decisions import ALLOWED, DENIED, Outcome
 from ringward.engine.overlay import Overlay, overlay_of
 from ringward.engine.plan import Plan
+from ringward.engine.records import contextual_records
 from ringward.engine.rewrites import RuleLeaf
 from ringward.engine.wildcards import wildcard_reader
 from ringward.insight.explain.explanation import Fact, FactChange
@@ -22,7 +24,7 @@ from ringward.model.check import CheckAnswer, CheckRequest, Context, Question
 from ringward.model.snapshot import Snapshot
 from ringward.model.tuples import EntityRef, RelationTuple, SubjectRef
 from ringward.schema.compiled import RelationTarget
-from ringward.storage.reads import EntityRead, Facts, Wanted
+from ringward.storage.reads import EntityRead, Facts, GraphReader, IdRange, Listing, Wanted
 
 
 class Evaluation:
@@ -33,7 +35,7 @@ class Evaluation:
 
     def __init__(
         self,
-        reader: FactReader,
+        reader: GraphReader,
         plan: Plan,
         snapshot: Snapshot,
         request: CheckRequest,
@@ -49,6 +51,8 @@ class Evaluation:
         self._snapshot = snapshot
         self._reader = _EditedReader(reader, frozenset(_key_of(fact) for fact in without), {})
         self._facts = FactBatcher(partial(self._reader.read, request.tenant, snapshot), plan, self.overlay, self.tally)
+        list_ids = partial(reader.list_ids, request.tenant, snapshot)
+        self._pruner = Pruner(list_ids, plan, contextual_records(request.context), self.tally)
         self._decided: dict[Member, Outcome] = {}
 
     def __repr__(self) -> str:
@@ -58,7 +62,9 @@ class Evaluation:
         """The answer to the request's own question. Walks it, so that the members nearest to it are decided too."""
         await self.plan.prepare([self._target], fits_schema=self.overlay.fits_schema)
         (question,) = self.request.questions
-        return answer_of(await walk_question(self._facts, question, self.request.depth, decided=self._decided))
+        return answer_of(
+            await walk_question(self._facts, question, self.request.depth, pruner=self._pruner, decided=self._decided)
+        )
 
     async def answer_about(self, member: tuple[EntityRef, str]) -> CheckAnswer:
         """Whether the subject has a relation, permission or attribute."""
@@ -68,13 +74,22 @@ class Evaluation:
 
     async def outcomes(self, members: Sequence[tuple[EntityRef, str]]) -> Sequence[Outcome]:
         """Whether the subject has each of these relations, permissions and attributes, given as (entity, name)."""
-        with closing(Walk(self._facts, self.subject, self.request.depth, decided=self._decided)) as walk:
+        with closing(
+            Walk(self._facts, self.subject, self.request.depth, pruner=self._pruner, decided=self._decided)
+        ) as walk:
             nodes = [walk.node(*entity, name) for entity, name in members]
             await walk.run([node for node in nodes if node])
         return [
             cast(Outcome, node.outcome) if node else ALLOWED if self.subject == (*entity, name) else DENIED
             for node, (entity, name) in zip(nodes, members, strict=True)
         ]
+
+    async def reachable(self, members: Sequence[tuple[EntityRef, str]]) -> Sequence[tuple[EntityRef, str]]:
+        """The members without those that pruning denies. These stay denied whichever facts are left out."""
+        if not self.overlay.fits_schema:
+            return members
+        denied, _ = await self._pruner.prune(self.subject, [(*entity, name) for entity, name in members])
+        return [member for member, is_denied in zip(members, denied, strict=True) if not is_denied]
 
     def known_outcome(self, member: tuple[EntityRef, str]) -> Outcome | None:
         """What a member came to in an evaluation before; None if it was not needed."""
@@ -132,7 +147,7 @@ class Evaluation:
         )
         return self._other(laid_over, _NothingStored())
 
-    def _other(self, context: Context, reader: FactReader) -> Evaluation:
+    def _other(self, context: Context, reader: GraphReader) -> Evaluation:
         request = replace(self.request, context=context)
         return Evaluation(reader, self.plan, self._snapshot, request)
 
@@ -147,11 +162,14 @@ def _key_of(fact: Fact) -> _FactKey:
 class _EditedReader:
     """Reads each entity once, and leaves out what is to be left out."""
 
-    def __init__(self, reader: FactReader, left_out: Collection[_FactKey], remembered: dict[EntityRead, Facts]) -> None:
+    def __init__(
+        self, reader: GraphReader, left_out: Collection[_FactKey], remembered: dict[EntityRead, Facts]
+    ) -> None:
         self._reader = reader
         self._left_out = frozenset(left_out)
         self._entities = {(key[0], key[1]) for key in self._left_out}
         self._remembered = remembered
+        self.list_ids = reader.list_ids  # only for pruning, which may list too much
 
     def without(self, facts: Collection[_FactKey]) -> _EditedReader:
         """A reader that leaves out these as well, and shares what was read."""
@@ -189,3 +207,7 @@ class _NothingStored:
     async def read(self, tenant: str, snapshot: Snapshot, reads: Sequence[EntityRead]) -> Sequence[Facts]:  # noqa: ARG002
         """As ``GraphReader.read``."""
         return [Facts(frozenset(), {}, {}, {}) for _ in reads]
+
+    async def list_ids(self, tenant: str, snapshot: Snapshot, listings: Sequence[Listing], **_: Any) -> list[IdRange]:  # noqa: ARG002
+        """As ``GraphReader.list_ids``."""
+        return [IdRange((), None)] * len(listings)

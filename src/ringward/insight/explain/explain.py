@@ -8,7 +8,6 @@ from dataclasses import replace
 from functools import partial
 from time import perf_counter
 
-from ringward.engine.check.reads import FactReader
 from ringward.engine.decisions import ALLOWED
 from ringward.engine.plan import Plan
 from ringward.insight.explain.barriers import Barrier, nearest_barrier
@@ -64,7 +63,7 @@ async def explain(reader: GraphReader, plan: Plan, snapshot: Snapshot, request: 
     return await _explain(Evaluation(reader, plan, snapshot, request.check, request.without), request, list_ids)
 
 
-async def sentence_of(reader: FactReader, plan: Plan, snapshot: Snapshot, request: CheckRequest) -> str:
+async def sentence_of(reader: GraphReader, plan: Plan, snapshot: Snapshot, request: CheckRequest) -> str:
     """The sentence of a check's explanation, without the cost of its proposals. Raises as ``explain``."""
     return (await _explain(Evaluation(reader, plan, snapshot, request), ExplainRequest(request), None)).sentence
 

@@ -1,7 +1,8 @@
 """Finds when the stored starts and ends of relationships change the answer of a check.
 
 An answer depends only on what its evaluation read, so it holds until the next start or end among those relationships.
-The check is evaluated again as of that time, and so on until the answer differs or no start or end is left.
+The check is evaluated again as of that time, and so on until the answer differs or no start or end is left. A wide
+check skips only entities to which neither stored nor pending relationships lead from the subject.
 
 A relation that stands behind no ``not`` can only add access. So its ends cannot change a denial, and its starts cannot
 change an allowed check; nor can its ends, if the check is allowed without them.
@@ -13,7 +14,7 @@ from collections import defaultdict
 from collections.abc import Collection, Iterator, Mapping, Sequence, Set
 from contextlib import suppress
 from dataclasses import dataclass, field
-from typing import Protocol
+from typing import Any, Protocol
 
 from ringward.engine.overlay import overlay_of
 from ringward.engine.plan import Plan
@@ -27,7 +28,16 @@ from ringward.model.snapshot import Snapshot
 from ringward.model.tuples import EntityRef, RelationTuple, SubjectRef
 from ringward.model.turns import give_way
 from ringward.storage.base import ScheduleStore
-from ringward.storage.reads import EntityRead, Facts, GraphReader, PageRequest, TupleFilter
+from ringward.storage.reads import (
+    EntitiesHolding,
+    EntityRead,
+    Facts,
+    GraphReader,
+    IdRange,
+    Listing,
+    PageRequest,
+    TupleFilter,
+)
 
 MAX_TIMES = 200
 """Times at which a check is evaluated."""
@@ -121,6 +131,7 @@ class _Timeline:
         self._tenant = request.check.tenant
         self._facts: dict[EntityRead, Facts] = {}
         self._pending: dict[EntityRef, list[RelationTuple]] = {}
+        self._holders: dict[TupleFilter, IdRange] = {}
         self._pending_count = 0
         self._work = 0
         question = request.question
@@ -155,6 +166,21 @@ class _Timeline:
             self._spend(1 + len(rows))
             found.append((facts, {row for row in rows if row in self.periods and _selects(read, row)}))
         return found
+
+    async def holders(self, listing: Listing, about: int) -> IdRange:
+        """Return the entities that hold one of the subjects now or at any later time."""
+        assert isinstance(listing, EntitiesHolding), "a check lists nothing else"
+        subjects = (listing.subject_type, tuple(listing.subject_ids), listing.subject_relation)
+        where = TupleFilter(listing.entity_type, (), listing.relation, *subjects)
+        if where not in self._holders:
+            (stored,) = await self._store.list_ids(self._tenant, self._snapshot, [listing], beyond="", about=about)
+            page = await self._store.schedule.read_pending(self._tenant, self._snapshot, where, PageRequest(about))
+            ids = sorted({*stored.ids, *(row.entity_id for row, _ in page.items)})
+            self._spend(len(ids))
+            if stored.through is not None or page.next_token:
+                return IdRange((), "")
+            self._holders[where] = IdRange(ids, None)
+        return self._holders[where]
 
     async def _load(self, reads: Sequence[EntityRead]) -> None:
         self._spend(len(reads))
@@ -204,6 +230,10 @@ class _ReaderAtTime:
         """As ``GraphReader.read``."""
         found = zip(reads, await self.timeline.read(reads), strict=True)
         return [self._edited(read, facts, timed) if timed else facts for read, (facts, timed) in found]
+
+    async def list_ids(self, tenant: str, snapshot: Snapshot, listings: Sequence[Listing], **at: Any) -> list[IdRange]:  # noqa: ARG002
+        """As ``GraphReader.list_ids``, for pruning."""
+        return [await self.timeline.holders(listing, at["about"]) for listing in listings]
 
     def _edited(self, read: EntityRead, facts: Facts, timed: Collection[RelationTuple]) -> Facts:
         periods = self.timeline.periods

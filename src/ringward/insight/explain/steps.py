@@ -27,6 +27,7 @@ from ringward.schema.compiled import SourceLine
 
 _MOST_STEPS = 8  # beside each other in a short explanation
 _MOST_STEPS_IN_ALL = 100
+_MOST_UNFOLDED = 1_000  # steps after which what is denied is shown as in a short explanation
 _MOST_LEVELS = 80  # clients read messages in messages up to a hundred levels deep
 _NO_LINE = SourceLine(0, "")
 
@@ -52,6 +53,7 @@ class Steps:
         self._way = way
         self._lines = members.evaluation.plan.schema.lines
         self._shown: set[Place] = set()
+        self._count = 0
 
     def __repr__(self) -> str:
         return f"<Steps: {len(self._shown)} members shown>"
@@ -60,6 +62,7 @@ class Steps:
         self, place: Place, *, name: str = "", links: Sequence[Evidence] = (), is_excluded: bool = False, level: int = 0
     ) -> Step:
         """The step of a member, with what it rests on. name: as the schema refers to it. links: what leads to it."""
+        self._count += 1
         entity, member_name = place
         line = self._lines.get((entity.type, member_name), _NO_LINE)
         member = self._members.read.get(place)
@@ -85,7 +88,7 @@ class Steps:
         """Whether to show what a place rests on: once, and if it is denied, only what tells something."""
         if place in self._shown:
             return False
-        if self._shows_all or self._members.outcomes[place] == ALLOWED:
+        if (self._shows_all and self._count < _MOST_UNFOLDED) or self._members.outcomes[place] == ALLOWED:
             return True
         question = self._members.evaluation.request.questions[0]
         return not is_excluded and (place[0] in (question.entity, question.subject[:2]) or place in self._way)

@@ -40,6 +40,9 @@ from ringward.schema.compiled import (
 MOST_MEMBERS = 5_000
 """Relations and permissions that one explanation reads, some 10 microseconds each."""
 
+MOST_AT_ONCE = 250
+"""Of a wider frontier so many are followed first, so that some way is read to its end within the limit."""
+
 
 class Proof:
     """The leaves of a proof."""
@@ -98,18 +101,20 @@ async def read_proofs(members: Members, place: Place, *, read_all: bool = False)
     """Read what allows the place, nearest first, until nothing unread can give a shorter proof."""
     links = {place: 0}
     frontier = [place]
+    waiting: list[Place] = []
     reaches_subject = False
     while True:
         known = len(members.read)
         await members.explore(frontier)
-        frontier = _following(members, frontier, links)
+        waiting = _following(members, frontier, links) + waiting[MOST_AT_ONCE:]
+        frontier = waiting[:MOST_AT_ONCE]
         new = islice(members.read.values(), known, None)
         reaches_subject = reaches_subject or any(_is_proved_here(member.formula) for member in new)
         if frontier and not reaches_subject and len(members.read) + len(frontier) <= MOST_MEMBERS:
             continue
         search = Search(members.read, Proof(members), most=1, rank=rank_of_proof)
         proofs = search.solve(place)
-        if not frontier or (proofs and not read_all and len(proofs[0]) <= min(links[one] for one in frontier)):
+        if not frontier or (proofs and not read_all and len(proofs[0]) <= min(links[one] for one in waiting)):
             return search
         if len(members.read) + len(frontier) > MOST_MEMBERS:
             if proofs:
@@ -164,8 +169,8 @@ async def _read_everything(members: Members, place: Place) -> None:
     while frontier:
         await members.explore(frontier)
         found = {one.place for parent in frontier for one in members_in(members.read[parent].formula)}
-        frontier = sorted(found - seen)
-        seen |= found
+        frontier = [*await members.evaluation.reachable(sorted(found - seen))]
+        seen.update(frontier)
         if len(seen) > MOST_MEMBERS:
             raise LimitExceeded(f"the explanation would read more than {MOST_MEMBERS} relations and permissions")
 

@@ -1,0 +1,155 @@
+"""Finds the ancestors with which wide checks are pruned, if that costs less than the entities it saves.
+
+The *width* of a member is the number of entities at which a check has come to ask for it. The search for ancestors gets
+steps in proportion to that, so both sides grow in turn and the smaller one ends first. A document of one team never
+looks at the 5 000 groups of its reader. See docs/adr/0027-wide-checks-are-pruned.md.
+"""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Awaitable, Callable, Mapping, Sequence
+
+from ringward.engine.check.ancestors import Ancestors, Edge, reverse_graph
+from ringward.engine.check.reads import Member, Tally
+from ringward.engine.decisions import CheckMemory
+from ringward.engine.plan import Plan
+from ringward.engine.records import EntityKey, Record, parse_slot
+from ringward.engine.unions import Union
+from ringward.model.tuples import SubjectRef
+from ringward.model.turns import give_way
+from ringward.storage.reads import EntitiesHolding, IdRange
+
+MAX_NARROW_WIDTH = 8
+"""A member that a check asks for at more entities is wide."""
+
+STEPS_PER_ENTITY = 2
+"""Steps up that take as long as one step down."""
+
+_MIN_STEPS = 16
+_MIN_STEPS_IN_STORE = 256  # where rows cost little beside the round trips
+_STEPS_PER_READ = 16
+_STEPS_PER_TURN = 2_000
+_MAX_STEPS = 50_000  # of one search, at about 100 bytes each
+_MAX_TOTAL_STEPS = 500_000  # of a request
+_MIN_WIDTH_TO_READ = 32  # fewer entities in memory cost less than a read
+_LOOKUPS_PER_READ = 1_000
+_MAX_SINGLE_LOOKUPS = 32  # of a level, which are listed one by one so that memory can keep them
+
+
+class Pruner:
+    """The ancestors of a request's subjects.
+
+    list_ids: ``GraphReader.list_ids`` for one tenant at one snapshot; it may list too much. steps: the work of all
+    searches. pending: the searches for the next read, with their limits of steps.
+    """
+
+    def __init__(
+        self,
+        list_ids: Callable[..., Awaitable[Sequence[IdRange]]],
+        plan: Plan,
+        contextual: Mapping[EntityKey, Record],
+        tally: Tally,
+        memory: CheckMemory | None = None,
+    ) -> None:
+        self.steps = 0
+        self.pending: dict[Ancestors, int] = {}
+        self._list_ids = list_ids
+        self._plan = plan
+        self._contextual = contextual
+        self._tally = tally
+        self._memory = memory
+        self._known: dict[tuple[SubjectRef, Union], Ancestors] = {}
+
+    def ancestors(
+        self, subject: SubjectRef, member: Union, width: int, *, max_steps: int = _STEPS_PER_TURN
+    ) -> Ancestors | None:
+        """The search for a wide member, complete or pending; None if the member is not to be pruned at this width.
+
+        max_steps: how many may be taken at once.
+        """
+        limit = min(_MIN_STEPS + STEPS_PER_ENTITY * width, _MAX_STEPS) if self.steps < _MAX_TOTAL_STEPS else 0
+        ancestors = self._known.get((subject, member))
+        if ancestors is None:
+            graph = self._plan.derived(reverse_graph, member)
+            if graph is None or len(graph.starts) + len(self._contextual) >= limit:
+                return None
+            ancestors = self._known[subject, member] = Ancestors(graph, f"{subject[0]}:{subject[1]}", self._contextual)
+            self.steps += ancestors.steps
+        has_memory = ancestors.can_grow(limit) and self._grow_in_memory(ancestors, limit, max_steps)
+        if ancestors.is_complete:
+            return ancestors
+        if not ancestors.can_grow(limit) or (has_memory and width < _MIN_WIDTH_TO_READ):
+            return None
+        self.pending[ancestors] = max(limit, self.pending.get(ancestors, _MIN_STEPS_IN_STORE))
+        return ancestors
+
+    async def prune(self, subject: SubjectRef, members: Sequence[Member]) -> tuple[list[bool], list[EntityKey]]:
+        """For each of many members whether it is denied for lack of a path, and what that depends on.
+
+        Raises what the reader raises.
+        """
+        unions, wide = self._plan.unions_for(subject), {}
+        for kind, width in Counter(member[::2] for member in members).items():
+            if width > MAX_NARROW_WIDTH and kind in unions and (one := self.ancestors(subject, unions[kind], width)):
+                wide[kind] = one
+        await self.read_pending()
+        found = {kind: one.found[unions[kind]] for kind, one in wide.items() if one.is_complete}
+        denied = [(kind, name) in found and f"{kind}:{one}" not in found[kind, name] for kind, one, name in members]
+        return denied, [key for kind in found for key in wide[kind].dependencies]
+
+    async def read_pending(self) -> None:
+        """Continue the pending searches to their ends or limits, a level at a time. Raises what the reader raises."""
+        limits, self.pending = self.pending, {}
+        while limits := {one: limit for one, limit in limits.items() if one.can_grow(limit)}:
+            await self._read_level(limits)
+            for ancestors, limit in limits.items():
+                self._grow_in_memory(ancestors, limit, _STEPS_PER_TURN // len(limits))
+
+    def _grow_in_memory(self, ancestors: Ancestors, limit: int, max_steps: int) -> bool:
+        """Make the lookups that memory can answer; False if it keeps nothing for this request."""
+        holders = self._memory.holders() if self._memory else None
+        if holders is None:
+            return False
+        before, lookups = ancestors.steps, ancestors.lookups
+        end = min(limit, before + max_steps)
+        while ancestors.done < len(lookups) and (max_steps := max_steps - 1) > 0:
+            (member, slot), key = lookups[ancestors.done]
+            room = end - ancestors.steps
+            entities = holders(member.entity_type, slot, key, room) if room > 0 else ()
+            if entities is None:
+                break
+            if len(entities) >= room:
+                ancestors.exceeded = limit if end == limit else ancestors.exceeded
+                break
+            ancestors.done += 1
+            if entities:
+                ancestors.add(member, entities)
+        self.steps += ancestors.steps - before
+        return True
+
+    async def _read_level(self, limits: Mapping[Ancestors, int]) -> None:
+        ends = {one: min(len(one.lookups), one.done + _LOOKUPS_PER_READ) for one in limits}
+        lists = [(one, *each) for one, end in ends.items() for each in _listings(one.lookups[one.done : end])]
+        room = min(max(limit - one.steps for one, limit in limits.items()), _MAX_TOTAL_STEPS // len(lists) + 1)
+        self._tally.reads += 1
+        found = await self._list_ids([listing for _, _, listing in lists], beyond="", about=room)
+        for (ancestors, member, _), (ids, through) in zip(lists, found, strict=True):
+            before = ancestors.steps
+            if through is not None or before + len(ids) > limits[ancestors] or self.steps > _MAX_TOTAL_STEPS:
+                ends[ancestors], ancestors.exceeded = ancestors.done, limits[ancestors]
+                continue
+            ancestors.add(member, [f"{member.entity_type}:{one}" for one in ids])
+            self.steps += ancestors.steps - before
+            if len(ids) > _MIN_STEPS_IN_STORE:
+                await give_way()
+        for ancestors, end in ends.items():
+            ancestors.done = end
+            ancestors.steps += _STEPS_PER_READ
+
+
+def _listings(lookups: Sequence[tuple[Edge, EntityKey]]) -> Sequence[tuple[Union, EntitiesHolding]]:
+    groups: dict[tuple[Edge, EntityKey], list[str]] = {}
+    for edge, key in lookups:
+        groups.setdefault((edge, key if len(lookups) <= _MAX_SINGLE_LOOKUPS else ""), []).append(key.partition(":")[2])
+    return [(one, EntitiesHolding(one.entity_type, *parse_slot(slot), ids)) for ((one, slot), _), ids in groups.items()]

@@ -1,0 +1,39 @@
+"""Checks of more groups than an explanation reads are explained."""
+
+import pytest
+
+from ringward.insight.explain.explanation import Paths
+from ringward.insight.explain.witness import MOST_MEMBERS
+from ringward.model.check import Verdict
+from tests.insight.explain.explaining import explained
+from tests.support.width import COMPANY_SCHEMA, company
+
+COMPANY = ["doc:1#viewer@group:g#member", *company(4), "group:g1234#member@user:ann", "doc:1#pardoned@user:ann"]
+UNITS = [f"doc:1#unit@group:{number}" for number in range(MOST_MEMBERS + 1)]
+
+
+def explain(question, rows, **options):
+    return explained(question, " ".join(rows), schema=COMPANY_SCHEMA, **options)
+
+
+@pytest.mark.parametrize(("permission", "facts"), [("view", 6), ("special", 7)])
+def test_the_witness_is_the_way_through_the_company(permission, facts):
+    explanation = explain(f"user:ann {permission} doc:1", COMPANY)
+    assert (explanation.verdict, len(explanation.witness)) == (Verdict.ALLOWED, facts)
+    assert explanation.cost.entities_read < 20
+
+
+def test_all_paths_of_a_denial_are_bounded():
+    explanation = explain("user:eve view doc:1", COMPANY, paths=Paths.ALL)
+    assert explanation.verdict is Verdict.DENIED
+    assert len(list(explanation.tree.walk())) < 1_500
+
+
+def test_a_denial_proposes_one_of_very_many_groups():
+    (change,) = explain("user:eve work doc:1", UNITS).proposals[0].changes
+    assert str(change.fact) == "group:0#member@user:eve"
+
+
+def test_a_member_of_all_the_groups_has_a_witness():
+    rows = [*UNITS, *(f"group:{number}#member@user:ann" for number in range(len(UNITS)))]
+    assert len(explain("user:ann work doc:1", rows, paths=Paths.ALL).witness) == 2
