@@ -60,7 +60,7 @@ def spicedb(where: Path | str, key: str = "", *, is_exact: bool = True) -> PeerP
         where=where,
         note=f"{consistency}; PostgreSQL, 20 connections; quantization {_QUANTIZATION_S} s, schema watch",
         module="github.com/authzed/spicedb",
-        migrate=("migrate", "head", *store_options),
+        migrate=("migrate", "head", *store_options, "--skip-release-check"),
         serve=(
             *("serve", *store_options, "--grpc-addr=127.0.0.1:{port}", f"--grpc-preshared-key={key}"),
             *("--datastore-conn-pool-read-max-open=20", "--datastore-conn-pool-write-max-open=20"),
