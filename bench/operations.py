@@ -29,13 +29,16 @@ class RequestStyle:
 
     snapshot: checks have no snap token, that of the tenant's last write during loading, or that of the write that
     created the checked entity. has_version: checks name the schema version. is_authzen: checks over HTTP
-    are AuthZEN evaluations.
+    are AuthZEN evaluations. page_size: a lookup over gRPC reads all pages of this size, and counts as one request.
+    between_pages: the next of these writes follows its first page, and then each tenth.
     """
 
     transport: Literal["grpc", "http"] = "grpc"
     snapshot: Literal["head", "tenant", "entity"] = "head"
     has_version: bool = False
     is_authzen: bool = False
+    page_size: int | None = None
+    between_pages: tuple[Write, ...] = ()
 
 
 @dataclass(frozen=True, slots=True)
@@ -74,6 +77,7 @@ class LookupEntities:
     permission: str
     subject: SubjectRef
     tenant: int = 0
+    expected: frozenset[str] | None = field(default=None, repr=False)
 
 
 @dataclass(frozen=True, slots=True)
@@ -84,6 +88,7 @@ class LookupSubjects:
     permission: str
     subject_type: str
     tenant: int = 0
+    expected: frozenset[str] | None = field(default=None, repr=False)
 
 
 @dataclass(frozen=True, slots=True)
@@ -92,6 +97,7 @@ class Write:
 
     in_background: the write accompanies the measured requests and is not measured itself. creates: an entity with
     which the application stores the snap token of this write. lasts_s: for each tuple, in how many seconds it ends.
+    deletes: a tuple to delete instead, which needs Permify's API.
     """
 
     tuples: tuple[RelationTuple, ...]
@@ -100,6 +106,7 @@ class Write:
     tenant: int = 0
     creates: EntityRef | None = None
     lasts_s: tuple[int, ...] = ()
+    deletes: RelationTuple | None = None
 
 
 Operation: TypeAlias = Check | BulkCheck | SubjectPermission | LookupEntities | LookupSubjects | Write
@@ -192,7 +199,12 @@ def is_expected(endpoint: BenchEndpoint, operation: Operation, reply: Reply) -> 
         answer = endpoint.answer(operation, reply)
     except ValueError:
         return False
-    return not isinstance(operation, Check) or operation.expected in (None, answer)
+    return expected_answer(operation) in (None, answer)
+
+
+def expected_answer(operation: Operation) -> Answer:
+    """None if the workload does not know it."""
+    return operation.expected if isinstance(operation, Check | LookupEntities | LookupSubjects) else None
 
 
 def only_message(reply: Reply) -> bytes:

@@ -38,4 +38,11 @@ class BenchOptions:
     peaks: bool = True
     scale_out: bool = False
     overload: bool = False
+    company: bool = False
     cpu_limit: float = 0.0
+
+    @property
+    def benchmark(self) -> str | None:
+        """The option that selects other workloads and targets than the usual ones."""
+        chosen = {"scale-out": self.scale_out, "overload": self.overload, "company": self.company}
+        return next((name for name, is_chosen in chosen.items() if is_chosen), None)

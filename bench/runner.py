@@ -1,20 +1,21 @@
 """Runs a benchmark: starts the systems, loads the data, and measures each workload on all systems in turns.
 
-Taking turns spreads a busy moment of the machine over all systems. Results are added as soon as they are measured, so
-that an interrupted run has a report as well.
+Taking turns spreads a busy moment of the machine over all systems. Workloads that are compared with each other form a
+series, and take turns too. Results are added as soon as they are measured, so that an interrupted run has a report.
 """
 
 from __future__ import annotations
 
 import asyncio
 import time
-from collections.abc import AsyncIterator, Mapping, Sequence
+from collections import deque
+from collections.abc import AsyncIterator, Iterable, Mapping, Sequence
 from contextlib import AsyncExitStack, ExitStack, asynccontextmanager
 from dataclasses import replace
 from functools import cache
-from itertools import groupby
+from itertools import groupby, product
 from pathlib import Path
-from typing import Protocol, TypeAlias
+from typing import Protocol, TypeAlias, TypeVar
 
 from ringward.bench.cpu_limit import CpuLimitUnavailable, limited_cpu
 from ringward.bench.figures import row_text
@@ -23,7 +24,7 @@ from ringward.bench.h2load import H2load, H2loadFailed, h2load_version
 from ringward.bench.latency import encode_latencies
 from ringward.bench.load import WRONG, CallRecord, Schedule
 from ringward.bench.node_metrics import MetricsUnavailable, read_ring_counts
-from ringward.bench.operations import Answer, BenchEndpoint, Check, Operation, RequestFailed
+from ringward.bench.operations import Answer, BenchEndpoint, Operation, RequestFailed, expected_answer
 from ringward.bench.options import BenchOptions
 from ringward.bench.overload import CAPACITY_S, overload_sample, overload_schedule
 from ringward.bench.postgres_server import PostgresMissing, PostgresServer
@@ -45,7 +46,10 @@ from ringward.cluster.task_group import all_results
 _MOST_DIFFERENCES = 5  # shown for each workload
 _CALLERS_BESIDE = 4
 _Endpoints: TypeAlias = Mapping[BenchSystem, BenchEndpoint]
+_Lane: TypeAlias = tuple[BenchSystem, int]  # with the position of a workload in its series
 _FAILURES = (RequestFailed, GeneratorFailed, H2loadFailed, MetricsUnavailable, IndexNotLoaded, CpuLimitUnavailable)
+
+T = TypeVar("T")
 
 
 class RunProgress(Protocol):
@@ -79,7 +83,7 @@ class Runner:
         self._progress = progress
         self._folder = folder
         self._running: dict[BenchSystem, RunningSystem] = {}
-        self._generators: dict[BenchSystem, LoadGenerator] = {}
+        self._generators: dict[_Lane, LoadGenerator] = {}
         self._stack = AsyncExitStack()  # systems and load generators
 
     async def run(self, workloads: Sequence[Workload], systems: Sequence[BenchSystem]) -> None:
@@ -126,9 +130,9 @@ class Runner:
         self._say(f"loading the data for {workloads[0]}")
         async with asyncio.TaskGroup() as group:
             loads = {each: group.create_task(self._load(each, workloads[0])) for each in self._systems_for(*workloads)}
-        for workload in workloads:
+        for _, (workload, *others) in groupby(workloads, lambda each: each.name if each.alternates else id(each)):
             endpoints = {
-                system: styled_endpoint(endpoint, workload)
+                system: endpoint
                 for system in self._systems_for(workload)
                 if (endpoint := loads[system].result()) is not None
             }
@@ -136,7 +140,7 @@ class Runner:
                 if workload.measures_loading:
                     await self._measure_loading(workload, endpoints)
                 elif endpoints:
-                    await self._compare_and_measure(workload, endpoints)
+                    await self._compare_and_measure((workload, *others), endpoints)
             except _FAILURES as error:
                 self._problems.append(f"{workload}: {error}")
 
@@ -159,7 +163,8 @@ class Runner:
                 self._results.measures[name] = value
                 self._progress.print(f"{name} {value:.1f}")
 
-    async def _compare_and_measure(self, workload: Workload, endpoints: _Endpoints) -> None:
+    async def _compare_and_measure(self, series: Sequence[Workload], endpoints: _Endpoints) -> None:
+        workload = series[0]
         async with AsyncExitStack() as stack:
             if workload.index_share is not None:
                 for system, endpoint in endpoints.items():
@@ -170,44 +175,48 @@ class Runner:
                     assert restart is not None
                     await restart(None, workload.cached_answers)
                     await warm_up_tenants(self._running[system], endpoint, workload)
-            self._say(f"{workload}: comparing answers")
-            if differences := await compare_answers(endpoints, workload):
-                self._problems += [f"{workload}: {difference}" for difference in differences[:_MOST_DIFFERENCES]]
-            else:
-                await self._measure(workload, endpoints)
+            await self._measure([each for each in series if await self._answers_agree(each, endpoints)], endpoints)
 
-    async def _measure(self, workload: Workload, endpoints: _Endpoints) -> None:
-        """Take all samples of a workload. Systems take turns, and each time another one is first."""
-        generators = {system: await self._generator(system, workload, each) for system, each in endpoints.items()}
-        rows = {system: self._row(workload, system) for system in endpoints}
+    async def _answers_agree(self, workload: Workload, endpoints: _Endpoints) -> bool:
+        self._say(f"{workload}: comparing answers")
+        styled = {system: styled_endpoint(endpoint, workload) for system, endpoint in endpoints.items()}
+        differences = await compare_answers(styled, workload)
+        self._problems += [f"{workload}: {difference}" for difference in differences[:_MOST_DIFFERENCES]]
+        return not differences
+
+    async def _measure(self, series: Sequence[Workload], endpoints: _Endpoints) -> None:
+        """Take all samples of a series. Systems and workloads take turns, and each time another one is first."""
+        lanes = {(system, place): workload for system in endpoints for place, workload in enumerate(series)}
+        generators = {lane: await self._generator(lane, each, endpoints[lane[0]]) for lane, each in lanes.items()}
+        rows = {lane: self._row(workload, lane[0]) for lane, workload in lanes.items()}
         for turn in range(self._options.runs):
-            order = list(generators)
-            for system in order[turn % len(endpoints) :] + order[: turn % len(endpoints)]:
+            order = product(_rotated(endpoints, turn), _rotated(range(len(series)), turn))
+            for lane in filter(generators.__contains__, order):
+                system, workload = lane[0], lanes[lane]
                 where = f"{workload} on {_text(system)}"
                 self._say(f"{where}, {turn + 1} of {self._options.runs}")
                 try:
                     async with _load_beside(workload, endpoints[system]):
-                        sample = await self._sample(system, generators[system], workload=workload, turn=turn)
+                        sample = await self._sample(system, generators[lane], workload=workload, turn=turn)
                 except _FAILURES as error:
                     self._problems.append(f"{where}: {error}")
-                    del generators[system]
-                    if failed := self._generators.pop(system, None):  # it may be in the middle of a measurement
+                    del generators[lane]
+                    if failed := self._generators.pop(lane, None):  # it may be in the middle of a measurement
                         failed.kill()
                 else:
-                    self._add_sample(rows[system], sample)
+                    self._add_sample(rows[lane], sample)
             add_carried(list(rows.values()), turn)
 
-    async def _generator(
-        self, system: BenchSystem, workload: Workload, endpoint: BenchEndpoint
-    ) -> LoadGenerator | H2load:
+    async def _generator(self, lane: _Lane, workload: Workload, endpoint: BenchEndpoint) -> LoadGenerator | H2load:
+        endpoint = styled_endpoint(endpoint, workload)
         if workload.uses_h2load:
-            return H2load(endpoint, next(workload.source.warm_up()), self._new_folder(f"{workload} {_text(system)}"))
-        if system in self._generators:
-            self._generators[system].assign(workload.source, endpoint)
+            return H2load(endpoint, next(workload.source.warm_up()), self._new_folder(f"{workload} {_text(lane[0])}"))
+        if lane in self._generators:
+            self._generators[lane].assign(workload.source, endpoint)
         else:
             started = LoadGenerator.start(workload.source, endpoint, self._options.generators)
-            self._generators[system] = await self._stack.enter_async_context(started)
-        return self._generators[system]
+            self._generators[lane] = await self._stack.enter_async_context(started)
+        return self._generators[lane]
 
     async def _sample(
         self, system: BenchSystem, generator: LoadGenerator | H2load, *, workload: Workload, turn: int
@@ -326,6 +335,12 @@ async def _load_beside(workload: Workload, endpoint: BenchEndpoint) -> AsyncIter
             await all_results(callers)
 
 
+def _rotated(items: Iterable[T], places: int) -> Sequence[T]:
+    rotated = deque(items)
+    rotated.rotate(-places)
+    return rotated
+
+
 def _nodes(system: BenchSystem) -> int:
     return int(system.parameters.get("nodes", 1))
 
@@ -337,7 +352,7 @@ async def compare_answers(endpoints: _Endpoints, workload: Workload) -> Sequence
     differences = []
     for number, operation in enumerate(operations):
         given = {name: each[number] for name, each in answers.items()}
-        expected = operation.expected if isinstance(operation, Check) else None
+        expected = expected_answer(operation)
         is_failure = any(isinstance(answer, Exception) for answer in given.values())
         if is_failure or len({*given.values(), *({expected} - {None})}) > 1:
             texts = (f"{name} answers {_short(answer)}" for name, answer in given.items())

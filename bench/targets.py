@@ -5,7 +5,7 @@ and ``at_least`` limit the median of figures (see ``FIGURES``). ``against`` limi
 system under the same load in the same run, or under the load with other ``parameters``; if that system was not
 measured, ``otherwise`` is the limit, if given. The system or size of an ``is_optional`` target need not be in the run.
 With ``in_every_sample``, ``at_most`` and ``at_least`` limit the worst sample instead of the median. A target with a
-``benchmark`` is checked only by that option, ``--scale-out`` or ``--overload``, and is never met without a CPU limit.
+``benchmark`` is checked only by that option; those of ``--scale-out`` and ``--overload`` need a CPU limit.
 A ``[[measure]]`` limits a figure that is taken once. ``source`` explains the limit.
 """
 
@@ -65,7 +65,7 @@ class PerformanceTarget:
     against: Sequence[RelativeLimit] = ()
     is_optional: bool = False
     in_every_sample: bool = False
-    benchmark: Literal["scale-out", "overload"] | None = None
+    benchmark: Literal["scale-out", "overload", "company"] | None = None
 
     def applies_to(self, row: ResultRow) -> bool:
         """Whether the row is limited."""
@@ -216,7 +216,7 @@ def _check_limit(limit: float, place: str) -> None:
 def _results(run: BenchRun, target: PerformanceTarget) -> Iterator[TargetResult]:
     rows = [row for row in run.rows if target.applies_to(row)]
     for row in rows:
-        lacks_limit = target.benchmark and not all(sample.cpu_limit for sample in row.samples)
+        lacks_limit = target.benchmark in ("scale-out", "overload") and not all(each.cpu_limit for each in row.samples)
         for result in row_results(run, row, target):
             yield (
                 replace(result, outcome=Outcome.NOT_MEASURED, note="there was no CPU limit") if lacks_limit else result

@@ -7,7 +7,7 @@ import time
 from collections.abc import AsyncIterator, Iterator, Mapping, Sequence
 from contextlib import AbstractAsyncContextManager, asynccontextmanager
 from dataclasses import dataclass, field, replace
-from itertools import groupby
+from itertools import cycle, groupby
 from pathlib import Path
 from typing import Any, Literal, TypeVar, assert_never
 
@@ -35,7 +35,7 @@ from ringward.bench.operations import (
 from ringward.bench.systems.connections import connect_grpc, connect_http
 from ringward.bench.systems.system import BenchDatabase, Load, PeerProgram, send_writes, store
 from ringward.model.check import NO_CONTEXT, Context, Question
-from ringward.model.tuples import EntityRef
+from ringward.model.tuples import EntityRef, RelationTuple
 from ringward.node_access.connection import NodeAccess
 from ringward.proto.base.v1 import base_pb2 as base
 from ringward.proto.base.v1 import service_pb2 as pb
@@ -56,7 +56,13 @@ _ROUTES = {
     "Permission/LookupEntity": "permissions/lookup-entity",
     "Permission/LookupSubject": "permissions/lookup-subject",
     "Data/Write": "data/write",
+    "Data/Delete": "data/delete",
 }
+_LOOKUPS: Mapping[str, tuple[Any, Any]] = {
+    "/base.v1.Permission/LookupEntity": (pb.PermissionLookupEntityRequest, pb.PermissionLookupEntityResponse),
+    "/base.v1.Permission/LookupSubject": (pb.PermissionLookupSubjectRequest, pb.PermissionLookupSubjectResponse),
+}
+_PAGES_PER_WRITE = 10  # a write costs more than a page, and its CPU time counts as the lookup's
 
 M = TypeVar("M", bound=Message)
 
@@ -93,14 +99,14 @@ async def load_tenant(addresses: Sequence[str], dataset: Dataset, database: Benc
     endpoint = PermifyEndpoint(addresses, f"bench-{time.time_ns()}")
     versions: list[str] = []
     tokens: dict[tuple[int, EntityRef | None], str] = {}
-    creations: list[Write] = []
+    ordered: list[Write] = []  # the writes of each tenant from its first creation on
 
     def imports(writes: Iterator[Write]) -> Iterator[Write]:
         for write in writes:
-            if write.creates is None:
+            if write.creates is None and not (ordered and ordered[-1].tenant == write.tenant):
                 yield write
             else:
-                creations.append(write)
+                ordered.append(write)
 
     async with replace(endpoint, addresses=addresses[:1]).connect(1) as connection:
         for tenant in range(dataset.tenants if isinstance(dataset, TenantDataset) else 1):
@@ -113,7 +119,7 @@ async def load_tenant(addresses: Sequence[str], dataset: Dataset, database: Benc
                 await send_writes(connection, map(endpoint.request, writes), database)
         else:
             await store(endpoint, connection, dataset, database)
-        for write in creations:  # one at a time, so that a token stands for the same data in each system
+        for write in ordered:  # one at a time, so that a token stands for the same data in each system
             reply = await connection.call(endpoint.request(write))
             token = pb.DataWriteResponse.FromString(only_message(reply)).snap_token
             tokens[write.tenant, write.creates] = tokens[write.tenant, None] = token
@@ -161,7 +167,10 @@ class PermifyEndpoint:
         """Connect by gRPC or HTTP."""
         if self.transport == "http":
             return connect_http(self.addresses, self.headers)
-        return connect_grpc(self.addresses, connections, self.headers, self.access)
+        connecting = connect_grpc(self.addresses, connections, self.headers, self.access)
+        if self.style.page_size is None:
+            return connecting
+        return _PagingConnection.over(connecting, [self.request(write) for write in self.style.between_pages])
 
     def request(self, operation: Operation) -> Request:
         """Encode an operation."""
@@ -244,7 +253,7 @@ class PermifyEndpoint:
                     entity_type=entity_type,
                     permission=permission,
                     subject=subject._asdict(),
-                    page_size=_PAGE,
+                    page_size=self.style.page_size or _PAGE,
                 )
             case LookupSubjects(entity, permission, subject_type):
                 return "Permission/LookupSubject", pb.PermissionLookupSubjectRequest(
@@ -253,7 +262,11 @@ class PermifyEndpoint:
                     entity=entity._asdict(),
                     permission=permission,
                     subject_reference={"type": subject_type},
-                    page_size=_PAGE,
+                    page_size=self.style.page_size or _PAGE,
+                )
+            case Write(deletes=RelationTuple() as row):
+                return "Data/Delete", pb.DataDeleteRequest(
+                    tenant_id=tenant, tuple_filter=_filter(row), attribute_filter={}
                 )
             case Write(tuples):
                 return "Data/Write", pb.DataWriteRequest(
@@ -273,6 +286,43 @@ class PermifyEndpoint:
         if self.style.has_version:
             metadata["schema_version"] = self.versions[check.tenant]
         return metadata
+
+
+class _PagingConnection:
+    """Follows the continuous tokens of lookups. Their pages are concatenated, which protobuf decodes as one message."""
+
+    def __init__(self, connection: BenchConnection, writes: Sequence[Request]) -> None:
+        self._connection = connection
+        self._writes = cycle(writes)
+
+    @classmethod
+    @asynccontextmanager
+    async def over(
+        cls, connecting: AbstractAsyncContextManager[BenchConnection], writes: Sequence[Request]
+    ) -> AsyncIterator[BenchConnection]:
+        async with connecting as connection:
+            yield cls(connection, writes)
+
+    async def call(self, request: Request) -> Reply:
+        pages = list(await self._connection.call(request))
+        if request.method not in _LOOKUPS:
+            return pages
+        request_type, response_type = _LOOKUPS[request.method]
+        message = request_type.FromString(request.body)
+        while token := response_type.FromString(pages[-1]).continuous_token:
+            if len(pages) % _PAGES_PER_WRITE == 1 and (write := next(self._writes, None)):
+                await self._connection.call(write)
+            message.continuous_token = token
+            pages += await self._connection.call(request._replace(body=message.SerializeToString()))
+        return (b"".join(pages),)
+
+
+def _filter(row: RelationTuple) -> base.TupleFilter:
+    return base.TupleFilter(
+        entity={"type": row.entity_type, "ids": [row.entity_id]},
+        relation=row.relation,
+        subject={"type": row.subject_type, "ids": [row.subject_id], "relation": row.subject.relation},
+    )
 
 
 def _question(question: Question) -> dict[str, Any]:

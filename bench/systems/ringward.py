@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import math
 import sys
 import time
 from collections.abc import AsyncIterator, Mapping
@@ -102,7 +103,7 @@ class RingwardSystem:
                     *((_AMPLE_INDEX,) if "index" in features else ()),
                     *ageless,
                     *self.options,
-                    *(() if index_bytes is None else (f"{_INDEX_SIZE}={max(1, index_bytes // 1024)}KiB",)),
+                    *(() if index_bytes is None else (f"{_INDEX_SIZE}={math.ceil(index_bytes / 1024)}KiB",)),
                     *(() if cached_answers is None else (f"{_CACHED_ANSWERS}={cached_answers}",)),
                 )
                 pid = await nodes.enter_async_context(self._node(folder, port, *options))

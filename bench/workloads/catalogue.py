@@ -17,12 +17,20 @@ from ringward.bench.workloads.applications import (
     RolesApplication,
     TwoDrivesApplication,
 )
+from ringward.bench.workloads.company import (
+    ChangedCompanyData,
+    CompanyChecks,
+    CompanyData,
+    ManyGroupsChecks,
+    TenfoldCompanyData,
+)
 from ringward.bench.workloads.drive import DriveData
 from ringward.bench.workloads.drive_operations import PARTS, DriveChecks, DriveLookups, DriveWrites
 from ringward.bench.workloads.expiring import ExpiringData
+from ringward.bench.workloads.long_lists import LongListData, LongLookups, root_changes
 from ringward.bench.workloads.requests import LookupRequests, NewRequests, RepeatedChecks, SingleWrites, UnevenChecks
 from ringward.bench.workloads.sessions import Sessions
-from ringward.bench.workloads.shapes import ShapeChecks, ShapesData
+from ringward.bench.workloads.shapes import OpenTeamsData, ShapeChecks, ShapesData
 from ringward.bench.workloads.workload import OperationSource, Repeats, Workload
 
 PEAK = "cached-peak"
@@ -58,6 +66,10 @@ def all_workloads(options: BenchOptions) -> Iterator[Workload]:
         return
     if options.overload:
         yield from _overload_workloads(min(options.tuples))
+        return
+    if options.company:
+        yield from _company_workloads()
+        yield from _paging_workloads()
         return
     for size in options.tuples:
         yield from _drive_workloads(size)
@@ -109,7 +121,7 @@ def _scale_out_workloads(size: int, callers: int) -> Iterator[Workload]:
     def scaled(name: str, data: Dataset, source: OperationSource, **others: Any) -> Workload:
         return Workload(f"scale-{name}", {"tuples": size}, data, source, callers_per_node=callers, **others)
 
-    drive, roles, wide = DriveApplication(size), RolesApplication(10_000), ShapesData(widths=(_WIDTH,))
+    drive, roles, wide = DriveApplication(size), RolesApplication(10_000), OpenTeamsData(widths=(_WIDTH,))
     yield scaled("new", drive, NewRequests(drive, part=1))
     yield scaled(
         "skewed", drive, Repeats(NewRequests(drive, part=2), size // 5, "zipf", size // 50), requests=size // 10
@@ -120,6 +132,35 @@ def _scale_out_workloads(size: int, callers: int) -> Iterator[Workload]:
     expensive = Repeats(ShapeChecks(wide, "fan-out", _WIDTH), questions, "uniform", questions)
     workload = scaled("expensive", wide, expensive, nodes=3, cached_answers=size // 10)
     yield replace(workload, parameters={"width": _WIDTH, "questions": questions})
+
+
+def _company_workloads() -> Iterator[Workload]:
+    def checks(name: str, source: CompanyChecks, **others: Any) -> Workload:
+        shared = {"shared": source.audience}
+        return Workload(name, shared, source.data, source, callers=16, supply=source.supply, alternates=True, **others)
+
+    def pair(name: str, data: CompanyData, *, part: int = 0, writes: float = 0.0, **others: Any) -> Iterator[Workload]:
+        yield checks(name, CompanyChecks(data, "team", part, writes), **others)
+        yield checks(name, CompanyChecks(data, "all", part + 1, writes), **others)
+
+    company, changed, tenfold = CompanyData(), ChangedCompanyData(), TenfoldCompanyData()
+    yield from pair("company", company)
+    yield checks("company", CompanyChecks(company, "500-teams", 2))
+    yield from pair("company-no-index", company, index_share=0)  # after its restart all questions are new again
+    yield from pair("company-tokens", changed, style=RequestStyle(snapshot="entity"))
+    yield from pair("company-changes", changed, part=2, writes=0.01)
+    style = RequestStyle()  # leaves out OpenFGA and SpiceDB
+    yield from pair("company-tenfold", tenfold, style=style)
+    for groups, source in ((1, CompanyChecks(tenfold, "team", 2)), (5_000, ManyGroupsChecks(tenfold, "team"))):
+        yield replace(checks("company-many-groups", source, style=style), parameters={"groups": groups})
+
+
+def _paging_workloads() -> Iterator[Workload]:
+    for data in (LongListData("subjects", 3_000), LongListData("entities", 8_000)):
+        for part, (size, writes) in enumerate(((10_000, ()), (100, ()), (100, root_changes("empty")))):
+            parameters: dict[str, Parameter] = {"of": data.of, "size": size, "writes": "yes" if writes else "no"}
+            style = RequestStyle(page_size=size, between_pages=writes)
+            yield Workload("pages", parameters, data, LongLookups(data, part), callers=1, style=style, alternates=True)
 
 
 def _request_shapes(data: Application) -> Iterator[Workload]:

@@ -30,6 +30,23 @@ entity folder {
 }
 """
 
+OPEN_TEAMS_SCHEMA = """
+entity user {}
+
+entity team {
+  relation member @user
+  attribute is_open boolean
+
+  permission access = member or is_open
+}
+
+entity folder {
+  relation viewer @team
+
+  permission view = viewer.access
+}
+"""
+
 Shape: TypeAlias = Literal["nesting", "wide-group", "fan-out"]
 
 _CHAINS = 200
@@ -73,6 +90,16 @@ class ShapesData:
     def team(self, folder: int, width: int, number: int) -> str:
         """One of the small teams that a folder is shared with."""
         return f"s{(folder * width + number) % max(self.widths)}"
+
+
+class OpenTeamsData(ShapesData):
+    """Teams that an attribute could open to everyone, so a check can't skip those that its subject is not in."""
+
+    schema = OPEN_TEAMS_SCHEMA
+
+    def tuples(self) -> Iterator[RelationTuple]:
+        """Folders name the teams themselves. No team is open."""
+        return (row._replace(subject_relation="") for row in super().tuples())
 
 
 @dataclass(frozen=True, slots=True)

@@ -40,6 +40,7 @@ class Workload:
     measures_loading: the loading of the index is measured instead of the operations. has_times: relationships end.
     callers_per_node: there are so many callers for each node instead. nodes: only systems of this size run it.
     cached_answers: how many fit into a node's cache. beside: what four more callers send meanwhile, unmeasured.
+    alternates: it takes turns with its neighbours of the same name and dataset, whose nodes have the same limits.
     """
 
     name: str
@@ -60,6 +61,7 @@ class Workload:
     nodes: int | None = None
     cached_answers: int | None = None
     beside: OperationSource | None = None
+    alternates: bool = False
 
     @property
     def offered(self) -> float:

@@ -224,3 +224,12 @@ async def test_a_multiple_of_the_capacity_is_sent_after_measuring_it(tmp_path: P
     (row,) = session.results.rows
     schedule = Schedule(0.1, rate_per_s=row.samples[0].figures["capacity_per_s"] / 2)
     assert (row.loop, row.samples[0].sent) == ("open", len(list(schedule.starts_s())))
+
+
+async def test_workloads_of_a_series_take_turns(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    turns: list[str] = []
+    monkeypatch.setattr(Runner, "_add_sample", lambda _, row, __: turns.append(f"{row.system}{row.parameters['n']}"))
+    options = BenchOptions(runs=2, duration=0.1, warm_up=0.0, generators=1)
+    session = Session(tmp_path, StubSystem("a"), StubSystem("b"), options=options)
+    await session.run(*(stub_workload(name, {"n": number}, alternates=True) for number, name in enumerate("wwv")))
+    assert " ".join(turns) == "a0 a1 b0 b1 b1 b0 a1 a0 a2 b2 b2 a2"

@@ -201,3 +201,7 @@ def test_missed_omits_met_targets_and_keeps_the_order() -> None:
     )
     found: Sequence[TargetResult] = failures(bench_run(row()), targets)
     assert [result.figure.split(",")[0] for result in found] == ["p50", "completed a second", ""]
+
+
+def test_targets_of_the_company_need_no_cpu_limit() -> None:
+    assert outcomes(bench_run(row()), target(benchmark="company", at_most={"cpu_us": 76.0})) == [Outcome.MET]

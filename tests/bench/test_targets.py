@@ -128,9 +128,9 @@ def test_shipped_targets_are_valid_and_name_known_systems() -> None:
     assert others <= {*RINGWARD, *(f"{name}-baseline" for name in RINGWARD), *PEERS}
 
 
-@pytest.mark.parametrize("name", [None, "scale-out", "overload"])
+@pytest.mark.parametrize("name", [None, "scale-out", "overload", "company"])
 def test_each_of_our_targets_selects_something_a_run_measures(name: str | None) -> None:
-    options = BenchOptions(tuples=(100_000, 10_000_000), scale_out=name == "scale-out", overload=name == "overload")
+    options = BenchOptions(tuples=(100_000, 10_000_000), **({name.replace("-", "_"): True} if name else {}))
     rows = [
         row(
             each.name,

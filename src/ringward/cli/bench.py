@@ -27,6 +27,7 @@ Examples:
   ringward bench -s ringward-postgres -w '* schema=*'     all request shapes, on three schemas
   ringward bench --scale-out                              three and six nodes, with and without a ring
   ringward bench --overload --check                       up to three times the capacity, with deadlines
+  ringward bench --company --check                        folders shared with 20 000 people, and lists in pages
   ringward bench compare before/ after/
   ringward bench load --address node1:3478 --rate 2000    load a running cluster
 
@@ -44,6 +45,7 @@ Exit code: 0 if all requests were answered and no answer was wrong, 1 if not, 13
 _RUN = "run"
 _DEFAULT_RATE = 1_000.0
 _LEAST_CPU_LIMIT = 0.01  # the smallest quota of Linux, 1 ms
+_COMPANY_DEFAULTS = {"systems": ("ringward-postgres",), "runs": 7, "duration": 1.0, "warm_up": 0.2, "generators": 1}
 
 
 class _RunByDefault(click.Group):
@@ -92,6 +94,11 @@ def bench() -> None:
 @click.option("--scale-out", is_flag=True, help="Compare one node with 3 and 6, with and without a ring.")
 @click.option(
     "--overload", is_flag=True, help="Offer multiples of the capacity to one node and 3; by default one run of 12 s."
+)
+@click.option(
+    "--company",
+    is_flag=True,
+    help="Compare wide groups with one team, and small pages with a large one; by default 7 runs of 1 s.",
 )
 @click.option(
     "--cpu-limit",
@@ -169,6 +176,8 @@ def run(*, output: Path, targets: Path | None, check: bool, is_list: bool, **giv
     """
     if given["overload"] and (given["scale_out"] or given["rate"]):
         raise click.UsageError("--overload excludes --scale-out and --rate")
+    if given["company"] and (given["overload"] or given["scale_out"]):
+        raise click.UsageError("--company excludes --overload and --scale-out")
     if given["cpu_limit"] and not given["cpu_limit"] >= _LEAST_CPU_LIMIT:
         raise click.UsageError(f"--cpu-limit must be 0 or at least {_LEAST_CPU_LIMIT}, got {given['cpu_limit']}")
     try:
@@ -177,7 +186,8 @@ def run(*, output: Path, targets: Path | None, check: bool, is_list: bool, **giv
         from ringward.cli.bench_run import run_bench  # noqa: PLC0415 - see above
     except ModuleNotFoundError as error:
         _give_up_without(error)
-    defaults = scale_out.DEFAULTS if given["scale_out"] else overload.DEFAULTS if given["overload"] else {}
+    benchmarks = {"scale_out": scale_out.DEFAULTS, "overload": overload.DEFAULTS, "company": _COMPANY_DEFAULTS}
+    defaults = next((each for name, each in benchmarks.items() if given[name]), {})
     source_of = click.get_current_context().get_parameter_source
     given |= {name: value for name, value in defaults.items() if source_of(name) is ParameterSource.DEFAULT}
     options = BenchOptions(**{name: value for name, value in given.items() if value != ()})

@@ -46,9 +46,8 @@ def run_bench(options: BenchOptions, *, output: Path, targets_file: Path | None,
     """Measure, write the report and return the exit code. is_check: compare with the targets. is_list: only list."""
     if options.cpu_limit and not is_list:
         options = _with_possible_limit(options)
-    benchmark = "scale-out" if options.scale_out else "overload" if options.overload else None
     try:
-        targets = read_targets(targets_file or TARGETS).of_benchmark(benchmark)
+        targets = read_targets(targets_file or TARGETS).of_benchmark(options.benchmark)
         workloads, systems = choose_workloads(options), choose_systems(options)
     except (OSError, ValueError) as error:
         give_up(str(error))

@@ -6,15 +6,16 @@ import os
 import shutil
 import sys
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from contextlib import AsyncExitStack
+from dataclasses import replace
 from itertools import islice
 from pathlib import Path
 
 import pytest
 
-from ringward.bench.node_metrics import read_check_counts
-from ringward.bench.operations import BenchEndpoint, Check, Dataset
+from ringward.bench.node_metrics import read_check_counts, read_metric
+from ringward.bench.operations import BenchEndpoint, Check, Dataset, RequestStyle, Write
 from ringward.bench.options import BenchOptions
 from ringward.bench.postgres_server import PostgresServer
 from ringward.bench.runner import compare_answers, styled_endpoint
@@ -23,6 +24,9 @@ from ringward.bench.systems.permify import permify
 from ringward.bench.systems.ringward import RingwardSystem
 from ringward.bench.systems.system import BenchSystem, NotStarted
 from ringward.bench.workloads.catalogue import all_workloads, choose_workloads
+from ringward.bench.workloads.company import ChangedCompanyData
+from ringward.bench.workloads.long_lists import LongListData, LongLookups, root_changes
+from ringward.bench.workloads.workload import Workload
 from ringward.model.check import Question
 from ringward.model.tuples import EntityRef, RelationTuple, SubjectRef
 from tests.bench.systems.answering import ANN, agrees, answers_all, takes_writes
@@ -156,3 +160,32 @@ async def test_a_restarted_node_answers_all_request_shapes_with_varied_results(t
                     if len(answers) > 1:
                         break
             assert len(answers) == (1 if workload.name == "one-write" else 2), str(workload)
+
+
+@pytest.mark.parametrize("data", [LongListData("subjects", 25), LongListData("entities", 25)], ids=lambda it: it.of)
+async def test_a_lookup_reads_all_pages_with_writes_between_them(data: LongListData, tmp_path: Path) -> None:
+    async with RingwardSystem().start(tmp_path, no_postgres) as running:
+        style = RequestStyle(page_size=2, between_pages=root_changes("empty"))
+        workload = Workload("pages", {}, data, LongLookups(data, 0), style=style)
+        endpoint = styled_endpoint(await running.load(data), workload)
+        assert await compare_answers({RingwardSystem(): endpoint}, workload) == []
+        lookup = "Permission/LookupSubject" if data.of == "subjects" else "Permission/LookupEntity"
+        for rpc, calls in {lookup: 13, "Data/Write": 2, "Data/Delete": 1}.items():  # one write is the load
+            assert await read_metric(running.metrics[0], "ringward_requests_total", rpc=f"base.v1.{rpc}") == calls
+        longer = replace(workload, source=LongLookups(replace(data, size=26), 0))
+        assert len(await compare_answers({RingwardSystem(): endpoint}, longer)) == 1
+
+
+async def test_a_deletion_follows_the_stored_token_and_a_budget_of_zero_leaves_no_index(tmp_path: Path) -> None:
+    class Revoked(ChangedCompanyData):
+        def writes(self) -> Iterator[Write]:
+            row = RelationTuple(*TOP, "viewer", *ANN)
+            yield from (Write((row,), creates=TOP), Write((), deletes=row))
+
+    async with RingwardSystem().start(tmp_path, no_postgres) as running:
+        endpoint, check = await running.load(Revoked()), Check(Question(TOP, "view", ANN))
+        assert running.restart is not None
+        await running.restart(0)
+        await agrees(endpoint, [check], [False])
+        await agrees(endpoint.with_style(RequestStyle(snapshot="entity")), [check], [True])
+        assert await read_metric(running.metrics[0], "ringward_index_tenants") == 0

@@ -176,3 +176,12 @@ def test_each_workload_can_be_selected_by_its_listed_name():
 def test_the_supply_is_the_number_of_operations() -> None:
     (workload,) = choose_workloads(BenchOptions(("wide-group",), members=(2,)))
     assert workload.supply == len(list(workload.source.operations(0, 1)))
+
+
+async def test_an_expensive_denial_reads_all_teams_of_its_folder() -> None:
+    (workload,) = choose_workloads(BenchOptions(("scale-expensive",), scale_out=True))
+    allowed, denied = islice(workload.source.sample(), 2)
+    assert await results_of(workload.dataset, [allowed, denied]) == [True, False]
+    reader, plan = MemoryReader(workload.dataset.tuples()), Plan(compile_schema(workload.dataset.schema))
+    await check(reader, plan, Snapshot.at_commit(1), CheckRequest("t1", [denied.question], depth=100))
+    assert workload.parameters["width"] < sum(map(len, reader.batches))
