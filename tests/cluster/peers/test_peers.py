@@ -178,7 +178,7 @@ async def test_one_slow_call_among_successes_does_not_open_the_breaker() -> None
 
 
 async def test_calls_with_nearly_spent_deadlines_do_not_open_the_breaker() -> None:
-    async with serving(FakeOwn()) as there, asking(settings=tolerating(silence_s=NEVER_S)) as peers:
+    async with serving(FakeOwn()) as there, asking(settings=tolerating(silence_s=3_600.0)) as peers:
         await ask(peers, there.address)
         for _ in range(2 * QUICK.breaker.strikes):
             await is_late(peers, there.address, timeout_s=0.005)
