@@ -58,7 +58,7 @@ class CheckMemory(Protocol):
         """The entity records that need no read."""
 
     def holders(self) -> PeekHolders | None:
-        """The holders of subjects that need no read; None if nothing is kept in memory for this request."""
+        """The holders of subjects that need no read; None if no records are kept for this request."""
 
     def find(self, subject: SubjectRef, entity: EntityKey, name: str) -> Decision | None:
         """The cached decision of a sub-check, with its reason if the request wants reasons."""

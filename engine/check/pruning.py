@@ -3,6 +3,9 @@
 The *width* of a member is the number of entities at which a check has come to ask for it. The search for ancestors gets
 steps in proportion to that, so both sides grow in turn and the smaller one ends first. A document of one team never
 looks at the 5 000 groups of its reader. See docs/adr/0027-wide-checks-are-pruned.md.
+
+A lookup that reads the store is cached like a sub-check, with the holders as its reason. So the people of one team read
+only their own memberships. Only new tuples invalidate it, since a superset is enough.
 """
 
 from __future__ import annotations
@@ -12,9 +15,9 @@ from collections.abc import Awaitable, Callable, Mapping, Sequence
 
 from ringward.engine.check.ancestors import Ancestors, Edge, reverse_graph
 from ringward.engine.check.reads import Member, Tally
-from ringward.engine.decisions import CheckMemory
+from ringward.engine.decisions import ALLOWED, DENIED, CheckMemory, Decision, holders_key
 from ringward.engine.plan import Plan
-from ringward.engine.records import EntityKey, Record, parse_slot
+from ringward.engine.records import EntityKey, Record, parse_slot, slot_of
 from ringward.engine.unions import Union
 from ringward.model.tuples import SubjectRef
 from ringward.model.turns import give_way
@@ -34,7 +37,8 @@ _MAX_STEPS = 50_000  # of one search, at about 100 bytes each
 _MAX_TOTAL_STEPS = 500_000  # of a request
 _MIN_WIDTH_TO_READ = 32  # fewer entities in memory cost less than a read
 _LOOKUPS_PER_READ = 1_000
-_MAX_SINGLE_LOOKUPS = 32  # of a level, which are listed one by one so that memory can keep them
+_MAX_SINGLE_LOOKUPS = 32  # of a level, which are listed one by one so that they can be cached
+_ANY_SUBJECT = SubjectRef("", "")
 
 
 class Pruner:
@@ -107,18 +111,21 @@ class Pruner:
                 self._grow_in_memory(ancestors, limit, _STEPS_PER_TURN // len(limits))
 
     def _grow_in_memory(self, ancestors: Ancestors, limit: int, max_steps: int) -> bool:
-        """Make the lookups that memory can answer; False if it keeps nothing for this request."""
-        holders = self._memory.holders() if self._memory else None
-        if holders is None:
+        """Make the lookups that index or cache can answer; False if no records are kept for this request."""
+        if self._memory is None:
             return False
+        holders = self._memory.holders()
         before, lookups = ancestors.steps, ancestors.lookups
         end = min(limit, before + max_steps)
         while ancestors.done < len(lookups) and (max_steps := max_steps - 1) > 0:
             (member, slot), key = lookups[ancestors.done]
             room = end - ancestors.steps
-            entities = holders(member.entity_type, slot, key, room) if room > 0 else ()
+            entities = () if room <= 0 else holders(member.entity_type, slot, key, room) if holders else None
             if entities is None:
-                break
+                cached = self._memory.find(_ANY_SUBJECT, holders_key(member.entity_type, slot, key), "")
+                if cached is None:
+                    break
+                entities = cached.reason or ()
             if len(entities) >= room:
                 ancestors.exceeded = limit if end == limit else ancestors.exceeded
                 break
@@ -126,7 +133,7 @@ class Pruner:
             if entities:
                 ancestors.add(member, entities)
         self.steps += ancestors.steps - before
-        return True
+        return holders is not None
 
     async def _read_level(self, limits: Mapping[Ancestors, int]) -> None:
         ends = {one: min(len(one.lookups), one.done + _LOOKUPS_PER_READ) for one in limits}
@@ -134,18 +141,26 @@ class Pruner:
         room = min(max(limit - one.steps for one, limit in limits.items()), _MAX_TOTAL_STEPS // len(lists) + 1)
         self._tally.reads += 1
         found = await self._list_ids([listing for _, _, listing in lists], beyond="", about=room)
-        for (ancestors, member, _), (ids, through) in zip(lists, found, strict=True):
+        for (ancestors, member, listing), (ids, through) in zip(lists, found, strict=True):
             before = ancestors.steps
             if through is not None or before + len(ids) > limits[ancestors] or self.steps > _MAX_TOTAL_STEPS:
                 ends[ancestors], ancestors.exceeded = ancestors.done, limits[ancestors]
                 continue
-            ancestors.add(member, [f"{member.entity_type}:{one}" for one in ids])
+            entities = tuple([f"{member.entity_type}:{one}" for one in ids])
+            ancestors.add(member, entities)
+            self._keep(listing, entities)
             self.steps += ancestors.steps - before
             if len(ids) > _MIN_STEPS_IN_STORE:
                 await give_way()
         for ancestors, end in ends.items():
             ancestors.done = end
             ancestors.steps += _STEPS_PER_READ
+
+    def _keep(self, listing: EntitiesHolding, entities: tuple[EntityKey, ...]) -> None:
+        if self._memory is not None and len(listing.subject_ids) == 1 and len(entities) <= _MIN_STEPS_IN_STORE:
+            slot = slot_of(listing.relation, listing.subject_type, listing.subject_relation)
+            key = holders_key(listing.entity_type, slot, f"{listing.subject_type}:{listing.subject_ids[0]}")
+            self._memory.keep(_ANY_SUBJECT, key, "", Decision(ALLOWED if entities else DENIED, 0, (key,), 0, entities))
 
 
 def _listings(lookups: Sequence[tuple[Edge, EntityKey]]) -> Sequence[tuple[Union, EntitiesHolding]]:

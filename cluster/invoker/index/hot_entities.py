@@ -1,22 +1,18 @@
-"""Keeps recently used entities, and the holders of subjects, for tenants that are not loaded completely."""
+"""Keeps recently used entities of tenants that are not loaded completely."""
 
 from __future__ import annotations
 
 from collections import Counter, OrderedDict
-from collections.abc import Sequence
 from sys import intern
 from typing import Any, NamedTuple
 
 from ringward.cluster.invoker.index.versioned_records import MAX_NARROW, record_bytes, untrack
 from ringward.cluster.invoker.invalidation_log import InvalidationLog
-from ringward.engine.decisions import holders_key
 from ringward.engine.records import EntityKey, Record, slot_of
-from ringward.storage.reads import EntitiesHolding
-from ringward.storage.versions import MAX_ENTITY_ROWS, Versions
+from ringward.storage.versions import Versions
 
 _ENTRY_BYTES = 300  # the entry, its key, and its place in the table
 _SUBJECT_BYTES = 56  # a key without its characters
-_HOLDERS = "@"  # the one slot of a record of holders
 
 
 class _Entry(NamedTuple):
@@ -56,23 +52,11 @@ class HotEntities:
             record = _record_of(versions)
             size += record_bytes(record) + sum([_SUBJECT_BYTES + len(row[3]) + len(row[4]) for row in versions.tuples])
             size += 32 * len(versions.tuples) if len(versions.tuples) > MAX_NARROW else 0
-        self._put(log, entity, _Entry(record, step, size))
+        if (before := self._entries.get((log, entity))) is None:
+            self.tenants[log] += 1
+        self.size_bytes += size - (before.size_bytes if before else 0)
+        self._entries[log, entity] = _Entry(record, step, size)
         return record
-
-    def holders(self, log: InvalidationLog, step: int, *lookup: Any) -> Sequence[EntityKey] | None:
-        """A ``PeekHolders`` at a step. The log has only additions, so an entry tells nothing of earlier steps."""
-        key = holders_key(*lookup[:3])
-        record = self.record(log, step, key)
-        return record[_HOLDERS] if record and self._entries[log, key].step <= step else None
-
-    def keep_holders(self, log: InvalidationLog, step: int, listing: EntitiesHolding, ids: Sequence[str]) -> None:
-        """Keep the complete result of a listing, if it is short and about one subject."""
-        if len(listing.subject_ids) == 1 and len(ids) <= MAX_ENTITY_ROWS:
-            slot = slot_of(listing.relation, listing.subject_type, listing.subject_relation)
-            key = holders_key(listing.entity_type, slot, f"{listing.subject_type}:{listing.subject_ids[0]}")
-            record = {_HOLDERS: (holders := tuple(f"{listing.entity_type}:{one}" for one in ids))}
-            size = _ENTRY_BYTES + len(key) + record_bytes(record) + _SUBJECT_BYTES * len(ids) + sum(map(len, holders))
-            self._put(log, key, _Entry(record, step, size))
 
     def shrink(self, max_bytes: int) -> None:
         """Evict entities until the rest fits."""
@@ -82,12 +66,6 @@ class HotEntities:
             self.tenants[log] -= 1
             if not self.tenants[log]:
                 del self.tenants[log]
-
-    def _put(self, log: InvalidationLog, key: str, entry: _Entry) -> None:
-        if (before := self._entries.get((log, key))) is None:
-            self.tenants[log] += 1
-        self.size_bytes += entry.size_bytes - (before.size_bytes if before else 0)
-        self._entries[log, key] = entry
 
 
 def _record_of(versions: Versions) -> Record:

@@ -17,7 +17,7 @@ from ringward.engine.records import EntityKey, Peek, PeekHolders, facts_from_rec
 from ringward.model.snapshot import Snapshot
 from ringward.model.tuples import EntityRef
 from ringward.model.turns import give_way
-from ringward.storage.reads import EntitiesHolding, EntityRead, Facts, IdRange, Listing, SubjectsHeld
+from ringward.storage.reads import EntityRead, Facts, IdRange, Listing, SubjectsHeld
 from ringward.storage.versions import IndexedStore
 
 _WORK_PER_TURN = 300  # in units of about a microsecond
@@ -56,7 +56,7 @@ class IndexReader:
             return None
         loaded = self._indexes.find(at.tenant)
         if loaded is None:
-            return None if at.step is None else partial(self._indexes.hot.holders, at.tenant.log, at.step)
+            return None if at.step is None else _not_in_memory
         if at.step == at.tenant.log.step:
             return loaded.index.holders
         return partial(loaded.index.holders_since, at.snapshot) if self._has_versions(loaded) else None
@@ -85,20 +85,10 @@ class IndexReader:
         """See ``GraphReader``. The reverse index has no versions, so older snapshots are listed by the store."""
         found = [await self._list(one, beyond, about) if isinstance(one, IndexedListing) else None for one in listings]
         missing = [listing for listing, ids in zip(listings, found, strict=True) if ids is None]
-        read = await self._store.list_ids(tenant, snapshot, missing, beyond=beyond, about=about) if missing else ()
-        if read and not beyond:
-            self._keep_holders(missing, read)
-        rest = iter(read)
-        return [ids or next(rest) for ids in found]
-
-    def _keep_holders(self, listings: Sequence[Listing], found: Sequence[IdRange]) -> None:
-        tenant, step = self._at.tenant, self._at.step
-        if tenant is None or step is None or not self._indexes.max_bytes or self._indexes.find(tenant):
-            return
-        for listing, (ids, through) in zip(listings, found, strict=True):
-            if isinstance(listing, EntitiesHolding) and through is None:
-                self._indexes.hot.keep_holders(tenant.log, step, listing, ids)
-        self._indexes.shrink_hot()
+        read = iter(
+            await self._store.list_ids(tenant, snapshot, missing, beyond=beyond, about=about) if missing else ()
+        )
+        return [ids or next(read) for ids in found]
 
     async def _read_whole_entities(self, reads: Sequence[EntityRead], found: dict[int, Facts]) -> None:
         """Read and keep the entities of the reads that are not found yet, except those with many rows."""
@@ -156,5 +146,5 @@ class IndexReader:
         return turns > 0
 
 
-def _not_in_memory(_: EntityKey) -> None:
+def _not_in_memory(*_: object) -> None:
     return None

@@ -122,3 +122,11 @@ async def test_a_check_that_waits_does_not_use_the_groups_of_a_later_head(over, 
     assert await pipeline.can("ann", member=VIEW) == [False]
     (answer,) = (await completed(pipeline.stack.local.check(asked, earlier))).answers
     assert answer.outcome is Verdict.ALLOWED
+
+
+async def test_a_colleague_reads_only_her_own_memberships(over):
+    pipeline = await over(SHARED, *company(3), ANN, "group:g123#member@user:eve")
+    assert await cheaply(pipeline, "ann") == [True]
+    pipeline.store.calls.clear()
+    assert await cheaply(pipeline, "eve") == [True]
+    assert pipeline.store.calls.count("list_ids") <= 1

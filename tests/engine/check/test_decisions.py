@@ -64,8 +64,9 @@ async def searched(case, unloaded=()):
     run = CheckRun(reader, plan_of(case.schema), SNAPSHOT, request, memory, wants_reasons=True)
     with patch("ringward.engine.check.check.MIN_CACHED_COST", 0):
         results = run.start() or await run.finish()
-    sub_checks = [Question(EntityRef.parse(entity), name, subject) for subject, entity, name in memory.kept]
-    return list(zip((*case.questions, *sub_checks), (*results, *memory.kept.values()), strict=True))
+    kept = {key: decision for key, decision in memory.kept.items() if key[2]}  # without the lookups of holders
+    sub_checks = [Question(EntityRef.parse(entity), name, subject) for subject, entity, name in kept]
+    return list(zip((*case.questions, *sub_checks), (*results, *kept.values()), strict=True))
 
 
 async def decisions(case, unloaded=()):
