@@ -80,10 +80,12 @@ class _Evaluation:
         self._equations = equations
         self.found = found
         self._holding = holding
+        self._has_met_undecided = False  # until then, both ends of an extent are the same
 
     def extent(self, equation: Equation) -> Extent:
         """The extent of an equation all of whose places are found."""
-        return Extent(self._side(equation, _CERTAIN, {}, {}), self._side(equation, _POSSIBLE, {}, {}))
+        certain = self._side(equation, _CERTAIN, {}, {})
+        return Extent(certain, self._side(equation, _POSSIBLE, {}, {}) if self._has_met_undecided else certain)
 
     async def grown(
         self, component: Sequence[Place], side: int, *, excluded: Mapping[Place, SubjectSet]
@@ -117,16 +119,20 @@ class _Evaluation:
     ) -> SubjectSet:
         match equation:
             case Extent():
-                return equation[side]
+                return self._end(equation, side)
             case DirectSubjects():
                 return SubjectSet(self._holding[equation])
             case SetReference(place):
                 value = growing.get(place)
-                return self.found[place][side] if value is None else value
+                return self._end(self.found[place], side) if value is None else value
             case CombinedSets(is_union, operands, excluded_operands):
                 parts = [self._side(operand, side, growing, excluded) for operand in operands]
                 parts += [self._side(one, 1 - side, excluded, excluded).complement() for one in excluded_operands]
                 return union(parts) if is_union else intersection(parts)
+
+    def _end(self, extent: Extent, side: int) -> SubjectSet:
+        self._has_met_undecided |= extent.certain is not extent.possible
+        return extent[side]
 
 
 def _references(equation: Equation) -> Iterator[Place]:
