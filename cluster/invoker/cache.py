@@ -4,19 +4,23 @@ That interval is extended lazily, when a later step is asked for and the log sho
 write costs nothing here, however many entries it invalidates (docs/adr/0010-the-exact-cache.md).
 
 Answers and sub-checks may each fill the whole cache while the others need no room. Otherwise each has half of it, so
-that the many sub-checks never push out what callers ask for.
+that the many sub-checks never push out what callers ask for. The windows of lookups (``lookup_cache.py``) may use free
+room too, and up to a quarter of a full cache; the halves are of the rest.
 """
 
 from __future__ import annotations
 
 from collections import OrderedDict
+from collections.abc import Sequence
 from dataclasses import dataclass, replace
 from hashlib import blake2b
 from math import inf
+from typing import NamedTuple
 
 from ringward.cluster.invoker.invalidation_log import InvalidationLog
 from ringward.cluster.invoker.snapshot_resolver import ResolvedRequest
 from ringward.engine.decisions import ANY_ENTITY, MAX_ENTITIES, Decision
+from ringward.engine.lookup.paging import Window
 from ringward.engine.records import EntityKey
 from ringward.model.check import CheckRequest, Question
 from ringward.model.current_call import wants_reasons
@@ -117,8 +121,16 @@ class CacheTable(OrderedDict[CacheKey, CacheEntry]):
         self.evicted += 1
 
 
+class WindowsEntry(NamedTuple):
+    """The windows of one list, newest first, each with its size in bytes."""
+
+    windows: Sequence[tuple[Window, int]]
+    log: InvalidationLog
+    size_bytes: int
+
+
 class AnswerCache:
-    """The most recently used answers and sub-checks. Used from one event loop.
+    """The most recently used answers, sub-checks and windows. Used from one event loop.
 
     max_bytes: about how much memory entries take. max_entries: the most answers to callers.
     """
@@ -128,9 +140,16 @@ class AnswerCache:
         self.max_entries = max_entries
         self.answers = CacheTable()
         self.sub_checks = CacheTable()
+        self.windows: OrderedDict[CacheKey, WindowsEntry] = OrderedDict()
+        self.window_bytes = 0
 
     def __repr__(self) -> str:
         return f"AnswerCache({len(self.answers)} answers and {len(self.sub_checks)} sub-checks)"
+
+    @property
+    def window_share_bytes(self) -> int:
+        """The memory for the windows of one list, and for all windows in a full cache."""
+        return self.max_bytes // 4
 
     @property
     def counts(self) -> CacheCounts:
@@ -138,7 +157,7 @@ class AnswerCache:
         answers, sub_checks = self.answers, self.sub_checks
         return CacheCounts(
             answers=len(answers),
-            size_bytes=answers.size_bytes + sub_checks.size_bytes,
+            size_bytes=answers.size_bytes + sub_checks.size_bytes + self.window_bytes,
             asked=answers.asked,
             given=answers.given,
             closed=answers.closed,
@@ -182,11 +201,25 @@ class AnswerCache:
             table.size_bytes -= table.pop(key).size_bytes
         table[key] = entry
         table.size_bytes += entry.size_bytes
+        if len(self.answers) > self.max_entries:
+            self.answers.evict()
+        self._shrink()
+
+    def keep_windows(self, key: CacheKey, entry: WindowsEntry) -> None:
+        """Replace the windows of a list."""
+        if key in self.windows:
+            self.window_bytes -= self.windows.pop(key).size_bytes
+        self.windows[key] = entry
+        self.window_bytes += entry.size_bytes
+        self._shrink()
+
+    def _shrink(self) -> None:
         answers, sub_checks = self.answers, self.sub_checks
-        if len(answers) > self.max_entries:
-            answers.evict()
-        while answers.size_bytes + sub_checks.size_bytes > self.max_bytes:
-            (sub_checks if sub_checks.size_bytes > self.max_bytes // 2 else answers).evict()
+        while answers.size_bytes + sub_checks.size_bytes > (room := self.max_bytes - self.window_bytes):
+            if self.window_bytes > self.window_share_bytes:
+                self.window_bytes -= self.windows.popitem(last=False)[1].size_bytes
+            else:
+                (sub_checks if sub_checks.size_bytes > room // 2 else answers).evict()
 
 
 def _holds(entry: CacheEntry, at: ResolvedRequest, subject: SubjectRef) -> bool:

@@ -13,6 +13,7 @@ from functools import partial
 from typing import NamedTuple
 
 from ringward.cluster.invoker.cache import AnswerCache, scope_of
+from ringward.cluster.invoker.lookup_cache import LookupCache
 from ringward.cluster.invoker.results import Checked, Checker, CheckResults, Pending, completed
 from ringward.cluster.invoker.routed_checker import RoutedChecker
 from ringward.cluster.invoker.snapshot_resolver import ResolvedRequest, SnapshotResolver
@@ -160,8 +161,9 @@ class Invoker:
 
     def entities(self, request: EntitiesRequest, at: ResolvedRequest, *, about: int) -> Lookup:
         """Ids of entities. about: how many the caller expects to take. They raise as ``engine.lookup.entities``."""
-        memory = self.memory(at, request)
-        return self._lookup(at, lookup_entities(memory, at.plan, at.snapshot, request, about=about, memory=memory))
+        memory, cache = self.memory(at, request), self._lookup_cache(at, request)
+        ids = lookup_entities(memory, at.plan, at.snapshot, request, about=about, memory=memory, cache=cache)
+        return self._lookup(at, ids)
 
     async def filter(self, request: FilterRequest, at: ResolvedRequest) -> ListFilter:
         """The condition at a head, since the caller's rows are the newest. Raises as ``filter_of``."""
@@ -175,15 +177,18 @@ class Invoker:
 
     def subjects(self, request: SubjectsRequest, at: ResolvedRequest, *, about: int) -> Lookup:
         """Ids of subjects, as in ``entities``. They raise as ``engine.lookup.subjects``."""
-        memory = self.memory(at, request)
-        return self._lookup(at, lookup_subjects(memory, at.plan, at.snapshot, request, about=about, memory=memory))
+        memory, cache = self.memory(at, request), self._lookup_cache(at, request)
+        ids = lookup_subjects(memory, at.plan, at.snapshot, request, about=about, memory=memory, cache=cache)
+        return self._lookup(at, ids)
 
     async def subject_list(
         self, request: SubjectsRequest, at: ResolvedRequest, *, about: int
     ) -> tuple[SubjectList, Lookup]:
         """The allowed subjects or the exceptions, and the lookup of their ids. Raises as ``subjects``."""
-        memory = self.memory(at, request)
-        found = await lookup_subject_list(memory, at.plan, at.snapshot, request, about=about, memory=memory)
+        memory, cache = self.memory(at, request), self._lookup_cache(at, request)
+        found = await lookup_subject_list(
+            memory, at.plan, at.snapshot, request, about=about, memory=memory, cache=cache
+        )
         return found, self._lookup(at, found.ids)
 
     def memory(self, at: ResolvedRequest, request: Request) -> RequestMemory:
@@ -194,6 +199,10 @@ class Invoker:
     def _count_unrouted(self, tenant: str) -> None:
         if self._router is not None:
             self._router.placement.count_unrouted(tenant)
+
+    def _lookup_cache(self, at: ResolvedRequest, request: EntitiesRequest | SubjectsRequest) -> LookupCache | None:
+        """None if no head confirms the snapshot: only the store knows whether it has expired."""
+        return None if at.tenant is None else LookupCache(self._cache, request, at, at.tenant.log)
 
     def _lookup(self, at: ResolvedRequest, ids: AsyncGenerator[str]) -> Lookup:
         return Lookup(encode_snap_token(at.snapshot, self._heads.database.mark), at.state.schema_version, ids)

@@ -8,12 +8,14 @@ long the list is.
 from __future__ import annotations
 
 from collections.abc import AsyncGenerator, Iterator, Mapping, Sequence
+from itertools import chain
 
 from ringward.engine.check.check import check
 from ringward.engine.decisions import CheckMemory
 from ringward.engine.lookup.candidates import CandidateSources, KnownIds
 from ringward.engine.lookup.closure import MOST_IDS, Closure
-from ringward.engine.lookup.reverse_expand import Member, ReverseExpansion, all_leaves, reverse_expand
+from ringward.engine.lookup.paging import IDS_PER_PART, Window, WindowCache, candidate_parts
+from ringward.engine.lookup.reverse_expand import IntermediateSet, Member, ReverseExpansion, all_leaves, reverse_expand
 from ringward.engine.lookup.windows import GivenWindows, Windows
 from ringward.engine.overlay import overlay_of
 from ringward.engine.plan import Plan
@@ -26,7 +28,6 @@ from ringward.model.turns import give_way
 from ringward.schema.compiled import RelationTarget
 from ringward.storage.reads import GraphReader, IdRange, Listing
 
-_CHECKS_TOGETHER = 200
 _FEW_GIVEN = 1_000  # ids of a scope that are checked one by one
 
 
@@ -38,6 +39,7 @@ async def lookup_entities(
     *,
     about: int,
     memory: CheckMemory | None = None,
+    cache: WindowCache | None = None,
 ) -> AsyncGenerator[str]:
     """Ids in byte order, without repetition, each exactly if a check of it allows; about: how many are awaited.
 
@@ -48,24 +50,33 @@ async def lookup_entities(
     """
     if not plan.schema.definition(request.entity_type).has_member(request.permission):
         raise plan.schema.unknown_member(request.entity_type, request.permission)
-    search = EntitySearch(reader, plan, snapshot, request, memory)
-    windows = await search.windows()
-    hidden = {WILDCARD} if request.entity_type in plan.schema.wildcard_types else set()  # it is no entity
-    through: str | None = request.beyond
-    while through is not None:
-        ids, through = await windows.following(through, about)
-        await give_way()
-        for part in _parts(sorted((ids.sure | ids.unsure) - hidden)):
-            await give_way()
-            unsure = [found for found in part if found in ids.unsure]
-            answers = await search.check(request.entity_type, request.permission, unsure)
-            for found in part:
-                if found in ids.sure or answers[found].verdict() is Verdict.ALLOWED:
+    search = EntitySearch(reader, plan, snapshot, request, memory, about=about)
+    hidden = WILDCARD if request.entity_type in plan.schema.wildcard_types else None  # it is no entity
+    beyond = request.beyond
+    parts = candidate_parts(search.window, beyond=beyond, about=about, cache=cache)
+    try:
+        while part := await anext(parts, None):
+            ids, unsure = part
+            checked = [found for found in ids if found in unsure and found != hidden]
+            answers = await search.check(request.entity_type, request.permission, checked)
+            for found in ids:
+                if found not in answers:
+                    if found != hidden:
+                        yield found
+                elif isinstance(answers[found].outcome, AuthzError) and await search.list_all_leaves():
+                    # Which ids need a check depends on the size of the window, and whether the list fails must not.
+                    await parts.aclose()
+                    parts = candidate_parts(search.window, beyond=beyond, about=about)
+                    break
+                elif answers[found].verdict() is Verdict.ALLOWED:
                     yield found
+                beyond = found
+    finally:
+        await parts.aclose()
 
 
 class EntitySearch:
-    """The listings and checks of one request at one snapshot."""
+    """The listings and checks of one request at one snapshot. about: how many ids the caller will take."""
 
     def __init__(
         self,
@@ -74,15 +85,29 @@ class EntitySearch:
         snapshot: Snapshot,
         request: EntitiesRequest,
         memory: CheckMemory | None,
+        *,
+        about: int = IDS_PER_PART,
     ) -> None:
         self.reader = reader
         self.plan = plan
         self.snapshot = snapshot
         self.request = request
         self._memory = memory
+        self._about = about
         self.overlay = overlay_of(request.context, plan.schema)
+        self._windows: Windows | GivenWindows | None = None
 
-    async def windows(self) -> Windows | GivenWindows:
+    async def window(self, beyond: str, about: int) -> Window:
+        """See ``Windows.following``. The first call finds the intermediate sets."""
+        self._windows = self._windows or await self._traverse()
+        return await self._windows.following(beyond, about)
+
+    async def list_all_leaves(self) -> bool:
+        """See ``Windows.list_all_leaves``."""
+        self._windows = self._windows or await self._traverse()
+        return isinstance(self._windows, Windows) and self._windows.list_all_leaves()
+
+    async def _traverse(self) -> Windows | GivenWindows:
         """The windows over the permission, once all intermediate sets are found."""
         request = self.request
         goal = (request.entity_type, request.permission)
@@ -91,20 +116,24 @@ class EntitySearch:
         on_the_way = {kind for kind, _ in expansion.intermediate}
         only_goal_scoped = request.scope.keys() == {goal[0]} and goal[0] not in on_the_way
         if only_goal_scoped and len(given) <= _FEW_GIVEN:
-            return GivenWindows(given)
+            return GivenWindows(given, unsure=given, size=self._about)
         named = [EntityRef(request.entity_type, one) for one in given if only_goal_scoped]
         try:
             sources, intermediate = await self.sets(expansion, named)
         except LimitExceeded:
             if only_goal_scoped:
-                return GivenWindows(given)
+                return GivenWindows(given, unsure=given, size=self._about)
             raise
+        if isinstance(expansion.goal, IntermediateSet):  # the whole list is known, so it is one window
+            found = intermediate[expansion.goal.member]
+            return GivenWindows(chain(found.sure, found.unsure), unsure=found.unsure, size=MOST_IDS)
         return Windows(
             expansion.goal,
             {leaf: sources.of(leaf, intermediate) for leaf in all_leaves(expansion.goal)},
             self.list_ids,
             scope=request.scope.get(request.entity_type),
             is_restricted=bool(request.scope) and not only_goal_scoped,
+            traversed=sum(len(ids.sure) + len(ids.unsure) for ids in intermediate.values()),
         )
 
     async def expansion(self) -> ReverseExpansion:
@@ -155,5 +184,5 @@ class EntitySearch:
 
 def _parts(ids: Sequence[str]) -> Iterator[Sequence[str]]:
     """The ids in parts that are checked together."""
-    for start in range(0, len(ids), _CHECKS_TOGETHER):
-        yield ids[start : start + _CHECKS_TOGETHER]
+    for start in range(0, len(ids), IDS_PER_PART):
+        yield ids[start : start + IDS_PER_PART]

@@ -58,6 +58,10 @@ class SubjectSet(NamedTuple):
         """True if the id is in the set."""
         return (subject_id in self.ids) is not self.is_complement
 
+    def among(self, ids: set[str]) -> set[str]:
+        """Those of the ids that are in the set."""
+        return ids - self.ids if self.is_complement else ids & self.ids
+
     def complement(self) -> SubjectSet:
         """All subjects that are not in the set."""
         return SubjectSet(self.ids, not self.is_complement)

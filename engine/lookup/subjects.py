@@ -8,12 +8,14 @@ that relations hold directly. Memory holds the equations and one window, however
 from __future__ import annotations
 
 from collections.abc import AsyncGenerator
+from contextlib import aclosing
 from functools import cached_property, partial
 from typing import NamedTuple
 
 from ringward.engine.check.check import check
 from ringward.engine.decisions import CheckMemory
-from ringward.engine.lookup.equations import STRANGER, DirectSubjects, Equations, Extent, Place, equations_for
+from ringward.engine.lookup.equations import STRANGER, DirectSubjects, Equations, Place, equations_for
+from ringward.engine.lookup.paging import ListKind, Window, WindowCache, candidate_parts
 from ringward.engine.lookup.solver import Solver
 from ringward.engine.overlay import overlay_of
 from ringward.engine.plan import Plan
@@ -29,7 +31,7 @@ _MOST_WINDOW = 1000
 _DEEP = 100_000  # the contract does not limit the depth of this lookup; engine/check/walk.py limits the nodes
 
 
-async def lookup_subjects(
+def lookup_subjects(
     reader: GraphReader,
     plan: Plan,
     snapshot: Snapshot,
@@ -37,6 +39,7 @@ async def lookup_subjects(
     *,
     about: int,
     memory: CheckMemory | None = None,
+    cache: WindowCache | None = None,
 ) -> AsyncGenerator[str]:
     """Ids in byte order, without repetition, each exactly if a check of it allows; about: how many are awaited.
 
@@ -48,9 +51,7 @@ async def lookup_subjects(
     as in ``engine/check/check.py``; so a list that ends without error is complete. Raises NotFound for an unknown type
     or member, LimitExceeded for too many equations.
     """
-    lookup = await _Lookup.of(reader, plan, snapshot, request, memory)
-    async for found in lookup.allowed(request.beyond, about):
-        yield found
+    return _Lookup(reader, plan, snapshot, request, memory).ids("allowed", about=about, cache=cache)
 
 
 class SubjectList(NamedTuple):
@@ -72,24 +73,22 @@ async def lookup_subject_list(
     *,
     about: int,
     memory: CheckMemory | None = None,
+    cache: WindowCache | None = None,
 ) -> SubjectList:
     """Exactly the allowed subjects, whether tuples name them or not. Order and errors are as in ``lookup_subjects``.
 
     The ids never have ``*`` if the schema declares a wildcard for the type. Also raises the error of a check that fails
     for subjects that no tuple names.
     """
-    lookup = await _Lookup.of(reader, plan, snapshot, request, memory)
-    is_everyone = await lookup.allows_strangers()
-    listed = lookup.denied if is_everyone else lookup.allowed
-    return SubjectList(is_everyone, lookup.has_wildcard, listed(request.beyond, about))
-
-
-class _Window(NamedTuple):
-    """Subjects beyond one id and up to ``through``, None for the end, in order; and which of them are allowed."""
-
-    candidates: list[str]
-    extent: Extent
-    through: str | None
+    lookup = _Lookup(reader, plan, snapshot, request, memory)
+    if cache and request.beyond and cache.find("only", request.beyond):
+        is_everyone = False
+    elif cache and request.beyond and cache.find("except", request.beyond):
+        is_everyone = True
+    else:
+        is_everyone = await lookup.allows_strangers()
+    ids = lookup.ids("except" if is_everyone else "only", about=about, cache=cache)
+    return SubjectList(is_everyone, lookup.has_wildcard, ids)
 
 
 class _Lookup:
@@ -99,92 +98,82 @@ class _Lookup:
         plan: Plan,
         snapshot: Snapshot,
         request: SubjectsRequest,
-        equations: Equations,
         memory: CheckMemory | None,
     ) -> None:
         self._reader = reader
         self._plan = plan
         self._snapshot = snapshot
         self._request = request
-        self._direct = equations.direct
-        self._solver = Solver(equations)
         self._memory = memory
-        self._has_subject_arrow = equations.has_subject_arrow
-        # Without either, data can only add to an answer, so if strangers are allowed, everybody is.
-        self._has_exceptions = equations.has_exclusion or equations.has_subject_arrow
+        self._built: tuple[Equations, Solver] | None = None
         self.has_wildcard = not request.subject_relation and request.subject_type in plan.schema.wildcard_types
 
-    @classmethod
-    async def of(
-        cls, reader: GraphReader, plan: Plan, snapshot: Snapshot, request: SubjectsRequest, memory: CheckMemory | None
-    ) -> _Lookup:
-        """A lookup whose equations are built."""
-        if not plan.schema.definition(request.entity.type).has_member(request.permission):
-            raise plan.schema.unknown_member(request.entity.type, request.permission)
-        read = partial(reader.read, request.tenant, snapshot)
-        target = RelationTarget(request.subject_type, request.subject_relation)
-        overlay = overlay_of(request.context, plan.schema)
-        equations = await equations_for(read, plan, target, overlay, _place(request))
-        return cls(reader, plan, snapshot, request, equations, memory)
-
-    async def allowed(self, beyond: str, about: int) -> AsyncGenerator[str]:
-        """The known subjects that are allowed, and the wildcard if all subjects are."""
-        through: str | None = beyond
-        while through is not None:
-            candidates, extent, through = await self._window(through, about, lists_denied=False)
-            for found in candidates:
-                if found == WILDCARD and self.has_wildcard:
-                    if await self._allows_all():
+    async def ids(self, kind: ListKind, *, about: int, cache: WindowCache | None) -> AsyncGenerator[str]:
+        """The exceptions from everyone; or the known subjects that are allowed, and the wildcard if all are."""
+        lists_denied = kind == "except"
+        read = partial(self._window, lists_denied=lists_denied)
+        parts = candidate_parts(read, beyond=self._request.beyond, about=about, cache=cache, kind=kind)
+        async with aclosing(parts):
+            async for ids, unsure in parts:
+                for found in ids:
+                    if found == WILDCARD and self.has_wildcard:
+                        if not lists_denied and await self._allows_all():
+                            yield found
+                    elif found not in unsure or await self._is_allowed(found) != lists_denied:
                         yield found
-                elif extent.certain.has(found) or (extent.possible.has(found) and await self._is_allowed(found)):
-                    yield found
-
-    async def denied(self, beyond: str, about: int) -> AsyncGenerator[str]:
-        """The subjects that are denied although strangers are allowed."""
-        through = beyond if self._has_exceptions else None
-        while through is not None:
-            candidates, extent, through = await self._window(through, about, lists_denied=True)
-            for found in candidates:
-                if extent.certain.has(found) or (found == WILDCARD and self.has_wildcard):
-                    continue
-                if not extent.possible.has(found) or not await self._is_allowed(found):
-                    yield found
 
     async def allows_strangers(self) -> bool:
         """The verdict for subjects that no tuple names; raises the error of their check if it fails."""
-        extent = await self._solver.at(_place(self._request), dict.fromkeys(self._direct, frozenset()))
+        equations, solver = await self._equations()
+        extent = await solver.at(_place(self._request), dict.fromkeys(equations.direct, frozenset()))
         return extent.certain.has(STRANGER) or (extent.possible.has(STRANGER) and await self._is_allowed(STRANGER))
 
     async def _allows_all(self) -> bool:
         """True if no subject is denied. One whose check fails counts as denied; the list fails where it stands."""
         if not await self.allows_strangers():
             return False
-        through = "" if self._has_exceptions else None
-        while through is not None:
-            candidates, extent, through = await self._window(through, _MOST_WINDOW, lists_denied=True)
-            for found in candidates:
-                if extent.certain.has(found) or found == WILDCARD:
-                    continue
-                if not extent.possible.has(found) or (await self._check(found)).outcome is not Verdict.ALLOWED:
-                    return False
+        parts = candidate_parts(partial(self._window, lists_denied=True), beyond="", about=_MOST_WINDOW)
+        async with aclosing(parts):
+            async for ids, unsure in parts:
+                for found in ids:
+                    if found == WILDCARD:
+                        continue
+                    if found not in unsure or (await self._check(found)).outcome is not Verdict.ALLOWED:
+                        return False
         return True
 
-    async def _window(self, beyond: str, about: int, *, lists_denied: bool) -> _Window:
-        """The next subjects that may be allowed; with ``lists_denied``, those that may differ from strangers."""
+    async def _equations(self) -> tuple[Equations, Solver]:
+        """The equations and their solver, built by the first call."""
+        if self._built is None:
+            request, schema = self._request, self._plan.schema
+            if not schema.definition(request.entity.type).has_member(request.permission):
+                raise schema.unknown_member(request.entity.type, request.permission)
+            read = partial(self._reader.read, request.tenant, self._snapshot)
+            target = RelationTarget(request.subject_type, request.subject_relation)
+            overlay = overlay_of(request.context, schema)
+            equations = await equations_for(read, self._plan, target, overlay, _place(request))
+            self._built = equations, Solver(equations)
+        return self._built
+
+    async def _window(self, beyond: str, about: int, *, lists_denied: bool) -> Window:
+        """The next subjects that may be allowed; with ``lists_denied``, that may be denied unlike strangers."""
         request = self._request
+        equations, solver = await self._equations()
+        if lists_denied and not (equations.has_exclusion or equations.has_subject_arrow):
+            return Window((), frozenset(), beyond, None)  # data can only add to what strangers may do
         about = min(max(about, _LEAST_WINDOW), _MOST_WINDOW)
-        stored = [direct for direct in self._direct if direct.is_stored]
+        stored = [direct for direct in equations.direct if direct.is_stored]
         target = (request.subject_type, request.subject_relation)
         ranges = await self._list_ids([SubjectsHeld(*direct.relation, *target) for direct in stored], beyond, about)
         ends = [part.through for part in ranges if part.through is not None]
-        holding: dict[DirectSubjects, frozenset[str]] = {direct: direct.given for direct in self._direct}
+        holding: dict[DirectSubjects, frozenset[str]] = {direct: direct.given for direct in equations.direct}
         for direct, part in zip(stored, ranges, strict=True):
             holding[direct] |= frozenset(part.ids)
-        extent = await self._solver.at(_place(request), holding)
+        extent = await solver.at(_place(request), holding)
         candidates = set(extent.possible.ids)
         if lists_denied:
             candidates |= extent.certain.ids
-        needs_all_known = self._has_subject_arrow if lists_denied else extent.possible.is_complement
+        needs_all_known = equations.has_subject_arrow if lists_denied else extent.possible.is_complement
         if needs_all_known:
             listing, named = self._known_subjects
             (known,) = await self._list_ids([listing], beyond, about)
@@ -192,8 +181,13 @@ class _Lookup:
             candidates.update(known.ids, *holding.values(), named)
             candidates.update([WILDCARD] if self.has_wildcard else [])
         through = min(ends, default=None)
-        within = (found for found in candidates if beyond < found and (through is None or found <= through))
-        return _Window(sorted(within), extent, through)
+        within = {found for found in candidates if beyond < found and (through is None or found <= through)}
+        certain, possible = extent.certain.among(within), extent.possible.among(within)
+        ids = within - certain if lists_denied else possible
+        unsure = possible - certain
+        if self.has_wildcard and WILDCARD in within:
+            ids.add(WILDCARD)
+        return Window(sorted(ids), unsure, beyond, through)
 
     async def _is_allowed(self, subject_id: str) -> bool:
         """The verdict of a check of one subject; raises the error of a check that fails."""

@@ -12,8 +12,9 @@ from bisect import bisect_right
 from collections.abc import Iterable, Mapping, Sequence, Set
 from typing import NamedTuple
 
-from ringward.engine.lookup.candidates import NO_IDS, CandidateSource, KnownIds
+from ringward.engine.lookup.candidates import NO_IDS, CandidateSource
 from ringward.engine.lookup.closure import ListIds
+from ringward.engine.lookup.paging import Window
 from ringward.engine.lookup.reverse_expand import (
     DifferenceOfSets,
     Expression,
@@ -37,18 +38,11 @@ _IDS_PER_CANDIDATE = 4
 _FEW_IDS = 64
 
 
-class Window(NamedTuple):
-    """What is known of the ids beyond one id and up to ``through``, inclusive; None for the end."""
-
-    ids: KnownIds
-    through: str | None
-
-
 class Windows:
     """Windows over the set of one expression.
 
     scope: the only ids to look at; None for all. is_restricted: the sources have only a part of the ids, so that they
-    show which ids are in a set, and never which are not.
+    show which ids are in a set, and never which are not. traversed: the ids of the intermediate sets.
     """
 
     def __init__(
@@ -59,31 +53,44 @@ class Windows:
         *,
         scope: Set[str] | None,
         is_restricted: bool,
+        traversed: int,
     ) -> None:
+        self._traversed = traversed
         self._goal = goal
         self._list_ids = list_ids
         self._scope = scope
         self._is_restricted = is_restricted
         self._sources = sources
         self._driving = tuple(driving_leaves(goal))
+        self._bounding = self._driving  # a window ends where the first of their lists ends
         self._testing = tuple(leaf for leaf in all_leaves(goal) if leaf not in self._driving and not is_restricted)
         self._along = self._affordable(self._testing, candidates=0)
         self._together = _Lists(sources, (*self._driving, *self._along))
         driving = [sources[leaf] for leaf in self._driving]
         self._given = sorted(NO_IDS.union(*(source.given_sure | source.given_unsure for source in driving)))
 
+    def list_all_leaves(self) -> bool:
+        """Leave only rules open from now on, whatever the lists cost. Returns False if that changes nothing."""
+        before = self._bounding
+        self._along = [leaf for leaf in self._testing if not isinstance(leaf, WhereRule)]
+        self._bounding = (*self._driving, *self._along)
+        self._together = _Lists(self._sources, self._bounding)
+        return self._bounding != before
+
     async def following(self, beyond: str, about: int) -> Window:
         """The window beyond an id, with about so many candidates unless that is too few or too many.
 
-        Every window looks into every list, so it should have some candidates for each.
+        Every window looks into every list, so it should have some candidates for each. It may also be as large as the
+        intermediate sets, which a page has to find again for a new window.
         """
         worth = min(_CANDIDATES_PER_LIST * self._together.lists, _MANY_CANDIDATES)
-        about = min(max(about, _LEAST_WINDOW), max(self._together.lists, worth, _MOST_WINDOW))
+        about = min(max(about, _LEAST_WINDOW), max(self._together.lists, worth, self._traversed, _MOST_WINDOW))
         listed = await self._listed(self._together, beyond, about)
         start = bisect_right(self._given, beyond)
         given = self._given[start : start + about]
         driven = [part for leaf in self._driving for part in (*listed[leaf].sure, *listed[leaf].unsure)]
-        ends = [part.through for part in driven if part.through is not None]
+        bounding = [part for leaf in self._bounding for part in (*listed[leaf].sure, *listed[leaf].unsure)]
+        ends = [part.through for part in bounding if part.through is not None]
         if start + about < len(self._given):
             ends.append(given[-1])
         through = min(ends, default=None)
@@ -93,19 +100,20 @@ class Windows:
         if self._scope is not None:
             candidates &= self._scope
         if not candidates:
-            return Window(KnownIds(), through)
+            return Window((), NO_IDS, beyond, through)
         last = max(candidates)
         short = [leaf for leaf in self._along if not listed[leaf].reaches(last)]
         open_leaves = [leaf for leaf in self._testing if leaf in short or leaf not in listed]
         listed |= await self._tested(open_leaves, candidates, beyond)
         await give_way()
-        return Window(self._evaluated(listed, candidates), through)
+        certain, possible = self._evaluated(listed, candidates)
+        await give_way()
+        return Window(sorted(possible), possible - certain, beyond, through)
 
-    def _evaluated(self, listed: Mapping[SetLeaf, _Listed], candidates: set[str]) -> KnownIds:
+    def _evaluated(self, listed: Mapping[SetLeaf, _Listed], candidates: set[str]) -> _Bounds:
         known = {leaf: _bounds(self._sources[leaf], found, candidates) for leaf, found in listed.items()}
         evaluation = _Evaluation(known, candidates, is_restricted=self._is_restricted)
-        bounds = evaluation.of(self._goal)
-        return KnownIds(bounds.certain, bounds.possible - bounds.certain)
+        return evaluation.of(self._goal)
 
     async def _tested(self, testing: Iterable[SetLeaf], candidates: Set[str], beyond: str) -> dict[SetLeaf, _Listed]:
         affordable = self._affordable(testing, len(candidates))
@@ -123,16 +131,19 @@ class Windows:
 
 
 class GivenWindows:
-    """Windows over given ids, each of which needs a check."""
+    """Windows of a fixed size over ids that are known without listing. unsure: those that need a check."""
 
-    def __init__(self, ids: Iterable[str]) -> None:
+    def __init__(self, ids: Iterable[str], *, unsure: Set[str], size: int) -> None:
         self._ids = sorted(ids)
+        self._unsure = unsure
+        self._size = size
 
-    async def following(self, beyond: str, about: int) -> Window:
-        """As in ``Windows``."""
+    async def following(self, beyond: str, _about: int) -> Window:
+        """The window beyond an id."""
         start = bisect_right(self._ids, beyond)
-        ids = self._ids[start : start + about]
-        return Window(KnownIds(unsure=set(ids)), ids[-1] if start + about < len(self._ids) else None)
+        ids = self._ids[start : start + self._size]
+        through = ids[-1] if start + self._size < len(self._ids) else None
+        return Window(ids, self._unsure & set(ids) if self._unsure else NO_IDS, beyond, through)
 
 
 class _Listed(NamedTuple):

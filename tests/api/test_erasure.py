@@ -190,3 +190,22 @@ async def test_a_node_of_the_last_release_follows_an_erasure(database, tmp_path)
         assert [await old.can(f"doc:1#view@user:{id_}", snap_token=token) for id_ in (ZOE, "ann")] == [False, True]
         history = await old.call("Insight.History", insight_pb2.HistoryRequest(tenant_id=TENANT))
         assert [entry.item for entry in history.entries][:2] == [TENANT, "doc:1#viewer@user:ann"]
+
+
+async def test_another_node_does_not_serve_the_id_from_its_cached_pages(database):
+    async with node_with(on_postgres(database)) as (eraser, _), node_with(on_postgres(database)) as (reader, _):
+        await eraser.write_schema(SCHEMA)
+        await eraser.write(*(f"doc:1#viewer@user:{name}" for name in ("ann", ZOE)))
+        request = pb.PermissionLookupSubjectRequest(
+            tenant_id=TENANT,
+            metadata={"depth": 20},
+            entity={"type": "doc", "id": "1"},
+            permission="view",
+            subject_reference={"type": "user"},
+            page_size=1,
+        )
+        request.continuous_token = (await reader.call("Permission.LookupSubject", request)).continuous_token
+        assert (await reader.call("Permission.LookupSubject", request)).subject_ids == [ZOE]
+        await erase(eraser)
+        with pytest.raises(grpc.aio.AioRpcError, match="erased"):
+            await reader.call("Permission.LookupSubject", request)

@@ -4,6 +4,8 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import AsyncIterator, Callable, Coroutine, Iterator, Mapping, Set
+from contextlib import aclosing
+from dataclasses import replace
 from functools import lru_cache
 from types import MappingProxyType
 from typing import Any
@@ -152,6 +154,44 @@ def test_a_subject_list_determines_the_verdict_of_every_subject(runner, case, na
         others = [FAILURE if found == FAILED else one for one, found in sorted(outcomes.items()) if found != stranger]
         expected = others[: others.index(FAILURE) + 1] if FAILURE in others else others
         assert runner.run(listed(entity)) == (stranger == ALLOWED, expected)
+
+
+class KeptWindows(list):
+    read_ahead = 1000
+
+    def find(self, kind, beyond):
+        return next((window for its_kind, window in self if its_kind == kind and window.continues(beyond)), None)
+
+    def keep(self, kind, window):
+        self.append((kind, window))
+
+
+@settings(max_examples=200, deadline=None)
+@given(case=cases(), name=MEMBERS, longest_stretch=st.sampled_from([ROOMY, 2, NARROW]))
+def test_pages_from_cached_windows_agree_with_checks(runner, case, name, longest_stretch):
+    reader, plan = MemoryReader(case.tuples, case.attributes), Plan(_compiled(case.schema))
+    reader.longest_stretch = longest_stretch
+    subject, user = case.questions[0].subject, ("user", "")
+
+    async def subject_list(*arguments, **options):
+        async with aclosing((await lookup_subject_list(*arguments, **options)).ids) as ids:
+            async for one in ids:
+                yield one
+
+    def paged(lookup, request, cache):
+        def page(beyond):
+            asked = replace(request, beyond=beyond)
+            return _until_failure(lookup(reader, plan, Snapshot.at_commit(1), asked, about=1, cache=cache))
+
+        return _joined(runner, 1, page)
+
+    for kind in TYPES:
+        request = EntitiesRequest("t1", kind, name, subject, DEEP, context=case.context)
+        assert paged(lookup_entities, request, KeptWindows()) == _entities_one_by_one(case, kind, name, subject)
+        request, cache = SubjectsRequest("t1", EntityRef(kind, "a"), name, *user, context=case.context), KeptWindows()
+        expected = _subjects_one_by_one(case, request.entity, name, user, _known_subjects(case, user))
+        assert paged(lookup_subjects, request, cache) == expected
+        assert paged(subject_list, request, cache) == paged(subject_list, request, None)
 
 
 async def _subjects(

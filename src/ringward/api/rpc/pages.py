@@ -4,7 +4,7 @@ A page has at most ``MOST_ITEMS`` items, whatever the client asks for: a respons
 other calls wait meanwhile. It has at most ``MAX_RESPONSE_BYTES``, since gRPC clients refuse more by default.
 
 The continuous token of a lookup holds the whole position: snapshot, schema version and the last id returned. So pages
-fit together whatever is written between them, and the node keeps no state for them.
+fit together whatever is written between them, and any node can continue a list.
 """
 
 from __future__ import annotations

@@ -1,0 +1,82 @@
+"""Reads the candidates of a lookup window by window, and caches the windows for further pages.
+
+The traversal before the first window costs the same for a page of any size. So a first page caches the candidates that
+it has found beyond its end, and a further page that finds none cached reads a large window. A window holds candidates,
+not verdicts: each page runs its own checks, and meets their errors.
+"""
+
+from __future__ import annotations
+
+from bisect import bisect_right
+from collections.abc import AsyncGenerator, Awaitable, Callable, Sequence, Set
+from typing import Literal, NamedTuple, Protocol
+
+from ringward.model.turns import give_way
+
+ListKind = Literal["allowed", "only", "except"]
+"""What a list shows: the known ids that are allowed, the only subjects that are, or the exceptions from everyone."""
+
+IDS_PER_PART = 200
+"""Candidates that are checked together."""
+
+_MIN_IDS_PER_PART = 64
+
+
+class Window(NamedTuple):
+    """The sorted candidates after ``beyond`` and up to ``through``, which is None for the end of the list.
+
+    unsure: those that need a check; the others are in the list.
+    """
+
+    ids: Sequence[str]
+    unsure: Set[str]
+    beyond: str
+    through: str | None
+
+    def continues(self, beyond: str) -> bool:
+        """Whether the list goes on in this window after an id."""
+        return self.beyond <= beyond and (self.through is None or beyond < self.through)
+
+
+class WindowCache(Protocol):
+    """The windows of one lookup at one snapshot and schema version."""
+
+    @property
+    def read_ahead(self) -> int:
+        """About how many candidates are worth reading for later pages."""
+
+    def find(self, kind: ListKind, beyond: str) -> Window | None:
+        """Return a window that continues after an id."""
+
+    def keep(self, kind: ListKind, window: Window) -> None:
+        """Cache a window, or as much of its beginning as fits."""
+
+
+async def candidate_parts(
+    read: Callable[[str, int], Awaitable[Window]],
+    *,
+    beyond: str,
+    about: int,
+    cache: WindowCache | None = None,
+    kind: ListKind = "allowed",
+) -> AsyncGenerator[tuple[Sequence[str], Set[str]]]:
+    """The candidates after an id, in parts: some ids in order, and a set that tells which of them need a check.
+
+    read: returns the window after an id, with about so many candidates. about: how many ids the caller will take.
+    """
+    is_further = bool(beyond)
+    part_size = min(max(about, _MIN_IDS_PER_PART), IDS_PER_PART) if is_further else IDS_PER_PART
+    window_size = max(about, cache.read_ahead) if cache and is_further else about
+    seen = 0
+    through: str | None = beyond
+    while through is not None:
+        window = cache.find(kind, through) if cache and is_further else None
+        if window is None:
+            window = await read(through, window_size)
+            seen += len(window.ids)
+            if cache and (is_further or seen > about):
+                cache.keep(kind, window)
+        for start in range(bisect_right(window.ids, through), len(window.ids), part_size):
+            await give_way()
+            yield window.ids[start : start + part_size], window.unsure
+        through = window.through
