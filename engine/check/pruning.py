@@ -24,7 +24,7 @@ from ringward.model.turns import give_way
 from ringward.storage.reads import EntitiesHolding, IdRange
 
 MAX_NARROW_WIDTH = 8
-"""A member that a check asks for at more entities is wide."""
+"""A member that a check asks for at more entities at once is wide."""
 
 STEPS_PER_ENTITY = 2
 """Steps up that take as long as one step down."""

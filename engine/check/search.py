@@ -27,6 +27,7 @@ from ringward.model.tuples import EntityRef, SubjectRef
 
 UNDECIDED: Final = FAILED
 
+_MAX_NARROW_TREE = 24  # ends of narrow hops together; the rest of a smaller tree costs less than the search up
 _MIN_BRANCHES = 2  # of a hop that adds to the width: a chain is never wide
 _MAX_NESTING = 100  # of intersections; each takes three frames of Python's stack
 _KEYS_PER_STEP = 16  # looked up in the time of one step
@@ -133,7 +134,8 @@ class UnionSearch:
                 ends = record[slot]
                 if len(ends) >= _MIN_BRANCHES:
                     self._widths[following] = width = self._widths.get(following, 0) + len(ends)
-                    if width > MAX_NARROW_WIDTH and (ends := self._pruned(entity, slot, following, ends)) is None:
+                    is_wide = len(ends) > MAX_NARROW_WIDTH or width > _MAX_NARROW_TREE
+                    if is_wide and (ends := self._pruned(entity, slot, following, ends)) is None:
                         result = UNDECIDED
                         continue
                 if len(queue) + len(ends) > scope.steps_left:

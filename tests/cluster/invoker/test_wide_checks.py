@@ -53,6 +53,12 @@ async def test_a_wide_check_visits_few_entities(over, permission, rows, verdicts
     assert await cheaply(await over(ANN, *rows), "ann", "eve", member=f"doc:2#{permission}") == verdicts
 
 
+async def test_a_tree_of_narrow_relations_is_wide(over):
+    tree = [f"group:g{number // 2 or ''}#member@group:g{number}#member" for number in range(1, 1_024)]
+    pipeline = await over(SHARED, "group:g1023#member@user:ann", *tree)
+    assert await cheaply(pipeline, "ann", "eve") == [True, False]
+
+
 async def test_a_member_that_an_attribute_allows_is_not_pruned(over):
     pipeline = await over("group:g999$open|boolean:true", *(f"doc:2#unit@group:{team}" for team in TEAMS))
     assert await pipeline.can("eve", member="doc:2#visit") == [True]
