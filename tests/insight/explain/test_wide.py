@@ -1,7 +1,10 @@
 """Checks of more groups than an explanation reads are explained."""
 
+from unittest.mock import patch
+
 import pytest
 
+from ringward.insight.explain import changes
 from ringward.insight.explain.explanation import Paths
 from ringward.insight.explain.witness import MOST_MEMBERS
 from ringward.model.check import Verdict
@@ -37,3 +40,11 @@ def test_a_denial_proposes_one_of_very_many_groups():
 def test_a_member_of_all_the_groups_has_a_witness():
     rows = [*UNITS, *(f"group:{number}#member@user:ann" for number in range(len(UNITS)))]
     assert len(explain("user:ann work doc:1", rows, paths=Paths.ALL).witness) == 2
+
+
+def test_bans_that_do_not_apply_are_not_ranked_as_changes():
+    bans = [f"doc:1#banned@group:{number}#member" for number in range(300)]
+    with patch.object(changes, "breadth_of", wraps=changes.breadth_of) as ranked:
+        explanation = explain("user:ann view doc:1", ["doc:1#viewer@user:ann", "group:7#member@user:ann", *bans])
+    assert [str(one.fact) for one in explanation.proposals[0].changes] == ["group:7#member@user:ann"]
+    assert ranked.call_count < 20

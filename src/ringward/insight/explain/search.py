@@ -159,7 +159,8 @@ class Search:
         return self._found.get((place, wanted), IMPOSSIBLE if wanted else NOTHING_NEEDED)
 
     def _any(self, alternatives: Iterable[Sets]) -> Sets:
-        return self._best({one for sets in alternatives for one in sets})
+        found = {one for sets in alternatives for one in sets}
+        return NOTHING_NEEDED if frozenset() in found else self._best(found)
 
     def _all(self, parts: Iterable[Sets]) -> Sets:
         joined: Sets = NOTHING_NEEDED
