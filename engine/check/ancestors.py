@@ -91,7 +91,7 @@ class Ancestors:
 
     def can_grow(self, limit: int) -> bool:
         """True if it is worth going on up to a limit. Limits must double, so that failed lookups are few."""
-        return self.done < len(self.lookups) and limit >= 2 * self.exceeded and limit > self.steps
+        return not self.is_complete and limit >= 2 * self.exceeded and limit > self.steps
 
     def add(self, member: Union, entities: Collection[EntityKey]) -> None:
         """Add entities at which the subject may hold a member."""

@@ -38,6 +38,7 @@ _MAX_TOTAL_STEPS = 500_000  # of a request
 _MIN_WIDTH_TO_READ = 32  # fewer entities in memory cost less than a read
 _LOOKUPS_PER_READ = 1_000
 _MAX_SINGLE_LOOKUPS = 32  # of a level, which are listed one by one so that they can be cached
+_MAX_SHORT_LIST = 256  # longer lists of holders are not cached, and other tasks run after each
 _ANY_SUBJECT = SubjectRef("", "")
 
 
@@ -150,14 +151,14 @@ class Pruner:
             ancestors.add(member, entities)
             self._keep(listing, entities)
             self.steps += ancestors.steps - before
-            if len(ids) > _MIN_STEPS_IN_STORE:
+            if len(ids) > _MAX_SHORT_LIST:
                 await give_way()
         for ancestors, end in ends.items():
             ancestors.done = end
             ancestors.steps += _STEPS_PER_READ
 
     def _keep(self, listing: EntitiesHolding, entities: tuple[EntityKey, ...]) -> None:
-        if self._memory is not None and len(listing.subject_ids) == 1 and len(entities) <= _MIN_STEPS_IN_STORE:
+        if self._memory is not None and len(listing.subject_ids) == 1 and len(entities) <= _MAX_SHORT_LIST:
             slot = slot_of(listing.relation, listing.subject_type, listing.subject_relation)
             key = holders_key(listing.entity_type, slot, f"{listing.subject_type}:{listing.subject_ids[0]}")
             self._memory.keep(_ANY_SUBJECT, key, "", Decision(ALLOWED if entities else DENIED, 0, (key,), 0, entities))

@@ -70,9 +70,8 @@ class TenantIndex:
 
     def holders(self, entity_type: str, slot: str, subject: EntityKey, limit: int) -> Sequence[EntityKey]:
         """A ``PeekHolders`` after all versions applied so far."""
-        table = self._holders.get((entity_type, slot, hash(subject) % self._shards))
-        holders = table.get(subject, ()) if table else ()
-        return (holders,) if isinstance(holders, str) else holders[1 : limit + 1]
+        run, start = self._run_of_holders(entity_type, slot, subject)
+        return run[start : start + limit]
 
     def holders_since(
         self, snapshot: Snapshot, entity_type: str, slot: str, subject: EntityKey, limit: int
@@ -94,9 +93,7 @@ class TenantIndex:
                 return
             subjects = map(f"{listing.subject_type}:".__add__, listing.subject_ids)
         for subject in subjects:
-            table = self._holders.get((listing.entity_type, slot, hash(subject) % self._shards))
-            holders = table.get(subject, ()) if table else ()
-            yield ((holders,), 0) if isinstance(holders, str) else (holders, 1)
+            yield self._run_of_holders(listing.entity_type, slot, subject)
 
     def apply(self, versions: Versions) -> None:
         """Apply row versions. Those of one scan or one update may come in any order and in any number of calls."""
@@ -111,6 +108,11 @@ class TenantIndex:
                 for _ in range(min(len(table), _FREED_PER_STEP)):
                     table.popitem()
                 yield
+
+    def _run_of_holders(self, entity_type: str, slot: str, subject: str) -> tuple[Sequence[EntityKey], int]:
+        table = self._holders.get((entity_type, slot, hash(subject) % self._shards))
+        holders = table.get(subject, ()) if table else ()
+        return ((holders,), 0) if isinstance(holders, str) else (holders, 1)
 
     def _apply(self, rows: Iterable[Any], apply_row: Callable[[RecordEditor, EntityKey, Any], None]) -> None:
         for (entity_type, entity_id), of_entity in groupby(rows, _ENTITY):
