@@ -55,7 +55,9 @@ class Source(NamedTuple):
     """Rows that hold a relation or an attribute. Tables and columns are those of the ORM.
 
     key: the column with the entity's id. value: that with the subject's id, or the attribute's value. subject_type:
-    empty for an attribute. kind: the Python type of an attribute's values, if the column tells.
+    empty for an attribute. kind: the Python type of an attribute's values, if the column tells. reads: further columns
+    that decide whether a row counts, each with the column of ``table`` that holds the primary key of its row, or with
+    None if it is in ``table``.
     """
 
     name: str
@@ -66,6 +68,7 @@ class Source(NamedTuple):
     subject_relation: str = ""
     where: Sequence[tuple[Any, object]] = ()
     kind: type | None = None
+    reads: Sequence[tuple[Any, Any]] = ()
 
 
 class Declaration(NamedTuple):

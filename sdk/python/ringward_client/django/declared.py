@@ -55,6 +55,12 @@ def declarations() -> Mapping[str, Declaration]:
     return found
 
 
+def source_rows(source: Source, using: str) -> Any:
+    """Return a queryset of the rows of a source that count, in no order."""
+    rows = models.QuerySet(source.table, using=using).order_by()
+    return rows.filter(**{column.attname: value for column, value in source.where})
+
+
 def _declaration(model: Any, sources: list[Source]) -> Declaration:
     table = model._meta.concrete_model
     if not table._meta.pk.concrete:

@@ -16,7 +16,7 @@ from django.db.models import QuerySet
 from django.db.transaction import atomic
 
 from ..clients import Client, stored_rows
-from ..declarations import Declaration, InvalidDeclaration, ensure_admitted
+from ..declarations import Declaration, InvalidDeclaration, Source, ensure_admitted
 from ..errors import CallFailed
 from ..keys import keys_of
 from ..outbox import reconciliation
@@ -24,7 +24,7 @@ from ..outbox.delivery import Delivery
 from ..outbox.reconciliation import MAX_DELETIONS, Reconciliation
 from ..outbox.tables import OutboxStatus
 from .backend import client
-from .declared import declarations
+from .declared import declarations, source_rows
 from .expressions import key_of
 
 
@@ -107,14 +107,12 @@ class DjangoDatabase:
             cursor.execute(statement.replace("?", "%s"), values)
             return cursor.fetchall() if cursor.description else []
 
-    def select(
-        self, table: Any, columns: Sequence[Any], where: Sequence[tuple[Any, object]], ids: Collection[str] | None
-    ) -> Iterable[Sequence[Any]]:
-        """See Transaction. No manager of the model can hide rows."""
-        rows = all_rows(table, self._connection.alias).filter(**{column.attname: value for column, value in where})
+    def select(self, source: Source, ids: Collection[str] | None) -> Iterable[Sequence[Any]]:
+        """See Transaction."""
+        rows = source_rows(source, self._connection.alias)
         if ids is not None:
-            rows = rows.filter(**{f"{columns[0].attname}__in": keys_of(ids, partial(key_of, columns[0]))})
-        found: Iterable[Sequence[Any]] = rows.values_list(*(column.attname for column in columns)).iterator(10_000)
+            rows = rows.filter(**{f"{source.key.attname}__in": keys_of(ids, partial(key_of, source.key))})
+        found: Iterable[Sequence[Any]] = rows.values_list(source.key.attname, source.value.attname).iterator(10_000)
         return found
 
 

@@ -20,7 +20,7 @@ from uuid import uuid4
 
 import grpc
 
-from ..declarations import Declaration, ensure_admitted
+from ..declarations import Declaration, Source, ensure_admitted
 from ..errors import CallFailed, Unavailable
 from ..keys import id_text
 from ..rows import Difference, Row, StoredRows, differences
@@ -180,7 +180,7 @@ class Delivery:
             _, table, key, _ = self.database.declarations[kind]
             for part in batches(ids):
                 with self.database.transaction(is_snapshot=True) as transaction:
-                    kept = {id_text(row[0]) for row in transaction.select(table, (key,), (), part)}
+                    kept = {id_text(row[0]) for row in transaction.select(Source("", table, key, key), part)}
                 yield from (Mark(f"{kind}:{name}", time.time(), name not in kept) for name in part)
 
     @contextmanager

@@ -18,7 +18,7 @@ from itertools import islice
 from typing import Any, NamedTuple, Protocol, TypeVar
 from uuid import UUID
 
-from ..declarations import Declaration
+from ..declarations import Declaration, Source
 from ..keys import id_text
 from ..rows import Row
 
@@ -39,10 +39,8 @@ class Transaction(Protocol):
     def execute(self, statement: str, values: Sequence[object] = ()) -> Sequence[Any]:
         """Run SQL in which ``?`` stands for each value; return its rows, if it has any."""
 
-    def select(
-        self, table: Any, columns: Sequence[Any], where: Sequence[tuple[Any, object]], ids: Collection[str] | None
-    ) -> Iterable[Sequence[Any]]:
-        """Yield the columns of rows. ids: of which the first column must hold one; None for any."""
+    def select(self, source: Source, ids: Collection[str] | None) -> Iterable[Sequence[Any]]:
+        """Yield key and value of the rows that count. ids: of which the key must be one; None for any."""
 
 
 class Database(Protocol):
@@ -195,8 +193,9 @@ def last_generated_key(transaction: Transaction, table: str, column: str, quoted
 def rows_of(transaction: Transaction, declaration: Declaration, ids: Collection[str] | None = None) -> Iterator[Row]:
     """Yield what the application's rows say about some entities of a type, or about all."""
     kind = declaration.type
-    for name, table, key, column, subject_type, subject_relation, where, _ in declaration.sources:
-        for entity, value in transaction.select(table, (key, column), where, ids):
+    for source in declaration.sources:
+        name, subject_type, subject_relation = source.name, source.subject_type, source.subject_relation
+        for entity, value in transaction.select(source, ids):
             if entity is None or value is None or (ids is not None and id_text(entity) not in ids):
                 continue
             if not subject_type:

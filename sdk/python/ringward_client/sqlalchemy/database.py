@@ -11,9 +11,9 @@ from typing import Any
 
 import sqlalchemy as sa
 
-from ..declarations import Declaration, InvalidDeclaration
+from ..declarations import Declaration, InvalidDeclaration, Source
 from .columns import holds
-from .declared import declarations_of
+from .declared import declarations_of, source_conditions
 
 _PLACES = {"qmark": "?", "format": "%s", "pyformat": "%s", "numeric_dollar": "${}", "numeric": ":{}"}
 
@@ -93,11 +93,8 @@ class SqlalchemyTransaction:
         result = self._connection.exec_driver_sql(statement, tuple(values))
         return result.all() if result.returns_rows else []
 
-    def select(
-        self, table: Any, columns: Sequence[Any], where: Sequence[tuple[Any, object]], ids: Collection[str] | None
-    ) -> Iterable[Sequence[Any]]:
+    def select(self, source: Source, ids: Collection[str] | None) -> Iterable[Sequence[Any]]:
         """See Transaction."""
-        query = sa.select(*(each.label(None) for each in columns)).select_from(table)
-        query = query.where(*(column == value for column, value in where))
-        query = query.execution_options(yield_per=10_000) if ids is None else query.where(holds(columns[0], ids))
+        query = sa.select(source.key.label(None), source.value.label(None)).where(*source_conditions(source))
+        query = query.execution_options(yield_per=10_000) if ids is None else query.where(holds(source.key, ids))
         return self._connection.execute(query)

@@ -38,6 +38,11 @@ def declarations_of(mappers: Iterable[Any]) -> Mapping[str, Declaration]:
     return found
 
 
+def source_conditions(source: Source) -> list[Any]:
+    """Return the conditions under which a row of a source's table counts."""
+    return [column == value for column, value in source.where]
+
+
 class _Resolver:
     """subjects: the mappers that resolved relations lead to."""
 
