@@ -37,11 +37,15 @@ class Expressions(Protocol[E]):
 
 
 def columns_of(declaration: Declaration) -> dict[str, Any]:
-    """Return the declared relations and boolean attributes that are one column of the entity's row, by their names."""
+    """Return the declared relations and boolean attributes that are one column of the entity's row, by their names.
+
+    They apply only to rows of the declared class.
+    """
     found: dict[str, list[Any]] = {}
     for source in declaration.sources:
         name = f"{source.name}@{source.subject_type}#{source.subject_relation}".rstrip("#@")
-        is_column = source.key is declaration.key and not source.where and (source.subject_type or source.kind is bool)
+        is_filtered = source.where or source.conditions
+        is_column = source.key is declaration.key and not is_filtered and (source.subject_type or source.kind is bool)
         found.setdefault(name, []).append(source.value if is_column else None)
     return {name: columns[0] for name, columns in found.items() if len(columns) == 1 and columns[0] is not None}
 

@@ -2,9 +2,11 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import KW_ONLY, dataclass, field
+from enum import Enum
 from typing import Any, NamedTuple
+from uuid import UUID
 
 _KINDS = {1: bool, 2: list, 3: str, 4: list, 5: int, 6: list, 7: float, 8: list}  # by base.v1.AttributeType
 
@@ -19,7 +21,8 @@ class Related:
 
     path: a column, a foreign key or a collection of the model; or ``collection.key`` for a key of the collection's
     rows. type: of the subjects, if the path does not lead to a model. relation: makes each a subject set, as
-    ``member``. where: the values that columns of a row must have for it to count.
+    ``member``. where: the value, or a list of values, that each column of a row must have for it to count.
+    all_rows: rows that a Django manager hides count too.
     """
 
     path: str
@@ -27,6 +30,7 @@ class Related:
     type: str = ""
     relation: str = ""
     where: Mapping[str, object] = field(default_factory=dict)
+    all_rows: bool = False
 
 
 class Entity:
@@ -51,13 +55,26 @@ class Entity:
         ]
 
 
+@dataclass(frozen=True, slots=True)
+class Restriction:
+    """Conditions of an ORM on the rows of a table, and their columns as in ``Source.reads``."""
+
+    conditions: Sequence[Any] = ()
+    reads: Sequence[tuple[Any, Any]] = ()
+
+    def __and__(self, other: Restriction) -> Restriction:
+        """Require both."""
+        return Restriction([*self.conditions, *other.conditions], [*self.reads, *other.reads])
+
+
 class Source(NamedTuple):
     """Rows that hold a relation or an attribute. Tables and columns are those of the ORM.
 
     key: the column with the entity's id. value: that with the subject's id, or the attribute's value. subject_type:
     empty for an attribute. kind: the Python type of an attribute's values, if the column tells. reads: further columns
     that decide whether a row counts, each with the column of ``table`` that holds the primary key of its row, or with
-    None if it is in ``table``.
+    None if it is in ``table``. where: columns, each with the values that count. conditions: further ones, as the
+    ORM's expressions. entity_conditions: those that only require the entity to be of the declared subclass.
     """
 
     name: str
@@ -66,9 +83,16 @@ class Source(NamedTuple):
     value: Any
     subject_type: str = ""
     subject_relation: str = ""
-    where: Sequence[tuple[Any, object]] = ()
+    where: Sequence[tuple[Any, Sequence[object]]] = ()
     kind: type | None = None
     reads: Sequence[tuple[Any, Any]] = ()
+    conditions: Sequence[Any] = ()
+    entity_conditions: Sequence[Any] = ()
+
+    def restricted(self, rows: Restriction, entities: Restriction) -> Source:
+        """Return the source with these ``conditions`` and ``entity_conditions``, and their ``reads``."""
+        reads = [*dict.fromkeys((rows & entities).reads)]
+        return self._replace(reads=reads, conditions=rows.conditions, entity_conditions=entities.conditions)
 
 
 class Declaration(NamedTuple):
@@ -88,6 +112,32 @@ class Declaration(NamedTuple):
     def attributes(self) -> Sequence[str]:
         """The names of the declared attributes."""
         return [source.name for source in self.sources if not source.subject_type]
+
+
+def wanted_values(
+    column: Any, wanted: object, *, convert: Callable[[Any, Any], object], is_nullable: bool
+) -> list[object]:
+    """Return the values that an entry of ``Related.where`` names. Raises InvalidDeclaration.
+
+    convert: returns a value as the column takes it, or raises if the column cannot hold it.
+    """
+    given = [*wanted] if isinstance(wanted, Collection) and not isinstance(wanted, str | bytes | Mapping) else [wanted]
+    values = []
+    for each in [wanted] if isinstance(wanted, Enum) else given:  # a Flag is a collection too
+        try:
+            values.append(None if each is None else convert(column, each))
+        except Exception as error:  # a custom type may raise anything
+            raise InvalidDeclaration(f"where: {each!r} is no value of {column}: {error}") from error
+    if not any(is_nullable or each is not None for each in values):
+        raise InvalidDeclaration(f"where: {wanted!r} never matches {column}")
+    return values
+
+
+def ensure_same_value(given: object, converted: object) -> None:
+    """Raise ValueError unless a conversion kept the value, or only changed it from or to its text."""
+    has_text = isinstance(given, str | int | float | UUID) and not isinstance(given, bool | Enum)
+    if given != converted and not (has_text and str(given) == str(converted)):
+        raise ValueError(f"expected a constant of type {type(converted).__name__}")
 
 
 def ensure_admitted(declarations: Iterable[Declaration], schema: Any) -> None:

@@ -11,9 +11,19 @@ from django.conf import settings
 from django.core.exceptions import FieldDoesNotExist
 from django.core.signals import setting_changed
 from django.db import models
+from django.utils.functional import LazyObject, Promise
 
-from ..declarations import Declaration, Entity, InvalidDeclaration, Source
-from .entity_types import type_of
+from ..declarations import (
+    Declaration,
+    Entity,
+    InvalidDeclaration,
+    Restriction,
+    Source,
+    ensure_same_value,
+    wanted_values,
+)
+from .entity_types import key_owner, type_of
+from .managers import restriction_of
 
 _KINDS = (
     (models.BooleanField, bool),
@@ -58,7 +68,11 @@ def declarations() -> Mapping[str, Declaration]:
 def source_rows(source: Source, using: str) -> Any:
     """Return a queryset of the rows of a source that count, in no order."""
     rows = models.QuerySet(source.table, using=using).order_by()
-    return rows.filter(**{column.attname: value for column, value in source.where})
+    where = (
+        models.Q(*((column.attname, each) for each in values), _connector=models.Q.OR)
+        for column, values in source.where
+    )
+    return rows.filter(*where, *source.conditions, *source.entity_conditions)
 
 
 def _declaration(model: Any, sources: list[Source]) -> Declaration:
@@ -74,8 +88,11 @@ def _sources(model: Any, entity: Entity) -> Iterator[Source]:
         target = _model_of(value, table)
         if not (related.type or target):
             raise InvalidDeclaration(f"{related.path} is no foreign key; give its type, as in Related(…, type='user')")
-        where = [(_column(table, column), wanted) for column, wanted in related.where.items()]
-        yield Source(name, table, key, value, related.type or type_of(target), related.relation, where)
+        where = [_where(_column(table, column), wanted) for column, wanted in related.where.items()]
+        source = Source(name, table, key, value, related.type or type_of(target), related.relation, where)
+        field = model._meta.get_field(related.path.partition(".")[0])
+        rows = Restriction() if related.all_rows else _shown_rows(field, source)
+        yield source.restricted(rows, _own_rows(model, field, key))
     for name, column in entity.attributes.items():
         value = _column(model, column)
         kind = next((kind for fields, kind in _KINDS if isinstance(value, fields)), None)
@@ -93,13 +110,77 @@ def _path(model: Any, path: str) -> tuple[Any, Any, Any]:
             table._meta.get_field(each) for each in (forward.m2m_field_name(), forward.m2m_reverse_field_name())
         )
         key, value = (key, value) if forward is field else (value, key)
-    elif field.auto_created and not field.concrete and not field.many_to_many:
-        table, key = field.related_model._meta.concrete_model, field.field
+    elif _is_reverse_key(field) or _is_generic(field):
+        table = field.related_model._meta.concrete_model
+        key = _column(table, field.object_id_field_name if _is_generic(field) else field.field.name)
         value = _column(table, rest) if rest else table._meta.pk
     else:
         return model, model._meta.pk, _column(model, path)
     _model_of(key, table)
+    if key.is_relation and key_owner(key.related_model) is not key_owner(model):
+        raise InvalidDeclaration(f"{key} must refer to the primary key of {model._meta.label}")
     return table, key, value
+
+
+def _is_reverse_key(field: Any) -> bool:
+    return isinstance(field, models.ManyToOneRel)
+
+
+def _is_generic(field: Any) -> bool:
+    """GenericRelation can be imported only if its application is installed."""
+    return hasattr(field, "object_id_field_name")
+
+
+def _shown_rows(field: Any, source: Source) -> Restriction:
+    """Follow the manager that Django uses for a collection. That is never the one of a ``through`` model."""
+    if field.many_to_many:
+        return restriction_of(field.related_model._default_manager, key=source.value)
+    if field.concrete:
+        return Restriction()
+    manager = field.related_model._base_manager if field.one_to_one else field.related_model._default_manager
+    return restriction_of(manager, replaced=[column for column, _ in source.where])
+
+
+def _own_rows(model: Any, field: Any, key: Any) -> Restriction:
+    """Leave out the rows of other models, which a generic or inherited collection has in the same table."""
+    if _is_generic(field):
+        for each in apps.get_models():
+            typed = each._meta.concrete_model if field.for_concrete_model else each
+            if issubclass(each, model) and typed is not model and getattr(each, "__ringward__", None):
+                raise InvalidDeclaration(f"{field.name} is ambiguous: {each._meta.label} has another content type")
+        name, meta = field.content_type_field_name, model._meta
+        condition = models.Q((f"{name}__app_label", meta.app_label), (f"{name}__model", meta.model_name))
+        return Restriction([condition], [(_column(field.related_model, name), None)])
+    if key is model._meta.pk or key.related_model._meta.concrete_model is model:
+        return Restriction()
+    children = models.QuerySet(model).filter(pk=models.OuterRef(key.attname))
+    return Restriction([models.Exists(children)], [(model._meta.pk, key)])
+
+
+def _where(column: Any, wanted: object) -> tuple[Any, list[object]]:
+    holds_lists = isinstance(column, models.JSONField) or hasattr(column, "base_field")
+    is_nullable = column.null or column.generated or isinstance(column, models.JSONField)
+    return column, wanted_values(column, [wanted] if holds_lists else wanted, convert=_value, is_nullable=is_nullable)
+
+
+def _value(field: Any, given: Any) -> object:
+    """Return a value for a filter, or raise if the field cannot hold it. Django itself turns anything into text."""
+    if isinstance(given, LazyObject | Promise) or callable(given) or hasattr(given, "resolve_expression"):
+        raise ValueError("expected a constant")
+    if field.is_relation:
+        return _value(field.target_field, given.pk if isinstance(given, field.related_model) else given)
+    if field.generated:
+        return _value(field.output_field, given)
+    value = field.get_prep_value(given)
+    if type(field).get_prep_value.__module__.startswith("django.") and type(value) in (str, int):
+        ensure_same_value(given, value)
+    if isinstance(value, str) and isinstance(field, models.CharField) and len(value) > (field.max_length or len(value)):
+        raise ValueError(f"expected at most {field.max_length} characters")
+    if isinstance(field.choices, list) and field.choices:  # lazy ones may need the database
+        choices = [field.get_prep_value(each) for each, _ in field.flatchoices]
+        if value not in (*choices, "", field.default):
+            raise ValueError(f"expected one of the choices {choices}")
+    return given
 
 
 def _column(model: Any, name: str) -> Any:

@@ -3,14 +3,29 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator, Mapping
+from contextlib import suppress
 from decimal import Decimal
 from typing import Any
 
-from sqlalchemy import Column, TypeDecorator
+from sqlalchemy import ARRAY, JSON, Column, Enum, False_, Null, True_, TypeDecorator, or_
+from sqlalchemy.engine.default import DefaultDialect
 from sqlalchemy.orm import RelationshipDirection
 
-from ..declarations import Declaration, Entity, InvalidDeclaration, Related, Source
+from ..declarations import (
+    Declaration,
+    Entity,
+    InvalidDeclaration,
+    Related,
+    Restriction,
+    Source,
+    ensure_same_value,
+    wanted_values,
+)
 from .columns import python_types
+from .joins import foreign_column, lineage, primary_key_of, restriction_to
+
+_DIALECT = DefaultDialect()
+_CONSTANTS: Mapping[type, object] = {True_: True, False_: False, Null: None}
 
 
 def declarations_of(mappers: Iterable[Any]) -> Mapping[str, Declaration]:
@@ -18,7 +33,7 @@ def declarations_of(mappers: Iterable[Any]) -> Mapping[str, Declaration]:
     resolver = _Resolver(mappers)
     found: dict[str, Declaration] = {}
     for mapper in resolver.mappers:
-        entity, parent = getattr(mapper.class_, "__ringward__", None), mapper.inherits
+        entity, parent = getattr(mapper.class_, "__ringward__", None), None if mapper.concrete else mapper.inherits
         if entity is None or (parent and entity is getattr(parent.class_, "__ringward__", None)):
             continue
         if not isinstance(entity, Entity) or _type_of(mapper) in found:
@@ -31,7 +46,7 @@ def declarations_of(mappers: Iterable[Any]) -> Mapping[str, Declaration]:
             raise InvalidDeclaration(f"{mapper.class_.__name__}.__ringward__: {error}") from error
     for mapper in resolver.subjects:
         known = found.setdefault(_type_of(mapper), _declaration(mapper, []))
-        if known.table is not mapper.base_mapper.local_table:
+        if known.table is not _root_table(mapper):
             raise InvalidDeclaration(
                 f"the tables {known.table} and {mapper.local_table} have the same type {known.type!r}"
             )
@@ -40,7 +55,13 @@ def declarations_of(mappers: Iterable[Any]) -> Mapping[str, Declaration]:
 
 def source_conditions(source: Source) -> list[Any]:
     """Return the conditions under which a row of a source's table counts."""
-    return [column == value for column, value in source.where]
+    where = (or_(*(column == each for each in values)) for column, values in source.where)
+    return [*where, *source.conditions, *source.entity_conditions]
+
+
+def declaring_mapper(mapper: Any, entity_type: str) -> Any:
+    """Return the topmost of a mapper and its parents that has a type; None if there is none."""
+    return next((each for each in reversed([*lineage(mapper)]) if _type_of(each) == entity_type), None)
 
 
 class _Resolver:
@@ -59,13 +80,17 @@ class _Resolver:
                 )
             if target and related.type in ("", _type_of(target)):
                 self.subjects.append(target)
-            where = [(self._column_in(key.table, column), wanted) for column, wanted in related.where.items()]
-            yield Source(name, key.table, key, value, related.type or _type_of(target), related.relation, where)
+            where = [_where(self._column_in(key.table, column), wanted) for column, wanted in related.where.items()]
+            source = Source(name, key.table, key, value, related.type or _type_of(target), related.relation, where)
+            is_own_row = key.table in mapper.tables and key.primary_key
+            entities = restriction_to(mapper, key.table, None if is_own_row else key)
+            yield source.restricted(_loaded_rows(mapper, related.path, value), entities)
         for name, attribute in entity.attributes.items():
             value = _column(mapper, attribute)
             kind = None if isinstance(value.type, TypeDecorator) else next(python_types(value.type), None)
             kind = float if kind is Decimal else kind if kind in (bool, int, float, str, list) else None
-            yield Source(name, value.table, _key_of(value.table), value, kind=kind)
+            source = Source(name, value.table, primary_key_of(value.table), value, kind=kind)
+            yield source.restricted(Restriction(), restriction_to(mapper, value.table))
 
     def _path(self, mapper: Any, related: Related) -> tuple[Any, Any, Any]:
         """Return the column for the entity, that for the subject in the same table, and the subject's mapper."""
@@ -73,13 +98,13 @@ class _Resolver:
         link = mapper.relationships.get(first)
         if link is None or link.direction is RelationshipDirection.MANYTOONE:
             value = _column(mapper, related.path)
-            return _key_of(value.table), value, link.mapper if link else self._mapper_of(value)
-        key = _foreign_column(link, link.synchronize_pairs or link.local_remote_pairs)
+            return primary_key_of(value.table), value, link.mapper if link else self._mapper_of(value)
+        key = foreign_column(link)
         if link.secondary is not None:
             if rest:
                 raise InvalidDeclaration(f"{first} is a many-to-many relationship, so nothing may follow it")
-            return key, _foreign_column(link, link.secondary_synchronize_pairs), link.mapper
-        value = _column(link.mapper, rest) if rest else _key_of(key.table)
+            return key, foreign_column(link, is_secondary=True), link.mapper
+        value = _column(link.mapper, rest) if rest else primary_key_of(key.table)
         if value.table is not key.table:
             raise InvalidDeclaration(f"{related.path} must be in the table {key.table}")
         return key, value, self._mapper_of(value) if rest else link.mapper
@@ -87,7 +112,7 @@ class _Resolver:
     def _mapper_of(self, column: Any) -> Any:
         """Return the mapper whose primary keys a column holds; None if it has no foreign key."""
         for key in column.foreign_keys:
-            if key.column is not _key_of(key.column.table):
+            if key.column is not primary_key_of(key.column.table):
                 raise InvalidDeclaration(f"{column} must refer to the primary key of {key.column.table}")
             return next((each for each in self.mappers if each.local_table is key.column.table), None)
         return None
@@ -101,39 +126,78 @@ class _Resolver:
 
 
 def _declaration(mapper: Any, sources: list[Source]) -> Declaration:
-    table = mapper.base_mapper.local_table
-    return Declaration(_type_of(mapper), table, _key_of(table), sources)
+    table = _root_table(mapper)
+    return Declaration(_type_of(mapper), table, primary_key_of(table), sources)
 
 
 def _type_of(mapper: Any) -> str:
     entity = getattr(mapper.class_, "__ringward__", None)
-    owners = [each for each in mapper.iterate_to_root() if getattr(each.class_, "__ringward__", None) is entity]
+    owners = [each for each in lineage(mapper) if getattr(each.class_, "__ringward__", None) is entity]
     return str(getattr(entity, "type", "") or owners[-1].class_.__name__.lower())
 
 
-def _key_of(table: Any) -> Any:
-    if len(table.primary_key) != 1:
-        raise InvalidDeclaration(f"the primary key of {table} must be one column")
-    return next(iter(table.primary_key))
+def _root_table(mapper: Any) -> Any:
+    return [*lineage(mapper)][-1].local_table
+
+
+def _loaded_rows(mapper: Any, path: str, value: Any) -> Restriction:
+    """Leave out the rows that the relationships of a path don't load, since they lead to another subclass."""
+    first, _, rest = path.partition(".")
+    link = mapper.relationships.get(first)
+    if link is None:
+        return Restriction()
+    if link.direction is not RelationshipDirection.ONETOMANY:
+        return restriction_to(link.mapper, value.table, value)
+    return restriction_to(link.mapper, value.table) & _loaded_rows(link.mapper, rest, value)
 
 
 def _column(mapper: Any, name: str) -> Any:
     """Return the column of an attribute, or the foreign key of a many-to-one relationship."""
     link = mapper.relationships.get(name)
     if link is not None and link.direction is RelationshipDirection.MANYTOONE:
-        return _foreign_column(link, [pair[::-1] for pair in link.local_remote_pairs])
+        return foreign_column(link)
     if not isinstance(column := mapper.columns.get(name), Column):
         raise InvalidDeclaration(f"{mapper.class_.__name__} has no column {name!r}")
     return column
 
 
-def _foreign_column(link: Any, pairs: Any) -> Any:
-    """Return the foreign key of a join, which must have no other condition: that would be ignored."""
-    joins = [each for each in (link.primaryjoin, link.secondaryjoin) if each is not None]
-    if (
-        len(pairs) != 1
-        or pairs[0][0] is not _key_of(pairs[0][0].table)
-        or any(hasattr(each, "clauses") for each in joins)
-    ):
-        raise InvalidDeclaration(f"{link} must join a primary key and a foreign key alone; use Related(…, where=…)")
-    return pairs[0][1]
+def _where(column: Any, wanted: object) -> tuple[Any, list[object]]:
+    wanted = [wanted] if _is_one_value(column.type, wanted) else wanted
+    return column, wanted_values(column, wanted, convert=_value, is_nullable=column.nullable)
+
+
+def _is_one_value(kind: Any, wanted: object) -> bool:
+    """Whether a type stores even a list as one value."""
+    if not isinstance(kind, TypeDecorator):
+        return isinstance(kind, JSON | ARRAY)
+    with suppress(Exception):  # a custom type may raise anything
+        stored = kind.process_bind_param(wanted, _DIALECT)
+        if isinstance(stored, str | bytes) and kind.process_result_value(stored, _DIALECT) == wanted:
+            return True
+    return _is_one_value(kind.impl_instance, wanted)
+
+
+def _value(column: Any, given: Any) -> object:
+    """Return a value as a column takes it, or raise. SQLite would compare any value, and find no row."""
+    given, kind = _CONSTANTS.get(type(given), given), column.type
+    if callable(given) or hasattr(given, "is_clause_element") or hasattr(given, "__clause_element__"):
+        raise ValueError("expected a constant")
+    while isinstance(kind, TypeDecorator):
+        with suppress(NotImplementedError):
+            kind.process_bind_param(given, _DIALECT)
+            return given
+        kind = kind.impl_instance
+    if given is None or isinstance(kind, JSON | ARRAY):
+        return given
+    if isinstance(kind, Enum):
+        if given not in kind.enums and not kind.enum_class:
+            raise ValueError(f"expected one of {kind.enums}")
+        return given if given in kind.enums else kind.python_type(given)
+    value, expected = given, next(python_types(column.type), object)
+    if not isinstance(given, expected):
+        parse: Any = getattr(expected, "fromisoformat", expected)
+        value = parse(given if expected in (bool, int) else str(given))
+        ensure_same_value(given, value)
+    if isinstance(value, str) and len(value) > (getattr(kind, "length", None) or len(value)):
+        raise ValueError(f"expected at most {kind.length} characters")
+    return value

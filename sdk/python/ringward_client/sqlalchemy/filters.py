@@ -7,14 +7,16 @@ from functools import lru_cache
 from typing import Any, Unpack
 
 from sqlalchemy import ColumnElement, Grouping, SQLColumnExpression, and_, false, or_, true
+from sqlalchemy.sql.util import ClauseAdapter
 
 from ..clients import AsyncClient, Client, permitted_rows, permitted_rows_async
 from ..conditions import ID, columns_of, translated
 from ..declarations import Declaration
 from ..operations import Options
-from ..values import Subject
+from ..values import Condition, Subject
 from .columns import holds
-from .declared import declarations_of
+from .declared import declarations_of, declaring_mapper
+from .joins import discriminator_condition
 
 
 def permitted(
@@ -33,7 +35,7 @@ def permitted(
     """
     columns = _declared_columns(column, entity_type)
     found = permitted_rows(client, subject, permission, entity_type, columns=columns, limit=limit, **options)
-    return translated(found, {**(columns or {}), ID: column}, _Expressions())
+    return _expression(found, column, columns=columns, entity_type=entity_type)
 
 
 async def permitted_async(
@@ -51,7 +53,7 @@ async def permitted_async(
     found = await permitted_rows_async(
         client, subject, permission, entity_type, columns=columns, limit=limit, **options
     )
-    return translated(found, {**(columns or {}), ID: column}, _Expressions())
+    return _expression(found, column, columns=columns, entity_type=entity_type)
 
 
 class _Expressions:
@@ -73,6 +75,16 @@ class _Expressions:
         return and_(column == true())
 
 
+def _expression(
+    found: Condition, key: Any, *, columns: Mapping[str, Any] | None, entity_type: str
+) -> ColumnElement[bool]:
+    """Rows of a sibling class have the columns of a single-table subclass too, but not its relations."""
+    expression = translated(found, {**(columns or {}), ID: key}, _Expressions())
+    if not columns or (condition := discriminator_condition(declaring_mapper(key.parent.mapper, entity_type))) is None:
+        return expression
+    return and_(expression, ClauseAdapter(key.parent.selectable).traverse(condition))
+
+
 def _declared_columns(key: Any, entity_type: str) -> dict[str, Any] | None:
     """Return the attributes of the key's class or alias by their names in a filter; None without a declaration."""
     parent = getattr(key, "parent", None)
@@ -82,7 +94,7 @@ def _declared_columns(key: Any, entity_type: str) -> dict[str, Any] | None:
     mapper.registry.configure()
     declaration = _declarations(mapper.registry.mappers).get(entity_type)
     names = {column: each.key for each in mapper.column_attrs for column in each.columns}
-    if declaration is None or names.get(declaration.key) != key.key:
+    if declaration is None or names.get(declaration.key) != key.key or not declaring_mapper(mapper, entity_type):
         return None
     columns = columns_of(declaration).items()
     return {name: getattr(key.parent.entity, names[column]) for name, column in columns if column in names}
