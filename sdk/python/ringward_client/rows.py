@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+from collections import Counter
 from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
 from contextlib import closing, contextmanager
 from importlib import import_module
@@ -28,6 +29,8 @@ TIMED = "timed"
 
 _PAGE_SIZE = 10_000
 _CHANGES_PER_CALL = 1000  # the default of database.max_data_per_write; a node that takes fewer gets halves
+_MAX_DELETED_PERCENT = 40  # below half, since the larger of two even shards deletes slightly less than that
+_FEW_DELETIONS = 2
 
 
 class Difference(NamedTuple):
@@ -82,6 +85,23 @@ class Comparison:
     def __iter__(self) -> Iterator[Difference]:
         """Yield the differences in order of entity. Several wanted values are one too; it has the greatest."""
         return map(Difference._make, self._file.execute("SELECT * FROM found ORDER BY rowid"))
+
+    def mass_deletion(self, is_exempt: Callable[[Difference], bool] = lambda _: False) -> str:
+        """Describe the deletions that suggest a wrong or partial database; empty if there are none.
+
+        Those are more than a few and a large share of one relation or attribute, or any if nothing is wanted.
+        """
+        extra = map(Difference._make, self._file.execute("SELECT * FROM found WHERE ours IS NULL"))
+        deleted = Counter((each.entity_type, each.name) for each in extra if not is_exempt(each))
+        if not deleted:
+            return ""
+        totals = self._file.execute("SELECT a, c, count(*) FROM rows WHERE stored IS NOT NULL GROUP BY a, c")
+        few = _FEW_DELETIONS if self.wanted else 0
+        return ", ".join(
+            f"{deleted[kind, name]} of {total} of {kind}.{name}"
+            for kind, name, total in totals
+            if deleted[kind, name] > max(few, total * _MAX_DELETED_PERCENT // 100)
+        )
 
 
 @contextmanager

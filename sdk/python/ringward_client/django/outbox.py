@@ -39,10 +39,21 @@ def outbox_status(*, using: str = DEFAULT_DB_ALIAS) -> OutboxStatus:
 
 
 def reconcile(
-    *, repair: bool = False, max_deletions: int = MAX_DELETIONS, using: str = DEFAULT_DB_ALIAS
+    *,
+    repair: bool = False,
+    max_deletions: int = MAX_DELETIONS,
+    allow_mass_deletion: bool = False,
+    shard: bool = False,
+    using: str = DEFAULT_DB_ALIAS,
 ) -> Reconciliation:
     """Compare all declared rows, and repair on request. Raises InvalidDeclaration, TooManyDeletions, CallFailed."""
-    return reconciliation.reconcile(delivery_of(using), repair=repair, max_deletions=max_deletions)
+    return reconciliation.reconcile(
+        delivery_of(using),
+        repair=repair,
+        max_deletions=max_deletions,
+        allow_mass_deletion=allow_mass_deletion,
+        shard=shard,
+    )
 
 
 def verify(other: Client | None = None) -> None:

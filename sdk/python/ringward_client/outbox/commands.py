@@ -37,6 +37,8 @@ def add_arguments(parser: ArgumentParser) -> None:
         metavar="N",
         help=f"change nothing beyond (default {MAX_DELETIONS})",
     )
+    compare.add_argument("--allow-mass-deletion", action="store_true", help="delete even much or all of a relation")
+    compare.add_argument("--shard", action="store_true", help="compare only entities that have a row in this database")
 
 
 def run(delivery: Delivery, options: Namespace, *, out: Print, err: Print) -> int:
@@ -84,6 +86,8 @@ def _reconcile(delivery: Delivery, options: Namespace, out: Print) -> int:
         delivery,
         repair=options.repair,
         max_deletions=options.max_deletions,
+        allow_mass_deletion=options.allow_mass_deletion,
+        shard=options.shard,
         on_difference=lambda each: options.repair or out(_printable(str(each))),
     )
     counts = f"{report.missing} missing, {report.extra} extra, {report.differing} differing"

@@ -10,9 +10,11 @@ from collections.abc import Callable, Iterator
 from dataclasses import dataclass, field
 from itertools import chain, groupby
 
+from ..declarations import Declaration, Source
+from ..keys import id_text
 from ..rows import Difference, Row, comparison
 from .delivery import Delivery
-from .tables import rows_of
+from .tables import batches, rows_of
 
 MAX_DELETIONS = 1000
 
@@ -59,9 +61,15 @@ def reconcile(
     *,
     repair: bool = False,
     max_deletions: int = MAX_DELETIONS,
+    allow_mass_deletion: bool = False,
+    shard: bool = False,
     on_difference: Callable[[Difference], object] = lambda _: None,
 ) -> Reconciliation:
-    """Compare, and repair on request. Raises InvalidDeclaration, TooManyDeletions and CallFailed."""
+    """Compare, and repair on request. Raises InvalidDeclaration, TooManyDeletions and CallFailed.
+
+    allow_mass_deletion: see ``Comparison.mass_deletion``. shard: other databases deliver to the tenant too, so only
+    the entities whose rows are in this one are compared.
+    """
     delivery.verify()
     declarations = delivery.database.declarations.values()
 
@@ -70,11 +78,18 @@ def reconcile(
             for declaration in declarations:
                 yield from rows_of(transaction, declaration)
 
-    with comparison(wanted(), chain.from_iterable(map(delivery.stored_rows, declarations))) as candidates:
+    stored = (_stored_in_shard(delivery, each) if shard else delivery.stored_rows(each) for each in declarations)
+    with comparison(wanted(), chain.from_iterable(stored)) as candidates:
         if repair and candidates.deletions > max_deletions:
             raise TooManyDeletions(
                 f"the repair would delete {candidates.deletions} of {candidates.stored} relationships and attributes,"
                 f" and may delete {max_deletions}; if this is the right database and tenant, raise the limit"
+            )
+        if repair and not allow_mass_deletion and (deleted := candidates.mass_deletion()):
+            raise TooManyDeletions(
+                f"the repair would delete {deleted}; check the database and the tenant. If the database is one of"
+                " several, pass --shard (shard=True); if the rows are really gone, --allow-mass-deletion"
+                " (allow_mass_deletion=True)"
             )
         report = Reconciliation(candidates.wanted)
         entities = (entity for entity, _ in groupby(each.entity for each in candidates))
@@ -88,3 +103,12 @@ def reconcile(
                     report.count(each)
                     on_difference(each)
     return report
+
+
+def _stored_in_shard(delivery: Delivery, declaration: Declaration) -> Iterator[Row]:
+    """Yield what Ringward has of the entities that have a row in this database."""
+    keys = Source("", declaration.table, declaration.key, declaration.key)
+    for rows in batches(delivery.stored_rows(declaration)):
+        with delivery.database.transaction(is_snapshot=True) as transaction:
+            present = {id_text(found[0]) for found in transaction.select(keys, {row[1] for row in rows})}
+        yield from (row for row in rows if row[1] in present)

@@ -101,9 +101,22 @@ class Outbox(_Base):
         """Return how much is undelivered, and for how long."""
         return self._delivery.status()
 
-    def reconcile(self, *, repair: bool = False, max_deletions: int = MAX_DELETIONS) -> Reconciliation:
+    def reconcile(
+        self,
+        *,
+        repair: bool = False,
+        max_deletions: int = MAX_DELETIONS,
+        allow_mass_deletion: bool = False,
+        shard: bool = False,
+    ) -> Reconciliation:
         """Compare all declared rows, and repair on request. Raises InvalidDeclaration and TooManyDeletions."""
-        return reconcile(self._delivery, repair=repair, max_deletions=max_deletions)
+        return reconcile(
+            self._delivery,
+            repair=repair,
+            max_deletions=max_deletions,
+            allow_mass_deletion=allow_mass_deletion,
+            shard=shard,
+        )
 
     def run_command(self, command: Callable[[Delivery], T]) -> T:
         """Run one of ``python -m ringward_client``."""
@@ -125,9 +138,23 @@ class AsyncOutbox(_Base):
         """See Outbox."""
         return await greenlet_spawn(self._delivery.status)
 
-    async def reconcile(self, *, repair: bool = False, max_deletions: int = MAX_DELETIONS) -> Reconciliation:
+    async def reconcile(
+        self,
+        *,
+        repair: bool = False,
+        max_deletions: int = MAX_DELETIONS,
+        allow_mass_deletion: bool = False,
+        shard: bool = False,
+    ) -> Reconciliation:
         """See Outbox. The comparison blocks the event loop, so it is not for one that serves requests."""
-        return await greenlet_spawn(reconcile, self._delivery, repair=repair, max_deletions=max_deletions)
+        return await greenlet_spawn(
+            reconcile,
+            self._delivery,
+            repair=repair,
+            max_deletions=max_deletions,
+            allow_mass_deletion=allow_mass_deletion,
+            shard=shard,
+        )
 
     def run_command(self, command: Callable[[Delivery], T]) -> T:
         """See Outbox. Runs an event loop of its own."""
