@@ -26,7 +26,7 @@ from ringward.sdk.operations import Scope
 from ringward.sdk.rows import StoredRows
 from ringward.text.documents import read_document
 from ringward.text.escapes import one_line, printable
-from ringward.transfer.reconcile.database import ReadFailed, open_database
+from ringward.transfer.reconcile.database import ReadFailed, Shards
 from ringward.transfer.reconcile.queries import Query, read_queries
 from ringward.transfer.reconcile.reconciling import (
     MAX_DELETIONS,
@@ -54,6 +54,13 @@ Exit code: 0 all is equal or repaired, 1 something differs or was refused, 2 it 
 @click.option("--queries", type=DOCUMENT_PATH, metavar="FILE", help="A YAML file of queries and their templates.")
 @click.option("--query", multiple=True, metavar="SQL", help="One SELECT statement, in place of a file.")
 @click.option("--row", multiple=True, metavar="TEMPLATE", help="What a row of --query means. May be given often.")
+@click.option(
+    "--with-shard",
+    multiple=True,
+    type=DOCUMENT_PATH,
+    metavar="DATABASE",
+    help="Add the rows of another database. May be given often.",
+)
 @click.option("--skip-unmatched", is_flag=True, help="Skip rows that match no template instead of refusing them.")
 @click.option("--repair", is_flag=True, help="Make Ringward equal to the rows.")
 @click.option(
@@ -65,6 +72,7 @@ Exit code: 0 all is equal or repaired, 1 something differs or was refused, 2 it 
     help="Change nothing if the repair would delete more.",
 )
 @click.option("--allow-empty", is_flag=True, help="Delete even if a template matches no row at all.")
+@click.option("--allow-mass-deletion", is_flag=True, help="Delete even much or all of a relation or attribute.")
 @click.option(
     "--settle",
     default="5s",
@@ -81,7 +89,13 @@ def reconcile(node: NodeClient, places: Sequence[str], repair: bool, **given: An
     """
     if len(places) != 1:  # click would quote a surplus argument, which may hold a password
         raise click.UsageError(f"expected one database, got {len(places)} arguments; a file of queries is --queries")
-    options = ReconcileOptions(repair, given["max_deletions"], given["settle"], node.access.reason or "reconciliation")
+    options = ReconcileOptions(
+        repair=repair,
+        max_deletions=given["max_deletions"],
+        allow_mass_deletion=given["allow_mass_deletion"],
+        settle_s=given["settle"],
+        reason=node.access.reason or "reconciliation",
+    )
     stored = StoredRows(Scope(node.address, node.tenant, DEPTH, node.access.timeout_s), node.run, writes_wildcards=True)
     report = ReconcileReport()
     click.get_current_context().call_on_close(partial(gc.set_threshold, *gc.get_threshold()))
@@ -89,7 +103,7 @@ def reconcile(node: NodeClient, places: Sequence[str], repair: bool, **given: An
     try:
         queries = _queries(**given)
         schema = _schema(node)
-        with closing(open_database(places[0])) as database:
+        with closing(Shards([*places, *given["with_shard"]])) as database:
             reconciler = Reconciler(
                 ApplicationSide(database, queries, schema),
                 stored,

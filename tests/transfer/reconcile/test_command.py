@@ -8,6 +8,7 @@ from collections.abc import Callable
 from contextlib import closing
 from pathlib import Path
 from typing import NamedTuple
+from urllib.parse import urlsplit
 
 import pytest
 from click.testing import Result
@@ -94,7 +95,7 @@ def test_ids_may_have_constant_parts(app: App, template: str) -> None:
 @pytest.mark.parametrize("app", ["postgres"], indirect=True)
 @pytest.mark.parametrize("value", ["md5('a')::uuid", "7::smallint", "7.50", "'a''b'::char(9)", "DATE '2027-01-01'"])
 def test_postgres_ids_of_any_type_are_found_again(app: App, value: str) -> None:
-    app.ringward("data", "write", "document:99999999999999999999#owner@user:eve")
+    app.ringward("data", "write", "document:99999999999999999999#owner@user:ann")
     words = ("--query", f'SELECT {value} AS "I""d"', "--row", 'document:{I"d}#owner@user:ann')
     assert "repaired 1 missing, 1 extra" in app.reconcile(*words, "--repair").stdout
 
@@ -217,3 +218,72 @@ def test_a_password_is_never_printed(ringward: Run, places: list[str]) -> None:
 def test_a_missing_file_is_not_created(ringward: Run, tmp_path: Path) -> None:
     assert "no such file" in ringward("reconcile", str(tmp_path / "a.db"), *OWNERS, code=2).stderr
     assert not (tmp_path / "a.db").exists()
+
+
+@pytest.mark.parametrize("options", [(), ("--allow-empty",)])
+def test_a_repair_from_another_database_needs_the_option(app: App, options: tuple[str, ...]) -> None:
+    before = {f"document:{each}#owner@user:eve" for each in range(20)}
+    app.ringward("data", "write", *before)
+    assert "20 of 20 of document.owner" in app.reconcile(*OWNERS, "--repair", *options, code=2).stderr
+    assert app.stored() == before
+    assert "20 extra" in app.reconcile(*OWNERS, "--repair", "--allow-mass-deletion").stdout
+
+
+def test_allow_empty_exempts_only_what_the_empty_template_describes(app: App) -> None:
+    words = ("--query", "SELECT id, owner, NULL AS team FROM docs", "--row", OWNER, "--repair", "--allow-empty")
+    for subject, code in ("team:a#member", 0), ("user:eve", 2):
+        app.ringward("data", "write", *(f"document:{each}#owner@{subject}" for each in range(20)))
+        app.reconcile(*words, "--row", "document:{id}#owner@team:{team}#member", code=code)
+
+
+def test_relationships_with_an_end_are_no_mass_deletion(app: App) -> None:
+    app.ringward("data", "write", *(f"document:{each}#owner@user:eve" for each in range(5)), "--for", "1h")
+    assert "repaired 2 missing" in app.reconcile(*OWNERS, "--repair", code=1).stdout
+
+
+@on_both
+def test_shards_are_compared_together(app: App, tmp_path: Path) -> None:
+    with closing(sqlite3.connect(shard := str(tmp_path / "shard.db"))) as connection:
+        connection.executescript("CREATE TABLE docs (owner, id); INSERT INTO docs VALUES ('cy', 3), ('cy', 4)")
+    app.ringward("data", "write", "document:3#owner@user:cy", "document:9#owner@user:eve")
+    words = ("--repair", "--with-shard", shard)
+    assert "compared 4, repaired 3 missing, 1 extra" in app.reconcile(*OWNERS, *words).stdout
+    unlike = app.reconcile("--query", "SELECT * FROM docs", "--row", OWNER, "--row", SIZE, *words, code=2)
+    assert "different columns" in unlike.stderr
+
+
+@pytest.mark.parametrize(
+    ("template", "extra", "others"),
+    [
+        ("1#owner@user:{id}", "1#owner@user:eve", ["2#owner@user:eve", "11#owner@user:eve"]),
+        ("a-{id}#owner@user:{id}", "a-9#owner@user:eve", ["b-9#owner@user:eve", "a-#owner@user:eve"]),
+        ("{id}.x$size|{id}", "9.x$size|integer:1", ["9-x$size|integer:1", "9.xy$size|integer:1"]),
+        ("{id}#owner@user:ann", "9#owner@user:ann", ["1#owner@user:anna", "1#owner@team:ann#member"]),
+        ("{id}#owner@team:t{id}-{id}#member", "1#owner@team:t8-9#member", ["1#owner@team:t8#member"]),
+        ("{id}#owner@user:{id}", "1#owner@team:a#member", []),
+    ],
+)
+def test_the_constants_in_ids_limit_what_is_deleted(app: App, template: str, extra: str, others: list[str]) -> None:
+    kept = {f"document:{each}" for each in others}
+    app.ringward("data", "write", f"document:{extra}", *kept)
+    result = app.reconcile("--query", "SELECT id FROM docs", "--row", f"document:{template}", "--repair")
+    assert "repaired 2 missing, 1 extra" in result.stdout
+    assert app.stored() > kept
+
+
+def test_an_empty_template_does_not_block_deletions_from_other_entities(app: App) -> None:
+    app.ringward("data", "write", "document:1#owner@user:eve")
+    rows = ("--row", "document:1#owner@user:{a}", "--row", "document:2#owner@user:{b}")
+    assert "1 extra" in app.reconcile("--query", "SELECT 'ann' AS a, NULL AS b", *rows, "--repair").stdout
+
+
+@pytest.mark.extended
+@pytest.mark.parametrize("app", ["postgres"], indirect=True)
+def test_rows_hidden_by_row_level_security_fail_the_run(app: App) -> None:
+    app.reconcile(*OWNERS, "--repair")
+    app.execute(
+        "ALTER TABLE docs ENABLE ROW LEVEL SECURITY; CREATE POLICY one ON docs USING (id = 1);"
+        f'ALTER DATABASE "{urlsplit(app.place).path[1:]}" SET role = pg_read_all_data'
+    )
+    assert "BYPASSRLS" in app.reconcile(*OWNERS, "--repair", code=2).stderr
+    assert len(app.stored()) == 2

@@ -25,6 +25,7 @@ from ringward.transfer.reconcile.database import open_database
 from ringward.transfer.reconcile.queries import Query
 from ringward.transfer.reconcile.reconciling import ReconcileOptions, Reconciler, ReconcileReport, RepairRefused
 from ringward.transfer.reconcile.sides import ApplicationSide, TenantSide
+from ringward.transfer.reconcile.templates import declared_by
 from tests.support.commands import SCHEMA
 from tests.support.patience import PATIENCE_S
 
@@ -71,7 +72,7 @@ class World:
         return {(id_, name): value for id_, name, value in self._connection.execute("SELECT * FROM facts")}
 
     def stored(self) -> dict[Fact, str]:
-        side = TenantSide(self._stored, {("document", "owner"): False, ("document", "size"): True})
+        side = TenantSide(self._stored, [declared_by(each.templates[0], _COMPILED) for each in QUERIES])
         return {(row[1], row[2]): row[6] for row in side.read_all()}
 
     def reconcile(self, **options: Any) -> ReconcileReport:
@@ -178,7 +179,7 @@ def test_a_concurrent_change_wins_over_the_repair_of_the_same_row(
     world: World, name: str, row: str | None, stored: str | None, new: str | None
 ) -> None:
     expected = change_at_each_step(world, name, row=row, stored=stored, new=new)
-    assert world.reconcile(repair=True).unsettled == 0
+    assert world.reconcile(repair=True, allow_mass_deletion=True).unsettled == 0
     assert world.stored() == {fact: value for fact, value in expected.items() if value is not None}
 
 
@@ -204,7 +205,7 @@ def test_both_sides_are_equal_after_a_concurrent_history(
                 world.change(fact, chance.choice(values[fact[1]]), is_row_first=chance.random() < 0.5, gap=gap)
 
     world.on_step = on_step
-    assert world.reconcile(repair=True).unsettled == 0
+    assert world.reconcile(repair=True, allow_mass_deletion=True).unsettled == 0
     assert world.stored() == world.rows()
 
 

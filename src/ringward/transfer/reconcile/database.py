@@ -12,7 +12,7 @@ import json
 import re
 import sqlite3
 from collections.abc import Awaitable, Collection, Iterator, Mapping, Sequence
-from contextlib import AbstractContextManager, contextmanager
+from contextlib import AbstractContextManager, ExitStack, closing, contextmanager
 from pathlib import Path
 from typing import Protocol, TypeVar
 
@@ -27,6 +27,9 @@ Conditions = Mapping[str, Collection[str]]
 
 _BUSY_TIMEOUT_S = 30.0
 _ROWS_AT_ONCE = 10_000
+_ROW_SECURITY_HINT = (
+    "; hidden rows would count as deleted, so connect as a role that sees all, as after ALTER ROLE name BYPASSRLS"
+)
 
 _MAY_HOLD_PASSWORD = re.compile(r"://|@|=|^(postgres(ql)?|jdbc):", re.IGNORECASE).search
 _INTEGER = re.compile(r"-?[0-9]{1,19}").fullmatch
@@ -60,6 +63,39 @@ class SqlDatabase(Protocol):
         ...
 
 
+class Shards:
+    """A ``SqlDatabase`` with the rows of one or more, each from a snapshot of its own."""
+
+    def __init__(self, places: Sequence[str]) -> None:
+        with ExitStack() as stack:
+            self._databases = [stack.enter_context(closing(open_database(each))) for each in places]
+            self._opened = stack.pop_all()
+
+    @contextmanager
+    def snapshot(self) -> Iterator[None]:
+        """See SqlDatabase."""
+        with ExitStack() as stack:
+            for each in self._databases:
+                stack.enter_context(each.snapshot())
+            yield
+
+    def columns(self, sql: str) -> Sequence[str]:
+        """See SqlDatabase."""
+        first, *others = (each.columns(sql) for each in self._databases)
+        if other := next((each for each in others if each != first), None):
+            raise ReadFailed(f"the shards return different columns, {first} and {other}; name them in the query")
+        return first
+
+    def rows(self, sql: str, where: Conditions) -> Iterator[Cells]:
+        """See SqlDatabase."""
+        for each in self._databases:
+            yield from each.rows(sql, where)
+
+    def close(self) -> None:
+        """See SqlDatabase."""
+        self._opened.close()
+
+
 def open_database(place: str) -> SqlDatabase:
     """Connect to a PostgreSQL address, or open a SQLite file. Raises ReadFailed."""
     if is_postgres_address(place):
@@ -91,6 +127,7 @@ class _Postgres:
         # All rows are read, so the first need not come soon. Compiling for each batch costs more than it saves.
         self._run(self._connection.execute("SET LOCAL cursor_tuple_fraction = 1; SET LOCAL jit = off"))
         self._run(self._connection.execute("SET LOCAL extra_float_digits = 1"))  # less would round numbers
+        self._run(self._connection.execute("SET LOCAL row_security = off"))  # a policy raises instead of hiding rows
         yield
         self._run(transaction.rollback())  # after an error, `close` ends it
 
@@ -127,7 +164,9 @@ class _Postgres:
         try:
             self._runner.run(wait())
         except DRIVER_ERRORS as error:
-            raise ReadFailed(f"{self._place}: {cause_of(error)}") from error
+            # The SQLSTATE is that of any missing privilege, and the message may be translated.
+            is_policy = getattr(error, "server_source_function", None) == "check_enable_rls"
+            raise ReadFailed(f"{self._place}: {cause_of(error)}{_ROW_SECURITY_HINT * is_policy}") from error
         return results.pop()
 
 

@@ -13,7 +13,7 @@ the two whole reads is only a candidate, and goes through two steps, in batches:
 from __future__ import annotations
 
 import time
-from collections import Counter, deque
+from collections import deque
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from concurrent.futures import Executor, ThreadPoolExecutor
 from dataclasses import dataclass
@@ -46,6 +46,7 @@ class ReconcileOptions:
     max_deletions: int = MAX_DELETIONS
     settle_s: float = 0.0
     reason: str = "reconciliation"
+    allow_mass_deletion: bool = False
 
 
 @dataclass(slots=True)
@@ -121,14 +122,29 @@ class Reconciler:
                 f" and may delete {self._options.max_deletions}; if this is the right database and tenant, raise"
                 " --max-deletions"
             )
-        if candidates.deletions and (unmatched := self._application.unmatched_templates()):
-            extra = Counter((each.entity_type, each.name) for each in candidates if each.wanted is None)
-            for name, message in unmatched.items():
-                if extra[name]:
-                    raise RepairRefused(
-                        f"{message}, and the repair would delete {extra[name]} of {'.'.join(name)}; if that is right,"
-                        " pass --allow-empty"
-                    )
+        if not candidates.deletions or self._options.allow_mass_deletion:
+            return
+        emptied = []
+        for query, template in self._application.unmatched_templates():
+            if query.allow_empty:
+                emptied.append(template)
+            elif extra := sum(each.wanted is None and template.covers(each[:6]) for each in candidates):
+                raise RepairRefused(
+                    f"{query.place}: no valid row matches {template.template!r}, and the repair would delete {extra}"
+                    f" of {template.entity_type}.{template.name}; if that is right, pass --allow-empty"
+                )
+
+        def is_exempt(found: Difference) -> bool:
+            if found.stored == TIMED:  # never deleted
+                return True
+            is_emptied = all(each in emptied for each in self._application.declared if each.covers(found[:6]))
+            return is_emptied or any(each.can_give(found[:6]) for each in emptied)
+
+        if deleted := candidates.mass_deletion(is_exempt):
+            raise RepairRefused(
+                f"the repair would delete {deleted}; check the database and the tenant. If the database is one of"
+                " several, name the others with --with-shard; if the rows are really gone, pass --allow-mass-deletion"
+            )
 
     def _batches(self, candidates: Iterator[Difference], due_at: float) -> Iterator[_Batch]:
         """Yield new batches, and before them the waiting ones that are due."""

@@ -44,7 +44,7 @@ class _Source(NamedTuple):
 class ApplicationSide:
     """The rows that the queries yield. It and its methods raise InvalidRequest and ReadFailed, naming the query.
 
-    declared: whether each entity type and name is an attribute.
+    declared: what each template declares.
     """
 
     def __init__(self, database: SqlDatabase, queries: Sequence[Query], schema: CompiledSchema) -> None:
@@ -54,9 +54,7 @@ class ApplicationSide:
         self._matches: Counter[tuple[str, str]] = Counter()
         with database.snapshot():
             self._sources = [self._source(query) for query in queries]
-        self.declared = {
-            (each.entity_type, each.name): each.is_attribute for source in self._sources for each, _ in source.templates
-        }
+        self.declared = [each for source in self._sources for each, _ in source.templates]
 
     def read_all(self, refuse: Callable[[str], object]) -> Iterator[Row]:
         """Yield the rows of one snapshot. refuse: called with a message for each that cannot be stored."""
@@ -77,14 +75,14 @@ class ApplicationSide:
                             found[key] = AMBIGUOUS
         return found
 
-    def unmatched_templates(self) -> dict[tuple[str, str], str]:
-        """Describe the templates that gave nothing in ``read_all`` and may not be empty, by entity type and name."""
-        return {
-            (each.entity_type, each.name): f"{source.query.place}: no valid row matches {each.template!r}"
+    def unmatched_templates(self) -> list[tuple[Query, Declared]]:
+        """Return the templates that gave nothing in ``read_all``."""
+        return [
+            (source.query, each)
             for source in self._sources
             for each, _ in source.templates
-            if not (source.query.allow_empty or self._matches[source.query.sql, each.template])
-        }
+            if not self._matches[source.query.sql, each.template]
+        ]
 
     def _source(self, query: Query) -> _Source:
         with _naming(query):
@@ -154,14 +152,19 @@ class ApplicationSide:
 class TenantSide:
     """The stored rows of the declared relations and attributes. Methods raise CallFailed."""
 
-    def __init__(self, stored: StoredRows, declared: Mapping[tuple[str, str], bool]) -> None:
+    def __init__(self, stored: StoredRows, declared: Sequence[Declared]) -> None:
         self._stored = stored
-        self._declared = declared
+        self._declared: dict[tuple[str, str], list[Declared]] = {}
+        for each in declared:
+            self._declared.setdefault((each.entity_type, each.name), []).append(each)
 
     def read_all(self) -> Iterator[Row]:
-        """Yield all rows."""
-        for entity_type, name in self._declared:
-            yield from self._rows(entity_type, name)
+        """Yield the rows that a template covers."""
+        for (entity_type, name), templates in self._declared.items():
+            patterns = {each.entity_id for each in templates}
+            is_constant = len(patterns) <= _IDS_PER_CALL and not any(each.column for each in patterns)
+            rows = self._rows(entity_type, name, ids=[each.prefix for each in patterns] if is_constant else ())
+            yield from (row for row in rows if any(each.covers(row) for each in templates))
 
     def read(self, keys: Collection[Key]) -> dict[Key, str]:
         """Return the values of those keys that exist."""
@@ -175,7 +178,7 @@ class TenantSide:
 
     def _rows(self, entity_type: str, name: str, *, ids: Sequence[str] = (), subject: object = None) -> Iterator[Row]:
         entity = {"type": entity_type, "ids": ids}
-        if self._declared[entity_type, name]:
+        if self._declared[entity_type, name][0].is_attribute:
             return (
                 row for row in self._stored.attributes(entity=entity, attributes=[name]) if row[6] not in _EMPTY_VALUES
             )

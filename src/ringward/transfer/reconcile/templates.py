@@ -16,6 +16,7 @@ from ringward.transfer.columns import SHAPE, Cells, place_of, references_in
 _TEMPLATE = re.compile(r"([^:#$]+):([^#$]+)(?:#([^@]+)@(.+)|\$([^|]+)\|(?:([^:]+):)?.+)").fullmatch
 _SUBJECT = re.compile(r"([^:#]+):([^#]+)(?:#(.+))?").fullmatch
 _ID = re.compile(r"([^{}]*)(?:\{([^{}]+)\}([^{}]*))?").fullmatch
+_COLUMN = re.compile(r"\{[^{}]+\}")
 
 
 class IdPattern(NamedTuple):
@@ -29,6 +30,14 @@ class IdPattern(NamedTuple):
         """Return the id of a row."""
         return f"{self.prefix}{cells[place_of(self.column, columns)] if self.column else ''}{self.suffix}"
 
+    def matches(self, text: str) -> bool:
+        """Whether some row could give this id."""
+        if self.column is None:
+            return text == self.prefix
+        return (
+            len(text) > len(self.prefix + self.suffix) and text.startswith(self.prefix) and text.endswith(self.suffix)
+        )
+
     def condition(self, ids: Collection[str], columns: Sequence[str]) -> dict[str, set[str]]:
         """Return the cells that give these ids, by column; nothing for a constant."""
         if self.column is None:
@@ -38,7 +47,10 @@ class IdPattern(NamedTuple):
 
 
 class Declared(NamedTuple):
-    """What a template declares. subject_id: None for an attribute, and for a subject that is no ``IdPattern``."""
+    """What a template declares. subject_id: None for an attribute, and for a subject that is no ``IdPattern``.
+
+    subjects: matches ``type:id#relation`` of those that it can give. limits_subjects: their id has a constant part.
+    """
 
     template: str
     entity_type: str
@@ -46,6 +58,19 @@ class Declared(NamedTuple):
     is_attribute: bool
     entity_id: IdPattern
     subject_id: IdPattern | None
+    subjects: re.Pattern[str] = re.compile(".*")
+    limits_subjects: bool = False
+
+    def covers(self, key: Sequence[str]) -> bool:
+        """Whether a stored row is compared. Without a constant in the subject's id, subjects of all types are."""
+        return self.can_give(key) if self.limits_subjects else self._matches_entity(key)
+
+    def can_give(self, key: Sequence[str]) -> bool:
+        """Whether some row of the query could give a stored row."""
+        return self._matches_entity(key) and bool(self.subjects.fullmatch(f"{key[3]}:{key[4]}#{key[5]}"))
+
+    def _matches_entity(self, key: Sequence[str]) -> bool:
+        return key[0] == self.entity_type and key[2] == self.name and self.entity_id.matches(key[1])
 
 
 def declared_by(template: str, schema: CompiledSchema) -> Declared:
@@ -75,7 +100,16 @@ def declared_by(template: str, schema: CompiledSchema) -> Declared:
             [subject_type, userset] if parts else [subject]
         ):
             raise
-    return Declared(template, entity_type, relation, False, pattern, _id_pattern(subject_id) if parts else None)
+    if not parts:
+        return Declared(template, entity_type, relation, False, pattern, None)
+    subjects = re.compile(f"{_regex(f'{subject_type}:{subject_id}', '.+')}#{_regex(userset, '.*')}")
+    is_limited = bool(_COLUMN.sub("", subject_id))
+    return Declared(template, entity_type, relation, False, pattern, _id_pattern(subject_id), subjects, is_limited)
+
+
+def _regex(text: str, column: str) -> str:
+    """Return an expression for the constants of a text, with the given one in place of each column."""
+    return column.join(map(re.escape, _COLUMN.split(text)))
 
 
 def _id_pattern(text: str) -> IdPattern | None:
