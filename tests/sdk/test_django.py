@@ -1,55 +1,18 @@
-"""Declared Django models stay equal to Ringward, and the backend, the admin and the REST framework obey it."""
+"""Declared Django models stay equal to Ringward, and the backend obeys it."""
 # ruff: noqa: PLC0415 - Django must be configured first, and slow imports would delay every test run
 # ruff: noqa: ARG001 - fixtures that only set something up
 
 import io
 import json
-from types import SimpleNamespace
 
 import pytest
 
-from ringward.bench.processes import free_port
-from ringward_client import CallFailed, InvalidDeclaration, TooMany, operations
+from ringward_client import CallFailed, InvalidDeclaration, TooMany
 from ringward_client.pytest_plugin import ringward_django
-from tests.sdk.drive import SCHEMA, settings, stored
+from tests.sdk.drive import SCHEMA, stored
+from tests.sdk.drive.fixtures import app, configured, outage, ringward_schema
 
-__all__ = ("ringward_django",)
-
-
-@pytest.fixture
-def ringward_schema():
-    return SCHEMA
-
-
-@pytest.fixture(scope="module", autouse=True)
-def configured():
-    settings.configure()
-
-
-@pytest.fixture
-def app(application_uri, ringward_django):
-    from django.contrib.auth.models import Permission, User
-    from django.core.management import call_command
-
-    from ringward_client import django as ringward
-    from tests.sdk.drive import models
-
-    connection = settings.connect(application_uri)
-    call_command("migrate", run_syncdb=True, verbosity=0, skip_checks=True)
-    users = [User.objects.create(username=name, is_staff=True) for name in ("ann", "ben", "cy")]
-    for user in users:
-        user.user_permissions.set(Permission.objects.all())
-    with ringward.client():
-        yield SimpleNamespace(**vars(models), User=User, users=users, ringward=ringward)
-    connection.close()
-
-
-@pytest.fixture
-def outage(monkeypatch):
-    from django.test import override_settings
-
-    monkeypatch.setattr(operations, "_PAUSES_S", ())
-    return override_settings(RINGWARD={"address": f"127.0.0.1:{free_port()}"})
+__all__ = ("app", "configured", "outage", "ringward_django", "ringward_schema")
 
 
 def manage(*words):
@@ -61,14 +24,6 @@ def manage(*words):
     except SystemExit as ended:
         return ended.code, output.getvalue()
     return 0, output.getvalue()
-
-
-def browser(user):
-    from django.test import Client
-
-    client = Client()
-    client.force_login(user, "django.contrib.auth.backends.ModelBackend")
-    return client
 
 
 def test_each_way_of_writing_is_delivered_with_its_commit(app, ringward_client):
@@ -211,73 +166,3 @@ def test_the_backend_and_the_filter_take_the_same_names(app, ringward_client, ri
     assert "folder_id" in str(permitted(ann, "view", drafts).values("pk").query)
     with override_settings(RINGWARD={"address": ringward_address, "tenant": "empty"}), pytest.raises(CallFailed):
         ann.has_perm("view", first)
-
-
-@pytest.fixture
-def plan(app):
-    """Ann owns it, Ben may view it, and Cy is a stranger."""
-    ann, ben, _ = app.users
-    document = app.Document.objects.create(
-        title="the plan", owner=ann, folder=app.Folder.objects.create(id="hidden", owner=ann)
-    )
-    app.Folder.objects.create(id="secret", owner=ann)
-    document.viewers.add(ben)
-    return document
-
-
-def test_the_admin_shows_and_changes_only_permitted_rows(app, plan):
-    ann, ben, cy = map(browser, app.users)
-    base = "/admin/drive/document/"
-    assert ["the plan" in each.get(base).text for each in (ann, ben, cy)] == [True, True, False]
-    for page in ("change", "history"):
-        assert [each.get(f"{base}1/{page}/").status_code for each in (ann, ben, cy)] == [200, 200, 302]
-    assert ["secret" in each.get(base + page).text for each, page in ((ann, "add/"), (ben, "add/"), (ben, ""))] == [
-        True,
-        False,
-        False,
-    ]
-    edited = {"form-TOTAL_FORMS": 1, "form-INITIAL_FORMS": 1, "form-0-id": 1, "form-0-title": "new", "_save": ""}
-    attempts = (
-        ("1/change/", {"title": "new", "owner": 1, "folder": "hidden", "viewers": [2]}),
-        ("", edited),
-        ("", {"action": "publish", "_selected_action": 1}),
-        ("", {"action": "delete_selected", "_selected_action": 1, "post": "yes"}),
-        ("1/delete/", {"post": "yes"}),
-    )
-    for page, data in attempts:
-        assert ben.post(base + page, data).status_code == 403
-        cy.post(base + page, data)
-    assert [*app.Document.objects.values_list("title", "public")] == [("the plan", False)]
-    assert [ann.post(base + page, data).status_code for page, data in attempts[:3]] == [302] * 3
-    assert [*app.Document.objects.values_list("title", "public")] == [("new", True)]
-    ann.post(base + "1/delete/", {"post": "yes"})
-    assert not app.Document.objects.exists()
-
-
-def test_the_rest_framework_shows_and_changes_only_permitted_rows(app, plan):
-    from django.core.exceptions import ImproperlyConfigured
-    from django.test import Client
-
-    everyone = (*map(browser, app.users), Client())
-    assert [len(each.get("/documents/").json()) for each in everyone[:3]] == [1, 1, 0]
-    assert [each.get("/documents/1/").status_code for each in everyone] == [200, 200, 404, 403]
-    assert everyone[2].get("/documents/1/").json() == everyone[2].get("/documents/2/").json()
-    assert [each.patch("/documents/1/", {}, "application/json").status_code for each in everyone] == [
-        200,
-        403,
-        404,
-        403,
-    ]
-    assert [each.delete("/documents/1/").status_code for each in everyone[::-1]] == [403, 404, 403, 204]
-    with pytest.raises(ImproperlyConfigured, match="would list all rows"):
-        everyone[0].get("/unfiltered/")
-
-
-def test_an_outage_is_a_503_everywhere(app, plan, outage):
-    from django.test import modify_settings
-
-    pages = ("/admin/drive/document/", "/admin/drive/document/1/change/", "/documents/", "/documents/1/")
-    with outage:
-        assert [browser(app.users[0]).get(page).status_code for page in pages] == [503] * 4
-        with modify_settings(MIDDLEWARE={"append": "ringward_client.django.Middleware"}):
-            assert browser(app.users[0]).get("/plain/").status_code == 503

@@ -1,0 +1,47 @@
+"""Fixtures that run the Django application."""
+# ruff: noqa: PLC0415 - Django must be configured first, and slow imports would delay every test run
+# ruff: noqa: ARG001 - fixtures that only set something up
+
+from types import SimpleNamespace
+
+import pytest
+
+from ringward.bench.processes import free_port
+from ringward_client import operations
+from tests.sdk.drive import SCHEMA, settings
+
+
+@pytest.fixture
+def ringward_schema():
+    return SCHEMA
+
+
+@pytest.fixture(scope="module", autouse=True)
+def configured():
+    settings.configure()
+
+
+@pytest.fixture
+def app(application_uri, ringward_django):
+    from django.contrib.auth.models import Permission, User
+    from django.core.management import call_command
+
+    from ringward_client import django as ringward
+    from tests.sdk.drive import models
+
+    connection = settings.connect(application_uri)
+    call_command("migrate", run_syncdb=True, verbosity=0, skip_checks=True)
+    users = [User.objects.create(username=name, is_staff=True) for name in ("ann", "ben", "cy")]
+    for user in users:
+        user.user_permissions.set(Permission.objects.all())
+    with ringward.client():
+        yield SimpleNamespace(**vars(models), User=User, users=users, ringward=ringward)
+    connection.close()
+
+
+@pytest.fixture
+def outage(monkeypatch):
+    from django.test import override_settings
+
+    monkeypatch.setattr(operations, "_PAUSES_S", ())
+    return override_settings(RINGWARD={"address": f"127.0.0.1:{free_port()}"})
