@@ -22,7 +22,8 @@ class Related:
     path: a column, a foreign key or a collection of the model; or ``collection.key`` for a key of the collection's
     rows. type: of the subjects, if the path does not lead to a model. relation: makes each a subject set, as
     ``member``. where: the value, or a list of values, that each column of a row must have for it to count.
-    all_rows: rows that a Django manager hides count too.
+    all_rows: rows that a Django manager hides count too. requires: the permission that Django's guards require on a
+    row before a user sets the foreign key to it.
     """
 
     path: str
@@ -31,6 +32,7 @@ class Related:
     relation: str = ""
     where: Mapping[str, object] = field(default_factory=dict)
     all_rows: bool = False
+    requires: str = ""
 
 
 class Entity:
@@ -75,6 +77,7 @@ class Source(NamedTuple):
     that decide whether a row counts, each with the column of ``table`` that holds the primary key of its row, or with
     None if it is in ``table``. where: columns, each with the values that count. conditions: further ones, as the
     ORM's expressions. entity_conditions: those that only require the entity to be of the declared subclass.
+    requires: as in ``Related``.
     """
 
     name: str
@@ -88,6 +91,7 @@ class Source(NamedTuple):
     reads: Sequence[tuple[Any, Any]] = ()
     conditions: Sequence[Any] = ()
     entity_conditions: Sequence[Any] = ()
+    requires: str = ""
 
     def restricted(self, rows: Restriction, entities: Restriction) -> Source:
         """Return the source with these ``conditions`` and ``entity_conditions``, and their ``reads``."""
@@ -151,8 +155,17 @@ def _mismatches(declarations: Iterable[Declaration], schema: Any) -> Iterator[st
         if declaration.type in schema.entity_definitions:
             definition = schema.entity_definitions[declaration.type]
             yield from filter(None, (_mismatch(source, definition) for source in declaration.sources))
+            yield from _unknown_permissions(declaration, schema)
         elif declaration.sources:
             yield f"the schema has no entity type {declaration.type!r}"
+
+
+def _unknown_permissions(declaration: Declaration, schema: Any) -> Iterator[str]:
+    for source in declaration.sources:
+        target = schema.entity_definitions.get(source.subject_type)
+        if source.requires and target and source.requires not in (*target.permissions, *target.relations):
+            permission = f"{target.name}.{source.requires}"
+            yield f"the schema has no permission {permission}, which {declaration.type}.{source.name} requires"
 
 
 def _mismatch(source: Source, definition: Any) -> str:

@@ -91,8 +91,10 @@ def _sources(model: Any, entity: Entity) -> Iterator[Source]:
         where = [_where(_column(table, column), wanted) for column, wanted in related.where.items()]
         source = Source(name, table, key, value, related.type or type_of(target), related.relation, where)
         field = model._meta.get_field(related.path.partition(".")[0])
+        if related.requires and not isinstance(field, models.ForeignKey):
+            raise InvalidDeclaration(f"requires: {related.path} is no foreign key of {model._meta.label}")
         rows = Restriction() if related.all_rows else _shown_rows(field, source)
-        yield source.restricted(rows, _own_rows(model, field, key))
+        yield source._replace(requires=related.requires).restricted(rows, _own_rows(model, field, key))
     for name, column in entity.attributes.items():
         value = _column(model, column)
         kind = next((kind for fields, kind in _KINDS if isinstance(value, fields)), None)
