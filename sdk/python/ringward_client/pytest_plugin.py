@@ -6,7 +6,7 @@ import os
 import shutil
 import subprocess
 import sys
-from collections.abc import Iterator, Mapping
+from collections.abc import Collection, Generator, Iterator, Mapping
 from functools import cached_property
 from importlib import import_module
 from importlib.util import find_spec
@@ -23,6 +23,22 @@ _SERVE = (
     "serve", "--database-engine=memory", "--server-host=127.0.0.1", "--grpc-port=0", "--http-enabled=false",
     "--service-watch-enabled", "--server-rate-limit=0", "--log-level=error",
 )  # fmt: skip
+
+keeps_setting: bool | None = None
+"""Whether the running test overrides ``ringward_django`` with an empty fixture; None outside of tests."""
+
+
+@pytest.hookimpl(wrapper=True)
+def pytest_runtest_protocol(item: pytest.Item) -> Generator[None, object, object]:
+    """Set ``keeps_setting`` for ``django.testing``. A fixture would come too late for those of a wider scope."""
+    global keeps_setting  # noqa: PLW0603 - Django may not be set up yet
+    fixtures = getattr(getattr(item, "_fixtureinfo", None), "name2fixturedefs", {}).get("ringward_django")
+    is_empty = bool(fixtures and not fixtures[-1].argnames and not fixtures[-1].func.__code__.co_names)
+    before, keeps_setting = keeps_setting, is_empty
+    try:
+        return (yield)
+    finally:
+        keeps_setting = before
 
 
 @pytest.fixture(scope="session")
@@ -82,7 +98,8 @@ def ringward_async_client(ringward_address: str, ringward_tenant: str) -> AsyncC
 def ringward_django(request: pytest.FixtureRequest) -> Iterator[None]:
     """Point Django's setting ``RINGWARD`` at the test's tenant. Override it with an empty fixture to keep yours.
 
-    The node is started when the setting is first read, so tests that don't use it need none.
+    The tenant starts with the rows that exist already, as from ``setUpTestData``. Without any, the node is started when
+    the setting is first read, so tests that don't use it need none.
     """
     settings = getattr(sys.modules.get("django.conf"), "settings", None)
     if not (settings is not None and settings.configured and hasattr(settings, "RINGWARD")):
@@ -92,6 +109,9 @@ def ringward_django(request: pytest.FixtureRequest) -> Iterator[None]:
     with import_module("django.test").override_settings(RINGWARD=redirected):
         if "ringward_tenant" in request.fixturenames or "live_server" in request.fixturenames:
             len(redirected)  # in this thread
+        testing = sys.modules.get(f"{__package__}.django.testing")
+        if testing and (aliases := _databases_of(request)) and request.getfixturevalue("ringward_schema"):
+            testing.load_rows(aliases, redirected)
         yield
 
 
@@ -120,6 +140,20 @@ class _TestSettings(Mapping[str, object]):
             with Client(address, tenant=tenant, timeout=60) as client:
                 import_module(".django", __package__).verify(client)
         return {"address": address, "tenant": tenant, "timeout": 60, "depth": self._depth or DEPTH}
+
+
+def _databases_of(request: pytest.FixtureRequest) -> Collection[str]:
+    """Return the aliases that a test may query, after pytest-django has given it access."""
+    if request.cls and issubclass(request.cls, import_module("django.test").SimpleTestCase):
+        aliases: Collection[str] = request.cls.databases
+        return aliases
+    marker = request.node.get_closest_marker("django_db")
+    if "django_db_blocker" not in request.fixturenames or not (
+        marker or {"_django_db_helper", "live_server"} & {*request.fixturenames}
+    ):
+        return ()
+    request.getfixturevalue("_django_db_helper")  # behind db and transactional_db, which a suite may have redefined
+    return (marker.kwargs.get("databases") if marker else None) or ["default"]
 
 
 def _program() -> list[str]:

@@ -21,6 +21,7 @@ from ..operations import Options
 from .declared import declarations
 from .entity_types import type_of
 from .expressions import DjangoExpressions
+from .testing import RefusingClient, client_setting
 
 log = logging.getLogger("ringward_client")
 
@@ -33,10 +34,9 @@ _is_name = re.compile(r"[A-Za-z_][A-Za-z0-9_]{0,63}").fullmatch
 _is_outside_schema = re.compile(r"is not in the schema|has no permission|is a rule, not|is an entity type, not").search
 
 
-@cache
-def client() -> Client:
-    """Return the client that the setting ``RINGWARD`` describes."""
-    return Client(**settings.RINGWARD)
+def client(using: str | None = None) -> Client:
+    """Return the client of the setting ``RINGWARD``, or in tests ``RINGWARD_TEST``. using: the database it is for."""
+    return _client_of(client_setting(using))
 
 
 class Backend(BaseBackend):  # type: ignore[misc]  # Django has no types
@@ -129,9 +129,15 @@ def _id_of(obj: Any) -> object:
     return obj._meta.pk.to_python(obj.pk)
 
 
+@cache
+def _client_of(setting: str | None) -> Client:
+    return Client(**getattr(settings, setting)) if setting else RefusingClient()
+
+
 def _reset(*, setting: str, **_: object) -> None:
-    if setting == "RINGWARD":
-        client.cache_clear()
+    if setting in ("RINGWARD", "RINGWARD_TEST"):
+        _client_of.cache_clear()
 
 
+client.cache_clear = _client_of.cache_clear  # type: ignore[attr-defined]  # for code that assigns the setting
 setting_changed.connect(_reset)

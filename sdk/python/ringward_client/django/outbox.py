@@ -26,6 +26,7 @@ from ..outbox.tables import OutboxStatus
 from .backend import client
 from .declared import declarations, source_rows
 from .expressions import key_of
+from .testing import guarded
 
 
 def deliver(*, using: str = DEFAULT_DB_ALIAS) -> int:
@@ -79,7 +80,7 @@ def check_declarations(**_: object) -> list[Any]:
 
 def delivery_of(using: str) -> Delivery:
     """Return the outbox of a database."""
-    return Delivery(DjangoDatabase(using), stored_rows(client()))
+    return guarded(Delivery(DjangoDatabase(using), stored_rows(client(using))), using)
 
 
 class DjangoDatabase:
