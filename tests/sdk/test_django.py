@@ -26,7 +26,51 @@ def manage(*words):
     return 0, output.getvalue()
 
 
-def test_each_way_of_writing_is_delivered_with_its_commit(app, ringward_client):
+@pytest.fixture(params=["triggers", "wrappers"])
+def recording(request, app):
+    from ringward_client.django.tracking import wrapped_types
+
+    if request.param == "wrappers":
+        manage("ringward", "uninstall")
+        wrapped_types("default").valid_until = 0
+
+
+def test_recording_leaves_writes_their_meaning(app, recording):
+    from django.core.exceptions import FieldDoesNotExist
+    from django.db import transaction
+    from django.db.models.signals import post_save, pre_save
+
+    def refuse(**_):
+        raise PermissionError
+
+    documents = app.Document.objects
+    with transaction.atomic():
+        documents.bulk_create(app.Document() for _ in range(200))
+        for signal in (pre_save, post_save):
+            signal.connect(refuse)
+            with pytest.raises(PermissionError):
+                documents.create(owner_id=2)
+            signal.disconnect(refuse)
+        with pytest.raises(FieldDoesNotExist):
+            documents.update(owner=1, colour=1)
+    post_save.connect(refuse)
+    with pytest.raises(PermissionError):
+        documents.create()  # outside a transaction, that rolls the row back
+    post_save.disconnect(refuse)
+    assert documents.filter(pk__in=documents.order_by("?")[:5]).update(owner=1) == 5
+    assert (documents.count(), app.ringward.reconcile().differences) == (201, 0)
+
+
+def test_a_delivery_does_not_commit_a_transaction_of_raw_sql(app, ringward_client):
+    from django.db import connection
+
+    with connection.cursor() as cursor:
+        for statement in ("BEGIN", "INSERT INTO drive_folder VALUES ('f', 1)", "ROLLBACK"):
+            cursor.execute(statement)
+    assert (app.Folder.objects.count(), stored(ringward_client)) == (0, set())
+
+
+def test_each_way_of_writing_is_delivered_with_its_commit(app, recording, ringward_client):
     ann, ben, cy = app.users
     team, other = app.Team.objects.create(), app.Team.objects.create()
     folder = app.Folder.objects.create(id="f", owner=ann)
@@ -70,7 +114,7 @@ def test_each_way_of_writing_is_delivered_with_its_commit(app, ringward_client):
         assert (report.examples, report.undelivered) == ([], 0)
 
 
-def test_a_rollback_changes_nothing_and_a_deletion_removes_both_sides(app, ringward_client):
+def test_a_rollback_changes_nothing_and_a_deletion_removes_both_sides(app, recording, ringward_client):
     from django.db import transaction
 
     ann, ben, _ = app.users
@@ -96,7 +140,7 @@ def test_a_row_whose_own_id_is_refused_blocks_no_other_until_it_is_deleted(app, 
     assert (stored(ringward_client), app.ringward.outbox_status()) == ({"folder:f#owner@user:1"}, (0, 0, {}))
 
 
-def test_the_commands_deliver_after_an_outage_and_repair_raw_sql(app, ringward_client, outage):
+def test_the_commands_deliver_after_an_outage_and_repair_a_lost_change(app, ringward_client, outage):
     from django.db import connection
 
     with outage:
@@ -106,6 +150,7 @@ def test_the_commands_deliver_after_an_outage_and_repair_raw_sql(app, ringward_c
         assert manage("ringward", "deliver", "--once")[0] == 2
         assert "ringward_client.W001" in manage("check")[1]
     assert manage("ringward", "deliver", "--once") == (0, "delivered 1 entities, 0 left\n")
+    manage("ringward", "uninstall")
     connection.cursor().execute("UPDATE drive_document SET owner_id = 2")
     code, output = manage("ringward", "reconcile")
     assert (code, output.splitlines()[:2]) == (1, ["extra document:1#owner@user:1", "missing document:1#owner@user:2"])

@@ -19,13 +19,16 @@ from ringward_client import (
     TooMany,
     TooManyDeletions,
 )
-from ringward_client.outbox import delivery
+from ringward_client.outbox import delivery, leases
 from ringward_client.outbox.tables import Mark, add_marks
+from ringward_client.outbox.triggers.installation import uninstall
 from ringward_client.sqlalchemy import AsyncOutbox, Outbox, permitted
 from ringward_client.sqlalchemy.columns import holds
 from ringward_client.sqlalchemy.database import SqlalchemyTransaction
 from tests.sdk.drive import SCHEMA, stored
 from tests.sdk.drive.tables import Base, Document, Folder, Membership, Team, User, engine_for, viewers
+
+LOSE_MARKS = sa.text("DELETE FROM ringward_outbox")
 
 
 @pytest.fixture
@@ -40,10 +43,13 @@ def engine(application_uri):
     engine.dispose()
 
 
-@pytest.fixture
-def outbox(engine, ringward_client):
+@pytest.fixture(params=["triggers", "wrappers"])
+def outbox(request, engine, ringward_client):
     outbox = Outbox(ringward_client, engine, Base)
     Base.metadata.create_all(engine)
+    if request.param == "wrappers":
+        with engine.begin() as connection:
+            uninstall(SqlalchemyTransaction(connection))
     yield outbox
     outbox.close()
 
@@ -186,8 +192,8 @@ def test_a_delayed_grant_does_not_overtake_its_revocation(session, outbox, ringw
         raise ConnectionError
 
     with monkeypatch.context() as patch:
-        patch.setattr(delivery, "LEASE_S", 0.4)
-        patch.setattr(delivery, "_CLOCK_SKEW_S", 0.01)
+        patch.setattr(leases, "LEASE_S", 0.4)
+        patch.setattr(leases, "_CLOCK_SKEW_S", 0.01)
         patch.setattr(relay, "on_apply", hold)
         commit(session, Document(id=1, owner_id="ann"))
     commit(session, sa.update(Document).values(owner_id="ben"))
@@ -202,7 +208,7 @@ def test_a_delayed_grant_does_not_overtake_its_revocation(session, outbox, ringw
 
 def test_reconciliation_reports_and_repairs_only_what_is_declared(session, outbox, ringward_client):
     commit(session, Document(id=1, owner_id="ann", level=1), Document(id=2, owner_id="ann"))
-    commit(session, sa.text("UPDATE documents SET owner_id = 'ben', level = 2 WHERE id = 1"))
+    commit(session, sa.text("UPDATE documents SET owner_id = 'ben', level = 2 WHERE id = 1"), LOSE_MARKS)
     timed = Relationship("document:2", "owner", "user:ann", ends_at=timedelta(days=1))
     ringward_client.write("document:02#owner@user:cy", "document:9#guest@user:cy", timed)
     before = stored(ringward_client)
@@ -222,7 +228,9 @@ def test_reconciliation_reports_and_repairs_only_what_is_declared(session, outbo
 
 
 def test_reconciliation_undoes_no_change_that_is_made_during_it(session, outbox, ringward_client, monkeypatch):
-    commit(session, sa.text("INSERT INTO documents (id, title, owner_id) VALUES (1, '', 'ann'), (2, '', NULL)"))
+    commit(
+        session, sa.text("INSERT INTO documents (id, title, owner_id) VALUES (1, '', 'ann'), (2, '', NULL)"), LOSE_MARKS
+    )
     ringward_client.write("document:2#owner@user:ben")
     batch = delivery.Delivery.deliver_batch
 

@@ -138,7 +138,7 @@ class _TestSettings(Mapping[str, object]):
         )
         if schema:
             with Client(address, tenant=tenant, timeout=60) as client:
-                import_module(".django", __package__).verify(client)
+                import_module(".django.outbox", __package__).verify_schema(client)
         return {"address": address, "tenant": tenant, "timeout": 60, "depth": self._depth or DEPTH}
 
 

@@ -129,6 +129,16 @@ class StoredRows:
         """How long a call may take."""
         return self._scope.timeout_s
 
+    @property
+    def target(self) -> tuple[str, str]:
+        """The address and the tenant."""
+        return self._scope.address, self._scope.tenant
+
+    def probe(self, timeout_s: float) -> None:
+        """Make one cheap call, without retries."""
+        call = self._call("/base.v1.Schema/Read", "base.v1.SchemaRead", metadata={})
+        self._run(retried(call._replace(timeout_s=timeout_s), lambda *_: None))
+
     def schema(self) -> Any:
         """Return the newest ``base.v1.SchemaDefinition``."""
         call = self._call("/base.v1.Schema/Read", "base.v1.SchemaRead", metadata={})

@@ -28,10 +28,11 @@ class Document(models.Model):
     owner = models.ForeignKey(settings.AUTH_USER_MODEL, models.SET_NULL, null=True, related_name="owned")
     viewers = models.ManyToManyField(settings.AUTH_USER_MODEL, blank=True, related_name="shared")
     teams = models.ManyToManyField(Team, blank=True)
+    level = models.IntegerField(null=True, editable=False)
     public = models.BooleanField(default=False)
     __ringward__ = Entity(
         relations={"parent": "folder", "owner": "owner", "viewer": ["viewers", Related("teams", relation="member")]},
-        attributes=["public"],
+        attributes=["public", "level"],
     )
 
 

@@ -1,37 +1,34 @@
-"""The outbox in a Django database: its transactions, the functions that applications call, and the system check."""
+"""The functions of the outbox that Django applications call, and its system checks."""
 
 from __future__ import annotations
 
-import time
-from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
-from contextlib import contextmanager
-from functools import partial
+from collections.abc import Iterable
+from contextlib import suppress
 from typing import Any
 
 from django.apps import apps
 from django.core import checks
 from django.core.exceptions import ImproperlyConfigured
 from django.db import DEFAULT_DB_ALIAS, connections
-from django.db.models import QuerySet
-from django.db.transaction import atomic
 
 from ..clients import Client, stored_rows
-from ..declarations import Declaration, InvalidDeclaration, Source, ensure_admitted
+from ..declarations import InvalidDeclaration, ensure_admitted
 from ..errors import CallFailed
-from ..keys import keys_of
 from ..outbox import reconciliation
 from ..outbox.delivery import Delivery
 from ..outbox.reconciliation import MAX_DELETIONS, Reconciliation
 from ..outbox.tables import OutboxStatus
+from ..outbox.triggers.installation import audit, verify_triggers
+from ..outbox.worker import deliver_due
 from .backend import client
-from .declared import declarations, source_rows
-from .expressions import key_of
-from .testing import guarded
+from .database import VENDORS, DjangoDatabase, DjangoTransaction
+from .declared import declarations
+from .testing import may_deliver
 
 
 def deliver(*, using: str = DEFAULT_DB_ALIAS) -> int:
     """Deliver what is due; return how many entities that were. Raises CallFailed."""
-    return delivery_of(using).deliver()
+    return deliver_due(delivery_of(using)) if may_deliver(using) else 0
 
 
 def outbox_status(*, using: str = DEFAULT_DB_ALIAS) -> OutboxStatus:
@@ -48,6 +45,8 @@ def reconcile(
     using: str = DEFAULT_DB_ALIAS,
 ) -> Reconciliation:
     """Compare all declared rows, and repair on request. Raises InvalidDeclaration, TooManyDeletions, CallFailed."""
+    if not may_deliver(using):
+        return Reconciliation()
     return reconciliation.reconcile(
         delivery_of(using),
         repair=repair,
@@ -57,7 +56,17 @@ def reconcile(
     )
 
 
-def verify(other: Client | None = None) -> None:
+def verify(other: Client | None = None, *, using: str = DEFAULT_DB_ALIAS) -> None:
+    """Raise InvalidDeclaration if the schema does not admit the declarations, or if triggers are outdated.
+
+    other: the client to ask. A database that cannot be reached, or has no triggers yet, gives a warning in the log.
+    """
+    verify_schema(other)
+    if declarations():
+        verify_triggers(DjangoDatabase(using), raises=True)
+
+
+def verify_schema(other: Client | None = None) -> None:
     """Raise InvalidDeclaration unless the schema admits the declarations. other: the client to ask."""
     if declarations():
         ensure_admitted(declarations().values(), stored_rows(other or client()).schema())
@@ -68,7 +77,7 @@ def check_declarations(**_: object) -> list[Any]:
     try:
         if declarations() and not apps.is_installed("ringward_client"):
             raise InvalidDeclaration("declared models need ringward_client in INSTALLED_APPS")
-        verify()
+        verify_schema()
     except InvalidDeclaration as error:
         return [checks.Error(str(error), id="ringward_client.E002")]
     except CallFailed as error:
@@ -78,59 +87,19 @@ def check_declarations(**_: object) -> list[Any]:
     return []
 
 
+def check_triggers(*, databases: Iterable[str] | None = None, **_: object) -> list[Any]:
+    """The system check of ``check --database``. An error would stop ``migrate``, which installs the triggers."""
+    with suppress(InvalidDeclaration, ImproperlyConfigured):  # the other checks report them
+        aliases = [each for each in databases or () if declarations() and connections[each].vendor in VENDORS]
+        found = [audit(DjangoDatabase(each), DjangoTransaction(each)) for each in aliases]
+        return [checks.Warning(each.problem, id="ringward_client.W002") for each in found if each.types]
+    return []
+
+
 def delivery_of(using: str) -> Delivery:
     """Return the outbox of a database."""
-    return guarded(Delivery(DjangoDatabase(using), stored_rows(client(using))), using)
-
-
-class DjangoDatabase:
-    """Implements ``Database``, and ``Transaction`` for whichever the thread's connection is in."""
-
-    sleep = staticmethod(time.sleep)
-
-    def __init__(self, using: str) -> None:
-        self._connection = connections[using]
-        self.is_sqlite: bool = self._connection.vendor == "sqlite"
-        if self._connection.vendor not in ("sqlite", "postgresql"):
-            raise InvalidDeclaration(f"the outbox needs PostgreSQL or SQLite, not {self._connection.display_name}")
-
-    @property
-    def declarations(self) -> Mapping[str, Declaration]:
-        """See Database."""
-        return declarations()
-
-    @contextmanager
-    def transaction(self, *, is_snapshot: bool = False) -> Iterator[DjangoDatabase]:
-        """See Database. Within a transaction, as in tests, it is a savepoint."""
-        connection = self._connection
-        if connection.errors_occurred and not connection.in_atomic_block:  # a worker has no requests that do this
-            connection.close_if_unusable_or_obsolete()
-        is_outermost = not connection.in_atomic_block and connection.get_autocommit()
-        with atomic(connection.alias):
-            if is_outermost and not self.is_sqlite:
-                self.execute(
-                    f"SET TRANSACTION ISOLATION LEVEL {'REPEATABLE READ' if is_snapshot else 'READ COMMITTED'}"
-                )
-            yield self
-
-    def execute(self, statement: str, values: Sequence[object] = ()) -> Sequence[Any]:
-        """See Transaction."""
-        with self._connection.cursor() as cursor:
-            cursor.execute(statement.replace("?", "%s"), values)
-            return cursor.fetchall() if cursor.description else []
-
-    def select(self, source: Source, ids: Collection[str] | None) -> Iterable[Sequence[Any]]:
-        """See Transaction."""
-        rows = source_rows(source, self._connection.alias)
-        if ids is not None:
-            rows = rows.filter(**{f"{source.key.attname}__in": keys_of(ids, partial(key_of, source.key))})
-        found: Iterable[Sequence[Any]] = rows.values_list(source.key.attname, source.value.attname).iterator(10_000)
-        return found
-
-
-def all_rows(model: Any, using: str) -> Any:
-    """Return a queryset of all rows of a model, in no order."""
-    return QuerySet(model, using=using).order_by()
+    return Delivery(DjangoDatabase(using), stored_rows(client(using)))
 
 
 checks.register(check_declarations)
+checks.register(check_triggers, checks.Tags.database)

@@ -8,9 +8,9 @@ from __future__ import annotations
 
 import logging
 import sys
-from collections.abc import Collection, Iterable, Iterator, Mapping
+from collections.abc import Collection, Mapping
+from contextlib import suppress
 from functools import cache, wraps
-from importlib import import_module
 from typing import Any, NoReturn
 from uuid import uuid4
 
@@ -22,9 +22,11 @@ from django.db.backends.base.creation import BaseDatabaseCreation
 
 from ..clients import Client, stored_rows
 from ..connection import DEFAULT_ADDRESS, DEFAULT_TENANT, Connection
-from ..outbox.delivery import Delivery
-from ..outbox.tables import rows_of
+from ..declarations import InvalidDeclaration
+from ..outbox.selections import Selection
 from ..rows import Row, differences
+from .database import DjangoDatabase
+from .declared import declarations
 
 log = logging.getLogger("ringward_client")
 
@@ -75,23 +77,24 @@ def client_setting(using: str | None = None) -> str | None:
     return "RINGWARD" if _pytest_keeps_setting() else None
 
 
-def guarded(delivery: Delivery, using: str) -> Delivery:
-    """Return the delivery; for a test database without a tenant, one that leaves all changes in the outbox."""
+def may_deliver(using: str) -> bool:
+    """False for a test database without a tenant. That is no error, since data migrations may deliver and repair."""
     if client_setting(using):
-        return delivery
+        return True
     if _pytest_keeps_setting() is None:  # the plugin loads the rows later
         _warn_once()
-    return _SuspendedDelivery(delivery.database, delivery.stored)
+    return False
 
 
 def load_rows(aliases: Collection[str], arguments: Mapping[str, Any]) -> None:
     """Write the declared rows of some databases to a new tenant. Reads the client's arguments only if there are any."""
     rows: list[Row] = []
-    outbox = import_module(".outbox", __package__)  # it imports this module
     for alias in connections if aliases == "__all__" else aliases:
-        for declaration in outbox.declarations().values():
+        for declaration in declarations().values():
             if _has_table(connections[alias], declaration.table):
-                rows += rows_of(outbox.DjangoDatabase(alias), declaration)
+                # Under row-level security a test starts without rows, instead of failing before it begins.
+                with suppress(InvalidDeclaration), DjangoDatabase(alias).transaction(as_application=True) as reading:
+                    rows += Selection(declaration).wanted(reading)
     if rows:
         with Client(**arguments) as client:
             # A test may have frozen the clock, and nothing else writes to the tenant yet.
@@ -105,25 +108,6 @@ class _RefusingConnection(Connection):
 
     def iterate(self, *_: object, **__: object) -> NoReturn:
         raise ImproperlyConfigured(_NO_TENANT)
-
-
-class _SuspendedDelivery(Delivery):
-    """Does nothing instead of raising, so that data migrations and shared fixtures may deliver and repair."""
-
-    def verify(self) -> None:
-        pass
-
-    def deliver(self) -> int:
-        return 0
-
-    def deliver_committed(self, entities: Iterable[str]) -> None:
-        pass
-
-    def deliver_waiting(self, *_: object, **__: object) -> Iterator[Any]:
-        return iter(())
-
-    def stored_rows(self, *_: object, **__: object) -> Iterator[Row]:
-        return iter(())
 
 
 def _has_table(connection: Any, model: Any) -> bool:

@@ -1,225 +1,133 @@
-"""Marks the entities that a statement of Django's ORM changes, in its transaction, and delivers them after the commit.
-
-Signals would miss ``update``, ``bulk_create`` and most deletions of many-to-many rows, and ``post_save`` comes after
-the transaction. So the four methods through which the ORM writes are wrapped. Each reads the declared columns of its
-rows before, with a lock, and after; what differs is marked.
-"""
+"""Observes Django's connections: delivers marks after their commit, and installs the triggers with ``migrate``."""
 
 from __future__ import annotations
 
+import math
+import re
 from collections import defaultdict
-from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
-from contextlib import contextmanager
-from functools import cache, wraps
+from collections.abc import Callable, Iterable
 from typing import Any
 
-from django.core.signals import setting_changed
-from django.db import connections, router
-from django.db.models import AutoField, Model, QuerySet
-from django.db.models.deletion import Collector
+from django.db import connections
+from django.db.backends.signals import connection_created
+from django.db.models.signals import post_migrate, pre_migrate
 from django.db.transaction import atomic
 
-from ..outbox.tables import WRITE_LOCK, TableWatch, batches, last_generated_key, mark_changes, watches_of
-from .declared import declarations
-from .entity_types import key_owner
-from .outbox import DjangoDatabase, all_rows, delivery_of
+from ..outbox.committed import deliver_committed
+from ..outbox.receipts import Observer, Receipt
+from ..outbox.triggers.installation import Migration, audit
+from ..outbox.wrappers import WrappedTypes
+from .database import VENDORS, DjangoDatabase, DjangoTransaction
+from .outbox import delivery_of
+from .testing import may_deliver
+
+_is_flush = re.compile(r'(?:TRUNCATE|DELETE FROM) .*"ringward_outbox".*;').match
+_wrapped: dict[tuple[str, object], WrappedTypes] = defaultdict(WrappedTypes)
 
 
-def install() -> None:
-    """Wrap the methods. For a model that no declaration concerns they only look that up."""
-    for owner, name, tracked in (
-        (Model, "save_base", _save_base),
-        (QuerySet, "update", _update),
-        (QuerySet, "bulk_create", _bulk_create),
-        (Collector, "delete", _delete),
-    ):
-        original = getattr(owner, name)
-        if not hasattr(original, "is_tracked"):
-            setattr(owner, name, _wrapped(original, tracked))
+def observe(application: Any) -> None:
+    """Give each connection a tracker. ``migrate`` sends its signals once for each application, so for this one too."""
+    connection_created.connect(_connected)
+    for connection in connections.all(initialized_only=True):
+        _connected(connection=connection)
+    pre_migrate.connect(_before_migrations, sender=application)
+    post_migrate.connect(_after_migrations, sender=application)
 
 
-def _wrapped(original: Callable[..., Any], tracked: Callable[..., Any]) -> Callable[..., Any]:
-    @wraps(original)
-    def method(*args: Any, **kwargs: Any) -> Any:
-        return tracked(original, *args, **kwargs)
-
-    method.is_tracked = True  # type: ignore[attr-defined]  # read by install
-    return method
+def wrapped_types(using: str) -> WrappedTypes:
+    """Return those of a database."""
+    return _wrapped[using, connections[using].settings_dict["NAME"]]
 
 
-class _Change:
-    """The rows that one call of the ORM may change."""
-
-    def __init__(self, using: str) -> None:
-        self._using = using
-        self._rows: list[tuple[TableWatch, Collection[object], list[Any]]] = []
-        self.entities: dict[str, bool] = {}
-
-    def before(self, watches: Iterable[TableWatch], keys: Collection[object]) -> None:
-        """Lock and read rows by primary key."""
-        self._rows += [(watch, keys, self._read(watch, keys, locks=True)) for watch in watches]
-
-    def created(self, watches: Iterable[TableWatch], keys: Collection[object]) -> None:
-        """Record rows that did not exist."""
-        self._rows += [(watch, keys, []) for watch in watches]
-
-    def finish(self) -> None:
-        """Mark what has changed, and have it delivered after the commit."""
-        for watch, keys, before in self._rows:
-            for entity, is_deleted in watch.changes(before, self._read(watch, keys)).items():
-                self.entities[entity] = self.entities.get(entity) or is_deleted
-        if self.entities:
-            mark_changes(DjangoDatabase(self._using), self.entities)
-            _deliver_on_commit(self._using, self.entities)
-
-    def _read(self, watch: TableWatch, keys: Collection[object], *, locks: bool = False) -> list[Any]:
-        rows = all_rows(watch.table, self._using).values_list(*(each.attname for each in (watch.key, *watch.columns)))
-        if locks:  # without the key, as an UPDATE locks: rows that refer to this one can still be inserted
-            rows = rows.select_for_update(no_key=connections[self._using].features.has_select_for_no_key_update)
-        return [row for part in batches(keys) for row in rows.filter(pk__in=part)]
-
-
-@contextmanager
-def _tracked(using: str) -> Iterator[_Change]:
-    with atomic(using, savepoint=False):
-        database, change = DjangoDatabase(using), _Change(using)
-        if database.is_sqlite:
-            database.execute(WRITE_LOCK)
-        yield change
-        change.finish()
-
-
-def _save_base(original: Callable[..., Any], instance: Any, *args: Any, **options: Any) -> Any:
-    watches = _watches(type(instance), options.get("update_fields"))
-    if not watches:
-        return original(instance, *args, **options)
-    with _tracked(options.get("using") or router.db_for_write(type(instance), instance=instance)) as change:
-        key = _key_of(instance)
-        if key is not None:
-            change.before(watches, [key])
-        result = original(instance, *args, **options)
-        if key is None:
-            change.created(watches, [instance.pk])
-        return result
-
-
-def _update(original: Callable[..., Any], queryset: Any, /, **values: Any) -> Any:
-    watches = _watches(queryset.model, values)
-    if not watches or queryset.query.is_sliced or queryset.query.combinator:  # Django refuses the latter
-        return original(queryset, **values)
-    using = _database_of(queryset)
-    with _tracked(using) as change:
-        keys = _keys_in(queryset, using)
-        change.before(watches, keys)
-        queryset._result_cache = None
-        return original(_restricted(queryset, keys, using), **values)
-
-
-def _bulk_create(original: Callable[..., Any], queryset: Any, objs: Iterable[Any], *args: Any, **options: Any) -> Any:
-    watches = _watches(queryset.model)
-    if not watches:
-        return original(queryset, objs, *args, **options)
-    objs, using = list(objs), _database_of(queryset)
-    with _tracked(using) as change:
-        change.before(watches, [key for key in map(_key_of, objs) if key is not None])
-        new = [each for each in objs if _key_of(each) is None]
-        # Rows that may conflict get no generated keys back, so those above the highest are read.
-        rows, own = all_rows(queryset.model, using), [watch for watch in watches if watch.key.primary_key]
-        is_blind = own and new and isinstance(queryset.model._meta.pk, AutoField)
-        highest = _last_key(queryset.model, using) if is_blind else 0
-        result = original(queryset, objs, *args, **options)
-        keys = [each.pk for each in new]
-        change.created(own, _keys_in(rows.filter(pk__gt=highest), using) if is_blind and None in keys else keys)
-        for watch in watches:
-            if watch not in own:
-                keys = [watch.key.to_python(getattr(each, watch.key.attname)) for each in new]
-                change.entities = watch.changes([], [(key,) for key in keys]) | change.entities
-        return result
-
-
-def _delete(original: Callable[..., Any], collector: Any) -> Any:
-    updated = [(field.model, rows) for (field, _), lists in collector.field_updates.items() for rows in lists]
-    parts = [*collector.data.items(), *updated, *((rows.model, rows) for rows in collector.fast_deletes)]
-    if not any(_watches(model, is_deletion=True) for model, _ in parts):
-        return original(collector)
-    with _tracked(collector.using) as change:
-        for model, rows in parts:
-            if watches := _watches(model, is_deletion=True):
-                is_query = isinstance(rows, QuerySet)
-                keys = _keys_in(rows, collector.using) if is_query else [each.pk for each in rows]
-                change.before(watches, keys)
-                collector.fast_deletes = [
-                    _restricted(each, keys, collector.using) if each is rows else each
-                    for each in collector.fast_deletes
-                ]
-        return original(collector)
-
-
-def _deliver_on_commit(using: str, entities: Iterable[str]) -> None:
-    """Each call adds a callback, since a rollback to a savepoint drops some. The first that runs delivers all.
-
-    Entities of a transaction that was rolled back stay until then, and have no marks.
-    """
-    connection = connections[using]
-    waiting = vars(connection).setdefault("ringward_entities", {})
-    waiting.update(dict.fromkeys(entities))
-
-    def deliver() -> None:
-        if committed := [*waiting]:
-            waiting.clear()
-            delivery_of(using).deliver_committed(committed)
-
-    connection.on_commit(deliver, robust=True)
-
-
-def _last_key(model: Any, using: str) -> int:
-    quote, column = connections[using].ops.quote_name, model._meta.pk.column
-    return last_generated_key(DjangoDatabase(using), quote(model._meta.db_table), column, quote(column))
-
-
-def _database_of(queryset: Any) -> str:
-    return str(queryset._db or router.db_for_write(queryset.model, **queryset._hints))
-
-
-def _keys_in(queryset: Any, using: str) -> list[object]:
-    return [*queryset.using(using).order_by().values_list("pk", flat=True)]
-
-
-def _restricted(queryset: Any, keys: Sequence[object], using: str) -> Any:
-    """Leave out rows that begin to match after the keys were read. SQLite has only one writer."""
-    return queryset if connections[using].vendor == "sqlite" else queryset.filter(pk__in=keys)
-
-
-def _key_of(instance: Any) -> object:
-    """None until the database has given one. A child that is saved first has the key of its parent."""
-    key = getattr(instance, key_owner(instance)._meta.pk.attname) if instance.pk is None else instance.pk
-    return None if hasattr(key, "resolve_expression") else key
-
-
-def _watches(model: Any, names: Collection[str] | None = None, *, is_deletion: bool = False) -> Sequence[TableWatch]:
-    """Return what a statement on a model's rows concerns. names: of the only fields that it writes."""
-    by_owner = _watches_by_key_owner()
-    watches = by_owner.get(key_owner(model), ()) if by_owner else ()
-    return [
-        watch
-        for watch in watches
-        if (watch.columns or is_deletion)
-        and (
-            names is None
-            or any(
-                each.name in names or each.attname in names or getattr(each, "generated", False)
-                for each in (watch.key, *watch.columns)
-            )
-        )
-    ]
-
-
-@cache
-def _watches_by_key_owner() -> Mapping[Any, Sequence[TableWatch]]:
-    found = defaultdict(list)
-    for watch in watches_of(declarations().values()):
-        found[key_owner(watch.table)].append(watch)
+def tracker_of(connection: Any) -> Tracker:
+    """Return the tracker of a connection, which is its first execute wrapper: Django removes the last."""
+    wrappers = connection.execute_wrappers
+    if not (found := next((each for each in wrappers if isinstance(each, Tracker)), None)):
+        wrappers.insert(0, found := Tracker(connection))
     return found
 
 
-setting_changed.connect(lambda **_: _watches_by_key_owner.cache_clear(), weak=False)
+class Tracker:
+    """An execute wrapper. migration: while there is one, marks are left to the worker."""
+
+    def __init__(self, connection: Any) -> None:
+        self.migration: Migration | None = None
+        self._connection = connection
+        self._receipts: set[Receipt] = set()
+        self._entities: set[str] = set()
+
+    def __call__(self, execute: Callable[..., Any], statement: Any, values: Any, many: bool, context: Any) -> Any:
+        """Run a statement."""
+        connection, cursor, text = self._connection, context["cursor"], str(statement)
+        if self.migration:
+            self.migration.before(text)
+            result = execute(statement, values, many, context)
+            self.migration.after(text)
+            return result
+        is_sqlite = connection.vendor == "sqlite"
+        observer = Observer(connection.connection, text, is_sqlite=is_sqlite)
+        result = execute(statement, values, many, context)
+        receipts = observer.receipts(cursor)
+        if _is_flush(text) and connection.in_atomic_block:
+            connection.run_on_commit.insert(0, ({*connection.savepoint_ids}, self._forget, False))
+        if receipts and is_sqlite and cursor.description and not connection.in_atomic_block:
+            cursor.close = lambda: self._close(cursor, receipts)  # RETURNING commits when its rows have been read
+        elif receipts:
+            self.deliver_on_commit(receipts)
+        return result
+
+    def deliver_on_commit(self, receipts: Iterable[Receipt] = (), entities: Iterable[str] = ()) -> None:
+        """Each call adds a callback, since a rollback to a savepoint drops some. The first that runs delivers all.
+
+        What a transaction marked before its rollback stays until then, and has no marks.
+        """
+        if self._connection.in_atomic_block or self._connection.get_autocommit():
+            self._receipts.update(receipts)
+            self._entities.update(entities)
+            self._connection.on_commit(self._deliver, robust=True)
+
+    def _close(self, cursor: Any, receipts: Iterable[Receipt]) -> None:
+        del cursor.close
+        cursor.close()
+        self.deliver_on_commit(receipts)
+
+    def _deliver(self) -> None:
+        if not self._connection.in_atomic_block and _is_in_transaction(self._connection.connection):
+            return
+        receipts, entities, self._receipts, self._entities = self._receipts, self._entities, set(), set()
+        if (receipts or entities) and may_deliver(self._connection.alias):
+            deliver_committed(delivery_of(self._connection.alias), receipts, entities)
+
+    def _forget(self) -> None:
+        """``flush`` empties the outbox, but on SQLite perhaps before it empties the other tables."""
+        self._receipts.clear()
+        DjangoTransaction(self._connection.alias).execute("DELETE FROM ringward_outbox")
+
+
+def _is_in_transaction(driver: Any) -> bool:
+    """Django doesn't know of a BEGIN in raw SQL. A delivery would commit that transaction."""
+    return bool(driver.in_transaction if hasattr(driver, "in_transaction") else driver.info.transaction_status)
+
+
+def _connected(*, connection: Any, **_: object) -> None:
+    if connection.vendor in VENDORS:
+        tracker_of(connection)
+
+
+def _before_migrations(*, using: str, **_: object) -> None:
+    if connections[using].vendor in VENDORS:
+        with atomic(using):
+            tracker_of(connections[using]).migration = Migration(DjangoDatabase(using), DjangoTransaction(using))
+
+
+def _after_migrations(*, using: str, **_: object) -> None:
+    if connections[using].vendor not in VENDORS or not (tracker := tracker_of(connections[using])).migration:
+        return  # as after flush
+    migration, tracker.migration = tracker.migration, None
+    with atomic(using):
+        migration.finish()
+    types = _wrapped[using, connections[using].settings_dict["NAME"]] = WrappedTypes()
+    if (found := audit(DjangoDatabase(using), DjangoTransaction(using))).types:
+        found.logged()
+    else:
+        types.valid_until = math.inf  # so that tests which count queries never meet the lookup

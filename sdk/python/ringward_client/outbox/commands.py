@@ -1,4 +1,4 @@
-"""The commands ``deliver``, ``status`` and ``reconcile``, for Django's manage.py and for ``python -m``."""
+"""The commands of the outbox, for Django's manage.py and for ``python -m``."""
 
 from __future__ import annotations
 
@@ -7,16 +7,20 @@ import logging
 import traceback
 from argparse import ArgumentParser, Namespace
 from collections.abc import Callable
+from itertools import count
 from typing import NoReturn
 
 from ..declarations import InvalidDeclaration
 from ..errors import CallFailed, Unavailable
 from .delivery import Delivery
 from .reconciliation import MAX_DELETIONS, TooManyDeletions, reconcile
+from .triggers.installation import audit, install, uninstall, verify_triggers
+from .worker import deliver_due
 
 log = logging.getLogger("ringward_client")
 
 _INTERVAL_S = 1.0
+_ROUNDS_PER_VERIFICATION = 60
 
 Print = Callable[[str], object]
 
@@ -28,6 +32,9 @@ def add_arguments(parser: ArgumentParser) -> None:
     deliver.add_argument("--once", action="store_true", help="end when nothing is due; exit with 1 if anything is left")
     status = commands.add_parser("status", help="print what is undelivered, as JSON")
     status.add_argument("--max-age", type=float, metavar="SECONDS", help="exit with 1 if a change is older")
+    commands.add_parser("verify", help="check the declarations against the schema; exit with 1 if triggers are missing")
+    commands.add_parser("install", help="install or renew the triggers; exit with 1 if some are still missing")
+    commands.add_parser("uninstall", help="remove the triggers")
     compare = commands.add_parser("reconcile", help="compare all declared rows; exit with 1 if they differ")
     compare.add_argument("--repair", action="store_true", help="make Ringward equal to the rows")
     compare.add_argument(
@@ -46,6 +53,8 @@ def run(delivery: Delivery, options: Namespace, *, out: Print, err: Print) -> in
     try:
         if options.command == "reconcile":
             return _reconcile(delivery, options, out)
+        if options.command in ("verify", "install", "uninstall"):
+            return _triggers(delivery, options.command, out)
         if options.command == "status":
             status = delivery.status()
             out(json.dumps(status._asdict()))
@@ -53,7 +62,8 @@ def run(delivery: Delivery, options: Namespace, *, out: Print, err: Print) -> in
         if not options.once:
             _work(delivery)
         delivery.verify()
-        count, status = delivery.deliver(), delivery.status()
+        verify_triggers(delivery.database)
+        delivered, status = deliver_due(delivery), delivery.status()
     except (CallFailed, InvalidDeclaration, TooManyDeletions) as error:
         err(str(error))
         return 2
@@ -62,7 +72,7 @@ def run(delivery: Delivery, options: Namespace, *, out: Print, err: Print) -> in
         return 2
     for reason in status.refused.values():
         err(f"refused: {_printable(reason)}")
-    out(f"delivered {count} entities, {status.undelivered} left")
+    out(f"delivered {delivered} entities, {status.undelivered} left")
     return int(status.undelivered > 0)
 
 
@@ -73,12 +83,32 @@ def _work(delivery: Delivery) -> NoReturn:
     except Unavailable as error:
         log.warning("the declarations are not verified: %s", error)
     delivery.status()  # fails without the tables
+    rounds = count()
     while True:
         try:
-            delivery.deliver()
+            if next(rounds) % _ROUNDS_PER_VERIFICATION == 0:
+                verify_triggers(delivery.database)
+            deliver_due(delivery)
         except Exception as error:
-            log.warning("delivering failed, and is retried: %s", error, exc_info=not isinstance(error, CallFailed))
+            is_expected = isinstance(error, CallFailed | InvalidDeclaration)
+            log.warning("delivering failed, and is retried: %s", error, exc_info=not is_expected)
         delivery.database.sleep(_INTERVAL_S)
+
+
+def _triggers(delivery: Delivery, command: str, out: Print) -> int:
+    database = delivery.database
+    if command == "verify":
+        delivery.verify()
+    with database.transaction(as_application=True) as transaction:
+        if command == "uninstall":
+            uninstall(transaction)
+            out("the triggers are removed")
+            return 0
+        if command == "install":
+            install(database, transaction)
+        problem = audit(database, transaction).problem
+    out(problem or "the triggers are up to date")
+    return int(bool(problem))
 
 
 def _reconcile(delivery: Delivery, options: Namespace, out: Print) -> int:
@@ -92,6 +122,8 @@ def _reconcile(delivery: Delivery, options: Namespace, out: Print) -> int:
     )
     counts = f"{report.missing} missing, {report.extra} extra, {report.differing} differing"
     out(f"compared {report.compared}, {'repaired' if options.repair else 'found'} {counts}")
+    if report.skipped:
+        out(f"not compared, since their rows are in another database: {', '.join(report.skipped)}")
     if report.refused or report.undelivered:
         out(f"{report.refused} entities were refused, {report.undelivered} wait in the outbox; see the status")
     return int(bool(report.refused or report.undelivered or (report.differences and not options.repair)))

@@ -10,16 +10,19 @@ from collections.abc import Callable, Iterator
 from dataclasses import dataclass, field
 from itertools import chain, groupby
 
-from ..declarations import Declaration, Source
-from ..keys import id_text
-from ..rows import Difference, Row, comparison
+from ..declarations import Declaration, InvalidDeclaration
+from ..rows import Comparison, Difference, Row, comparison
 from .delivery import Delivery
-from .tables import batches, rows_of
+from .resolution import resolve
+from .selections import Selection, existing
+from .tables import Database, batches, remove_marks, unresolved_marks
+from .watches import comparison_marks
 
 MAX_DELETIONS = 1000
 
 _WAIT_FOR_LEASE_S = 10.0
 _MAX_KEPT = 100
+_MAX_UNSEEN = 100_000
 
 
 class TooManyDeletions(Exception):
@@ -31,7 +34,8 @@ class Reconciliation:
     """The result of a comparison. compared: the application's relationships and attributes.
 
     missing, extra, differing: in Ringward; examples has the first 100. undelivered: entities that differ and wait in
-    the outbox. refused: how many Ringward did not take; the outbox has their reasons.
+    the outbox. refused: how many Ringward did not take; the outbox has their reasons. unseen: with ``shard``,
+    some entities that have no row here. skipped: the types whose rows belong into another database.
     """
 
     compared: int = 0
@@ -41,6 +45,8 @@ class Reconciliation:
     undelivered: int = 0
     refused: int = 0
     examples: list[Difference] = field(default_factory=list)
+    unseen: set[str] = field(default_factory=set)
+    skipped: list[str] = field(default_factory=list)
 
     @property
     def differences(self) -> int:
@@ -63,35 +69,34 @@ def reconcile(
     max_deletions: int = MAX_DELETIONS,
     allow_mass_deletion: bool = False,
     shard: bool = False,
+    only: str = "",
     on_difference: Callable[[Difference], object] = lambda _: None,
 ) -> Reconciliation:
     """Compare, and repair on request. Raises InvalidDeclaration, TooManyDeletions and CallFailed.
 
     allow_mass_deletion: see ``Comparison.mass_deletion``. shard: other databases deliver to the tenant too, so only
-    the entities whose rows are in this one are compared.
+    the entities whose rows are in this one are compared. only: the one type to compare.
     """
     delivery.verify()
-    declarations = delivery.database.declarations.values()
+    database, report = delivery.database, Reconciliation()
+    declarations = _stored_here(database, only, report)
+    with database.transaction(is_snapshot=True) as transaction:
+        unresolved = unresolved_marks(transaction)
+    resolve(database, {*unresolved.values()})
 
     def wanted() -> Iterator[Row]:
         with delivery.database.transaction(is_snapshot=True) as transaction:
             for declaration in declarations:
-                yield from rows_of(transaction, declaration)
+                yield from Selection(declaration).wanted(transaction)
 
-    stored = (_stored_in_shard(delivery, each) if shard else delivery.stored_rows(each) for each in declarations)
+    stored = (
+        _stored_in_shard(delivery, each, report) if shard else Selection(each).stored(delivery.stored)
+        for each in declarations
+    )
     with comparison(wanted(), chain.from_iterable(stored)) as candidates:
-        if repair and candidates.deletions > max_deletions:
-            raise TooManyDeletions(
-                f"the repair would delete {candidates.deletions} of {candidates.stored} relationships and attributes,"
-                f" and may delete {max_deletions}; if this is the right database and tenant, raise the limit"
-            )
-        if repair and not allow_mass_deletion and (deleted := candidates.mass_deletion()):
-            raise TooManyDeletions(
-                f"the repair would delete {deleted}; check the database and the tenant. If the database is one of"
-                " several, pass --shard (shard=True); if the rows are really gone, --allow-mass-deletion"
-                " (allow_mass_deletion=True)"
-            )
-        report = Reconciliation(candidates.wanted)
+        if repair:
+            _limit_deletions(candidates, max_deletions=max_deletions, allow_mass_deletion=allow_mass_deletion)
+        report.compared = candidates.wanted
         entities = (entity for entity, _ in groupby(each.entity for each in candidates))
         results = delivery.deliver_waiting(entities, wait_s=_WAIT_FOR_LEASE_S, compares_all=True, is_dry=not repair)
         for result in results:
@@ -102,13 +107,40 @@ def reconcile(
                 if each.entity not in waiting and f"{each.subject_type}:{each.subject_id}" not in waiting:
                     report.count(each)
                     on_difference(each)
+    if repair and not (only or report.undelivered):  # that is what the marks for whole types ask for
+        done = {mark for kind in database.declarations for mark in comparison_marks(kind, database.watches)}
+        with database.transaction() as transaction:
+            remove_marks(transaction, [number for number, entity in unresolved.items() if entity in done])
     return report
 
 
-def _stored_in_shard(delivery: Delivery, declaration: Declaration) -> Iterator[Row]:
+def _stored_here(database: Database, only: str, report: Reconciliation) -> list[Declaration]:
+    declared = [each for each in database.declarations.values() if each.sources and only in ("", each.type)]
+    report.skipped = [each.type for each in declared if not database.stores(each)]
+    if len(report.skipped) == len(declared) > 0 and not only:
+        raise InvalidDeclaration(f"this database holds none of the declared types: {', '.join(report.skipped)}")
+    return [each for each in declared if each.type not in report.skipped]
+
+
+def _limit_deletions(candidates: Comparison, *, max_deletions: int, allow_mass_deletion: bool) -> None:
+    if candidates.deletions > max_deletions:
+        raise TooManyDeletions(
+            f"the repair would delete {candidates.deletions} of {candidates.stored} relationships and attributes,"
+            f" and may delete {max_deletions}; if this is the right database and tenant, raise the limit"
+        )
+    if not allow_mass_deletion and (deleted := candidates.mass_deletion()):
+        raise TooManyDeletions(
+            f"the repair would delete {deleted}; check the database and the tenant. If the database is one of"
+            " several, pass --shard (shard=True); if the rows are really gone, --allow-mass-deletion"
+            " (allow_mass_deletion=True)"
+        )
+
+
+def _stored_in_shard(delivery: Delivery, declaration: Declaration, report: Reconciliation) -> Iterator[Row]:
     """Yield what Ringward has of the entities that have a row in this database."""
-    keys = Source("", declaration.table, declaration.key, declaration.key)
-    for rows in batches(delivery.stored_rows(declaration)):
+    for rows in batches(Selection(declaration).stored(delivery.stored)):
         with delivery.database.transaction(is_snapshot=True) as transaction:
-            present = {id_text(found[0]) for found in transaction.select(keys, {row[1] for row in rows})}
+            present = existing(transaction, declaration, {row[1] for row in rows})
+        if len(report.unseen) < _MAX_UNSEEN:
+            report.unseen |= {f"{row[0]}:{row[1]}" for row in rows if row[1] not in present}
         yield from (row for row in rows if row[1] in present)

@@ -1,57 +1,83 @@
-"""Reads and writes the two tables of the outbox, and the application's rows, on PostgreSQL and SQLite.
+"""Reads and writes the marks of the outbox, on PostgreSQL and SQLite, and declares what it needs of an ORM.
 
 ``ringward_outbox`` has *marks*: entities whose rows have changed. Applications only insert them, so their transactions
-never wait for each other here. ``ringward_leases`` has the entities that are being delivered. Times are Unix seconds.
+never wait for each other here. Times are Unix seconds. While ``due_at`` is 0, the column ``error`` holds the mark's
+scope; a worker of 0.2.0 ignores it, and delivers the whole entity.
 """
 
 from __future__ import annotations
 
-import json
 import time
 from collections import defaultdict
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
-from contextlib import AbstractContextManager
-from datetime import date
-from decimal import Decimal
-from enum import Enum
+from contextlib import AbstractContextManager, contextmanager
 from itertools import islice
 from typing import Any, NamedTuple, Protocol, TypeVar
-from uuid import UUID
 
-from ..declarations import Declaration, Source
-from ..keys import id_text
-from ..rows import Row
+from ..declarations import Declaration, InvalidDeclaration, Source
+from .receipts import Receipt
+from .watches import Watch, parts_of
 
 T = TypeVar("T")
 
 BATCH_SIZE = 500
 """How many entities one statement names, and one delivery takes."""
 
+MARK_COLUMNS = "entity, changed_at, is_deleted, due_at, error"
+
 WRITE_LOCK = "UPDATE ringward_leases SET holder = holder WHERE 0"
 """SQL for SQLite, which fails a transaction that reads before it writes if another one wrote in between."""
 
 
 class Transaction(Protocol):
-    """A transaction in the application's database."""
+    """A transaction in the application's database. schema: of the outbox; empty for the search path."""
 
     is_sqlite: bool
+    schema: str
 
     def execute(self, statement: str, values: Sequence[object] = ()) -> Sequence[Any]:
         """Run SQL in which ``?`` stands for each value; return its rows, if it has any."""
 
-    def select(self, source: Source, ids: Collection[str] | None) -> Iterable[Sequence[Any]]:
-        """Yield key and value of the rows that count. ids: of which the key must be one; None for any."""
+    def select(
+        self, source: Source, ids: Collection[str] | None, subjects: Collection[str] | None = None
+    ) -> Iterable[Sequence[Any]]:
+        """Yield key and value of the rows that count, at least of those with these ids; None stands for any.
+
+        Raises the database's error if row-level security could hide a row.
+        """
+
+    def loaded(self, column: Any, stored: Sequence[object]) -> Sequence[object]:
+        """Return what the ORM reads from a column that holds these values, which on PostgreSQL are given as text."""
 
 
 class Database(Protocol):
-    """The application's database, as its ORM reaches it."""
+    """The application's database, as its ORM reaches it. Messages quote the two steps."""
+
+    install_step: str
+    bypass_step: str
 
     @property
     def declarations(self) -> Mapping[str, Declaration]:
         """By entity type. Raises InvalidDeclaration."""
 
-    def transaction(self, *, is_snapshot: bool = False) -> AbstractContextManager[Transaction]:
-        """Begin a transaction. is_snapshot: all its statements see one state."""
+    @property
+    def watches(self) -> Sequence[Watch]:
+        """Those of the declarations."""
+
+    @property
+    def table_names(self) -> Collection[str]:
+        """All tables of the application, declared or not."""
+
+    def stores(self, declaration: Declaration) -> bool:
+        """Whether the rows of a type belong into this database, and not into another of the application."""
+
+    def transaction(
+        self, *, is_snapshot: bool = False, as_application: bool = False
+    ) -> AbstractContextManager[Transaction]:
+        """Begin a transaction. is_snapshot: all its statements see one state.
+
+        as_application: not on the connection that was named for deliveries.
+        """
 
     def sleep(self, seconds: float) -> None:
         """Wait."""
@@ -60,7 +86,8 @@ class Database(Protocol):
 class Mark(NamedTuple):
     """An entity to deliver. changed_at: None if nothing has changed, but a request may have been applied late.
 
-    is_deleted: its row was deleted, though another may have the id by now. error: why Ringward refused it.
+    is_deleted: its row was deleted, though another may have the id by now. error: why Ringward refused it. scope: see
+    ``watches``; only a trigger gives one.
     """
 
     entity: str
@@ -68,6 +95,7 @@ class Mark(NamedTuple):
     is_deleted: bool = False
     due_at: float = 0.0
     error: str = ""
+    scope: str = ""
 
 
 class OutboxStatus(NamedTuple):
@@ -78,73 +106,80 @@ class OutboxStatus(NamedTuple):
     refused: Mapping[str, str]
 
 
-class TableWatch(NamedTuple):
-    """The columns of a table that decide what entities of a type have. is_own: a row is the entity itself."""
-
-    type: str
-    table: Any
-    key: Any
-    columns: Sequence[Any]
-    is_own: bool
-
-    def changes(self, before: Iterable[Sequence[Any]], after: Iterable[Sequence[Any]]) -> dict[str, bool]:
-        """Return each entity that differs between rows of key and columns, and whether it was deleted."""
-        old, new = (
-            {(id_text(row[0]), repr(row[1:])) for row in rows if row[0] is not None} for rows in (before, after)
-        )
-        kept = {key for key, _ in new}
-        changed = old ^ new if self.columns else old - new
-        return {f"{self.type}:{key}": self.is_own and key not in kept for key, _ in changed}
-
-
-def watches_of(declarations: Iterable[Declaration]) -> list[TableWatch]:
-    """Return what must be watched for changes."""
-    watches: list[TableWatch] = []
-    for kind, table, key, sources in declarations:
-        columns: dict[tuple[Any, Any], dict[Any, None]] = defaultdict(dict, {(table, key): {}})
-        for source in sources:
-            columns[source.table, source.key] |= dict.fromkeys([source.value, *(each for each, _ in source.where)])
-        watches += (TableWatch(kind, *place, [*found], n == 0) for n, (place, found) in enumerate(columns.items()))
-    return watches
-
-
-def mark_changes(transaction: Transaction, changes: Mapping[str, bool]) -> None:
-    """Record what ``TableWatch.changes`` returned."""
-    now = time.time()
-    add_marks(transaction, [Mark(entity, now, is_deleted) for entity, is_deleted in changes.items()])
+@contextmanager
+def naming_hidden_rows(database: Database) -> Iterator[None]:
+    """Raise InvalidDeclaration, with the remedy, if the role may not see all rows."""
+    try:
+        yield
+    except Exception as error:
+        cause = error.__cause__  # the driver's
+        if "42501" not in (getattr(cause, "sqlstate", ""), getattr(cause, "pgcode", "")):
+            raise
+        raise InvalidDeclaration(
+            f"the outbox must see all rows: {str(cause).splitlines()[0]}; {database.bypass_step} for a role that may"
+            " read the tables and has BYPASSRLS"
+        ) from error
 
 
 def add_marks(transaction: Transaction, marks: Iterable[Mark]) -> None:
     """Insert marks."""
     for part in batches(marks):
         values = ", ".join(["(?, ?, ?, ?, ?)"] * len(part))
-        statement = f"INSERT INTO ringward_outbox ({', '.join(Mark._fields)}) VALUES {values}"  # noqa: S608 - constants
-        transaction.execute(statement, [value for mark in part for value in mark])
+        statement = f"INSERT INTO ringward_outbox ({MARK_COLUMNS}) VALUES {values}"  # noqa: S608 - constants
+        transaction.execute(statement, [value for mark in part for value in (*mark[:4], mark.error or mark.scope)])
 
 
 def marks_of(transaction: Transaction, entities: Collection[str]) -> dict[int, Mark]:
     """Return the marks of up to ``BATCH_SIZE`` entities by id, except for repetitions that are not due."""
     rows = transaction.execute(
-        f"SELECT id, {', '.join(Mark._fields)} FROM ringward_outbox"  # noqa: S608 - constants
-        f" WHERE (changed_at IS NOT NULL OR due_at <= ?) AND entity IN ({_places(entities)})",
+        f"SELECT id, {MARK_COLUMNS} FROM ringward_outbox"  # noqa: S608 - constants
+        f" WHERE (changed_at IS NOT NULL OR due_at <= ?) AND entity IN ({places(entities)})",
         [time.time(), *entities],
     )
-    return {row[0]: Mark(*row[1:]) for row in rows}
+    return {row[0]: _mark(row[1:]) for row in rows}
+
+
+def take_marks(transaction: Transaction, entities: Collection[str]) -> list[Mark]:
+    """Delete and return the marks of up to ``BATCH_SIZE`` entities."""
+    statement = f"DELETE FROM ringward_outbox WHERE entity IN ({places(entities)}) RETURNING {MARK_COLUMNS}"  # noqa: S608
+    return [*map(_mark, transaction.execute(statement, [*entities]))]
 
 
 def remove_marks(transaction: Transaction, ids: Iterable[int]) -> None:
     """Delete marks."""
     for part in batches(ids):
-        transaction.execute(f"DELETE FROM ringward_outbox WHERE id IN ({_places(part)})", part)  # noqa: S608 - constants
+        transaction.execute(f"DELETE FROM ringward_outbox WHERE id IN ({places(part)})", part)  # noqa: S608 - constants
 
 
-def due_entities(transaction: Transaction) -> list[str]:
+def due_entities(transaction: Transaction, *, except_types: Collection[str]) -> list[str]:
     """Return the entities of the oldest marks that are due and not being delivered."""
+    others = " AND substr(entity, 1, ?) NOT IN (?, ?)" * len(except_types)
     rows = transaction.execute(
-        "SELECT entity FROM ringward_outbox AS mark WHERE due_at <= ? AND NOT EXISTS"  # noqa: S608 - a number
-        f" (SELECT 1 FROM ringward_leases WHERE entity = mark.entity AND ends_at > ?) ORDER BY id LIMIT {BATCH_SIZE}",
-        [time.time()] * 2,
+        "SELECT entity FROM ringward_outbox AS mark WHERE due_at <= ? AND NOT EXISTS"  # noqa: S608 - constants
+        f" (SELECT 1 FROM ringward_leases WHERE entity = mark.entity AND ends_at > ?){others}"
+        f" ORDER BY id LIMIT {BATCH_SIZE}",
+        [time.time()] * 2 + [each for kind in except_types for each in (len(kind) + 1, f"{kind}:", f"{kind}/")],
     )
+    return [*dict.fromkeys(entity for (entity,) in rows)]
+
+
+def unresolved_marks(transaction: Transaction) -> dict[int, str]:
+    """Return the entity of each unresolved mark, by id."""
+    rows = transaction.execute("SELECT id, entity FROM ringward_outbox WHERE entity LIKE '%/%:%'")
+    return {number: entity for number, entity in rows if parts_of(entity)[1]}
+
+
+def receipted_entities(transaction: Transaction, receipts: Collection[Receipt]) -> list[str]:
+    """Return the entities of the marks that some receipts identify, as far as they are still there."""
+    start = "SELECT entity FROM ringward_outbox WHERE due_at = 0"
+    if not transaction.is_sqlite:
+        first_ids = dict(sorted(receipts, reverse=True))
+        statement = f"{start} AND changed_at = ? AND id >= ?"
+        rows = [row for receipt in first_ids.items() for row in transaction.execute(statement, receipt)]
+    elif transaction.execute("SELECT 1 FROM pragma_table_info('ringward_outbox')"):
+        rows = [*transaction.execute(f"{start} AND changed_at >= ?", [min(receipts).changed_at])]
+    else:
+        rows = []
     return [*dict.fromkeys(entity for (entity,) in rows)]
 
 
@@ -153,56 +188,10 @@ def status_of(transaction: Transaction) -> OutboxStatus:
     ((count, oldest),) = transaction.execute(
         "SELECT count(DISTINCT entity), min(changed_at) FROM ringward_outbox WHERE changed_at IS NOT NULL"
     )
-    refused = transaction.execute("SELECT entity, error FROM ringward_outbox WHERE error <> '' ORDER BY id LIMIT 100")
+    refused = transaction.execute(
+        "SELECT entity, error FROM ringward_outbox WHERE error <> '' AND due_at > 0 ORDER BY id LIMIT 100"
+    )
     return OutboxStatus(count, max(0.0, time.time() - oldest) if count else 0.0, {row[0]: row[1] for row in refused})
-
-
-def take_leases(transaction: Transaction, entities: Collection[str], holder: str, ends_at: float) -> set[str]:
-    """Lease those of the entities that are free, and return them. The order keeps two takers from a deadlock."""
-    rows = transaction.execute(
-        f"INSERT INTO ringward_leases (entity, holder, ends_at) VALUES {', '.join(['(?, ?, ?)'] * len(entities))}"  # noqa: S608
-        " ON CONFLICT (entity) DO UPDATE SET holder = excluded.holder, ends_at = excluded.ends_at"
-        " WHERE ringward_leases.ends_at <= ? RETURNING entity",
-        [*(value for entity in sorted(entities) for value in (entity, holder, ends_at)), time.time()],
-    )
-    return {entity for (entity,) in rows}
-
-
-def change_leases(transaction: Transaction, entities: Collection[str], holder: str, ends_at: float | None) -> int:
-    """Move the end of the leases that a holder still has, or with None release them; return how many there were."""
-    start = "DELETE FROM ringward_leases" if ends_at is None else "UPDATE ringward_leases SET ends_at = ?"
-    held = f"SELECT entity FROM ringward_leases WHERE holder = ? AND entity IN ({_places(entities)})"  # noqa: S608
-    if not transaction.is_sqlite:
-        held += ' ORDER BY entity COLLATE "C" FOR UPDATE'  # as in take_leases
-    values = [*(() if ends_at is None else (ends_at,)), holder, *entities]
-    return len(transaction.execute(f"{start} WHERE entity IN ({held}) RETURNING entity", values))
-
-
-def last_generated_key(transaction: Transaction, table: str, column: str, quoted_column: str) -> int:
-    """Return a number below the keys that the next INSERT generates. table: quoted."""
-    highest = f"coalesce((SELECT max({quoted_column}) FROM {table}), 0)"  # noqa: S608 - quoted by the ORM
-    if transaction.is_sqlite:
-        return int(transaction.execute(f"SELECT {highest}")[0][0])
-    statement = (
-        f"SELECT least({highest}, CASE WHEN has_sequence_privilege(name, 'SELECT, USAGE')"  # noqa: S608
-        " THEN coalesce(pg_sequence_last_value(name), 0) END) FROM pg_get_serial_sequence(?, ?) AS name"
-    )
-    return int(transaction.execute(statement, [table, column])[0][0])
-
-
-def rows_of(transaction: Transaction, declaration: Declaration, ids: Collection[str] | None = None) -> Iterator[Row]:
-    """Yield what the application's rows say about some entities of a type, or about all."""
-    kind = declaration.type
-    for source in declaration.sources:
-        name, subject_type, subject_relation = source.name, source.subject_type, source.subject_relation
-        for entity, value in transaction.select(source, ids):
-            if entity is None or value is None or (ids is not None and id_text(entity) not in ids):
-                continue
-            if not subject_type:
-                if value != []:  # which is what a missing attribute means, and has no kind
-                    yield kind, id_text(entity), name, "", "", "", json.dumps(_plain(value), default=str)
-            elif subject := id_text(value):
-                yield kind, id_text(entity), name, subject_type, subject, subject_relation, ""
 
 
 def by_type(entities: Iterable[str]) -> Mapping[str, set[str]]:
@@ -221,20 +210,21 @@ def batches(items: Iterable[T]) -> Iterator[list[T]]:
         yield part
 
 
-def _places(values: Collection[object]) -> str:
+def places(values: Collection[object]) -> str:
+    """Return a ``?`` for each value."""
     return ", ".join("?" * len(values))
 
 
-def _plain(value: object) -> object:
-    match value:
-        case Enum():
-            return _plain(value.value)
-        case Decimal():
-            return float(value)
-        case date():
-            return value.isoformat()
-        case UUID():
-            return str(value)
-        case list() | tuple():
-            return [*map(_plain, value)]
-    return value
+def quoted(*names: str) -> str:
+    """Return a qualified name in SQL. Empty parts are left out."""
+    return ".".join('"' + name.replace('"', '""') + '"' for name in names if name)
+
+
+def literal(text: str) -> str:
+    """Return a text in SQL."""
+    return "'" + text.replace("'", "''") + "'"
+
+
+def _mark(row: Sequence[Any]) -> Mark:
+    mark = Mark(*row)
+    return mark if mark.due_at else mark._replace(error="", scope=mark.error)

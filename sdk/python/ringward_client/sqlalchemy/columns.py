@@ -10,7 +10,7 @@ from itertools import count
 from typing import Any
 from uuid import UUID
 
-from sqlalchemy import ARRAY, BigInteger, ColumnElement, Enum, Integer, String, Text, TypeDecorator, bindparam
+from sqlalchemy import ARRAY, BigInteger, ColumnElement, Enum, Integer, String, Text, TypeDecorator, Uuid, bindparam
 from sqlalchemy.engine.default import DefaultDialect
 from sqlalchemy.ext.compiler import compiles
 from sqlalchemy.sql.functions import FunctionElement
@@ -82,6 +82,19 @@ def _is_text(kind: Any, dialect: Any) -> bool:
     while isinstance(kind, TypeDecorator):
         kind = kind.load_dialect_impl(dialect)
     return isinstance(kind, String) and not isinstance(kind, Enum)
+
+
+def is_stored_as_id(kind: Any, dialect: Any) -> bool:
+    """Whether the text of a stored value is its id."""
+    stored = kind.dialect_impl(dialect)
+    if isinstance(stored, Uuid):
+        return bool(dialect.name == "postgresql" and stored.native_uuid)
+    if isinstance(stored, TypeDecorator):
+        hooks = ("process_result_value", "result_processor", "column_expression")
+        is_plain = all(getattr(type(stored), each) is getattr(TypeDecorator, each) for each in hooks)
+        return is_plain and is_stored_as_id(stored.impl_instance, dialect)
+    is_stock = type(kind).__module__.startswith("sqlalchemy.")
+    return is_stock and isinstance(stored, Integer | String) and not isinstance(stored, Enum)
 
 
 def values_of(column: Any, ids: Iterable[str]) -> list[Any]:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import re
+import time
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from functools import cached_property
@@ -12,10 +13,13 @@ from typing import Any
 import sqlalchemy as sa
 
 from ..declarations import Declaration, InvalidDeclaration, Source
-from .columns import holds
+from ..outbox.tables import naming_hidden_rows, quoted
+from ..outbox.watches import Column, Watch, watches_of
+from .columns import holds, is_stored_as_id, values_of
 from .declared import declarations_of, source_conditions
 
 _PLACES = {"qmark": "?", "format": "%s", "pyformat": "%s", "numeric_dollar": "${}", "numeric": ":{}"}
+_OWN_TABLE = re.compile(r"\b(FROM|INTO|UPDATE) (ringward_outbox|ringward_leases)\b")
 
 
 def add_tables(metadata: sa.MetaData) -> None:
@@ -45,14 +49,33 @@ def add_tables(metadata: sa.MetaData) -> None:
     )
 
 
-class SqlalchemyDatabase:
-    """Implements ``Database``. registry: of the mapped classes."""
+def schemas_of(bind: sa.Engine | sa.Connection) -> Mapping[str | None, str | None]:
+    """Return the ``schema_translate_map``."""
+    return bind.get_execution_options().get("schema_translate_map") or {}
 
-    def __init__(self, engine: sa.Engine, registry: Any, sleep: Callable[[float], object]) -> None:
+
+class SqlalchemyDatabase:
+    """Implements ``Database`` and ``Catalog``. base: the declarative base, or its registry."""
+
+    install_step = "run create_all, Alembic with ringward_client.sqlalchemy.run_migrations, or the command install"
+    bypass_step = "give the outbox a delivery_engine"
+
+    def __init__(
+        self,
+        engine: sa.Engine,
+        base: Any,
+        *,
+        schemas: Mapping[str | None, str | None],
+        delivery_engine: sa.Engine | None = None,
+        sleep: Callable[[float], object] = time.sleep,
+    ) -> None:
         if engine.dialect.name not in ("sqlite", "postgresql"):
             raise InvalidDeclaration(f"the outbox needs PostgreSQL or SQLite, not {engine.dialect.name}")
-        self._engine = engine
-        self._registry = registry
+        self.engine = engine
+        self.delivery_engine = delivery_engine or engine
+        self.schemas = schemas
+        self._registry = getattr(base, "_sa_registry", None) or getattr(base, "registry", base)
+        self._metadata = base.metadata
         self._sleep = sleep
 
     @cached_property
@@ -61,18 +84,48 @@ class SqlalchemyDatabase:
         self._registry.configure()
         return declarations_of(self._registry.mappers)
 
-    @contextmanager
-    def transaction(self, *, is_snapshot: bool = False) -> Iterator[SqlalchemyTransaction]:
+    @cached_property
+    def watches(self) -> Sequence[Watch]:
         """See Database."""
-        with self._engine.begin() as connection:
+        return watches_of(self.declarations.values(), self)
+
+    @property
+    def table_names(self) -> Collection[str]:
+        """See Database."""
+        return {table.name for table in self._metadata.tables.values()}
+
+    def stores(self, declaration: Declaration) -> bool:
+        """See Database. With ``Session(binds=…)`` a table may be in another one."""
+        schema, table, *_ = self.column(declaration.key)
+        return sa.inspect(self.delivery_engine).has_table(table, schema or None)
+
+    def column(self, column: Any) -> Column:
+        """See Catalog."""
+        schema = self.schemas.get(column.table.schema, column.table.schema) or ""
+        is_id = is_stored_as_id(column.type, self.engine.dialect)
+        return Column(str(schema), str(column.table.name), str(column.name), is_id, column)
+
+    def primary_key(self, column: Any) -> Any:
+        """See Catalog. None unless it is one column."""
+        return next(iter(column.table.primary_key)) if len(column.table.primary_key) == 1 else None
+
+    @contextmanager
+    def transaction(
+        self, *, is_snapshot: bool = False, as_application: bool = False
+    ) -> Iterator[SqlalchemyTransaction]:
+        """See Database. The isolation level is set before the application's ``begin`` hooks run a query."""
+        engine = self.engine if as_application else self.delivery_engine
+        with naming_hidden_rows(self), engine.connect() as connection:
+            connection.execution_options(schema_translate_map=self.schemas or None)
             transaction = SqlalchemyTransaction(connection)
             if not transaction.is_sqlite:
-                transaction.execute(
-                    f"SET TRANSACTION ISOLATION LEVEL {'REPEATABLE READ' if is_snapshot else 'READ COMMITTED'}"
-                )
-            elif is_snapshot:  # the driver begins a transaction only for a write; this ends with its commit
-                transaction.execute("SAVEPOINT snapshot")
-            yield transaction
+                connection.execution_options(isolation_level="REPEATABLE READ" if is_snapshot else "READ COMMITTED")
+            with connection.begin():
+                if transaction.is_sqlite:  # the driver begins a transaction only for a write, or never
+                    transaction.execute("SAVEPOINT ringward")
+                yield transaction
+                if transaction.is_sqlite:
+                    transaction.execute("RELEASE ringward")
 
     def sleep(self, seconds: float) -> None:
         """See Database."""
@@ -84,17 +137,39 @@ class SqlalchemyTransaction:
 
     def __init__(self, connection: sa.Connection) -> None:
         self.is_sqlite = connection.dialect.name == "sqlite"
+        self.schema = schemas_of(connection).get(None) or ""
         self._connection = connection
+        self._sees_all = self.is_sqlite
 
     def execute(self, statement: str, values: Sequence[object] = ()) -> Sequence[Any]:
         """See Transaction."""
         place, numbers = _PLACES[self._connection.dialect.paramstyle], count(1)
-        statement = re.sub(r"\?", lambda _: place.format(next(numbers)), statement)
-        result = self._connection.exec_driver_sql(statement, tuple(values))
+        if values:
+            statement = re.sub(r"\?", lambda _: place.format(next(numbers)), statement)
+        if self.schema:
+            statement = _OWN_TABLE.sub(lambda found: f"{found[1]} {quoted(self.schema, found[2])}", statement)
+        result = self._connection.exec_driver_sql(statement, tuple(values), {"no_parameters": not values})
         return result.all() if result.returns_rows else []
 
-    def select(self, source: Source, ids: Collection[str] | None) -> Iterable[Sequence[Any]]:
+    def select(
+        self, source: Source, ids: Collection[str] | None, subjects: Collection[str] | None = None
+    ) -> Iterable[Sequence[Any]]:
         """See Transaction."""
+        if not self._sees_all:
+            self.execute("SET LOCAL row_security = off")
+            self._sees_all = True
         query = sa.select(source.key.label(None), source.value.label(None)).where(*source_conditions(source))
-        query = query.execution_options(yield_per=10_000) if ids is None else query.where(holds(source.key, ids))
-        return self._connection.execute(query)
+        if ids is None:
+            return self._connection.execute(query.execution_options(yield_per=10_000))
+        if subjects and len(values_of(source.value, subjects)) == len(subjects):
+            query = query.where(self._holds(source.value, subjects))
+        return self._connection.execute(query.where(self._holds(source.key, ids))).all()
+
+    def loaded(self, column: Any, stored: Sequence[object]) -> Sequence[object]:
+        """See Transaction."""
+        typed = sa.type_coerce if self.is_sqlite else sa.cast
+        values = (typed(sa.func.coalesce(each, sa.null()), column.type).label(None) for each in stored)
+        return tuple(self._connection.execute(sa.select(*values)).one())
+
+    def _holds(self, column: Any, ids: Collection[str]) -> Any:
+        return column.in_(values_of(column, ids)) if self.is_sqlite else holds(column, ids)  # JSON has no blobs

@@ -4,98 +4,83 @@ from __future__ import annotations
 
 import asyncio
 import time
-from collections import defaultdict
-from collections.abc import Callable, Mapping, Sequence
-from functools import cached_property
+from collections.abc import Callable, Collection
 from typing import Any, TypeVar
 
-from sqlalchemy import Connection, Engine, event
-from sqlalchemy.orm import Session
+from sqlalchemy import Engine
 from sqlalchemy.util import await_only, greenlet_spawn
 
 from ..clients import AsyncClient, Client, stored_rows
+from ..outbox.committed import deliver_committed
 from ..outbox.delivery import Delivery
+from ..outbox.receipts import Receipt
 from ..outbox.reconciliation import MAX_DELETIONS, Reconciliation, reconcile
-from ..outbox.tables import OutboxStatus, TableWatch, watches_of
-from .database import SqlalchemyDatabase, add_tables
-from .tracking import Tracker
+from ..outbox.tables import OutboxStatus
+from ..outbox.triggers.installation import verify_triggers
+from ..outbox.worker import deliver_due
+from .database import SqlalchemyDatabase, add_tables, schemas_of
+from .tracking import EngineTracker
 
 T = TypeVar("T")
 
 
 class _Base:
-    def __init__(self, client: Client | AsyncClient, engine: Any, base: Any) -> None:
-        """Track the engine's statements from now on. base: the declarative base; its metadata gets two tables.
+    def __init__(self, client: Client | AsyncClient, engine: Any, base: Any, *, delivery_engine: Any = None) -> None:
+        """Deliver the engine's commits from now on. base: the declarative base; its metadata gets two tables.
 
-        client: a test may replace this attribute.
+        client: a test may replace this attribute. delivery_engine: reaches the same database with a role that sees all
+        rows.
         """
         self.client = client
-        self._is_async = not isinstance(engine, Engine)
-        if self._is_async != isinstance(self, AsyncOutbox):
+        self._is_async = isinstance(self, AsyncOutbox)
+        engines = (engine, delivery_engine or engine)
+        if any(isinstance(each, Engine) == self._is_async for each in engines):
             raise TypeError("an AsyncEngine needs AsyncOutbox, and an Engine needs Outbox")
-        engine = engine.sync_engine if self._is_async else engine
+        engine, delivery_engine = (each.sync_engine if self._is_async else each for each in engines)
         sleep = (lambda seconds: await_only(asyncio.sleep(seconds))) if self._is_async else time.sleep
         self._database = SqlalchemyDatabase(
-            engine, getattr(base, "_sa_registry", None) or getattr(base, "registry", base), sleep
+            engine, base, schemas=schemas_of(engine), delivery_engine=delivery_engine, sleep=sleep
         )
-        self._tracker = Tracker(lambda: self._watches)
-        self._engine = engine
+        self._tasks: set[asyncio.Task[None]] = set()
         add_tables(base.metadata)
-        self._listeners: list[tuple[Any, str, Callable[..., Any]]] = [
-            (engine, "before_execute", self._tracker.before_execute),
-            (engine, "after_execute", self._tracker.after_execute),
-            (Session, "after_begin", self._after_begin),
-            (Session, "after_transaction_end", self._after_transaction_end),
-            (Session, "after_commit", self._after_commit),
-        ]
-        for target, name, listener in self._listeners:
-            event.listen(target, name, listener, **({"retval": True} if name == "before_execute" else {}))
+        self._tracker = EngineTracker(engine, base, self._database, self._deliver_committed)
 
     def close(self) -> None:
-        """Stop tracking and delivering."""
-        while self._listeners:
-            event.remove(*self._listeners.pop())
+        """Stop delivering after commits. The triggers stay."""
+        self._tracker.close()
 
     @property
     def _delivery(self) -> Delivery:
         return Delivery(self._database, stored_rows(self.client, await_only if self._is_async else None))
 
-    @cached_property
-    def _watches(self) -> Mapping[Any, Sequence[TableWatch]]:
-        found = defaultdict(list)
-        for watch in watches_of(self._database.declarations.values()):
-            found[watch.table].append(watch)
-        return found
+    def _verify(self) -> None:
+        self._delivery.verify()
+        verify_triggers(self._database, raises=True)
 
-    def _after_begin(self, session: Session, _transaction: Any, connection: Any) -> None:
-        if not isinstance(session.bind, Connection):  # the commit of such a session may be none
-            session.info.setdefault((self, "connections"), []).append(connection)
-
-    def _after_commit(self, session: Session) -> None:
-        if not session.in_nested_transaction():
-            connections = session.info.get((self, "connections"), ())
-            session.info[self, "committed"] = [
-                each for one in connections for each in self._tracker.marked.pop(one, ())
-            ]
-
-    def _after_transaction_end(self, session: Session, transaction: Any) -> None:
-        """The session has returned its connection by now, so a full pool can't block the delivery."""
-        if transaction.parent is None:
-            session.info.pop((self, "connections"), None)
-            if committed := session.info.pop((self, "committed"), None):
-                self._delivery.deliver_committed(committed)
+    def _deliver_committed(self, receipts: Collection[Receipt], entities: Collection[str]) -> None:
+        """A task of its own outlives a cancelled request, which could not even release its lease."""
+        if not self._is_async:
+            deliver_committed(self._delivery, receipts, entities)
+            return
+        task = asyncio.ensure_future(greenlet_spawn(deliver_committed, self._delivery, receipts, entities))
+        self._tasks.add(task)
+        task.add_done_callback(self._tasks.discard)
+        await_only(asyncio.shield(task))
 
 
 class Outbox(_Base):
     """The outbox of an ``Engine``. Methods raise CallFailed."""
 
     def verify(self) -> None:
-        """Raise InvalidDeclaration unless the schema admits the declarations."""
-        self._delivery.verify()
+        """Raise InvalidDeclaration if the schema does not admit the declarations, or if triggers are outdated.
+
+        A database that has no triggers yet gives a warning in the log.
+        """
+        self._verify()
 
     def deliver(self) -> int:
         """Deliver what is due; return how many entities that were."""
-        return self._delivery.deliver()
+        return deliver_due(self._delivery)
 
     def status(self) -> OutboxStatus:
         """Return how much is undelivered, and for how long."""
@@ -128,11 +113,11 @@ class AsyncOutbox(_Base):
 
     async def verify(self) -> None:
         """See Outbox."""
-        await greenlet_spawn(self._delivery.verify)
+        await greenlet_spawn(self._verify)
 
     async def deliver(self) -> int:
         """See Outbox."""
-        return await greenlet_spawn(self._delivery.deliver)
+        return await greenlet_spawn(deliver_due, self._delivery)
 
     async def status(self) -> OutboxStatus:
         """See Outbox."""
@@ -163,6 +148,7 @@ class AsyncOutbox(_Base):
             try:
                 return command(self._delivery)
             finally:
-                self._engine.dispose()  # the threads of aiosqlite would keep the process alive
+                self._database.engine.dispose()  # the threads of aiosqlite would keep the process alive
+                self._database.delivery_engine.dispose()
 
         return asyncio.run(greenlet_spawn(run))

@@ -1,148 +1,107 @@
-"""Marks the entities that an INSERT, UPDATE or DELETE of an engine changes, in its transaction.
-
-Flushes, bulk statements and those of Core all pass the engine's events. The declared columns of the rows are read
-before the statement, with a lock, and after it; what differs is marked.
-"""
+"""Observes an engine and its sessions, to deliver the marks of a transaction after its commit."""
 
 from __future__ import annotations
 
-import re
-from collections import defaultdict
-from collections.abc import Callable, Iterable, Mapping, Sequence
-from typing import Any, NamedTuple
+from collections.abc import Callable, Collection, Mapping
+from typing import Any
 from weakref import WeakKeyDictionary
 
-from sqlalchemy import Delete, Insert, Update, or_, select
-from sqlalchemy.exc import InvalidRequestError
+from sqlalchemy import Connection, Delete, Engine, Insert, Update, event
+from sqlalchemy.orm import Session
 
-from ..keys import id_text
-from ..outbox.tables import WRITE_LOCK, TableWatch, batches, last_generated_key, mark_changes
-from .database import SqlalchemyTransaction
+from ..declarations import InvalidDeclaration
+from ..outbox.receipts import Observer, Receipt
+from .database import SqlalchemyDatabase, schemas_of
+from .migrations import after_create_all, before_drop_all
+from .wrappers import Wrappers
 
-_MAX_PARAMETERS = 30_000  # asyncpg takes 32 767
+Deliver = Callable[[Collection[Receipt], Collection[str]], object]
 
-
-class _Before(NamedTuple):
-    """rows: for each watch, its key and columns followed by the primary key. highest: of the generated keys."""
-
-    watches: Sequence[TableWatch]
-    rows: Sequence[Sequence[Any]]
-    highest: int | None = None
+_trackers: list[EngineTracker] = []
+_receipts: WeakKeyDictionary[Any, set[Receipt]] = WeakKeyDictionary()  # shared, as only one tracker gets a notice
 
 
-class Tracker:
-    """Listens to an engine. watches: returns what to watch. marked: the entities of each connection's transaction."""
+class EngineTracker:
+    """Listens until it is closed. engine: that of the application. deliver: gets receipts and entities."""
 
-    def __init__(self, watches: Callable[[], Mapping[Any, Sequence[TableWatch]]]) -> None:
-        self.marked: WeakKeyDictionary[Any, dict[str, bool]] = WeakKeyDictionary()
-        self._watches = watches
-        self._before: WeakKeyDictionary[Any, tuple[Any, _Before]] = WeakKeyDictionary()
-
-    def before_execute(self, connection: Any, statement: Any, many: Any, single: Any, _options: Any) -> tuple[Any, ...]:
-        """Read the rows that a statement will change; return the statement, restricted to them."""
-        if not isinstance(statement, Insert | Update | Delete):
-            return statement, many, single
-        self._before.pop(connection, None)  # of a statement that failed
-        parameters = many or [single]
-        watches = [
-            each for each in self._watches().get(statement.table, ()) if _concerns(each, statement, parameters[0])
+    def __init__(self, engine: Engine, base: Any, database: SqlalchemyDatabase, deliver: Deliver) -> None:
+        self.engine = engine
+        self._base = base
+        self._database = database
+        self._deliver = deliver
+        self._wrappers = Wrappers(database)
+        self._observers: WeakKeyDictionary[Any, Observer] = WeakKeyDictionary()
+        self._listeners: list[tuple[Any, str, Callable[..., Any]]] = [
+            (engine, "before_execute", self._before_execute),
+            (engine, "after_execute", self._wrappers.after_execute),
+            (engine, "before_cursor_execute", self._before_cursor_execute),
+            (engine, "after_cursor_execute", self._after_cursor_execute),
+            (base.metadata, "after_create", self._after_create_all),
+            (base.metadata, "before_drop", lambda _, connection, tables, **__: before_drop_all(connection, tables)),
+            (Session, "after_begin", self._after_begin),
+            (Session, "after_transaction_end", self._after_transaction_end),
+            (Session, "after_commit", self._after_commit),
         ]
-        if not watches:
-            return statement, many, single
-        is_sqlite = connection.dialect.name == "sqlite"
-        if is_sqlite:
-            connection.exec_driver_sql(WRITE_LOCK)
-        if isinstance(statement, Insert):
-            before = _Before(watches, [[] for _ in watches], _last_key(connection, watches[0].table, parameters[0]))
-        else:
-            before = _Before(watches, [_locked_rows(connection, watch, statement, parameters) for watch in watches])
-            if not (is_sqlite or many or single):
-                statement = _restricted(statement, before)
-        self._before[connection] = statement, before
+        for target, name, listener in self._listeners:
+            event.listen(target, name, listener, **({"retval": True} if name == "before_execute" else {}))
+        _trackers.append(self)
+
+    def close(self) -> None:
+        """Stop listening. Idempotent."""
+        if self in _trackers:
+            _trackers.remove(self)
+            for each in self._listeners:
+                event.remove(*each)
+
+    def serves(self, connection: Connection, schemas: Mapping[str | None, str | None]) -> bool:
+        """Whether a connection with a ``schema_translate_map`` reaches the outbox and the tables of this tracker."""
+        if connection.engine.pool is not self.engine.pool:
+            return False
+        ours = self._database.schemas
+        return schemas == ours or all(
+            schemas.get(each, each) == ours.get(each, each)
+            for each in (None, *(table.schema for table in self._wrappers.watches))
+        )
+
+    def _before_execute(self, connection: Any, statement: Any, many: Any, single: Any, options: Any) -> tuple[Any, ...]:
+        if isinstance(statement, Insert | Update | Delete) and statement.table in self._wrappers.watches:
+            schemas = options.get("schema_translate_map") or {}
+            if self.serves(connection, schemas):
+                return self._wrappers.before_execute(connection, statement, many, single)
+            if not any(each.serves(connection, schemas) for each in _trackers):
+                raise InvalidDeclaration(
+                    f"no outbox would deliver this change of {statement.table}; create one for"
+                    f" engine.execution_options(schema_translate_map={dict(schemas)}), with a tenant of its own"
+                )
         return statement, many, single
 
-    def after_execute(
-        self, connection: Any, statement: Any, _many: Any, _single: Any, _options: Any, result: Any
-    ) -> None:
-        """Mark what the statement has changed."""
-        if connection not in self._before or self._before[connection][0] is not statement:
-            return
-        before = self._before.pop(connection)[1]
-        changes: dict[str, bool] = defaultdict(bool)
-        for watch, rows in zip(before.watches, before.rows, strict=True):
-            for entity, is_deleted in _changes(connection, watch, rows, result, before.highest).items():
-                changes[entity] |= is_deleted
-        if changes:
-            mark_changes(SqlalchemyTransaction(connection), changes)
-            self.marked.setdefault(connection, {}).update(changes)
+    def _before_cursor_execute(self, connection: Any, _cursor: Any, statement: str, *_: Any) -> None:
+        driver, is_sqlite = connection.connection.driver_connection, connection.dialect.name == "sqlite"
+        self._observers[connection] = Observer(driver, statement, is_sqlite=is_sqlite)
 
+    def _after_cursor_execute(self, connection: Any, cursor: Any, *_: Any) -> None:
+        if (observer := self._observers.pop(connection, None)) and (found := observer.receipts(cursor)):
+            _receipts.setdefault(connection, set()).update(found)
 
-def _concerns(watch: TableWatch, statement: Any, parameters: Mapping[str, object]) -> bool:
-    """A flush names the columns that it sets in its parameters; any other statement may set any."""
-    if isinstance(statement, Delete):
-        return True
-    if isinstance(statement, Insert) or not watch.columns:
-        return bool(watch.columns)
-    if not parameters or getattr(statement, "_values", True) or getattr(statement, "_ordered_values", None):
-        return True
-    return any(
-        each.key in parameters or each.onupdate is not None or each.server_onupdate is not None
-        for each in (watch.key, *watch.columns)
-    )
+    def _after_create_all(self, _metadata: Any, connection: Any, **_: Any) -> None:
+        after_create_all(connection, self._base)
+        self._wrappers.types.valid_until = 0.0
 
+    def _after_begin(self, session: Session, _transaction: Any, connection: Any) -> None:
+        if not isinstance(session.bind, Connection):  # the commit of such a session may be none
+            session.info.setdefault((self, "connections"), []).append(connection)
 
-def _last_key(connection: Any, table: Any, parameters: Mapping[str, object]) -> int | None:
-    """None unless the database generates the keys."""
-    key, names = table.autoincrement_column, connection.dialect.identifier_preparer
-    if key is None or parameters.get(key.key) is not None:
-        return None
-    return last_generated_key(
-        SqlalchemyTransaction(connection), names.format_table(table), key.name, names.quote(key.name)
-    )
+    def _after_commit(self, session: Session) -> None:
+        if not session.in_nested_transaction():
+            ours = [each for each in session.info.get((self, "connections"), ()) if self.serves(each, schemas_of(each))]
+            session.info[self, "committed"] = (
+                [receipt for each in ours for receipt in _receipts.get(each, ())],
+                [entity for each in ours for entity in self._wrappers.marked.pop(each, ())],
+            )
 
-
-def _selected(watch: TableWatch) -> Any:
-    return select(*(each.label(None) for each in (watch.key, *watch.columns, *watch.table.primary_key)))
-
-
-def _locked_rows(connection: Any, watch: TableWatch, statement: Any, parameters: Iterable[Any]) -> list[Any]:
-    query = _selected(watch).with_for_update(of=watch.table, key_share=isinstance(statement, Update))
-    if statement.whereclause is not None:
-        query = query.where(statement.whereclause)
-    return [row for each in parameters for row in connection.execute(query, each)]
-
-
-def _restricted(statement: Any, before: _Before) -> Any:
-    """Leave out rows of other entities that begin to match after the read."""
-    for watch, rows in zip(before.watches, before.rows, strict=True):
-        if len(rows) * len(before.watches) < _MAX_PARAMETERS:
-            statement = statement.where(or_(watch.key.in_([*{row[0] for row in rows} - {None}]), watch.key.is_(None)))
-    return statement
-
-
-def _changes(
-    connection: Any, watch: TableWatch, rows: Sequence[Any], result: Any, highest: int | None
-) -> dict[str, bool]:
-    """Return what ``TableWatch.changes`` does. Rows that can't be found again count as changed."""
-    width, context, key = 1 + len(watch.columns), result.context, [*watch.table.primary_key]
-    before = [row[:width] for row in rows]
-    names = re.compile(rf"{re.escape(watch.key.key)}(_m\d+)?").fullmatch
-    written = [(value,) for each in context.compiled_parameters for name, value in each.items() if names(name)]
-    if len(key) != 1:
-        return watch.changes([], [*before, *written])
-    keys = [row[width] for row in rows] if not context.isinsert else _inserted_keys(result)
-    conditions = [key[0].in_(part) for part in batches(keys)]
-    if highest is not None and not keys:
-        conditions.append(key[0] > highest)
-    after = [row[:width] for each in conditions for row in connection.execute(_selected(watch).where(each))]
-    found = {id_text(row[0]) for row in after}
-    return watch.changes([], [row for row in written if id_text(row[0]) not in found]) | watch.changes(before, after)
-
-
-def _inserted_keys(result: Any) -> list[object]:
-    """Empty unless SQLAlchemy knows all."""
-    try:
-        keys = [row[0] for row in result.inserted_primary_key_rows]
-    except InvalidRequestError:  # the statement returns rows of its own
-        return []
-    return [] if None in keys else keys
+    def _after_transaction_end(self, session: Session, transaction: Any) -> None:
+        """The session has returned its connection by now, so a full pool can't block the delivery."""
+        if transaction.parent is None:
+            session.info.pop((self, "connections"), None)
+            if any(committed := session.info.pop((self, "committed"), ())):
+                self._deliver(*committed)

@@ -10,6 +10,7 @@ from django.core.management.base import BaseCommand
 from django.db import DEFAULT_DB_ALIAS
 
 from ...django.outbox import delivery_of
+from ...django.testing import may_deliver
 from ...outbox import commands
 
 
@@ -26,6 +27,8 @@ class Command(BaseCommand):  # type: ignore[misc]  # Django has no types
 
     def handle(self, **options: Any) -> None:
         """Run the subcommand. Raises SystemExit unless it succeeds."""
+        if options["command"] in ("deliver", "reconcile") and not may_deliver(options["database"]):
+            return
         delivery = delivery_of(options["database"])
         if code := commands.run(delivery, Namespace(**options), out=self.stdout.write, err=self.stderr.write):
             sys.exit(code)

@@ -1,0 +1,174 @@
+"""The outbox in a database of Django: its columns and its transactions."""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
+from contextlib import contextmanager
+from functools import cache, partial
+from typing import Any
+
+from django.apps import apps
+from django.conf import settings
+from django.core.signals import setting_changed
+from django.db import connections, models, router
+from django.db.backends.utils import split_identifier
+from django.db.transaction import atomic
+
+from ..declarations import Declaration, InvalidDeclaration, Source
+from ..keys import keys_of
+from ..outbox.tables import naming_hidden_rows
+from ..outbox.watches import Column, Watch, watches_of
+from .declared import declarations, source_rows
+from .expressions import key_of
+
+VENDORS = ("postgresql", "sqlite")
+
+
+class DjangoDatabase:
+    """Implements ``Database``. Its transactions use the connection that ``RINGWARD_DELIVERY_DATABASES`` names."""
+
+    sleep = staticmethod(time.sleep)
+    install_step = "run manage.py migrate"
+    bypass_step = "name a connection with the same NAME in RINGWARD_DELIVERY_DATABASES"
+
+    def __init__(self, using: str) -> None:
+        self._using = using
+        if connections[using].vendor not in VENDORS:
+            raise InvalidDeclaration(f"the outbox needs PostgreSQL or SQLite, not {connections[using].display_name}")
+
+    @property
+    def declarations(self) -> Mapping[str, Declaration]:
+        """See Database."""
+        return declarations()
+
+    @property
+    def watches(self) -> Sequence[Watch]:
+        """See Database."""
+        return _watches(connections[self._using].vendor)
+
+    @property
+    def table_names(self) -> Collection[str]:
+        """See Database."""
+        return {split_identifier(each._meta.db_table)[1] for each in apps.get_models(include_auto_created=True)}
+
+    def stores(self, declaration: Declaration) -> bool:
+        """See Database. Without ``allow_migrate``, a router leaves empty tables in the other databases."""
+        if not router.allow_migrate_model(self._using, declaration.table) and not self._has_table(declaration):
+            return False
+        if not router.routers or router.db_for_write(declaration.table) == self._using:
+            return True
+        with self.transaction(is_snapshot=True) as transaction:
+            return self._has_table(declaration) and transaction.has_rows(declaration.table)
+
+    @contextmanager
+    def transaction(self, *, is_snapshot: bool = False, as_application: bool = False) -> Iterator[DjangoTransaction]:
+        """See Database. Within a transaction, as in tests, it is a savepoint: no other connection sees those rows."""
+        connection = connections[self._using]
+        if not (as_application or connection.in_atomic_block):
+            other = connections[getattr(settings, "RINGWARD_DELIVERY_DATABASES", {}).get(self._using, self._using)]
+            if other.settings_dict["NAME"] == connection.settings_dict["NAME"]:  # a test must not take the real marks
+                connection = other
+        if connection.errors_occurred and not connection.in_atomic_block:  # a worker has no requests that do this
+            connection.close_if_unusable_or_obsolete()
+        is_outermost = not connection.in_atomic_block and connection.get_autocommit()
+        with naming_hidden_rows(self), atomic(connection.alias):
+            transaction = DjangoTransaction(connection.alias)
+            if is_outermost and not transaction.is_sqlite:
+                level = "REPEATABLE READ" if is_snapshot else "READ COMMITTED"
+                with connection.wrap_database_errors, connection.create_cursor() as cursor:
+                    cursor.execute(f"SET TRANSACTION ISOLATION LEVEL {level}")  # before an execute wrapper runs a query
+            yield transaction
+            if not (is_outermost or transaction.is_sqlite):
+                transaction.execute("SET LOCAL row_security TO DEFAULT")
+
+    def _has_table(self, declaration: Declaration) -> bool:
+        return declaration.table._meta.db_table in connections[self._using].introspection.table_names(None, True)
+
+
+class DjangoTransaction:
+    """Implements ``Transaction``, for whichever the thread's connection is in."""
+
+    schema = ""
+
+    def __init__(self, using: str) -> None:
+        self._connection = connections[using]
+        self.is_sqlite: bool = self._connection.vendor == "sqlite"
+        self._sees_all = self.is_sqlite
+
+    def execute(self, statement: str, values: Sequence[object] = ()) -> Sequence[Any]:
+        """See Transaction."""
+        with self._connection.cursor() as cursor:
+            cursor.execute(statement.replace("?", "%s") if values else statement, [*values] or None)
+            return cursor.fetchall() if cursor.description else []
+
+    def select(
+        self, source: Source, ids: Collection[str] | None, subjects: Collection[str] | None = None
+    ) -> Iterable[Sequence[Any]]:
+        """See Transaction."""
+        self._see_all()
+        key, value = source.key.attname, source.value.attname
+        rows = source_rows(source, self._connection.alias).values_list(key, value)
+        if subjects and len(values := keys_of(subjects, partial(key_of, source.value))) == len(subjects):
+            rows = rows.filter(**{f"{value}__in": values})
+        if ids is not None:
+            return list(rows.filter(**{f"{key}__in": keys_of(ids, partial(key_of, source.key))}))
+        found: Iterable[Sequence[Any]] = rows.iterator(10_000)
+        return found
+
+    def loaded(self, column: Any, stored: Sequence[object]) -> Sequence[object]:
+        """See Transaction."""
+        connection, expression = self._connection, column.get_col(column.model._meta.db_table)
+        if not self.is_sqlite:
+            casts = [f"CAST(? AS {_target(column).cast_db_type(connection)})"] * len(stored)
+            stored = self.execute(f"SELECT {', '.join(casts)}", stored)[0]
+        for convert in (*connection.ops.get_db_converters(expression), *expression.get_db_converters(connection)):
+            stored = [convert(each, expression, connection) for each in stored]
+        return stored
+
+    def has_rows(self, model: Any) -> bool:
+        """Whether the table of a model has any."""
+        self._see_all()
+        return bool(all_rows(model, self._connection.alias).exists())
+
+    def _see_all(self) -> None:
+        if not self._sees_all:
+            self.execute("SET LOCAL row_security = off")
+            self._sees_all = True
+
+
+def all_rows(model: Any, using: str) -> Any:
+    """Return a queryset of all rows of a model, in no order."""
+    return models.QuerySet(model, using=using).order_by()
+
+
+class _Catalog:
+    """Implements ``Catalog``. An inherited field is stored in the table of the model that defines it."""
+
+    def __init__(self, vendor: str) -> None:
+        self._ids = (
+            models.IntegerField,
+            models.CharField,
+            models.TextField,
+            *[models.UUIDField] * (vendor != "sqlite"),
+        )
+
+    def column(self, column: Any) -> Column:
+        schema, table = split_identifier(column.model._meta.db_table)
+        is_id = isinstance(_target(column), self._ids) and not hasattr(_target(column), "from_db_value")
+        return Column(schema, table, column.column.strip('"'), is_id, column)
+
+    def primary_key(self, column: Any) -> Any:
+        return column.model._meta.pk
+
+
+def _target(field: Any) -> Any:
+    return _target(field.target_field) if field.is_relation else field
+
+
+@cache
+def _watches(vendor: str) -> Sequence[Watch]:
+    return watches_of(declarations().values(), _Catalog(vendor))
+
+
+setting_changed.connect(lambda **_: _watches.cache_clear(), weak=False)

@@ -1,0 +1,76 @@
+"""Delivers the marks of a transaction right after its commit, unless Ringward is known to be down."""
+
+from __future__ import annotations
+
+import logging
+import time
+from collections.abc import Collection
+from typing import NamedTuple
+
+from ..declarations import InvalidDeclaration
+from ..errors import CallFailed, Unavailable
+from .delivery import Delivery
+from .receipts import Receipt
+from .resolution import resolve
+from .tables import Database, receipted_entities
+
+log = logging.getLogger("ringward_client")
+
+_WAIT_FOR_LEASE_S = 2.0  # then the changes are left to the worker
+_PROBE_TIMEOUT_S = 0.25
+_PAUSE_PER_FAILURE = 10  # times its duration
+_MAX_PAUSE_S = 30.0
+_FORGET_OUTAGE_S = 300.0  # a node may be further away than a probe waits
+
+
+class _Outage(NamedTuple):
+    began: float
+    next_probe: float
+
+
+_outages: dict[tuple[str, str], _Outage] = {}  # by address and tenant
+
+
+def deliver_committed(delivery: Delivery, receipts: Collection[Receipt], entities: Collection[str]) -> None:
+    """Deliver what triggers and wrappers have marked. Logs a failure instead of raising it, since the commit stands.
+
+    In an outage one short call without retries goes first. Such probes take at most a tenth of the time.
+    """
+    target, began = delivery.stored.target, time.monotonic()
+    outage = _outages.get(target)
+    if outage and began < outage.next_probe:
+        return
+    try:
+        if outage and began < outage.began + _FORGET_OUTAGE_S:
+            _outages[target] = outage._replace(next_probe=began + _PROBE_TIMEOUT_S)  # other threads don't wait too
+            delivery.stored.probe(_PROBE_TIMEOUT_S)
+        else:
+            outage = None
+        _outages.pop(target, None)
+        marked = dict.fromkeys([*entities, *_entities_of(delivery.database, receipts)])
+        for result in delivery.deliver_waiting(marked, wait_s=_WAIT_FOR_LEASE_S):
+            if result.busy:
+                log.warning("%d changes are left to the worker: another delivery has them", len(result.busy))
+    except Unavailable as error:
+        now = time.monotonic()
+        if outage:
+            _outages[target] = outage._replace(next_probe=now + min(_PAUSE_PER_FAILURE * (now - began), _MAX_PAUSE_S))
+        else:
+            _outages[target] = _Outage(now, now)
+            log.warning("changes are left to the worker until Ringward answers again: %s", error)
+    except Exception as error:
+        _outages.pop(target, None)
+        is_expected = isinstance(error, CallFailed | InvalidDeclaration)
+        log.warning("changes are left to the worker: %s", error, exc_info=not is_expected)
+
+
+def _entities_of(database: Database, receipts: Collection[Receipt]) -> list[str]:
+    """Resolved marks keep their time, so the receipts identify them too."""
+
+    def marked() -> list[str]:
+        with database.transaction() as transaction:
+            return receipted_entities(transaction, receipts)
+
+    found = marked() if receipts else []
+    found = marked() if resolve(database, found) else found
+    return [each for each in found if each.partition(":")[0] in database.declarations]

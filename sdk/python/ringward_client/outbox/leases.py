@@ -1,0 +1,101 @@
+"""Keeps two deliveries of an entity apart, with a row in ``ringward_leases``.
+
+A delivery holds a lease on its entities from before it reads until its requests can no longer be applied, so an older
+state never follows a newer one:
+
+- Each request tells the node a time after which it must not be applied. After a lost reply the lease lasts until then.
+- A request is sent only while the lease has most of its time left. That of a killed process runs out.
+- A node may be paused within its commit, or be of a release that ignores that time. So after a lost reply the entities
+  are delivered once more, a lease's length later.
+"""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Collection, Iterable, Iterator
+from contextlib import contextmanager
+from uuid import uuid4
+
+import grpc
+
+from ..errors import Unavailable
+from .tables import Database, Mark, Transaction, add_marks, places, remove_marks
+
+LEASE_S = 60.0
+"""Longer than a node takes to finish or abandon a write that it has begun."""
+
+_CLOCK_SKEW_S = 1.0
+
+
+@contextmanager
+def leased(database: Database, entities: Collection[str], *, timeout_s: float) -> Iterator[Lease]:
+    """Lease those of the entities that are free. timeout_s: of a request."""
+    lease = Lease(database, timeout_s)
+    try:
+        lease.take(entities)  # its commit may succeed although it is cancelled
+        yield lease
+    finally:
+        lease.finish((), ())
+
+
+class Lease:
+    """entities: those that it has, until it is finished. in_flight_until: when a request without a reply expires."""
+
+    def __init__(self, database: Database, timeout_s: float) -> None:
+        self.entities: set[str] = set()
+        self.in_flight_until = 0.0
+        self._database = database
+        self._holder = uuid4().hex
+        self._timeout_s = min(timeout_s, LEASE_S / 4)
+        self._renewed_at = time.time()
+
+    def take(self, entities: Collection[str]) -> None:
+        """Lease those that are free."""
+        with self._database.transaction() as transaction:
+            self.entities = _take_leases(transaction, entities, self._holder, self._renewed_at + LEASE_S)
+
+    def begin_request(self) -> float:
+        """Return the time after which the request must not be applied. Raises Unavailable if the lease has run out."""
+        now = time.time()
+        if now > self._renewed_at + LEASE_S / 12:
+            with self._database.transaction() as transaction:
+                kept = _change_leases(transaction, self.entities, self._holder, now + LEASE_S)
+            if kept < len(self.entities):
+                raise Unavailable("the delivery took so long that another has taken over", grpc.StatusCode.ABORTED)
+            self._renewed_at = now
+        self.in_flight_until = now + self._timeout_s + _CLOCK_SKEW_S
+        return self.in_flight_until
+
+    def finish(self, delivered: Iterable[int], marks: Iterable[Mark]) -> None:
+        """Replace marks and end the lease, in one transaction. Idempotent."""
+        if not self.entities:
+            return
+        with self._database.transaction() as transaction:
+            ends_at = self.in_flight_until + _CLOCK_SKEW_S if self.in_flight_until else None
+            _change_leases(transaction, self.entities, self._holder, ends_at)
+            if ends_at:
+                marks = [Mark(entity, None, due_at=time.time() + LEASE_S) for entity in self.entities]
+            remove_marks(transaction, delivered)
+            add_marks(transaction, marks)
+        self.entities = set()
+
+
+def _take_leases(transaction: Transaction, entities: Collection[str], holder: str, ends_at: float) -> set[str]:
+    """Lease those of the entities that are free, and return them. The order keeps two takers from a deadlock."""
+    rows = transaction.execute(
+        f"INSERT INTO ringward_leases (entity, holder, ends_at) VALUES {', '.join(['(?, ?, ?)'] * len(entities))}"  # noqa: S608
+        " ON CONFLICT (entity) DO UPDATE SET holder = excluded.holder, ends_at = excluded.ends_at"
+        " WHERE ringward_leases.ends_at <= ? RETURNING entity",
+        [*(value for entity in sorted(entities) for value in (entity, holder, ends_at)), time.time()],
+    )
+    return {entity for (entity,) in rows}
+
+
+def _change_leases(transaction: Transaction, entities: Collection[str], holder: str, ends_at: float | None) -> int:
+    """Move the end of the leases that a holder still has, or with None release them; return how many there were."""
+    start = "DELETE FROM ringward_leases" if ends_at is None else "UPDATE ringward_leases SET ends_at = ?"
+    held = f"SELECT entity FROM ringward_leases WHERE holder = ? AND entity IN ({places(entities)})"  # noqa: S608
+    if not transaction.is_sqlite:
+        held += ' ORDER BY entity COLLATE "C" FOR UPDATE'  # as in _take_leases
+    values = [*(() if ends_at is None else (ends_at,)), holder, *entities]
+    return len(transaction.execute(f"{start} WHERE entity IN ({held}) RETURNING entity", values))

@@ -1,0 +1,62 @@
+"""Replaces unresolved marks by those of their entities; ``watches`` lists the kinds."""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from collections.abc import Iterable, Sequence
+
+from ..declarations import Source
+from ..keys import id_text
+from .delivery import marks_of_refused
+from .selections import BAD_VALUE, existing, ids_of
+from .tables import Database, Mark, Transaction, add_marks, batches, take_marks
+from .watches import ALL, KEY, REPLACED, parts_of
+
+
+def resolve(database: Database, entities: Iterable[str]) -> bool:
+    """Resolve the marks of those entities that need it; return whether there were any."""
+    groups = defaultdict(list)
+    for entity in entities:
+        kind, how, _ = parts_of(entity)
+        if how not in ("", ALL) and kind in database.declarations:
+            groups[kind, how].append(entity)
+    if groups:
+        with database.transaction() as transaction:  # one, so that the marks of an entity appear together
+            for part in (part for group in sorted(groups) for part in batches(sorted(groups[group]))):
+                for marks in batches(take_marks(transaction, part)):
+                    add_marks(transaction, _resolved_or_refused(database, transaction, marks))
+    return bool(groups)
+
+
+def _resolved_or_refused(database: Database, transaction: Transaction, marks: Sequence[Mark]) -> list[Mark]:
+    try:
+        return _resolved(database, transaction, [mark._replace(due_at=0.0, error="") for mark in marks])
+    except BAD_VALUE as error:
+        if len(marks) > 1:
+            return [each for mark in marks for each in _resolved_or_refused(database, transaction, [mark])]
+        return [*marks_of_refused({marks[0].entity: f"cannot read the key of {marks[0].entity}: {error!r}"}, marks)]
+
+
+def _resolved(database: Database, transaction: Transaction, marks: Sequence[Mark]) -> list[Mark]:
+    """The marks are of one kind."""
+    kind, how, _ = parts_of(marks[0].entity)
+    declaration, keys = database.declarations[kind], [parts_of(mark.entity)[2] for mark in marks]
+    watches = [each for each in database.watches if each.type == kind]
+    if how in (KEY, REPLACED):
+        stored_as = watches[0].key if how == REPLACED else watches[0].key._replace(is_id=False)
+        ids = [*ids_of(transaction, stored_as, keys)]
+        kept = existing(transaction, declaration, ids) if how == REPLACED else {*ids}
+        return [
+            mark._replace(entity=f"{kind}:{name}", is_deleted=mark.is_deleted or name not in kept)
+            for name, mark in zip(ids, marks, strict=True)
+        ]
+    watch = next((each for each in watches if each.name == how), None)
+    if watch is None:  # of another declaration
+        return [Mark(f"{kind}/{ALL}:", marks[0].changed_at)]
+    by_id = dict(zip(ids_of(transaction, watch.key, keys), marks, strict=True))
+    return [
+        by_id[id_text(key)]._replace(entity=f"{kind}:{id_text(entity)}")
+        for table, column in {(each.table, each.key) for each in watch.sources}
+        for key, entity in transaction.select(Source("", table, watch.via, column), by_id)
+        if entity is not None and id_text(key) in by_id
+    ]

@@ -1,0 +1,129 @@
+"""Turns marks into selections of rows, and reads the same selection from the application and from Ringward."""
+
+from __future__ import annotations
+
+import json
+from collections import defaultdict
+from collections.abc import Collection, Iterable, Iterator, Sequence
+from contextlib import suppress
+from datetime import date
+from decimal import Decimal
+from enum import Enum
+from typing import NamedTuple
+from uuid import UUID
+
+from ..declarations import Declaration, Source
+from ..keys import id_text
+from ..rows import Row, StoredRows
+from .tables import Database, Mark, Transaction, batches, by_type
+from .watches import Column, Watch
+
+BAD_VALUE = (ValueError, TypeError, LookupError, AttributeError, ArithmeticError)
+"""What a column's type raises for a stored value that it cannot convert."""
+
+
+class Selection(NamedTuple):
+    """What a declaration says about some entities and subjects; None stands for all. Subjects are of one type."""
+
+    declaration: Declaration
+    ids: Collection[str] | None = None
+    subjects: Collection[str] | None = None
+
+    def without(self, entities: Collection[str]) -> Selection:
+        """Leave some entities out of the ids."""
+        return self._replace(ids={each for each in self.ids or () if f"{self.declaration.type}:{each}" not in entities})
+
+    def wanted(self, transaction: Transaction) -> Iterator[Row]:
+        """Yield what the application's rows say."""
+        kind, ids, subjects = self.declaration.type, self.ids, self.subjects
+        for source in self.declaration.sources:
+            for entity, value in transaction.select(source, ids, subjects):
+                if entity is None or value is None or (ids is not None and id_text(entity) not in ids):
+                    continue
+                if not source.subject_type:
+                    if value != []:  # which is what a missing attribute means, and has no kind
+                        yield kind, id_text(entity), source.name, "", "", "", json.dumps(_plain(value), default=str)
+                elif (subject := id_text(value)) and (subjects is None or subject in subjects):
+                    yield kind, id_text(entity), source.name, source.subject_type, subject, source.subject_relation, ""
+
+    def stored(self, stored: StoredRows) -> Iterator[Row]:
+        """Yield what Ringward has."""
+        if self.ids is not None and not self.ids:
+            return
+        declaration = self.declaration
+        where = {"entity": {"type": declaration.type, "ids": [*(self.ids or ())]}}
+        if self.subjects:
+            where["subject"] = {"type": declaration.sources[0].subject_type, "ids": [*self.subjects]}
+        for relation in declaration.relations:
+            yield from stored.relationships(**where, relation=relation)
+        if declaration.attributes:
+            yield from stored.attributes(**where, attributes=declaration.attributes)
+
+
+def selections_of(database: Database, transaction: Transaction, marks: Collection[Mark]) -> Iterator[Selection]:
+    """Yield selections that cover some marks. They may overlap."""
+    watches = {each.version: each for each in database.watches}
+    whole = {mark.entity for mark in marks if mark.is_deleted or mark.scope.partition(":")[0] not in watches}
+    yield from (Selection(database.declarations[kind], ids) for kind, ids in by_type(whole).items())
+    scoped = defaultdict(set)
+    for mark in marks:
+        if mark.entity not in whole:
+            version, _, subject = mark.scope.partition(":")
+            scoped[version].add((mark.entity.partition(":")[2], subject))
+    for version, pairs in scoped.items():
+        watch = watches[version]
+        for part in batches(sorted(pairs)):
+            yield from _scoped(transaction, database.declarations[watch.type], watch, part)
+
+
+def existing(transaction: Transaction, declaration: Declaration, ids: Collection[str]) -> set[str]:
+    """Return those of up to ``BATCH_SIZE`` ids that have a row."""
+    _, table, key, _ = declaration
+    return {id_text(row[0]) for row in transaction.select(Source("", table, key, key), ids)}
+
+
+def ids_of(transaction: Transaction, column: Column, texts: Sequence[str]) -> Iterable[str]:
+    """Return the ids for the keys that a trigger wrote."""
+    if column.is_id:
+        return texts
+    return map(id_text, transaction.loaded(column.mapped, [*map(_unquoted, texts)] if transaction.is_sqlite else texts))
+
+
+def _scoped(
+    transaction: Transaction, declaration: Declaration, watch: Watch, pairs: Sequence[tuple[str, str]]
+) -> Iterator[Selection]:
+    """Another table may hold the same relationship, so all sources of a relation are read."""
+    ids, names = {entity for entity, _ in pairs}, {each.name for each in watch.sources}
+    sources = [each for each in declaration.sources if each.name in names]
+    subjects = None
+    if watch.subject is not None:
+        with suppress(*BAD_VALUE):  # its row may be gone
+            subjects = {*ids_of(transaction, watch.subject, [text for _, text in pairs])}
+    if subjects is None:
+        yield Selection(declaration._replace(sources=sources), ids)
+        return
+    for kind in {each.subject_type for each in watch.sources}:
+        same = [each for each in sources if each.subject_type == kind]
+        yield Selection(declaration._replace(sources=same), ids, subjects)
+
+
+def _unquoted(text: str) -> object:
+    """The inverse of SQLite's ``quote``."""
+    if text.startswith("X'"):
+        return bytes.fromhex(text[2:-1])
+    return text[1:-1].replace("''", "'") if text.startswith("'") else json.loads(text)
+
+
+def _plain(value: object) -> object:
+    match value:
+        case Enum():
+            return _plain(value.value)
+        case Decimal():
+            return float(value)
+        case date():
+            return value.isoformat()
+        case UUID():
+            return str(value)
+        case list() | tuple():
+            return [*map(_plain, value)]
+    return value

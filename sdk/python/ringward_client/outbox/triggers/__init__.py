@@ -1,0 +1,1 @@
+"""The triggers that mark changed entities in the application's database."""

@@ -1,0 +1,165 @@
+"""Installs, renews and verifies the triggers, and keeps them out of the way of migrations."""
+
+from __future__ import annotations
+
+import logging
+import re
+import time
+from collections.abc import Collection, Sequence
+from typing import NamedTuple
+
+from ...declarations import InvalidDeclaration
+from ..tables import Database, Mark, Transaction, add_marks
+from ..watches import ALL, comparison_marks
+from .postgres import PostgresTriggers
+from .sqlite import SqliteTriggers
+
+log = logging.getLogger("ringward_client")
+
+_MIGRATION_S = 3600.0  # after which a migration that has not ended counts as failed
+_changes_table = re.compile(r"\s*(?:--.*\n\s*)*(?:ALTER|DROP)\s+TABLE\b", re.IGNORECASE).match
+_drops = re.compile(r"\bDROP\s", re.IGNORECASE).search
+
+
+def install(database: Database, transaction: Transaction) -> None:
+    """Make the triggers match the declarations, as far as the tables exist and the role may."""
+    _renew(database, transaction, compares=bool(_triggers(transaction).installed))
+
+
+def uninstall(transaction: Transaction) -> None:
+    """Remove all triggers of the outbox."""
+    triggers = _triggers(transaction)
+    _run(transaction, [each for name in triggers.installed for each in triggers.removal(name)])
+
+
+class Audit(NamedTuple):
+    """types: whose triggers are missing, disabled or outdated. problem: says so.
+
+    is_error: the database has other triggers, and could have these.
+    """
+
+    types: Collection[str]
+    problem: str
+    is_error: bool
+
+    def logged(self) -> Audit:
+        """Log the problem, if there is one."""
+        if self.problem:
+            log.warning("%s", self.problem)
+        return self
+
+
+def audit(database: Database, transaction: Transaction) -> Audit:
+    """Compare the triggers of the existing tables with the declarations."""
+    triggers = _triggers(transaction)
+    found = [each for each in database.watches if triggers.exists(each) and not triggers.records(each)]
+    problems = []
+    if tables := {each.key.table for each in found if triggers.columns(each)}:
+        problems.append(
+            f"the outbox triggers on {', '.join(sorted(tables))} are missing or outdated, so changes may be missed;"
+            f" as the owner of the tables, {database.install_step}"
+        )
+    if views := {each.key.table for each in found} - tables:
+        problems.append(f"{', '.join(sorted(views))} cannot have triggers, so only the ORM's usual writes are recorded")
+    if not triggers.has_outbox:
+        problems.insert(0, "the database lacks the table ringward_outbox")
+    return Audit({each.type for each in found}, "; ".join(problems), bool(tables and triggers.installed))
+
+
+def verify_triggers(database: Database, *, raises: bool = False) -> None:
+    """Log what an audit finds, or that it failed. raises: InvalidDeclaration instead, if it finds an error."""
+    try:
+        with database.transaction(is_snapshot=True) as transaction:
+            found = audit(database, transaction)
+    except Exception as error:  # an application may start before its database, and tests may forbid queries
+        found = Audit((), f"the outbox triggers are not verified: {error}", is_error=False)
+    if raises and found.is_error:
+        raise InvalidDeclaration(found.problem)
+    found.logged()
+
+
+class Migration:
+    """A run of an application's migrations. Call ``before`` and ``after`` around each of its statements.
+
+    SQLite refuses to drop a column that a trigger names, and drops the triggers of a table that is rebuilt. So they are
+    removed and renewed around such statements, in the migration's transaction.
+    """
+
+    def __init__(self, database: Database, transaction: Transaction) -> None:
+        self._database = database
+        self._transaction = transaction
+        triggers = _triggers(transaction)
+        is_new = not any(triggers.exists(each) for each in database.watches if each.sources)
+        self._compares = is_new or triggers.has_outbox  # the first load of existing rows is left to the user
+        if not triggers.installed:
+            install(database, transaction)
+
+    def before(self, statement: str) -> None:
+        """Remove the triggers that would fail the statement, or the writes after it."""
+        if not (_changes_table(statement) and _drops(statement)):
+            return
+        if _mentions(statement, "ringward_outbox"):
+            uninstall(self._transaction)
+        elif self._transaction.is_sqlite:
+            triggers = _triggers(self._transaction)
+            names = [name for name, table in triggers.installed.items() if _mentions(statement, table)]
+            _run(self._transaction, [each for name in names for each in triggers.removal(name)])
+
+    def after(self, statement: str) -> None:
+        """Renew the triggers of a table that the statement has changed."""
+        if self._transaction.is_sqlite and _changes_table(statement):
+            tables = {each.key.table for each in self._database.watches}
+            if any(_mentions(statement, table) for table in tables):
+                _renew(self._database, self._transaction, compares=self._compares, due_at=time.time() + _MIGRATION_S)
+
+    def finish(self) -> None:
+        """Renew all triggers."""
+        _renew(self._database, self._transaction, compares=self._compares)
+        if self._transaction.is_sqlite and _triggers(self._transaction).has_outbox:
+            statement = "UPDATE ringward_outbox SET due_at = 0 WHERE entity LIKE ? AND error = ''"
+            self._transaction.execute(statement, [f"%/{ALL}:%"])
+
+
+def _renew(database: Database, transaction: Transaction, *, compares: bool, due_at: float = 0.0) -> None:
+    """compares: have the worker compare the types whose triggers change, since those may have missed something."""
+    if not _plan(database, transaction)[0]:
+        return
+    _triggers(transaction).lock()
+    statements, kinds = _plan(database, transaction)  # another process may have been first
+    _run(transaction, statements)
+    triggers = _triggers(transaction)
+    for watch in database.watches:
+        if compares and watch.is_own and watch.type in kinds and triggers.may_have_rows(watch):
+            earlier, entity = comparison_marks(watch.type, database.watches)
+            transaction.execute("DELETE FROM ringward_outbox WHERE substr(entity, 1, ?) = ?", [len(earlier), earlier])
+            add_marks(transaction, [Mark(entity, time.time(), due_at=due_at)])
+
+
+def _plan(database: Database, transaction: Transaction) -> tuple[list[str], Collection[str]]:
+    """Return the statements to run, and the types that they concern. Other applications keep their triggers."""
+    triggers = _triggers(transaction)
+    if not triggers.may_change():
+        return [], ()
+    renewals, kinds, wanted = [], set(), set()
+    for watch in database.watches:
+        if watch.key.name in (columns := triggers.columns(watch)):
+            wanted.add(watch.name)
+            statements = triggers.renewal(watch.restricted(columns))
+            renewals += statements
+            kinds |= {watch.type} if statements and watch.sources else set()
+    ours = {"", *database.table_names}
+    stale = [name for name, table in triggers.installed.items() if name not in wanted and table in ours]
+    return [*(each for name in stale for each in triggers.removal(name)), *renewals], kinds
+
+
+def _triggers(transaction: Transaction) -> PostgresTriggers | SqliteTriggers:
+    return SqliteTriggers(transaction) if transaction.is_sqlite else PostgresTriggers(transaction)
+
+
+def _run(transaction: Transaction, statements: Sequence[str]) -> None:
+    for statement in statements:
+        transaction.execute(statement)
+
+
+def _mentions(statement: str, table: str) -> bool:
+    return re.search(rf"(?<!\w){re.escape(table)}(?!\w)", statement, re.IGNORECASE) is not None

@@ -1,0 +1,257 @@
+"""Generates and inspects the triggers on PostgreSQL: for each watch a function, a row trigger and one for TRUNCATE.
+
+Only the function's body names columns, so no migration is refused. If a column was renamed, dropped or given another
+type, the function reads the row as JSON instead. It runs as its owner, so writers need no privilege on the outbox.
+"""
+# ruff: noqa: S608 - names and texts are quoted
+
+from __future__ import annotations
+
+from collections.abc import Collection, Mapping, Sequence
+from typing import NamedTuple
+
+from ...declarations import InvalidDeclaration
+from ..receipts import NOTICE
+from ..tables import MARK_COLUMNS, Transaction, literal, quoted
+from ..watches import ALL, WHOLE, Watch, digest
+
+_BODY = """
+DECLARE
+  old_row text[];  -- key, subject, watched columns
+  new_row text[];
+  missing text[] := '{{}}';
+  scope text := {scope};
+  is_gone boolean;
+  began float8 := extract(epoch FROM now());
+  first_id bigint;
+BEGIN
+  IF TG_OP = 'TRUNCATE' THEN
+    IF TG_NARGS > 0 AND pg_partition_root(TG_RELID) IS NULL THEN  -- a partition that was detached
+      RETURN NULL;
+    END IF;
+    is_gone := NOT EXISTS (SELECT FROM pg_attribute WHERE attrelid = TG_RELID AND attname = {key});
+    IF NOT is_gone THEN
+      EXECUTE format(
+        'WITH made AS (%1$s SELECT DISTINCT $1 || (to_jsonb(%2$I) #>> ''{{}}''), $2, $3, 0, $4'
+        ' FROM %3$s %4$s WHERE %2$I IS NOT NULL RETURNING id) SELECT min(id) FROM made',
+        {insert_text}, {key}, CASE WHEN pg_partition_root(TG_RELID) IS NULL THEN 'ONLY' END, TG_RELID::regclass
+      ) INTO first_id USING {prefix}, began, {is_own}, {whole};
+    END IF;
+    IF is_gone OR row_security_active(TG_RELID) OR current_setting('transaction_isolation') <> 'read committed' THEN
+      {insert} VALUES ({everything}, began, false, 0, '');
+    END IF;
+  ELSE
+    BEGIN
+      old_row := ARRAY[{old}];
+      new_row := ARRAY[{new}];
+    EXCEPTION WHEN undefined_column OR datatype_mismatch THEN
+      SELECT array_agg(to_jsonb(OLD) ->> name ORDER BY place), array_agg(to_jsonb(NEW) ->> name ORDER BY place),
+             coalesce(array_agg(name) FILTER (WHERE NOT coalesce(to_jsonb(NEW), to_jsonb(OLD)) ? name), missing)
+      INTO old_row, new_row, missing FROM unnest(ARRAY[{names}]) WITH ORDINALITY AS watched (name, place);
+    END;
+    IF missing = '{{}}' AND old_row = new_row OR TG_OP = 'INSERT' AND NOT {has_sources} THEN
+      RETURN NULL;
+    ELSIF {key} = ANY (missing) THEN
+      {insert} VALUES ({everything}, began, false, 0, '');
+    ELSIF missing <> '{{}}' OR {is_own} AND old_row[1] IS DISTINCT FROM new_row[1] THEN
+      scope := {whole};
+    END IF;
+    is_gone := {is_own} AND old_row[1] IS NOT NULL AND old_row[1] IS DISTINCT FROM new_row[1];
+    IF is_gone AND pg_partition_root(TG_RELID) IS NOT NULL THEN  -- it may have moved to another partition
+      EXECUTE format('SELECT NOT EXISTS (SELECT FROM %s WHERE %2$I = ($1).%2$I)', pg_partition_root(TG_RELID), {key})
+      INTO is_gone USING OLD;
+    END IF;
+    WITH made AS (
+      {insert}
+      SELECT DISTINCT {prefix} || side[1], began, deleted, 0,
+        scope || CASE WHEN scope LIKE '%:' THEN side[2] ELSE '' END
+      FROM (VALUES (old_row, is_gone), (new_row, false)) AS sides (side, deleted)
+      WHERE side[1] IS NOT NULL AND (side[2] IS NOT NULL OR scope = {whole})
+      RETURNING id
+    ) SELECT min(id) INTO first_id FROM made;
+  END IF;
+  IF first_id IS NOT NULL AND current_setting({setting}, true) IS DISTINCT FROM statement_timestamp()::text THEN
+    PERFORM set_config({setting}, statement_timestamp()::text, true);
+    RAISE INFO '{notice}% %', first_id, extract(epoch FROM now());
+  END IF;
+  RETURN NULL;
+END
+"""
+_OUTBOX = """
+SELECT nspname, has_schema_privilege(relnamespace, 'CREATE') AND has_table_privilege(c.oid, 'INSERT')
+FROM pg_class c JOIN pg_namespace n ON n.oid = relnamespace WHERE c.oid = to_regclass(?)
+"""
+_TRIGGERS = """
+SELECT substr(proname, 10), prosrc, obj_description(p.oid, 'pg_proc'), pg_has_role(proowner, 'USAGE'),
+       tgname, tgrelid::regclass::text, coalesce(relname, ''), tgenabled IN ('O', 'A')
+FROM pg_proc p LEFT JOIN pg_trigger ON tgfoid = p.oid LEFT JOIN pg_class c ON c.oid = tgrelid
+WHERE pronamespace = to_regnamespace(?) AND proname ~ '^ringward_[0-9a-f]{12}$'
+ORDER BY EXISTS (SELECT FROM pg_inherits WHERE inhrelid = tgrelid) DESC
+"""
+_TABLES = """
+WITH RECURSIVE tree (id, depth) AS (
+  SELECT to_regclass(?)::oid, 0 UNION SELECT inhrelid, depth + 1 FROM pg_inherits JOIN tree ON inhparent = id
+)
+SELECT id::regclass::text, relispartition AND depth > 0, relfilenode::text, relowner::regrole::text,
+       has_table_privilege(id, 'TRIGGER')
+FROM tree JOIN pg_class ON oid = id WHERE depth = 0 OR relkind IN ('r', 'p') ORDER BY depth, id
+"""
+_COLUMNS = """
+SELECT attname, attnum FROM pg_attribute JOIN pg_class c ON c.oid = attrelid
+WHERE attrelid = to_regclass(?) AND relkind IN ('r', 'p') AND attnum > 0 AND NOT attisdropped
+"""
+
+
+class _Trigger(NamedTuple):
+    """A function and one of its triggers, if it has any. storage: the function's comment; see ``renewal``."""
+
+    watch: str
+    body: str
+    storage: str
+    is_owned: bool
+    name: str
+    qualified_table: str
+    table: str
+    is_enabled: bool
+
+
+class _Table(NamedTuple):
+    name: str
+    is_partition: bool
+    file: str
+    owner: str
+    may_get_triggers: bool
+
+
+class PostgresTriggers:
+    """The triggers as they are now. installed: the table of each watch that has some, by the watch's name."""
+
+    def __init__(self, transaction: Transaction) -> None:
+        self._execute = transaction.execute
+        found = self._execute(_OUTBOX, [quoted(transaction.schema, "ringward_outbox")])
+        self.has_outbox = bool(found)
+        self._schema = str(found[0][0]) if found else ""
+        self._may_create = bool(found and found[0][1])
+        self._triggers = [*map(_Trigger._make, self._execute(_TRIGGERS, [quoted(self._schema)]) if found else ())]
+        self.installed: Mapping[str, str] = {each.watch: each.table for each in self._triggers}
+
+    def may_change(self) -> bool:
+        """Whether there is an outbox, and the role may create and replace its functions."""
+        return self._may_create and all(each.is_owned for each in self._triggers)
+
+    def lock(self) -> None:
+        """Wait for other installations."""
+        self._execute("SELECT pg_advisory_xact_lock(hashtext('ringward triggers'))::text")
+
+    def exists(self, watch: Watch) -> bool:
+        """Whether there is a table or a view."""
+        return bool(self._tables(watch))
+
+    def columns(self, watch: Watch) -> Mapping[str, int]:
+        """Return the number of each column; nothing for a view."""
+        return {row[0]: row[1] for row in self._execute(_COLUMNS, [quoted(*watch.key[:2])])}
+
+    def may_have_rows(self, watch: Watch) -> bool:
+        """False if the table is absent or certainly empty."""
+        table = quoted(*watch.key[:2])
+        return self.exists(watch) and bool(
+            self._execute(f"SELECT 1 WHERE row_security_active({literal(table)}::text)")
+            or self._execute(f"SELECT 1 FROM {table} LIMIT 1")
+        )
+
+    def records(self, watch: Watch) -> bool:
+        """Whether all columns are watched, perhaps among others. A new partition inherits only the row trigger."""
+        tables, (row, truncate) = self._tables(watch), self._names(watch)
+        needed = {(truncate, tables[0].name), *((row, each.name) for each in tables)}
+        body = next((each.body for each in self._triggers if each.watch == watch.name), "")
+        return needed <= {*self._enabled()} and all(f"OLD.{quoted(each)}" in body for each in watch.columns)
+
+    def removal(self, name: str) -> list[str]:
+        """Return the statements that drop the triggers of a watch."""
+        return [f"DROP FUNCTION {self._function(name)}() CASCADE"]
+
+    def renewal(self, watch: Watch) -> list[str]:
+        """Return the statements that install a watch; none if it is as it should be. Raises InvalidDeclaration.
+
+        Rewriting a table, replacing a column and attaching a partition change values without firing a trigger. So the
+        function's comment identifies the table's storage, and a difference counts as a renewal.
+        """
+        tables, numbers, function = self._tables(watch), self.columns(watch), self._function(watch.name)
+        present = [each for each in self._triggers if each.watch == watch.name]
+        if not all(each.may_get_triggers for each in tables):
+            return []
+        statements = self._trigger_statements(watch, tables, present)
+        body = _body(watch, self._schema)
+        storage = digest([each.file for each in tables], [numbers[each] for each in watch.columns])
+        if not statements and (present[0].body, present[0].storage) == (body, storage):
+            return []
+        settings = "SECURITY DEFINER SET search_path = pg_catalog, pg_temp SET row_security = on"
+        return [
+            f"CREATE OR REPLACE FUNCTION {function}() RETURNS trigger LANGUAGE plpgsql {settings} AS $rw${body}$rw$",
+            f"COMMENT ON FUNCTION {function}() IS '{storage}'",
+            f"REVOKE ALL ON FUNCTION {function}() FROM PUBLIC",
+            f"GRANT EXECUTE ON FUNCTION {function}() TO {tables[0].owner}",  # who needs it to add a partition
+            *statements,
+        ]
+
+    def _trigger_statements(self, watch: Watch, tables: Sequence[_Table], present: Sequence[_Trigger]) -> list[str]:
+        (row, truncate), function = self._names(watch), self._function(watch.name)
+        wanted = {}
+        for table, is_partition, *_ in tables:
+            call = f"EXECUTE FUNCTION {function}({'1' * is_partition})"
+            wanted[truncate, table] = f"CREATE TRIGGER {truncate} BEFORE TRUNCATE ON {table} {call}"
+            wanted[row, table] = f"CREATE TRIGGER {row} AFTER INSERT OR UPDATE OR DELETE ON {table} FOR EACH ROW {call}"
+            if is_partition:  # which gets that of its parent
+                wanted[row, table] = ""
+        for each in (each for each in present[::-1] if each.name):  # parents first
+            table = each.qualified_table
+            if (each.name, table) in wanted:
+                wanted[each.name, table] = "" if each.is_enabled else f"ALTER TABLE {table} ENABLE TRIGGER {each.name}"
+            elif each.table == watch.key.table:
+                raise InvalidDeclaration(
+                    f"the outbox in the schema {self._schema} already serves {table}; {each.table} in another schema"
+                    " would have the same ids, and needs an outbox and a tenant of its own"
+                )
+            else:
+                wanted[each.name, table] = f"DROP TRIGGER IF EXISTS {each.name} ON {table}"
+        return [*filter(None, wanted.values())]
+
+    def _enabled(self) -> Collection[tuple[str, str]]:
+        return [(each.name, each.qualified_table) for each in self._triggers if each.is_enabled]
+
+    def _tables(self, watch: Watch) -> list[_Table]:
+        """The table, and then its partitions or children."""
+        return [*map(_Table._make, self._execute(_TABLES, [quoted(*watch.key[:2])]))]
+
+    def _function(self, name: str) -> str:
+        return quoted(self._schema, f"ringward_{name}")
+
+    def _names(self, watch: Watch) -> tuple[str, str]:
+        """A table that several schemas share has triggers for each outbox."""
+        stem = f"ringward_{digest(self._schema, watch.name)}"
+        return f"{stem}_row", f"{stem}_truncate"
+
+
+def _body(watch: Watch, schema: str) -> str:
+    names = [watch.key.name, (watch.subject or watch.key).name, *watch.columns]
+    insert = f"INSERT INTO {quoted(schema, 'ringward_outbox')} ({MARK_COLUMNS})"
+    old, new = (", ".join(f"to_jsonb({row}.{quoted(each)}) #>> '{{}}'" for each in names) for row in ("OLD", "NEW"))
+    texts = {
+        "everything": f"{watch.type}/{ALL}:",
+        "insert_text": insert,
+        "key": watch.key.name,
+        "prefix": watch.prefix,
+        "scope": f"{watch.version}:" if watch.subject else watch.version,
+        "setting": f"ringward.marked_{digest(schema)}",
+        "whole": WHOLE,
+    }
+    return _BODY.format(
+        has_sources=bool(watch.sources),
+        insert=insert,
+        is_own=watch.is_own,
+        names=", ".join(map(literal, names)),
+        new=new,
+        notice=NOTICE,
+        old=old,
+        **{name: literal(text) for name, text in texts.items()},
+    )

@@ -1,0 +1,129 @@
+"""Generates and inspects the triggers on SQLite. The methods are those of ``PostgresTriggers``.
+
+``REPLACE`` deletes conflicting rows without firing a trigger, so these are marked before an INSERT or UPDATE.
+"""
+# ruff: noqa: S608, D102 - names and texts are quoted
+
+from __future__ import annotations
+
+import re
+from collections.abc import Collection, Iterable, Iterator, Mapping
+
+from ..receipts import SQLITE_NOW
+from ..tables import MARK_COLUMNS, WRITE_LOCK, Transaction, literal, quoted
+from ..watches import REPLACED, WHOLE, Column, Watch
+
+_watch_of = re.compile(r"ringward_([0-9a-f]{12})_\w+").fullmatch
+_predicate_of = re.compile(r"\)\s*WHERE\s(.*)", re.IGNORECASE | re.DOTALL).search
+
+
+class SqliteTriggers:
+    """The triggers as they are now. A trigger cannot reach from an attached database into the main one."""
+
+    def __init__(self, transaction: Transaction) -> None:
+        self._execute = transaction.execute
+        self._definitions: dict[str, dict[str, str]] = {}
+        self.installed: dict[str, str] = {}
+        found = self._execute("SELECT type, name, tbl_name, sql FROM sqlite_master")
+        self._kinds = {name.lower(): kind for kind, name, *_ in found}
+        self._sql = {name: sql for _, name, _, sql in found}
+        self.has_outbox = {"ringward_outbox", "ringward_leases"} <= {*self._kinds} and not transaction.schema
+        for kind, name, table, sql in found:
+            if kind == "trigger" and (match := _watch_of(name)):
+                self.installed[match[1]] = table
+                self._definitions.setdefault(match[1], {})[name] = sql
+
+    def may_change(self) -> bool:
+        return self.has_outbox
+
+    def lock(self) -> None:
+        self._execute(WRITE_LOCK)
+
+    def exists(self, watch: Watch) -> bool:
+        return bool(watch.key.schema) or watch.key.table.lower() in self._kinds
+
+    def columns(self, watch: Watch) -> Collection[str]:
+        if watch.key.schema not in ("", "main") or self._kinds.get(watch.key.table.lower()) != "table":
+            return ()
+        found = {name for (name,) in self._execute("SELECT name FROM pragma_table_xinfo(?)", [watch.key.table])}
+        return found | {each for each in watch.columns if each.lower() in map(str.lower, found)}
+
+    def may_have_rows(self, watch: Watch) -> bool:
+        return self.exists(watch) and bool(self._execute(f"SELECT 1 FROM {quoted(*watch.key[:2])} LIMIT 1"))
+
+    def records(self, watch: Watch) -> bool:
+        present = self._definitions.get(watch.name, {})
+        return (
+            bool(self.columns(watch))
+            and self.installed.get(watch.name, "").lower() == watch.key.table.lower()
+            and {*self._wanted(watch)} <= {*present}
+            and all(_differ([each]) in present[f"ringward_{watch.name}_after_update"] for each in watch.columns)
+        )
+
+    def removal(self, name: str) -> list[str]:
+        return [f"DROP TRIGGER {each}" for each in self._definitions.get(name, ())]
+
+    def renewal(self, watch: Watch) -> list[str]:
+        wanted = self._wanted(watch)
+        return [] if wanted == self._definitions.get(watch.name) else [*self.removal(watch.name), *wanted.values()]
+
+    def _wanted(self, watch: Watch) -> Mapping[str, str]:
+        """Return the definition of each trigger by its name."""
+        own, table = str(int(watch.is_own)), quoted(watch.key.table)
+        moved = f"{own} AND {_differ([watch.key.name])}"
+        update = [_mark(watch, "OLD", is_whole=moved, is_deleted=moved), _mark(watch, "NEW", is_whole=moved)]
+        events = {
+            "AFTER DELETE": ("1", [_mark(watch, "OLD", is_whole=own, is_deleted=own)]),
+            "AFTER UPDATE": (_differ(watch.columns), update),
+        }
+        if watch.sources:
+            events["AFTER INSERT"] = ("1", [_mark(watch, "NEW", is_whole=own)])
+        if keys := sorted(self._other_unique_keys(watch)):
+            prefix = f"{watch.type}/{REPLACED}:" if watch.is_own else ""
+            replaced = [f"{_mark(watch, table, is_whole=own, prefix=prefix)} AND {conflict}" for _, conflict in keys]
+            events["BEFORE INSERT"] = ("1", replaced)
+            events["BEFORE UPDATE"] = (_differ(name for names, _ in keys for name in names), replaced)
+        return {
+            (name := f"ringward_{watch.name}_{event.lower().replace(' ', '_')}"): (
+                f"CREATE TRIGGER {name} {event} ON {table} WHEN {condition} BEGIN\n"
+                f"  INSERT INTO ringward_outbox ({MARK_COLUMNS}) {' UNION '.join(marks)};\nEND"
+            )
+            for event, (condition, marks) in events.items()
+        }
+
+    def _other_unique_keys(self, watch: Watch) -> Iterator[tuple[list[str], str]]:
+        """Yield the columns and the condition of each conflict that the mark of the new row does not cover."""
+        table = watch.key.table
+        indexes = self._execute('SELECT name, origin FROM pragma_index_list(?) WHERE "unique"', [table])
+        keys = [
+            (self._execute("SELECT name, coll FROM pragma_index_xinfo(?) WHERE key", [name]), self._sql.get(name))
+            for name, _ in indexes
+        ]
+        if all(origin != "pk" for _, origin in indexes):
+            keys.append((self._execute("SELECT name, 'BINARY' FROM pragma_table_info(?) WHERE pk", [table]), ""))
+        covered = {(each.name, "BINARY") for each in (watch.key, watch.subject) if each}
+        for columns, definition in keys:
+            if columns and all(name for name, _ in columns) and not covered <= {*map(tuple, columns)}:
+                tests = [f"{quoted(name)} = NEW.{quoted(name)} COLLATE {quoted(order)}" for name, order in columns]
+                if predicate := _predicate_of(definition or ""):
+                    tests.append(f"({predicate[1]}\n)")
+                yield [name for name, _ in columns], " AND ".join(tests)
+
+
+def _mark(watch: Watch, row: str, *, is_whole: str, is_deleted: str = "0", prefix: str = "") -> str:
+    """Return a SELECT of the mark for OLD, NEW or each row of a table. It ends with a WHERE clause."""
+    scope = literal(watch.version) + (f" || ':' || {_text(row, watch.subject)}" if watch.subject else "")
+    source = "" if row in ("OLD", "NEW") else f" FROM {row}"
+    present = " AND ".join(f"{row}.{quoted(each.name)} IS NOT NULL" for each in (watch.key, watch.subject) if each)
+    return (
+        f"SELECT {literal(prefix or watch.prefix)} || {_text(row, watch.key)}, {SQLITE_NOW}, {is_deleted}, 0,"
+        f" CASE WHEN {is_whole} THEN '{WHOLE}' ELSE {scope} END{source} WHERE {present}"
+    )
+
+
+def _text(row: str, column: Column) -> str:
+    return f"{row}.{quoted(column.name)}" if column.is_id else f"quote({row}.{quoted(column.name)})"
+
+
+def _differ(columns: Iterable[str]) -> str:
+    return " OR ".join(f"OLD.{quoted(each)} IS NOT NEW.{quoted(each)} COLLATE BINARY" for each in columns)

@@ -1,0 +1,133 @@
+"""Derives from the declarations which columns of which tables the triggers watch, and what their marks say.
+
+A mark names an entity, as ``team:7``. Where SQL can't tell the entity, it is *unresolved*, as ``team/HOW:KEY``:
+
+- ``key``: the key is stored otherwise than as its id, such as a UUID on SQLite;
+- ``replaced``: the row is deleted if it no longer exists;
+- the name of a watch: the entities that refer to this row of the watched table;
+- ``all``: any entity of the type may have changed.
+
+Its *scope* says what to deliver: ``*`` for all, the version of a watch for that watch's relations and attributes, or
+``VERSION:KEY`` for only one subject of them. An unknown version means all.
+"""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from collections.abc import Collection, Iterable, Iterator, Sequence
+from hashlib import sha256
+from typing import Any, NamedTuple, Protocol
+
+from ..declarations import Declaration, Source
+from ..keys import id_text
+
+WHOLE = "*"
+ALL, KEY, REPLACED = "all", "key", "replaced"
+
+
+class Column(NamedTuple):
+    """A column as the database names it. schema: empty for the search path. is_id: its text in SQL is the id.
+
+    mapped: the ORM's column.
+    """
+
+    schema: str
+    table: str
+    name: str
+    is_id: bool
+    mapped: Any
+
+
+class Catalog(Protocol):
+    """Describes the columns of an ORM."""
+
+    def column(self, column: Any) -> Column:
+        """Return where it is stored."""
+
+    def primary_key(self, column: Any) -> Any:
+        """Return the primary key of the table in which a column is stored."""
+
+
+class Watch(NamedTuple):
+    """The columns of one table that decide some relations and attributes of a type.
+
+    name: stays as long as the type, the key and the subject do. version: changes with any part of the declaration.
+    is_own: a row is the entity itself. via: if the key is not the entity's, the column of the sources that holds it.
+    """
+
+    name: str
+    version: str
+    type: str
+    key: Column
+    subject: Column | None
+    columns: Sequence[str]
+    is_own: bool
+    via: Any
+    sources: Sequence[Source]
+
+    @property
+    def prefix(self) -> str:
+        """What precedes the key in a mark."""
+        if self.via is not None:
+            return f"{self.type}/{self.name}:"
+        return f"{self.type}:" if self.key.is_id else f"{self.type}/{KEY}:"
+
+    def restricted(self, existing: Collection[str]) -> Watch:
+        """Return the watch for a table that may lack columns, as amid migrations."""
+        if {*self.columns} <= {*existing}:
+            return self
+        return self._replace(version=WHOLE, subject=None, columns=[each for each in self.columns if each in existing])
+
+
+def watches_of(declarations: Iterable[Declaration], catalog: Catalog) -> list[Watch]:
+    """Return the watches of all types; each begins with that of its own table."""
+    return [watch for declaration in declarations for watch in _watches(declaration, catalog)]
+
+
+def comparison_marks(kind: str, watches: Iterable[Watch]) -> tuple[str, str]:
+    """Return the marks for all entities of a type: for any worker, and for one that has the same declaration."""
+    start = f"{kind}/{ALL}:"
+    return start, start + digest(sorted(each.version for each in watches if each.type == kind))
+
+
+def parts_of(entity: str) -> tuple[str, str, str]:
+    """Return the type of a mark's entity, how it is resolved if it must be, and the key."""
+    start, _, key = entity.partition(":")
+    kind, _, how = start.partition("/")
+    return kind, how, key
+
+
+def digest(*parts: object) -> str:
+    """Return twelve hexadecimal digits that are the same in each process."""
+    return sha256(repr(parts).encode()).hexdigest()[:12]
+
+
+def _watches(declaration: Declaration, catalog: Catalog) -> Iterator[Watch]:
+    own = (declaration.key, None, None)
+    found: dict[tuple[Any, Any, Any], list[tuple[Source, Any]]] = defaultdict(list, {own: []})
+    for source in declaration.sources:
+        columns = (source.key, source.value, *(each[0] for each in source.where))
+        for column, via in (*((each, None) for each in columns), *source.reads):
+            found[_place(source, column, via, catalog)].append((source, column))
+    for number, ((key, subject, via), uses) in enumerate(found.items()):
+        stored = [None if each is None else catalog.column(each) for each in (key, subject, via)]
+        name = digest(declaration.type, number == 0, [each and each[1:4] for each in stored])
+        names = sorted({catalog.column(each).name for each in (key, *(column for _, column in uses))})
+        sources = [*{id(source): source for source, _ in uses}.values()]
+        version = digest(name, names, sorted(_meaning(each, catalog) for each in sources))
+        yield Watch(name, version, declaration.type, catalog.column(key), stored[1], names, number == 0, via, sources)
+
+
+def _place(source: Source, column: Any, via: Any, catalog: Catalog) -> tuple[Any, Any, Any]:
+    """Return the key, the subject and the ``via`` of the watch for a column of a source."""
+    table, row = catalog.column(source.key)[:2], catalog.primary_key(source.key)
+    if via is None and catalog.column(column)[:2] == table:
+        has_subject = source.key is not row and catalog.column(source.value)[:2] == table
+        return source.key, source.value if has_subject else None, None
+    key, via = catalog.primary_key(column), row if via is None else via  # a parent or child table shares its keys
+    return (key, None, None) if via is source.key else (key, key if via is source.value else None, via)
+
+
+def _meaning(source: Source, catalog: Catalog) -> str:
+    where = [(catalog.column(column).name, sorted(map(id_text, values))) for column, values in source.where]
+    return repr((source.name, source.subject_type, source.subject_relation, catalog.column(source.value).name, where))

@@ -1,0 +1,101 @@
+"""Delivers the marks that are due."""
+
+from __future__ import annotations
+
+import logging
+import time
+from collections import defaultdict
+from collections.abc import Collection, Iterator
+
+from ..errors import CallFailed
+from . import tables
+from .delivery import Delivery, marks_of_refused
+from .reconciliation import TooManyDeletions, reconcile
+from .resolution import resolve
+from .tables import Mark
+from .watches import ALL, comparison_marks, parts_of
+
+log = logging.getLogger("ringward_client")
+
+_COMPARISON_S = 600.0  # after which another worker begins it again
+_RETRY_COMPARISON_S = 3600.0
+
+
+def deliver_due(delivery: Delivery) -> int:
+    """Deliver until no mark is due; return how many entities that were. Raises CallFailed.
+
+    A type whose tables cannot be read blocks no other type. Its error is raised at the end.
+    """
+    count, failures = 0, dict[str, Exception]()
+    while True:
+        with delivery.database.transaction(is_snapshot=True) as transaction:
+            due = tables.due_entities(transaction, except_types=failures)
+        if not due:
+            break
+        by_type = defaultdict(list)
+        for entity in due:
+            by_type[parts_of(entity)[0]].append(entity)
+        for kind, entities in by_type.items():
+            try:
+                count += _deliver(delivery, kind, entities)
+            except CallFailed:
+                raise
+            except Exception as error:
+                failures[kind] = error
+    if failures:
+        raise next(iter(failures.values()))
+    return count
+
+
+def _deliver(delivery: Delivery, kind: str, entities: Collection[str]) -> int:
+    is_known = kind in delivery.database.declarations
+    resolve(delivery.database, entities)
+    if plain := [each for each in entities if not (is_known and parts_of(each)[1])]:
+        result = delivery.deliver_batch(plain)
+        return len(result.marked) - len(result.refused)
+    if all(parts_of(each)[1] == ALL for each in entities):  # last, as it takes long
+        for entity in entities:
+            _compare(delivery, kind, entity)
+    return 0
+
+
+def _compare(delivery: Delivery, kind: str, entity: str) -> None:
+    """Repair a whole type, but only the entities that have a row. What needs a decision is left as a refusal."""
+    database = delivery.database
+    with database.transaction() as transaction:
+        marks = tables.take_marks(transaction, [entity])
+        if not marks:
+            return
+        if entity not in comparison_marks(kind, database.watches):
+            reason = f"the triggers of {kind} were installed for another declaration than the worker has"
+            tables.add_marks(transaction, marks_of_refused({entity: reason}, marks))
+            return
+        left = Mark(entity, min(each.changed_at or time.time() for each in marks), due_at=time.time() + _COMPARISON_S)
+        tables.add_marks(transaction, [left])
+        claimed = [number for number, each in tables.marks_of(transaction, [entity]).items() if each == left]
+    rest = [left._replace(due_at=0.0)]
+    try:
+        report = reconcile(delivery, repair=True, shard=True, only=kind)
+        if not report.undelivered:
+            orphan = next(_orphans(delivery, report.unseen), None)
+            rest = (
+                [_left_to_user(left, f"Ringward has entities without a row here, such as {orphan}")] if orphan else []
+            )
+    except TooManyDeletions as error:
+        rest = [_left_to_user(left, str(error).partition(";")[0])]
+    finally:
+        with database.transaction() as transaction:
+            tables.remove_marks(transaction, claimed)
+            tables.add_marks(transaction, rest)
+
+
+def _orphans(delivery: Delivery, unseen: Collection[str]) -> Iterator[str]:
+    """Leave out the entities whose deletion has been delivered meanwhile, or is marked."""
+    for result in delivery.deliver_waiting(sorted(unseen), wait_s=0, compares_all=True, is_dry=True):
+        yield from sorted({each.entity for each in result.differences if each.entity in unseen} - {*result.marked})
+
+
+def _left_to_user(mark: Mark, reason: str) -> Mark:
+    error = f"after a migration, {reason}; check with reconcile, and run reconcile --repair"
+    log.error("%s", error)
+    return mark._replace(due_at=time.time() + _RETRY_COMPARISON_S, error=error)

@@ -1,0 +1,82 @@
+"""Installs the triggers with ``create_all`` and with Alembic, and adds the outbox to the metadata of models."""
+
+from __future__ import annotations
+
+import logging
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
+from typing import Any
+
+from sqlalchemy import Connection, event
+from sqlalchemy.orm import Mapper
+
+from ..outbox.triggers.installation import Migration, audit, install, uninstall
+from .database import SqlalchemyDatabase, SqlalchemyTransaction, add_tables, schemas_of
+
+log = logging.getLogger("ringward_client")
+
+
+def run_migrations(context: Any, base: Any, **options: Any) -> None:
+    """In Alembic's ``env.py``, replaces ``context.run_migrations(**options)``; also installs and renews the triggers.
+
+    base: the declarative base. Commands that only inspect the database, and ``--sql``, leave the triggers alone.
+    """
+    add_tables(base.metadata)
+    running = context.get_context()
+    if running.as_sql:
+        log.warning("the script lacks the outbox triggers; run the command install after it")
+    if running.as_sql or "destination_rev" not in running.opts:
+        context.run_migrations(**options)
+        return
+    with _migrating(running.connection, base):
+        context.run_migrations(**options)
+
+
+def after_create_all(connection: Any, base: Any) -> None:
+    """Install the triggers, in the schemas that the connection uses."""
+    if _is_supported(connection):
+        install(_database(connection, base), SqlalchemyTransaction(connection))
+
+
+def before_drop_all(connection: Any, tables: Any) -> None:
+    """Remove the triggers if the outbox is among the tables."""
+    if _is_supported(connection) and any(each.name == "ringward_outbox" for each in tables):
+        uninstall(SqlalchemyTransaction(connection))
+
+
+@contextmanager
+def _migrating(connection: Connection, base: Any) -> Iterator[None]:
+    """On SQLite, and with ``transaction_per_migration``, Alembic has no transaction around the whole run."""
+    commit: Callable[[], None] = (lambda: None) if connection.in_transaction() else connection.commit
+    database, transaction = _database(connection, base), SqlalchemyTransaction(connection)
+    migration = Migration(database, transaction)
+    commit()
+    listeners = {
+        "before_cursor_execute": lambda _connection, _cursor, statement, *_: migration.before(statement),
+        "after_cursor_execute": lambda _connection, _cursor, statement, *_: migration.after(statement),
+    }
+    for name, listener in listeners.items():
+        event.listen(connection, name, listener)
+    try:
+        yield
+    finally:
+        for name, listener in listeners.items():
+            event.remove(connection, name, listener)
+    migration.finish()
+    audit(database, transaction).logged()
+    commit()
+
+
+def _is_supported(connection: Any) -> bool:
+    return isinstance(connection, Connection) and connection.dialect.name in ("postgresql", "sqlite")
+
+
+def _database(connection: Connection, base: Any) -> SqlalchemyDatabase:
+    return SqlalchemyDatabase(connection.engine, base, schemas=schemas_of(connection))
+
+
+@event.listens_for(Mapper, "instrument_class")
+def _add_tables(mapper: Any, model: type) -> None:
+    """Otherwise Alembic would propose to drop them, if ``env.py`` imports only the models."""
+    if hasattr(model, "__ringward__") and hasattr(mapper.local_table, "metadata"):
+        add_tables(mapper.local_table.metadata)

@@ -1,0 +1,142 @@
+"""``migrate`` installs the triggers of a Django project, also with several databases and row-level security."""
+
+import subprocess
+import sys
+from uuid import UUID, uuid4
+
+import pytest
+import sqlalchemy as sa
+
+from tests.sdk.drive import stored
+from tests.support.programs import ROOT
+
+pytestmark = pytest.mark.extended
+
+MODELS = """
+from django.db import models
+from ringward_client import Entity, Related
+
+class User(models.Model):
+    id = models.UUIDField(primary_key=True)
+
+class Note(models.Model):
+    owner = models.ForeignKey(User, models.DO_NOTHING, db_constraint=False)
+    guest = models.TextField(null=True)
+    __ringward__ = Entity(relations={"owner": "owner", "guest": Related("guest", type="user")})
+
+class Router:
+    def db_for_write(self, model, **_):
+        return "users" if model is User else None
+
+    db_for_read = db_for_write
+
+    def allow_migrate(self, db, app_label, model_name=None, **_):
+        return (db == "users") == (model_name == "user") if app_label == "notes" else None
+"""
+MIGRATION = """
+from django.db import migrations, models
+
+def change(apps, _):
+    apps.get_model("notes.Note").objects.filter(id=1).delete()
+
+class Migration(migrations.Migration):
+    dependencies = [("notes", "0001_initial")]
+    operations = [
+        migrations.RemoveField("note", "guest"),
+        migrations.AddField("note", "guest", models.TextField(null=True, default="cy"), preserve_default=False),
+        migrations.RunPython(change, migrations.RunPython.noop),
+    ]
+"""
+ANN = UUID(int=1)
+CREATE = "User.objects.create(id=1); [Note.objects.create(id=n, owner_id=1) for n in (1, 2)]"
+OWNERS = {f"note:{n}#owner@user:{ANN}" for n in (1, 2)}
+
+
+@pytest.fixture
+def ringward_schema():
+    return "entity user {} entity note { relation owner @user  relation guest @user  relation other @user }"
+
+
+class Project:
+    def __init__(self, folder, uri, access):
+        url, self.folder = sa.make_url(uri), folder
+        database = {"ENGINE": f"django.db.backends.{'postgresql' if url.host else 'sqlite3'}", "NAME": url.database}
+        self.databases = {"default": database | {"HOST": url.host, "PORT": url.port, "USER": url.username}}
+        self.settings = {
+            "INSTALLED_APPS": ["django.contrib.auth", "django.contrib.contenttypes", "notes", "ringward_client"],
+            "RINGWARD_TYPES": {"auth.User": "staff"},
+            "DATABASES": self.databases,
+            "RINGWARD": access,
+        }
+        (folder / "notes").mkdir()
+        (folder / "notes/models.py").write_text(MODELS)
+        self.manage("makemigrations", "notes")
+
+    def manage(self, *words, code=0):
+        (self.folder / "settings.py").write_text(f"globals().update({self.settings})")
+        variables = {"PYTHONPATH": str(ROOT / "sdk/python"), "DJANGO_SETTINGS_MODULE": "settings"}
+        command = [sys.executable, "-B", "-m", "django", *words]
+        done = subprocess.run(command, cwd=self.folder, env=variables, capture_output=True, text=True, check=False)
+        assert done.returncode == code, done.stdout + done.stderr
+        return done.stdout + done.stderr
+
+    def run(self, code):
+        return self.manage("shell", "-c", f"from django.db import connection; from notes.models import *; {code}")
+
+
+@pytest.fixture
+def project(tmp_path, application_uri, ringward_address, ringward_tenant):
+    return Project(tmp_path, application_uri, {"address": ringward_address, "tenant": ringward_tenant, "timeout": 60})
+
+
+def test_migrations_install_the_triggers_and_are_recorded(project, ringward_client):
+    project.manage("migrate")
+    project.manage("ringward", "uninstall")
+    assert "run manage.py migrate" in project.run(CREATE)
+    assert "W002" in project.manage("check", "--database=default")
+    project.manage("ringward", "verify", code=1)
+    ringward_client.write("note:1#other@user:ben")
+    (project.folder / "notes/migrations/0002.py").write_text(MIGRATION)
+    project.manage("migrate")
+    project.manage("ringward", "verify")
+    project.manage("ringward", "deliver", "--once")
+    assert stored(ringward_client) == (left := {f"note:2#owner@user:{ANN}", "note:2#guest@user:cy"})
+    project.manage("flush", "--noinput")
+    project.manage("ringward", "deliver", "--once")
+    assert stored(ringward_client) == left
+    project.manage("migrate", "ringward_client", "zero")
+    project.manage("migrate", "notes", "zero")
+
+
+@pytest.mark.parametrize("step", ["install", "uninstall"])
+def test_a_deletion_in_one_database_needs_no_table_of_the_other(project, ringward_client, step):
+    project.databases["users"] = {"ENGINE": "django.db.backends.sqlite3", "NAME": "users.db"}
+    project.settings["DATABASE_ROUTERS"] = ["notes.models.Router"]
+    for alias in project.databases:
+        project.manage("migrate", f"--database={alias}")
+    project.manage("ringward", "--database=users", step)
+    ringward_client.write(f"note:1#other@user:{ANN}")
+    project.run(f"{CREATE}; User.objects.all().delete()")
+    project.manage("ringward", "--database=users", "deliver", "--once")
+    assert "none of the declared" in project.manage("ringward", "--database=users", "reconcile", "--repair", code=2)
+    assert stored(ringward_client) == OWNERS
+
+
+@pytest.mark.parametrize("application_uri", ["postgres"], indirect=True)
+def test_row_level_security_needs_a_connection_that_sees_all(project, ringward_client):
+    role = f"r{uuid4().hex}"
+    project.manage("migrate")
+    statements = (
+        f"CREATE ROLE {role} LOGIN; GRANT ALL ON ALL TABLES IN SCHEMA public TO {role};"
+        " ALTER TABLE notes_note ENABLE ROW LEVEL SECURITY; CREATE POLICY own ON notes_note USING (id = 1)"
+    )
+    project.run(f"{CREATE}; connection.cursor().execute({statements!r})")
+    project.databases["all"] = {**project.databases["default"]}
+    project.databases["default"]["USER"] = role
+    assert "RINGWARD_DELIVERY_DATABASES" in project.run("Note.objects.update(guest='ben')")
+    for command in (("deliver", "--once"), ("reconcile", "--repair")):
+        assert "row-level security" in project.manage("ringward", *command, code=2)
+    assert stored(ringward_client) == OWNERS
+    project.settings["RINGWARD_DELIVERY_DATABASES"] = {"default": "all"}
+    project.run("Note.objects.update(guest='cy')")
+    assert stored(ringward_client) == {*OWNERS, "note:1#guest@user:cy"}
