@@ -10,10 +10,11 @@ from __future__ import annotations
 import asyncio
 import sys
 from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable, Mapping
-from contextlib import AsyncExitStack, asynccontextmanager
+from contextlib import AsyncExitStack, asynccontextmanager, suppress
 from functools import partial
 from pathlib import Path
 from statistics import median
+from subprocess import DEVNULL, PIPE, CalledProcessError, run
 from time import perf_counter
 from typing import Any, NamedTuple
 
@@ -21,7 +22,7 @@ import sqlalchemy as sa
 from sqlalchemy.ext.asyncio import AsyncEngine, create_async_engine
 from sqlalchemy.orm import DeclarativeBase, Mapped, mapped_column
 
-from ringward.bench.postgres_server import postgres_server
+from ringward.bench.postgres_server import PostgresServer, postgres_server
 from ringward.bench.processes import cpu_s, free_port
 from ringward.bench.systems.system import run_server
 from ringward.sdk import AsyncClient, Entity, Related
@@ -40,6 +41,7 @@ INSERT INTO documents (id, folder, owner, created)
 SELECT n, n % {folders}, CASE WHEN n <= 50 THEN 'small' ELSE 'u' || n % 1000 END, n::bigint * 7919 % 1000003
 FROM generate_series(1, {rows}) AS n
 """
+_IMPORT = "from ringward.sdk.sqlalchemy import AsyncOutbox"
 _ROUNDS = 150
 _LOOKUP_ROUNDS = 3
 
@@ -76,10 +78,11 @@ class _Document(_Base):
 class _Node(NamedTuple):
     client: AsyncClient
     pid: int
+    address: str
 
 
 async def measure(folder: Path, *, rows: int, baseline: Path | None = None) -> AsyncGenerator[Figure]:
-    """Yield the figures. baseline: the program whose lookups are compared with; else this one. Raises NotStarted."""
+    """Yield the figures. baseline: the program to compare with; else this one. Raises NotStarted."""
     async with AsyncExitStack() as stack:
         server = stack.enter_context(postgres_server())
         server.execute("CREATE DATABASE application")
@@ -95,6 +98,8 @@ async def measure(folder: Path, *, rows: int, baseline: Path | None = None) -> A
         other = await stack.enter_async_context(_node(baseline, server.uri(), folder)) if baseline else node
         async for figure in _listing(engine, node, other, rows // 100):
             yield figure
+        async for figure in _writing(stack, server, node, baseline, members=rows * 3 // 20):
+            yield figure
 
 
 async def _synchronizing(
@@ -104,6 +109,7 @@ async def _synchronizing(
     async with engine.begin() as connection:
         await connection.run_sync(_Base.metadata.create_all)
         await connection.execute(sa.text(_FILL.format(rows=rows, folders=rows // 100)))
+        await connection.execute(sa.text("TRUNCATE ringward_outbox"))  # as if the rows were older than the triggers
     yield Figure(
         "first load, relationships a second", 2 * rows / await _seconds(partial(outbox.reconcile, repair=True))
     )
@@ -114,6 +120,59 @@ async def _synchronizing(
     yield Figure("one worker, changes a second", changes / await _seconds(outbox.deliver), at_least=1000)
     if (await outbox.reconcile()).differences:
         raise RuntimeError("the worker has left differences")
+
+
+async def _writing(
+    stack: AsyncExitStack, server: PostgresServer, node: _Node, baseline: Path | None, *, members: int
+) -> AsyncIterator[Figure]:
+    """Each build's client has a database and a tenant of its own, on the same node."""
+    sides: list[Callable[[str], Awaitable[float]]] = []
+    for python in (sys.executable, *_python_of(baseline)):
+        server.execute(f"CREATE DATABASE {(name := f'writes{len(sides)}')}")
+        uri = server.uri(name).replace("postgresql:", "postgresql+asyncpg:")
+        arguments = (Path(__file__).with_name("application_writer.py"), uri, node.address, name, str(members))
+        sides.append(await stack.enter_async_context(_writer(python, "-P", *arguments)))
+        server.execute("VACUUM ANALYZE", name)
+    names = {each: f"{each} of a declared row" for each in ("insert", "update", "delete")}
+    for kind, name in (names | {"join": f"new member of a team of {members}"}).items():
+        times: dict[Any, list[float]] = {side: [] for side in sides}
+        for number in range(1, 1 + (_ROUNDS if kind in names else _ROUNDS // 10 + 1)):
+            for side in sides[:: (-1) ** number]:
+                times[side].append(await side(f"{kind} {number}\n"))
+        ours, *theirs = map(median, times.values())
+        yield Figure(f"{name}, ms", 1000 * ours)
+        if theirs:
+            yield Figure("  relative to the baseline", ours / theirs[0], at_most=1)
+
+
+def _python_of(baseline: Path | None) -> list[str]:
+    """Empty unless the program has a Python beside it, and a client with an outbox."""
+    if baseline is None:
+        return []
+    python = str(baseline.resolve().with_name("python"))
+    with suppress(OSError, CalledProcessError):
+        run([python, "-Pc", _IMPORT], stderr=DEVNULL, check=True)  # noqa: S603 - the user's program
+        return [python]
+    print(f"writes are not compared: {python} cannot run {_IMPORT!r}", file=sys.stderr)
+    return []
+
+
+@asynccontextmanager
+async def _writer(*command: str | Path) -> AsyncIterator[Callable[[str], Awaitable[float]]]:
+    async def write(line: str) -> float:
+        process.stdin.write(line.encode())
+        if not (answer := await process.stdout.readline()):
+            raise RuntimeError(f"the writer under {command[0]} has failed")
+        return float(answer)
+
+    process: Any = await asyncio.create_subprocess_exec(*command, stdin=PIPE, stdout=PIPE)
+    try:
+        await write("")
+        yield write
+    finally:
+        with suppress(ProcessLookupError):
+            process.kill()
+        await process.communicate()
 
 
 async def _listing(engine: AsyncEngine, node: _Node, other: _Node, folders: int) -> AsyncIterator[Figure]:
@@ -181,7 +240,7 @@ async def _node(program: Path, uri: str, folder: Path) -> AsyncIterator[_Node]:
         run_server((*command, *options), port=port, log=folder / f"ringward-{port}.log") as pid,
         AsyncClient(f"127.0.0.1:{port}", timeout=120) as client,
     ):
-        yield _Node(client, pid)
+        yield _Node(client, pid, f"127.0.0.1:{port}")
 
 
 async def _until_loaded(node: _Node) -> None:

@@ -201,7 +201,7 @@ def run(*, output: Path, targets: Path | None, check: bool, is_list: bool, **giv
     "--baseline",
     type=click.Path(exists=True, dir_okay=False, path_type=Path),
     metavar="PROGRAM",
-    help="Another build of ringward, whose lookups are compared with.",
+    help="Another build of ringward, whose lookups and writes are compared with.",
 )
 def application(*, rows: int, baseline: Path | None) -> None:
     """Measure the first load, the outbox and list pages of a SQLAlchemy application. Exits with 1 if a target is
