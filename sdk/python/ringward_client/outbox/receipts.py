@@ -17,7 +17,10 @@ NOTICE = "ringward: marked "
 SQLITE_NOW = "(julianday('now') - 2440587.5) * 86400"
 
 _receipt_in = re.compile(rf"{NOTICE}(\d+) ([\d.]+)").search
-_is_select = re.compile(r"\s*SELECT\b", re.IGNORECASE).match
+_fires_nothing = re.compile(
+    r"\s*(?:SELECT|BEGIN|SAVEPOINT|RELEASE|(?:INSERT INTO|UPDATE|DELETE FROM) ringward_(?:outbox|leases))\b",
+    re.IGNORECASE,
+).match
 _notices: WeakKeyDictionary[Any, deque[Any]] = WeakKeyDictionary()
 
 
@@ -34,7 +37,7 @@ class Observer:
     def __init__(self, connection: Any, statement: object, *, is_sqlite: bool) -> None:
         self._connection = connection
         self._notices: Any = () if is_sqlite else _notices_of(connection)
-        may_write = is_sqlite and not _is_select(str(statement))
+        may_write = is_sqlite and not _fires_nothing(str(statement))
         self._before = (connection.total_changes, _sqlite_now()) if may_write else None
 
     def receipts(self, cursor: Any) -> list[Receipt]:

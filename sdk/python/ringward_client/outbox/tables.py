@@ -176,7 +176,7 @@ def receipted_entities(transaction: Transaction, receipts: Collection[Receipt]) 
         first_ids = dict(sorted(receipts, reverse=True))
         statement = f"{start} AND changed_at = ? AND id >= ?"
         rows = [row for receipt in first_ids.items() for row in transaction.execute(statement, receipt)]
-    elif transaction.execute("SELECT 1 FROM pragma_table_info('ringward_outbox')"):
+    elif transaction.execute("SELECT 1 FROM sqlite_master WHERE name = 'ringward_outbox'"):
         rows = [*transaction.execute(f"{start} AND changed_at >= ?", [min(receipts).changed_at])]
     else:
         rows = []
