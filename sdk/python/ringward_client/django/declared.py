@@ -93,6 +93,8 @@ def _sources(model: Any, entity: Entity) -> Iterator[Source]:
         field = model._meta.get_field(related.path.partition(".")[0])
         if related.requires and not isinstance(field, models.ForeignKey):
             raise InvalidDeclaration(f"requires: {related.path} is no foreign key of {model._meta.label}")
+        if related.requires and source.subject_type != type_of(target):
+            raise InvalidDeclaration(f"requires: {related.path} leads to the type {type_of(target)!r}; remove type=")
         rows = Restriction() if related.all_rows else _shown_rows(field, source)
         yield source._replace(requires=related.requires).restricted(rows, _own_rows(model, field, key))
     for name, column in entity.attributes.items():
