@@ -3,17 +3,23 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping
-from functools import wraps
+from dataclasses import replace
+from functools import partial, wraps
 from typing import Any, ClassVar
 
-from django.contrib.admin import ModelAdmin, RelatedOnlyFieldListFilter
+from django.contrib.admin import (
+    FieldListFilter,
+    ModelAdmin,
+    RelatedOnlyFieldListFilter,
+)
 from django.contrib.admin.utils import get_fields_from_path
 from django.core.exceptions import PermissionDenied
-from django.db.models import Q
-from django.forms import ModelChoiceField
+from django.db.models import QuerySet
 from django.utils.decorators import decorator_from_middleware
 
+from .admin_choices import Choices, restricted_filter, restricted_form
 from .backend import Middleware, allows, permitted
+from .foreign_keys import saving_as
 
 _responding_to_outages = decorator_from_middleware(Middleware)
 
@@ -66,31 +72,68 @@ class RingwardAdminMixin(ModelAdmin):  # type: ignore[misc]  # Django has no typ
             raise PermissionDenied
         return super().save_form(request, form, change)
 
-    def get_actions(self, request: Any, *args: Any, **kwargs: Any) -> dict[str, Any]:
+    def save_related(self, request: Any, form: Any, formsets: Any, change: bool) -> None:
+        """Refuse a change in an inline that the admin of the inline's model would refuse."""
+        for formset in formsets:
+            if other := self._guarded_admin(formset.model):
+                deleted = formset.deleted_forms
+                for row in formset.initial_forms:
+                    action = "delete" if row in deleted else "change"
+                    if (row in deleted or row.has_changed()) and not other._allows(request, action, row.instance):
+                        raise PermissionDenied
+        super().save_related(request, form, formsets, change)
+
+    def changeform_view(self, request: Any, *args: Any, **kwargs: Any) -> Any:
+        """Check the foreign keys of each row that is saved."""
+        with saving_as(request.user):
+            return super().changeform_view(request, *args, **kwargs)
+
+    def changelist_view(self, request: Any, *args: Any, **kwargs: Any) -> Any:
+        """Check the foreign keys of each row that is saved."""
+        with saving_as(request.user):
+            return super().changelist_view(request, *args, **kwargs)
+
+    def get_actions(self, request: Any, action_location: Any = None) -> dict[str, Any]:
         """Return actions that refuse a selection with a row on which the user lacks their permission, or ``change``."""
-        actions = super().get_actions(request, *args, **kwargs)
-        return {name: (self._guarded(function), *rest) for name, (function, *rest) in actions.items()}
+        # Django 6.1 adds the location, and replaces the tuples.
+        actions = super().get_actions(
+            request, **({} if action_location is None else {"action_location": action_location})
+        )
+        return {
+            name: (self._guarded(each[0]), *each[1:])
+            if isinstance(each, tuple | list)
+            else replace(each, func=self._guarded(each.func))
+            for name, each in actions.items()
+        }
 
     def get_form(self, request: Any, obj: Any = None, change: bool = False, **kwargs: Any) -> Any:
-        """Return a form whose choices of guarded models are the rows that the user may view, and the present ones."""
-        form = super().get_form(request, obj, change, **kwargs)
-        if not kwargs.get("fields", True):  # Django only asks for the names
-            return form
-        for name, field in form.base_fields.items():
-            model = getattr(field.queryset, "model", None) if isinstance(field, ModelChoiceField) else None
-            if model and (other := self._guarded_admin(model)):
-                present = self.model._base_manager.filter(pk=obj.pk).values(name) if obj and hasattr(obj, name) else ()
-                visible = other.ringward_rows(request, "view", model._base_manager.all()).values("pk")
-                field.queryset = field.queryset.filter(Q(pk__in=visible) | Q(pk__in=present))
-        return form
+        """Return a form whose choices are the rows that the user may view and set, and the present ones."""
+        return restricted_form(super().get_form(request, obj, change, **kwargs), self._choices(request))
+
+    def get_changelist_formset(self, request: Any, **kwargs: Any) -> Any:
+        """Restrict the choices of ``list_editable`` as in ``get_form``."""
+        formset = super().get_changelist_formset(request, **kwargs)
+        return type(formset.__name__, (formset,), {"form": restricted_form(formset.form, self._choices(request))})
+
+    def get_formset_kwargs(self, request: Any, obj: Any, inline: Any, prefix: str) -> Any:
+        """Restrict an inline of a guarded model to the rows that the user may view."""
+        kwargs = super().get_formset_kwargs(request, obj, inline, prefix)
+        if other := self._guarded_admin(inline.model):
+            kwargs["queryset"] = other.ringward_rows(request, "view", kwargs["queryset"])
+        return kwargs
 
     def get_list_filter(self, request: Any) -> list[Any]:
         """Return filters that offer, of guarded models, only what the visible rows refer to."""
         filters = [*super().get_list_filter(request)]
-        for place, name in enumerate(filters):
-            related = isinstance(name, str) and get_fields_from_path(self.model, name)[-1].related_model
-            if related and self._guarded_admin(related):
-                filters[place] = (name, RelatedOnlyFieldListFilter)
+        for place, each in enumerate(filters):
+            path, create = each if isinstance(each, tuple | list) else (each, FieldListFilter.create)
+            fields = get_fields_from_path(self.model, path) if isinstance(path, str) else []
+            if any(field.related_model and self._guarded_admin(field.related_model) for field in fields):
+                is_plain_key = each is path and fields[-1].related_model
+                filters[place] = (
+                    path,
+                    RelatedOnlyFieldListFilter if is_plain_key else partial(restricted_filter, create),
+                )
         return filters
 
     def get_urls(self) -> list[Any]:
@@ -99,6 +142,23 @@ class RingwardAdminMixin(ModelAdmin):  # type: ignore[misc]  # Django has no typ
         for url in urls:
             url.callback = _responding_to_outages(url.callback)
         return list(urls)
+
+    def _create_formsets(self, request: Any, obj: Any, change: bool) -> Any:
+        """Restrict inlines here, since applications override the public hooks without calling them."""
+        formsets, inlines = super()._create_formsets(request, obj, change)
+        choices = self._choices(request)
+        for formset in formsets:
+            formset.form = restricted_form(formset.form, choices)
+            for form in vars(formset).get("forms", ()):  # those of a read-only inline exist already
+                choices.restrict(form)
+        return formsets, inlines
+
+    def _choices(self, request: Any) -> Choices:
+        def visible(model: Any) -> Any:
+            other = self._guarded_admin(model)
+            return other and other.ringward_rows(request, "view", QuerySet(model))
+
+        return Choices(request.user, visible)
 
     def _allows(self, request: Any, action: str, obj: Any) -> bool:
         return obj is None or allows(request.user, self.ringward_permissions.get(action, action), obj)
@@ -116,5 +176,6 @@ class RingwardAdminMixin(ModelAdmin):  # type: ignore[misc]  # Django has no typ
         return guarded
 
     def _guarded_admin(self, model: Any) -> RingwardAdminMixin | None:
+        model = model if self.admin_site.is_registered(model) else model._meta.concrete_model
         admin = self.admin_site.get_model_admin(model) if self.admin_site.is_registered(model) else None
         return admin if isinstance(admin, RingwardAdminMixin) else None

@@ -2,28 +2,41 @@
 
 A request needs the permission ``view``, ``change`` or ``delete``, by its method. A view's ``ringward_permissions`` maps
 these, or the names of its actions, to other permissions of the schema.
+
+The framework checks an object only if the handler asks. So the permission class wraps methods of the view, which is
+one instance for each request. The wrappers ask the view, so that composed permission classes keep their meaning.
 """
 
 from __future__ import annotations
 
+import inspect
 import logging
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from contextlib import contextmanager
+from functools import partial, wraps
 from typing import Any
 
+from asgiref.sync import sync_to_async
 from django.conf import settings
 from django.core.exceptions import ImproperlyConfigured
+from django.db import router, transaction
 from django.http import Http404
-from rest_framework.exceptions import APIException
+from rest_framework.exceptions import APIException, NotFound
 from rest_framework.filters import BaseFilterBackend
 from rest_framework.permissions import SAFE_METHODS, BasePermission
 
 from ..errors import Unavailable
-from .backend import OUTAGE, allows, permitted
+from .backend import OUTAGE, _is_superuser, allows, permitted
+from .foreign_keys import saving_as
+from .handlers import calls_of
+from .serializers import restrict_serializer
 
 log = logging.getLogger("ringward_client")
 
 _OBJECT_ACTIONS = ("retrieve", "update", "partial_update", "destroy")
+_GENERIC_ACTIONS = {"post": "create", "put": "update", "patch": "partial_update", "delete": "destroy"}
+_GETS, _CHECKS, _FILTERS = "self.get_object", "self.check_object_permissions", "self.filter_queryset"
+_OWN_CHECKS = {"has_perm", "ahas_perm", "permitted"}
 
 
 class AuthorizationUnavailable(APIException):  # type: ignore[misc]  # the framework has no types
@@ -38,25 +51,43 @@ class RingwardPermission(BasePermission):  # type: ignore[misc]
     """Checks the object of a request: 404 if the user may not view it, 403 if only the method is not permitted."""
 
     def has_permission(self, request: Any, view: Any) -> bool:
-        """Admit users who have a subject. Raises ImproperlyConfigured for a list that is not filtered."""
-        is_list = hasattr(view, "list") and request.method in ("GET", "HEAD") and not _names_object(view)
-        if is_list and not any(issubclass(each, RingwardFilter) for each in getattr(view, "filter_backends", ())):
+        """Admit users who have a subject, unless the handler cannot be guarded.
+
+        Raises ImproperlyConfigured for a list that is not filtered.
+        """
+        route = _Route(request, view)
+        if route.is_list and not route.has_filter:
             raise ImproperlyConfigured(
                 f"{type(view).__name__} would list all rows; add RingwardFilter to filter_backends"
             )
-        if request.user and request.user.is_authenticated:
-            return True
-        is_creation = request.method not in SAFE_METHODS and not _names_object(view)
-        return bool(request.user and getattr(settings, "RINGWARD_ANONYMOUS", None)) and not is_creation
+        if not request.user:
+            return False
+        if "_ringward_guard" not in vars(view):
+            view._ringward_guard = _Guard(route)
+        if not route.is_decidable() and not _is_superuser(request.user):
+            log.warning(
+                "%s.%s is denied: it has no object to check; call self.check_object_permissions() or"
+                " self.filter_queryset() in it, or replace a mapped 'create' with Related(…, requires=…)",
+                type(view).__name__,
+                route.handler,
+            )
+            return False
+        is_creation = request.method not in SAFE_METHODS and not route.names_object
+        return bool(
+            request.user.is_authenticated or (getattr(settings, "RINGWARD_ANONYMOUS", None) and not is_creation)
+        )
 
     def has_object_permission(self, request: Any, view: Any, obj: Any) -> bool:
         """See the class."""
-        needed, to_view = _permission_of(request, view), _renamed(view, "view")
+        needed, to_view = _Route(request, view).permission, _renamed(view, "view")
+        guard = getattr(view, "_ringward_guard", None)
+        allowed, question = guard.allowed if guard else [], (needed, type(obj), getattr(obj, "pk", None))
         with _responding_to_outages():
-            if allows(request.user, needed, obj):
+            if question in allowed or allows(request.user, needed, obj):
+                allowed.append(question)
                 return True
             if needed == to_view or not allows(request.user, to_view, obj):
-                raise Http404(f"No {obj._meta.object_name} matches the given query.")  # as for a row that is absent
+                raise _HiddenRow(f"No {type(obj).__name__} matches the given query.")  # as for a row that is absent
         return False
 
 
@@ -64,24 +95,166 @@ class RingwardFilter(BaseFilterBackend):  # type: ignore[misc]
     """Restricts a queryset to the rows on which the user has the permission of the request."""
 
     def filter_queryset(self, request: Any, queryset: Any, view: Any) -> Any:
-        """Leave the object of a request to ``RingwardPermission``, if the view has that: a check costs less."""
-        is_checked = any(isinstance(each, RingwardPermission) for each in view.get_permissions())
-        if is_checked and _names_object(view) and getattr(view, "action", None) in _OBJECT_ACTIONS:
+        """Leave the object of a request to ``RingwardPermission``, if that is sure to check it: a check costs less."""
+        guard = getattr(view, "_ringward_guard", None)
+        if guard and guard.replaces_filter:
             return queryset
         if not request.user:
             return queryset.none()
         with _responding_to_outages():
-            return permitted(request.user, _permission_of(request, view), queryset)
+            return permitted(request.user, _Route(request, view).permission, queryset)
 
 
-def _names_object(view: Any) -> bool:
-    name = getattr(view, "lookup_url_kwarg", None) or getattr(view, "lookup_field", "pk")
-    return name in view.kwargs
+class _HiddenRow(NotFound, Http404):  # type: ignore[misc]
+    """Applications catch Http404, and the browsable API catches only the framework's errors."""
 
 
-def _permission_of(request: Any, view: Any) -> str:
-    verb = "view" if request.method in SAFE_METHODS else "delete" if request.method == "DELETE" else "change"
-    return getattr(view, "ringward_permissions", {}).get(getattr(view, "action", None)) or _renamed(view, verb)
+class _Route:
+    """What a request asks of a view."""
+
+    def __init__(self, request: Any, view: Any) -> None:
+        self.request, self.view = request, view
+        self.method = request.method.lower()
+        self.has_lookup = (
+            getattr(view, "lookup_url_kwarg", None) or getattr(view, "lookup_field", "pk")
+        ) in view.kwargs
+        self.has_filter = any(issubclass(each, RingwardFilter) for each in getattr(view, "filter_backends", ()))
+        self.handler, self.action = self._handler_and_action()
+        self.calls = calls_of(view.__class__, self.handler)
+        if not _is_stock(view.initial):
+            self.calls |= calls_of(view.__class__, "initial")
+
+        detail = getattr(view, "detail", None)  # routers set it
+        self.names_object = self.action not in ("list", "create") and (self.has_lookup if detail is None else detail)
+        self.is_list = hasattr(view, "list") and self.method in ("get", "head") and not self.names_object
+
+        verb = "view" if request.method in SAFE_METHODS else "delete" if self.method == "delete" else "change"
+        mapping = getattr(view, "ringward_permissions", {})
+        self.is_mapped = (self.action or verb) in mapping
+        self.permission = mapping.get(self.action) or _renamed(view, verb)
+
+    def is_decidable(self) -> bool:
+        """Return False if a permission is needed, but neither the guard nor the handler would check it."""
+        if not self.has_handler() or self.checks_first() or self.calls & {_GETS, _CHECKS} or self.filters():
+            return True
+        return not self.is_mapped and (not self.names_object or bool(self.calls & _OWN_CHECKS))
+
+    def has_handler(self) -> bool:
+        """Return False for OPTIONS and for a method that is not allowed."""
+        return self.method != "options" and self.request.method in self.view.allowed_methods
+
+    def filters(self) -> bool:
+        """Return whether the handler applies ``RingwardFilter``."""
+        return self.has_filter and _FILTERS in self.calls and self.action != "create"
+
+    def checks_first(self) -> bool:
+        """Return whether the guard can get the object, and the handler has no lookup and check of its own."""
+        if not self.names_object or not hasattr(self.view, "get_object"):
+            return False
+        if _GETS not in self.calls and (
+            _CHECKS in self.calls or (self.filters() and self.request.method in SAFE_METHODS)
+        ):
+            return False
+        if _is_stock(self.view.get_object):
+            return self.has_lookup and (self.view.queryset is not None or not _is_stock(self.view.get_queryset))
+        parameters = inspect.signature(self.view.get_object).parameters.values()
+        return all(
+            each.kind in (each.VAR_POSITIONAL, each.VAR_KEYWORD) or each.name == "queryset" for each in parameters
+        )
+
+    def _handler_and_action(self) -> tuple[str, str]:
+        if actions := getattr(self.view, "action_map", None):  # view.action is "metadata" while OPTIONS tries a method
+            action = actions.get(self.method, "metadata")
+            return action, action
+        handler = "get" if self.method == "head" and not hasattr(type(self.view), "head") else self.method
+        action = _GENERIC_ACTIONS.get(handler, "")
+        if handler == "get":
+            retrieves = hasattr(self.view, "retrieve") and (self.has_lookup or not hasattr(self.view, "list"))
+            action = "retrieve" if retrieves else "list"
+        return handler, getattr(self.view, "action", None) or (action if hasattr(self.view, action) else "")
+
+
+class _Guard:
+    """Wraps the methods of a view for one request."""
+
+    def __init__(self, route: _Route) -> None:
+        self.route, self.view, self.user = route, route.view, route.request.user
+        self.allowed: list[tuple[str, type, object]] = []  # permission, model and id of each check that passed
+        self.replaces_filter = self._is_getting = False
+        self._wrap("get_object", self._get_object)
+        self._wrap("get_serializer", self._get_serializer)
+        if not route.has_handler():
+            return
+        is_async = inspect.iscoroutinefunction(getattr(self.view, route.method))
+        self._wrap(route.method, self._handle_async if is_async else self._handle)
+        is_collection = not route.names_object and route.action != "create"
+        if is_collection and route.has_filter and not route.calls & {_GETS, _CHECKS, _FILTERS, *_OWN_CHECKS}:
+            self._wrap("get_queryset", self._get_queryset)
+
+    def _wrap(self, name: str, wrapper: Callable[..., Any]) -> None:
+        if method := getattr(self.view, name, None):
+            setattr(self.view, name, wraps(method)(partial(wrapper, method)))
+
+    def _handle(self, handler: Any, /, *args: Any, **kwargs: Any) -> Any:
+        with _responding_to_outages(), saving_as(self.user):
+            self._check_object()
+            return handler(*args, **kwargs)
+
+    async def _handle_async(self, handler: Any, /, *args: Any, **kwargs: Any) -> Any:
+        with _responding_to_outages(), saving_as(self.user):
+            await sync_to_async(self._check_object)()
+            return await handler(*args, **kwargs)
+
+    def _check_object(self) -> None:
+        """The object is not kept: the handler may want to read it under a lock."""
+        if not self.route.checks_first():
+            return
+        try:
+            self.view.get_object()
+        except transaction.TransactionManagementError:  # select_for_update() counts on the handler's transaction
+            model = getattr(getattr(self.view, "queryset", None), "model", None)
+            with transaction.atomic(model and router.db_for_write(model)):
+                self.view.get_object()
+
+    def _get_object(self, get_object: Any, /, *args: Any, **kwargs: Any) -> Any:
+        if self._is_getting:  # the check itself asks for the object
+            return get_object(*args, **kwargs)
+        self._is_getting = True
+        try:
+            return self._checked_object(get_object, *args, **kwargs)
+        finally:
+            self.replaces_filter = self._is_getting = False
+
+    def _checked_object(self, get_object: Any, /, *args: Any, **kwargs: Any) -> Any:
+        view, start = self.view, len(self.allowed)
+        self.replaces_filter = (
+            self.route.names_object
+            and self.route.action in _OBJECT_ACTIONS
+            and _CHECKS in calls_of(view.__class__, "get_object")
+            and hasattr(view, "action_map")
+            and any(isinstance(each, RingwardPermission) for each in view.get_permissions())
+        )
+        found = get_object(*args, **kwargs)
+        if found is None or _is_stock(get_object):
+            return found
+        # An undeclared row, such as a comment, may be decided by a check of its parent.
+        if hasattr(found, "__ringward__") or len(self.allowed) == start:
+            view.check_object_permissions(view.request, found)
+        return found
+
+    def _get_queryset(self, get_queryset: Any, /, *args: Any, **kwargs: Any) -> Any:
+        return RingwardFilter().filter_queryset(self.view.request, get_queryset(*args, **kwargs), self.view)
+
+    def _get_serializer(self, get_serializer: Any, /, *args: Any, **kwargs: Any) -> Any:
+        serializer = get_serializer(*args, **kwargs)
+        if self.view.request.method not in SAFE_METHODS:  # the browsable API builds a form under the form's method
+            restrict_serializer(serializer, self.user)
+        return serializer
+
+
+def _is_stock(method: Any) -> bool:
+    """These modules cannot be imported here: they import the default permission classes."""
+    return method.__module__ in ("rest_framework.generics", "rest_framework.views")
 
 
 def _renamed(view: Any, verb: str) -> str:

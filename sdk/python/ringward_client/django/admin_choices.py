@@ -1,0 +1,91 @@
+"""Restricts the rows that the admin's forms and list filters offer, accept and name."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from copy import deepcopy
+from functools import cache, partial
+from typing import Any
+
+from django.contrib.admin import AllValuesFieldListFilter, RelatedFieldListFilter
+from django.contrib.admin.widgets import ForeignKeyRawIdWidget
+from django.core.exceptions import ValidationError
+from django.db.models import Q, QuerySet
+from django.forms import ModelChoiceField
+
+from .backend import _is_superuser
+from .foreign_keys import required_key, settable
+
+
+class Choices:
+    """The choices of one request. visible: returns a model's rows that the user may view; None if it is not guarded."""
+
+    def __init__(self, user: Any, visible: Callable[[Any], Any]) -> None:
+        self._user = user
+        self._visible, self._settable = cache(visible), cache(partial(settable, user))
+
+    def restrict(self, form: Any) -> None:
+        """Restrict the fields of a form instance. Those of its class may be shared between requests."""
+        if _is_superuser(self._user):
+            return
+        for name, field in form.fields.items():
+            if not isinstance(field, ModelChoiceField) or field.queryset is None:
+                continue
+            key = required_key(type(form.instance), name)
+            limits = (self._visible(field.queryset.model), key and self._settable(key))
+            if allowed := Q(*(Q(pk__in=rows.values("pk")) for rows in limits if rows is not None)):
+                field.queryset = field.queryset.filter(allowed | _present(form, name))
+                if isinstance(field.widget, ForeignKeyRawIdWidget):
+                    field.widget.label_and_url_for_value = partial(_label, field, field.widget.label_and_url_for_value)
+        if hasattr(form, "hand_clean_DELETE"):
+            form.hand_clean_DELETE = partial(_clean_deletion, form.hand_clean_DELETE)
+
+
+def restricted_form(form: Any, choices: Choices) -> Any:
+    """Return a subclass that restricts its choices after the form's own ``__init__`` has set them."""
+
+    def initialize(self: Any, *args: Any, **kwargs: Any) -> None:
+        form.__init__(self, *args, **kwargs)
+        choices.restrict(self)
+
+    # The metaclass would build the fields again, and lose what other mixins changed in them.
+    members = {"__init__": initialize, "base_fields": deepcopy(form.base_fields)}
+    return type.__new__(type(form), form.__name__, (form,), members)
+
+
+def restricted_filter(create: Any, field: Any, request: Any, *args: Any, field_path: str) -> Any:
+    """Create a list filter that offers only the values of the rows in the list."""
+    created, admin = create(field, request, *args, field_path=field_path), args[-1]
+    if isinstance(created, RelatedFieldListFilter | AllValuesFieldListFilter):
+        used = {*admin.get_queryset(request).order_by().values_list(field_path, flat=True).distinct()}
+        has_labels = isinstance(created, RelatedFieldListFilter)
+        created.lookup_choices = [each for each in created.lookup_choices if (each[0] if has_labels else each) in used]
+    return created
+
+
+def _present(form: Any, name: str) -> Any:
+    """Match the rows that a field refers to already, so that saving the form keeps them."""
+    row, field = form.instance, form.fields[name]
+    if row._state.adding:  # the initial values come from the URL
+        return Q()
+    if any(each.name == name and each.is_relation for each in row._meta.get_fields()):
+        return Q(pk__in=QuerySet(type(row)).filter(pk=row.pk).values(f"{name}__pk"))
+    values = field.prepare_value(form.get_initial_for_field(field, name))
+    return Q((f"{field.to_field_name or 'pk'}__in", values if isinstance(values, list) else [values or None]))
+
+
+def _label(field: Any, label: Callable[[Any], tuple[str, str]], value: Any) -> tuple[str, str]:
+    try:
+        field.to_python(value)
+    except ValidationError:
+        return "", ""
+    return label(value)
+
+
+def _clean_deletion(clean: Callable[[], None]) -> None:
+    """Remove the names of protected rows from the error of an inline."""
+    try:
+        clean()
+    except ValidationError as error:
+        error.params["related_objects"] = "…"
+        raise
