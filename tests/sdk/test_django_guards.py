@@ -64,7 +64,8 @@ def test_the_admin_shows_and_changes_only_permitted_rows(app, plan):
         ("1/delete/", {"post": "yes"}),
     )
     for page, data in attempts:
-        assert ben.post(base + page, data).status_code == 403
+        refusals = (302, 403) if data is edited else (403,)  # Django 6.1 skips the row itself
+        assert ben.post(base + page, data).status_code in refusals
         cy.post(base + page, data)
     assert [*app.Document.objects.values_list("title", "public")] == [("the plan", False)]
     assert [ann.post(base + page, data).status_code for page, data in attempts[:3]] == [302] * 3
