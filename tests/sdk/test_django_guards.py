@@ -391,3 +391,26 @@ def test_an_asynchronous_handler_is_guarded(app, ben, site, required):
     assert iscoroutinefunction(view.post)
     with pytest.raises(PermissionDenied):
         async_to_sync(view.post)()
+
+
+def checked_document(view, pk):
+    from tests.sdk.drive.models import Document
+
+    view.check_object_permissions(view.request, found := Document.objects.get(pk=pk))
+    return found
+
+
+def test_a_function_may_check_but_a_branch_may_not_skip_it(app, plan, site, configure):
+    def get(self, request, pk):
+        return site.Response(plan.title if request.query_params else checked_document(self, pk).title)
+
+    configure(site.ByHand, get=get)
+    assert [browser(each).get("/byhand/1/").status_code for each in app.users] == [200, 200, 404]
+    assert browser(app.users[2]).get("/byhand/1/?quick").status_code == 403
+
+
+def test_a_view_of_the_own_user_needs_no_permission(ben, site, configure):
+    configure(
+        site.ByHand, get_object=lambda self: self.request.user, get=lambda self, _: site.Response(self.get_object().pk)
+    )
+    assert ben.get("/byhand/").json() == 2

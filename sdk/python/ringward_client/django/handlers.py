@@ -7,12 +7,18 @@ from collections.abc import Iterator
 from functools import lru_cache
 from types import CellType, CodeType, FunctionType
 
+_IN_HELPERS = {
+    "check_object_permissions": "self.check_object_permissions",
+    **{each: each for each in ("has_perm", "ahas_perm", "permitted")},
+}
+
 
 @lru_cache(4096)
 def calls_of(view: type, method: str) -> frozenset[str]:
     """Return the names in a method's code, and in the methods that it reaches through ``self`` and ``super()``.
 
-    Attributes of those two are given as ``self.name``. A name counts in any branch.
+    Attributes of those two are given as ``self.name``. A name counts in any branch. Of plain functions
+    that these call, only the checks are included.
     """
     found: set[str] = set()
     pending = [method]
@@ -22,9 +28,7 @@ def calls_of(view: type, method: str) -> frozenset[str]:
             names = {*_names_in_function(definition, set())}
             pending += [each.removeprefix("self.") for each in names - found if each.startswith("self.")]
             found |= names
-            if (
-                not names & {name, f"self.{name}"} or "super" not in names
-            ):  # it does not call the method that it overrides
+            if not names & {name, f"self.{name}"} or "super" not in names:  # the overridden method is not called
                 break
     return frozenset(found)
 
@@ -36,7 +40,10 @@ def _names_in_function(function: object, seen: set[object]) -> Iterator[str]:
     if not isinstance(function, FunctionType) or function in seen:
         return
     seen.add(function)
-    yield from _names_in_code(function.__code__)
+    yield from (names := [*_names_in_code(function.__code__)])
+    for helper in map(function.__globals__.get, names):
+        if isinstance(helper, FunctionType):
+            yield from (_IN_HELPERS[each] for each in helper.__code__.co_names if each in _IN_HELPERS)
     for cell in function.__closure__ or ():  # a decorator keeps the function that it wraps here
         if cell != CellType():
             yield from _names_in_function(cell.cell_contents, seen)

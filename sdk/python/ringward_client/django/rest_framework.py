@@ -21,7 +21,7 @@ from django.conf import settings
 from django.core.exceptions import ImproperlyConfigured
 from django.db import router, transaction
 from django.http import Http404
-from rest_framework.exceptions import APIException, NotFound
+from rest_framework.exceptions import APIException, NotFound, PermissionDenied
 from rest_framework.filters import BaseFilterBackend
 from rest_framework.permissions import SAFE_METHODS, BasePermission
 
@@ -99,6 +99,8 @@ class RingwardFilter(BaseFilterBackend):  # type: ignore[misc]
         guard = getattr(view, "_ringward_guard", None)
         if guard and guard.replaces_filter:
             return queryset
+        if guard:
+            guard.has_checked = True
         if not request.user:
             return queryset.none()
         with _responding_to_outages():
@@ -138,6 +140,11 @@ class _Route:
         if not self.has_handler() or self.checks_first() or self.calls & {_GETS, _CHECKS} or self.filters():
             return True
         return not self.is_mapped and (not self.names_object or bool(self.calls & _OWN_CHECKS))
+
+    def relies_on_handler(self) -> bool:
+        """Return whether the request is for one row, and only a call in the handler would decide it."""
+        is_for_row = self.names_object or (self.is_mapped and self.action == "create")
+        return bool(is_for_row and self.is_decidable() and not self.checks_first() and not self.calls & _OWN_CHECKS)
 
     def has_handler(self) -> bool:
         """Return False for OPTIONS and for a method that is not allowed."""
@@ -180,7 +187,8 @@ class _Guard:
     def __init__(self, route: _Route) -> None:
         self.route, self.view, self.user = route, route.view, route.request.user
         self.allowed: list[tuple[str, type, object]] = []  # permission, model and id of each check that passed
-        self.replaces_filter = self._is_getting = False
+        self.replaces_filter = self.has_checked = self._is_getting = False
+        self._wrap("check_object_permissions", self._check)
         self._wrap("get_object", self._get_object)
         self._wrap("get_serializer", self._get_serializer)
         if not route.has_handler():
@@ -198,12 +206,24 @@ class _Guard:
     def _handle(self, handler: Any, /, *args: Any, **kwargs: Any) -> Any:
         with _responding_to_outages(), saving_as(self.user):
             self._check_object()
-            return handler(*args, **kwargs)
+            return self._if_checked(handler(*args, **kwargs))
 
     async def _handle_async(self, handler: Any, /, *args: Any, **kwargs: Any) -> Any:
         with _responding_to_outages(), saving_as(self.user):
             await sync_to_async(self._check_object)()
-            return await handler(*args, **kwargs)
+            return self._if_checked(await handler(*args, **kwargs))
+
+    def _check(self, check: Any, /, *args: Any, **kwargs: Any) -> None:
+        check(*args, **kwargs)
+        self.has_checked = True
+
+    def _if_checked(self, response: Any) -> Any:
+        """A handler that was admitted for its own check may have taken a branch without it."""
+        route, is_success = self.route, getattr(response, "status_code", 200) < 400
+        if is_success and not self.has_checked and route.relies_on_handler() and not _is_superuser(self.user):
+            log.warning("%s.%s is denied: it returned without a check", type(self.view).__name__, route.handler)
+            raise PermissionDenied
+        return response
 
     def _check_object(self) -> None:
         """The object is not kept: the handler may want to read it under a lock."""
@@ -237,6 +257,9 @@ class _Guard:
         found = get_object(*args, **kwargs)
         if found is None or _is_stock(get_object):
             return found
+        if not self.route.is_mapped and _is_part_of(self.user, found):
+            self.has_checked = True
+            return found
         # An undeclared row, such as a comment, may be decided by a check of its parent.
         if hasattr(found, "__ringward__") or len(self.allowed) == start:
             view.check_object_permissions(view.request, found)
@@ -250,6 +273,12 @@ class _Guard:
         if self.view.request.method not in SAFE_METHODS:  # the browsable API builds a form under the form's method
             restrict_serializer(serializer, self.user)
         return serializer
+
+
+def _is_part_of(user: Any, row: Any) -> bool:
+    """Whether a row is ``request.user`` itself or, like ``request.user.profile``, was reached through it."""
+    reached = getattr(getattr(user, "_state", None), "fields_cache", {}).values()
+    return row is user or (not hasattr(row, "__ringward__") and any(row is each for each in reached))
 
 
 def _is_stock(method: Any) -> bool:
