@@ -171,13 +171,14 @@ def test_where_selects_rows_with_any_of_the_values(declare, reconciled, where, p
     assert reconciled() == of_both_books(people)
 
 
-def test_where_refuses_what_the_column_cannot_hold(app, declare):
+def test_where_refuses_what_the_column_cannot_hold(app, declare, caplog):
+    declare(Related("shares.person", where={"state": "baned"}))
+    assert "'baned' is none of the choices" in caplog.text
     declare(Related("shares.person", where={"state": app.State.BANNED, "role": [*app.State]}))
     for where in (
         *({"role": each} for each in ([], None, True, "x" * 21, [["a"]], {"a": 1}, Enum("Role", "A").A)),
         *({"ends": each} for each in (app.Now(), app.timezone.now, "soon")),
         *({"tenant": each} for each in ("one", 1.5)),
-        {"state": "baned"},
         {"deleted": "no"},
     ):
         with pytest.raises(InvalidDeclaration, match=r"where: .*library\.Share\."):

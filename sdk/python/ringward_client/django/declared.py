@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import logging
 from collections.abc import Iterator, Mapping
 from functools import cache
 from typing import Any
@@ -24,6 +25,8 @@ from ..declarations import (
 )
 from .entity_types import key_owner, type_of
 from .managers import restriction_of
+
+log = logging.getLogger("ringward_client")
 
 _KINDS = (
     (models.BooleanField, bool),
@@ -182,8 +185,8 @@ def _value(field: Any, given: Any) -> object:
         raise ValueError(f"expected at most {field.max_length} characters")
     if isinstance(field.choices, list) and field.choices:  # lazy ones may need the database
         choices = [field.get_prep_value(each) for each, _ in field.flatchoices]
-        if value not in (*choices, "", field.default):
-            raise ValueError(f"expected one of the choices {choices}")
+        if value not in (*choices, "", field.default):  # perhaps a typo, but old rows may have it
+            log.warning("where: %r is none of the choices of %s: %s", given, field, choices)
     return given
 
 
