@@ -12,6 +12,7 @@ from tests.support.programs import ROOT
 
 pytestmark = pytest.mark.extended
 
+SCHEMA = "entity user {} entity note { relation owner @user  relation guest @user  relation other @user }"
 MODELS = """
 from django.db import models
 from ringward_client import Entity, Related
@@ -54,7 +55,7 @@ OWNERS = {f"note:{n}#owner@user:{ANN}" for n in (1, 2)}
 
 @pytest.fixture
 def ringward_schema():
-    return "entity user {} entity note { relation owner @user  relation guest @user  relation other @user }"
+    return SCHEMA
 
 
 class Project:
@@ -140,3 +141,16 @@ def test_row_level_security_needs_a_connection_that_sees_all(project, ringward_c
     project.settings["RINGWARD_DELIVERY_DATABASES"] = {"default": "all"}
     project.run("Note.objects.update(guest='cy')")
     assert stored(ringward_client) == {*OWNERS, "note:1#guest@user:cy"}
+
+
+@pytest.mark.parametrize("application_uri", ["sqlite"], indirect=True)
+def test_a_foreign_key_in_another_case_names_the_row_that_it_refers_to(project, ringward_client):
+    models = MODELS.replace("UUIDField(", "TextField(db_collation='NOCASE', ")
+    models = models.replace("primary_key=True)", "primary_key=True); __ringward__ = Entity(relations=['note'])")
+    (project.folder / "notes/models.py").write_text(models)
+    ringward_client.write_schema(SCHEMA.replace("{}", "{ relation note @note }"))
+    project.manage("makemigrations")
+    project.manage("migrate")
+    project.run("User.objects.create(id='Ann'); Note.objects.create(owner_id='ann')")
+    assert stored(ringward_client) == {"note:1#owner@user:Ann", "user:Ann#note@note:1"}
+    project.manage("ringward", "reconcile")

@@ -5,6 +5,8 @@ import enum
 import subprocess
 import sys
 from contextlib import ExitStack, closing
+from datetime import date
+from types import SimpleNamespace
 from uuid import UUID, uuid4
 
 import anyio
@@ -17,7 +19,7 @@ from ringward_client import AsyncClient, Client, Entity, InvalidDeclaration, Rel
 from ringward_client.outbox import committed
 from ringward_client.outbox.triggers.installation import uninstall
 from ringward_client.rows import StoredRows
-from ringward_client.sqlalchemy import AsyncOutbox, Outbox
+from ringward_client.sqlalchemy import AsyncOutbox, Outbox, permitted, run_migrations
 from ringward_client.sqlalchemy.database import SqlalchemyTransaction
 from tests.sdk.drive import SCHEMA, stored
 from tests.sdk.drive.tables import Base, Folder, engine_for
@@ -137,6 +139,7 @@ class BinaryUuid(sa.TypeDecorator):
         *((each, UUID(int=10**30)) for each in (sa.Uuid, sa.Uuid(native_uuid=False), BinaryUuid)),
         (sa.Enum(Colour), Colour.RED),
         (Prefixed, "f_7"),
+        (sa.Date, date(2020, 1, 2)),
         (sa.Text, "a:b/c"),
     ],
 )
@@ -146,6 +149,9 @@ def test_a_key_has_its_text_in_python(engine, start, ringward_client, kind, key)
     assert stored(ringward_client) == {f"folder:{name}#owner@user:ann"}
     ringward_client.write(f"document:1#parent@folder:{name}")
     with engine.begin() as connection:
+        column = base.model.__table__.c.id
+        visible = permitted(ringward_client, "user:ann", "view", "folder", column)
+        assert connection.scalar(sa.select(column).where(visible)) == key
         connection.execute(sa.delete(base.model))
     assert (outbox.deliver(), stored(ringward_client), outbox.status()) == (1, set(), (0, 0, {}))
 
@@ -459,3 +465,65 @@ def test_0_2_0_and_this_release_deliver_the_marks_of_each_other(
     run_old()
     assert stored(ringward_client) == {"folder:1#owner@user:ben"}
     assert (outbox.deliver(), outbox.reconcile().differences) == (1, 0)
+
+
+def test_a_foreign_key_in_another_case_names_the_row_that_it_refers_to(engine, start, ringward_client):
+    class Other(DeclarativeBase):
+        pass
+
+    kind = sa.Text(collation="NOCASE")
+    if engine.dialect.name == "postgresql":
+        run(engine, "CREATE EXTENSION citext")
+        kind = sa.dialects.postgresql.CITEXT()
+
+    class User(Other):
+        __tablename__, id = "users", mapped_column(kind, primary_key=True)
+
+    keys = [sa.Column(each, sa.ForeignKey(f"{each}.id", ondelete="CASCADE")) for each in ("teams", "users")]
+
+    class Team(Other):
+        __tablename__, id = "teams", mapped_column(kind, primary_key=True)
+        member = relationship(User, secondary=sa.Table("seats", Other.metadata, *keys))
+        __ringward__ = Entity(relations=["member"])
+
+    outbox = start(Other)
+    run(engine, "INSERT INTO users VALUES ('Ann')", "INSERT INTO teams VALUES ('A')")
+    for change, expected in (
+        ("INSERT INTO seats VALUES ('a', 'ann')", {"team:A#member@user:Ann"}),
+        ("UPDATE users SET id = 'ANN'", {"team:A#member@user:ANN"}),
+        ("DELETE FROM users", set()),
+    ):
+        run(engine, change)
+        assert (stored(ringward_client), outbox.reconcile().differences) == (expected, 0)
+
+
+@on_postgres
+@pytest.mark.parametrize("moves_tables", [False, True])
+def test_a_renewal_follows_tables_into_another_schema(engine, start, ringward_client, moves_tables):
+    start(base := folders()).close()
+    moves = ["CREATE SCHEMA b", *(f"ALTER TABLE {each} SET SCHEMA b" for each in base.metadata.tables)]
+    run(engine, *(moves if moves_tables else ["ALTER SCHEMA public RENAME TO b"]))
+    start(base, moved := engine.execution_options(schema_translate_map={None: "b"})).verify()
+    run(moved, sa.insert(base.model).values(owner="ann"))
+    assert stored(ringward_client) == {ANN}
+
+
+def test_a_rebuilt_table_has_triggers_although_its_migration_fails(engine, start):
+    def revision():
+        for each in (
+            "CREATE TABLE b AS SELECT * FROM folders",
+            "DROP TABLE folders",
+            "ALTER TABLE b RENAME TO folders",
+        ):
+            connection.exec_driver_sql(each)
+        connection.commit()
+        raise InterruptedError
+
+    outbox = start(base := folders())
+    with engine.connect() as connection:
+        running = SimpleNamespace(as_sql=False, opts={}, connection=connection)
+        with pytest.raises(InterruptedError):
+            run_migrations(SimpleNamespace(get_context=lambda: running, run_migrations=revision), base)
+        connection.exec_driver_sql(TWO_FOLDERS)
+        connection.commit()
+    assert outbox.deliver() == 2

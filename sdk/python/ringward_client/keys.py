@@ -8,6 +8,9 @@ from enum import Enum
 LIMIT = 10_000
 """How many ids are listed for a query by default."""
 
+EXACT_COLLATIONS = (None, "", "C", "POSIX", "BINARY", "binary")
+"""Under any other, a foreign key may be spelled otherwise than the key of its row."""
+
 
 def id_text(key: object) -> str:
     """Return the id for the value of a key column."""

@@ -149,7 +149,7 @@ __main__.main()
         engine = sa.create_engine(self.engine.url, connect_args={"timeout": 300} if self.is_sqlite else {})
         with engine.begin() as connection:
             connection.exec_driver_sql("BEGIN IMMEDIATE" if self.is_sqlite else "SELECT 1")
-            operations = Operations(running := MigrationContext.configure(connection, opts={"destination_rev": "head"}))
+            operations = Operations(running := MigrationContext.configure(connection))
             run_migrations(SimpleNamespace(get_context=lambda: running, run_migrations=revision), tables.Base)
         engine.dispose()
 

@@ -13,13 +13,14 @@ from django.conf import settings
 from django.core.signals import setting_changed
 from django.db import connections, models, router
 from django.db.backends.utils import split_identifier
+from django.db.models.functions import Coalesce
 from django.db.transaction import atomic
 
 from ..declarations import Declaration, InvalidDeclaration, Source
 from ..keys import keys_of
 from ..outbox.tables import naming_hidden_rows
 from ..outbox.watches import Column, Watch, watches_of
-from .declared import declarations, source_rows
+from .declared import caseless_key, declarations, source_rows
 from .expressions import key_of
 
 VENDORS = ("postgresql", "sqlite")
@@ -108,7 +109,7 @@ class DjangoTransaction:
         """See Transaction."""
         self._see_all()
         key, value = source.key.attname, source.value.attname
-        rows = source_rows(source, self._connection.alias).values_list(key, value)
+        rows = source_rows(source, self._connection.alias).values_list(_spelled(source.key), _spelled(source.value))
         if subjects and len(values := keys_of(subjects, partial(key_of, source.value))) == len(subjects):
             rows = rows.filter(**{f"{value}__in": values})
         if ids is not None:
@@ -124,6 +125,10 @@ class DjangoTransaction:
             stored = self.execute(f"SELECT {', '.join(casts)}", stored)[0]
         for convert in (*connection.ops.get_db_converters(expression), *expression.get_db_converters(connection)):
             stored = [convert(each, expression, connection) for each in stored]
+        if key := caseless_key(column):
+            self._see_all()
+            keys = all_rows(key.model, connection.alias).values_list("pk", flat=True)
+            return [keys.filter(pk=each).first() or each for each in stored]
         return stored
 
     def has_rows(self, model: Any) -> bool:
@@ -156,10 +161,20 @@ class _Catalog:
     def column(self, column: Any) -> Column:
         schema, table = split_identifier(column.model._meta.db_table)
         is_id = isinstance(_target(column), self._ids) and not hasattr(_target(column), "from_db_value")
-        return Column(schema, table, column.column.strip('"'), is_id, column)
+        is_caseless = caseless_key(column) is not None
+        is_id = is_id and not (is_caseless and column.is_relation)
+        return Column(schema, table, column.column.strip('"'), is_id, column, is_caseless)
 
     def primary_key(self, column: Any) -> Any:
         return column.model._meta.pk
+
+
+def _spelled(field: Any) -> Any:
+    """Select a foreign key as the primary key of its row spells it."""
+    if not (field.is_relation and (key := caseless_key(field))):
+        return field.attname
+    row = models.QuerySet(key.model).filter(pk=models.OuterRef(field.attname))
+    return Coalesce(models.Subquery(row.values("pk")), field.attname, output_field=key)
 
 
 def _target(field: Any) -> Any:

@@ -23,6 +23,7 @@ from ..declarations import (
     ensure_same_value,
     wanted_values,
 )
+from ..keys import EXACT_COLLATIONS
 from .entity_types import key_owner, type_of
 from .managers import restriction_of
 
@@ -78,6 +79,13 @@ def source_rows(source: Source, using: str) -> Any:
     return rows.filter(*where, *source.conditions, *source.entity_conditions)
 
 
+def caseless_key(field: Any) -> Any:
+    """Return the primary key that a field is or refers to, if that may ignore case; else None."""
+    if field.is_relation:
+        return caseless_key(field.target_field)
+    return field if field.primary_key and getattr(field, "db_collation", None) not in EXACT_COLLATIONS else None
+
+
 def _declaration(model: Any, sources: list[Source]) -> Declaration:
     table = model._meta.concrete_model
     if not table._meta.pk.concrete:
@@ -99,6 +107,8 @@ def _sources(model: Any, entity: Entity) -> Iterator[Source]:
         if related.requires and source.subject_type != type_of(target):
             raise InvalidDeclaration(f"requires: {related.path} leads to the type {type_of(target)!r}; remove type=")
         rows = Restriction() if related.all_rows else _shown_rows(field, source)
+        if value.is_relation and (spelled := caseless_key(value)):  # the subject's row has its id
+            rows &= Restriction([models.Q((f"{value.attname}__isnull", False))], [(spelled, value)])
         yield source._replace(requires=related.requires).restricted(rows, _own_rows(model, field, key))
     for name, column in entity.attributes.items():
         value = _column(model, column)

@@ -28,7 +28,7 @@ ALL, KEY, REPLACED = "all", "key", "replaced"
 class Column(NamedTuple):
     """A column as the database names it. schema: empty for the search path. is_id: its text in SQL is the id.
 
-    mapped: the ORM's column.
+    mapped: the ORM's column. is_caseless: different texts may name one row.
     """
 
     schema: str
@@ -36,6 +36,7 @@ class Column(NamedTuple):
     name: str
     is_id: bool
     mapped: Any
+    is_caseless: bool
 
 
 class Catalog(Protocol):
@@ -121,11 +122,12 @@ def _watches(declaration: Declaration, catalog: Catalog) -> Iterator[Watch]:
 def _place(source: Source, column: Any, via: Any, catalog: Catalog) -> tuple[Any, Any, Any]:
     """Return the key, the subject and the ``via`` of the watch for a column of a source."""
     table, row = catalog.column(source.key)[:2], catalog.primary_key(source.key)
+    is_exact = not catalog.column(source.value).is_caseless
     if via is None and catalog.column(column)[:2] == table:
-        has_subject = source.key is not row and catalog.column(source.value)[:2] == table
+        has_subject = is_exact and source.key is not row and catalog.column(source.value)[:2] == table
         return source.key, source.value if has_subject else None, None
     key, via = catalog.primary_key(column), row if via is None else via  # a parent or child table shares its keys
-    return (key, None, None) if via is source.key else (key, key if via is source.value else None, via)
+    return (key, None, None) if via is source.key else (key, key if is_exact and via is source.value else None, via)
 
 
 def _meaning(source: Source, catalog: Catalog) -> str:

@@ -15,7 +15,7 @@ from sqlalchemy.engine.default import DefaultDialect
 from sqlalchemy.ext.compiler import compiles
 from sqlalchemy.sql.functions import FunctionElement
 
-from ..keys import id_text, keys_of
+from ..keys import EXACT_COLLATIONS, id_text, keys_of
 
 _DIALECT = DefaultDialect()
 _FEW_VALUES = 64
@@ -67,7 +67,9 @@ def _compile(element: _InSet, compiler: Any, **options: Any) -> str:
     """Text is compared twice: in the column's collation, which its index has, and byte by byte."""
     column, whole, expanded, *unique = element.clauses
     dialect, process = compiler.dialect, partial(compiler.process, **options)
-    if dialect.name not in ("postgresql", "sqlite"):
+    if dialect.name != "postgresql" and (
+        dialect.name != "sqlite" or bytes in python_types(column.type)
+    ):  # JSON has no blobs
         return f"({process(column.in_(expanded))})"
     forms = ["{} = ANY ({})", 'CAST({} AS text) COLLATE "C" = ANY ({})']
     if dialect.name == "sqlite":
@@ -82,6 +84,18 @@ def _is_text(kind: Any, dialect: Any) -> bool:
     while isinstance(kind, TypeDecorator):
         kind = kind.load_dialect_impl(dialect)
     return isinstance(kind, String) and not isinstance(kind, Enum)
+
+
+def caseless_key(column: Any) -> Any:
+    """Return the primary key that a column is or refers to, if that may ignore case; else None."""
+    key = next((each.column for each in column.foreign_keys), column)
+    kind = getattr(key.type, "impl_instance", key.type)
+    kinds = (kind, *getattr(kind, "_variant_mapping", {}).values())
+    is_caseless = any(
+        type(each).__name__.upper() == "CITEXT" or getattr(each, "collation", None) not in EXACT_COLLATIONS
+        for each in kinds
+    )
+    return key if is_caseless and key.primary_key and len(key.table.primary_key) == 1 else None
 
 
 def is_stored_as_id(kind: Any, dialect: Any) -> bool:
@@ -111,7 +125,8 @@ def values_of(column: Any, ids: Iterable[str]) -> list[Any]:
     def convert(text: str) -> object:
         for kind in kinds:
             with suppress(ValueError, TypeError, AttributeError, LookupError):
-                stored = write(kind(text)) if write else kind(text)
+                parsed = getattr(kind, "fromisoformat", kind)(text)
+                stored = write(parsed) if write else parsed
                 if id_text(value := read(stored) if read else stored) == text:
                     return value
         raise ValueError(text)

@@ -13,9 +13,10 @@ from typing import Any
 import sqlalchemy as sa
 
 from ..declarations import Declaration, InvalidDeclaration, Source
+from ..keys import id_text
 from ..outbox.tables import naming_hidden_rows, quoted
 from ..outbox.watches import Column, Watch, watches_of
-from .columns import holds, is_stored_as_id, values_of
+from .columns import caseless_key, holds, is_stored_as_id, values_of
 from .declared import declarations_of, source_conditions
 
 _PLACES = {"qmark": "?", "format": "%s", "pyformat": "%s", "numeric_dollar": "${}", "numeric": ":{}"}
@@ -102,8 +103,9 @@ class SqlalchemyDatabase:
     def column(self, column: Any) -> Column:
         """See Catalog."""
         schema = self.schemas.get(column.table.schema, column.table.schema) or ""
-        is_id = is_stored_as_id(column.type, self.engine.dialect)
-        return Column(str(schema), str(column.table.name), str(column.name), is_id, column)
+        is_caseless = caseless_key(column) is not None
+        is_id = is_stored_as_id(column.type, self.engine.dialect) and not (is_caseless and column.foreign_keys)
+        return Column(str(schema), str(column.table.name), str(column.name), is_id, column, is_caseless)
 
     def primary_key(self, column: Any) -> Any:
         """See Catalog. None unless it is one column."""
@@ -158,18 +160,33 @@ class SqlalchemyTransaction:
         if not self._sees_all:
             self.execute("SET LOCAL row_security = off")
             self._sees_all = True
-        query = sa.select(source.key.label(None), source.value.label(None)).where(*source_conditions(source))
+        columns = (_spelled(each, each).label(None) for each in (source.key, source.value))
+        query = sa.select(*columns).select_from(source.table).where(*source_conditions(source))
         if ids is None:
             return self._connection.execute(query.execution_options(yield_per=10_000))
         if subjects and len(values_of(source.value, subjects)) == len(subjects):
-            query = query.where(self._holds(source.value, subjects))
-        return self._connection.execute(query.where(self._holds(source.key, ids))).all()
+            query = query.where(_holds(source.value, subjects))
+        return self._connection.execute(query.where(_holds(source.key, ids))).all()
 
     def loaded(self, column: Any, stored: Sequence[object]) -> Sequence[object]:
         """See Transaction."""
         typed = sa.type_coerce if self.is_sqlite else sa.cast
-        values = (typed(sa.func.coalesce(each, sa.null()), column.type).label(None) for each in stored)
-        return tuple(self._connection.execute(sa.select(*values)).one())
+        values = (_spelled(typed(sa.func.coalesce(each, sa.null()), column.type), column) for each in stored)
+        found = tuple(self._connection.execute(sa.select(*(each.label(None) for each in values))).one())
+        if len(values_of(column, map(id_text, found))) < len(found):  # its rows would look absent
+            raise ValueError(f"the text of a value of {column} cannot be converted back")
+        return found
 
-    def _holds(self, column: Any, ids: Collection[str]) -> Any:
-        return column.in_(values_of(column, ids)) if self.is_sqlite else holds(column, ids)  # JSON has no blobs
+
+def _spelled(value: Any, column: Any) -> Any:
+    """Return a value of a column as the primary key of its row spells it."""
+    if (key := caseless_key(column)) is None or key is value:
+        return value
+    other = key.table.alias().c[key.key]
+    return sa.func.coalesce(sa.select(other).where(other == value).scalar_subquery(), value)
+
+
+def _holds(column: Any, ids: Collection[str]) -> Any:
+    if (key := caseless_key(column)) is None:
+        return holds(column, ids)
+    return (column if repr(column.type) == repr(key.type) else _spelled(column, column)).in_(values_of(column, ids))

@@ -21,7 +21,7 @@ from ..declarations import (
     ensure_same_value,
     wanted_values,
 )
-from .columns import python_types
+from .columns import caseless_key, python_types
 from .joins import foreign_column, lineage, primary_key_of, restriction_to
 
 _DIALECT = DefaultDialect()
@@ -84,7 +84,10 @@ class _Resolver:
             source = Source(name, key.table, key, value, related.type or _type_of(target), related.relation, where)
             is_own_row = key.table in mapper.tables and key.primary_key
             entities = restriction_to(mapper, key.table, None if is_own_row else key)
-            yield source.restricted(_loaded_rows(mapper, related.path, value), entities)
+            rows = _loaded_rows(mapper, related.path, value)
+            if value.foreign_keys and (spelled := caseless_key(value)) is not None:  # the subject's row has its id
+                rows &= Restriction([value.is_not(None)], [(spelled, value)])
+            yield source.restricted(rows, entities)
         for name, attribute in entity.attributes.items():
             value = _column(mapper, attribute)
             kind = None if isinstance(value.type, TypeDecorator) else next(python_types(value.type), None)

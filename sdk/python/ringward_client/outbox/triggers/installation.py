@@ -18,6 +18,7 @@ log = logging.getLogger("ringward_client")
 
 _MIGRATION_S = 3600.0  # after which a migration that has not ended counts as failed
 _changes_table = re.compile(r"\s*(?:--.*\n\s*)*(?:ALTER|DROP)\s+TABLE\b", re.IGNORECASE).match
+_renames_table = re.compile(r"\bRENAME\s+TO\b", re.IGNORECASE).search
 _drops = re.compile(r"\bDROP\s", re.IGNORECASE).search
 
 
@@ -106,8 +107,8 @@ class Migration:
             _run(self._transaction, [each for name in names for each in triggers.removal(name)])
 
     def after(self, statement: str) -> None:
-        """Renew the triggers of a table that the statement has changed."""
-        if self._transaction.is_sqlite and _changes_table(statement):
+        """Renew the triggers of a table that the statement may have rebuilt."""
+        if _changes_table(statement) and (self._transaction.is_sqlite or _renames_table(statement)):
             tables = {each.key.table for each in self._database.watches}
             if any(_mentions(statement, table) for table in tables):
                 _renew(self._database, self._transaction, compares=self._compares, due_at=time.time() + _MIGRATION_S)
@@ -115,7 +116,7 @@ class Migration:
     def finish(self) -> None:
         """Renew all triggers."""
         _renew(self._database, self._transaction, compares=self._compares)
-        if self._transaction.is_sqlite and _triggers(self._transaction).has_outbox:
+        if _triggers(self._transaction).may_change():
             statement = "UPDATE ringward_outbox SET due_at = 0 WHERE entity LIKE ? AND error = ''"
             self._transaction.execute(statement, [f"%/{ALL}:%"])
 

@@ -88,6 +88,10 @@ FROM pg_proc p LEFT JOIN pg_trigger ON tgfoid = p.oid LEFT JOIN pg_class c ON c.
 WHERE pronamespace = to_regnamespace(?) AND proname ~ '^ringward_[0-9a-f]{12}$'
 ORDER BY EXISTS (SELECT FROM pg_inherits WHERE inhrelid = tgrelid) DESC
 """
+_ORPHANS = """
+SELECT oid::regprocedure::text FROM pg_proc WHERE proname = ? AND pg_has_role(proowner, 'USAGE')
+AND NOT EXISTS (SELECT FROM pg_class WHERE relname = 'ringward_outbox' AND relnamespace = pronamespace)
+"""  # functions whose outbox has moved to another schema
 _TABLES = """
 WITH RECURSIVE tree (id, depth) AS (
   SELECT to_regclass(?)::oid, 0 UNION SELECT inhrelid, depth + 1 FROM pg_inherits JOIN tree ON inhparent = id
@@ -192,6 +196,7 @@ class PostgresTriggers:
             f"REVOKE ALL ON FUNCTION {function}() FROM PUBLIC",
             f"GRANT EXECUTE ON FUNCTION {function}() TO {tables[0].owner}",  # who needs it to add a partition
             *statements,
+            *(f"DROP FUNCTION {name} CASCADE" for (name,) in self._execute(_ORPHANS, [f"ringward_{watch.name}"])),
         ]
 
     def _trigger_statements(self, watch: Watch, tables: Sequence[_Table], present: Sequence[_Trigger]) -> list[str]:
@@ -207,7 +212,7 @@ class PostgresTriggers:
             table = each.qualified_table
             if (each.name, table) in wanted:
                 wanted[each.name, table] = "" if each.is_enabled else f"ALTER TABLE {table} ENABLE TRIGGER {each.name}"
-            elif each.table == watch.key.table:
+            elif each.table == watch.key.table and (row, table) not in wanted:
                 raise InvalidDeclaration(
                     f"the outbox in the schema {self._schema} already serves {table}; {each.table} in another schema"
                     " would have the same ids, and needs an outbox and a tenant of its own"
