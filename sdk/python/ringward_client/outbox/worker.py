@@ -48,15 +48,15 @@ def deliver_due(delivery: Delivery) -> int:
 
 
 def _deliver(delivery: Delivery, kind: str, entities: Collection[str]) -> int:
-    is_known = kind in delivery.database.declarations
+    count, is_known = 0, kind in delivery.database.declarations
     resolve(delivery.database, entities)
     if plain := [each for each in entities if not (is_known and parts_of(each)[1])]:
         result = delivery.deliver_batch(plain)
-        return len(result.marked) - len(result.refused)
-    if all(parts_of(each)[1] == ALL for each in entities):  # last, as it takes long
-        for entity in entities:
+        count = len(result.marked) - len(result.refused)
+    if is_known and len(entities) < tables.BATCH_SIZE // 10:  # a comparison takes long, so a backlog goes first
+        for entity in (each for each in entities if parts_of(each)[1] == ALL):
             _compare(delivery, kind, entity)
-    return 0
+    return count
 
 
 def _compare(delivery: Delivery, kind: str, entity: str) -> None:
