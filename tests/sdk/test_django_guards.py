@@ -140,7 +140,12 @@ def required(declare):
 
 
 @pytest.fixture
-def configure(monkeypatch):
+def configure(monkeypatch, request):
+    from ringward_client.django.handlers import calls_of
+
+    calls_of.cache_clear()
+    request.addfinalizer(calls_of.cache_clear)  # noqa: PT021
+
     return lambda target, **options: [monkeypatch.setattr(target, *each) for each in options.items()]
 
 
@@ -414,3 +419,36 @@ def test_a_view_of_the_own_user_needs_no_permission(ben, site, configure):
         site.ByHand, get_object=lambda self: self.request.user, get=lambda self, _: site.Response(self.get_object().pk)
     )
     assert ben.get("/byhand/").json() == 2
+
+
+def test_a_changed_primary_key_does_not_overwrite_another_row(app, ben, site, configure):
+    class Serializer(site.DocumentSerializer):
+        id = site.serializers.IntegerField()
+
+    configure(site.Documents, serializer_class=Serializer)
+    configure(site.FolderAdmin, ringward_permissions={"change": "edit"}, inlines=())
+    assert [ben.patch("/documents/2/", {"id": each}, JSON).status_code for each in (2, 1)] == [200, 403]
+    ben.post("/admin/drive/folder/own/change/", {"id": "secret", "owner": 2})
+    assert (app.Document.objects.get(pk=1).owner_id, app.Folder.objects.get(pk="secret").owner_id) == (1, 1)
+
+
+def test_a_list_is_filtered_whichever_way_it_takes_the_queryset(app, plan, site, configure):
+    def facets(self, _request):
+        return site.Response([each.count() for each in (self.queryset, self.get_queryset(), self.mine())])
+
+    configure(site.Documents, count=facets, filter_queryset=lambda _, rows: rows)
+    assert [browser(app.users[2]).get(f"/documents/{each}").json() for each in ("", "count/")] == [[], [0, 0, 0]]
+
+
+def test_a_handler_may_look_beyond_the_queryset_or_choose_its_permission(app, plan, site, configure):
+    def restore(self, _request, pk):
+        self.queryset = app.Document.objects.all()
+        return site.Response(self.get_object().pk)
+
+    def star(_self, request, pk):
+        return site.Response(site.get_object_or_404(app.ringward.permitted(request.user, "view", rows), pk=pk).pk)
+
+    rows = app.Document.objects.all()
+    configure(site.Documents, queryset=rows.none(), title=restore, publish=star, ringward_permissions={})
+    assert [browser(each).get("/documents/1/title/").status_code for each in app.users] == [200, 200, 404]
+    assert [browser(each).post("/documents/1/publish/").status_code for each in app.users] == [200, 200, 404]

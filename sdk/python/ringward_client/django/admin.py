@@ -19,7 +19,7 @@ from django.utils.decorators import decorator_from_middleware
 
 from .admin_choices import Choices, restricted_filter, restricted_form
 from .backend import Middleware, allows, permitted
-from .foreign_keys import saving_as
+from .foreign_keys import pin_key, saving_as
 
 _responding_to_outages = decorator_from_middleware(Middleware)
 
@@ -52,6 +52,7 @@ class RingwardAdminMixin(ModelAdmin):  # type: ignore[misc]  # Django has no typ
             found = super().get_object(request, object_id, from_field)
         finally:
             request.ringward_checks_object = None
+        pin_key(found)
         return found if found is not None and self._allows(request, "view", found) else None
 
     def has_view_permission(self, request: Any, obj: Any = None) -> bool:

@@ -37,6 +37,13 @@ def saving_as(user: Any) -> Iterator[None]:
         _writer.reset(token)
 
 
+def pin_key(row: Any) -> None:
+    """Remember the key under which a row was checked: ``save()`` under another would overwrite that row."""
+    if hasattr(row, "_state") and not row._state.adding and not hasattr(row._state, "ringward_keys"):
+        keys = (model._meta.pk for model in (row, *row._meta.all_parents))
+        row._state.ringward_keys = {key.attname: getattr(row, key.attname) for key in keys}
+
+
 def requirements() -> dict[Any, list[str]]:
     """Return the permissions that are required, by foreign key."""
     found: dict[Any, list[str]] = {}
@@ -81,6 +88,7 @@ def _check_keys(*, instance: Any, using: str, update_fields: Any, **_: object) -
     writer = _writer.get()
     if writer is None:
         return
+    _ensure_same_row(instance, using)
     keys, owner = requirements(), key_owner(instance)
     if any(key_owner(key.related_model) is owner for key in keys) and not _stored(instance, owner._meta.pk, using):
         writer.created.append(instance)
@@ -89,6 +97,15 @@ def _check_keys(*, instance: Any, using: str, update_fields: Any, **_: object) -
             created = [row.pk for row in writer.created if isinstance(row, key_owner(key.related_model))]
             exempt = [*created, *_stored(instance, key, using)]
             ensure_settable(writer.user, key, value=getattr(instance, key.attname), exempt=exempt)
+
+
+def _ensure_same_row(instance: Any, using: str) -> None:
+    pinned = getattr(instance._state, "ringward_keys", {})
+    for name in (name for name in pinned if getattr(instance, name) != pinned[name]):
+        key = instance._meta.get_field(name)
+        if QuerySet(key.model, using=using).filter(pk=getattr(instance, name)).exclude(pk=pinned[name]).exists():
+            raise PermissionDenied(f"Another row has this {key.name}.")
+        instance._state.ringward_keys = {}  # it becomes a new row
 
 
 def _stored(instance: Any, column: Any, using: str) -> list[Any]:

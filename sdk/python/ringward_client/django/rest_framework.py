@@ -12,13 +12,13 @@ from __future__ import annotations
 import inspect
 import logging
 from collections.abc import Callable, Iterator
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from functools import partial, wraps
 from typing import Any
 
 from asgiref.sync import sync_to_async
 from django.conf import settings
-from django.core.exceptions import ImproperlyConfigured
+from django.core.exceptions import ImproperlyConfigured, ValidationError
 from django.db import router, transaction
 from django.http import Http404
 from rest_framework.exceptions import APIException, NotFound, PermissionDenied
@@ -27,16 +27,13 @@ from rest_framework.permissions import SAFE_METHODS, BasePermission
 
 from ..errors import Unavailable
 from .backend import OUTAGE, _is_superuser, allows, permitted
-from .foreign_keys import saving_as
-from .handlers import calls_of
+from .foreign_keys import pin_key, saving_as
+from .handlers import CHECKS, GETS, Route, calls_of, is_stock, renamed
 from .serializers import restrict_serializer
 
 log = logging.getLogger("ringward_client")
 
 _OBJECT_ACTIONS = ("retrieve", "update", "partial_update", "destroy")
-_GENERIC_ACTIONS = {"post": "create", "put": "update", "patch": "partial_update", "delete": "destroy"}
-_GETS, _CHECKS, _FILTERS = "self.get_object", "self.check_object_permissions", "self.filter_queryset"
-_OWN_CHECKS = {"has_perm", "ahas_perm", "permitted"}
 
 
 class AuthorizationUnavailable(APIException):  # type: ignore[misc]  # the framework has no types
@@ -55,7 +52,7 @@ class RingwardPermission(BasePermission):  # type: ignore[misc]
 
         Raises ImproperlyConfigured for a list that is not filtered.
         """
-        route = _Route(request, view)
+        route = Route(request, view)
         if route.is_list and not route.has_filter:
             raise ImproperlyConfigured(
                 f"{type(view).__name__} would list all rows; add RingwardFilter to filter_backends"
@@ -79,12 +76,13 @@ class RingwardPermission(BasePermission):  # type: ignore[misc]
 
     def has_object_permission(self, request: Any, view: Any, obj: Any) -> bool:
         """See the class."""
-        needed, to_view = _Route(request, view).permission, _renamed(view, "view")
+        needed, to_view = Route(request, view).permission, renamed(view, "view")
         guard = getattr(view, "_ringward_guard", None)
         allowed, question = guard.allowed if guard else [], (needed, type(obj), getattr(obj, "pk", None))
         with _responding_to_outages():
             if question in allowed or allows(request.user, needed, obj):
                 allowed.append(question)
+                pin_key(obj)
                 return True
             if needed == to_view or not allows(request.user, to_view, obj):
                 raise _HiddenRow(f"No {type(obj).__name__} matches the given query.")  # as for a row that is absent
@@ -93,6 +91,8 @@ class RingwardPermission(BasePermission):  # type: ignore[misc]
 
 class RingwardFilter(BaseFilterBackend):  # type: ignore[misc]
     """Restricts a queryset to the rows on which the user has the permission of the request."""
+
+    is_ringward_filter = True
 
     def filter_queryset(self, request: Any, queryset: Any, view: Any) -> Any:
         """Leave the object of a request to ``RingwardPermission``, if that is sure to check it: a check costs less."""
@@ -104,90 +104,22 @@ class RingwardFilter(BaseFilterBackend):  # type: ignore[misc]
         if not request.user:
             return queryset.none()
         with _responding_to_outages():
-            return permitted(request.user, _Route(request, view).permission, queryset)
+            return permitted(request.user, Route(request, view).permission, queryset)
 
 
 class _HiddenRow(NotFound, Http404):  # type: ignore[misc]
     """Applications catch Http404, and the browsable API catches only the framework's errors."""
 
 
-class _Route:
-    """What a request asks of a view."""
-
-    def __init__(self, request: Any, view: Any) -> None:
-        self.request, self.view = request, view
-        self.method = request.method.lower()
-        self.has_lookup = (
-            getattr(view, "lookup_url_kwarg", None) or getattr(view, "lookup_field", "pk")
-        ) in view.kwargs
-        self.has_filter = any(issubclass(each, RingwardFilter) for each in getattr(view, "filter_backends", ()))
-        self.handler, self.action = self._handler_and_action()
-        self.calls = calls_of(view.__class__, self.handler)
-        if not _is_stock(view.initial):
-            self.calls |= calls_of(view.__class__, "initial")
-
-        detail = getattr(view, "detail", None)  # routers set it
-        self.names_object = self.action not in ("list", "create") and (self.has_lookup if detail is None else detail)
-        self.is_list = hasattr(view, "list") and self.method in ("get", "head") and not self.names_object
-
-        verb = "view" if request.method in SAFE_METHODS else "delete" if self.method == "delete" else "change"
-        mapping = getattr(view, "ringward_permissions", {})
-        self.is_mapped = (self.action or verb) in mapping
-        self.permission = mapping.get(self.action) or _renamed(view, verb)
-
-    def is_decidable(self) -> bool:
-        """Return False if a permission is needed, but neither the guard nor the handler would check it."""
-        if not self.has_handler() or self.checks_first() or self.calls & {_GETS, _CHECKS} or self.filters():
-            return True
-        return not self.is_mapped and (not self.names_object or bool(self.calls & _OWN_CHECKS))
-
-    def relies_on_handler(self) -> bool:
-        """Return whether the request is for one row, and only a call in the handler would decide it."""
-        is_for_row = self.names_object or (self.is_mapped and self.action == "create")
-        return bool(is_for_row and self.is_decidable() and not self.checks_first() and not self.calls & _OWN_CHECKS)
-
-    def has_handler(self) -> bool:
-        """Return False for OPTIONS and for a method that is not allowed."""
-        return self.method != "options" and self.request.method in self.view.allowed_methods
-
-    def filters(self) -> bool:
-        """Return whether the handler applies ``RingwardFilter``."""
-        return self.has_filter and _FILTERS in self.calls and self.action != "create"
-
-    def checks_first(self) -> bool:
-        """Return whether the guard can get the object, and the handler has no lookup and check of its own."""
-        if not self.names_object or not hasattr(self.view, "get_object"):
-            return False
-        if _GETS not in self.calls and (
-            _CHECKS in self.calls or (self.filters() and self.request.method in SAFE_METHODS)
-        ):
-            return False
-        if _is_stock(self.view.get_object):
-            return self.has_lookup and (self.view.queryset is not None or not _is_stock(self.view.get_queryset))
-        parameters = inspect.signature(self.view.get_object).parameters.values()
-        return all(
-            each.kind in (each.VAR_POSITIONAL, each.VAR_KEYWORD) or each.name == "queryset" for each in parameters
-        )
-
-    def _handler_and_action(self) -> tuple[str, str]:
-        if actions := getattr(self.view, "action_map", None):  # view.action is "metadata" while OPTIONS tries a method
-            action = actions.get(self.method, "metadata")
-            return action, action
-        handler = "get" if self.method == "head" and not hasattr(type(self.view), "head") else self.method
-        action = _GENERIC_ACTIONS.get(handler, "")
-        if handler == "get":
-            retrieves = hasattr(self.view, "retrieve") and (self.has_lookup or not hasattr(self.view, "list"))
-            action = "retrieve" if retrieves else "list"
-        return handler, getattr(self.view, "action", None) or (action if hasattr(self.view, action) else "")
-
-
 class _Guard:
     """Wraps the methods of a view for one request."""
 
-    def __init__(self, route: _Route) -> None:
+    def __init__(self, route: Route) -> None:
         self.route, self.view, self.user = route, route.view, route.request.user
         self.allowed: list[tuple[str, type, object]] = []  # permission, model and id of each check that passed
         self.replaces_filter = self.has_checked = self._is_getting = False
+        self._filters_queryset = route.may_skip_filter()
+        self._was_absent = False
         self._wrap("check_object_permissions", self._check)
         self._wrap("get_object", self._get_object)
         self._wrap("get_serializer", self._get_serializer)
@@ -195,8 +127,7 @@ class _Guard:
             return
         is_async = inspect.iscoroutinefunction(getattr(self.view, route.method))
         self._wrap(route.method, self._handle_async if is_async else self._handle)
-        is_collection = not route.names_object and route.action != "create"
-        if is_collection and route.has_filter and not route.calls & {_GETS, _CHECKS, _FILTERS, *_OWN_CHECKS}:
+        if self._filters_queryset:
             self._wrap("get_queryset", self._get_queryset)
 
     def _wrap(self, name: str, wrapper: Callable[..., Any]) -> None:
@@ -220,26 +151,43 @@ class _Guard:
     def _if_checked(self, response: Any) -> Any:
         """A handler that was admitted for its own check may have taken a branch without it."""
         route, is_success = self.route, getattr(response, "status_code", 200) < 400
-        if is_success and not self.has_checked and route.relies_on_handler() and not _is_superuser(self.user):
+        is_unchecked = not self.has_checked and (self._was_absent or route.relies_on_handler())
+        if is_success and is_unchecked and not _is_superuser(self.user):
             log.warning("%s.%s is denied: it returned without a check", type(self.view).__name__, route.handler)
             raise PermissionDenied
         return response
 
     def _check_object(self) -> None:
         """The object is not kept: the handler may want to read it under a lock."""
+        if self._filters_queryset and "self.queryset" in self.route.calls and self.view.queryset is not None:
+            self.view.queryset = self._get_queryset(self.view.queryset.all)
         if not self.route.checks_first():
             return
         try:
             self.view.get_object()
+        except Http404 as error:
+            if isinstance(error, _HiddenRow) or not self._is_left_to_handler():
+                raise
+            self._was_absent, self.has_checked = True, False
         except transaction.TransactionManagementError:  # select_for_update() counts on the handler's transaction
             model = getattr(getattr(self.view, "queryset", None), "model", None)
             with transaction.atomic(model and router.db_for_write(model)):
                 self.view.get_object()
 
+    def _is_left_to_handler(self) -> bool:
+        """A handler may create a row that its queryset lacks, or widen that, before its own ``get_object()``."""
+        view = self.view
+        if GETS not in self.route.calls or not is_stock(view.get_object):
+            return False
+        with suppress(TypeError, ValueError, ValidationError):
+            value = view.kwargs[view.lookup_url_kwarg or view.lookup_field]
+            return not view.get_queryset().filter(**{view.lookup_field: value}).exists()
+        return False
+
     def _get_object(self, get_object: Any, /, *args: Any, **kwargs: Any) -> Any:
         if self._is_getting:  # the check itself asks for the object
             return get_object(*args, **kwargs)
-        self._is_getting = True
+        self._is_getting, self._was_absent = True, False
         try:
             return self._checked_object(get_object, *args, **kwargs)
         finally:
@@ -250,12 +198,13 @@ class _Guard:
         self.replaces_filter = (
             self.route.names_object
             and self.route.action in _OBJECT_ACTIONS
-            and _CHECKS in calls_of(view.__class__, "get_object")
+            and CHECKS in calls_of(view.__class__, "get_object")
             and hasattr(view, "action_map")
             and any(isinstance(each, RingwardPermission) for each in view.get_permissions())
         )
         found = get_object(*args, **kwargs)
-        if found is None or _is_stock(get_object):
+        pin_key(found)
+        if found is None or is_stock(get_object):
             return found
         if not self.route.is_mapped and _is_part_of(self.user, found):
             self.has_checked = True
@@ -279,15 +228,6 @@ def _is_part_of(user: Any, row: Any) -> bool:
     """Whether a row is ``request.user`` itself or, like ``request.user.profile``, was reached through it."""
     reached = getattr(getattr(user, "_state", None), "fields_cache", {}).values()
     return row is user or (not hasattr(row, "__ringward__") and any(row is each for each in reached))
-
-
-def _is_stock(method: Any) -> bool:
-    """These modules cannot be imported here: they import the default permission classes."""
-    return method.__module__ in ("rest_framework.generics", "rest_framework.views")
-
-
-def _renamed(view: Any, verb: str) -> str:
-    return str(getattr(view, "ringward_permissions", {}).get(verb, verb))
 
 
 @contextmanager
