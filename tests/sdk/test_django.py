@@ -211,3 +211,25 @@ def test_the_backend_and_the_filter_take_the_same_names(app, ringward_client, ri
     assert "folder_id" in str(permitted(ann, "view", drafts).values("pk").query)
     with override_settings(RINGWARD={"address": ringward_address, "tenant": "empty"}), pytest.raises(CallFailed):
         ann.has_perm("view", first)
+
+
+def test_the_last_generated_key_stays_that_of_the_application(app, ringward_client):
+    from django.db import connection
+
+    app.Document.objects.create().viewers.set(app.users)
+    with connection.cursor() as cursor:
+        cursor.execute("INSERT INTO drive_document (title, public, owner_id) VALUES ('', false, 1)")
+        cursor.execute("SELECT last_insert_rowid()" if connection.vendor == "sqlite" else "SELECT lastval()")
+        assert cursor.fetchall() == [(2,)]
+    assert "document:2#owner@user:1" in stored(ringward_client)
+
+
+def test_a_manual_commit_is_delivered(app, ringward_client):
+    from django.db import connection
+
+    membership = app.Team.objects.create().memberships.create(user_id=1)
+    connection.set_autocommit(False)
+    membership.delete()
+    connection.commit()
+    connection.set_autocommit(True)
+    assert stored(ringward_client) == set()

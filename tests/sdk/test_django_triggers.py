@@ -154,3 +154,10 @@ def test_a_foreign_key_in_another_case_names_the_row_that_it_refers_to(project, 
     project.run("User.objects.create(id='Ann'); Note.objects.create(owner_id='ann')")
     assert stored(ringward_client) == {"note:1#owner@user:Ann", "user:Ann#note@note:1"}
     project.manage("ringward", "reconcile")
+
+
+def test_deliver_sends_nothing_that_may_still_be_rolled_back(project, ringward_client):
+    project.manage("migrate")
+    imports = "from django.db import transaction; from ringward_client.django import deliver"
+    project.run(f"{imports}\nwith transaction.atomic(): {CREATE}; deliver(); transaction.set_rollback(True)")
+    assert stored(ringward_client) == set()

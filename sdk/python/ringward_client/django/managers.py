@@ -28,7 +28,7 @@ _ENTRY_POINTS = ("__init__", "get_queryset", "_chain", "_clone")
 _ORM_NAMES = {
     *_ENTRY_POINTS,
     *("model", "_db", "_hints", "_queryset_class", "pop", "value"),
-    *("all", "filter", "exclude", "annotate", "distinct", "order_by"),
+    *("all", "filter", "exclude", "alias", "annotate", "distinct", "order_by"),
     *("select_related", "prefetch_related", "defer", "only"),
     *models.__all__,
 }

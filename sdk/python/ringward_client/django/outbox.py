@@ -23,11 +23,17 @@ from ..outbox.worker import deliver_due
 from .backend import client
 from .database import VENDORS, DjangoDatabase, DjangoTransaction
 from .declared import declarations
-from .testing import may_deliver
+from .testing import is_test_database, may_deliver
 
 
 def deliver(*, using: str = DEFAULT_DB_ALIAS) -> int:
-    """Deliver what is due; return how many entities that were. Raises CallFailed."""
+    """Deliver what is due; return how many entities that were. Raises CallFailed.
+
+    Within a transaction, except of a test, it returns 0 and delivers after the commit: a rollback must leave no grant.
+    """
+    if connections[using].in_atomic_block and not is_test_database(using):
+        connections[using].on_commit(lambda: deliver(using=using), robust=True)
+        return 0
     return deliver_due(delivery_of(using)) if may_deliver(using) else 0
 
 

@@ -68,7 +68,7 @@ class RefusingClient(Client):
 
 def client_setting(using: str | None = None) -> str | None:
     """Return the name of the setting for a database's client, or the application's; None in a test without one."""
-    if _real_tenant is None or not (_is_test_database(using) if using else _is_testing()):
+    if _real_tenant is None or not (is_test_database(using) if using else _is_testing()):
         return "RINGWARD"
     if _tenant_of(getattr(settings, "RINGWARD", {})) != _real_tenant:  # overridden
         return "RINGWARD"
@@ -118,7 +118,8 @@ def _has_table(connection: Any, model: Any) -> bool:
     return model._meta.db_table in connection.introspection.table_names(include_views=True)
 
 
-def _is_test_database(alias: str) -> bool:
+def is_test_database(alias: str) -> bool:
+    """See the module."""
     return (
         _pytest_keeps_setting() is not None
         or getattr(sys.modules.get("django.test.runner"), "_worker_id", 0) > 0  # of --parallel, which uses clones
@@ -131,7 +132,7 @@ def _is_testing() -> bool:
     is_running = "django.test.runner" in sys.modules and hasattr(
         getattr(sys.modules.get("django.test.utils"), "_TestState", None), "saved_data"
     )
-    return is_running or _is_test_database(DEFAULT_DB_ALIAS)
+    return is_running or is_test_database(DEFAULT_DB_ALIAS)
 
 
 def _pytest_keeps_setting() -> bool | None:

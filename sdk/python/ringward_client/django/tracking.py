@@ -22,6 +22,7 @@ from .outbox import delivery_of
 from .testing import may_deliver
 
 _is_flush = re.compile(r'(?:TRUNCATE|DELETE FROM) .*"ringward_outbox".*;').match
+_is_insert = re.compile(r"\s*(?:INSERT|REPLACE)\b", re.IGNORECASE).match
 _wrapped: dict[tuple[str, object], WrappedTypes] = defaultdict(WrappedTypes)
 
 
@@ -70,8 +71,10 @@ class Tracker:
         receipts = observer.receipts(cursor)
         if _is_flush(text) and connection.in_atomic_block:
             connection.run_on_commit.insert(0, ({*connection.savepoint_ids}, self._forget, False))
-        if receipts and is_sqlite and cursor.description and not connection.in_atomic_block:
-            cursor.close = lambda: self._close(cursor, receipts)  # RETURNING commits when its rows have been read
+        if receipts and is_sqlite and not connection.in_atomic_block and (cursor.description or _is_insert(text)):
+            # RETURNING commits when its rows have been read, and a delivery would change last_insert_rowid().
+            self._receipts.update(receipts)
+            cursor.close = lambda: self._close(cursor)
         elif receipts:
             self.deliver_on_commit(receipts)
         return result
@@ -81,15 +84,17 @@ class Tracker:
 
         What a transaction marked before its rollback stays until then, and has no marks.
         """
+        self._receipts.update(receipts)
+        self._entities.update(entities)
         if self._connection.in_atomic_block or self._connection.get_autocommit():
-            self._receipts.update(receipts)
-            self._entities.update(entities)
             self._connection.on_commit(self._deliver, robust=True)
+        else:  # on_commit refuses manual transactions, but their callbacks run when autocommit is back
+            self._connection.run_on_commit.append((set(), self._deliver, True))
 
-    def _close(self, cursor: Any, receipts: Iterable[Receipt]) -> None:
+    def _close(self, cursor: Any) -> None:
         del cursor.close
         cursor.close()
-        self.deliver_on_commit(receipts)
+        self.deliver_on_commit()
 
     def _deliver(self) -> None:
         if not self._connection.in_atomic_block and _is_in_transaction(self._connection.connection):

@@ -2,6 +2,7 @@
 
 Only the function's body names columns, so no migration is refused. If a column was renamed, dropped or given another
 type, the function reads the row as JSON instead. It runs as its owner, so writers need no privilege on the outbox.
+A sequence of the same name only serves to restore ``lastval()``, which the id of a mark would replace.
 """
 # ruff: noqa: S608 - names and texts are quoted
 
@@ -24,6 +25,7 @@ DECLARE
   is_gone boolean;
   began float8 := extract(epoch FROM now());
   first_id bigint;
+  last_key bigint;
 BEGIN
   IF TG_OP = 'TRUNCATE' THEN
     IF TG_NARGS > 0 AND pg_partition_root(TG_RELID) IS NULL THEN  -- a partition that was detached
@@ -61,6 +63,10 @@ BEGIN
       EXECUTE format('SELECT NOT EXISTS (SELECT FROM %s WHERE %2$I = ($1).%2$I)', pg_partition_root(TG_RELID), {key})
       INTO is_gone USING OLD;
     END IF;
+    BEGIN
+      last_key := lastval();
+    EXCEPTION WHEN object_not_in_prerequisite_state OR insufficient_privilege THEN
+    END;
     WITH made AS (
       {insert}
       SELECT DISTINCT {prefix} || side[1], began, deleted, 0,
@@ -69,6 +75,7 @@ BEGIN
       WHERE side[1] IS NOT NULL AND (side[2] IS NOT NULL OR scope = {whole})
       RETURNING id
     ) SELECT min(id) INTO first_id FROM made;
+    PERFORM nextval({sequence}), setval({sequence}, last_key) WHERE last_key IS NOT NULL;
   END IF;
   IF first_id IS NOT NULL AND current_setting({setting}, true) IS DISTINCT FROM statement_timestamp()::text THEN
     PERFORM set_config({setting}, statement_timestamp()::text, true);
@@ -172,7 +179,7 @@ class PostgresTriggers:
 
     def removal(self, name: str) -> list[str]:
         """Return the statements that drop the triggers of a watch."""
-        return [f"DROP FUNCTION {self._function(name)}() CASCADE"]
+        return [f"DROP FUNCTION {self._function(name)}() CASCADE", f"DROP SEQUENCE IF EXISTS {self._function(name)}"]
 
     def renewal(self, watch: Watch) -> list[str]:
         """Return the statements that install a watch; none if it is as it should be. Raises InvalidDeclaration.
@@ -192,6 +199,8 @@ class PostgresTriggers:
         settings = "SECURITY DEFINER SET search_path = pg_catalog, pg_temp SET row_security = on"
         return [
             f"CREATE OR REPLACE FUNCTION {function}() RETURNS trigger LANGUAGE plpgsql {settings} AS $rw${body}$rw$",
+            f"CREATE SEQUENCE IF NOT EXISTS {function} MINVALUE {-(2**63)} CYCLE",
+            f"GRANT USAGE ON SEQUENCE {function} TO PUBLIC",
             f"COMMENT ON FUNCTION {function}() IS '{storage}'",
             f"REVOKE ALL ON FUNCTION {function}() FROM PUBLIC",
             f"GRANT EXECUTE ON FUNCTION {function}() TO {tables[0].owner}",  # who needs it to add a partition
@@ -247,6 +256,7 @@ def _body(watch: Watch, schema: str) -> str:
         "key": watch.key.name,
         "prefix": watch.prefix,
         "scope": f"{watch.version}:" if watch.subject else watch.version,
+        "sequence": quoted(schema, f"ringward_{watch.name}"),
         "setting": f"ringward.marked_{digest(schema)}",
         "whole": WHOLE,
     }
