@@ -18,12 +18,10 @@ from django.db.transaction import atomic
 
 from ..declarations import Declaration, InvalidDeclaration, Source
 from ..keys import keys_of
-from ..outbox.tables import naming_hidden_rows
+from ..outbox.tables import DIALECTS, naming_hidden_rows
 from ..outbox.watches import Column, Watch, watches_of
-from .declared import caseless_key, declarations, source_rows
-from .expressions import key_of
-
-VENDORS = ("postgresql", "sqlite")
+from .declared import all_rows, caseless_key, declarations, source_rows
+from .expressions import key_of, target_of
 
 
 class DjangoDatabase:
@@ -35,7 +33,7 @@ class DjangoDatabase:
 
     def __init__(self, using: str) -> None:
         self._using = using
-        if connections[using].vendor not in VENDORS:
+        if connections[using].vendor not in DIALECTS:
             raise InvalidDeclaration(f"the outbox needs PostgreSQL or SQLite, not {connections[using].display_name}")
 
     @property
@@ -55,12 +53,14 @@ class DjangoDatabase:
 
     def stores(self, declaration: Declaration) -> bool:
         """See Database. Without ``allow_migrate``, a router leaves empty tables in the other databases."""
-        if not router.allow_migrate_model(self._using, declaration.table) and not self._has_table(declaration):
+        if not router.allow_migrate_model(self._using, declaration.table) and not has_table(
+            declaration.table, self._using
+        ):
             return False
         if not router.routers or router.db_for_write(declaration.table) == self._using:
             return True
         with self.transaction(is_snapshot=True) as transaction:
-            return self._has_table(declaration) and transaction.has_rows(declaration.table)
+            return has_table(declaration.table, self._using) and transaction.has_rows(declaration.table)
 
     @contextmanager
     def transaction(self, *, is_snapshot: bool = False, as_application: bool = False) -> Iterator[DjangoTransaction]:
@@ -82,9 +82,6 @@ class DjangoDatabase:
             yield transaction
             if not (is_outermost or transaction.is_sqlite):
                 transaction.execute("SET LOCAL row_security TO DEFAULT")
-
-    def _has_table(self, declaration: Declaration) -> bool:
-        return declaration.table._meta.db_table in connections[self._using].introspection.table_names(None, True)
 
 
 class DjangoTransaction:
@@ -121,7 +118,7 @@ class DjangoTransaction:
         """See Transaction."""
         connection, expression = self._connection, column.get_col(column.model._meta.db_table)
         if not self.is_sqlite:
-            casts = [f"CAST(? AS {_target(column).cast_db_type(connection)})"] * len(stored)
+            casts = [f"CAST(? AS {target_of(column).cast_db_type(connection)})"] * len(stored)
             stored = self.execute(f"SELECT {', '.join(casts)}", stored)[0]
         for convert in (*connection.ops.get_db_converters(expression), *expression.get_db_converters(connection)):
             stored = [convert(each, expression, connection) for each in stored]
@@ -142,9 +139,9 @@ class DjangoTransaction:
             self._sees_all = True
 
 
-def all_rows(model: Any, using: str) -> Any:
-    """Return a queryset of all rows of a model, in no order."""
-    return models.QuerySet(model, using=using).order_by()
+def has_table(model: Any, using: str) -> bool:
+    """Whether a database has the table or view of a model."""
+    return model._meta.db_table in connections[using].introspection.table_names(include_views=True)
 
 
 class _Catalog:
@@ -160,7 +157,7 @@ class _Catalog:
 
     def column(self, column: Any) -> Column:
         schema, table = split_identifier(column.model._meta.db_table)
-        is_id = isinstance(_target(column), self._ids) and not hasattr(_target(column), "from_db_value")
+        is_id = isinstance(target_of(column), self._ids) and not hasattr(target_of(column), "from_db_value")
         is_caseless = caseless_key(column) is not None
         is_id = is_id and not (is_caseless and column.is_relation)
         return Column(schema, table, column.column.strip('"'), is_id, column, is_caseless)
@@ -175,10 +172,6 @@ def _spelled(field: Any) -> Any:
         return field.attname
     row = models.QuerySet(key.model).filter(pk=models.OuterRef(field.attname))
     return Coalesce(models.Subquery(row.values("pk")), field.attname, output_field=key)
-
-
-def _target(field: Any) -> Any:
-    return _target(field.target_field) if field.is_relation else field
 
 
 @cache

@@ -25,6 +25,7 @@ from ..declarations import (
 )
 from ..keys import EXACT_COLLATIONS
 from .entity_types import key_owner, type_of
+from .expressions import target_of
 from .managers import restriction_of
 
 log = logging.getLogger("ringward_client")
@@ -69,9 +70,14 @@ def declarations() -> Mapping[str, Declaration]:
     return found
 
 
+def all_rows(model: Any, using: str) -> Any:
+    """Return a queryset of all rows of a model, in no order."""
+    return models.QuerySet(model, using=using).order_by()
+
+
 def source_rows(source: Source, using: str) -> Any:
     """Return a queryset of the rows of a source that count, in no order."""
-    rows = models.QuerySet(source.table, using=using).order_by()
+    rows = all_rows(source.table, using)
     where = (
         models.Q(*((column.attname, each) for each in values), _connector=models.Q.OR)
         for column, values in source.where
@@ -81,9 +87,8 @@ def source_rows(source: Source, using: str) -> Any:
 
 def caseless_key(field: Any) -> Any:
     """Return the primary key that a field is or refers to, if that may ignore case; else None."""
-    if field.is_relation:
-        return caseless_key(field.target_field)
-    return field if field.primary_key and getattr(field, "db_collation", None) not in EXACT_COLLATIONS else None
+    key = target_of(field)
+    return key if key.primary_key and getattr(key, "db_collation", None) not in EXACT_COLLATIONS else None
 
 
 def _declaration(model: Any, sources: list[Source]) -> Declaration:

@@ -31,14 +31,17 @@ class DjangoExpressions:
 
     def one_of(self, column: Any, ids: Sequence[str]) -> Any:
         """See Expressions."""
-        field = column
-        while field.is_relation:
-            field = field.target_field
+        field = target_of(column)
         return Q(_InSet(column.attname, field, keys_of(ids, partial(key_of, field))))
 
     def is_true(self, column: Any) -> Any:
         """See Expressions."""
         return Q(**{column.attname: True})
+
+
+def target_of(field: Any) -> Any:
+    """Return the field at the end of a chain of foreign keys, whose type a column has."""
+    return target_of(field.target_field) if field.is_relation else field
 
 
 def key_of(field: Any, text: str) -> object:

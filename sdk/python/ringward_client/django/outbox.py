@@ -17,11 +17,11 @@ from ..errors import CallFailed
 from ..outbox import reconciliation
 from ..outbox.delivery import Delivery
 from ..outbox.reconciliation import MAX_DELETIONS, Reconciliation
-from ..outbox.tables import OutboxStatus
+from ..outbox.tables import DIALECTS, OutboxStatus
 from ..outbox.triggers.installation import audit, verify_triggers
 from ..outbox.worker import deliver_due
 from .backend import client
-from .database import VENDORS, DjangoDatabase, DjangoTransaction
+from .database import DjangoDatabase, DjangoTransaction
 from .declared import declarations
 from .testing import is_test_database, may_deliver
 
@@ -96,7 +96,7 @@ def check_declarations(**_: object) -> list[Any]:
 def check_triggers(*, databases: Iterable[str] | None = None, **_: object) -> list[Any]:
     """The system check of ``check --database``. An error would stop ``migrate``, which installs the triggers."""
     with suppress(InvalidDeclaration, ImproperlyConfigured):  # the other checks report them
-        aliases = [each for each in databases or () if declarations() and connections[each].vendor in VENDORS]
+        aliases = [each for each in databases or () if declarations() and connections[each].vendor in DIALECTS]
         found = [audit(DjangoDatabase(each), DjangoTransaction(each)) for each in aliases]
         return [checks.Warning(each.problem, id="ringward_client.W002") for each in found if each.types]
     return []

@@ -24,8 +24,9 @@ from ..clients import Client, stored_rows
 from ..connection import DEFAULT_ADDRESS, DEFAULT_TENANT, Connection
 from ..declarations import InvalidDeclaration
 from ..outbox.selections import Selection
+from ..outbox.tables import DIALECTS
 from ..rows import Row, differences
-from .database import DjangoDatabase
+from .database import DjangoDatabase, has_table
 from .declared import declarations
 
 log = logging.getLogger("ringward_client")
@@ -91,7 +92,7 @@ def load_rows(aliases: Collection[str], arguments: Mapping[str, Any]) -> None:
     rows: list[Row] = []
     for alias in connections if aliases == "__all__" else aliases:
         for declaration in declarations().values():
-            if _has_table(connections[alias], declaration.table):
+            if _is_loadable(connections[alias], declaration.table):
                 # Under row-level security a test starts without rows, instead of failing before it begins.
                 with suppress(InvalidDeclaration), DjangoDatabase(alias).transaction(as_application=True) as reading:
                     rows += Selection(declaration).wanted(reading)
@@ -110,12 +111,12 @@ class _RefusingConnection(Connection):
         raise ImproperlyConfigured(_NO_TENANT)
 
 
-def _has_table(connection: Any, model: Any) -> bool:
-    if connection.vendor not in ("sqlite", "postgresql") or connection.settings_dict["TEST"]["MIRROR"]:
+def _is_loadable(connection: Any, model: Any) -> bool:
+    if connection.vendor not in DIALECTS or connection.settings_dict["TEST"]["MIRROR"]:
         return False
     if model._meta.managed:
         return bool(router.allow_migrate_model(connection.alias, model))
-    return model._meta.db_table in connection.introspection.table_names(include_views=True)
+    return has_table(model, connection.alias)
 
 
 def is_test_database(alias: str) -> bool:

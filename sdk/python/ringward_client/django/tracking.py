@@ -15,9 +15,10 @@ from django.db.transaction import atomic
 
 from ..outbox.committed import deliver_committed
 from ..outbox.receipts import Observer, Receipt
-from ..outbox.triggers.installation import Migration, audit
+from ..outbox.tables import DIALECTS
+from ..outbox.triggers.installation import MigrationRun, audit
 from ..outbox.wrappers import WrappedTypes
-from .database import VENDORS, DjangoDatabase, DjangoTransaction
+from .database import DjangoDatabase, DjangoTransaction
 from .outbox import delivery_of
 from .testing import may_deliver
 
@@ -52,7 +53,7 @@ class Tracker:
     """An execute wrapper. migration: while there is one, marks are left to the worker."""
 
     def __init__(self, connection: Any) -> None:
-        self.migration: Migration | None = None
+        self.migration: MigrationRun | None = None
         self._connection = connection
         self._receipts: set[Receipt] = set()
         self._entities: set[str] = set()
@@ -115,18 +116,18 @@ def _is_in_transaction(driver: Any) -> bool:
 
 
 def _connected(*, connection: Any, **_: object) -> None:
-    if connection.vendor in VENDORS:
+    if connection.vendor in DIALECTS:
         tracker_of(connection)
 
 
 def _before_migrations(*, using: str, **_: object) -> None:
-    if connections[using].vendor in VENDORS:
+    if connections[using].vendor in DIALECTS:
         with atomic(using):
-            tracker_of(connections[using]).migration = Migration(DjangoDatabase(using), DjangoTransaction(using))
+            tracker_of(connections[using]).migration = MigrationRun(DjangoDatabase(using), DjangoTransaction(using))
 
 
 def _after_migrations(*, using: str, **_: object) -> None:
-    if connections[using].vendor not in VENDORS or not (tracker := tracker_of(connections[using])).migration:
+    if connections[using].vendor not in DIALECTS or not (tracker := tracker_of(connections[using])).migration:
         return  # as after flush
     migration, tracker.migration = tracker.migration, None
     with atomic(using):

@@ -21,8 +21,8 @@ from django.db.transaction import atomic, mark_for_rollback_on_error
 
 from ..outbox.tables import WRITE_LOCK, batches
 from ..outbox.wrappers import TableWatch, is_unstable, last_generated_key, mark_changes, table_watches
-from .database import DjangoDatabase, DjangoTransaction, all_rows
-from .declared import declarations
+from .database import DjangoDatabase, DjangoTransaction
+from .declared import all_rows, declarations
 from .entity_types import key_owner
 from .tracking import tracker_of, wrapped_types
 

@@ -85,8 +85,8 @@ class Delivery:
             deletions = [mark for mark in marks.values() if mark.is_deleted and mark.entity not in refused]
             gone = {mark.entity for mark in deletions}  # all their rows are read below
             stored = [row for each in selections for row in each.without(gone).stored(self.stored)]
-            grants, dependents = self._undeclared(deletions)
-            result = result._replace(marked=marked, differences=differences(wanted, [*stored, *grants]))
+            removed, dependents = self._rows_of_deleted(deletions)
+            result = result._replace(marked=marked, differences=differences(wanted, [*stored, *removed]))
             if is_dry:
                 return result
             reason = "reconciliation" if compares_all else "outbox"
@@ -118,7 +118,7 @@ class Delivery:
         )
         return low[0] + high[0], low[1] + high[1], low[2] | high[2]
 
-    def _undeclared(self, deletions: Collection[Mark]) -> tuple[list[Row], set[str]]:
+    def _rows_of_deleted(self, deletions: Collection[Mark]) -> tuple[list[Row], set[str]]:
         """Return all rows of deleted entities, and the undeclared ones that name them; and the dependents."""
         declarations, deleted = self.database.declarations, by_type(mark.entity for mark in deletions)
         declared = {(each.type, name) for each in declarations.values() for name in each.relations}

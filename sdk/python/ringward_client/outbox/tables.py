@@ -20,6 +20,8 @@ from .watches import Watch, parts_of
 
 T = TypeVar("T")
 
+DIALECTS = ("postgresql", "sqlite")
+
 BATCH_SIZE = 500
 """How many entities one statement names, and one delivery takes."""
 

@@ -67,9 +67,8 @@ def _compile(element: _InSet, compiler: Any, **options: Any) -> str:
     """Text is compared twice: in the column's collation, which its index has, and byte by byte."""
     column, whole, expanded, *unique = element.clauses
     dialect, process = compiler.dialect, partial(compiler.process, **options)
-    if dialect.name != "postgresql" and (
-        dialect.name != "sqlite" or bytes in python_types(column.type)
-    ):  # JSON has no blobs
+    fits_json = dialect.name == "sqlite" and bytes not in python_types(column.type)
+    if not (dialect.name == "postgresql" or fits_json):
         return f"({process(column.in_(expanded))})"
     forms = ["{} = ANY ({})", 'CAST({} AS text) COLLATE "C" = ANY ({})']
     if dialect.name == "sqlite":

@@ -14,7 +14,7 @@ import sqlalchemy as sa
 
 from ..declarations import Declaration, InvalidDeclaration, Source
 from ..keys import id_text
-from ..outbox.tables import naming_hidden_rows, quoted
+from ..outbox.tables import DIALECTS, naming_hidden_rows, quoted
 from ..outbox.watches import Column, Watch, watches_of
 from .columns import caseless_key, holds, is_stored_as_id, values_of
 from .declared import declarations_of, source_conditions
@@ -70,7 +70,7 @@ class SqlalchemyDatabase:
         delivery_engine: sa.Engine | None = None,
         sleep: Callable[[float], object] = time.sleep,
     ) -> None:
-        if engine.dialect.name not in ("sqlite", "postgresql"):
+        if engine.dialect.name not in DIALECTS:
             raise InvalidDeclaration(f"the outbox needs PostgreSQL or SQLite, not {engine.dialect.name}")
         self.engine = engine
         self.delivery_engine = delivery_engine or engine

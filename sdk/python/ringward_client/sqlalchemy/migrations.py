@@ -10,7 +10,8 @@ from typing import Any
 from sqlalchemy import Connection, event
 from sqlalchemy.orm import Mapper
 
-from ..outbox.triggers.installation import Migration, audit, install, uninstall
+from ..outbox.tables import DIALECTS
+from ..outbox.triggers.installation import MigrationRun, audit, install, uninstall
 from .database import SqlalchemyDatabase, SqlalchemyTransaction, add_tables, schemas_of
 
 log = logging.getLogger("ringward_client")
@@ -50,7 +51,7 @@ def _migrating(connection: Connection, base: Any) -> Iterator[None]:
     """On SQLite, and with ``transaction_per_migration``, Alembic has no transaction around the whole run."""
     commit: Callable[[], None] = (lambda: None) if connection.in_transaction() else connection.commit
     database, transaction = _database(connection, base), SqlalchemyTransaction(connection)
-    migration = Migration(database, transaction)
+    migration = MigrationRun(database, transaction)
     commit()
     listeners = {
         "before_cursor_execute": lambda _connection, _cursor, statement, *_: migration.before(statement),
@@ -69,7 +70,7 @@ def _migrating(connection: Connection, base: Any) -> Iterator[None]:
 
 
 def _is_supported(connection: Any) -> bool:
-    return isinstance(connection, Connection) and connection.dialect.name in ("postgresql", "sqlite")
+    return isinstance(connection, Connection) and connection.dialect.name in DIALECTS
 
 
 def _database(connection: Connection, base: Any) -> SqlalchemyDatabase:

@@ -43,7 +43,7 @@ class _Base:
         )
         self._tasks: set[asyncio.Task[None]] = set()
         add_tables(base.metadata)
-        self._tracker = EngineTracker(engine, base, self._database, self._deliver_committed)
+        self._tracker = EngineTracker(base, self._database, self._deliver_committed)
 
     def close(self) -> None:
         """Stop delivering after commits. The triggers stay."""

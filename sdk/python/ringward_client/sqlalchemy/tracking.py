@@ -6,7 +6,7 @@ from collections.abc import Callable, Collection, Mapping
 from typing import Any
 from weakref import WeakKeyDictionary
 
-from sqlalchemy import Connection, Delete, Engine, Insert, Update, event
+from sqlalchemy import Connection, Delete, Insert, Update, event
 from sqlalchemy.orm import Session
 
 from ..declarations import InvalidDeclaration
@@ -22,10 +22,10 @@ _receipts: WeakKeyDictionary[Any, set[Receipt]] = WeakKeyDictionary()  # shared,
 
 
 class EngineTracker:
-    """Listens until it is closed. engine: that of the application. deliver: gets receipts and entities."""
+    """Listens until it is closed. deliver: gets receipts and entities."""
 
-    def __init__(self, engine: Engine, base: Any, database: SqlalchemyDatabase, deliver: Deliver) -> None:
-        self.engine = engine
+    def __init__(self, base: Any, database: SqlalchemyDatabase, deliver: Deliver) -> None:
+        engine = database.engine
         self._base = base
         self._database = database
         self._deliver = deliver
@@ -55,7 +55,7 @@ class EngineTracker:
 
     def serves(self, connection: Connection, schemas: Mapping[str | None, str | None]) -> bool:
         """Whether a connection with a ``schema_translate_map`` reaches the outbox and the tables of this tracker."""
-        if connection.engine.pool is not self.engine.pool:
+        if connection.engine.pool is not self._database.engine.pool:
             return False
         ours = self._database.schemas
         return schemas == ours or all(

@@ -79,7 +79,7 @@ def verify_triggers(database: Database, *, raises: bool = False) -> None:
     found.logged()
 
 
-class Migration:
+class MigrationRun:
     """A run of an application's migrations. Call ``before`` and ``after`` around each of its statements.
 
     SQLite refuses to drop a column that a trigger names, and drops the triggers of a table that is rebuilt. So they are
