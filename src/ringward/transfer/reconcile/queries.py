@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Sequence
 from dataclasses import dataclass
 
@@ -11,6 +12,12 @@ from ringward.text.documents import SourceDocument
 from ringward.text.located_yaml import YamlList, YamlMap, YamlNode, YamlScalar, read_yaml
 
 _SWITCHES = ("skip_unmatched", "allow_empty")
+_YAML_LINE_BREAK = re.compile("\r\n|[\r\n\x85\u2028\u2029]")
+
+# Each pattern matches a line comment, or in its first group a text within which -- starts none.
+_QUOTED = r"""\b[eE]'(?:[^'\\]|\\.|'')*+'|'[^']*'|"[^"]*"|`[^`]*`|(?<![\w$])(?P<tag>\$\w*\$).*?(?P=tag)"""
+_POSTGRES_COMMENT = re.compile(rf"({_QUOTED}|/\*(?:/\*.*?\*/|(?!\*/).)*+\*/)|--[^\r\n]*", re.DOTALL)
+_SQLITE_COMMENT = re.compile(rf"({_QUOTED}|/\*.*?\*/|\[[^\]]*\])|--[^\n]*", re.DOTALL)
 
 
 @dataclass(frozen=True, slots=True)
@@ -29,8 +36,25 @@ class Query:
 
 def read_queries(document: SourceDocument) -> list[Query]:
     """Return the queries of a file. Raises InvalidRequest, which names the line."""
-    name = document.place
-    root = _map(read_yaml(document.text, name=name), name, required=("queries",))
+    queries = _queries(document.text, document.place)
+    # YAML keeps a line break that a blank line follows, so this gives the lines as their author sees them.
+    unfolded = _queries(_YAML_LINE_BREAK.sub("\n\n", document.text), document.place)
+    for query, written in zip(queries, unfolded, strict=True):
+        if _code_of(query.sql) != _code_of(written.sql):
+            raise InvalidRequest(
+                f"{query.place}: YAML joins the lines of this query, so an SQL comment (--) would swallow the lines"
+                " after it; write `query: |` with the statement below it, without quotes"
+            )
+    return queries
+
+
+def _code_of(sql: str) -> list[str]:
+    """Return a statement without line comments and white space, as each kind of database reads it."""
+    return ["".join(comment.sub(r"\1", sql).split()) for comment in (_POSTGRES_COMMENT, _SQLITE_COMMENT)]
+
+
+def _queries(text: str, name: str) -> list[Query]:
+    root = _map(read_yaml(text, name=name), name, required=("queries",))
     return [_query(each, name) for each in _items(root, "queries", name)]
 
 
