@@ -34,14 +34,15 @@ from ringward.transfer.backup.export_file import ExportFile, is_export
 from ringward.transfer.backup.folder import read_folder
 from ringward.transfer.backup.restoring import can_resume, remove_example_tenant, restore_definitions
 from ringward.transfer.backup.state import client_for
+from ringward.transfer.columns import KindOf
 from ringward.transfer.file_source import FileSource
 from ringward.transfer.import_log import ImportLog
 from ringward.transfer.importing import import_rows
 from ringward.transfer.opening import open_source
 from ringward.transfer.orphans import report_orphans
-from ringward.transfer.reading import ReadOptions
+from ringward.transfer.reading import ReadOptions, RowFilter
 from ringward.transfer.source import RowRules, Source
-from ringward.transfer.time_columns import parse_zone
+from ringward.transfer.time_columns import parse_date_format, parse_zone
 from ringward.transfer.writing import BatchWriter, NoWriter
 
 REJECTED = 1
@@ -58,6 +59,9 @@ _FILE_OPTIONS = (
     "end_column",
     "end_inclusive",
     "time_zone",
+    "date_format",
+    "where",
+    "strict",
 )
 _NEARLY_AN_ADDRESS = re.compile(r"postgres(ql)?:", re.IGNORECASE)  # no message quotes it: it may hold a password
 
@@ -65,6 +69,7 @@ _EPILOG = """\b
 Examples:
   ringward import relationships.csv --dry-run
   ringward import documents.csv --row 'document:{id}#owner@user:{owner}' --row 'document:{id}$public|{public}'
+  ringward import staff.csv --where status=active --end-column leaving --date-format %d/%m/%Y --time-zone UTC
   ringward import acme.jsonl --tenant acme          what `ringward export` wrote
   ringward import backup                            the folder of `ringward export --all-tenants`
   ringward import postgres://permify@db/permify --follow
@@ -82,9 +87,23 @@ Run again after a break, it goes on where it was. Exit code: 0 all is imported, 
 @click.option("--delimiter", default="", metavar="SIGN", help="Between cells; else found out.")
 @click.option("--encoding", default="", help="Of the file, such as cp1252; else UTF-8 or what its first bytes say.")
 @click.option("--ignore-column", multiple=True, metavar="NAME", help="Leave out this column. May be given often.")
+@click.option(
+    "--where",
+    multiple=True,
+    type=TextForm(RowFilter.parse, "column=value"),
+    help="Import only rows with this value, or with != another. May be given often.",
+)
+@click.option("--strict", is_flag=True, help="Stop at any column that is not mapped, filtered on or ignored.")
 @click.option("--start-column", default="", metavar="NAME", help="The column that says when a relationship starts.")
 @click.option("--end-column", default="", metavar="NAME", help="The column that says when it ends.")
-@click.option("--end-inclusive", is_flag=True, help="An end that is a date alone includes that day.")
+@click.option(
+    "--end-inclusive", is_flag=True, help="An end that is a date, or 00:00 without a zone, includes that day."
+)
+@click.option(
+    "--date-format",
+    type=TextForm(parse_date_format, "format"),
+    help="Of ambiguous dates, such as %d/%m/%Y; excel or excel-1904 for serial numbers.",
+)
 @click.option(
     "--time-zone", type=TextForm(parse_zone, "zone"), help="Of times without one: Europe/Berlin, UTC, +01:00."
 )
@@ -163,13 +182,10 @@ def _import_one(
     target = _Target(node)
     file = TextFile(place, given["encoding"])
     warnings: Iterable[str] = ()
+    log = None
     try:
-        source: ExportFile | FileSource
-        if is_export(file):
-            source, files = ExportFile(file), [file]
-        else:
-            source = opened = open_source(file, options, target.kind_of, encoding=given["encoding"])
-            files, warnings = opened.files, opened.warnings
+        source = _open_checked(file, options, kind_of=target.kind_of, encoding=given["encoding"])
+        files, warnings = (source.files, source.warnings) if isinstance(source, FileSource) else ([file], ())
         rejected = rejected_path(files, rejected)
         rules: RowRules
         if isinstance(source, ExportFile):
@@ -190,6 +206,8 @@ def _import_one(
         with progress_shown(lambda: log.progress.written, done=done, share=source.share_read) as tell:
             import_rows(source, rules, NoWriter() if dry_run else writer, log, calls=calls, tell=tell)
     except UnusableFile as error:
+        if log and log.progress.written and not dry_run:
+            warn("the import stopped midway; the earlier rows that it has written stay")
         give_up(*error.problems, code=FAILED)
     finally:
         for warning in warnings:
@@ -198,6 +216,18 @@ def _import_one(
     report_rows(log, target.schema, done=done)
     if log.progress.rejected:
         raise click.exceptions.Exit(REJECTED)
+
+
+def _open_checked(file: TextFile, options: ReadOptions, *, kind_of: KindOf, encoding: str) -> ExportFile | FileSource:
+    """Open a file whose columns all fit the options. Raises UnusableFile."""
+    if is_export(file):
+        if options.filters:
+            raise UnusableFile(f"{file.place} is an export, which has no columns for --where to test")
+        return ExportFile(file)
+    source = open_source(file, options, kind_of, encoding=encoding)
+    if errors := source.check_columns():
+        raise UnusableFile(*errors, "nothing was written")
+    return source
 
 
 def _read_options(given: Mapping[str, Any]) -> ReadOptions:
@@ -215,6 +245,9 @@ def _read_options(given: Mapping[str, Any]) -> ReadOptions:
         end_column=given["end_column"],
         end_inclusive=given["end_inclusive"],
         time_zone=given["time_zone"],
+        date_format=given["date_format"] or "",
+        filters=given["where"],
+        strict=given["strict"],
     )
 
 

@@ -14,7 +14,7 @@ from ringward.node_access.data_text import DataItem
 from ringward.schema.compiled import CompiledSchema
 from ringward.transfer.foreign.names import RowNames
 from ringward.transfer.reading import FileReader, ReadContext
-from ringward.transfer.source import Rejected, Row, Source, has_ended
+from ringward.transfer.source import Rejected, Row, has_ended
 
 _SUSPECT_ID = re.compile(
     r"(?P<wildcard>\*)|(?P<shortened>\d([.,]\d+)?[eE]\+\d+)|(?P<point>-?\d+[.,]0+)"
@@ -41,7 +41,7 @@ _WARNINGS = {
 class FileSource(FileReader):
     """The checked rows of a file, as a Source. is_native: a validation file, whose ids and names are taken as is."""
 
-    def __init__(self, reader: Source, context: ReadContext, *, is_native: bool = False) -> None:
+    def __init__(self, reader: FileReader, context: ReadContext, *, is_native: bool = False) -> None:
         self.warnings = context.warnings
         self.files = context.files
         self._reader = reader
@@ -57,6 +57,11 @@ class FileSource(FileReader):
         self._schema = schema
         if schema and not self._is_native:
             self._names = RowNames(schema, self._renamed if self._has_schema else None, self.warnings.add)
+
+    def check_columns(self) -> Sequence[str]:
+        """As FileReader says."""
+        with self.warnings.muted():
+            return self._reader.check_columns()
 
     def schemas(self) -> Sequence[str]:
         """As Source says."""

@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 import json
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from dataclasses import replace
 from functools import lru_cache
 from typing import Any
 
@@ -31,7 +32,14 @@ class JsonFile(FileReader):
 
     def __init__(self, file: TextFile, context: ReadContext) -> None:
         self._file = file
-        self._mapper = JsonMapper(context)
+        self._context = context
+
+    def check_columns(self) -> Sequence[str]:
+        """As FileReader says."""
+        if self._file.path is None:
+            return ()
+        self._context = replace(self._context, is_checked=True)
+        return JsonMapper(self._context).check(json_texts(self._file), self._file.place)
 
     def share_read(self) -> float | None:
         """As Source says."""
@@ -39,7 +47,8 @@ class JsonFile(FileReader):
 
     def rows(self, after: int) -> Iterator[Row]:
         """As Source says."""
-        rows = (row for line, text in json_texts(self._file) for row in self._mapper.rows(text, line))
+        mapper = JsonMapper(self._context)
+        rows = (row for line, text in json_texts(self._file) for row in mapper.rows(text, line))
         return with_unique_positions(rows, after)
 
 
@@ -49,7 +58,9 @@ class JsonMapper:
     def __init__(self, context: ReadContext) -> None:
         self._context = context
         options = context.options
-        self._named = [*references_in(options.templates), *filter(None, (options.start_column, options.end_column))]
+        named = [*references_in(options.templates), *filter(None, (options.start_column, options.end_column))]
+        named += [each.column for each in options.filters]
+        self._named = list({column_name(name): name for name in named}.values())
         self._decode = json.JSONDecoder(object_pairs_hook=_unique_keys).decode
         self._mapper_for = lru_cache(_MAX_SHAPES)(self._new_mapper)
 
@@ -71,27 +82,58 @@ class JsonMapper:
         """Return the row of a decoded value."""
         return Row(line, self._items(value, line), [json.dumps(value, ensure_ascii=False)])
 
+    def check(self, texts: Iterable[tuple[int, str]], place: str) -> Sequence[str]:
+        """Return the errors of ``RowMapper.check`` for JSON texts with their lines, one for each column."""
+        errors: dict[str, str] = {}
+        for line, text in texts:
+            for value in _objects_in(text):
+                try:
+                    mapper, cells = self._mapper_and_cells(value)
+                except InvalidRequest:
+                    continue  # the import rejects it
+                if found := mapper.check(cells, line):
+                    errors = found | errors
+        return [f"{place}: {error}" for error in errors.values()]
+
     def _items(self, value: object, line: int) -> Sequence[DataItem | Rejected]:
         try:
             if isinstance(value, str):
+                if self._context.options.filters:
+                    return [Rejected("has no columns for --where to test")]
                 return [parse_item(value) if is_text(value) else Rejected(NO_TEXT)]
             if not isinstance(value, dict):
                 return [Rejected("expected a text or an object")]
-            columns: list[str] = []
-            cells: list[str] = []
-            _flatten(value, columns, cells)
-            if not is_text("".join(cells)):
-                return [Rejected(NO_TEXT)]
-            return self._mapper_for(tuple(columns)).items(cells + [""] * len(self._named), line)
+            mapper, cells = self._mapper_and_cells(value)
+            return mapper.items(cells, line) if is_text("".join(cells)) else [Rejected(NO_TEXT)]
         except UnusableFile:
             raise
         except InvalidRequest as error:
             return [Rejected(str(error))]
 
+    def _mapper_and_cells(self, value: Mapping[str, Any]) -> tuple[RowMapper, list[str]]:
+        columns: list[str] = []
+        cells: list[str] = []
+        _flatten(value, columns, cells)
+        return self._mapper_for(tuple(columns)), cells + [""] * len(self._named)
+
     def _new_mapper(self, keys: tuple[str, ...]) -> RowMapper:
         """Columns that the options name and the object lacks are empty."""
         present = set(map(column_name, keys))
+        for each in self._context.options.filters:
+            if each.value and column_name(each.column) not in present:
+                self._context.warnings.add(f"an object has no key {each.column!r}, which --where takes as empty")
         return RowMapper([*keys, *(name for name in self._named if column_name(name) not in present)], self._context)
+
+
+def _objects_in(text: str) -> Sequence[Mapping[str, Any]]:
+    """Return the object of a JSON text, or those of a response page."""
+    try:
+        value = json.loads(text)
+    except (ValueError, RecursionError):
+        return ()
+    if _is_page(value):
+        return [each for key in _PAGE_LISTS for each in value.get(key, ()) if isinstance(each, dict)]
+    return [value] if isinstance(value, dict) else ()
 
 
 def _unique_keys(pairs: list[tuple[str, Any]]) -> dict[str, Any]:
@@ -142,9 +184,9 @@ def _nested_cells(key: str, item: Mapping[str, Any]) -> Mapping[str, Any]:
 
 
 def _cell(value: Any) -> str:
-    if value is None:
-        return ""
-    return value if isinstance(value, str) else json.dumps(value, ensure_ascii=False)
+    if isinstance(value, str) or type(value) is int:
+        return str(value)
+    return "" if value is None else json.dumps(value, ensure_ascii=False)
 
 
 def _kind_of_message(type_url: str) -> AttributeKind:

@@ -17,7 +17,7 @@ from ringward.transfer.file_source import FileSource
 from ringward.transfer.foreign.store_file import parse_yaml, store_file_of
 from ringward.transfer.json_file import JsonFile
 from ringward.transfer.reading import FileReader, ReadContext, ReadOptions
-from ringward.transfer.source import Row, Source
+from ringward.transfer.source import Row
 from ringward.transfer.table_file import TableFile
 from ringward.validation.reader import read_validation_file
 
@@ -37,12 +37,14 @@ def open_source(place: str | TextFile, options: ReadOptions, kind_of: KindOf, *,
     return FileSource(reader, context, is_native=isinstance(reader, ScenarioFile))
 
 
-def open_store(document: SourceDocument, root: YamlNode, context: ReadContext, *, encoding: str = "") -> Source | None:
+def open_store(
+    document: SourceDocument, root: YamlNode, context: ReadContext, *, encoding: str = ""
+) -> FileReader | None:
     """Return a store file of SpiceDB or OpenFGA as a Source of unchecked rows; None if it may be a validation file."""
     return store_file_of(document, root, context, open_file=partial(_open_reader, context=context, encoding=encoding))
 
 
-def _open_reader(place: str | TextFile, *, context: ReadContext, encoding: str) -> Source:
+def _open_reader(place: str | TextFile, *, context: ReadContext, encoding: str) -> FileReader:
     file = TextFile(place, encoding) if isinstance(place, str) else place
     head = file.head()
     if file.path and any(other.path and file.path.samefile(other.path) for other in context.files):
@@ -71,6 +73,7 @@ class ScenarioFile(FileReader):
         self._file = read_validation_file(document)
         for warning in self._file.warnings:
             context.warnings.add(warning)
+        self._context = context
         self._read = 0
 
     def schemas(self) -> Sequence[str]:

@@ -2,16 +2,37 @@
 
 from __future__ import annotations
 
+import re
 from collections import Counter
 from collections.abc import Iterable, Iterator, Sequence
+from contextlib import contextmanager
 from dataclasses import dataclass, field
 from datetime import tzinfo
+from typing import NamedTuple
 
+from ringward.model.errors import InvalidRequest
+from ringward.text.documents import UnusableFile
 from ringward.text.text_file import TextFile
 from ringward.transfer.columns import KindOf
-from ringward.transfer.source import Row
+from ringward.transfer.source import Row, Source
 
 _MAX_WARNINGS = 100
+
+
+class RowFilter(NamedTuple):
+    """A condition of ``--where``. value: case-folded."""
+
+    column: str
+    value: str
+    is_negated: bool
+
+    @classmethod
+    def parse(cls, text: str) -> RowFilter:
+        """Read ``status=active`` or ``status!=revoked``; the value may be quoted. Raises InvalidRequest."""
+        found = re.fullmatch(r"""([^=]+?)\s*(!?)==?\s*(["']?)(.*)\3""", text.strip(), re.DOTALL)
+        if found is None:
+            raise InvalidRequest(f"expected COLUMN=VALUE or COLUMN!=VALUE, got {text!r}")
+        return cls(found[1], found[4].casefold(), bool(found[2]))
 
 
 @dataclass(frozen=True, slots=True)
@@ -28,6 +49,9 @@ class ReadOptions:
     end_column: str = ""
     end_inclusive: bool = False
     time_zone: tzinfo | None = None
+    date_format: str = ""
+    filters: Sequence[RowFilter] = ()
+    strict: bool = False
 
 
 class InputWarnings:
@@ -45,6 +69,13 @@ class InputWarnings:
             self._first[message] = f"{line}: {example!r}" if example else str(line)
         self._counts[message] += 1
 
+    @contextmanager
+    def muted(self) -> Iterator[None]:
+        """Discard the warnings of a block that reads ahead, since the import gives them again."""
+        before = self._counts.copy(), self._first.copy()
+        yield
+        self._counts, self._first = before
+
     def __iter__(self) -> Iterator[str]:
         """Yield the messages in order of first occurrence."""
         for message, first in self._first.items():
@@ -56,7 +87,8 @@ class InputWarnings:
 class ReadContext:
     """The state of reading one input. files: the input and the data files that it refers to, as they are opened.
 
-    renamed: the names that the translation of the input's schema has changed.
+    renamed: the names that the translation of the input's schema has changed. is_checked: ``check_columns`` has
+    seen all rows, so they need not be examined again.
     """
 
     options: ReadOptions
@@ -64,12 +96,23 @@ class ReadContext:
     warnings: InputWarnings = field(default_factory=InputWarnings)
     files: list[TextFile] = field(default_factory=list)
     renamed: dict[str, str] = field(default_factory=dict)
+    is_checked: bool = False
 
 
-class FileReader:
+class FileReader(Source):
     """Defaults for a Source that has rows only."""
 
     columns: Sequence[str] = ("text",)
+    _context: ReadContext
+
+    def check_columns(self) -> Sequence[str]:
+        """Read ahead, and return an error for each unmapped column that stops the import. Raises UnusableFile.
+
+        A stream is not read. Without this check, ``rows`` raises UnusableFile when it reaches such a value.
+        """
+        if self._context.options.filters:
+            raise UnusableFile(f"{self._context.files[0].place} has no columns for --where to test")
+        return ()
 
     def schemas(self) -> Sequence[str]:
         """Return the schema texts in the file."""

@@ -1,14 +1,16 @@
 """Maps the cells of a row to relationships and attributes, and accounts for the cells that no template uses.
 
 Columns that the options name, or that have the usual names of a start or an end, give their times to the row's
-relationships. An unused cell rejects its row if the column's name says that it restricts access. One that holds a date
-stops the import, since no list of names can know every limit. Any other gives a warning.
+relationships. An unused cell rejects its row if the column's name says how it restricts access. One that suggests a
+state or a time stops the import, since only the user knows what it means. Any other gives a warning.
 """
 
 from __future__ import annotations
 
 import re
+import shlex
 from collections.abc import Sequence
+from datetime import datetime
 
 from ringward.model.errors import InvalidRequest
 from ringward.model.periods import ALWAYS, Period, Relationship
@@ -17,36 +19,36 @@ from ringward.text.documents import UnusableFile
 from ringward.transfer.columns import Cells, column_name, place_of, template_of, templates_for
 from ringward.transfer.reading import ReadContext
 from ringward.transfer.source import Rejected
-from ringward.transfer.time_columns import holds_date, is_day, read_time, records_past_event
+from ringward.transfer.time_columns import in_zone, is_midnight, read_time
+from ringward.transfer.unmapped_columns import UnmappedColumn, describe_unmapped, words_of
 
 _UNSET = frozenset({"null", "{}", "[]"})
 _NEVER = _UNSET | {"false", "f", "no", "n", "0", "never", "infinity", str(2**63 - 1)}  # the last: a live row's xid
+_NO_START = _UNSET | {"0", "-infinity"}
 _GRANTED = frozenset({"true", "t", "yes", "y", "1", "allow", "permit", "grant"})
 
 # A pattern for the words of a column's name, what such a column says about a row, and the values that don't restrict.
 _RESTRICTIONS = (
     (r"caveat|\bcondition", "has a condition", _UNSET),
-    (
-        r"expir|\b(ttl|until|valid ?(from|to|until)|not ?(before|after)|(start|end)s? ?(at|date|time))\b",
-        "has a time limit",
-        _NEVER,
-    ),
+    (r"\b(valid ?from|not ?before|starts? ?(at|date|time))\b", "has a start", _NO_START),
+    (r"expir|\b(ttl|until|valid ?(to|until)|not ?after|ends? ?(at|date|time))\b", "has a time limit", _NEVER),
     (r"\b(deleted|revoked|removed|disabled|suspended|inactive|deny|denied)\b", "is revoked", _NEVER),
     (r"^(is ?)?(active|enabled|allow|allowed|granted|effect)$", "is not granted", _GRANTED),
     (r"^(optional|subject|user).*relation$", "has a subject relation", _UNSET | {"..."}),
 )
+_TIME_OPTIONS = {"has a start": "--start-column", "has a time limit": "--end-column"}
 _START = re.compile(r"starts? ?(at|date|time)|valid ?from|not ?before")
 _END = re.compile(
     r"(optional )?(expires?|expiry|expiration)( ?(at|on|date|time))?|ends? ?(at|date|time)|(valid ?)?until|valid ?to"
     r"|not ?after"
 )
-_WORD_BREAK = re.compile(r"[\W_]+|(?<=[a-z])(?=[A-Z])")
 
 
 class RowMapper:
     """Maps rows with the given columns. Raises InvalidRequest for a template that does not fit the columns.
 
     templates: those of the options, else those for well-known columns; empty if there are neither.
+    unmapped: the columns that may stop the import, by place.
     """
 
     def __init__(self, columns: Sequence[str], context: ReadContext) -> None:
@@ -59,18 +61,22 @@ class RowMapper:
         ignored = set(map(column_name, options.ignored_columns))
         used = {place for template in self.templates for place in template.used}
         checked = [place for place, name in enumerate(names) if name not in ignored]
-        self._used = [place for place in checked if place in used]
-        self._unused = [place for place in checked if place not in used]
-        self._words = [_words(column) for column in columns]
-        named = [place_of(name, columns) if name else None for name in (options.start_column, options.end_column)]
-        unnamed = [place for place in self._unused if place not in named]
-        self._bounds = [
-            next((place for place in unnamed if usual.fullmatch(self._words[place])), None) if at is None else at
-            for at, usual in zip(named, (_START, _END), strict=True)
-        ]
-        self._may_limit = {place for place in self._unused if not records_past_event(self._words[place])}
-        self._repeated = {place: first for place in self._unused if (first := names.index(names[place])) in used}
+        self._bounds = self._find_bounds([place for place in checked if place not in used])
+        self._filters: dict[tuple[int, bool], set[str]] = {}
+        for column, value, is_negated in options.filters:
+            self._filters.setdefault((place_of(column, columns), is_negated), set()).add(value)
+        settled = {*self._bounds, *(place for place, _ in self._filters)}
+        self._used = [place for place in checked if place in used - settled]
+        self._unused = [place for place in checked if place not in used | settled]
+        firsts = {place: names.index(names[place]) for place in self._unused if names[place]}
+        self._repeated = {place: first for place, first in firsts.items() if first in used | settled}
         self._restrictions = [_restriction(column) for column in columns]
+        self.unmapped = {
+            place: UnmappedColumn(columns[place])
+            for place in self._unused
+            if place not in self._repeated and (options.strict or not self._restrictions[place])
+        }
+        self._reported: set[str] = set()
         self._ignoring = [
             f"column {column!r} is not imported; if it does not restrict access, pass --ignore-column {column!r}"
             for column in columns
@@ -79,8 +85,10 @@ class RowMapper:
     def items(self, cells: Cells, line: int) -> Sequence[DataItem | Rejected]:
         """Return the items of a row. The result is empty only if the user asked to skip such rows.
 
-        Raises UnusableFile for a date in a column that is neither mapped nor ignored.
+        Raises UnusableFile for the errors of ``check``.
         """
+        if self._filters and not self._passes_filters(cells):
+            return []
         try:
             items = [item for template in self.templates if (item := template(cells)) is not None]
             period = self._period(cells, line) if items and self._bounds != [None, None] else ALWAYS
@@ -88,8 +96,10 @@ class RowMapper:
             return [Rejected(str(error))]
         if not items:
             return [] if self._context.options.skip_unmatched else [Rejected(self._why_unmatched(cells))]
+        if not self._context.is_checked and (errors := self.check(cells, line)):
+            raise UnusableFile(*errors.values())
         for place in self._unused if len(items) == len(self.templates) else self._unused_in(cells):
-            if cells[place] and place not in self._bounds and (fault := self._check_unused(cells, place, line)):
+            if cells[place] and (fault := self._check_unused(cells, place, line)):
                 return [Rejected(fault)]
         if period == ALWAYS:
             return items
@@ -100,23 +110,66 @@ class RowMapper:
             for item in items
         ]
 
+    def check(self, cells: Cells, line: int) -> dict[str, str]:
+        """Return an error for each unmapped column that stops the import at this row, unless it has done so before."""
+        errors = {}
+        for place, column in self.unmapped.items():
+            name, cell = self._columns[place], cells[place]
+            if name in self._reported:
+                continue
+            if ((limit := column.limit_in(cell)) or self._context.options.strict) and self._is_imported(cells):
+                errors[name] = f"line {line}: {describe_unmapped(name, number=place + 1, cell=cell, limit=limit)}"
+                self._reported.add(name)
+        return errors
+
+    def _is_imported(self, cells: Cells) -> bool:
+        return self._passes_filters(cells) and any(all(map(cells.__getitem__, each.needed)) for each in self.templates)
+
+    def _passes_filters(self, cells: Cells) -> bool:
+        tests = self._filters.items()
+        return all((cells[place].strip().casefold() in values) != is_negated for (place, is_negated), values in tests)
+
+    def _find_bounds(self, unused: Sequence[int]) -> list[int | None]:
+        """Return the places of the start and the end: as the options name them, or else by their usual names."""
+        options, columns = self._context.options, self._columns
+        named = [place_of(name, columns) if name else None for name in (options.start_column, options.end_column)]
+        unnamed = [place for place in unused if place not in named]
+        return [
+            next((place for place in unnamed if usual.fullmatch(words_of(columns[place]))), None) if at is None else at
+            for at, usual in zip(named, (_START, _END), strict=True)
+        ]
+
     def _period(self, cells: Cells, line: int) -> Period:
         """Return the times of a row. Raises InvalidRequest."""
-        options = self._context.options
         times = []
-        for place, is_end in zip(self._bounds, (False, True), strict=True):
-            cell = "" if place is None or cells[place].lower() in _NEVER else cells[place]
+        for place, read in zip(self._bounds, (self._start, self._end), strict=True):
             try:
-                includes_day = is_end and options.end_inclusive
-                times.append(read_time(cell, options.time_zone, includes_day=includes_day) if cell else None)
+                times.append(read(cells[place], line) if place is not None and cells[place] else None)
             except InvalidRequest as error:
-                column = self._columns[place or 0]
-                raise InvalidRequest(
-                    f"has a time limit in {column}: {error}; --ignore-column {column!r} drops it"
-                ) from error
-            if is_end and is_day(cell) and not options.end_inclusive:
-                self._context.warnings.add("access ends when its end date begins; --end-inclusive adds that day", line)
+                raise InvalidRequest(f"has a time limit in {self._columns[place or 0]}: {error}") from error
         return Period.between(*times)
+
+    def _start(self, cell: str, _line: int) -> datetime | None:
+        options = self._context.options
+        if cell.lower() in _NO_START:
+            return None
+        if cell.lower() in _NEVER:
+            skipping = shlex.quote(f"{self._columns[self._bounds[0] or 0]}!={cell}")
+            raise InvalidRequest(f"a start of {cell!r} never comes; --where {skipping} skips such rows")
+        return in_zone(read_time(cell, options.date_format), options.time_zone)
+
+    def _end(self, cell: str, line: int) -> datetime | None:
+        options, warnings = self._context.options, self._context.warnings
+        if cell.lower() in _NEVER:
+            return None
+        time = read_time(cell, options.date_format)
+        end = in_zone(time, options.time_zone, includes_day=options.end_inclusive)
+        if is_midnight(time):
+            if time.tzinfo and options.end_inclusive:
+                warnings.add("--end-inclusive adds no day to a time with a zone; access ends as the day begins", line)
+            elif not (time.tzinfo or options.end_inclusive):
+                warnings.add("access ends when its end date begins; --end-inclusive adds that day", line)
+        return end
 
     def _unused_in(self, cells: Cells) -> Sequence[int]:
         """Return the unused columns of a row that only some of the templates match."""
@@ -130,17 +183,17 @@ class RowMapper:
             return "" if cell == cells[self._repeated[place]] else f"column {column!r} has two different values"
         restriction = self._restrictions[place]
         if restriction is None:
-            if place in self._may_limit and holds_date(cell, self._words[place]):
-                raise UnusableFile(
-                    f"line {line}: column {column!r} holds dates, such as {cell[:100]!r}, which may limit access; pass"
-                    f" --end-column {column!r}, --start-column {column!r} or --ignore-column {column!r}"
-                )
             self._context.warnings.add(self._ignoring[place], line)
             return ""
         meaning, harmless = restriction
         if cell.lower() in harmless:
             return ""
-        return f"{meaning} ({column}: {cell}), which would be lost; --ignore-column {column!r} imports it anyway"
+        name = shlex.quote(column)
+        mapping = f"{_TIME_OPTIONS[meaning]} {name} reads its times, " if meaning in _TIME_OPTIONS else ""
+        return (
+            f"{meaning} ({column}: {cell}), which would be lost; {mapping}--where {name}=VALUE imports only the rows"
+            f" with that value, and --ignore-column {name} drops the restriction, which may make the grant permanent"
+        )
 
     def _why_unmatched(self, cells: Cells) -> str:
         if not self._context.options.templates:
@@ -150,9 +203,5 @@ class RowMapper:
 
 
 def _restriction(column: str) -> tuple[str, frozenset[str]] | None:
-    words = _words(column)
+    words = words_of(column)
     return next(((meaning, values) for pattern, meaning, values in _RESTRICTIONS if re.search(pattern, words)), None)
-
-
-def _words(column: str) -> str:
-    return _WORD_BREAK.sub(" ", column).strip().lower()

@@ -19,7 +19,7 @@ from ringward.transfer.foreign.assertions import OpenFgaAssertions, SpiceDbAsser
 from ringward.transfer.foreign.names import RowNames
 from ringward.transfer.foreign.store_file import parse_yaml
 from ringward.transfer.opening import open_store
-from ringward.transfer.reading import ReadContext, ReadOptions
+from ringward.transfer.reading import FileReader, ReadContext, ReadOptions
 from ringward.transfer.source import Rejected, RowRules, Source
 from ringward.validation.file import ValidationFile
 
@@ -41,7 +41,7 @@ def read_store(document: SourceDocument) -> ValidationFile | None:
 
 
 class _StoreReader:
-    def __init__(self, document: SourceDocument, store: Source, context: ReadContext) -> None:
+    def __init__(self, document: SourceDocument, store: FileReader, context: ReadContext) -> None:
         self._document = document
         self._store = store
         self._context = context

@@ -4,12 +4,11 @@ from __future__ import annotations
 
 import csv
 import re
-from collections.abc import Callable, Iterable, Iterator, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, replace
-from functools import partial
 from itertools import chain, islice, product
-from typing import Any
+from typing import Any, TextIO
 
 from ringward.model.errors import InvalidRequest
 from ringward.node_access.data_text import DataItem, parse_item
@@ -37,6 +36,8 @@ _COLUMNS_HELP = (
     "or say with --row what a row means, such as --row 'document:{id}#owner@user:{owner}'"
 )
 
+_Record = tuple[int, list[str], str]  # the line in which a row ends, its cells, and why it is malformed, if it is
+
 
 @dataclass(frozen=True, slots=True)
 class _Layout:
@@ -48,10 +49,17 @@ class _Layout:
 
     delimiter: str
     columns: list[str]
-    items: Callable[[Cells, int], Sequence[DataItem | Rejected]]
+    mapper: RowMapper | JsonMapper
     header_line: int = 0
     is_escaped: bool = False
     first_cell: int = 0
+
+    def items(self, cells: Cells, line: int) -> Sequence[DataItem | Rejected]:
+        """The items of a row. A rejected row of a JSON file has its text in one cell."""
+        if isinstance(self.mapper, RowMapper):
+            return self.mapper.items(cells, line)
+        rows = self.mapper.rows(cells[0], line)
+        return rows[0].items if len(rows) == 1 else [Rejected("expected one relationship or attribute")]
 
     def reader(self, lines: Iterable[str]) -> Any:
         """The rows of some lines, as ``csv.reader``."""
@@ -72,30 +80,56 @@ class TableFile(FileReader):
         """As Source says."""
         return self._file.share_read()
 
+    def check_columns(self) -> Sequence[str]:
+        """As FileReader says."""
+        if self._file.path is None:
+            return ()
+        self._context = replace(self._context, is_checked=True)
+        with self._file.opened() as text:
+            layout, lines = self._begin(text)
+            if layout is None:
+                return ()
+            mapper, place = layout.mapper, self._file.place
+            records = self._records(layout, lines, layout.header_line)
+            rows = ((line, cells) for line, cells, fault in records if not fault)
+            if isinstance(mapper, JsonMapper):
+                return mapper.check(((line, cells[0]) for line, cells in rows), place)
+            if not mapper.unmapped:
+                return ()
+            return [f"{place}: {error}" for line, cells in rows for error in mapper.check(cells, line).values()]
+
     def rows(self, after: int) -> Iterator[Row]:
         """As Source says; a position is the number of the line in which a row ends."""
         with self._file.opened() as text:
-            blank = 0
-            while (first := text.readline()) and not first.strip(' \t\r\n,;|"\xa0'):
-                blank += 1
-            if not first:
+            layout, lines = self._begin(text)
+            if layout is None:
                 return
-            head = [*["\n"] * blank, first, *islice(text, _HEAD_LINES)]
-            try:
-                layout = self._layout(head)
-            except (InvalidRequest, csv.Error) as error:
-                raise UnusableFile(f"{self._file.place}: {error}") from error
-            if layout.delimiter == "\t" and any(_NULL in line.rstrip("\r\n").split("\t") for line in head):
-                layout = replace(layout, is_escaped=True)
             self.columns = layout.columns
-            yield from self._rows(layout, self._noting_the_last(chain(head, text)), after)
+            for line, cells, fault in self._records(layout, lines, after):
+                yield Row(line, [Rejected(fault)] if fault else layout.items(cells, line), cells)
+
+    def _begin(self, text: TextIO) -> tuple[_Layout | None, Iterator[str]]:
+        """Return the layout, or None for an empty file, and all lines."""
+        blank = 0
+        while (first := text.readline()) and not first.strip(' \t\r\n,;|"\xa0'):
+            blank += 1
+        if not first:
+            return None, text
+        head = [*["\n"] * blank, first, *islice(text, _HEAD_LINES)]
+        try:
+            layout = self._layout(head)
+        except (InvalidRequest, csv.Error) as error:
+            raise UnusableFile(f"{self._file.place}: {error}") from error
+        if layout.delimiter == "\t" and any(_NULL in line.rstrip("\r\n").split("\t") for line in head):
+            layout = replace(layout, is_escaped=True)
+        return layout, self._noting_the_last(chain(head, text))
 
     def _noting_the_last(self, lines: Iterable[str]) -> Iterator[str]:
         for line in lines:
             self._last_line = line
             yield line
 
-    def _rows(self, layout: _Layout, lines: Iterator[str], after: int) -> Iterator[Row]:
+    def _records(self, layout: _Layout, lines: Iterator[str], after: int) -> Iterator[_Record]:
         reader = layout.reader(lines)
         begins = 1
         while True:
@@ -106,8 +140,7 @@ class TableFile(FileReader):
                     message = f"{self._file.place}:{begins}: a quoted cell does not end; is the file whole?"
                     raise UnusableFile(message) from error
                 if begins > after:
-                    reason = "a quote within a quoted cell must be doubled"
-                    yield Row(begins, [Rejected(reason)], [self._last_line.strip()])
+                    yield begins, [self._last_line.strip()], "a quote within a quoted cell must be doubled"
                 begins += 1
                 continue
             if cells is None:
@@ -116,11 +149,11 @@ class TableFile(FileReader):
             if line > begins:
                 self._context.warnings.add("a quoted cell spans several lines, which are read as one row", begins)
             begins = line + 1
-            if line > after and line != layout.header_line and (row := self._row(line, cells, layout)):
-                yield row
+            if line > after and line != layout.header_line and (record := self._record(line, cells, layout)):
+                yield record
 
-    def _row(self, line: int, cells: list[str], layout: _Layout) -> Row | None:
-        """Return the row for some cells; None for a blank row or a title."""
+    def _record(self, line: int, cells: list[str], layout: _Layout) -> _Record | None:
+        """Return the record for some cells; None for a blank row or a title."""
         cells = [cell.strip() for cell in cells]
         if not any(cells):
             return None
@@ -131,7 +164,7 @@ class TableFile(FileReader):
         width = len(layout.columns)
         if len(cells) < width:
             if not self._last_line.endswith(("\n", "\r")):
-                return Row(line, [Rejected("the file ends within this row; is it whole?")], cells)
+                return line, cells, "the file ends within this row; is it whole?"
             cells += [""] * (width - len(cells))  # Excel leaves out empty cells at the end
         if line < layout.header_line:
             return self._row_above_header(line, cells, layout)
@@ -140,11 +173,9 @@ class TableFile(FileReader):
             fault = f"has more cells than columns ({len(cells)} for {width}); quote cells with {layout.delimiter!r}"
         elif cells == layout.columns:
             fault = "repeats the header"
-        elif not is_text(text):
-            fault = NO_TEXT
         else:
-            return Row(line, layout.items(cells, line), cells)
-        return Row(line, [Rejected(fault)], cells)
+            fault = "" if is_text(text) else NO_TEXT
+        return line, cells, fault
 
     def _warn_if_suspect(self, line: int, cells: Cells, text: str) -> None:
         if cells[0].lower() in _TOTALS:
@@ -152,9 +183,9 @@ class TableFile(FileReader):
         if "\0" in text:  # a string attribute may have one, but more likely the file is damaged
             self._context.warnings.add("a row has a NUL character", line, next(cell for cell in cells if "\0" in cell))
 
-    def _row_above_header(self, line: int, cells: list[str], layout: _Layout) -> Row | None:
+    def _row_above_header(self, line: int, cells: list[str], layout: _Layout) -> _Record | None:
         if any(not isinstance(item, Rejected) for item in layout.items(cells, line)):
-            return Row(line, [Rejected(f"looks like data, but is above the header (line {layout.header_line})")], cells)
+            return line, cells, f"looks like data, but is above the header (line {layout.header_line})"
         if not cells[0].lower().startswith("sep="):
             self._context.warnings.add("a row above the header is taken as a title", line, cells[0])
         return None
@@ -194,7 +225,7 @@ class TableFile(FileReader):
         mapper = RowMapper(columns, self._context)
         if not mapper.templates:
             raise InvalidRequest(f"unrecognized columns {', '.join(columns)[:200]}; {_COLUMNS_HELP}")
-        return _Layout(delimiter, columns, mapper.items, header_line)
+        return _Layout(delimiter, columns, mapper, header_line)
 
     def _layout_of_rejected(self, head: Sequence[str]) -> _Layout | None:
         """Return the layout of a file of rejected rows, whatever the format of their source; None for other files."""
@@ -204,17 +235,11 @@ class TableFile(FileReader):
                 continue
             columns = cells[len(heading) :]
             if columns == ["json"]:
-                items = partial(_json_items, JsonMapper(self._context))
-                return _Layout(delimiter, columns, items, line, first_cell=len(heading))
+                return _Layout(delimiter, columns, JsonMapper(self._context), line, first_cell=len(heading))
             with suppress(InvalidRequest):
                 layout = self._layout_of(delimiter, ["relationship"] if columns == ["text"] else columns, line)
                 return replace(layout, first_cell=len(heading))
         return None
-
-
-def _json_items(mapper: JsonMapper, cells: Cells, line: int) -> Sequence[DataItem | Rejected]:
-    rows = mapper.rows(cells[0], line)
-    return rows[0].items if len(rows) == 1 else [Rejected("expected one relationship or attribute")]
 
 
 def _first_rows(head: Sequence[str], delimiter: str) -> list[tuple[int, list[str]]]:

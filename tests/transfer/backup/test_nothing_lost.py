@@ -75,7 +75,7 @@ def test_an_unmapped_column_with_dates_stops_the_import(node, run, column):
         ("9999-12-31", ["--time-zone=-05:00", "--end-inclusive"], "until 9999-12-30T05:00:00Z"),
         ("4000000000123", [], "until 2096-10-02T07:06:40Z"),
         ("2099-07-01", [], "--time-zone gives it one"),
-        ("01/07/2099", ["--time-zone=UTC"], "expected a time such as"),
+        ("01/07/2099", ["--time-zone=UTC"], "is ambiguous"),
         ("2099-10-25 02:30", ["--time-zone=Europe/Berlin"], "skipped or repeated"),
     ],
 )

@@ -15,9 +15,9 @@ from ringward.transfer.foreign.spicedb import read_spicedb_relationship, transla
 from ringward.transfer.foreign.translation import Translated
 from ringward.transfer.json_file import JsonMapper
 from ringward.transfer.reading import FileReader, ReadContext, with_unique_positions
-from ringward.transfer.source import Row, Source
+from ringward.transfer.source import Row
 
-OpenFile = Callable[[str], Source]
+OpenFile = Callable[[str], FileReader]
 
 _SPICEDB_SCHEMA = re.compile(r"^\s*(/\*.*\*/\s*)?(definition|caveat|use)\s+[\w/]+", re.MULTILINE)
 _SPICEDB_KEYS = ("schema", "schemaFile", "relationships", "attributes")
@@ -98,6 +98,12 @@ class OpenFgaFile(_StoreFile):
         ]
         self._tuple_files = {name: open_file(place_beside(document, name)) for name in dict.fromkeys(names)}
 
+    def check_columns(self) -> Sequence[str]:
+        """As FileReader says."""
+        texts = ((node.line, json.dumps(_as_written(node))) for node in _items(self._entries.get("tuples")))
+        errors = JsonMapper(self._context).check(texts, self._document.place)
+        return [*errors, *(error for file in self._tuple_files.values() for error in file.check_columns())]
+
     def schemas(self) -> Sequence[str]:
         """Return the translated model. Raises UnusableFile for what is not supported."""
         found = self._schema("model", "model_file")
@@ -134,7 +140,7 @@ class OpenFgaFile(_StoreFile):
 
 def store_file_of(
     document: SourceDocument, root: YamlNode, context: ReadContext, *, open_file: OpenFile
-) -> Source | None:
+) -> FileReader | None:
     """Return the file as a Source; None if it may be a validation file."""
     if isinstance(root, YamlList) or (isinstance(root, YamlScalar) and root.value is None):  # tuples alone, if any
         root = YamlMap({"tuples": root}, {"tuples": root.line}, root.line)

@@ -1,0 +1,137 @@
+"""Imports tables with states and times into a real node: no limit on a grant is lost unasked."""
+
+from __future__ import annotations
+
+import gzip
+import json
+import re
+import shlex
+from pathlib import Path
+
+import pytest
+import yaml
+
+from ringward.transfer import importing
+from tests.support.commands import Run
+from tests.transfer.input_files import empty, file, stored
+
+__all__ = ("empty",)
+
+ANN = "doc:1#viewer@user:ann"
+BOB = "doc:1#viewer@user:bob"
+TUPLE = {"object": "doc:1", "relation": "viewer", "user": "user:ann"}
+OBJECTS = [*[TUPLE] * 30, TUPLE | {"user": "user:bob", "hr": "revoked"}]
+
+
+def table(column: str, *cells: str) -> str:
+    """A row for ann with each cell but the last, which is bob's."""
+    rows = "".join(f"doc:1,viewer,user:ann,{cell}\n" for cell in cells[:-1])
+    return f"entity,relation,subject,{column}\n{rows}doc:1,viewer,user:bob,{cells[-1]}\n"
+
+
+LATE = table("hr", *[""] * 30, "revoked")
+FORMS = {
+    "a.csv": LATE.encode(),
+    "a.tsv.gz": gzip.compress(LATE.replace(",", "\t").encode()),
+    "a.json": json.dumps(OBJECTS, indent=1).encode(),
+    "a.jsonl": "\n".join(map(json.dumps, OBJECTS)).encode(),
+    "page.json": json.dumps({"tuples": OBJECTS}).encode(),
+    "a.yaml": yaml.dump({"tuples": OBJECTS}).encode(),
+    "a.rejected.csv": "".join(f"line,reason,{row}\n" for row in LATE.splitlines()).encode(),
+}
+
+
+@pytest.fixture
+def tenant(empty: Run, monkeypatch: pytest.MonkeyPatch) -> Run:
+    monkeypatch.setattr(importing, "BATCH_SIZE", 2)
+    empty("schema", "write", "schema.perm")
+    return empty
+
+
+@pytest.mark.parametrize("name", FORMS)
+def test_a_state_in_the_last_row_stops_the_import_before_any_write(tenant: Run, name: str) -> None:
+    Path(name).write_bytes(FORMS[name])
+    for words in (["--dry-run"], []):
+        assert "column 'hr' holds states, such as 'revoked'" in tenant("import", name, *words, code=2).stderr
+    assert stored(tenant) == []
+    assert "0 rejected, 1 skipped" in tenant("import", name, "--where=hr!=Revoked").stderr
+    assert stored(tenant) == [ANN]
+
+
+def test_a_tuple_file_is_checked_before_the_schema_is_written(empty: Run) -> None:
+    model = "model\n  schema 1.1\ntype user\ntype doc\n  relations\n    define viewer: [user]\n"
+    store = file(yaml.dump({"model": model, "tuple_file": file(LATE, "late.csv")}), "store.yaml")
+    assert "late.csv: line 32" in empty("import", store, code=2).stderr
+    assert "has no schema" in empty("import", "plain.csv", code=2).stderr
+
+
+def test_a_stream_stops_at_the_row(tenant: Run) -> None:
+    assert "stopped midway" in tenant("import", "-", stdin=LATE, code=2).stderr
+    assert BOB not in stored(tenant)
+
+
+def test_all_columns_of_a_file_are_named_at_once(tenant: Run) -> None:
+    report = tenant("import", file(table("Status,Offboarding,note", "1,,hi", ",6-May,")), code=2).stderr
+    assert re.findall(r"column '(\w+)'", report) == ["Status", "Offboarding"]
+
+
+@pytest.mark.parametrize("column", ["Worker's exit", "", "a=b"])
+def test_the_advised_options_work(tenant: Run, column: str) -> None:
+    rows = file(table(f"{column},note", "", "2099-01-01T09:00Z"))
+    advice = re.findall(r"^.*?  (--\S+ .+?)  ", tenant("import", rows, code=2).stderr, re.MULTILINE)
+    results = [[f"{BOB} until 2099-01-01T09:00:00Z"], [f"{BOB} from 2099-01-01T09:00:00Z"], [], [BOB]]
+    for option, expected in zip(advice, results, strict=True):
+        tenant("import", rows, *shlex.split(option))
+        assert stored(tenant) == [ANN, *expected]
+        tenant("data", "delete", BOB)
+
+
+@pytest.mark.parametrize(("column", "cell"), [("note", "hi"), ("note", ""), ("active", "true")])
+def test_strict_stops_at_every_column(tenant: Run, column: str, cell: str) -> None:
+    rows = file(table(column, cell))
+    assert f"--ignore-column {column}" in tenant("import", rows, "--strict", code=2).stderr
+    tenant("import", rows, "--strict", "--ignore-column", column)
+
+
+def test_values_of_a_column_are_alternatives_and_all_columns_must_match(tenant: Run) -> None:
+    rows = file(table("status,active", "Live,1", "trial,1", "gone,1", "live,0"))
+    report = tenant("import", rows, "--where=status=live", "--where=Status = trial", "--where=active=1").stderr
+    assert "2 written, 0 rejected, 2 skipped" in report
+    assert "warning" not in report
+
+
+def test_a_filtered_end_is_still_an_end(tenant: Run) -> None:
+    tenant("import", file(table("expires_at", "", "2099-01-01T09:00Z")), "--where=expires_at!=")
+    assert stored(tenant) == [f"{BOB} until 2099-01-01T09:00:00Z"]
+
+
+def test_a_filter_is_never_ignored(tenant: Run) -> None:
+    tenant("export", "all.jsonl")
+    for name in ("all.jsonl", "relationships-alone.yaml", "plain.csv", file(ANN)):
+        assert "no column" in tenant("import", name, "--where=status=live", code=2).stderr
+    tenant("import", file(json.dumps([ANN])), "--where=status=live", code=1)
+    assert "no key 'status'" in tenant("import", "list.json", "--where=status=live").stderr
+    assert "COLUMN=VALUE" in tenant("import", "plain.csv", "--where=status", code=2).stderr
+    assert stored(tenant) == []
+
+
+@pytest.mark.parametrize("column", ["starts_at", "contract_start_date"])
+def test_a_start_that_never_comes_grants_nothing(tenant: Run, column: str) -> None:
+    rows = file(table(column, "never", "Infinity", "no", str(2**63 - 1), "-infinity"))
+    tenant("import", rows, code=1)
+    assert stored(tenant) == [BOB]
+
+
+def test_midnight_without_a_zone_is_a_date(tenant: Run) -> None:
+    rows = file(table("end_date", "2099-03-01 00:00:00", "2099-03-01 00:00:00Z"))
+    assert "adds no day" in tenant("import", rows, "--end-inclusive", "--time-zone=UTC").stderr
+    assert stored(tenant) == [f"{ANN} until 2099-03-02T00:00:00Z", f"{BOB} until 2099-03-01T00:00:00Z"]
+
+
+def test_an_ambiguous_date_is_rejected_until_its_format_is_given(tenant: Run) -> None:
+    tenant("import", file(table("expires", "2099/03/01", "02/03/2099")), "--time-zone=UTC", code=1)
+    reason = Path("rows.rejected.csv").read_text()
+    assert "--date-format %d/%m/%Y" in reason
+    assert "--ignore-column" not in reason
+    tenant("import", "rows.rejected.csv", "--time-zone=UTC", "--date-format=%d/%m/%Y")
+    assert stored(tenant) == [f"{ANN} until 2099-03-01T00:00:00Z", f"{BOB} until 2099-03-02T00:00:00Z"]
