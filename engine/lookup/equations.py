@@ -6,7 +6,7 @@ hold directly are the unknowns, listed later and window by window. Built in roun
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping, Sequence, Set
+from collections.abc import Callable, Iterable, Mapping, Sequence, Set
 from dataclasses import dataclass, field
 from typing import NamedTuple
 
@@ -39,10 +39,15 @@ from ringward.storage.reads import EntityRead, Facts
 MOST_PLACES = 250_000
 """Places of one request, at about a kilobyte each; beyond that it fails."""
 
+OWN_ENTITY = " "
+"""In a place, the id that stands for each subject's own entity, as in ``@user.name``. No entity has it."""
+
 STRANGER = ""
 """The id of a subject that no tuple names."""
 
 _PLACES_PER_READ = 200
+_PLACES_PER_TURN = 25
+_MEMBER_LEAVES = (RelationLeaf, PermissionLeaf, AttributeLeaf)
 
 Place = tuple[str, str, str]
 """Entity type, entity id, and the name of a member or of a part of one."""
@@ -153,18 +158,41 @@ class Equations:
     has_subject_arrow: bool = False
 
 
-async def equations_for(read: Read, plan: Plan, target: RelationTarget, overlay: Overlay, place: Place) -> Equations:
-    """The equations of a permission for one type of subject. Raises what the reader raises, and LimitExceeded."""
+async def equations_for(
+    read: Read,
+    plan: Plan,
+    target: RelationTarget,
+    overlay: Overlay,
+    *places: Place,
+    is_solved: Callable[[Place], bool] | None = None,
+) -> Equations:
+    """The equations of some places for one type of subject. Raises what the reader raises, and LimitExceeded.
+
+    is_solved: whether the caller will give the solver the set at a place, which then gets no equation.
+    """
     await plan.prepare([target], fits_schema=overlay.fits_schema)
-    builder = _Builder(read, plan, target, overlay)
-    builder.refer_to(place)
+    builder = _Builder(read, plan, target, overlay, is_solved)
+    for place in places:
+        builder.refer_to(place)
     while builder.waiting:
         await builder.build_some()
     return builder.equations
 
 
+def _any_of(operands: Sequence[Equation]) -> Equation:
+    return operands[0] if len(operands) == 1 else CombinedSets(is_union=True, operands=tuple(operands))
+
+
 class _Builder:
-    def __init__(self, read: Read, plan: Plan, target: RelationTarget, overlay: Overlay) -> None:
+    def __init__(
+        self,
+        read: Read,
+        plan: Plan,
+        target: RelationTarget,
+        overlay: Overlay,
+        is_solved: Callable[[Place], bool] | None,
+    ) -> None:
+        self._is_solved = is_solved
         self._read = wildcard_reader(read, plan.schema)
         self._stranger = SubjectRef(target.type, STRANGER)
         self._target = target
@@ -179,7 +207,7 @@ class _Builder:
         plan = self._members.get((place[0], place[2]))
         if plan is None:
             return NONE
-        if place not in self.equations.by_place:
+        if place not in self.equations.by_place and not (self._is_solved and self._is_solved(place)):
             self.equations.by_place[place] = NONE  # until it is built
             self.waiting.append((place, plan))
             if len(self.equations.by_place) > MOST_PLACES:
@@ -200,12 +228,12 @@ class _Builder:
         if reads:
             for known, facts in zip(readers, await self._read(reads), strict=True):
                 known.learn(facts)
-        for place, plan in part:
-            if self._overlay.rules.is_turn_over:
+        for number, (place, plan) in enumerate(part, 1):
+            if self._overlay.rules.is_turn_over or number % _PLACES_PER_TURN == 0:
                 await give_way()
             equation = self._member(place, plan, self._known[EntityRef(*place[:2])].facts)
             if (place[0], place[2]) == self._target:  # group:1#member is within group:1#member, by definition
-                equation = CombinedSets(is_union=True, operands=(Extent.of((place[1],)), equation))
+                equation = _any_of([Extent.of((place[1],)), equation])
             self.equations.by_place[place] = equation
 
     def _member(self, place: Place, plan: MemberPlan, facts: Facts) -> Equation:
@@ -232,7 +260,7 @@ class _Builder:
         if direct.is_stored or direct.given:
             self.equations.direct.append(direct)
             operands.append(direct)
-        return CombinedSets(is_union=True, operands=tuple(operands))
+        return _any_of(operands)
 
     def _gate(self, place: Place, gate: GatePlan, facts: Facts) -> Equation:
         self.equations.has_exclusion |= bool(gate.excluded)
@@ -253,17 +281,18 @@ class _Builder:
 
     def _operand(self, place: Place, operand: GatePlan | Leaf, facts: Facts) -> Equation:
         kind, entity_id, _ = place
+        if isinstance(operand, _MEMBER_LEAVES):
+            return self.refer_to((kind, entity_id, operand.name))
         match operand:
             case GatePlan():
                 return self._gate(place, operand, facts)
-            case RelationLeaf(name) | PermissionLeaf(name) | AttributeLeaf(name):
-                return self.refer_to((kind, entity_id, name))
             case ArrowLeaf(relation, name, targets):
                 ends = self._ends(EntityRelation(kind, entity_id, relation), facts, targets)
-                return CombinedSets(is_union=True, operands=tuple(self.refer_to((*end, name)) for end in ends))
-            case SubjectLeaf():
+                return _any_of([self.refer_to((*end, name)) for end in ends])
+            case SubjectLeaf(name):
                 self.equations.has_subject_arrow = True
-                return UNDECIDED
+                own = (self._target.type, OWN_ENTITY, name)
+                return SetReference(own) if self._is_solved and self._is_solved(own) else UNDECIDED
             case RuleLeaf():
                 return self._rule(EntityRef(kind, entity_id), operand, facts)
 

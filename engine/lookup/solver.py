@@ -9,7 +9,9 @@ the same for one subject. Source: Van Gelder, The Alternating Fixpoint of Logic 
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from dataclasses import dataclass
+from typing import Generic, TypeVar
 
 from ringward.engine.lookup.equations import (
     NOBODY,
@@ -28,11 +30,23 @@ from ringward.engine.lookup.equations import (
 from ringward.model.turns import give_way
 from ringward.schema.components import components
 
-Holding = Mapping[DirectSubjects, frozenset[str]]
-"""The subjects that relations hold directly, within the window that is solved."""
+S = TypeVar("S")
 
 _CERTAIN, _POSSIBLE = range(2)  # the ends of an Extent
-_EQUATIONS_PER_TURN = 200
+_EQUATIONS_PER_TURN = 25
+
+
+@dataclass(frozen=True, slots=True)
+class SetAlgebra(Generic[S]):
+    """The operations of one representation of sets of subjects. convert: into that representation."""
+
+    convert: Callable[[SubjectSet], S]
+    union: Callable[[Sequence[S]], S]
+    intersection: Callable[[Sequence[S]], S]
+    complement: Callable[[S], S]
+
+
+_OF_IDS = SetAlgebra(lambda subjects: subjects, union, intersection, SubjectSet.complement)
 
 
 class Solver:
@@ -40,58 +54,73 @@ class Solver:
 
     def __init__(self, equations: Equations) -> None:
         self._equations = equations.by_place
-        successors = {place: tuple(_references(equation)) for place, equation in self._equations.items()}
-        self._order = list(components(successors))
-        self._in_cycles = {
-            place
-            for component in self._order
-            for place in component
-            if len(component) > 1 or place in successors[place]
-        }
+        self._order: list[tuple[Sequence[Place], bool]] = []
 
-    async def at(self, wanted: Place, holding: Holding) -> Extent:
-        """The set at a place; NONE if it has no equation."""
-        found: dict[Place, Extent] = {}
-        for number, component in enumerate(self._order, 1):
-            if component[0] in self._in_cycles:
-                await self._solve(component, _Evaluation(self._equations, found, holding))
+    async def at(self, wanted: Place, holding: Mapping[DirectSubjects, frozenset[str]]) -> Extent:
+        """The set at a place; NONE if it has no equation. holding: the direct subjects within the window."""
+        found: dict[Place, tuple[SubjectSet, SubjectSet]] = {}
+        await self.solve(_OF_IDS, lambda direct: SubjectSet(holding[direct]), found)
+        return Extent(*found.get(wanted, NONE))
+
+    async def solve(
+        self, algebra: SetAlgebra[S], holding: Callable[[DirectSubjects], S], found: dict[Place, tuple[S, S]]
+    ) -> None:
+        """Add the certain and possible subjects of each place to ``found``, which has the places solved before."""
+        self._order = self._order or await self._sort()
+        evaluation = _Evaluation(self._equations, found, holding, algebra)
+        for number, (component, is_cycle) in enumerate(self._order, 1):
+            if is_cycle:
+                await evaluation.solve_cycle(component)
             else:
-                (place,) = component
-                found[place] = _Evaluation(self._equations, found, holding).extent(self._equations[place])
+                evaluation.solve(*component)
             if number % _EQUATIONS_PER_TURN == 0:
                 await give_way()
-        return found.get(wanted, NONE)
 
-    async def _solve(self, component: Sequence[Place], evaluation: _Evaluation) -> None:
-        certain: dict[Place, SubjectSet] = dict.fromkeys(component, NOBODY)
+    async def _sort(self) -> list[tuple[Sequence[Place], bool]]:
+        """Each component after those that it leads to, and whether it is a cycle."""
+        successors: dict[Place, list[Place]] = {}
+        for place, equation in self._equations.items():
+            successors[place] = [below for below in _references(equation) if below in self._equations]
+            if len(successors) % _EQUATIONS_PER_TURN == 0:
+                await give_way()
+        order: list[tuple[Sequence[Place], bool]] = []
+        for component in components(successors):
+            order.append((component, len(component) > 1 or component[0] in successors[component[0]]))
+            if len(order) % _EQUATIONS_PER_TURN == 0:
+                await give_way()
+        return order
+
+
+@dataclass(slots=True)
+class _Evaluation(Generic[S]):
+    """Evaluates equations with the sets found for the places they lead to."""
+
+    _equations: Mapping[Place, Equation]
+    _found: dict[Place, tuple[S, S]]
+    _holding: Callable[[DirectSubjects], S]
+    _algebra: SetAlgebra[S]
+    _has_met_undecided: bool = False  # until then, both ends of an extent are the same
+
+    def solve(self, place: Place) -> None:
+        """Solve a place that is on no cycle."""
+        equation, self._has_met_undecided = self._equations[place], False
+        certain = self._side(equation, _CERTAIN, {}, {})
+        self._found[place] = certain, self._side(equation, _POSSIBLE, {}, {}) if self._has_met_undecided else certain
+
+    async def solve_cycle(self, component: Sequence[Place]) -> None:
+        """Solve the places of common cycles."""
+        certain = dict.fromkeys(component, self._algebra.convert(NOBODY))
         while True:
-            possible = await evaluation.grown(component, _POSSIBLE, excluded=certain)
-            raised = await evaluation.grown(component, _CERTAIN, excluded=possible)
+            possible = await self._grown(component, _POSSIBLE, excluded=certain)
+            raised = await self._grown(component, _CERTAIN, excluded=possible)
             if raised == certain:
                 break
             certain = raised
-        evaluation.found.update({place: Extent(certain[place], possible[place]) for place in component})
+        self._found.update({place: (certain[place], possible[place]) for place in component})
 
-
-class _Evaluation:
-    """Evaluates equations with the sets found for the places they lead to."""
-
-    def __init__(self, equations: Mapping[Place, Equation], found: dict[Place, Extent], holding: Holding) -> None:
-        self._equations = equations
-        self.found = found
-        self._holding = holding
-        self._has_met_undecided = False  # until then, both ends of an extent are the same
-
-    def extent(self, equation: Equation) -> Extent:
-        """The extent of an equation all of whose places are found."""
-        certain = self._side(equation, _CERTAIN, {}, {})
-        return Extent(certain, self._side(equation, _POSSIBLE, {}, {}) if self._has_met_undecided else certain)
-
-    async def grown(
-        self, component: Sequence[Place], side: int, *, excluded: Mapping[Place, SubjectSet]
-    ) -> dict[Place, SubjectSet]:
+    async def _grown(self, component: Sequence[Place], side: int, *, excluded: Mapping[Place, S]) -> dict[Place, S]:
         """One side of the sets of a component, grown from nobody; in exclusions its places count as ``excluded``."""
-        growing: dict[Place, SubjectSet] = dict.fromkeys(component, NOBODY)
+        growing = dict.fromkeys(component, self._algebra.convert(NOBODY))
         dependents: dict[Place, list[Place]] = {place: [] for place in component}
         for place in component:
             for below in _references(self._equations[place]):
@@ -110,37 +139,27 @@ class _Evaluation:
                 await give_way()
         return growing
 
-    def _side(
-        self,
-        equation: Equation,
-        side: int,
-        growing: Mapping[Place, SubjectSet],
-        excluded: Mapping[Place, SubjectSet],
-    ) -> SubjectSet:
-        match equation:
-            case Extent():
-                return self._end(equation, side)
-            case DirectSubjects():
-                return SubjectSet(self._holding[equation])
-            case SetReference(place):
-                value = growing.get(place)
-                return self._end(self.found[place], side) if value is None else value
-            case CombinedSets(is_union, operands, excluded_operands):
-                parts = [self._side(operand, side, growing, excluded) for operand in operands]
-                parts += [self._side(one, 1 - side, excluded, excluded).complement() for one in excluded_operands]
-                return union(parts) if is_union else intersection(parts)
-
-    def _end(self, extent: Extent, side: int) -> SubjectSet:
-        self._has_met_undecided |= extent.certain is not extent.possible
-        return extent[side]
+    def _side(self, equation: Equation, side: int, growing: Mapping[Place, S], excluded: Mapping[Place, S]) -> S:
+        algebra = self._algebra
+        if isinstance(equation, SetReference):
+            if (value := growing.get(equation.place)) is not None:
+                return value
+            extent = self._found[equation.place]
+            self._has_met_undecided |= extent[_CERTAIN] is not extent[_POSSIBLE]
+            return extent[side]
+        if isinstance(equation, CombinedSets):
+            parts = [self._side(operand, side, growing, excluded) for operand in equation.operands]
+            parts += [algebra.complement(self._side(one, 1 - side, excluded, excluded)) for one in equation.excluded]
+            return algebra.union(parts) if equation.is_union else algebra.intersection(parts)
+        if isinstance(equation, DirectSubjects):
+            return self._holding(equation)
+        self._has_met_undecided |= equation.certain is not equation.possible
+        return algebra.convert(equation[side])
 
 
 def _references(equation: Equation) -> Iterator[Place]:
-    match equation:
-        case SetReference(place):
-            yield place
-        case CombinedSets(_, operands, excluded):
-            for part in (*operands, *excluded):
-                yield from _references(part)
-        case _:
-            pass
+    if isinstance(equation, SetReference):
+        yield equation.place
+    elif isinstance(equation, CombinedSets):
+        for part in (*equation.operands, *equation.excluded):
+            yield from _references(part)
