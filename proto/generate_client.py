@@ -19,7 +19,7 @@ from google.protobuf.descriptor_pb2 import DescriptorProto, FileDescriptorProto,
 from google.rpc import error_details_pb2, status_pb2
 
 from ringward.proto.base.v1 import base_pb2, service_pb2
-from ringward.proto.ringward.v1 import changes_pb2, feed_pb2, insight_pb2, lookup_pb2, relationships_pb2
+from ringward.proto.ringward.v1 import changes_pb2, erasure_pb2, feed_pb2, insight_pb2, lookup_pb2, relationships_pb2
 
 TARGET = Path(__file__).resolve().parents[1] / "sdk" / "python" / "ringward_client" / "contract.binpb"
 
@@ -36,6 +36,7 @@ _METHODS: list[tuple[Any, str, str]] = [
     (changes_pb2, "Changes", "Apply"),
     (changes_pb2, "Changes", "Add"),
     (changes_pb2, "Changes", "Delete"),
+    (erasure_pb2, "Erasure", "Erase"),
     (insight_pb2, "Insight", "Explain"),
     (lookup_pb2, "Lookup", "Subjects"),
     (lookup_pb2, "Lookup", "Filter"),

@@ -20,7 +20,7 @@ from enum import Enum
 from typing import NamedTuple, Protocol
 
 from ringward.model.attributes import Attribute, EntityAttribute
-from ringward.model.erasure import ErasureReport, SubjectMentions
+from ringward.model.erasure import Erasure
 from ringward.model.errors import Conflict, ErrorCode, NotFound, SnapshotExpired
 from ringward.model.history import UNKNOWN_AUTHOR, Author, HistoryEntry, HistoryFilter
 from ringward.model.periods import Period, Relationship
@@ -454,13 +454,12 @@ class Storage(SnapshotReader, VersionReader, DataWriter, Protocol):
         snapshot can see. Reads and writes may run at the same time. The horizon never moves back.
         """
 
-    async def erase(
-        self, tenant: str, mentions: SubjectMentions, deletion: Snapshot, *, author: Author = UNKNOWN_AUTHOR
-    ) -> ErasureReport:
+    async def erase(self, erasure: Erasure, deletion: Snapshot, *, author: Author = UNKNOWN_AUTHOR) -> None:
         """Remove the deleted rows, the history and the decisions of a subject, and redact its id in those of others.
 
-        deletion: returned by the write that deleted the subject's data. Snapshots that don't see it are refused for
-        this tenant from now on, in the feed too. Adds an entry of the kind ERASURE. After an error, a part may be done.
+        deletion: returned by the write that deleted the subject's data; in a dry run, the head. If rows are removed,
+        snapshots that don't see it are refused for this tenant from now on, in the feed too. Adds an entry of the kind
+        ERASURE if the report has changes. After an error, a part may be done.
         """
 
     async def ping(self) -> None:

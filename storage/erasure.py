@@ -2,6 +2,7 @@
 
 Deleted rows are what older snapshots read. So the commit that removes them also makes the deletion the tenant's
 horizon, by a row in ``deletions_of_tenants``, which every read checks. Snapshots that see the deletion stay valid.
+An erasure that removes no rows sets no horizon.
 """
 # ruff: noqa: S608 - names in statements are constants
 
@@ -9,12 +10,14 @@ from __future__ import annotations
 
 import json
 from collections import defaultdict
-from collections.abc import AsyncIterator, Sequence
+from collections.abc import AsyncIterator, Iterator, Sequence
 from typing import Any
 
-from ringward.model.erasure import ErasureReport, SubjectMentions
+from ringward.model.erasure import Erasure, is_distinctive
 from ringward.model.history import Author, ItemKind
+from ringward.model.turns import give_way
 from ringward.storage.scans import Sql, SqlRunner, windows
+from ringward.storage.tables import TUPLES
 
 _BOTH = ("entity", "subject")
 _SIDES = {"tuples": _BOTH, "schedule": _BOTH, "attributes": ("entity",)}
@@ -22,154 +25,196 @@ _NO_TENANT = "'(erasure)'"  # no tenant's id has parentheses
 
 
 class SubjectEraser:
-    """Erases one subject from one tenant. Every step can be repeated. Raises as the runner."""
+    """Erases one subject from one tenant, or in a dry run only counts. Can be repeated. Raises as the runner.
 
-    def __init__(self, runner: SqlRunner, tenant: str, mentions: SubjectMentions) -> None:
-        self.report = ErasureReport()
+    deletion: the stored number of the commit that deleted the subject's data.
+    """
+
+    def __init__(self, runner: SqlRunner, erasure: Erasure, deletion: int) -> None:
         self._runner = runner
-        self._tenant = tenant
-        self._of_tenant = Sql("tenant = $1", (tenant,))
-        self._mentions = mentions
+        self._erasure = erasure
+        self._deletion = deletion
+        self._tenant, self._mentions, self._report = erasure.tenant, erasure.mentions, erasure.report
+        self._of_tenant = Sql("tenant = $1", (erasure.tenant,))
+        self._similar_ids: dict[str, set[str]] = defaultdict(set)
 
     async def erase_decisions(self) -> None:
         """Remove or redact the records in the table of the decision log, which only PostgreSQL has."""
         async for window, rows in self._candidates("decisions", "id, record, request_id", ["record"]):
             removed = []
             for id_, record, request_id in rows:
+                await give_way()
                 if (redacted := self._mentions.redact_record(record)) is None:
                     removed.append(id_)
-                elif redacted != record:
-                    update = window.after(
-                        "UPDATE ringward.decisions SET record = {0}, request_id = {1} WHERE id = {2} AND",
-                        *(redacted, self._mentions.redact(request_id), id_),
-                    )
-                    self.report.redacted += await self._runner.execute(update)
+                    continue
+                self._report.similar["decisions in the database"] += self._mentions.resembles_record(redacted)
+                if redacted != record:
+                    update = "UPDATE ringward.decisions SET record = {0}, request_id = {1} WHERE id = {2} AND"
+                    await self._execute(window.after(update, redacted, self._mentions.redact(request_id), id_))
+                    self._report.redacted += 1
             if removed:
-                delete = window.after("DELETE FROM ringward.decisions WHERE id = ANY ({0}) AND", removed)
-                self.report.decisions += await self._runner.execute(delete)
+                await self._execute(window.after("DELETE FROM ringward.decisions WHERE id = ANY ({0}) AND", removed))
+                self._report.decisions += len(removed)
 
-    async def erase(self, deletion: int, author: Author, *, set_number: str) -> None:
+    async def erase(self, author: Author, *, set_number: str) -> None:
         """Remove the subject's rows and history, record that, and report where its id remains.
 
-        deletion: the stored number of the commit that deleted its data. set_number: SQL that assigns it, as ``$2``, to
-        a row of ``deletions_of_tenants``.
+        set_number: SQL that assigns the deletion, as ``$2``, to a row of ``deletions_of_tenants``.
         """
         await self._redact_history()
-        removals = [
-            self._rows_of(side).after(f"DELETE FROM ringward.{table} WHERE expired <= {{0}} AND", deletion)
-            for table, sides in _SIDES.items()
-            for side in sides
-        ]
-        removals += await self._removals_of_values(deletion)
-        entries = [self._rows_of(side).after("DELETE FROM ringward.history WHERE") for side in _BOTH]
-        statements = [*removals, *entries, *self._horizon_and_entry(deletion, set_number)]
-        counts = await self._runner.commit(self._tenant, statements, self._mentions.redact_author(author))
-        self.report.rows += sum(counts[: len(removals)])
-        self.report.history_entries += sum(counts[len(removals) : len(removals) + len(entries)])
-        await self._report_ids()
+        statements = [*await self._removals_of_values(), *await self._removals_of_rows()]
+        if self._report.has_changes and not self._erasure.is_dry_run:
+            await self._runner.commit(self._tenant, [*statements, *self._horizon_and_entry(set_number)], author)
+        self._report_ids()
         await self._report_definitions()
+
+    async def _execute(self, statement: Sql) -> None:
+        if not self._erasure.is_dry_run:
+            await self._runner.execute(statement)
 
     def _rows_of(self, side: str) -> Sql:
         return self._of_tenant.then(f"AND {side}_type = {{0}} AND {side}_id = {{1}}", *self._mentions.subject)
 
-    def _horizon_and_entry(self, deletion: int, set_number: str) -> Sequence[Sql]:
-        """Return the statements that set the tenant's horizon and record the erasure.
+    def _horizon_and_entry(self, set_number: str) -> Sequence[Sql]:
+        """Return the statements that record the erasure, and set the tenant's horizon if rows are removed.
 
         Inserting the row would fire the trigger that erases a deleted tenant's history. So it is inserted for no tenant
         and then moved, and so is the entry that the trigger writes with the author.
         """
+        table, inserted = "ringward.deletions_of_tenants", f"WHERE tenant = {_NO_TENANT}"
         return (
-            Sql(f"INSERT INTO ringward.deletions_of_tenants (tenant) VALUES ({_NO_TENANT})"),
-            Sql(
-                f"UPDATE ringward.deletions_of_tenants SET tenant = $1, {set_number} WHERE tenant = {_NO_TENANT}",
-                (self._tenant, deletion),
-            ),
-            Sql(
-                "UPDATE ringward.history SET tenant = $1, relation = $2, is_deletion = false"  # see ``history.KIND``
-                f" WHERE tenant = {_NO_TENANT}",
+            Sql(f"INSERT INTO {table} (tenant) VALUES ({_NO_TENANT})"),
+            Sql(f"UPDATE {table} SET tenant = $1, {set_number} {inserted}", (self._tenant, self._deletion))
+            if self._report.rows
+            else Sql(f"DELETE FROM {table} {inserted}"),
+            Sql(  # see ``history.KIND``
+                f"UPDATE ringward.history SET tenant = $1, relation = $2, is_deletion = false {inserted}",
                 (self._tenant, self._mentions.subject.type),
             ),
         )
 
     async def _redact_history(self) -> None:
-        """Redact the authors and attribute values of entries that are about others."""
-        columns = ("caller", "request_id", "reason", "value")
-        about_others = "NOT (entity_type = {0} AND entity_id = {1} OR subject_type = {0} AND subject_id = {1})"
-        async for window, rows in self._candidates("history", f"kind, {', '.join(columns)}", columns):
-            for kind, *names, value in rows:
-                author = Author(*names)
-                redacted_value = self._redact_value(value) if kind == ItemKind.ATTRIBUTE else value
-                if (redacted := (*self._mentions.redact_author(author)[:3], redacted_value)) == (*names, value):
-                    continue
-                update = (
-                    window.then(f"AND {about_others}", *self._mentions.subject)
-                    .then("AND kind = {0} AND caller = {1} AND request_id = {2} AND reason = {3}", kind, *names)
-                    .then("AND coalesce(value, '') = {0}", value or "")
-                    .after(
+        """Count the subject's entries, and redact the authors and attribute values of the others."""
+        texts = ("caller", "request_id", "reason", "value")
+        columns = ", ".join(("id", *TUPLES.columns, "kind", *texts))
+        async for window, rows in self._candidates("history", columns, [*texts, "entity_id", "subject_id"]):
+            alike: dict[tuple[Any, ...], list[int]] = defaultdict(list)
+            for row in rows:
+                if self._is_own(row[1:7]):
+                    self._report.history_entries += 1
+                else:
+                    alike[tuple(row[7:])].append(row[0])
+            for (kind, *names, text), ids in alike.items():
+                value = json.loads(text) if kind == ItemKind.ATTRIBUTE else None
+                author, redacted = self._mentions.redact_author(Author(*names)), self._mentions.redact(value)
+                self._report.similar["callers in the history"] += len(ids) * self._mentions.resembles(author.caller)
+                if self._mentions.resembles([author.request_id, author.reason, redacted]):
+                    self._report.similar["reasons, request ids and values in the history"] += len(ids)
+                if author != Author(*names) or redacted != value:
+                    update = window.then(f"AND id IN ({_listed(ids)})").after(
                         "UPDATE ringward.history SET caller = {0}, request_id = {1}, reason = {2}, value = {3} WHERE",
-                        *redacted,
+                        *(*author[:3], text if redacted == value else json.dumps(redacted)),
                     )
-                )
-                self.report.redacted += await self._runner.execute(update)
+                    await self._execute(update)
+                    self._report.redacted += len(ids)
 
-    def _redact_value(self, text: str) -> str:
-        value = json.loads(text)
-        return json.dumps(self._mentions.redact(value)) if self._mentions.occurs_in(value) else text
-
-    async def _removals_of_values(self, deletion: int) -> Sequence[Sql]:
-        """Return statements that remove the deleted attribute values that mention the subject; report the others."""
+    async def _removals_of_values(self) -> Sequence[Sql]:
+        """Return statements that remove other entities' deleted values that mention the subject; report live ones."""
         removals, live = [], set()
-        async for _, rows in self._candidates("attributes", "id, entity_type, name, value, expired", ["value"]):
-            mentioning = [row for row in rows if self._mentions.occurs_in(json.loads(row[3]))]
-            live |= {f"{row[1]}${row[2]}" for row in mentioning if row[4] > deletion}
-            if ids := ", ".join(f"{row[0]:d}" for row in mentioning if row[4] <= deletion):
-                own = "NOT (entity_type = {0} AND entity_id = {1})"  # these are removed and counted with the others
-                removal = self._of_tenant.then(f"AND id IN ({ids}) AND {own}", *self._mentions.subject)
-                removals.append(removal.after("DELETE FROM ringward.attributes WHERE"))
+        columns = "id, entity_type, entity_id, name, value, expired"
+        async for _, rows in self._candidates("attributes", columns, ["value"]):
+            ids = []
+            for id_, type_, entity_id, name, text, expired in rows:
+                if (type_, entity_id) == self._mentions.subject:
+                    continue
+                if not self._mentions.occurs_in(value := json.loads(text)):
+                    self._report.similar[f"values of the attribute {type_}${name}"] += self._mentions.resembles(value)
+                elif expired > self._deletion:
+                    live.add(f"{type_}${name}")
+                else:
+                    ids.append(id_)
+            if ids:
+                self._report.rows += len(ids)
+                removals.append(
+                    self._of_tenant.after(f"DELETE FROM ringward.attributes WHERE id IN ({_listed(ids)}) AND")
+                )
         for name in sorted(live):
             self._remains(f"values of the attribute {name} contain the id; change them, and erase again")
         return removals
 
-    async def _report_ids(self) -> None:
-        """Report rows of the subject that are newer than the deletion, and other ids that contain its id."""
-        ids: dict[str, set[str]] = defaultdict(set)
-        for table, sides in {**_SIDES, "history": _BOTH}.items():
-            columns = ", ".join(f"{side}_type, {side}_id" for side in sides)
-            async for _, rows in self._candidates(table, columns, [f"{side}_id" for side in sides]):
-                for row in rows:
-                    for type_, id_ in zip(row[::2], row[1::2], strict=True):
-                        if self._mentions.occurs_in(f"{type_}:{id_}") and self._mentions.needle in id_.lower():
-                            ids[type_].add(id_)
-        subject = self._mentions.subject
-        if subject.id in ids[subject.type]:
-            ids[subject.type].remove(subject.id)
+    async def _removals_of_rows(self) -> Sequence[Sql]:
+        """Count the subject's rows, and return statements that remove them and its history."""
+        removals, is_written_again = [], False
+        for table, sides in _SIDES.items():
+            key = ", ".join(TUPLES.columns) if sides == _BOTH else "entity_type, entity_id, name"
+            async for _, rows in self._candidates(table, f"expired, {key}", [f"{side}_id" for side in sides]):
+                for expired, *row in rows:
+                    if not self._is_own(row) or (expired > self._deletion and tuple(row) in self._erasure.kept):
+                        continue
+                    if expired <= self._deletion or self._erasure.is_dry_run:
+                        self._report.rows += 1
+                    else:
+                        is_written_again = True
+            delete = f"DELETE FROM ringward.{table} WHERE expired <= {{0}} AND"
+            removals += [self._rows_of(side).after(delete, self._deletion) for side in sides]
+        if is_written_again:
             self._remains("the subject was written again during the erasure; stop what writes it, and erase again")
-        for type_, found in sorted(ids.items()):
-            if found:
-                self._remains(f"the id is part of {len(found)} of the ids of the type {type_}; erase these too")
+        entries = [self._rows_of(side).after("DELETE FROM ringward.history WHERE") for side in _BOTH]
+        return [*removals, *entries] if self._report.rows else entries  # no row goes without a horizon
+
+    def _is_own(self, key: Sequence[str]) -> bool:
+        """Whether the key of a relationship or attribute names the subject. Collects the similar ids of other keys."""
+        references = list(zip(key[::3], key[1::3], strict=True))
+        if self._mentions.subject in references:
+            return True
+        for type_, id_ in references:
+            if self._mentions.resembles(id_):
+                self._similar_ids[type_].add(id_)
+        return False
+
+    def _report_ids(self) -> None:
+        id_ = self._mentions.subject.id
+        for type_, ids in sorted(self._similar_ids.items()):
+            if is_left := id_ in ids and is_distinctive(id_):
+                self._remains(f"an entity of the type {type_} has the same id; erase it too")
+            self._report.similar[f"ids of the type {type_}"] += len(ids) - is_left
 
     async def _report_definitions(self) -> None:
+        mentions = self._mentions
         async for _, rows in self._candidates("schemas", "version, text", ["text"]):
             for version, text in rows:
-                if self._mentions.occurs_in(text):
+                if mentions.redact_source(text) != text:
                     self._remains(f"the schema version {version} contains the id; versions cannot be changed")
+                else:
+                    self._report.similar["schema versions"] += mentions.resembles(text)
         async for _, rows in self._candidates("bundles", "name, payload", ["payload"]):
             for name, payload in rows:
-                if self._mentions.occurs_in(json.loads(payload)):
-                    self._remains(f"the bundle {self._mentions.redact(name)} contains the id; write it without")
+                texts = list(_texts_in(json.loads(payload)))
+                if any(mentions.redact_fact(text) != text for text in texts):
+                    self._remains(f"the bundle {mentions.redact_own(name)} contains the id; write it without")
+                else:
+                    self._report.similar["bundles"] += mentions.resembles(texts)
 
     def _remains(self, text: str) -> None:
-        self.report.remaining.append(text)
+        self._report.remaining.append(text)
 
     async def _candidates(
         self, table: str, columns: str, searched: Sequence[str]
     ) -> AsyncIterator[tuple[Sql, Sequence[Sequence[Any]]]]:
-        """Yield each window of a table with the distinct rows in it that may mention the subject."""
+        """Yield each window of a table with the rows in it that may mention the subject."""
         contains = " OR ".join(map(self._runner.contains, searched))
-        distinct = "" if table == "decisions" else "DISTINCT"  # JSON cannot be compared
         async for window in windows(self._runner, table, self._tenant):
             query = window.then(f"AND ({contains})", self._mentions.needle)
-            yield (
-                window,
-                await self._runner.fetch(query.after(f"SELECT {distinct} {columns} FROM ringward.{table} WHERE")),
-            )
+            yield window, await self._runner.fetch(query.after(f"SELECT {columns} FROM ringward.{table} WHERE"))
+
+
+def _listed(ids: Sequence[int]) -> str:
+    return ", ".join(f"{id_:d}" for id_ in ids)
+
+
+def _texts_in(value: object) -> Iterator[str]:
+    if isinstance(value, str):
+        yield value
+    elif isinstance(value, dict | list):
+        for item in value.values() if isinstance(value, dict) else value:
+            yield from _texts_in(item)

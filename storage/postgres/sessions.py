@@ -127,6 +127,8 @@ class Opener:
     async def _connect(self, *, sends_options: bool) -> PooledConnection:
         kind, settings = self._kind, self._settings
         options = {**kind.preferred, **kind.required, **(keepalive_settings(self._silent_s) if kind.required else {})}
+        if settings.application_name:
+            options["application_name"] = settings.application_name
         keeps_statements = kind is POOLED and (sends_options or settings.is_behind_pooler is False)
         try:
             return await asyncpg.connect(

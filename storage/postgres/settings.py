@@ -29,7 +29,7 @@ class PostgresSettings:
     max_retries: further attempts of a write that met another one.
     is_behind_pooler: True for pgbouncer in transaction mode and the like: statements are not kept prepared, which costs
     planning each anew, and no session settings are sent. None finds out. False keeps statements prepared in any case,
-    as pgbouncer 1.21 and newer can.
+    as pgbouncer 1.21 and newer can. application_name: of the sessions, if not the usual one.
     """
 
     writer_uri: str = field(repr=False)
@@ -47,6 +47,7 @@ class PostgresSettings:
     most_waiting: int = 1000
     max_retries: int = 10
     is_behind_pooler: bool | None = None
+    application_name: str = ""
 
 
 def place_of(uri: str) -> str:

@@ -10,7 +10,7 @@ from functools import partial
 from typing import Self
 
 from ringward.model.attributes import Attribute
-from ringward.model.erasure import ErasureReport, SubjectMentions
+from ringward.model.erasure import Erasure
 from ringward.model.errors import StorageFailed, Unavailable
 from ringward.model.history import UNKNOWN_AUTHOR, Author
 from ringward.model.snapshot import Snapshot
@@ -152,16 +152,18 @@ class PostgresStorage:
         report = await self._collector.collect(window_s)
         return replace(report, horizon=raised(report.horizon, self._heads.id_offset))
 
-    async def erase(
-        self, tenant: str, mentions: SubjectMentions, deletion: Snapshot, *, author: Author = UNKNOWN_AUTHOR
-    ) -> ErasureReport:
+    async def erase(self, erasure: Erasure, deletion: Snapshot, *, author: Author = UNKNOWN_AUTHOR) -> None:
         """See Storage."""
         await self._heads.ensure_usable()
-        eraser = SubjectEraser(self._runner, tenant, mentions)
+        eraser = SubjectEraser(self._runner, erasure, deletion.xmax - 1 - self._heads.id_offset)
         await eraser.erase_decisions()
         # After a failover that lost the deletion, its id may be one of the future.
-        await eraser.erase(deletion.xmax - 1 - self._heads.id_offset, author, set_number="id = least(id, $2)")
-        return eraser.report
+        await eraser.erase(author, set_number="id = least(id, $2)")
+
+    async def application_names(self) -> set[str]:
+        """Return the names of the sessions that are connected to the database. Raises as ``Pool.fetch``."""
+        query = "SELECT DISTINCT application_name FROM pg_stat_activity WHERE datname = current_database()"
+        return {row[0] for row in await self._pools.writer.fetch(query) if row[0]}
 
     async def ping(self) -> None:
         """See Storage. The replica is not checked, since the writer can answer without it."""

@@ -9,7 +9,7 @@ from pathlib import Path
 from typing import Self
 
 from ringward.model.attributes import Attribute
-from ringward.model.erasure import ErasureReport, SubjectMentions
+from ringward.model.erasure import Erasure
 from ringward.model.errors import StorageFailed, Unavailable
 from ringward.model.history import UNKNOWN_AUTHOR, Author
 from ringward.model.snapshot import Snapshot
@@ -184,20 +184,17 @@ class SqliteStorage:
             attributes_removed += removed.attributes
         return CollectionReport(Snapshot.at_commit(horizon), tuples_removed, attributes_removed)
 
-    async def erase(
-        self, tenant: str, mentions: SubjectMentions, deletion: Snapshot, *, author: Author = UNKNOWN_AUTHOR
-    ) -> ErasureReport:
+    async def erase(self, erasure: Erasure, deletion: Snapshot, *, author: Author = UNKNOWN_AUTHOR) -> None:
         """See Storage. Also rewrites the file, whose free space and log still have the bytes; writes wait for that."""
         number = deletion.xmax - 1
-        self._commit_range.announce_deletion(number)
-        eraser = SubjectEraser(self._runner, tenant, mentions)
-        await eraser.erase(number, author, set_number="number = $2")
+        if not erasure.is_dry_run:
+            self._commit_range.announce_deletion(number)
+        await SubjectEraser(self._runner, erasure, number).erase(author, set_number="number = $2")
         try:
-            if self._ownership is not None:
-                await self._writer.rewrite_file()
+            if self._ownership is not None and not erasure.is_dry_run:
+                await self._writer.rewrite_file()  # even if nothing was found: an earlier attempt may have ended here
         except (StorageFailed, Unavailable) as error:
-            eraser.report.remaining.append(f"the free space of the database file has the id: {error}; erase again")
-        return eraser.report
+            erasure.report.remaining.append(f"the free space of the database file has the id: {error}; erase again")
 
     async def ping(self) -> None:
         """See Storage. Waits for its turn among the writes."""

@@ -9,9 +9,18 @@ import asyncpg
 import grpc
 import pytest
 
-from ringward.api.settings import DecisionLogSettings, DecisionSink, WatchSettings
+from ringward.api.auth.keys import Keys, is_token_subject
+from ringward.api.settings import (
+    DecisionLogSettings,
+    DecisionSink,
+    KeyFileSettings,
+    OidcSettings,
+    PresharedSettings,
+    WatchSettings,
+)
 from ringward.insight import erasure
 from ringward.insight.replay.record_reader import RecordReader
+from ringward.model.errors import Unavailable
 from ringward.node.node import open_node
 from ringward.node.settings import ClusterSettings, DatabaseEngine, DatabaseSettings, NodeSettings
 from ringward.proto.base.v1 import base_pb2 as base
@@ -50,9 +59,9 @@ async def node_with(database, **more):
         yield Client(channel), channel
 
 
-def erase(client, id_=ZOE, tenant=TENANT):
-    request = erasure_pb2.EraseSubjectRequest(tenant_id=tenant, subject={"type": "user", "id": id_})
-    return client.call("Erasure.EraseSubject", request)
+def erase(client, id_=ZOE, tenant=TENANT, **options):
+    request = erasure_pb2.EraseSubjectRequest(tenant_id=tenant, subject={"type": "user", "id": id_}, **options)
+    return client.call("Erasure.Erase" if options else "Erasure.EraseSubject", request)
 
 
 async def leave_traces(client):
@@ -77,7 +86,7 @@ async def test_no_byte_of_the_id_is_left_in_the_embedded_store_or_the_log(tmp_pa
     async with node_with(DatabaseSettings(DatabaseEngine.SQLITE, tmp_path / "db"), decisions=log) as (client, _):
         await leave_traces(client)
         erased = await erase(client)
-        assert (erased.deleted, erased.rows, erased.decisions, erased.remaining) == (202, 204, 12, [])
+        assert (erased.deleted, erased.rows, erased.decisions, erased.remaining) == (202, 204, 11, [])
         assert [file.name for file in tmp_path.iterdir() if ZOE.encode() in file.read_bytes()] == []
         assert not await client.can(f"doc:1#view@user:{ZOE}")
         assert await client.can("doc:1#view@user:ann")
@@ -85,7 +94,7 @@ async def test_no_byte_of_the_id_is_left_in_the_embedded_store_or_the_log(tmp_pa
     assert len(logs) > 2
     assert all(json.loads(line) for file in logs for line in file.read_text().splitlines())
     records = RecordReader([*map(str, logs)], tenant="", default_tenant="")
-    assert (sum(record.decision.subject == "user:ann" for record in records), records.damaged) == (11, [])
+    assert (sum(record.decision.subject == "user:ann" for record in records), records.damaged) == (12, [])
 
 
 async def test_no_row_of_postgres_has_the_id(database):
@@ -93,7 +102,7 @@ async def test_no_row_of_postgres_has_the_id(database):
     async with node_with(on_postgres(database), decisions=log) as (client, _):
         await leave_traces(client)
         erased = await erase(client)
-        assert (erased.deleted, erased.rows, erased.decisions, erased.remaining) == (202, 204, 12, [])
+        assert (erased.deleted, erased.rows, erased.decisions, erased.remaining) == (202, 204, 11, [])
         newest = await client.call("Insight.History", insight_pb2.HistoryRequest(tenant_id=TENANT, page_size=1))
         assert (newest.entries[0].kind, newest.entries[0].item) == (insight_pb2.HISTORY_KIND_ERASURE, "user")
     connection = await asyncpg.connect(database)
@@ -102,7 +111,7 @@ async def test_no_row_of_postgres_has_the_id(database):
     hers = {name: await connection.fetchval(search.format(name), ZOE) for (name,) in tables}
     of_others = await connection.fetchval(search.format("decisions"), "user:ann")
     await connection.close()
-    assert (hers, of_others) == (dict.fromkeys(hers, 0), 10)
+    assert (hers, of_others) == (dict.fromkeys(hers, 0), 11)
 
 
 @pytest.mark.parametrize("index_bytes", [0, NodeSettings().index_bytes])
@@ -162,9 +171,10 @@ async def test_files_that_cannot_be_reached_are_reported(database, tmp_path):
     log = DecisionLogSettings(path=tmp_path / "log")
     async with node_with(on_postgres(database), decisions=log, cluster=cluster) as (client, _):
         await client.write_schema(SCHEMA)
-        compressed, others = (await erase(client)).remaining
+        compressed, others = (await erase(client, node_count=1)).remaining
     assert compressed.startswith(f"{tmp_path}/log.2.gz is compressed")
-    assert others.endswith(f"erase at each of these too: 127.0.0.1:{ports[1]}")
+    assert "1 of at least 2 nodes" in others
+    assert str(ports[1]) not in others
 
 
 @pytest.mark.parametrize(
@@ -209,3 +219,146 @@ async def test_another_node_does_not_serve_the_id_from_its_cached_pages(database
         await erase(eraser)
         with pytest.raises(grpc.aio.AioRpcError, match="erased"):
             await reader.call("Permission.LookupSubject", request)
+
+
+async def test_an_erasure_that_finds_nothing_leaves_the_past(any_store):
+    async with node_with(any_store) as (client, _):
+        await client.write_schema(SCHEMA)
+        token = await client.write("doc:1#viewer@user:zoe")
+        await erase(client, "Zoe")
+        read = pb.RelationshipReadRequest(tenant_id=TENANT, metadata={"snap_token": token}, filter={})
+        assert len((await client.call("Data.ReadRelationships", read)).tuples) == 1
+        newest = await client.call("Insight.History", insight_pb2.HistoryRequest(tenant_id=TENANT, page_size=1))
+        assert newest.entries[0].item == "doc:1#viewer@user:zoe"
+
+
+@pytest.mark.parametrize("id_", ["data", "christina.miller", "Ann", "plan", "viewer"])
+async def test_a_decision_that_resembles_the_id_is_only_reported(tmp_path, id_):
+    log = DecisionLogSettings(path=tmp_path / "log", sample_allowed=1, is_durable=True)
+    async with node_with(DatabaseSettings(), decisions=log) as (client, _):
+        await client.write_schema(SCHEMA)
+        await client.write("doc:plan#viewer@user:christina.miller2")
+        data = {"data": "christina.miller2", "for": "ann", "doc": "plan"}
+        assert await client.can("doc:plan#view@user:christina.miller2", context=context(data=data))
+        before = log.path.read_text()
+        erased = await erase(client, id_)
+    assert (log.path.read_text(), erased.remaining) == (before, [])
+    assert any(text.startswith("decisions") for text in erased.similar)
+
+
+@pytest.mark.parametrize("first_logs", [True, False])
+async def test_an_erasure_is_complete_only_after_every_node_with_a_file(database, tmp_path, first_logs):
+    store, logs = on_postgres(database), [DecisionLogSettings(path=tmp_path / name) for name in "ab"]
+    async with (
+        node_with(store, decisions=logs[0] if first_logs else None) as (first, _),
+        node_with(store, decisions=logs[1]) as (second, _),
+    ):
+        await first.write_schema(SCHEMA)
+        assert not await second.can(f"doc:1#view@user:{ZOE}")
+        assert (await erase(first)).remaining
+        miscounted = await erase(first, node_count=1)
+        assert miscounted.remaining
+        assert (await erase(first, node_count=2, erased_at=miscounted.erased_at)).remaining
+        last = await erase(second, node_count=2, erased_at=miscounted.erased_at)
+        assert (last.decisions, last.remaining) == (1, [])
+
+
+async def test_a_node_with_a_file_does_not_assume_that_it_is_alone(database, tmp_path):
+    async with node_with(on_postgres(database), decisions=DecisionLogSettings(path=tmp_path / "log")) as (client, _):
+        await client.write_schema(SCHEMA)
+        assert "unknown" in (await erase(client)).remaining[0]
+        assert not (await erase(client, node_count=1)).remaining
+
+
+async def test_a_dry_run_predicts_the_erasure_and_changes_nothing(any_store, tmp_path):
+    sink = DecisionSink.POSTGRES if any_store.postgres else DecisionSink.FILE
+    log = DecisionLogSettings(sink, path=tmp_path / "log", sample_allowed=1, is_durable=True)
+    async with node_with(any_store, decisions=log) as (client, _):
+        await leave_traces(client)
+        await client.write(f"doc:1#blocked@user:{ZOE}", f"doc:1#viewer@user:{ZOE}.au")
+        predicted = await erase(client, dry_run=True)
+        erased = await erase(client)
+    erased.ClearField("snap_token")
+    assert predicted == erased
+    assert (len(erased.bans), erased.similar, erased.redacted) == (1, ["ids of the type user: 1"], 1)
+    assert ZOE not in str(erased)
+
+
+@pytest.mark.parametrize("option", ["dry_run", "keep_bans"])
+async def test_the_method_that_older_nodes_have_refuses_options(client, option):
+    request = erasure_pb2.EraseSubjectRequest(tenant_id=TENANT, subject={"type": "user", "id": ZOE}, **{option: True})
+    with pytest.raises(grpc.aio.AioRpcError) as refusal:
+        await client.call("Erasure.EraseSubject", request)
+    assert "need Erase" in explanation(refusal.value)
+
+
+async def test_a_repeat_finishes_an_erasure_that_failed_after_the_deletion(any_store, monkeypatch):
+    async def fail():
+        raise Unavailable("stopped")
+
+    async with node_with(any_store) as (client, _):
+        await client.write_schema(SCHEMA)
+        await client.write(f"doc:1#viewer@user:{ZOE}")
+        with monkeypatch.context() as patch:
+            patch.setattr(erasure, "_settle", fail)
+            with pytest.raises(grpc.aio.AioRpcError):
+                await erase(client)
+        erased = await erase(client)
+        assert (erased.found, erased.deleted, erased.rows, erased.history_entries) == (True, 0, 1, 2)
+        assert not (await erase(client)).found
+
+
+def test_only_the_subject_of_a_token_is_a_person(tmp_path):
+    file = KeyFileSettings(tmp_path / "keys.yaml")
+    file.path.write_text(json.dumps([{"name": "admin", "key": "k" * 20, "roles": ["admin"], "tenants": ["*"]}]))
+    keys, oidc = Keys(file=file), OidcSettings("https://issuer.invalid", "ringward")
+    assert [is_token_subject(keys, oidc, name) for name in ("admin", "zoe")] == [False, True]
+    assert not is_token_subject(keys, PresharedSettings((), file), "zoe")
+
+
+BANS = """
+entity user { attribute suspended boolean  attribute locked boolean  attribute city string  relation guardian @user }
+entity group { relation member @user @group#member }
+entity folder { relation blocked @user }
+entity doc {
+  relation parent @folder
+  relation owner @user
+  relation viewer @user @user:* @group#member
+  relation blocked @user @group#member
+  relation pardoned @user
+  permission view = viewer not (blocked not pardoned) not parent.blocked
+  permission edit = owner not @user.suspended not @user.locked not owner.guardian
+}
+"""
+
+
+async def test_bans_are_named_and_can_be_kept(any_store):
+    bans = ["doc:1#blocked", "group:inner#member", "folder:used#blocked", "group:later#member"]
+    others = ["group:staff#member", "folder:empty#blocked", "doc:5#pardoned", "doc:5#owner", "doc:5#viewer"]
+    async with node_with(any_store) as (client, _):
+        await client.write_schema(BANS)
+        await client.write(
+            *(f"{row}@user:zoe" for row in (*bans, *others)),
+            *(f"doc:{id_}#viewer@user:*" for id_ in "123"),
+            *("group:outer#member@group:inner#member", "group:inner#member@group:outer#member"),
+            *("doc:2#blocked@group:outer#member", "doc:3#parent@folder:used", "doc:5#viewer@group:staff#member"),
+            attributes=[
+                "user:zoe$suspended|boolean:true",
+                "user:zoe$locked|boolean:false",
+                "user:zoe$city|string:Oslo",
+            ],
+        )
+        later = ("doc:4#blocked@user:zoe", "doc:4#viewer@user:zoe", "doc:4#blocked@group:later#member")
+        pending = [{"tuple": tuple_message(row), "starts_at": {"seconds": 2**33}} for row in later]
+        await client.call("Changes.Apply", changes_pb2.ApplyRequest(tenant_id=TENANT, relationships=pending))
+        kept = await erase(client, "zoe", keep_bans=True)
+        assert [(ban.fact, ban.permission, ban.pending) for ban in kept.bans] == [
+            *((f"{row}@user:(erased)", "doc.view", False) for row in bans),
+            ("doc:4#blocked@user:(erased)", "doc.view", True),
+            ("user:(erased)$suspended", "doc.edit", False),
+        ]
+        assert (kept.deleted, kept.remaining) == (8, [])
+        assert not any([await client.can(f"doc:{id_}#view@user:zoe") for id_ in "1235"])
+        lifted = await erase(client, "zoe")
+        assert (lifted.bans, lifted.deleted) == (kept.bans, 6)
+        assert all([await client.can(f"doc:{id_}#view@user:zoe") for id_ in "123"])

@@ -2,7 +2,7 @@
 
 import pytest
 
-from ringward.model.erasure import SubjectMentions
+from ringward.model.erasure import Erasure, SubjectMentions
 from ringward.model.errors import SnapshotExpired
 from ringward.model.history import Author, HistoryFilter, ItemKind
 from ringward.model.periods import Period
@@ -11,7 +11,7 @@ from ringward.storage.base import AtomicChange, Bundle, BundleOperation, Changes
 from ringward.storage.reads import AttributeFilter, PageRequest, TupleFilter
 from tests.support.store_examples import attributes, tuples
 
-ZOE = SubjectMentions(EntityRef("user", "zoe"))
+ZOE = SubjectMentions(EntityRef("user", "zoe"), owns_caller=True)
 DELETION = AtomicChange(
     deletes=[
         TupleFilter("user", ["zoe"]),
@@ -22,8 +22,10 @@ DELETION = AtomicChange(
 PAGE = PageRequest(1000)
 
 
-async def erase(store, **more):
-    return await store.erase("t", ZOE, (await store.apply("t", DELETION)).snapshot, **more)
+async def erase(store, deletion=None, **more):
+    erasure = Erasure("t", ZOE)
+    await store.erase(erasure, deletion or (await store.apply("t", DELETION)).snapshot, **more)
+    return erasure.report
 
 
 async def entries(store, tenant="t", **where):
@@ -37,10 +39,10 @@ async def test_rows_and_entries_of_the_subject_go_and_those_of_others_stay(store
     for tenant in "tu":
         await store.write(tenant, [Changeset([*hers, *others], attributes("user:zoe$age|integer:30"), periods=periods)])
     await store.write("t", [Changeset((), attributes("user:zoe$age|integer:31"), hers[:1])])
-    report = await erase(store, author=Author("dpo", "r1", "asked for by Zoe."))
+    report = await erase(store, author=Author("dpo", "r1", "DSR-311"))
     assert (report.rows, report.history_entries, report.remaining) == (6, 12, [])
     erasure, *rest = await entries(store)
-    assert erasure[2:6] == (ItemKind.ERASURE, True, "user", Author("dpo", "r1", "asked for by (erased)."))
+    assert erasure[2:6] == (ItemKind.ERASURE, True, "user", Author("dpo", "r1", "DSR-311"))
     assert sorted(entry.item for entry in rest) == sorted(others)
     assert await entries(store, kinds=frozenset({ItemKind.ERASURE}), is_deletion=True) == [erasure]
     assert await entries(store, kinds=frozenset({ItemKind.TENANT})) == []
@@ -55,7 +57,7 @@ async def test_only_snapshots_that_see_the_deletion_can_be_read(store):
     before = await store.write("t", [Changeset(tuples("doc:1#viewer@user:*", "doc:1#blocked@user:zoe"))])
     deletion = (await store.apply("t", DELETION)).snapshot
     await store.write("t", [Changeset(tuples("doc:2#viewer@user:ann"))])
-    await store.erase("t", ZOE, deletion)
+    await erase(store, deletion)
     with pytest.raises(SnapshotExpired):
         await store.read_tuples("t", before, TupleFilter(), PAGE)
     with pytest.raises(SnapshotExpired, match="erased"):
@@ -71,16 +73,25 @@ async def test_only_snapshots_that_see_the_deletion_can_be_read(store):
 async def test_the_id_is_redacted_in_entries_about_others(store, monkeypatch):
     monkeypatch.setattr(store._runner, "window_rows", 3)
     rows = tuples(*(f"doc:{number}#viewer@user:ann" for number in range(10)))
-    await store.write("t", [Changeset(rows[:8])], author=Author("zoe", "r1", "replaces ZOE, not zoey", "onboard"))
+    await store.write("t", [Changeset(rows[:8])], author=Author("zoe", "r1", "replaces user:zoe, not ZOE", "onboard"))
     await store.write("t", [Changeset(rows[8:], attributes("doc:1$owner|string:zoe"))], author=Author("zoey"))
     await store.write("t", [Changeset((), attributes("doc:1$owner|string:ann"))])
     report = await erase(store)
     assert (report.rows, report.redacted, report.remaining) == (1, 10, [])
     found = await entries(store, entity_type="doc")
-    redacted = Author("(erased)", "r1", "replaces (erased), not zoey", "onboard")
+    redacted = Author("(erased)", "r1", "replaces user:(erased), not ZOE", "onboard")
     assert {entry.author for entry in found} == {redacted, Author("zoey"), Author()}
     values = [entry.item.value[1] for entry in found if entry.kind is ItemKind.ATTRIBUTE]
     assert values == ["ann", "(erased)", "(erased)"]
+
+
+async def test_an_erasure_without_rows_is_recorded_but_sets_no_horizon(store):
+    before = await store.write("t", [Changeset(tuples("doc:1#viewer@user:ann"))], author=Author("zoe"))
+    assert (await erase(store)).redacted == 1
+    assert not (await erase(store)).has_changes
+    assert [entry.kind for entry in await entries(store)] == [ItemKind.ERASURE, ItemKind.RELATIONSHIP]
+    assert len((await store.read_tuples("t", before, TupleFilter(), PAGE)).items) == 1
+    assert await store.feed.commits_since("t", before, 10)
 
 
 async def test_remaining_occurrences_of_the_id_are_reported(store):
@@ -89,12 +100,12 @@ async def test_remaining_occurrences_of_the_id_are_reported(store):
     await store.bundles.write("t", [Bundle("b", (), [BundleOperation(["doc:1#viewer@user:zoe"])])])
     deletion = (await store.apply("t", DELETION)).snapshot
     late = await store.write("t", [Changeset(tuples("doc:1#viewer@user:zoe"))])
-    report = await store.erase("t", ZOE, deletion)
+    report = await erase(store, deletion)
     assert [text.partition(";")[0] for text in report.remaining] == [
         "values of the attribute doc$owner contain the id",
         "the subject was written again during the erasure",
-        "the id is part of 1 of the ids of the type profile",
         f"the schema version {version} contains the id",
         "the bundle b contains the id",
     ]
+    assert +report.similar == {"ids of the type profile": 1}
     assert len((await store.read_tuples("t", late, TupleFilter(), PAGE)).items) == 2

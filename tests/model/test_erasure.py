@@ -13,14 +13,23 @@ UUID = "6f1c2d9e-3b7a-4c58-9e21-0a4d5f6b7c8d"
 @pytest.mark.parametrize(
     ("id_", "text", "redacted"),
     [
-        ("ann", "Ann left; planned with ann-marie and ann@x.org", "? left; planned with ann-marie and ann@x.org"),
-        ("ann@x.org", "cc:ANN@x.org. Not jo.ann@x.org or ann@x.org.uk", "cc:?. Not jo.ann@x.org or ann@x.org.uk"),
+        ("ann", "ann", "?"),
+        ("ann", "ann left: user:ann, user:Ann, team:ann", "ann left: user:?, user:Ann, team:ann"),
+        (
+            "ann",
+            "user:ann-marie user:ann:2 user:ann|2 doc:user:ann",
+            "user:ann-marie user:ann:2 user:ann|2 doc:user:ann",
+        ),
+        ("ann@x.org", "For ann@x.org. Not jo.ann@x.org or ann@x.org.uk", "For ?. Not jo.ann@x.org or ann@x.org.uk"),
+        ("ann", "doc:1#owner@user:ann.", "doc:1#owner@user:ann."),
+        ("cn=ann", "user:cn=ann,ou=x and (user:cn=ann).", "user:cn=ann,ou=x and (user:?)."),
+        ("neil@x.org", "o'neil@x.org and <neil@x.org>", "o'neil@x.org and <?>"),
         ("42", "doc:42#owner@user:42, user:421, superuser:42", "doc:42#owner@user:?, user:421, superuser:42"),
-        (UUID, f"home-{UUID.upper()}_old", "home-?_old"),
-        ("zoë+1", "für Zoë+1", "für ?"),
+        (UUID, f"{UUID} {UUID}2 {UUID.upper()}", f"? {UUID}2 {UUID.upper()}"),
+        ("zoë+1", "für user:zoë+1", "für user:?"),
     ],
 )
-def test_mentions_are_whole_ids_in_any_case(id_, text, redacted):
+def test_mentions_are_whole_ids_with_their_case(id_, text, redacted):
     mentions = SubjectMentions(EntityRef("user", id_))
     assert mentions.redact(text, "?") == redacted
     assert mentions.needle in json.dumps(text).lower()
@@ -32,8 +41,6 @@ def test_mentions_are_whole_ids_in_any_case(id_, text, redacted):
         ({"subject": "user:42"}, None),
         ({"subject": "user:42#friend"}, None),
         ({"entity": "user:42"}, None),
-        ({"context": {"tuples": [{"subject": {"type": "user", "id": "42"}}]}}, None),
-        ({"context": {"data": {"on_behalf": ["user:42"]}}}, None),
         ({"evidence": ["doc:42#owner@user:42"]}, {"evidence": ["doc:42#owner@user:?"]}),
         ({"caller": {"key_id": "42"}}, {"caller": {"key_id": "?"}}),
         ({"context": {"data": {"floor": "42"}}}, {}),
@@ -41,5 +48,28 @@ def test_mentions_are_whole_ids_in_any_case(id_, text, redacted):
 )
 def test_records_about_the_subject_are_removed_and_others_redacted(fields, changed):
     record = {"entity": "doc:42", "subject": "user:7", **fields}
-    redacted = SubjectMentions(EntityRef("user", "42")).redact_record(json.dumps(record))
+    redacted = SubjectMentions(EntityRef("user", "42"), owns_caller=True).redact_record(json.dumps(record))
     assert (redacted and json.loads(redacted)) == (None if changed is None else record | changed)
+
+
+@pytest.mark.parametrize(
+    ("context", "is_masked"),
+    [
+        ({"tuples": [{"subject": {"type": "user", "id": "zoe"}}]}, True),
+        ({"attributes": [{"value": {"data": ["zoe"]}}]}, True),
+        ({"data": {"for": ["user:zoe"]}}, True),
+        ({"data": {"for": "zoe"}}, True),
+        ({"tuples": [{"relation": "zoe", "subject": {"type": "team", "id": "zoe"}}]}, False),
+        ({"data": {"zoe": "Zoe", "of": {"type": "team", "id": "zoe"}}}, False),
+    ],
+)
+def test_the_decision_of_another_loses_only_a_context_with_a_mention(context, is_masked):
+    record = {"subject": "user:ann", "context": context}
+    redacted = SubjectMentions(EntityRef("user", "zoe")).redact_record(json.dumps(record))
+    assert json.loads(redacted) == ({"subject": "user:ann", "masked": True} if is_masked else record)
+
+
+def test_evidence_is_redacted_in_ids_and_values_but_not_in_names():
+    facts = ["doc:admin#admin@user:admin", "doc:1$admin|string[]:admin,admins", "user:admin$a|string:x,admin"]
+    redacted = [SubjectMentions(EntityRef("user", "admin")).redact_fact(fact, "?") for fact in facts]
+    assert redacted == ["doc:admin#admin@user:?", "doc:1$admin|string[]:?,admins", "user:?$a|string:x,admin"]

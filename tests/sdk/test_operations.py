@@ -204,3 +204,13 @@ async def test_a_sharing_dialog_reads_times_and_subject_sets_and_never_shortens(
         "document:other",
     ]
     assert (await authz.lookup_subjects("team", "view", "document:plan", relation="member")).ids == {"sales"}
+
+
+async def test_a_dry_run_of_erase_names_the_bans(authz):
+    await authz.write("document:1#owner@user:zoe", "document:2#blocked@user:zoe")
+    result = await authz.erase("user:zoe", dry_run=True, keep_bans=True)
+    assert (result.found, result.deleted, result.remaining) == (True, 1, ())
+    assert [(ban.fact, ban.permission) for ban in result.bans] == [
+        ("document:2#blocked@user:(erased)", "document.view")
+    ]
+    assert await authz.check("user:zoe", "view", "document:1")

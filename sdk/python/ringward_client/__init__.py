@@ -6,8 +6,10 @@ from .errors import CallFailed, Denied, InvalidReference, PreconditionFailed, To
 from .outbox.reconciliation import TooManyDeletions
 from .values import (
     Attribute,
+    Ban,
     Commit,
     Condition,
+    ErasureResult,
     Everyone,
     Explanation,
     Match,
@@ -20,12 +22,14 @@ from .values import (
 __all__ = [
     "AsyncClient",
     "Attribute",
+    "Ban",
     "CallFailed",
     "Client",
     "Commit",
     "Condition",
     "Denied",
     "Entity",
+    "ErasureResult",
     "Everyone",
     "Explanation",
     "InvalidDeclaration",

@@ -146,6 +146,7 @@ class Client(_Base):
     delete = _blocking(operations.delete)
     apply = _blocking(operations.apply)
     write_schema = _blocking(operations.write_schema)
+    erase = _blocking(operations.erase)
     watch = _iterating(operations.watch)
 
     def close(self) -> None:
@@ -176,6 +177,7 @@ class AsyncClient(_Base):
     delete = _awaited(operations.delete)
     apply = _awaited(operations.apply)
     write_schema = _awaited(operations.write_schema)
+    erase = _awaited(operations.erase)
     watch = _async_iterating(operations.watch)
 
     async def close(self) -> None:

@@ -16,7 +16,20 @@ from .encoding import Fields
 from .errors import CallFailed, Denied, TooLarge, TooMany, Unavailable, resume_token
 from .keys import LIMIT
 from .steps import Call, Items, Pause, Receive, RetryBudget, Steps, collected, retried, turn_page
-from .values import Commit, Condition, Explanation, Fact, Match, Relationship, Selection, SnapToken, Subject, Subjects
+from .values import (
+    Ban,
+    Commit,
+    Condition,
+    ErasureResult,
+    Explanation,
+    Fact,
+    Match,
+    Relationship,
+    Selection,
+    SnapToken,
+    Subject,
+    Subjects,
+)
 
 log = logging.getLogger("ringward_client")
 
@@ -289,6 +302,48 @@ def write_schema(scope: Scope, schema: str, *, reason: str = "") -> Steps[str]:
     """Store the text of a schema as the tenant's newest; return its version."""
     call = new_call(scope, "/base.v1.Schema/Write", "base.v1.SchemaWrite", tenant_id=scope.tenant, schema=schema)
     return str((yield from retried(call._replace(reason=reason), write_policy, scope.write_budget)).schema_version)
+
+
+def erase(
+    scope: Scope,
+    subject: str,
+    *,
+    dry_run: bool = False,
+    keep_bans: bool = False,
+    node_count: int = 0,
+    erased_at: Iterable[str] = (),
+    reason: str = "",
+) -> Steps[ErasureResult]:
+    """Erase a subject with its history and decisions, for good. Takes two seconds or more, and the role ``admin``.
+
+    node_count, erased_at: where nodes write decision files, how many there are, and that field of the last result.
+    """
+    call = new_call(
+        scope,
+        "/ringward.v1.Erasure/Erase",
+        "ringward.v1.EraseSubject",
+        tenant_id=scope.tenant,
+        subject=encoding.entity_fields(subject),
+        dry_run=dry_run,
+        keep_bans=keep_bans,
+        node_count=node_count,
+        erased_at=encoding.listed(erased_at),
+    )
+    answer = yield from retried(call._replace(reason=reason), write_policy, scope.write_budget)
+    return ErasureResult(
+        found=answer.found,
+        snap_token=answer.snap_token,
+        deleted=answer.deleted,
+        rows=answer.rows,
+        history_entries=answer.history_entries,
+        decisions=answer.decisions,
+        redacted=answer.redacted,
+        bans=tuple(Ban(ban.fact, ban.permission, ban.pending) for ban in answer.bans),
+        similar=tuple(answer.similar),
+        remaining=tuple(answer.remaining),
+        out_of_reach=tuple(answer.out_of_reach),
+        erased_at=tuple(answer.erased_at),
+    )
 
 
 def watch(scope: Scope, snap_token: str = "") -> Items[Commit]:

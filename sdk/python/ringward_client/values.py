@@ -168,6 +168,33 @@ class Condition:
         raise TypeError("a Condition is no answer; translate it into your query")
 
 
+@dataclass(frozen=True, slots=True)
+class Ban:
+    """A fact of an erased subject that restricts a permission. fact: has ``(erased)`` in place of the id."""
+
+    fact: str
+    permission: str
+    pending: bool = False
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class ErasureResult:
+    """What an erasure did or would do, with the fields of ``EraseSubjectResponse``. Complete if nothing remains."""
+
+    found: bool
+    snap_token: str
+    deleted: int
+    rows: int
+    history_entries: int
+    decisions: int
+    redacted: int
+    bans: tuple[Ban, ...]
+    similar: tuple[str, ...]
+    remaining: tuple[str, ...]
+    out_of_reach: tuple[str, ...]
+    erased_at: tuple[str, ...]
+
+
 class SnapToken(str):
     """The snap token of a change. deleted: how many rows its deletions removed; None if the node does not tell."""
 

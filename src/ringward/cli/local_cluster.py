@@ -156,7 +156,8 @@ def _tell(layout: Layout, nodes: list[ChildProcess]) -> None:
     say(f"  HTTP      http://127.0.0.1:{layout.rest}/v1 (browse http://127.0.0.1:{layout.rest}/docs)")
     say(f"  balancer  http://127.0.0.1:{layout.page}/")
     for node, started in zip(layout.nodes, nodes, strict=True):
-        say(f"  {node.name}    process {started.process.pid}, peers at {node.address}, log in {started.log}")
+        ports = f"peers at {node.address}, gRPC at 127.0.0.1:{node.ports.grpc}"
+        say(f"  {node.name}    process {started.process.pid}, {ports}, log in {started.log}")
     say("\nTry, and go on asking meanwhile:", style="bold")
     say(f"  ringward cluster status -c {layout.file_of(first)}")
     say(f"  ringward cluster owner t1 document:budget view user:ben -c {layout.file_of(first)}")

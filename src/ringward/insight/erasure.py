@@ -3,23 +3,26 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Awaitable, Callable
+from collections.abc import Callable, Sequence, Set
+from functools import partial
+from typing import Protocol
 
 from ringward.api.rpc.author import current_author
 from ringward.cluster.invoker.invoker import Invoker
-from ringward.model.erasure import ErasureReport, SubjectMentions
+from ringward.engine.plan import Plan
+from ringward.insight.bans import BanFinder, FactReader, SubjectFact, filters_of
+from ringward.insight.explain.dependents import reverse_schema
+from ringward.model.attributes import Attribute, EntityAttribute
+from ringward.model.erasure import Erasure, SubjectMentions, is_distinctive
 from ringward.model.errors import ErrorCode, InvalidRequest, NotFound
-from ringward.model.history import HistoryFilter
+from ringward.model.history import Author, HistoryFilter
 from ringward.model.snapshot import encode_snap_token
-from ringward.model.tuples import WILDCARD, EntityRef
+from ringward.model.tuples import WILDCARD, EntityRef, RelationTuple
 from ringward.proto.ringward.v1 import erasure_pb2 as pb
-from ringward.storage.base import AtomicChange, Storage
-from ringward.storage.reads import AttributeFilter, PageRequest, TupleFilter
+from ringward.storage.base import AppliedChange, AtomicChange, Changeset, Storage
+from ringward.storage.reads import PageRequest
 
 SETTLE_S = 2.0
-
-EraseDecisions = Callable[[str, SubjectMentions, ErasureReport], Awaitable[None]]
-"""Erases a subject of a tenant from a node's decision log, and adds the result to a report."""
 
 _OUT_OF_REACH = (
     "backups and exports; erase again after a restore",
@@ -29,54 +32,147 @@ _OUT_OF_REACH = (
 )
 
 
-class ErasureService:
-    """Answers EraseSubject. is_postgres: whether the store is PostgreSQL."""
+class LogEraser(Protocol):
+    """Erases from the decision log that a node keeps outside the store."""
 
-    def __init__(self, storage: Storage, invoker: Invoker, decisions: EraseDecisions, *, is_postgres: bool) -> None:
+    @property
+    def node(self) -> str:
+        """The opaque name of this node."""
+
+    @property
+    def is_postgres(self) -> bool:
+        """Whether the store is PostgreSQL, which other nodes may share."""
+
+    async def erase(self, erasure: Erasure, *, erased_at: Set[str], node_count: int) -> None:
+        """Erase here, and report if nodes other than ``erased_at`` may have logs. node_count: 0 if unknown."""
+
+
+class ErasureService:
+    """Answers the Erasure service. is_person: whether the name of a caller is a token's subject, and not a key's."""
+
+    def __init__(
+        self, storage: Storage, invoker: Invoker, *, logs: LogEraser, is_person: Callable[[str], bool]
+    ) -> None:
         self._storage = storage
         self._invoker = invoker
-        self._decisions = decisions
-        self._out_of_reach = [text for text in _OUT_OF_REACH if is_postgres or not text.startswith("PostgreSQL")]
+        self._logs = logs
+        self._is_person = is_person
+        self._out_of_reach = [text for text in _OUT_OF_REACH if logs.is_postgres or not text.startswith("PostgreSQL")]
 
     async def erase_subject(self, request: pb.EraseSubjectRequest) -> pb.EraseSubjectResponse:
+        """As ``erase``. Raises InvalidRequest for options, so that no client comes to rely on them here."""
+        if request.dry_run or request.keep_bans:
+            problem = "dry_run and keep_bans need Erase (POST /v1/tenants/{tenant_id}/erasures)"
+            raise InvalidRequest(f"{problem}: here a node of 0.2.0 would ignore them and erase", ErrorCode.VALIDATION)
+        return await self.erase(request)
+
+    async def erase(self, request: pb.EraseSubjectRequest) -> pb.EraseSubjectResponse:
         """Raises InvalidRequest for the wildcard, NotFound for an unknown tenant, and as a write does."""
         tenant, subject = request.tenant_id, EntityRef(request.subject.type, request.subject.id)
         if subject.id == WILDCARD:
             raise InvalidRequest(f"{subject} is not one subject; delete its relationships", ErrorCode.VALIDATION)
-        if not await self._is_known(tenant):  # a mistyped tenant must not pass for an erasure
+        head = await self._storage.head(tenant)
+        # A mistyped tenant must not pass for an erasure. A deleted one has a history, and may have decisions.
+        if not head.schema_version and not await self._has_history(tenant, HistoryFilter()):
             raise NotFound(f"tenant {tenant!r} has no schema", ErrorCode.SCHEMA_NOT_FOUND)
-        mentions = SubjectMentions(subject)
-        author = mentions.redact_author(current_author())
-        async with self._invoker.writing(tenant):
-            deletion = await self._storage.apply(tenant, _deletion_of(subject), author=author)
-        await _settle()
-        in_log = ErasureReport()
-        await self._decisions(tenant, mentions, in_log)
-        async with self._invoker.writing(tenant):
-            report = await self._storage.erase(tenant, mentions, deletion.snapshot, author=author)
-        return pb.EraseSubjectResponse(
-            snap_token=encode_snap_token(deletion.snapshot, self._storage.mark),
-            deleted=deletion.deleted,
-            rows=report.rows,
-            history_entries=report.history_entries,
-            decisions=report.decisions + in_log.decisions,
-            redacted=report.redacted + in_log.redacted,
-            remaining=[*report.remaining, *in_log.remaining],
-            out_of_reach=self._out_of_reach,
+        plan = await self._invoker.plan(tenant, head.schema_version) if head.schema_version else None
+        reader = FactReader(self._storage, tenant, head.snapshot)
+        facts = await reader.facts_of(subject)
+        bans = await BanFinder(reader, plan, subject=subject, facts=facts).bans() if plan else []
+        kept = {_key_of(ban) for ban in bans if request.keep_bans}
+        erasure = Erasure(tenant, await self._mentions_of(tenant, subject, plan), request.dry_run, kept)
+        erased_at = {*request.erased_at, self._logs.node}
+        erase_logs = partial(self._logs.erase, erasure, erased_at=erased_at, node_count=request.node_count)
+        response = pb.EraseSubjectResponse(erased_at=sorted(erased_at), out_of_reach=self._out_of_reach)
+        if request.dry_run:
+            await erase_logs()
+            if not request.erased_at:  # else the first node has counted what the store has
+                await self._storage.erase(erasure, head.snapshot)
+                response.deleted = len(facts) - len(kept)
+                erasure.report.history_entries += response.deleted  # those that the deletion would add
+        else:
+            author = _author_of(erasure)
+            deletion, response.deleted = await self._delete(erasure, facts, author)
+            await _settle()
+            await erase_logs()
+            async with self._invoker.writing(tenant):
+                await self._storage.erase(erasure, deletion, author=author)
+            response.snap_token = encode_snap_token(deletion, self._storage.mark)
+        response.MergeFrom(_findings(erasure, bans))
+        return response
+
+    async def _delete(self, erasure: Erasure, facts: Sequence[SubjectFact], author: Author) -> AppliedChange:
+        """Delete the subject's facts, except the bans that are kept."""
+        async with self._invoker.writing(erasure.tenant):
+            if not erasure.kept:
+                change = AtomicChange(deletes=filters_of(erasure.mentions.subject))
+                return await self._storage.apply(erasure.tenant, change, author=author)
+            keys = [key for key in map(_key_of, facts) if key not in erasure.kept]
+            changes = Changeset(
+                tuples_deleted=[key for key in keys if isinstance(key, RelationTuple)],
+                attributes_deleted=[key for key in keys if isinstance(key, EntityAttribute)],
+            )
+            return AppliedChange(await self._storage.write(erasure.tenant, [changes], author=author), len(keys))
+
+    async def _mentions_of(self, tenant: str, subject: EntityRef, plan: Plan | None) -> SubjectMentions:
+        """Decide whether the id without its type means the subject, since an entity of another type may have it too.
+
+        Any such entity may be what a plain value means, but only an actor what a caller or a distinctive id does.
+        """
+        others = [type_ for type_ in plan.schema.entities if type_ != subject.type] if plan else []
+        sharing = {
+            each for each in others if await self._has_history(tenant, HistoryFilter(involving=(each, subject.id)))
+        }
+        is_only_actor = not (plan and sharing & _actor_types(plan))
+        return SubjectMentions(
+            subject,
+            owns_values=is_only_actor if is_distinctive(subject.id) else not sharing,
+            owns_caller=is_only_actor and self._is_person(subject.id),
         )
 
-    async def _is_known(self, tenant: str) -> bool:
-        """Whether a tenant exists or was deleted; the decision log keeps the records of a deleted one."""
-        if (await self._storage.head(tenant)).schema_version:
-            return True
-        return bool((await self._storage.history.read(tenant, HistoryFilter(), PageRequest(1))).items)
+    async def _has_history(self, tenant: str, where: HistoryFilter) -> bool:
+        return bool((await self._storage.history.read(tenant, where, PageRequest(1))).items)
 
 
-def _deletion_of(subject: EntityRef) -> AtomicChange:
-    type_, ids = subject.type, (subject.id,)
-    return AtomicChange(
-        deletes=[TupleFilter(type_, ids), TupleFilter(subject_type=type_, subject_ids=ids), AttributeFilter(type_, ids)]
+def _actor_types(plan: Plan) -> set[str]:
+    """Return the types that relations hold as subjects in their own right, unlike groups and parents."""
+    arrows = reverse_schema(plan).arrows
+    return {
+        target.type
+        for entity in plan.schema.entities.values()
+        for relation, targets in entity.relations.items()
+        for target in targets
+        if not target.relation and not arrows.get((entity.name, relation))
+    }
+
+
+def _key_of(fact: SubjectFact) -> RelationTuple | EntityAttribute:
+    return fact.item.key if isinstance(fact.item, Attribute) else fact.item
+
+
+def _author_of(erasure: Erasure) -> Author:
+    caller, *texts = erasure.mentions.redact_author(current_author())
+    return Author(caller, *map(erasure.mentions.redact_own, texts))
+
+
+def _findings(erasure: Erasure, bans: Sequence[SubjectFact]) -> pb.EraseSubjectResponse:
+    report = erasure.report
+    return pb.EraseSubjectResponse(
+        found=report.has_changes or bool(bans),
+        rows=report.rows,
+        history_entries=report.history_entries,
+        decisions=report.decisions,
+        redacted=report.redacted,
+        remaining=report.remaining,
+        similar=[f"{place}: {count}" for place, count in sorted(report.similar.items()) if count],
+        bans=[pb.Ban(fact=_text_of(ban, erasure), permission=ban.denies, pending=ban.is_pending) for ban in bans],
     )
+
+
+def _text_of(ban: SubjectFact, erasure: Erasure) -> str:
+    item = ban.item
+    text = f"{item.entity_type}:{item.entity_id}${item.name}" if isinstance(item, Attribute) else str(item)
+    return erasure.mentions.redact_fact(text)
 
 
 async def _settle() -> None:

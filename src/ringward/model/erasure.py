@@ -1,33 +1,44 @@
-"""Finds the id of an erased subject in free text and in decision records, and counts what an erasure removed."""
+"""Finds the id of an erased subject in values and decision records, and counts what an erasure removed."""
 
 from __future__ import annotations
 
 import json
 import re
-from collections.abc import Iterable
+from collections import Counter
+from collections.abc import Set
 from dataclasses import dataclass, field
+from itertools import product
 from typing import Any
 
+from ringward.model.attributes import EntityAttribute
 from ringward.model.history import Author
-from ringward.model.tuples import EntityRef
+from ringward.model.tuples import EntityRef, RelationTuple
 
 REDACTED = "(erased)"
 
 ERASED_RECORD = '{"erased":true}'
 """Replaces a removed record in a file of the decision log."""
 
+OTHER_NODES = "the decision logs of other nodes"
+"""Begins the entry of ``remaining`` that an erasure at those nodes resolves."""
+
 _REDACTED_IN_RECORD = "?"  # no longer than any id, so a record still fits its line
-_REDACTED_FIELDS = ("evidence", "error", "caller", "request_id", "trace_id")
 _MIN_SEARCHED_LENGTH = 3
-_UNIQUE_LENGTH = 16  # from here on an id, such as a UUID, is no part of another by chance
+_MIN_DISTINCTIVE_LENGTH = 8
+# Ids may contain punctuation, so it delimits one only in prose, and only next to a blank or an end of the text.
+_IS_PROSE = re.compile(r'[\s"]')
+_WORD_START = r"""(?<![^\s"])['`(<\[]*"""
+_WORD_END = r"""(?=[#$]|['`)>\].,;:!?]*(?![^\s"]))"""
+_TEXT_ATTRIBUTE = re.compile(r"([^#$]+\$\w+\|string(\[\])?:)(.*)", re.DOTALL)
 
 
 @dataclass(slots=True)
 class ErasureReport:
-    """What an erasure did.
+    """What an erasure did, or in a dry run would do. No text in it has the id.
 
     rows: stored versions of relationships, times and attributes. redacted: entries and records about others that named
-    the subject. remaining: where the id is or may be still stored, and what to do; it never has the id.
+    the subject. remaining: where the id is or may be still stored, and what to do. similar: how many items in each
+    place only resemble the id.
     """
 
     rows: int = 0
@@ -35,66 +46,158 @@ class ErasureReport:
     decisions: int = 0
     redacted: int = 0
     remaining: list[str] = field(default_factory=list)
+    similar: Counter[str] = field(default_factory=Counter)
+
+    @property
+    def has_changes(self) -> bool:
+        """Whether anything was removed or redacted."""
+        return any((self.rows, self.history_entries, self.decisions, self.redacted))
+
+
+@dataclass(frozen=True, slots=True)
+class Erasure:
+    """One erasure in progress; the store and the decision log add to its report. kept: the bans that stay stored."""
+
+    tenant: str
+    mentions: SubjectMentions
+    is_dry_run: bool = False
+    kept: Set[RelationTuple | EntityAttribute] = frozenset()
+    report: ErasureReport = field(default_factory=ErasureReport)
+
+
+def is_distinctive(id_: str) -> bool:
+    """Whether an id is unlike a word or a number, as e-mail addresses and UUIDs are."""
+    return "@" in id_ or (len(id_) >= _MIN_DISTINCTIVE_LENGTH and not id_.isalpha() and not id_.isdecimal())
 
 
 class SubjectMentions:
-    """Finds a subject in text, in any case: as ``type:id``, or as its id alone if that is no number and not too short.
+    """Tells mentions of a subject, which are whole and have its case, from text that only resembles its id.
 
-    needle: lower-case ASCII that every mention contains, also in JSON; may be empty.
+    ``type:id`` is always a mention. owns_values: so is a value that equals the id, unless that is a number or very
+    short, and a word that equals a distinctive id. owns_caller: so is a caller of that name.
+    needle: lower-case ASCII that every mention and everything similar contains, also in JSON; may be empty.
     """
 
-    def __init__(self, subject: EntityRef) -> None:
+    def __init__(self, subject: EntityRef, *, owns_values: bool = True, owns_caller: bool = False) -> None:
         self.subject = subject
         self.needle = max(re.split(r"[^!-~]", subject.id), key=len).lower()
-        is_unique = len(subject.id) >= _UNIQUE_LENGTH and "@" not in subject.id
-        before, after = ("", "") if is_unique else (r"(?<!\w)(?<!\w[.@+-])", r"(?![.@+-]?\w)")
-        starts = [rf"(?<=(?<!\w){re.escape(subject.type)}:)"]
-        if len(subject.id) >= _MIN_SEARCHED_LENGTH and not subject.id.isdecimal():
-            starts.append(before)
-        self._pattern = re.compile(f"(?:{'|'.join(starts)}){re.escape(subject.id)}{after}", re.IGNORECASE)
+        type_, id_ = map(re.escape, subject)
+        is_searched = len(subject.id) >= _MIN_SEARCHED_LENGTH and not subject.id.isdecimal()
+        self._owns_values = owns_values and is_searched
+        self._owns_caller = owns_caller
+        prefix = f"(?:{type_}:)?" if self._owns_values and is_distinctive(subject.id) else f"{type_}:"
+        self._in_prose = re.compile(rf"({_WORD_START}{prefix}|#\w+@{type_}:){id_}{_WORD_END}")
+        self._in_reference = re.compile(rf"(^{prefix}|#\w+@{type_}:){id_}(?![^#$])")
+        self._word = re.compile(
+            rf"(?<![^\W_]){id_}(?![^\W_])" if is_searched else rf"(?<![^\s:]){id_}\b", re.IGNORECASE
+        )
+        self._similar = re.compile(f"(?<![a-z]){id_}" if is_searched else self._word.pattern, re.IGNORECASE)
 
     def occurs_in(self, value: object) -> bool:
-        """Whether a text, or any text or key within a JSON value, mentions the subject."""
+        """Whether a text or a JSON value mentions the subject."""
         return bool(self.redact(value) != value)
+
+    def resembles(self, value: object) -> bool:
+        """Whether a text or a JSON value has the id in any case, also as a key or as the start of a word."""
+        if isinstance(value, dict):
+            value = [*value, *value.values()]
+        if isinstance(value, list):
+            return any(map(self.resembles, value))
+        return isinstance(value, str) and self._similar.search(value) is not None
 
     def redact(self, value: Any, marker: str = REDACTED) -> Any:
         """Return a text or a JSON value with a marker in place of each mention."""
         if isinstance(value, str):
-            return self._pattern.sub(marker, value)
-        if isinstance(value, dict):
-            return {self.redact(key, marker): self.redact(item, marker) for key, item in value.items()}
-        return [self.redact(item, marker) for item in value] if isinstance(value, list) else value
+            return marker if self._owns_values and value == self.subject.id else self._redact_words(value, marker)
+        if isinstance(value, list):
+            return [self.redact(item, marker) for item in value]
+        if not isinstance(value, dict):
+            return value
+        redacted = {self._redact_words(key, marker): self.redact(item, marker) for key, item in value.items()}
+        if "type" in value and value.get("id") == self.subject.id:
+            redacted["id"] = marker if value["type"] == self.subject.type else value["id"]
+        return redacted
 
-    def redact_caller(self, caller: str, marker: str = REDACTED) -> str:
-        """As ``redact``. The subject of a token may be the id alone, even if that is a number."""
-        return marker if caller == self.subject.id else str(self.redact(caller, marker))
+    def redact_fact(self, text: str, marker: str = REDACTED) -> str:
+        """As ``redact``, for the text form of a relationship or an attribute."""
+        if not (found := _TEXT_ATTRIBUTE.fullmatch(text)):
+            return self._redact_words(text, marker)
+        key, is_list, value = found.groups()
+        return self._redact_words(key, marker) + ",".join(self.redact(value.split(",") if is_list else [value], marker))
+
+    def redact_source(self, text: str, marker: str = REDACTED) -> str:
+        """As ``redact``, for a schema or an error message, in which values are quoted."""
+        for quote, value in product("\"'", (self.subject.id, str(self.subject))):
+            text = text.replace(quote + value + quote, quote + self.redact(value, marker) + quote)
+        return self._redact_words(text, marker)
 
     def redact_author(self, author: Author) -> Author:
         """Return an author that does not mention the subject."""
-        return Author(self.redact_caller(author.caller), *map(self.redact, author[1:]))
+        caller, request_id, reason, bundle = author
+        return Author(self._redact_caller(caller, REDACTED), self.redact(request_id), self.redact(reason), bundle)
+
+    def redact_own(self, text: str) -> str:
+        """Redact a text of the erasure itself, such as its reason. There the id means the subject in any case."""
+        return self._word.sub(REDACTED, self._redact_words(text, REDACTED))
 
     def redact_record(self, text: str) -> str | None:
-        """Return a record of the decision log without mentions; None if it has to be removed.
+        """Return a record of the decision log without mentions; None for one of or on the subject, or a damaged one.
 
-        That is a check of or on the subject, one that could not be replayed without it, or a damaged record.
+        A context with a mention is masked as a whole, since a replay would take a marker for the value.
         """
         try:
             record = json.loads(text)
         except ValueError:
             return None if self.occurs_in(text) else text
-        context = record.get("context", {})
-        named = (record.get("entity"), str(record.get("subject")).partition("#")[0], *_references_in(context))
-        if str(self.subject) in named or self.occurs_in(context):
+        if str(self.subject) in (record.get("entity"), str(record.get("subject")).partition("#")[0]):
             return None
-        changed = {name: self.redact(record[name], _REDACTED_IN_RECORD) for name in _REDACTED_FIELDS if name in record}
-        if "key_id" in changed.get("caller", ()):
-            changed["caller"]["key_id"] = self.redact_caller(record["caller"]["key_id"], _REDACTED_IN_RECORD)
-        return text if record | changed == record else json.dumps(record | changed, separators=(",", ":"))
+        changed = {name: self._redact_field(name, value) for name, value in record.items()}
+        if self.occurs_in(_values_of(record.get("context", {}))):
+            changed = {name: value for name, value in changed.items() if name not in ("context", "masked_fields")}
+            changed["masked"] = True
+        return text if changed == record else json.dumps(changed, separators=(",", ":"))
+
+    def resembles_record(self, text: str) -> bool:
+        """As ``resembles``, for the fields of a decision record that can name a subject."""
+        try:
+            record = json.loads(text)
+        except ValueError:
+            return self.resembles(text)
+        fields = [record.get(name) for name in ("entity", "subject", "evidence", "error", "request_id")]
+        caller = record.get("caller", {})
+        return self.resembles(
+            [fields, caller.get("key_id"), caller.get("agent"), _values_of(record.get("context", {}))]
+        )
+
+    def _redact_field(self, name: str, value: Any) -> Any:
+        marker = _REDACTED_IN_RECORD
+        match name:
+            case "evidence":
+                return [self.redact_fact(fact, marker) for fact in value]
+            case "error":
+                return self.redact_source(value, marker)
+            case "request_id" | "trace_id":
+                return self.redact(value, marker)
+            case "caller":
+                return {key: self._redact_field(key, item) for key, item in value.items()}
+            case "key_id":
+                return self._redact_caller(value, marker)
+            case "agent":
+                return self._redact_words(value, marker)
+        return value
+
+    def _redact_caller(self, caller: str, marker: str) -> str:
+        return marker if caller == str(self.subject) or (self._owns_caller and caller == self.subject.id) else caller
+
+    def _redact_words(self, text: str, marker: str) -> str:
+        pattern = self._in_prose if _IS_PROSE.search(text) else self._in_reference
+        return pattern.sub(lambda found: found[1] + marker, text)
 
 
-def _references_in(context: dict[str, Any]) -> Iterable[str]:
-    """Yield the entities and subjects of contextual relationships and attributes as ``type:id``."""
+def _values_of(context: dict[str, Any]) -> list[Any]:
+    """Return the data, attribute values and ``type:id`` references of a context, without the names of the schema."""
+    values = [context.get("data")]
     for fact in (*context.get("tuples", ()), *context.get("attributes", ())):
-        for side in ("entity", "subject"):
-            if side in fact:
-                yield f"{fact[side].get('type')}:{fact[side].get('id')}"
+        values += (f"{fact[side].get('type')}:{fact[side].get('id')}" for side in ("entity", "subject") if side in fact)
+        values.append(fact.get("value", {}).get("data"))
+    return values

@@ -18,7 +18,7 @@ from ringward.api.settings import DecisionLogSettings, DecisionSink, WhenFull
 from ringward.cluster.task_group import kept_running
 from ringward.insight.decision_log.group_commit import GroupCommit
 from ringward.insight.decision_log.streams import DecisionStreams
-from ringward.model.erasure import ErasureReport, SubjectMentions
+from ringward.model.erasure import Erasure
 from ringward.node.cluster import address_of
 from ringward.node.exporting import ExportQueues, export_running
 from ringward.node.settings import NodeSettings
@@ -55,18 +55,15 @@ class DecisionLog:
     collector: str = ""
     queue: CountedQueue | None = None
 
-    async def erase(
-        self, tenant: str, mentions: SubjectMentions, report: ErasureReport, *, other_nodes: Callable[[], Sequence[str]]
-    ) -> None:
+    async def erase(self, erasure: Erasure, node: str) -> None:
         """Erase a subject from the files, and report the sinks that can't be reached. The store erases its table."""
+        report = erasure.report
         if self.queue is not None and not await _is_written_soon(self.queue):
             report.remaining.append("this node has decisions that it could not write yet; erase again once it has")
         if self.collector:
             report.remaining.append(f"decisions were sent to {self.collector}; erase them there")
         if self.file is not None:
-            await self.file.erase(tenant, mentions, report)
-            if others := ", ".join(other_nodes()):
-                report.remaining.append(f"the decision files of other nodes; erase at each of these too: {others}")
+            await self.file.erase(erasure, node)
 
 
 NO_DECISION_LOG = DecisionLog(None, DecisionStreams(None, "there is no decision log; decisions.enabled switches it on"))

@@ -4,15 +4,29 @@ import json
 
 
 def test_erase_reports_counts_and_exits_with_1_while_something_remains(ringward):
-    ringward("data", "write", "document:plan#owner@user:zoe", "team:zoe#member@user:ann", "--reason", "for Zoe")
-    printed = ringward("erase", "user:zoe", "--reason", "DSR-311", code=1).stdout
+    ringward("data", "write", "document:plan#owner@user:zoe@x.org", "team:zoe@x.org#member@user:ann")
+    printed = ringward("erase", "user:zoe@x.org", "--reason", "DSR-311 of Zoe@x.org", code=1).stdout
     assert "relationships and attributes deleted: 1\n" in printed
-    assert "not erased: the id is part of 1 of the ids of the type team" in printed
+    assert "not erased: an entity of the type team has the same id" in printed
     assert "out of reach: backups" in printed
-    assert json.loads(ringward("erase", "team:zoe", "--output", "json").stdout)["remaining"] == []
+    assert json.loads(ringward("erase", "team:zoe@x.org", "--output", "json").stdout)["remaining"] == []
     history = ringward("history").stdout
     assert "- erased a subject of the type user  by an unknown caller: DSR-311" in history
     assert "zoe" not in history.lower()
+
+
+def test_a_dry_run_says_that_a_typo_finds_nothing(ringward):
+    ringward("data", "write", "document:plan#owner@user:zoe")
+    printed = ringward("erase", "user:Zoe", "--dry-run").stdout
+    assert "nothing of this subject was found\nolder snap tokens of the tenant stay valid\n" in printed
+    assert "similar, not changed: ids of the type user: 1" in printed
+
+
+def test_two_addresses_of_one_node_count_once(ringward, address):
+    ringward("data", "write", "document:plan#owner@user:zoe")
+    printed = ringward("erase", "user:zoe", "--dry-run", "--nodes", f"{address},{address}", code=1).stdout
+    assert "relationships and attributes deleted: 1\n" in printed
+    assert "reached 1 of at least 2 nodes" in printed
 
 
 def test_erase_needs_a_type_and_an_id(ringward):

@@ -15,7 +15,7 @@ from ringward.cluster.invoker.state import PeerTerms
 from ringward.engine.lookup.paging import Window
 from ringward.model.check import Context
 from ringward.model.current_call import EXACT
-from ringward.model.erasure import SubjectMentions
+from ringward.model.erasure import Erasure, SubjectMentions
 from ringward.model.errors import InvalidRequest, SnapshotExpired
 from ringward.model.lookup import EntitiesRequest, PageOf, SubjectsRequest
 from ringward.model.snapshot import decode_snap_token
@@ -213,7 +213,7 @@ async def test_an_expired_cursor_is_refused_although_its_page_is_cached(storage,
     deletion = decode_snap_token(await write(storage, deleted=["group:111#member@user:111"]))
     assert "111" in (await node.page("lookup_subject", asked))[0]
     if event == "erasure":
-        await storage.erase("t1", SubjectMentions(EntityRef("user", "111")), deletion)
+        await storage.erase(Erasure("t1", SubjectMentions(EntityRef("user", "111"))), deletion)
     else:
         await (storage.tenants.delete("t1") if event == "deletion" else storage.collect_garbage(0))
     with pytest.raises(SnapshotExpired):

@@ -67,6 +67,10 @@ class Keys:
         """Whether the file could not be used when it was last read, so that earlier keys are in force."""
         return bool(self._problem)
 
+    def has_key(self, name: str) -> bool:
+        """Whether the key file has a key of that name."""
+        return any(key.name == name for key in self._named)
+
     def known(self, authorization: str | None) -> Caller | None:
         """See ``Authenticator``."""
         if caller := self._by_header.get(authorization):
@@ -134,6 +138,12 @@ class Keys:
         self._by_header = {}
         for caller in previous.values():
             caller.is_revoked = True
+
+
+def is_token_subject(authenticator: Authenticator, settings: AuthSettings | None, name: str) -> bool:
+    """Whether a caller of that name is the subject of a token, and not a key."""
+    is_key = isinstance(authenticator, Keys) and authenticator.has_key(name)
+    return isinstance(settings, OidcSettings) and not is_key
 
 
 def name_of_key(key: str) -> str:

@@ -3,57 +3,137 @@
 from __future__ import annotations
 
 import sys
+from collections.abc import Sequence
+from dataclasses import replace
 
 import click
+import grpc
 
 from ringward.api.rest.json_form import to_object
-from ringward.cli.node_commands.command import ClientCommand
+from ringward.cli.node_commands.command import FAILED, ClientCommand
 from ringward.cli.node_commands.output import output_option, print_one
-from ringward.cli.terminal import confirm
+from ringward.cli.terminal import confirm, give_up
+from ringward.model.erasure import OTHER_NODES, REDACTED
 from ringward.model.errors import InvalidRequest
 from ringward.model.tuples import EntityRef
-from ringward.node_access.connection import NodeClient
+from ringward.node_access.connection import CallFailed, NodeClient, connected
 from ringward.proto.ringward.v1 import erasure_pb2 as pb
+from ringward.text.escapes import printable
 
 _EPILOG = """\b
-Example:
-  ringward erase user:zoe --reason DSR-311
+Examples:
+  ringward erase user:zoe --dry-run
+  ringward erase user:zoe --keep-bans --reason DSR-311
+  ringward erase user:zoe --nodes node-1:3478,node-2:3478
 
-Exit code: 0 if nothing is known to remain, 1 if something does, 2 if the call failed. It is safe to repeat."""
+Exit code: 0 if nothing is known to remain, 1 if something does or may, 2 if a call failed. It is safe to repeat."""
+
+_COUNTS = {
+    "deleted": "relationships and attributes deleted",
+    "rows": "stored rows removed",
+    "history_entries": "history entries removed",
+    "decisions": "decisions removed",
+    "redacted": "entries and decisions about others redacted",
+}
 
 
 @click.command(cls=ClientCommand, writes=True, epilog=_EPILOG, short_help="Erase a subject, with its history.")
 @click.argument("subject", metavar="TYPE:ID")
+@click.option("--dry-run", is_flag=True, help="Show what would happen, and change nothing.")
+@click.option("--keep-bans", is_flag=True, help="Keep what excludes the subject from a permission, with its id.")
+@click.option(
+    "--nodes",
+    multiple=True,
+    metavar="HOST:PORT,…",
+    help="gRPC ports of all nodes of the database, in place of --address. Each is sent the same token.",
+)
 @click.option("--yes", is_flag=True, help="Do not ask; nothing is asked either where no terminal answers.")
 @output_option
-def erase(node: NodeClient, subject: str, yes: bool, output: str) -> None:
+def erase(
+    node: NodeClient, *, subject: str, dry_run: bool, keep_bans: bool, nodes: Sequence[str], yes: bool, output: str
+) -> None:
     """Erase a subject's relationships, attributes, pending grants, deleted rows, history and decisions.
 
-    The history records that a subject of this type was erased, but not its id. Older snap tokens of the tenant expire.
+    The history records that a subject of this type was erased, but not its id. If it had rows, older snap tokens of the
+    tenant expire.
     """
     try:
         type_, id_ = EntityRef.parse(subject)
     except InvalidRequest as error:
         raise click.UsageError(str(error)) from error
-    confirm(f"{subject} is erased from {node.tenant!r} at {node.address}, with its history.", is_confirmed=yes)
-    request = pb.EraseSubjectRequest(tenant_id=node.tenant, subject={"type": type_, "id": id_})
-    erased = node.call("/ringward.v1.Erasure/EraseSubject", request, pb.EraseSubjectResponse)
-    print_one(to_object(erased), _text_of(erased), output)
+    addresses = " ".join(nodes).replace(",", " ").split()
+    if nodes and not addresses:
+        raise click.UsageError("--nodes has no address")
+    request = pb.EraseSubjectRequest(
+        tenant_id=node.tenant,
+        subject={"type": type_, "id": id_},
+        dry_run=True,
+        keep_bans=keep_bans,
+        node_count=len(addresses),
+    )
+    addresses = addresses or [node.address]
+    erased = _erase_at(node, addresses, request)
+    if not dry_run:
+        warning = f"{subject} is erased from {node.tenant!r} at {', '.join(addresses)}, with its history."
+        confirm(printable("\n".join([warning, *_ban_lines(erased, request)])), is_confirmed=yes)
+        request.dry_run = False
+        erased = _erase_at(node, addresses, request)
+    print_one(to_object(erased), _text_of(erased, request), output)
     if erased.remaining:
         sys.exit(1)
 
 
-def _text_of(erased: pb.EraseSubjectResponse) -> str:
-    counts = {
-        "relationships and attributes deleted": erased.deleted,
-        "stored rows removed": erased.rows,
-        "history entries removed": erased.history_entries,
-        "decisions removed": erased.decisions,
-        "entries and decisions about others redacted": erased.redacted,
-    }
-    lines = [f"{name}: {count}" for name, count in counts.items()]
-    if not any(counts.values()):
-        lines = ["nothing of this subject was found"]
+def _erase_at(node: NodeClient, addresses: Sequence[str], request: pb.EraseSubjectRequest) -> pb.EraseSubjectResponse:
+    """Call one node after the other, and return the sum of their responses."""
+    total = pb.EraseSubjectResponse()
+    for address in addresses:
+        following = pb.EraseSubjectRequest(erased_at=total.erased_at)
+        following.MergeFrom(request)
+        earlier, total = total, _call(node, address, following)
+        for name in _COUNTS:
+            setattr(total, name, getattr(total, name) + getattr(earlier, name))
+        total.found |= earlier.found
+        named = {ban.fact for ban in total.bans}
+        total.bans.extend(ban for ban in earlier.bans if ban.fact not in named)
+        total.similar[:] = sorted({*earlier.similar, *total.similar})
+        unresolved = [text for text in earlier.remaining if not text.startswith(OTHER_NODES)]
+        total.remaining[:] = list(dict.fromkeys([*unresolved, *total.remaining]))
+    return total
+
+
+def _call(node: NodeClient, address: str, request: pb.EraseSubjectRequest) -> pb.EraseSubjectResponse:
+    try:
+        with connected(replace(node.access, address=address)) as client:
+            return client.call("/ringward.v1.Erasure/Erase", request, pb.EraseSubjectResponse)
+    except CallFailed as error:
+        if error.code is not grpc.StatusCode.UNIMPLEMENTED:
+            raise
+        give_up(f"{address} lacks the method Erase; use the gRPC port of a node newer than 0.2.0", code=FAILED)
+
+
+def _text_of(erased: pb.EraseSubjectResponse, request: pb.EraseSubjectRequest) -> str:
+    lines = ["dry run: nothing was changed; an erasure would report this"] if request.dry_run else []
+    if erased.found:
+        lines += (f"{label}: {getattr(erased, name)}" for name, label in _COUNTS.items())
+    else:
+        lines.append("nothing of this subject was found")
+    lines.append(f"older snap tokens of the tenant {'expire' if erased.rows else 'stay valid'}")
+    lines += _ban_lines(erased, request)
+    lines += (f"similar, not changed: {text}" for text in erased.similar)
     lines += (f"not erased: {text}" for text in erased.remaining)
     lines += (f"out of reach: {text}" for text in erased.out_of_reach)
     return "\n".join(lines)
+
+
+def _ban_lines(erased: pb.EraseSubjectResponse, request: pb.EraseSubjectRequest) -> list[str]:
+    outcome = ("to be " if request.dry_run else "") + ("kept" if request.keep_bans else "lifted")
+    lines = [
+        f"ban {outcome}: {ban.fact.replace(REDACTED, request.subject.id)}"
+        f" (restricts {ban.permission}{'; starts later' if ban.pending else ''})"
+        for ban in erased.bans
+    ]
+    if lines and request.keep_bans:
+        lines.append("kept bans have the id, and still grant whatever else depends on them, such as a group's access")
+    elif lines and request.dry_run:
+        lines.append("--keep-bans keeps them")
+    return lines

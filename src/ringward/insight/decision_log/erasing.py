@@ -15,16 +15,19 @@ from typing import BinaryIO
 
 from ringward.insight.decision_log.search import LineFilter
 from ringward.model.decision_log import DecisionQuery
-from ringward.model.erasure import ERASED_RECORD, ErasureReport, SubjectMentions
+from ringward.model.erasure import ERASED_RECORD, Erasure
 
 _BLOCK_BYTES = 64 * 1024
 _PAUSE_S = 0.0001  # between blocks, so that the event loop gets the interpreter's lock
 _COMPRESSED = (".gz", ".bz2", ".xz", ".zst", ".zip", ".lz4", ".Z")
 
 
-def erase_from_files(path: Path, tenant: str, mentions: SubjectMentions, report: ErasureReport) -> None:
-    """Erase from the log and from the files that were rotated out of it, also by another program. Blocks."""
-    is_of_tenant = LineFilter(DecisionQuery(tenant))
+def erase_from_files(path: Path, erasure: Erasure, *, place: str) -> None:
+    """Erase from the log and from the files that were rotated out of it, also by another program. Blocks.
+
+    place: under which the report counts similar records.
+    """
+    report = erasure.report
     done: set[int] = set()
     while files := _files_of(path, done):  # again, since a rotation may have renamed some meanwhile
         for inode, each in files.items():
@@ -35,7 +38,7 @@ def erase_from_files(path: Path, tenant: str, mentions: SubjectMentions, report:
             try:
                 with suppress(FileNotFoundError), each.open("rb+") as file:
                     done.add(os.fstat(file.fileno()).st_ino)
-                    _erase_from(file, is_of_tenant, mentions, report)
+                    _erase_from(file, erasure, place)
             except OSError as error:
                 report.remaining.append(f"{each} cannot be changed: {(error.strerror or '').lower()}")
                 done.add(inode)
@@ -51,7 +54,8 @@ def _files_of(path: Path, done: set[int]) -> dict[int, Path]:
     return files
 
 
-def _erase_from(file: BinaryIO, is_of_tenant: LineFilter, mentions: SubjectMentions, report: ErasureReport) -> None:
+def _erase_from(file: BinaryIO, erasure: Erasure, place: str) -> None:
+    mentions, report, is_of_tenant = erasure.mentions, erasure.report, LineFilter(DecisionQuery(erasure.tenant))
     needle, offset, size = mentions.needle.encode(), 0, os.fstat(file.fileno()).st_size
     while offset < size and (lines := file.readlines(_BLOCK_BYTES)):
         for line in lines:
@@ -60,9 +64,11 @@ def _erase_from(file: BinaryIO, is_of_tenant: LineFilter, mentions: SubjectMenti
                 if (redacted := mentions.redact_record(record)) != record:
                     is_kept = redacted is not None and len(redacted) < len(line)
                     text = redacted if redacted and is_kept else ERASED_RECORD
-                    os.pwrite(file.fileno(), text.encode().ljust(len(line) - 1), offset)
+                    if not erasure.is_dry_run:
+                        os.pwrite(file.fileno(), text.encode().ljust(len(line) - 1), offset)
                     report.redacted += is_kept
                     report.decisions += not is_kept
+                report.similar[place] += redacted is not None and mentions.resembles_record(redacted)
             offset += len(line)
         time.sleep(_PAUSE_S)
     os.fsync(file.fileno())

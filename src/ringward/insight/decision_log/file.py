@@ -25,7 +25,7 @@ from google.protobuf.json_format import ParseError
 from ringward.insight.decision_log.erasing import erase_from_files
 from ringward.insight.decision_log.search import LineFilter, as_decision
 from ringward.model.decision_log import DecisionQuery
-from ringward.model.erasure import ErasureReport, SubjectMentions
+from ringward.model.erasure import Erasure
 from ringward.model.errors import InvalidRequest, Misconfigured, StorageFailed
 from ringward.model.turns import give_way
 from ringward.proto.ringward.v1.insight_pb2 import Decision
@@ -115,13 +115,15 @@ class DecisionFile:
             raise NotTaken((error.strerror or str(error)).lower(), may_come_again=True) from error
         self._writing = None
 
-    async def erase(self, tenant: str, mentions: SubjectMentions, report: ErasureReport) -> None:
-        """Erase a subject from all files, and add the result to a report."""
+    async def erase(self, erasure: Erasure, node: str) -> None:
+        """Erase a subject from all files. node: its name, for the report."""
         if not self._is_regular:
-            report.remaining.append(f"decisions are written to {self._path}; erase them where that is collected")
+            erasure.report.remaining.append(
+                f"decisions are written to {self._path}; erase them where that is collected"
+            )
             return
         async with self._erasing:  # two that redact one record would undo each other
-            await _on_thread(lambda: erase_from_files(self._path, tenant, mentions, report))
+            await _on_thread(lambda: erase_from_files(self._path, erasure, place=f"decisions of the node {node}"))
 
     async def search(self, query: DecisionQuery) -> AsyncGenerator[Decision | None]:
         """See ``DecisionSearch``."""

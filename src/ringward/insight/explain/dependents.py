@@ -39,7 +39,7 @@ class Influence(NamedTuple):
     on_others: bool
 
 
-class _Edge(NamedTuple):
+class Edge(NamedTuple):
     """Leads to a dependent member. via: relation and subject relation of linking tuples; None on the same entity.
 
     is_everywhere: it leads to that member of every entity, as ``@user.name`` does.
@@ -55,28 +55,32 @@ class ReverseSchema:
     """edges: what depends on each member. arrows: the permissions that follow each relation to other entities."""
 
     def __init__(self, plan: Plan) -> None:
-        self.edges: dict[MemberKind, list[_Edge]] = defaultdict(list)
-        self.arrows: dict[MemberKind, list[_Edge]] = defaultdict(list)
+        self.edges: dict[MemberKind, list[Edge]] = defaultdict(list)
+        self.arrows: dict[MemberKind, list[Edge]] = defaultdict(list)
         self._schema = schema = plan.schema
         self._permissions: LRUCache[MemberKind, frozenset[MemberKind]] = LRUCache(_MAX_CACHED_MEMBERS)
         for entity in schema.entities.values():
             for relation, targets in entity.relations.items():
                 for target in targets:
                     if target.relation:
-                        self.edges[target].append(_Edge((entity.name, relation), via=(relation, target.relation)))
+                        self.edges[target].append(Edge((entity.name, relation), via=(relation, target.relation)))
             for permission in entity.permissions:
                 self._add_permission(entity.name, permission)
 
     def permissions_using(self, kind: MemberKind) -> frozenset[MemberKind]:
         """The permissions of all entity types that can depend on a member, whatever is stored."""
         if kind not in self._permissions:
-            seen, stack = {kind}, [kind]
-            while stack:
-                found = {edge.kind for edge in self.edges[stack.pop()]} - seen
-                seen |= found
-                stack += found
-            self._permissions[kind] = frozenset(filter(self.is_permission, seen))
+            self._permissions[kind] = frozenset(filter(self.is_permission, self.dependents(kind)))
         return self._permissions[kind]
+
+    def dependents(self, kind: MemberKind) -> set[MemberKind]:
+        """A member, and all relations and permissions that can depend on it."""
+        seen, stack = {kind}, [kind]
+        while stack:
+            found = {edge.kind for edge in self.edges[stack.pop()]} - seen
+            seen |= found
+            stack += found
+        return seen
 
     def is_private(self, kind: MemberKind) -> bool:
         """True if a member of a subject's entity reaches other entities, and only by arrows to that subject."""
@@ -90,7 +94,7 @@ class ReverseSchema:
     def _add_permission(self, entity_type: str, permission: str) -> None:
         entity = self._schema.entities[entity_type]
         for leaf, negations in negated_leaves(entity.permissions[permission]):
-            edge = _Edge((entity_type, permission), negates=bool(negations % 2))
+            edge = Edge((entity_type, permission), negates=bool(negations % 2))
             match leaf:
                 case Arrow(relation, name):
                     self.arrows[entity_type, relation].append(edge)
@@ -131,7 +135,7 @@ async def influences_of(
     is_complete = evaluation.overlay.fits_schema
     frontier = [one for change in changes for one in _direct_influences(change, evaluation)]
     while frontier:
-        remote: dict[tuple[_Edge, str, bool, bool], list[str]] = defaultdict(list)
+        remote: dict[tuple[Edge, str, bool, bool], list[str]] = defaultdict(list)
         for one in frontier:  # grows by the dependents on the same entities
             entity, kind = one.place[0], kind_of(one.place)
             if one in found:
@@ -157,7 +161,7 @@ async def influences_of(
     return list(found), is_complete
 
 
-def _at_question(edge: _Edge, source: EntityRef, evaluation: Evaluation, *, grants: bool) -> Iterator[Influence]:
+def _at_question(edge: Edge, source: EntityRef, evaluation: Evaluation, *, grants: bool) -> Iterator[Influence]:
     """Of all the entities that an arrow to the subject affects, the one that is asked about."""
     (question,) = evaluation.request.questions
     if question.subject == (*source, "") and question.entity.type == edge.kind[0]:
@@ -175,7 +179,7 @@ def _direct_influences(change: FactChange, evaluation: Evaluation) -> Iterator[I
 
 
 async def _follow(
-    remote: Mapping[tuple[_Edge, str, bool, bool], Sequence[str]], evaluation: Evaluation, list_ids: ListIds
+    remote: Mapping[tuple[Edge, str, bool, bool], Sequence[str]], evaluation: Evaluation, list_ids: ListIds
 ) -> tuple[list[Influence], bool]:
     """The influences at the other ends of stored and contextual tuples, and whether all of these were listed."""
     listings = [

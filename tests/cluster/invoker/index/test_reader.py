@@ -8,7 +8,7 @@ import pytest
 from ringward.cluster.invoker.index import tenant_index, versioned_records
 from ringward.cluster.invoker.index.reader import IndexReader
 from ringward.model.attributes import Attribute
-from ringward.model.erasure import SubjectMentions
+from ringward.model.erasure import Erasure, SubjectMentions
 from ringward.model.errors import SnapshotExpired
 from ringward.model.snapshot import encode_snap_token
 from ringward.model.tuples import EntityRef, RelationTuple, SubjectRef
@@ -105,7 +105,7 @@ async def test_a_request_older_than_an_erasure_does_not_read_an_index_loaded_aft
     at = await pipeline.resolve("t1")
     deletion = await storage.write("t1", [Changeset((), (), [RelationTuple.parse(grant)])])
     await pipeline.resolve("t1")
-    await storage.erase("t1", SubjectMentions(EntityRef("user", "a")), deletion)
+    await storage.erase(Erasure("t1", SubjectMentions(EntityRef("user", "a"))), deletion)
     assert await pipeline.load()
     with pytest.raises(SnapshotExpired):
         await IndexReader(pipeline.store, pipeline.indexes, at).read("t1", at.snapshot, READS)

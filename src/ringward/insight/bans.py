@@ -1,0 +1,145 @@
+"""Finds the bans among a subject's relationships and attributes: those whose deletion can widen access.
+
+The search starts at a fact and follows the schema in reverse, over stored and pending relationships, until it reaches
+an exclusion. So a membership is a ban only if that very group is excluded somewhere. Nothing is evaluated: a ban counts
+even if nothing grants what it denies, and so does an attribute that a rule reads, since a rule can negate it.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Callable, Iterator, Sequence
+from functools import partial
+from typing import NamedTuple, TypeVar
+
+from ringward.engine.plan import Plan
+from ringward.insight.explain.dependents import Edge, MemberKind, reverse_schema
+from ringward.model.attributes import Attribute
+from ringward.model.snapshot import Snapshot
+from ringward.model.tuples import EntityRef, RelationTuple
+from ringward.model.turns import give_way
+from ringward.storage.base import Storage
+from ringward.storage.reads import AttributeFilter, Page, PageRequest, TupleFilter
+
+T = TypeVar("T")
+
+_PAGE_SIZE = 200
+_ANY_ENTITY = ""
+
+
+class SubjectFact(NamedTuple):
+    """A relationship or attribute of a subject. denies: for a ban a permission that it restricts, as ``type.name``."""
+
+    item: RelationTuple | Attribute
+    is_pending: bool = False
+    denies: str = ""
+
+
+class FactReader:
+    """Reads a tenant's facts at one snapshot. Raises as the store."""
+
+    def __init__(self, storage: Storage, tenant: str, snapshot: Snapshot) -> None:
+        self._tuples = partial(storage.read_tuples, tenant, snapshot)
+        self._pending = partial(storage.schedule.read_pending, tenant, snapshot)
+        self._attributes = partial(storage.read_attributes, tenant, snapshot)
+
+    async def facts_of(self, subject: EntityRef) -> list[SubjectFact]:
+        """Return the facts that have the subject on either side."""
+        as_entity, as_subject, attributes = filters_of(subject)
+        facts = [*await self.relationships(as_entity), *await self.relationships(as_subject)]
+        facts += map(SubjectFact, await _all_pages(partial(self._attributes, attributes)))
+        return list(dict.fromkeys(facts))
+
+    async def relationships(self, where: TupleFilter) -> list[SubjectFact]:
+        """Return the stored, then the pending relationships that match."""
+        stored = await _all_pages(partial(self._tuples, where))
+        pending = await _all_pages(partial(self._pending, where))
+        return [*map(SubjectFact, stored), *(SubjectFact(row, is_pending=True) for row, _ in pending)]
+
+
+def filters_of(subject: EntityRef) -> tuple[TupleFilter, TupleFilter, AttributeFilter]:
+    """Return filters that together select all facts of a subject."""
+    type_, ids = subject.type, (subject.id,)
+    return TupleFilter(type_, ids), TupleFilter(subject_type=type_, subject_ids=ids), AttributeFilter(type_, ids)
+
+
+class BanFinder:
+    """Finds the bans among all facts of one subject."""
+
+    def __init__(self, reader: FactReader, plan: Plan, *, subject: EntityRef, facts: Sequence[SubjectFact]) -> None:
+        self._reader = reader
+        self._schema = plan.schema
+        self._reverse = reverse_schema(plan)
+        self._subject = subject
+        self._facts = [fact for fact in facts if not _is_default(fact.item)]
+        self._own_members = {fact.item[2] for fact in self._facts if fact.item[:2] == subject}
+        self._harmless: set[tuple[MemberKind, str]] = set()
+        self._excludable: dict[MemberKind, bool] = {}
+
+    async def bans(self) -> list[SubjectFact]:
+        """Return the bans, each with one permission that it restricts."""
+        bans = []
+        for fact in self._facts:
+            await give_way()
+            if denied := await self._first_exclusion(fact.item):
+                bans.append(fact._replace(denies=".".join(denied)))
+        return bans
+
+    async def _first_exclusion(self, item: RelationTuple | Attribute) -> MemberKind | None:
+        stack = [(edge, item.entity_id) for edge in self._edges_from(item)]
+        seen = set()
+        while stack:
+            edge, id_ = stack.pop()
+            if edge.negates:
+                return edge.kind
+            if (place := (edge.kind, id_)) in seen or place in self._harmless:
+                continue
+            seen.add(place)
+            for above in self._reverse.edges[edge.kind]:
+                if above.negates or self._is_excludable(above.kind):
+                    stack += [(above, each) for each in await self._follow(above, EntityRef(edge.kind[0], id_))]
+        self._harmless |= seen
+        return None
+
+    def _edges_from(self, item: RelationTuple | Attribute) -> Iterator[Edge]:
+        """Yield edges to the fact's own member, and to the permissions whose arrows pass over it."""
+        yield Edge((item.entity_type, item[2]))
+        if isinstance(item, Attribute):
+            return
+        if item.subject[:2] != self._subject:
+            yield from self._reverse.arrows[item.entity_type, item.relation]
+        elif definition := self._schema.entities.get(item.subject_type):
+            for name in (*sorted(self._own_members), *definition.permissions):  # the others are empty for the subject
+                for edge in self._reverse.edges[item.subject_type, name]:
+                    if edge.kind[0] == item.entity_type and edge.via == (item.relation, item.subject_relation):
+                        yield edge
+
+    async def _follow(self, edge: Edge, start: EntityRef) -> Sequence[str]:
+        """Return the ids of the entities to which an edge leads."""
+        if edge.is_everywhere or start.id == _ANY_ENTITY:
+            return [_ANY_ENTITY]
+        if edge.via is None:
+            return [start.id]
+        where = TupleFilter(edge.kind[0], (), edge.via[0], start.type, (start.id,), edge.via[1])
+        return [link.item.entity_id for link in await self._reader.relationships(where)]
+
+    def _is_excludable(self, kind: MemberKind) -> bool:
+        """Whether a member can stand under an exclusion, whatever is stored."""
+        if kind not in self._excludable:
+            above = self._reverse.dependents(kind)
+            self._excludable[kind] = any(edge.negates for each in above for edge in self._reverse.edges[each])
+        return self._excludable[kind]
+
+
+def _is_default(item: RelationTuple | Attribute) -> bool:
+    return isinstance(item, Attribute) and item.value.value == item.value.kind.zero
+
+
+async def _all_pages(read: Callable[[PageRequest], Awaitable[Page[T]]]) -> list[T]:
+    items: list[T] = []
+    token: str | None = ""
+    while token is not None:
+        await give_way()
+        page = await read(PageRequest(_PAGE_SIZE, token))
+        items += page.items
+        token = page.next_token or None
+    return items
