@@ -10,7 +10,8 @@ from playwright.async_api import expect
 from ringward.api.convert import period_to_proto
 from ringward.model.periods import parse_relationship
 from ringward.proto.ringward.v1 import changes_pb2
-from tests.console.data import FORMULA, MARKUP, MEMBERS, ODD_ID
+from ringward_client import AsyncClient, Attribute, Relationship, SubjectSet
+from tests.console.data import FORMULA, MARKUP, MEMBERS, ODD_ID, key_of
 from tests.console.pages import ACCESS, WHY, card, downloaded, press, rows
 from tests.support.client import tuple_message
 
@@ -202,3 +203,36 @@ async def test_partial_link_focuses_the_empty_field(show, page):
         await expect(page.get_by_label(field, exact=True)).to_be_focused()
         await expect(page.get_by_text("Complete the question")).to_be_visible()
         await expect(page.get_by_role("alert")).to_have_count(0)
+
+
+CREDIT_SCHEMA = """
+entity user {}
+entity site { attribute open boolean  permission enter = open }
+entity group { relation member @user }
+entity doc {
+  relation site @site
+  relation viewer @group#member
+  attribute level integer
+  permission by_rule = viewer and cleared(level)
+  permission by_site = viewer and site.enter
+}
+rule cleared(level integer) { level > 1 }
+"""
+
+
+async def test_access_credits_the_relationships_that_grant(served, show, page):
+    async with AsyncClient(served[0].grpc_address, tenant="credit", token=key_of("admin")) as client:
+        await client.write_schema(CREDIT_SCHEMA)
+        await client.write("group:g#member@user:ann", reason="hired")
+        await client.write(Relationship("doc:1", "viewer", SubjectSet("group:g", "member")), reason="shared")
+        await client.write(
+            "doc:1#site@site:s",
+            *(Attribute("doc:1", "level", 2), Attribute("site:s", "open", value=True)),
+            reason="incidental",
+        )
+    for permission in ("by_rule", "by_site"):
+        await show(f"access?tenant=credit&entity=doc:1&type=user&permission={permission}", "admin")
+        await expect(page.locator(".grantor")).to_contain_text("admin")
+        assert "hired" in await page.locator(".grantor").text_content()
+        [saved] = await downloaded(page, "CSV with paths")
+        assert (saved["permission"], saved["reason"]) == (permission, "hired\nshared")

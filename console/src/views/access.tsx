@@ -157,7 +157,7 @@ function Grants({ query, page }: { query: AccessQuery; page: AccessPage }) {
       ) : (
         <Muted>…</Muted>
       ),
-      grant && <Grantor facts={grant.facts} />,
+      grant && <Grantor facts={grant.credited} />,
       grant && <End forecast={grant} isExcluded={!isAllowed} />,
     ];
   });

@@ -11,7 +11,7 @@ import {
   SOME_PATHS,
 } from "../messages";
 import type { Pair } from "./facts";
-import { orderedEvidence } from "./path";
+import { creditedFacts, orderedEvidence } from "./path";
 
 /** Either the entity or the subject is given; `type` is that of the other. data: context data as JSON. */
 export interface AccessQuery {
@@ -37,13 +37,15 @@ export interface AccessPage {
 /** The shortest path of a row, and when its answer ends over all paths. problem: why these are unknown. */
 export interface Grant extends Forecast {
   facts: Evidence[];
+  /** Those of the facts whose authors have granted the access. */
+  credited: Evidence[];
   events: Event[];
   other_paths: string;
   problem?: string;
 }
 
 const EXPLAINED_AT_ONCE = 3;
-const UNEXPLAINED: Grant = { facts: [], events: [], until: null, until_unknown: true, other_paths: "" };
+const UNEXPLAINED: Grant = { facts: [], credited: [], events: [], until: null, until_unknown: true, other_paths: "" };
 const OTHER_PATHS: Record<string, string> = { [SOME_PATHS]: "yes", OTHER_PATHS_NONE: "no" };
 const PATH_COLUMNS = ["through", "granted_by", "reason", "until", "problem", "other_paths", "times_changed_by"];
 
@@ -117,7 +119,8 @@ async function explainRow(query: AccessQuery, row: AccessRow, signal: AbortSigna
     if ((explanation.can === ALLOWED) !== row.isAllowed)
       return { ...UNEXPLAINED, problem: "The answer has changed since the list was read." };
     const { events, until, until_unknown, other_paths } = explanation;
-    return { facts: orderedEvidence(explanation), events, until, until_unknown, other_paths };
+    const credited = creditedFacts(explanation, body.subject);
+    return { facts: orderedEvidence(explanation), credited, events, until, until_unknown, other_paths };
   } catch (error) {
     if (!hasStatus(error, Status.exhausted) && !hasStatus(error, Status.invalid)) throw error;
     return { ...UNEXPLAINED, problem: (error as Error).message };
@@ -151,17 +154,17 @@ export async function accessRows(
 }
 
 function grantCells(grant: Grant, isAllowed: boolean): string[] {
-  const { facts, until, until_unknown: isUnknown, other_paths: otherPaths, problem = "" } = grant;
-  const distinct = (text: (fact: Evidence) => string | undefined) =>
-    [...new Set(facts.flatMap((fact) => text(fact) || []))].join("\n");
+  const { facts, credited, until, until_unknown: isUnknown, other_paths: otherPaths, problem = "" } = grant;
+  const distinct = (some: Evidence[], text: (fact: Evidence) => string | undefined) =>
+    [...new Set(some.flatMap((fact) => text(fact) || []))].join("\n");
   return [
-    distinct(factText),
-    distinct(({ author }) => author?.caller),
-    distinct(({ author }) => author?.reason),
+    distinct(facts, factText),
+    distinct(credited, ({ author }) => author?.caller),
+    distinct(credited, ({ author }) => author?.reason),
     isUnknown ? "unknown" : (until ?? ""),
     problem,
     isAllowed ? (OTHER_PATHS[otherPaths] ?? "unknown") : "",
-    distinct(({ rescheduled }) =>
+    distinct(facts, ({ rescheduled }) =>
       [rescheduled?.author?.caller, rescheduled?.author?.reason].filter(Boolean).join(": "),
     ),
   ];

@@ -27,6 +27,32 @@ export function orderedEvidence({ tree, evidence }: Explanation): Evidence[] {
   return evidence.toSorted((a, b) => visited.indexOf(factText(b)) - visited.indexOf(factText(a)));
 }
 
+/**
+ * The relationships that lead from the subject to its grant, or for a denial to its ban, from the subject on. Conditions
+ * beside them are left out. If there are none, as for a public document, it is all evidence.
+ */
+export function creditedFacts(explanation: Explanation, subject: Ref): Evidence[] {
+  const { can, tree } = explanation;
+  const textsOf = (step: Step, isExcluded: boolean): string[] => {
+    const isBan = isExcluded || step.excluded;
+    const own = isBan === (can === ALLOWED) ? [] : step.evidence.map(factText);
+    return [...own, ...step.steps.flatMap((below) => textsOf(below, isBan))];
+  };
+  const deciding = new Set(textsOf(tree, false));
+  const evidence = orderedEvidence(explanation);
+  const links = evidence.filter((fact) => deciding.has(factText(fact))).toReversed();
+  const reached = new Set([entityText(subject), `${subject.type}:*`]);
+  const credited: Evidence[] = [];
+  for (const holder of reached) {
+    for (const fact of links) {
+      if (!fact.tuple || entityText(fact.tuple.subject) !== holder) continue;
+      credited.push(fact);
+      reached.add(entityText(fact.tuple.entity));
+    }
+  }
+  return credited.length ? credited : evidence;
+}
+
 /** The first facts that exclude the subject of a denial. */
 export function blockingFacts(explanation: Explanation): Evidence[] {
   if (explanation.can === ALLOWED) return [];
