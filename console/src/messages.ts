@@ -146,7 +146,31 @@ export interface Validation {
   fault: { line: number; column: number; message: string; hint: string } | null;
   warnings: string[];
   orphans: OrphanedRows[];
+  revived?: OrphanedRows[];
   truncated: boolean;
+}
+
+export interface ComparisonPart {
+  progress: number;
+  result: PermissionImpact | null;
+  warning: string;
+}
+
+export interface PermissionImpact {
+  entity_type: string;
+  permission: string;
+  affected: boolean;
+  incomplete: string;
+  changes: AccessChange[];
+  may_widen: boolean;
+  may_narrow: boolean;
+  summary: string[];
+}
+
+export interface AccessChange {
+  kind: string;
+  subject_type: string;
+  examples: { entity_id: string; subject_id: string }[];
 }
 
 export interface OrphanedRows {

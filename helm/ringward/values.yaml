@@ -318,7 +318,7 @@ gateway:
   # Kind of the route for gRPC: GRPCRoute or HTTPRoute. Empty means HTTPRoute with `tls.public`, else GRPCRoute
   # ([why](#gateway)).
   grpcRouteKind: ""
-  # Request timeout of HTTPRoutes for Watch and the decision log; 0s means none. Empty leaves it to the gateway
+  # Request timeout of HTTPRoutes for long streams such as Watch; 0s means none. Empty leaves it to the gateway
   # ([details](#long-streams)).
   streamTimeout: 0s
   # How the gateway verifies the nodes, with `tls.public`. By default it trusts the ca.crt in the Secret of `tls.public`.

@@ -48,13 +48,36 @@ async def test_a_draft_shows_faults_in_place_and_whose_access_changes(show, page
 
 async def test_a_draft_that_closes_a_public_document_is_not_plainly_valid(show, page):
     await show("schema?tenant=odd&tab=draft")
-    await expect(card(page, "Validation")).to_contain_text("no stored row stops counting")
+    await expect(card(page, "Validation")).to_contain_text("No stored row stops or starts counting")
     await page.locator(".cm-line", has_text="relation viewer").click()
     for key in ("End", *["Backspace"] * len(" @user:*")):
         await page.keyboard.press(key)
     await expect(card(page, "Validation")).to_contain_text("1 stored row would stop counting")
     await expect(card(page, "Validation")).to_contain_text("doc:open#viewer@user:*")
     await expect(card(page, "Validation").locator(".badge")).to_have_text("Orphans data")
+
+
+async def test_a_draft_that_lifts_a_ban_and_revives_a_row_says_who_gains(served, show, page):
+    schema = """entity user {} entity doc { relation viewer @user; relation banned @user
+      permission view = viewer not banned
+    }"""
+    await served[1].write_schema(schema.replace("doc {", "doc { relation guest @user"), "bans")
+    await served[1].write("doc:a#viewer@user:eve", "doc:a#banned@user:eve", "doc:b#guest@user:kim", tenant="bans")
+    await served[1].write_schema(schema, "bans")
+    await show("schema?tenant=bans&tab=draft", key="admin")
+    impact = card(page, "Who gains and who loses")
+    await expect(impact).to_contain_text("Every permission keeps its meaning")
+    await page.locator(".cm-line", has_text="permission view").click()
+    for key in ("End", *["Backspace"] * len(" not banned")):
+        await page.keyboard.press(key)
+    await expect(impact).to_contain_text("widens 1 user gains it on 1 doc, such as eve on doc:a")
+    await expect(page.locator(".badge.good")).to_have_count(0)
+    await page.keyboard.insert_text(" or guest; relation guest @user")
+    await expect(card(page, "Validation")).to_contain_text("1 stored row would start counting")
+    await expect(impact).to_contain_text("2 users gain it on 2 docs")
+    await impact.get_by_text("Examples").last.click()
+    await impact.get_by_role("link", name="user:eve on doc:a").click()
+    await expect(page.locator("main")).to_contain_text("Denied")
 
 
 async def test_an_old_version_opens_with_its_comments(served, show, page):

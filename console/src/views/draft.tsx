@@ -1,4 +1,4 @@
-// Edits a draft of the schema, which is never stored, shows the rows that it orphans, and replays recent decisions.
+// Edits a draft of the schema, which is never stored, and shows what it does to rows, access and recent decisions.
 import { useState } from "preact/hooks";
 import { call, tenantPath } from "../api";
 import { countText, numberText } from "../format";
@@ -9,6 +9,7 @@ import { Editor } from "../parts/editor";
 import { Card, Id, Muted, Pager, Table } from "../parts/layout";
 import { Await, Notice } from "../parts/states";
 import { newestDecisions, whyLink } from "./decisions";
+import { AccessImpact } from "./impact";
 
 const REPLAYED = 500;
 const PAGE_SIZE = 20;
@@ -37,7 +38,7 @@ export function Draft({ tenant, latest }: { tenant: string; latest: SchemaVersio
     </button>
   );
   const compare = (
-    <button type="button" class="primary" disabled={validation.value?.fault !== null} onClick={() => setCompared(text)}>
+    <button type="button" disabled={validation.value?.fault !== null} onClick={() => setCompared(text)}>
       Compare
     </button>
   );
@@ -50,13 +51,20 @@ export function Draft({ tenant, latest }: { tenant: string; latest: SchemaVersio
         <Card title="Validation">
           <Await loaded={validation}>{(found) => <Findings {...found} />}</Await>
         </Card>
+        <Card title="Who gains and who loses">
+          {validation.value?.fault === null ? (
+            <AccessImpact tenant={tenant} draft={text} />
+          ) : (
+            <Muted>A draft that compiles is compared with the latest schema, over all stored data.</Muted>
+          )}
+        </Card>
         <Card title="Recorded checks" actions={compare}>
           {compared === text ? (
-            <Impact tenant={tenant} latest={latest.schema} draft={text} validation={validation.value} />
+            <Replay tenant={tenant} latest={latest.schema} draft={text} />
           ) : (
             <Muted>
-              Answers the newest {REPLAYED} recorded checks under the latest schema and under the draft. Nothing is
-              stored.
+              Answers the newest {REPLAYED} recorded checks under the latest schema and under the draft. They bring
+              their own context data.
             </Muted>
           )}
         </Card>
@@ -65,7 +73,7 @@ export function Draft({ tenant, latest }: { tenant: string; latest: SchemaVersio
   );
 }
 
-function Findings({ fault, warnings, orphans, truncated }: Validation) {
+function Findings({ fault, warnings, orphans, revived = [], truncated }: Validation) {
   return (
     <ul class="list" aria-live="polite">
       {fault ? (
@@ -83,14 +91,23 @@ function Findings({ fault, warnings, orphans, truncated }: Validation) {
           would be lifted.
         </li>
       ) : (
-        !truncated && (
+        !truncated &&
+        !revived.length && (
           <li>
-            <span class={warnings.length ? "badge" : "badge good"}>Valid</span> The draft compiles, and no stored row
-            stops counting.
+            <span class="badge">Compiles</span> No stored row stops or starts counting.
           </li>
         )
       )}
       {orphans.map((rows) => (
+        <Orphans key={rows.pattern} {...rows} />
+      ))}
+      {revived.length > 0 && (
+        <li>
+          <span class="badge bad">Revives data</span> <strong>{orphanText(revived, truncated)}</strong> would start
+          counting.
+        </li>
+      )}
+      {revived.map((rows) => (
         <Orphans key={rows.pattern} {...rows} />
       ))}
       {truncated && (
@@ -147,8 +164,7 @@ function Example({ text }: { text: string }) {
   );
 }
 
-function Impact(props: { tenant: string; latest: string; draft: string; validation?: Validation }) {
-  const { tenant, latest, draft, validation } = props;
+function Replay({ tenant, latest, draft }: { tenant: string; latest: string; draft: string }) {
   const pages = usePages();
   const loaded = useLoad(draft, (signal) => replayBoth(tenant, latest, draft, signal));
   const start = Number(pages.token);
@@ -164,12 +180,7 @@ function Impact(props: { tenant: string; latest: string; draft: string; validati
               would be answered differently.
               {skipped > 0 && <Muted> Left out, since the latest schema cannot answer them: {skipped}.</Muted>}
             </p>
-            <p class={validation?.orphans.length || validation?.truncated ? "banner warn" : "banner"}>
-              This is a sample: access that no recent check asked about may change too.
-              {validation &&
-                validation.orphans.length > 0 &&
-                ` The draft orphans ${orphanText(validation.orphans, validation.truncated)}.`}
-            </p>
+            <p class="banner">This is a sample: access that no recent check asked about may change too.</p>
             {changed.length > 0 && (
               <Table
                 columns={["Effect", "Check"]}

@@ -20,11 +20,12 @@ spec:
     {{- /* A rule, not a route, of their own: policies that target the route apply to streams too. */}}
     - matches:
         {{- if eq $protocol "http" }}
-        - path: {type: RegularExpression, value: "^/v1/tenants/[^/]+/(watch|feed/watch|decisions)$"}
+        - path: {type: RegularExpression, value: "^/v1/tenants/[^/]+/(watch|feed/watch|decisions|schemas/compare)$"}
         {{- else }}
         - path: {type: Exact, value: /base.v1.Watch/Watch}
         - path: {type: Exact, value: /ringward.v1.Feed/Watch}
         - path: {type: Exact, value: /ringward.v1.Insight/Decisions}
+        - path: {type: Exact, value: /ringward.v1.Insight/CompareSchema}
         - path: {type: Exact, value: /grpc.health.v1.Health/Watch}
         {{- end }}
       timeouts: {request: {{ $gateway.streamTimeout | quote }}}

@@ -48,6 +48,15 @@ class HistoryOperation(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
     HISTORY_OPERATION_UNSPECIFIED: _ClassVar[HistoryOperation]
     HISTORY_OPERATION_WRITE: _ClassVar[HistoryOperation]
     HISTORY_OPERATION_DELETE: _ClassVar[HistoryOperation]
+
+class AccessChangeKind(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
+    __slots__ = ()
+    ACCESS_CHANGE_KIND_UNSPECIFIED: _ClassVar[AccessChangeKind]
+    ACCESS_CHANGE_KIND_GAIN: _ClassVar[AccessChangeKind]
+    ACCESS_CHANGE_KIND_LOSS: _ClassVar[AccessChangeKind]
+    ACCESS_CHANGE_KIND_POSSIBLE_GAIN: _ClassVar[AccessChangeKind]
+    ACCESS_CHANGE_KIND_POSSIBLE_LOSS: _ClassVar[AccessChangeKind]
+    ACCESS_CHANGE_KIND_UNDECIDED: _ClassVar[AccessChangeKind]
 PATHS_UNSPECIFIED: Paths
 PATHS_SHORTEST: Paths
 PATHS_ALL: Paths
@@ -70,6 +79,12 @@ HISTORY_KIND_ERASURE: HistoryKind
 HISTORY_OPERATION_UNSPECIFIED: HistoryOperation
 HISTORY_OPERATION_WRITE: HistoryOperation
 HISTORY_OPERATION_DELETE: HistoryOperation
+ACCESS_CHANGE_KIND_UNSPECIFIED: AccessChangeKind
+ACCESS_CHANGE_KIND_GAIN: AccessChangeKind
+ACCESS_CHANGE_KIND_LOSS: AccessChangeKind
+ACCESS_CHANGE_KIND_POSSIBLE_GAIN: AccessChangeKind
+ACCESS_CHANGE_KIND_POSSIBLE_LOSS: AccessChangeKind
+ACCESS_CHANGE_KIND_UNDECIDED: AccessChangeKind
 
 class ExplainRequest(_message.Message):
     __slots__ = ("tenant_id", "metadata", "entity", "permission", "subject", "context", "arguments", "paths", "at", "without")
@@ -468,3 +483,77 @@ class Author(_message.Message):
     reason: str
     bundle: str
     def __init__(self, caller: _Optional[str] = ..., request_id: _Optional[str] = ..., reason: _Optional[str] = ..., bundle: _Optional[str] = ...) -> None: ...
+
+class CompareSchemaRequest(_message.Message):
+    __slots__ = ("tenant_id", "schema", "schema_version", "time_limit_ms", "examples")
+    TENANT_ID_FIELD_NUMBER: _ClassVar[int]
+    SCHEMA_FIELD_NUMBER: _ClassVar[int]
+    SCHEMA_VERSION_FIELD_NUMBER: _ClassVar[int]
+    TIME_LIMIT_MS_FIELD_NUMBER: _ClassVar[int]
+    EXAMPLES_FIELD_NUMBER: _ClassVar[int]
+    tenant_id: str
+    schema: str
+    schema_version: str
+    time_limit_ms: int
+    examples: int
+    def __init__(self, tenant_id: _Optional[str] = ..., schema: _Optional[str] = ..., schema_version: _Optional[str] = ..., time_limit_ms: _Optional[int] = ..., examples: _Optional[int] = ...) -> None: ...
+
+class CompareSchemaResponse(_message.Message):
+    __slots__ = ("progress", "snap_token", "schema_version", "result", "warning")
+    PROGRESS_FIELD_NUMBER: _ClassVar[int]
+    SNAP_TOKEN_FIELD_NUMBER: _ClassVar[int]
+    SCHEMA_VERSION_FIELD_NUMBER: _ClassVar[int]
+    RESULT_FIELD_NUMBER: _ClassVar[int]
+    WARNING_FIELD_NUMBER: _ClassVar[int]
+    progress: float
+    snap_token: str
+    schema_version: str
+    result: PermissionImpact
+    warning: str
+    def __init__(self, progress: _Optional[float] = ..., snap_token: _Optional[str] = ..., schema_version: _Optional[str] = ..., result: _Optional[_Union[PermissionImpact, _Mapping[str, object]]] = ..., warning: _Optional[str] = ...) -> None: ...
+
+class PermissionImpact(_message.Message):
+    __slots__ = ("entity_type", "permission", "affected", "incomplete", "changes", "may_widen", "may_narrow", "summary")
+    ENTITY_TYPE_FIELD_NUMBER: _ClassVar[int]
+    PERMISSION_FIELD_NUMBER: _ClassVar[int]
+    AFFECTED_FIELD_NUMBER: _ClassVar[int]
+    INCOMPLETE_FIELD_NUMBER: _ClassVar[int]
+    CHANGES_FIELD_NUMBER: _ClassVar[int]
+    MAY_WIDEN_FIELD_NUMBER: _ClassVar[int]
+    MAY_NARROW_FIELD_NUMBER: _ClassVar[int]
+    SUMMARY_FIELD_NUMBER: _ClassVar[int]
+    entity_type: str
+    permission: str
+    affected: bool
+    incomplete: str
+    changes: _containers.RepeatedCompositeFieldContainer[AccessChange]
+    may_widen: bool
+    may_narrow: bool
+    summary: _containers.RepeatedScalarFieldContainer[str]
+    def __init__(self, entity_type: _Optional[str] = ..., permission: _Optional[str] = ..., affected: _Optional[bool] = ..., incomplete: _Optional[str] = ..., changes: _Optional[_Iterable[_Union[AccessChange, _Mapping[str, object]]]] = ..., may_widen: _Optional[bool] = ..., may_narrow: _Optional[bool] = ..., summary: _Optional[_Iterable[str]] = ...) -> None: ...
+
+class AccessChange(_message.Message):
+    __slots__ = ("kind", "subject_type", "everyone", "subjects", "entities", "unstored_entities", "examples")
+    KIND_FIELD_NUMBER: _ClassVar[int]
+    SUBJECT_TYPE_FIELD_NUMBER: _ClassVar[int]
+    EVERYONE_FIELD_NUMBER: _ClassVar[int]
+    SUBJECTS_FIELD_NUMBER: _ClassVar[int]
+    ENTITIES_FIELD_NUMBER: _ClassVar[int]
+    UNSTORED_ENTITIES_FIELD_NUMBER: _ClassVar[int]
+    EXAMPLES_FIELD_NUMBER: _ClassVar[int]
+    kind: AccessChangeKind
+    subject_type: str
+    everyone: bool
+    subjects: int
+    entities: int
+    unstored_entities: bool
+    examples: _containers.RepeatedCompositeFieldContainer[ChangedCheck]
+    def __init__(self, kind: _Optional[_Union[AccessChangeKind, str]] = ..., subject_type: _Optional[str] = ..., everyone: _Optional[bool] = ..., subjects: _Optional[int] = ..., entities: _Optional[int] = ..., unstored_entities: _Optional[bool] = ..., examples: _Optional[_Iterable[_Union[ChangedCheck, _Mapping[str, object]]]] = ...) -> None: ...
+
+class ChangedCheck(_message.Message):
+    __slots__ = ("entity_id", "subject_id")
+    ENTITY_ID_FIELD_NUMBER: _ClassVar[int]
+    SUBJECT_ID_FIELD_NUMBER: _ClassVar[int]
+    entity_id: str
+    subject_id: str
+    def __init__(self, entity_id: _Optional[str] = ..., subject_id: _Optional[str] = ...) -> None: ...

@@ -83,16 +83,18 @@ class ValidateSchemaRequest(_message.Message):
     def __init__(self, tenant_id: _Optional[str] = ..., schema: _Optional[str] = ..., find_orphans: _Optional[bool] = ...) -> None: ...
 
 class ValidateSchemaResponse(_message.Message):
-    __slots__ = ("fault", "warnings", "orphans", "truncated")
+    __slots__ = ("fault", "warnings", "orphans", "truncated", "revived")
     FAULT_FIELD_NUMBER: _ClassVar[int]
     WARNINGS_FIELD_NUMBER: _ClassVar[int]
     ORPHANS_FIELD_NUMBER: _ClassVar[int]
     TRUNCATED_FIELD_NUMBER: _ClassVar[int]
+    REVIVED_FIELD_NUMBER: _ClassVar[int]
     fault: SchemaFault
     warnings: _containers.RepeatedScalarFieldContainer[str]
     orphans: _containers.RepeatedCompositeFieldContainer[OrphanedRows]
     truncated: bool
-    def __init__(self, fault: _Optional[_Union[SchemaFault, _Mapping[str, object]]] = ..., warnings: _Optional[_Iterable[str]] = ..., orphans: _Optional[_Iterable[_Union[OrphanedRows, _Mapping[str, object]]]] = ..., truncated: _Optional[bool] = ...) -> None: ...
+    revived: _containers.RepeatedCompositeFieldContainer[OrphanedRows]
+    def __init__(self, fault: _Optional[_Union[SchemaFault, _Mapping[str, object]]] = ..., warnings: _Optional[_Iterable[str]] = ..., orphans: _Optional[_Iterable[_Union[OrphanedRows, _Mapping[str, object]]]] = ..., truncated: _Optional[bool] = ..., revived: _Optional[_Iterable[_Union[OrphanedRows, _Mapping[str, object]]]] = ...) -> None: ...
 
 class OrphanedRows(_message.Message):
     __slots__ = ("pattern", "count", "pending", "truncated", "examples")

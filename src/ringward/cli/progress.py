@@ -1,4 +1,4 @@
-"""Shows on a terminal how far an import or export has come, and prints a line when it ends."""
+"""Shows on a terminal how far long work has come."""
 
 from __future__ import annotations
 
@@ -20,6 +20,22 @@ def progress_shown(
     count: how many items there are by now. done: what has been done to them, such as ``written``. share: how much of
     all that is, from 0 to 1; None if nobody knows.
     """
+    begun_s, before = time.monotonic(), count()
+
+    def text() -> str:
+        rate = (count() - before) / max(time.monotonic() - begun_s, 0.001)
+        return f"{done}: {count()}, {rate:.0f}/s"
+
+    try:
+        with progress_bar(text, share=share) as tell:
+            yield tell
+    finally:
+        say(text(), is_error=True)
+
+
+@contextmanager
+def progress_bar(text: Callable[[], str], *, share: Callable[[], float | None]) -> Iterator[Callable[[], None]]:
+    """As ``progress_shown``, but it leaves no line behind."""
     from rich.progress import (  # noqa: PLC0415 - it takes long to load
         BarColumn,
         Progress,
@@ -28,13 +44,7 @@ def progress_shown(
         TimeRemainingColumn,
     )
 
-    begun_s, before = time.monotonic(), count()
     updated_s = 0.0
-
-    def text() -> str:
-        rate = (count() - before) / max(time.monotonic() - begun_s, 0.001)
-        return f"{done}: {count()}, {rate:.0f}/s"
-
     out = console(is_error=True)
     columns = (BarColumn(), TaskProgressColumn(), TextColumn("{task.description}"), TimeRemainingColumn())
     with Progress(*columns, console=out, disable=not out.is_terminal, transient=True) as bar:
@@ -47,8 +57,4 @@ def progress_shown(
                 known = share()
                 bar.update(task, description=text(), completed=known or 0, total=None if known is None else 1)
 
-        try:
-            yield tell
-        finally:
-            bar.stop()
-            say(text(), is_error=True)
+        yield tell

@@ -1,4 +1,4 @@
-"""Handles the Insight service: explains checks, searches the decision log and the history, and replays checks."""
+"""Handles the Insight service: explains and replays checks, compares schemas, and searches decisions and history."""
 
 from __future__ import annotations
 
@@ -33,6 +33,7 @@ from ringward.insight.explain.explanation import (
 )
 from ringward.insight.explain.text import effect_lines, text_of
 from ringward.insight.history import author_to_proto, entry_to_proto, history_page
+from ringward.insight.impact.comparer import SchemaComparer
 from ringward.insight.replay.replayer import MaskedContextNeeded, RecordedCheck, ReplayedCheck, Replayer
 from ringward.model.check import Question, Verdict
 from ringward.model.context_mask import EVERYTHING
@@ -95,17 +96,19 @@ def _recorded(decision: pb.Decision) -> RecordedCheck | InvalidRequest:
 
 
 class InsightService:
-    """Answers through the explainer, the decision log, the replayer and the store's history."""
+    """Answers through the explainer, the decision log, the replayer, the comparer and the store's history."""
 
     def __init__(
         self,
         explainer: Explainer,
         replayer: Replayer,
+        comparer: SchemaComparer,
         decision_streams: DecisionStreams,
         storage: Storage,
     ) -> None:
         self._explainer = explainer
         self._replayer = replayer
+        self._comparer = comparer
         self._decision_streams = decision_streams
         self._storage = storage
 
@@ -117,6 +120,10 @@ class InsightService:
     def decisions(self, request: pb.DecisionsRequest) -> Responses:
         """See ``DecisionStreams.answers``."""
         return self._decision_streams.answers(request, self._storage)
+
+    def compare_schema(self, request: pb.CompareSchemaRequest) -> Responses:
+        """See ``SchemaComparer.compare``."""
+        return self._comparer.compare(request)
 
     async def history(self, request: pb.HistoryRequest) -> pb.HistoryResponse:
         """See ``history_page``."""

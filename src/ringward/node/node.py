@@ -10,7 +10,7 @@ from functools import partial
 from typing import TYPE_CHECKING
 
 from ringward.api.admission import AdmissionControl
-from ringward.api.auth.keys import opened_authenticator
+from ringward.api.auth.keys import is_token_subject, opened_authenticator
 from ringward.api.cluster_limit import opened_cluster_limit
 from ringward.api.context import ApiContext
 from ringward.api.grpc_host import GrpcHost
@@ -35,17 +35,19 @@ from ringward.cluster.task_group import kept_running
 from ringward.cluster.watch.tails import Tails
 from ringward.insight.erasure import ErasureService
 from ringward.insight.explain.explainer import Explainer
+from ringward.insight.impact.comparer import SchemaComparer
 from ringward.insight.replay.replayer import Replayer
 from ringward.insight.service import InsightService
 from ringward.node.check_stack import CheckStack
 from ringward.node.cluster import Cluster, cluster_of
 from ringward.node.decision_log import NO_DECISION_LOG, DecisionLog, opened_decision_log
+from ringward.node.erasure import NodeLogEraser, announcing_log, new_node_name
 from ringward.node.exporting import ExportQueues, logs_sent, opened_tracer
 from ringward.node.housekeeping import CollectionCounts, garbage_collected, remove_old_history
 from ringward.node.load import LoadReporter
 from ringward.node.metrics.parts import MeasuredParts
 from ringward.node.operating import measurements_of, measuring, operations_served, profiles_served
-from ringward.node.settings import DatabaseEngine, NodeSettings
+from ringward.node.settings import NodeSettings
 from ringward.node.stores import opened_storage, storage_place, warning_about
 from ringward.node.transports import Transports
 from ringward.storage.base import Storage
@@ -96,7 +98,9 @@ async def open_services(settings: NodeSettings) -> AsyncIterator[Services]:
         checks = CheckStack.over(storage, settings)
         invoker = checks.invoker()
         inspect = InspectService(storage, invoker, load=LoadReporter(checks, Health(), None).report, cluster=None)
-        yield _services(settings, storage, invoker, _tails(settings, storage), inspect=inspect)
+        logs = NodeLogEraser(new_node_name(), NO_DECISION_LOG, storage, settings.database.engine, None)
+        erasure = ErasureService(storage, invoker, logs=logs, is_person=lambda _caller: False)
+        yield _services(settings, storage, invoker, _tails(settings, storage), inspect=inspect, erasure=erasure)
 
 
 @asynccontextmanager
@@ -110,12 +114,13 @@ async def open_node(settings: NodeSettings, log_tap: LogTap | None = None) -> As
     health = Health()
     measured = measurements_of(settings)
     export_queues: ExportQueues = {}
+    name = new_node_name()
     async with (
         logs_sent(settings.telemetry, log_tap, export_queues),
         opened_tracer(settings.telemetry, export_queues) as tracer,
         operations_served(settings, health, measured) as operations_url,
         profiles_served(settings) as profiler_url,
-        opened_storage(settings.database) as storage,
+        opened_storage(announcing_log(settings, name)) as storage,
         opened_authenticator(settings.auth, settings.insight) as authenticator,
         opened_cluster_limit(settings.limits) as cluster_limit,
         opened_decision_log(settings, storage, export_queues) as decisions,
@@ -147,7 +152,13 @@ async def open_node(settings: NodeSettings, log_tap: LogTap | None = None) -> As
             cluster=cluster.admin if cluster else None,
             decision_sink=settings.decisions.sink if settings.decisions else None,
         )
-        services = _services(settings, storage, invoker, tails, inspect=inspect, decisions=decisions, cluster=cluster)
+        logs = NodeLogEraser(name, decisions, storage, settings.database.engine, cluster)
+        erasure = ErasureService(
+            storage, invoker, logs=logs, is_person=partial(is_token_subject, authenticator, settings.auth)
+        )
+        services = _services(
+            settings, storage, invoker, tails, inspect=inspect, erasure=erasure, decisions=decisions, cluster=cluster
+        )
         admission = AdmissionControl(authenticator, settings.limits, cluster_limit, settings.staleness)
         edge = ApiContext(services, health, admission, _observation(settings, services, tracer, measured))
         host = transports.clients(settings, edge, tls.get("grpc"))
@@ -269,19 +280,18 @@ def _tails(settings: NodeSettings, storage: Storage) -> Tails[CommitMessages]:
     )
 
 
-def _services(
+def _services(  # noqa: PLR0913 - the composition root
     settings: NodeSettings,
     storage: Storage,
     invoker: Invoker,
     tails: Tails[CommitMessages],
     *,
     inspect: InspectService,
+    erasure: ErasureService,
     decisions: DecisionLog = NO_DECISION_LOG,
     cluster: Cluster | None = None,
 ) -> Services:
     forwarder = cluster.forwarder if cluster else None
-    erase_decisions = partial(decisions.erase, other_nodes=cluster.admin.other_nodes if cluster else tuple)
-    is_postgres = settings.database.engine is DatabaseEngine.POSTGRES
     data = DataService(storage, invoker, settings.database.max_data_per_write)
     return Services.of(
         {
@@ -295,13 +305,14 @@ def _services(
             "Bundles": BundleListService(storage.bundles),
             "Backup": BackupService(storage, invoker),
             "Inspect": inspect,
-            "Erasure": ErasureService(storage, invoker, erase_decisions, is_postgres=is_postgres),
+            "Erasure": erasure,
             "Tenancy": TenancyService(storage.tenants, invoker),
             "Watch": WatchService(tails, settings.watch, storage.mark),
             "Feed": WatchService(tails, settings.watch, storage.mark, is_feed=True),
             "Insight": InsightService(
                 Explainer(storage, invoker),
                 Replayer(invoker, mark=storage.mark),
+                SchemaComparer(storage, invoker),
                 decisions.streams,
                 storage,
             ),

@@ -1,4 +1,4 @@
-"""Finds the stored rows that stop counting when a command replaces a tenant's schema."""
+"""Finds the stored rows that stop or start counting when a command replaces a tenant's schema."""
 
 from __future__ import annotations
 
@@ -7,6 +7,7 @@ from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, replace
 from itertools import islice
 
+from ringward.model.identifiers import MAX_NAME_LENGTH
 from ringward.node_access.connection import NodeClient
 from ringward.node_access.data_text import DataPattern, without_times
 from ringward.node_access.pages import read_items
@@ -20,7 +21,7 @@ _log = logging.getLogger(__name__)
 
 @dataclass(frozen=True, slots=True)
 class Orphans:
-    """Stored data of one kind that a schema does not admit. count: up to MAX_COUNTED. example: its text."""
+    """Stored data of one kind that only one of two schemas admits. count: up to MAX_COUNTED. example: its text."""
 
     what: str
     count: int
@@ -43,8 +44,13 @@ def find_orphans(node: NodeClient, stored: CompiledSchema, schema: CompiledSchem
     return [found for kind in kinds for found in _counted(node, kind)]
 
 
+def find_revived(node: NodeClient, stored: CompiledSchema, schema: CompiledSchema) -> Sequence[Orphans]:
+    """Return the data that counts under a new schema, and not under the tenant's stored one. Raises CallFailed."""
+    return [found for kind in orphaned_kinds(schema, stored) for found in _counted(node, kind)]
+
+
 def report_orphans(node: NodeClient, stored: CompiledSchema, schema: CompiledSchema, *, may_refuse: bool) -> None:
-    """Warn about the rows that an imported schema would orphan; with ``may_refuse`` raise UnusableFile instead."""
+    """Warn about the rows that an imported schema orphans or revives. may_refuse: raise UnusableFile for orphans."""
     problems = [f"the new schema orphans {found}" for found in find_orphans(node, stored, schema)]
     if problems and may_refuse:
         raise UnusableFile(
@@ -52,6 +58,7 @@ def report_orphans(node: NodeClient, stored: CompiledSchema, schema: CompiledSch
             "these rows would stop counting, bans among them, so nothing was imported; delete them, or choose"
             " --schema force and write them again under their new names",
         )
+    problems += [f"the new schema revives {found}" for found in find_revived(node, stored, schema)]
     for problem in problems:
         _log.warning(f"tenant {node.tenant!r}: {problem}")
 
@@ -59,6 +66,8 @@ def report_orphans(node: NodeClient, stored: CompiledSchema, schema: CompiledSch
 def _counted(node: NodeClient, kind: DataKind) -> Iterator[Orphans]:
     """The stored rows of a kind, if there are any."""
     subject = (kind.subject_type, kind.subject_id, kind.subject_relation)
+    if max(map(len, (kind.entity_type, kind.relation, *subject, kind.attribute))) > MAX_NAME_LENGTH:
+        return  # no request can write or read it
     pattern = DataPattern(kind.entity_type, "", kind.relation, *subject, kind.attribute)
     if rows := list(islice(filter(kind.includes, map(without_times, read_items(node, pattern))), MAX_COUNTED)):
         yield Orphans(f"{'attributes' if kind.attribute else 'relationships'} {kind.pattern}", len(rows), str(rows[0]))

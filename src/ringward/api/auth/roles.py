@@ -69,10 +69,12 @@ REQUIREMENTS: Mapping[str, Requirement] = {
     "/ringward.v1.Backup/ListSchemas": _READ,
     "/ringward.v1.Backup/WriteSchemas": _WRITE_SCHEMA,
     "/ringward.v1.Backup/WriteTenant": Requirement(Role.ADMIN),
+    "/ringward.v1.Erasure/Erase": Requirement(Role.ADMIN),
     "/ringward.v1.Erasure/EraseSubject": Requirement(Role.ADMIN),
     "/ringward.v1.Insight/Explain": _INSIGHT,
     "/ringward.v1.Insight/Decisions": _INSIGHT,
     "/ringward.v1.Insight/Replay": _INSIGHT,
+    "/ringward.v1.Insight/CompareSchema": _INSIGHT,
     "/ringward.v1.Insight/History": _INSIGHT,
     "/ringward.v1.Inspect/DescribeCluster": Requirement(Role.INSIGHT, ""),  # names only the caller's tenants
     "/ringward.v1.Inspect/ValidateSchema": _READ,

@@ -1,4 +1,4 @@
-"""Reads the stored rows that a draft of a schema would orphan, within a limit of work for each call."""
+"""Reads the stored rows that a draft of a schema would orphan or revive, within a limit of work for each call."""
 
 from __future__ import annotations
 
@@ -37,9 +37,13 @@ class OrphanSearch:
         self._reads_left, self._rows_left = _MAX_READS, _MAX_ROWS
 
     async def report(self, before: CompiledSchema, after: CompiledSchema) -> pb.ValidateSchemaResponse:
-        """The orphans, and warnings about stored rows that become wildcards."""
+        """The orphans, the revived rows, and warnings about stored rows that become wildcards."""
         response = pb.ValidateSchemaResponse()
-        for kinds, is_lost in ((orphaned_kinds(before, after), True), (new_wildcards(before, after), False)):
+        for kinds, rows in (
+            (orphaned_kinds(before, after), response.orphans),
+            (new_wildcards(before, after), None),
+            (orphaned_kinds(after, before), response.revived),
+        ):
             for kind in kinds:
                 if self._is_spent:
                     response.truncated = True
@@ -47,8 +51,8 @@ class OrphanSearch:
                 found = await self._count(kind)
                 if not found.count:
                     response.truncated |= found.truncated
-                elif is_lost:
-                    response.orphans.append(found)
+                elif rows is not None:
+                    rows.append(found)
                 else:
                     response.warnings.append(new_wildcard_warning(found.examples[0], kind.subject_type))
         return response

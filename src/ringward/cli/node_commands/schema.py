@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 from itertools import chain
+from typing import Any
 
 import click
 
@@ -11,6 +12,7 @@ from ringward.api.convert_schema import schema_to_proto
 from ringward.api.rest.json_form import to_object
 from ringward.cli.arguments import DOCUMENT_PATH
 from ringward.cli.node_commands.command import FAILED, ClientCommand
+from ringward.cli.node_commands.impact import ACCESS_CHANGES, ImpactOptions, impact_options, print_impacts, read_impacts
 from ringward.cli.node_commands.output import output_option, print_each, print_one
 from ringward.cli.node_commands.warnings import stored_warnings
 from ringward.cli.terminal import give_up, say, warn
@@ -29,19 +31,19 @@ from ringward.schema.printer import print_schema, shown_text
 from ringward.schema.warnings import schema_warnings
 from ringward.text.documents import UnusableFile, read_document
 from ringward.transfer.backup.catalog import read_latest_version, read_text, write_version
-from ringward.transfer.orphans import Orphans, find_orphans
+from ringward.transfer.orphans import find_orphans, find_revived
 from ringward.validation.reader import schema_of
 
 ORPHANS = 1
 
 _EPILOG = """\b
 Examples:
-  ringward schema write schema.perm --dry-run     what would change, and which data would be left behind
+  ringward schema write schema.perm --dry-run     what would change, and who would gain or lose access
   ringward schema write schema.perm
   ringward schema write schema.perm --skip-unchanged --fail-on-orphans     in a deployment script
   ringward schema read > schema.perm
   ringward schema list
-  ringward schema diff schema.perm"""
+  ringward schema diff schema.perm --fail-on-gain     in the pipeline of a pull request"""
 
 
 @click.group(epilog=_EPILOG, short_help="Write, read, list and compare schemas of a node.")
@@ -58,19 +60,27 @@ def schema() -> None:
 @click.option(
     "--skip-unchanged", is_flag=True, help="Store nothing if the latest version has this text; print that one."
 )
+@impact_options
 @output_option
 def write(
-    node: NodeClient, source: str, *, dry_run: bool, fail_on_orphans: bool, skip_unchanged: bool, output: str
+    node: NodeClient,
+    source: str,
+    *,
+    dry_run: bool,
+    fail_on_orphans: bool,
+    skip_unchanged: bool,
+    output: str,
+    **more: Any,
 ) -> None:
     """Store the schema in a file, or in a validation file, as the tenant's latest version, and print the version.
 
-    `-` is standard input. Stored data that the new version does not admit stays where it is and counts for nothing;
-    a warning names it.
+    `-` is standard input. Stored data that the new version does not admit stays where it is and counts for nothing,
+    until a later version admits it again. Warnings name both. With a --fail-on option that applies, nothing is stored.
     """
-    text = schema_text_in(source)
+    text, options = schema_text_in(source), ImpactOptions(**more)
     compiled = _compile_and_warn(node, text)
     if dry_run:
-        _compare(node, source, text, version="", output=output)
+        _compare(node, source, text, version="", output=output, options=options)
         return
     latest = read_latest_version(node) if skip_unchanged else None
     if latest and compiled and _is_unchanged(latest.text, compiled.text):
@@ -79,6 +89,11 @@ def write(
     else:
         if compiled:  # else the node reports the fault
             _report_orphans(node, compiled, must_fit=fail_on_orphans)
+        if options.may_fail:
+            impacts = read_impacts(node, text, "", options) or ()
+            if violations := options.violations(impacts):
+                print_impacts(impacts, options, is_error=True)
+                give_up(*violations, "the schema was not stored", code=ACCESS_CHANGES)
         version = write_version(node, text).version
     print_one({"schema_version": version}, version, output)
 
@@ -115,18 +130,22 @@ def list_versions(node: NodeClient, output: str) -> None:
     )
 
 
-@schema.command(cls=ClientCommand, short_help="Show what a new version would change, and which data it would orphan.")
+@schema.command(cls=ClientCommand, short_help="Show what a new version would change, and who gains or loses access.")
 @click.argument("source", type=DOCUMENT_PATH, metavar="FILE|URL")
 @click.option("--version", default="", metavar="VERSION", help="The stored version to compare with; else the latest.")
+@impact_options
 @output_option
-def diff(node: NodeClient, source: str, version: str, output: str) -> None:
-    """Compare the schema in a file with the tenant's, and count stored data that it would not admit any more.
+def diff(node: NodeClient, source: str, version: str, output: str, **more: Any) -> None:
+    """Compare the schema in a file with the tenant's: statements, rows that stop or start counting, and access.
 
-    Exit code: 0 all stored data fits, 1 some would be orphaned, 2 the schema is not valid or the node does not answer.
+    Who gains and who loses access is found over all stored data, and needs the role insight.
+
+    Exit code: 0 all stored data fits, 1 some would be orphaned, 2 the schema is not valid or the node does not answer,
+    3 a --fail-on option applies.
     """
     text = schema_text_in(source)
     _compile_and_warn(node, text)
-    _compare(node, source, text, version=version, output=output)
+    _compare(node, source, text, version=version, output=output, options=ImpactOptions(**more))
 
 
 def _is_unchanged(stored: str, text: str) -> bool:
@@ -145,40 +164,63 @@ def _compile_and_warn(node: NodeClient, text: str) -> CompiledSchema | None:
 
 
 def _report_orphans(node: NodeClient, compiled: CompiledSchema, *, must_fit: bool) -> None:
-    """Name the stored data that a new version orphans. must_fit: end the command unless there is none."""
+    """Name the stored data that a new version orphans or revives. must_fit: end the command if there are orphans."""
     try:
         latest = read_latest_version(node)
-        found = find_orphans(node, compile_schema(latest.text), compiled) if latest else ()
-        orphans = [f"orphaned: {each}" for each in found]
+        stored = compile_schema(latest.text) if latest else compiled
+        orphans = [f"orphaned: {each}" for each in find_orphans(node, stored, compiled)]
     except (CallFailed, NotPrintable, InvalidSchema) as error:  # such as a key that may not read
         if isinstance(error, CallFailed) and (must_fit or error.code in TRANSIENT):
             raise
         orphans = [f"stored data that stops counting cannot be named: {error}"]
+    else:
+        _report_revived(node, stored, compiled)
     if orphans and must_fit:
         give_up(*orphans, "the schema was not stored", code=ORPHANS)
     for line in orphans:
         warn(line)
 
 
-def _compare(node: NodeClient, source: str, text: str, *, version: str, output: str) -> None:
-    """Print the differences from a stored version. Ends the command with ORPHANS if stored data would stop counting."""
+def _report_revived(node: NodeClient, stored: CompiledSchema, compiled: CompiledSchema) -> None:
+    try:
+        for found in find_revived(node, stored, compiled):
+            warn(f"revived: {found}")
+    except CallFailed as error:
+        warn(f"stored data that starts counting cannot be named: {error}")
+
+
+def _compare(node: NodeClient, source: str, text: str, *, version: str, output: str, options: ImpactOptions) -> None:
+    """Print the differences from a stored version, and end the command with the exit code of ``diff``."""
     before = read_schema(node, version)
     changes = changes_between(before, definition_in(source, text))
-    stored = read_text(node, version) if before.entity_definitions else ""
-    orphans = find_orphans(node, compile_schema(stored), compile_schema(text))
+    draft, is_first = compile_schema(text), not before.entity_definitions
+    stored = draft if is_first else compile_schema(read_text(node, version))
+    orphans, revived = find_orphans(node, stored, draft), find_revived(node, stored, draft)
     if output == "text":
-        _print_changes(changes, orphans)
-    else:
+        _print_changes(changes)
+        for line in (*(f"orphaned: {each}" for each in orphans), *(f"revived: {each}" for each in revived)):
+            say(line, style="yellow")
+    impacts = read_impacts(node, text, version, options) if (changes and not is_first) or options.may_fail else []
+    if output != "text":
         value = {
             "changes": [{"part": each.part, "before": each.before, "after": each.after} for each in changes],
-            "orphans": [{"data": each.what, "count": each.count, "example": each.example} for each in orphans],
+            **{
+                key: [{"data": each.what, "count": each.count, "example": each.example} for each in rows]
+                for key, rows in (("orphans", orphans), ("revived", revived))
+            },
+            "access": None if impacts is None else [to_object(each) for each in impacts],
         }
         print_one(value, "", output)
+    elif impacts:
+        say()
+        print_impacts(impacts, options)
+    if violations := options.violations(impacts or ()):
+        give_up(*violations, code=ACCESS_CHANGES)
     if orphans:
         raise click.exceptions.Exit(ORPHANS)
 
 
-def _print_changes(changes: Sequence[SchemaChange], orphans: Sequence[Orphans]) -> None:
+def _print_changes(changes: Sequence[SchemaChange]) -> None:
     for change in changes:
         owner = f"{change.entity}: " if change.entity else ""
         for sign, text, style in (("-", change.before, "red"), ("+", change.after, "green")):
@@ -186,8 +228,6 @@ def _print_changes(changes: Sequence[SchemaChange], orphans: Sequence[Orphans]) 
                 say(f"{sign} {owner}{text}", style=style)
     if not changes:
         say("nothing changes")
-    for found in orphans:
-        say(f"orphaned: {found}", style="yellow")
 
 
 def schema_text_in(source: str) -> str:

@@ -149,7 +149,7 @@ class Sentences:
         if not is_userset or userset == "member":
             return f"which is {_role(link.relation)} {entity}"
         if self._is_relation((EntityRef(link.subject_type, link.subject_id), userset)):
-            return f"whose {_plural(userset)} are {_role(link.relation, is_plural=True)} {entity}"
+            return f"whose {plural(userset)} are {_role(link.relation, is_plural=True)} {entity}"
         return f"and whoever has {userset} on it is {_role(link.relation)} {entity}"
 
     def _from_userset(self, place: Place, way: Sequence[str], wanted: str) -> str:
@@ -256,14 +256,15 @@ def _role(relation: str, *, is_plural: bool = False) -> str:
         return f"in {relation} of"
     if _is_plural(relation):
         return f"among the {relation} of"
-    return f"{_plural(relation) if is_plural else relation} of"
+    return f"{plural(relation) if is_plural else relation} of"
 
 
 def _is_plural(word: str) -> bool:
     return word.endswith("s") and not word.endswith(("ss", "us", "is"))
 
 
-def _plural(word: str) -> str:
+def plural(word: str) -> str:
+    """The English plural of a name in a schema."""
     if _is_plural(word) or word.endswith("ed"):
         return word
     if word.endswith("y") and word[-2:-1] not in tuple("aeiou"):

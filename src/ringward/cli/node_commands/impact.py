@@ -1,0 +1,124 @@
+"""Asks a node who gains and who loses access under a new schema, and prints that for ``schema diff`` and ``write``."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Sequence
+from dataclasses import dataclass
+from typing import Any, TypeVar
+
+import click
+import grpc
+
+from ringward.cli.node_commands.command import FAILED, read_duration
+from ringward.cli.progress import progress_bar
+from ringward.cli.terminal import give_up, say_line, warn
+from ringward.insight.impact.summary import example_text
+from ringward.node_access.connection import CallFailed, NodeClient
+from ringward.proto.ringward.v1 import insight_pb2 as pb
+
+ACCESS_CHANGES = 3
+"""The exit code of --fail-on-gain and --fail-on-loss."""
+
+_MAX_TIME_LIMIT_S = 3600
+_REFUSALS = (grpc.StatusCode.PERMISSION_DENIED, grpc.StatusCode.UNIMPLEMENTED)
+_STYLES = {"widens": "red", "narrows": "yellow", "unknown": "yellow"}
+
+_F = TypeVar("_F", bound=Callable[..., Any])
+
+
+@dataclass(frozen=True, slots=True)
+class ImpactOptions:
+    """The values of ``impact_options``. time_limit: in seconds."""
+
+    fail_on_gain: bool
+    fail_on_loss: bool
+    time_limit: float
+    examples: int | None
+
+    @property
+    def may_fail(self) -> bool:
+        """Whether the exit code depends on the comparison."""
+        return self.fail_on_gain or self.fail_on_loss
+
+    def violations(self, impacts: Sequence[pb.PermissionImpact]) -> list[str]:
+        """A line for each of the two options that the results do not satisfy."""
+        names = {
+            "gain": [_name(one) for one in impacts if one.may_widen and self.fail_on_gain],
+            "lose": [_name(one) for one in impacts if one.may_narrow and self.fail_on_loss],
+        }
+        return [f"someone {verb}s or may {verb} {', '.join(found)}" for verb, found in names.items() if found]
+
+
+def impact_options(command: _F) -> _F:
+    """Give a command the options of ``ImpactOptions``."""
+    options = (
+        click.option("--fail-on-gain", is_flag=True, help="Exit with 3 if anyone gains access, or may."),
+        click.option("--fail-on-loss", is_flag=True, help="Exit with 3 if anyone loses access, or may."),
+        click.option(
+            "--time-limit",
+            default="2m",
+            show_default=True,
+            callback=_read_time_limit,
+            metavar="DURATION",
+            help="For comparing access; the rest is reported as unknown.",
+        ),
+        click.option("--examples", type=click.IntRange(1, 1000), help="List so many subjects of each change."),
+    )
+    for option in reversed(options):
+        command = option(command)
+    return command
+
+
+def read_impacts(node: NodeClient, text: str, version: str, options: ImpactOptions) -> list[pb.PermissionImpact] | None:
+    """The impact on each permission. If the node refuses, warns and returns None, or ends a command that may fail."""
+    request = pb.CompareSchemaRequest(
+        tenant_id=node.tenant,
+        schema=text,
+        schema_version=version,
+        time_limit_ms=max(1, round(options.time_limit * 1000)),
+        examples=options.examples,
+    )
+    responses = [pb.CompareSchemaResponse()]
+    try:
+        with progress_bar(lambda: "comparing access", share=lambda: responses[-1].progress or None) as tell:
+            for response in node.stream("/ringward.v1.Insight/CompareSchema", request, pb.CompareSchemaResponse):
+                responses.append(response)
+                tell()
+    except CallFailed as error:
+        reason = "the node cannot compare schemas; upgrade it" if error.code is grpc.StatusCode.UNIMPLEMENTED else error
+        problem = f"who gains or loses access is unknown: {reason}"
+        if options.may_fail or error.code not in _REFUSALS:
+            give_up(problem, code=FAILED)
+        warn(problem)
+        return None
+    for response in responses:
+        if response.warning:
+            warn(response.warning)
+    return [response.result for response in responses if response.HasField("result")]
+
+
+def print_impacts(impacts: Sequence[pb.PermissionImpact], options: ImpactOptions, *, is_error: bool = False) -> None:
+    """Print the permissions of the types that are affected, those with changes first."""
+    types = {one.entity_type for one in impacts if one.affected}
+    shown = [one for one in impacts if one.entity_type in types]
+    width = max((len(_name(one)) for one in shown), default=0) + 3
+    for impact in sorted(shown, key=lambda one: (not one.may_widen, not one.may_narrow)):
+        for line in impact.summary:
+            say_line(_name(impact).ljust(width) + line, style=_STYLES.get(line.split(":")[0], ""), is_error=is_error)
+        for change in impact.changes if options.examples else ():
+            kind = pb.AccessChangeKind.Name(change.kind).removeprefix("ACCESS_CHANGE_KIND_").lower().replace("_", " ")
+            for example in change.examples:
+                say_line(f"  {kind}: {example_text(impact.entity_type, change, example)}", is_error=is_error)
+    if len(shown) < len(impacts):
+        say_line(f"all {'other ' if shown else ''}permissions are unchanged", is_error=is_error)
+
+
+def _name(impact: pb.PermissionImpact) -> str:
+    return f"{impact.entity_type}.{impact.permission}"
+
+
+def _read_time_limit(context: click.Context, option: click.Parameter, text: str) -> float:
+    seconds = read_duration(context, option, text)
+    if not 0 <= seconds <= _MAX_TIME_LIMIT_S:
+        raise click.BadParameter(f"expected at most 1h, got {text!r}")
+    return seconds

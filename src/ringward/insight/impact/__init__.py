@@ -1,0 +1,1 @@
+"""Finds who gains and who loses access under a draft of the schema."""

@@ -1,0 +1,82 @@
+"""Finds the relations and permissions whose meaning may differ between two schemas, without reading data."""
+
+from __future__ import annotations
+
+from collections.abc import Hashable, Iterator
+from itertools import chain
+
+from ringward.engine.plan import Plan
+from ringward.insight.explain.dependents import MemberKind, ReverseSchema
+from ringward.schema.compiled import CompiledSchema, Operator, RelationTarget, Rewrite, RuleCall, SetOperation
+
+OTHER_SUBJECTS = RelationTarget("")
+"""The types of subject that only an attribute or a rule can allow. No entity has an empty name."""
+
+
+class AffectedMembers:
+    """What there is to compare. For long schemas this takes a while, so create it on a thread.
+
+    members: those that are defined differently, or use one that is. linked: all members that other entities can refer
+    to. reported: each permission, and each affected relation. passes: the affected ones of these, by type of subject
+    and type of entity; plain subjects come first.
+    """
+
+    def __init__(self, before: Plan, after: Plan) -> None:
+        schemas, graphs = (after.schema, before.schema), (ReverseSchema(after), ReverseSchema(before))
+        new, old = (dict(_definitions(schema)) for schema in schemas)
+        self.members = _with_dependents({one for one in new | old if new.get(one) != old.get(one)}, graphs[0])
+        self.linked = {one for graph in graphs for one, edges in graph.edges.items() if any(edge.via for edge in edges)}
+        entities = [entity for schema in schemas for entity in schema.entities.values()]
+        permissions = {(entity.name, name) for entity in entities for name in entity.permissions}
+        relations = {(entity.name, name) for entity in entities for name in entity.relations}
+        self.reported = sorted(permissions | (relations & self.members))
+        declared = {target for entity in entities for target in chain(*entity.relations.values())}
+        passes: dict[tuple[RelationTarget, str], list[str]] = {}
+        for entity_type, name in filter(self.members.__contains__, self.reported):
+            for target in {target for schema in schemas for target in _subject_types(schema, entity_type, name)}:
+                if not target.relation or target in declared:
+                    passes.setdefault((target, entity_type), []).append(name)
+        order = sorted(passes, key=lambda key: (key[0] == OTHER_SUBJECTS, bool(key[0].relation), key))
+        self.passes = {key: passes[key] for key in order}
+
+
+def _definitions(schema: CompiledSchema) -> Iterator[tuple[MemberKind, Hashable]]:
+    for entity in schema.entities.values():
+        for name in entity.relations:
+            yield (entity.name, name), frozenset(entity.targets_with_wildcards(name))
+        for name, kind in entity.attributes.items():
+            yield (entity.name, name), kind
+        for name, rewrite in entity.permissions.items():
+            yield (entity.name, name), _normal_form(schema, rewrite)
+
+
+def _normal_form(schema: CompiledSchema, rewrite: Rewrite) -> Hashable:
+    """A rewrite without the order of its operands, and with the bodies of its rules in place of their names."""
+    match rewrite:
+        case SetOperation(operator, operands):
+            parts = [_normal_form(schema, operand) for operand in operands]
+            base = parts.pop(0) if operator is Operator.EXCLUSION else None
+            return operator, base, frozenset(parts)
+        case RuleCall(name, arguments):
+            rule = schema.rules[name]
+            return rule.body, frozenset(rule.parameters.items()), frozenset(arguments)
+        case _:
+            return rewrite
+
+
+def _with_dependents(members: set[MemberKind], graph: ReverseSchema) -> set[MemberKind]:
+    stack = list(members)
+    while stack:
+        member = stack.pop()
+        found = {edge.kind for edge in (*graph.edges[member], *graph.arrows[member])} - members
+        members |= found
+        stack += found
+    return members
+
+
+def _subject_types(schema: CompiledSchema, entity_type: str, name: str) -> Iterator[RelationTarget]:
+    if reach := schema.reach.get((entity_type, name)):
+        yield from reach.targets
+    entity = schema.entities.get(entity_type)
+    if (reach and reach.anyone) or (entity and name in entity.attributes):
+        yield OTHER_SUBJECTS

@@ -1,0 +1,78 @@
+"""Represents sets of subjects as integers, so that combining two sets of 20 000 takes a microsecond.
+
+Each subject gets a bit when it is first met. A negative integer has infinitely many bits set, so it includes all
+subjects that have no bit yet: ``-1`` is everyone, and ``~bits`` is the complement.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator, Sequence
+from operator import invert
+
+from ringward.engine.lookup.equations import STRANGER, SubjectSet
+from ringward.engine.lookup.solver import SetAlgebra
+from ringward.model.errors import LimitExceeded
+
+MAX_SUBJECTS = 1_000_000
+
+BitExtent = tuple[int, int]
+"""The subjects that are certainly allowed, and those that possibly are."""
+
+
+class SubjectBits:
+    """The bits of the subjects of one type."""
+
+    def __init__(self) -> None:
+        self._numbers: dict[str, int] = {}
+        self._ids: list[str] = []
+
+    @property
+    def algebra(self) -> SetAlgebra[int]:
+        """The operations for the solver."""
+        return SetAlgebra(self._convert, _union, _intersection, invert)
+
+    @property
+    def set_bytes(self) -> int:
+        """About the size of the largest set."""
+        return len(self._ids) // 8
+
+    def of(self, ids: Iterable[str]) -> int:
+        """The set of these subjects. Raises LimitExceeded beyond MAX_SUBJECTS."""
+        bits = 0
+        for subject_id in ids:
+            number = self._numbers.get(subject_id)
+            if number is None:
+                if len(self._ids) >= MAX_SUBJECTS:
+                    raise LimitExceeded(f"there are more than {MAX_SUBJECTS} subjects")
+                number = self._numbers[subject_id] = len(self._ids)
+                self._ids.append(subject_id)
+            bits |= 1 << number
+        return bits
+
+    def ids(self, bits: int) -> Iterator[str]:
+        """The subjects of a finite set; only STRANGER for an infinite one."""
+        if bits < 0:
+            yield STRANGER
+        while bits > 0:
+            lowest = bits & -bits
+            yield self._ids[lowest.bit_length() - 1]
+            bits ^= lowest
+
+    def _convert(self, subjects: SubjectSet) -> int:
+        bits = self.of(subjects.ids)
+        return ~bits if subjects.is_complement else bits
+
+
+def _union(sets: Sequence[int]) -> int:
+    result = 0
+    for bits in filter(None, sets):
+        result = result | bits if result else bits  # a set that is only inherited is not copied
+    return result
+
+
+def _intersection(sets: Sequence[int]) -> int:
+    result = -1
+    for bits in sets:
+        if bits != -1:
+            result = bits if result == -1 else result & bits
+    return result

@@ -1,0 +1,79 @@
+"""Handles CompareSchema: runs a comparison within its time limit, and streams its progress and results."""
+
+from __future__ import annotations
+
+import asyncio
+from functools import partial
+from weakref import WeakValueDictionary
+
+from ringward.api.streams import Responses
+from ringward.cluster.invoker.invoker import Invoker
+from ringward.cluster.invoker.state import StateRequest
+from ringward.insight.impact.affected import AffectedMembers
+from ringward.insight.impact.comparison import SchemaComparison
+from ringward.insight.impact.lookup import TenantSnapshot
+from ringward.model.check import CheckRequest
+from ringward.model.errors import InvalidRequest
+from ringward.model.snapshot import encode_snap_token
+from ringward.model.turns import give_way
+from ringward.proto.ringward.v1 import insight_pb2 as pb
+from ringward.storage.base import Storage
+from ringward.storage.reads import PageRequest, TupleFilter
+
+_USUAL_TIME_LIMIT_MS, _MAX_TIME_LIMIT_MS = 120_000, 3_600_000
+_USUAL_EXAMPLES, _MAX_EXAMPLES = 5, 1_000
+_PROGRESS_EVERY_S = 0.25
+_AT_ONCE = 2
+
+
+class SchemaComparer:
+    """Runs the comparisons of a node. To bound their memory, two run at a time and one for each tenant; others wait."""
+
+    def __init__(self, storage: Storage, invoker: Invoker) -> None:
+        self._storage = storage
+        self._invoker = invoker
+        self._running = asyncio.Semaphore(_AT_ONCE)
+        self._tenants: WeakValueDictionary[str, asyncio.Lock] = WeakValueDictionary()
+
+    async def compare(self, request: pb.CompareSchemaRequest) -> Responses:
+        """Raises InvalidSchema for the draft, NotFound for the version, and what the store raises."""
+        for name, most in (("time_limit_ms", _MAX_TIME_LIMIT_MS), ("examples", _MAX_EXAMPLES)):
+            if getattr(request, name) > most:
+                raise InvalidRequest(f"{name}: expected at most {most}, got {getattr(request, name)}")
+        tenant, resolver = request.tenant_id, self._invoker.resolver
+        limit_s = (request.time_limit_ms or _USUAL_TIME_LIMIT_MS) / 1000
+        draft = await resolver.catalog.draft(request.schema)
+        at = await resolver.resolve(StateRequest(tenant, schema_version=request.schema_version))
+        data = TenantSnapshot(self._invoker.memory(at, CheckRequest(tenant, (), 0)), tenant, at.snapshot)
+        affected = await asyncio.to_thread(AffectedMembers, at.plan, draft)
+        examples = request.examples or _USUAL_EXAMPLES
+        comparison = SchemaComparison(data, at.plan, draft, affected=affected, examples=examples)
+        token = encode_snap_token(at.snapshot, self._storage.mark)
+        response = partial(pb.CompareSchemaResponse, snap_token=token, schema_version=at.state.schema_version)
+        yield response()
+        if affected.passes:
+            work = asyncio.create_task(self._run(tenant, comparison))
+            timer = asyncio.get_running_loop().call_later(limit_s, work.cancel)
+            try:
+                while not (await asyncio.wait([work], timeout=_PROGRESS_EVERY_S))[0]:
+                    yield response(progress=comparison.progress)
+            finally:
+                timer.cancel()
+                work.cancel()
+                await asyncio.gather(work, return_exceptions=True)
+            if not work.cancelled():
+                work.result()
+            if warning := await self._pending_warning(data):
+                yield response(progress=1, warning=warning)
+        for impact in comparison.results(f"the time limit of {limit_s:g} s was reached"):
+            await give_way()
+            yield response(progress=1, result=impact)
+
+    async def _run(self, tenant: str, comparison: SchemaComparison) -> None:
+        async with self._tenants.setdefault(tenant, asyncio.Lock()), self._running:
+            await comparison.run()
+
+    async def _pending_warning(self, data: TenantSnapshot) -> str:
+        """Also raises SnapshotExpired if the tenant was deleted meanwhile, or a subject was erased."""
+        page = await self._storage.schedule.read_pending(data.tenant, data.snapshot, TupleFilter(), PageRequest(1))
+        return f"relationships that start later were not compared, such as {page.items[0]}" if page.items else ""

@@ -1,0 +1,166 @@
+"""Compares two schemas over all stored entities, and counts the subjects whose access differs.
+
+There is one pass for each type of subject and type of entity. Rules that read context data are made to fail, so what
+depends on them stays undecided.
+"""
+
+from __future__ import annotations
+
+from collections import Counter, defaultdict
+from collections.abc import Iterator, Sequence
+from itertools import islice
+
+from ringward.engine.lookup.equations import STRANGER
+from ringward.engine.plan import Plan
+from ringward.insight.explain.dependents import MemberKind
+from ringward.insight.impact.affected import AffectedMembers
+from ringward.insight.impact.bitsets import BitExtent
+from ringward.insight.impact.lookup import BatchLookup, TenantSnapshot
+from ringward.insight.impact.summary import summary_of
+from ringward.insight.replay.masked_rules import masked_plan
+from ringward.model.context_mask import EVERYTHING
+from ringward.model.errors import LimitExceeded
+from ringward.model.tuples import WILDCARD
+from ringward.model.turns import give_way
+from ringward.proto.ringward.v1 import insight_pb2 as pb
+from ringward.storage.reads import KnownEntities
+
+MAX_ENTITIES = 1_000_000
+"""How many entities of a type are compared."""
+
+_PLACES_PER_BATCH = 200
+_ONLY_WIDENS = {pb.ACCESS_CHANGE_KIND_GAIN, pb.ACCESS_CHANGE_KIND_POSSIBLE_GAIN}
+_ONLY_NARROWS = {pb.ACCESS_CHANGE_KIND_LOSS, pb.ACCESS_CHANGE_KIND_POSSIBLE_LOSS}
+
+
+class SchemaComparison:
+    """One comparison. It may be cancelled at any time; what it has not finished is then incomplete in its results.
+
+    examples: how many subjects to name for each change.
+    """
+
+    def __init__(
+        self, data: TenantSnapshot, before: Plan, after: Plan, *, affected: AffectedMembers, examples: int
+    ) -> None:
+        self._data = data
+        self._plans = (masked_plan(before, [EVERYTHING]), masked_plan(after, [EVERYTHING]))
+        self._affected = affected
+        self._examples = examples
+        self._changes: dict[MemberKind, list[pb.AccessChange]] = defaultdict(list)
+        self._passes_left = Counter((kind, name) for (_, kind), names in affected.passes.items() for name in names)
+        self._limits: dict[MemberKind, str] = {}
+        self._done = self._total = 0
+
+    @property
+    def progress(self) -> float:
+        """From 0 to 1."""
+        return self._done / max(1, self._total)
+
+    async def run(self) -> None:
+        """Compare everything that the limits allow. Raises what the reader raises."""
+        passes, lookup = self._affected.passes, None
+        entities = {kind: await self._entity_ids(kind) for kind in dict.fromkeys(kind for _, kind in passes)}
+        self._total = sum(len(entities[kind]) * len(names) for (_, kind), names in passes.items())
+        for (target, kind), names in passes.items():
+            if lookup is None or lookup.target != target:
+                lookup = BatchLookup(self._data, self._plans, self._affected, target)
+            members = [(kind, name) for name in names]
+            try:
+                await self._compare(lookup, members, entities[kind])
+            except LimitExceeded as error:
+                self._limits |= dict.fromkeys(members, str(error))
+            else:
+                self._passes_left.subtract(members)
+
+    def results(self, interruption: str) -> Iterator[pb.PermissionImpact]:
+        """The results by type and name. interruption: the reason to give for what ``run`` has not reached."""
+        for member in self._affected.reported:
+            changes = sorted(self._changes[member], key=lambda change: change.kind)
+            kinds, is_incomplete = {change.kind for change in changes}, self._passes_left[member] > 0
+            impact = pb.PermissionImpact(
+                entity_type=member[0],
+                permission=member[1],
+                affected=member in self._affected.members,
+                incomplete=self._limits.get(member, interruption) if is_incomplete else "",
+                changes=changes,
+                may_widen=is_incomplete or not kinds <= _ONLY_NARROWS,
+                may_narrow=is_incomplete or not kinds <= _ONLY_WIDENS,
+            )
+            is_new, is_removed = (member not in plan.schema.reach for plan in self._plans)
+            impact.summary.extend(summary_of(impact, is_new=is_new, is_removed=is_removed))
+            yield impact
+
+    async def _entity_ids(self, kind: str) -> list[str]:
+        """The stored entities, up to a page beyond MAX_ENTITIES, and one that stands for all others."""
+        hidden = WILDCARD if any(kind in plan.schema.wildcard_types for plan in self._plans) else None
+        ids: list[str] = []
+        async for page in self._data.pages(KnownEntities(kind)):
+            ids += [one for one in page if one != hidden]
+            if len(ids) > MAX_ENTITIES:
+                return ids
+        return [*ids, STRANGER]
+
+    async def _compare(self, lookup: BatchLookup, members: Sequence[MemberKind], ids: Sequence[str]) -> None:
+        """Run one pass. Raises LimitExceeded if a single entity is too large, or if there are too many."""
+        counts = {name: _ChangeCounter(lookup, self._changes[kind, name], self._examples) for kind, name in members}
+        start, size = 0, max(1, _PLACES_PER_BATCH // len(members))
+        while start < len(ids):
+            places = [(kind, one, name) for one in ids[start : start + size] for kind, name in members]
+            try:
+                extents = await lookup.extents(places)
+            except LimitExceeded:
+                if size == 1:
+                    raise
+                size = max(1, size // 8)
+                continue
+            for (_, entity_id, name), (before, after) in zip(places, extents, strict=True):
+                if before != after or before[0] != before[1]:
+                    counts[name].add(entity_id, before, after)
+                    await give_way()
+            start += size
+            self._done += len(places)
+        if ids[-1] != STRANGER:
+            raise LimitExceeded(f"there are more than {MAX_ENTITIES} entities of the type")
+
+
+class _ChangeCounter:
+    """Counts the changes of one permission for one type of subject, in messages that it appends to a list."""
+
+    def __init__(self, lookup: BatchLookup, changes: list[pb.AccessChange], examples: int) -> None:
+        self._lookup = lookup
+        self._changes = changes
+        self._examples = examples
+        self._by_kind: dict[pb.AccessChangeKind, pb.AccessChange] = {}
+        self._subjects: dict[pb.AccessChangeKind, int] = defaultdict(int)
+
+    def add(self, entity_id: str, before: BitExtent, after: BitExtent) -> None:
+        """Count the subjects of one entity."""
+        if entity_id == STRANGER and self._lookup.target.relation:
+            return  # it contains only its own usersets, which are empty
+        was_allowed, was_undecided, was_denied = before[0], before[0] ^ before[1], ~before[1]
+        allowed, undecided, denied = after[0], after[0] ^ after[1], ~after[1]
+        for kind, subjects in (
+            (pb.ACCESS_CHANGE_KIND_GAIN, was_denied & allowed),
+            (pb.ACCESS_CHANGE_KIND_LOSS, was_allowed & denied),
+            (pb.ACCESS_CHANGE_KIND_POSSIBLE_GAIN, (was_denied & undecided) | (was_undecided & allowed)),
+            (pb.ACCESS_CHANGE_KIND_POSSIBLE_LOSS, (was_allowed & undecided) | (was_undecided & denied)),
+            (pb.ACCESS_CHANGE_KIND_UNDECIDED, was_undecided & undecided),
+        ):
+            if subjects:
+                self._count(kind, entity_id, subjects)
+
+    def _count(self, kind: pb.AccessChangeKind, entity_id: str, subjects: int) -> None:
+        if kind not in self._by_kind:
+            self._by_kind[kind] = pb.AccessChange(kind=kind, subject_type="#".join(filter(None, self._lookup.target)))
+            self._changes.append(self._by_kind[kind])
+        change, new = self._by_kind[kind], subjects & ~self._subjects[kind]
+        change.entities += entity_id != STRANGER
+        change.unstored_entities |= entity_id == STRANGER
+        if not new:
+            return
+        self._subjects[kind] = total = self._subjects[kind] | new
+        change.everyone, change.subjects = total < 0, max(total, ~total).bit_count()
+        if new < 0:  # an entity that changes for everyone is the example to lead with
+            del change.examples[:]
+        for subject_id in islice(self._lookup.bits.ids(new), self._examples - len(change.examples)):
+            change.examples.add(entity_id=entity_id, subject_id=subject_id)

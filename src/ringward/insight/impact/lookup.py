@@ -1,0 +1,158 @@
+"""Looks up the subjects of many entities under two schemas, with the equations and the solver of ``engine/lookup``.
+
+Sets that other entities can refer to, such as the members of a group, are cached between batches. Members that mean the
+same under both schemas are solved once.
+"""
+
+from __future__ import annotations
+
+from collections.abc import AsyncIterator, Mapping, Sequence
+from dataclasses import dataclass
+from functools import partial
+
+from cachetools import LRUCache
+
+from ringward.engine.check.check import check
+from ringward.engine.lookup.equations import OWN_ENTITY, STRANGER, DirectSubjects, Place, equations_for
+from ringward.engine.lookup.solver import Solver
+from ringward.engine.overlay import overlay_of
+from ringward.engine.plan import Plan
+from ringward.insight.impact.affected import AffectedMembers
+from ringward.insight.impact.bitsets import BitExtent, SubjectBits
+from ringward.model.check import NO_CONTEXT, CheckRequest, Question, Verdict
+from ringward.model.errors import LimitExceeded
+from ringward.model.snapshot import Snapshot
+from ringward.model.tuples import EntityRef, EntityRelation, SubjectRef
+from ringward.model.turns import give_way
+from ringward.schema.compiled import RelationTarget
+from ringward.storage.reads import GraphReader, KnownEntities, Listing, SubjectsHeld
+
+MAX_BATCH_BYTES = 320 << 20
+"""The sets of one batch, if each were as large as the largest. They rarely take half of that."""
+
+_CACHE_BYTES = 32 << 20
+_ENTRY_BYTES = 500
+_IDS_PER_READ = 500
+_LISTINGS_PER_READ = 200
+_CHECKS_AT_ONCE = 32
+_DEEP = 100_000  # as in a lookup of subjects
+
+_Key = tuple[Plan | None, Place]
+"""A place, and its schema unless it means the same under both."""
+
+
+@dataclass(frozen=True, slots=True)
+class TenantSnapshot:
+    """The stored data that is compared."""
+
+    reader: GraphReader
+    tenant: str
+    snapshot: Snapshot
+
+    async def pages(self, listing: Listing, beyond: str | None = "") -> AsyncIterator[Sequence[str]]:
+        """The rest of a list of ids."""
+        while beyond is not None:
+            await give_way()
+            ranges = await self.reader.list_ids(
+                self.tenant, self.snapshot, [listing], beyond=beyond, about=_IDS_PER_READ
+            )
+            ((ids, beyond),) = ranges
+            yield ids
+
+
+class BatchLookup:
+    """Finds the subjects of one type. plans: of the stored version and of the draft."""
+
+    def __init__(
+        self, data: TenantSnapshot, plans: tuple[Plan, Plan], affected: AffectedMembers, target: RelationTarget
+    ) -> None:
+        self.target = target
+        self.bits = SubjectBits()
+        self._data = data
+        self._plans = plans
+        self._affected = affected
+        self._cache: LRUCache[_Key, BitExtent] = LRUCache(_CACHE_BYTES, _size_of)
+        self._of_own_entities: dict[_Key, BitExtent] = {}
+
+    async def extents(self, places: Sequence[Place]) -> list[tuple[BitExtent, BitExtent]]:
+        """The subjects of each place under both schemas. Raises LimitExceeded, and what the reader raises."""
+        before = await self._solve(self._plans[0], places, {})
+        after = await self._solve(self._plans[1], places, before)
+        return [(before.get(place, (0, 0)), after.get(place, (0, 0))) for place in places]
+
+    async def _solve(
+        self, plan: Plan, places: Sequence[Place], of_other_schema: Mapping[Place, BitExtent]
+    ) -> dict[Place, BitExtent]:
+        data, linked = self._data, self._affected.linked
+        found: dict[Place, BitExtent] = {}
+        own_entities: set[Place] = set()
+
+        def is_solved(place: Place) -> bool:
+            if place[1] == OWN_ENTITY:
+                own_entities.add(place)
+                return True
+            key = self._key(plan, place)
+            if extent := found.get(place) or (key[0] is None and of_other_schema.get(place)) or self._cache.get(key):
+                found[place] = extent
+            return extent is not None
+
+        read, overlay = partial(data.reader.read, data.tenant, data.snapshot), overlay_of(NO_CONTEXT, plan.schema)
+        equations = await equations_for(read, plan, self.target, overlay, *places, is_solved=is_solved)
+        for place in own_entities:
+            if (key := self._key(plan, place)) not in self._of_own_entities:
+                self._of_own_entities[key] = await self._check_each_subject(plan, place[2])
+            found[place] = self._of_own_entities[key]
+        holding = await self._direct_subjects(equations.direct, sets=len(equations.by_place))
+        await Solver(equations).solve(self.bits.algebra, lambda direct: holding[direct.relation], found)
+        for place in reversed(equations.by_place):  # the nearest are needed again, and are evicted last
+            if (place[0], place[2]) in linked:
+                self._cache[self._key(plan, place)] = found[place]
+                await give_way()
+        return found
+
+    def _key(self, plan: Plan, place: Place) -> _Key:
+        return plan if (place[0], place[2]) in self._affected.members else None, place
+
+    async def _direct_subjects(self, relations: Sequence[DirectSubjects], *, sets: int) -> dict[EntityRelation, int]:
+        """What the relations hold. Raises LimitExceeded once so many sets may no longer fit into memory."""
+        data, holding = self._data, dict[EntityRelation, int]()
+        for start in range(0, len(relations) + 1, _LISTINGS_PER_READ):
+            part = [direct.relation for direct in relations[start : start + _LISTINGS_PER_READ]]
+            listings = [SubjectsHeld(*relation, *self.target) for relation in part]
+            ranges = await data.reader.list_ids(data.tenant, data.snapshot, listings, beyond="", about=_IDS_PER_READ)
+            for relation, listing, (ids, through) in zip(part, listings, ranges, strict=True):
+                holding[relation] = self.bits.of(ids)
+                if ids:
+                    await give_way()
+                    async for page in data.pages(listing, through):
+                        holding[relation] |= self.bits.of(page)
+            if sets * self.bits.set_bytes > MAX_BATCH_BYTES:
+                raise LimitExceeded(f"an entity needs {sets} sets of subjects, which do not fit into memory")
+        return holding
+
+    async def _check_each_subject(self, plan: Plan, name: str) -> BitExtent:
+        """The subjects that have a member of their own entity: those unlike a stranger have their bits flipped."""
+        (stranger,) = await self._check(plan, name, [STRANGER])
+        extent = [-is_in for is_in in stranger]
+        async for page in self._data.pages(KnownEntities(self.target.type)):
+            answers = dict(zip(page, await self._check(plan, name, page), strict=True))
+            for end, usual in enumerate(stranger):
+                extent[end] ^= self.bits.of(one for one, answer in answers.items() if answer[end] != usual)
+        certain, possible = extent
+        return certain, certain if possible == certain else possible  # the solver evaluates identical ends once
+
+    async def _check(self, plan: Plan, name: str, ids: Sequence[str]) -> list[tuple[bool, bool]]:
+        """Whether each subject is certainly allowed on its own entity, and whether it possibly is."""
+        data, kind, found = self._data, self.target.type, list[tuple[bool, bool]]()
+        for start in range(0, len(ids), _CHECKS_AT_ONCE):
+            await give_way()
+            part = ids[start : start + _CHECKS_AT_ONCE]
+            questions = [Question(EntityRef(kind, one), name, SubjectRef(kind, one)) for one in part]
+            answers = await check(data.reader, plan, data.snapshot, CheckRequest(data.tenant, questions, _DEEP))
+            found += [(one.outcome is Verdict.ALLOWED, one.outcome is not Verdict.DENIED) for one in answers]
+        return found
+
+
+def _size_of(extent: BitExtent) -> int:
+    certain, possible = extent
+    return _ENTRY_BYTES + (certain.bit_length() + (possible is not certain and possible.bit_length())) // 8
