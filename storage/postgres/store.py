@@ -31,6 +31,7 @@ from ringward.storage.postgres import pages
 from ringward.storage.postgres.catalog import PostgresBundles, PostgresSchemas, PostgresTenants
 from ringward.storage.postgres.collection import Collector
 from ringward.storage.postgres.commit_notifier import PostgresCommitNotifier
+from ringward.storage.postgres.connection import PooledConnection
 from ringward.storage.postgres.decisions import PostgresDecisions
 from ringward.storage.postgres.entities import PostgresEntityReader
 from ringward.storage.postgres.feed import PostgresChangeReader
@@ -161,9 +162,14 @@ class PostgresStorage:
         await eraser.erase(author, set_number="id = least(id, $2)")
 
     async def application_names(self) -> set[str]:
-        """Return the names of the sessions that are connected to the database. Raises as ``Pool.fetch``."""
+        """Return the names of the sessions of the database, and ``pooler`` if one may hide some. Raises as ``Pool``."""
         query = "SELECT DISTINCT application_name FROM pg_stat_activity WHERE datname = current_database()"
-        return {row[0] for row in await self._pools.writer.fetch(query) if row[0]}
+
+        async def read(connection: PooledConnection) -> set[str]:
+            names = {row[0] for row in await connection.fetch(query) if row[0]}
+            return names if connection.is_direct else {*names, "pooler"}
+
+        return await self._pools.writer.read_in_transaction(read)
 
     async def ping(self) -> None:
         """See Storage. The replica is not checked, since the writer can answer without it."""

@@ -4,6 +4,7 @@ import asyncio
 import gzip
 import json
 from contextlib import AsyncExitStack, asynccontextmanager
+from dataclasses import replace
 
 import asyncpg
 import grpc
@@ -263,11 +264,21 @@ async def test_an_erasure_is_complete_only_after_every_node_with_a_file(database
         assert (last.decisions, last.remaining) == (1, [])
 
 
-async def test_a_node_with_a_file_does_not_assume_that_it_is_alone(database, tmp_path):
+async def test_a_node_with_a_file_is_alone_only_if_the_database_shows_that(database, tmp_path):
     async with node_with(on_postgres(database), decisions=DecisionLogSettings(path=tmp_path / "log")) as (client, _):
         await client.write_schema(SCHEMA)
+        assert not (await erase(client)).remaining
+        async with node_with(on_postgres(database)):
+            assert "unknown" in (await erase(client)).remaining[0]
+            assert not (await erase(client, node_count=1)).remaining
+
+
+async def test_behind_a_pooler_other_nodes_are_unknown(database, tmp_path):
+    store = on_postgres(database)
+    store = replace(store, postgres=replace(store.postgres, is_behind_pooler=True))
+    async with node_with(store, decisions=DecisionLogSettings(path=tmp_path / "log")) as (client, _):
+        await client.write_schema(SCHEMA)
         assert "unknown" in (await erase(client)).remaining[0]
-        assert not (await erase(client, node_count=1)).remaining
 
 
 async def test_a_dry_run_predicts_the_erasure_and_changes_nothing(any_store, tmp_path):

@@ -27,7 +27,7 @@ SETTLE_S = 2.0
 _OUT_OF_REACH = (
     "backups and exports; erase again after a restore",
     "PostgreSQL's dead rows, statistics and write-ahead log, until it has vacuumed, analyzed and recycled them",
-    "logs and traces of the nodes, and decision logs of nodes or sinks that are no longer in use",
+    "logs and traces of the nodes, and decision logs of nodes that are stopped or sinks that are no longer in use",
     "copies made by Watch clients and log shippers",
 )
 

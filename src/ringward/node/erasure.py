@@ -1,7 +1,7 @@
 """Tells an erasure which other nodes may have decision logs of their own.
 
 A node that logs to a file or a collector puts its name into the application name of its PostgreSQL sessions. These and
-the ring prove that a node exists, but never that there is no further one: only the caller knows of stopped nodes.
+the ring show the running nodes. Unless they show that this one is alone, the caller must say how many there are.
 """
 
 from __future__ import annotations
@@ -18,6 +18,7 @@ from ringward.node.settings import DatabaseEngine, DatabaseSettings, NodeSetting
 from ringward.storage.base import Storage
 
 _WITH_OWN_LOG = "ringward decisions "
+_MAY_HAVE_A_LOG = {"ringward", "pooler"}  # a node of 0.2.0 does not announce its log
 
 
 def new_node_name() -> str:
@@ -51,25 +52,25 @@ class NodeLogEraser:
     async def erase(self, erasure: Erasure, *, erased_at: Set[str], node_count: int) -> None:
         """See ``LogEraser``."""
         await self.decisions.erase(erasure, self.node)
-        with_logs = await self._nodes_with_logs()
+        sessions = await self._session_names()
+        with_logs = {name.removeprefix(_WITH_OWN_LOG) for name in sessions if name.startswith(_WITH_OWN_LOG)}
+        if self.is_postgres and self.decisions.file:
+            with_logs.add(self.node)
         members = 1 + len(self.cluster.admin.other_nodes()) if self.cluster and with_logs else 1
         known = max(node_count, members, len(with_logs | erased_at))
         if known > len(erased_at):
             problem = f"the erasure has reached {len(erased_at)} of at least {known} nodes"
-        elif with_logs and not node_count:
+        elif with_logs and not node_count and (self.cluster or sessions & _MAY_HAVE_A_LOG):
             problem = "it is unknown whether there are any"
         else:
             return
         advice = "give the gRPC addresses of all nodes with --nodes, or set node_count and call each"
         erasure.report.remaining.append(f"{OTHER_NODES}: {problem}; {advice}")
 
-    async def _nodes_with_logs(self) -> set[str]:
-        """Return the nodes of a shared database that are known to have a log of their own."""
+    async def _session_names(self) -> set[str]:
         if not self.is_postgres:
             return set()
         from ringward.storage.postgres.store import PostgresStorage  # noqa: PLC0415 - loaded by now
 
         assert isinstance(self.storage, PostgresStorage), "the engine says so"
-        names = await self.storage.application_names()
-        nodes = {name.removeprefix(_WITH_OWN_LOG) for name in names if name.startswith(_WITH_OWN_LOG)}
-        return nodes | {self.node} if self.decisions.file else nodes  # a pooler hides the names
+        return await self.storage.application_names()
