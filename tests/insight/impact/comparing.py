@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from ringward.insight.impact.affected import AffectedMembers
 from ringward.insight.impact.comparison import SchemaComparison
-from ringward.insight.impact.lookup import TenantSnapshot
+from ringward.insight.impact.data import TenantSnapshot
 from ringward.model.snapshot import Snapshot
 
 

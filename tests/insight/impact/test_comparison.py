@@ -96,6 +96,18 @@ async def test_a_shared_team_is_read_once_for_all_batches_and_both_schemas(reade
     assert sum(batch.count(SubjectsHeld("team", "staff", "member", "user", "")) for batch in reader.listings) == 1
 
 
+async def test_entities_with_equal_rows_are_solved_once(reader):
+    assert (await edited(reader, "= viewer", "= guest"))["doc.view"].changes[0].entities == 20
+    listed = {one.entity_id for batch in reader.listings for one in batch if getattr(one, "relation", "") == "owner"}
+    assert listed == {"0", "1", "2", ""}
+
+
+async def test_entities_that_differ_beyond_their_first_subjects_are_not_alike():
+    rows = [f"doc:{doc}#banned@user:{user}" for doc in "ab" for user in (*range(40), f"z{doc}")]
+    report = await edited(MemoryReader(map(RelationTuple.parse, rows)), "= owner", "= banned")
+    assert report["doc.edit"].changes[0].subjects == 42
+
+
 async def test_a_batch_that_is_too_large_is_split(reader, monkeypatch):
     whole = await edited(reader, " not banned", "")
     monkeypatch.setattr(equations, "MOST_PLACES", 10)

@@ -11,7 +11,7 @@ from ringward.cluster.invoker.invoker import Invoker
 from ringward.cluster.invoker.state import StateRequest
 from ringward.insight.impact.affected import AffectedMembers
 from ringward.insight.impact.comparison import SchemaComparison
-from ringward.insight.impact.lookup import TenantSnapshot
+from ringward.insight.impact.data import TenantSnapshot
 from ringward.model.check import CheckRequest
 from ringward.model.errors import InvalidRequest
 from ringward.model.snapshot import encode_snap_token

@@ -7,7 +7,7 @@ depends on them stays undecided.
 from __future__ import annotations
 
 from collections import Counter, defaultdict
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from itertools import islice
 
 from ringward.engine.lookup.equations import STRANGER
@@ -15,7 +15,8 @@ from ringward.engine.plan import Plan
 from ringward.insight.explain.dependents import MemberKind
 from ringward.insight.impact.affected import AffectedMembers
 from ringward.insight.impact.bitsets import BitExtent
-from ringward.insight.impact.lookup import BatchLookup, TenantSnapshot
+from ringward.insight.impact.data import TenantSnapshot
+from ringward.insight.impact.lookup import BatchLookup
 from ringward.insight.impact.summary import summary_of
 from ringward.insight.replay.masked_rules import masked_plan
 from ringward.model.context_mask import EVERYTHING
@@ -29,6 +30,7 @@ MAX_ENTITIES = 1_000_000
 """How many entities of a type are compared."""
 
 _PLACES_PER_BATCH = 200
+_GROUPED_AT_ONCE = 50_000
 _ONLY_WIDENS = {pb.ACCESS_CHANGE_KIND_GAIN, pb.ACCESS_CHANGE_KIND_POSSIBLE_GAIN}
 _ONLY_NARROWS = {pb.ACCESS_CHANGE_KIND_LOSS, pb.ACCESS_CHANGE_KIND_POSSIBLE_LOSS}
 
@@ -66,7 +68,7 @@ class SchemaComparison:
                 lookup = BatchLookup(self._data, self._plans, self._affected, target)
             members = [(kind, name) for name in names]
             try:
-                await self._compare(lookup, members, entities[kind])
+                await self._run_pass(lookup, kind, names, entities[kind])
             except LimitExceeded as error:
                 self._limits |= dict.fromkeys(members, str(error))
             else:
@@ -100,12 +102,23 @@ class SchemaComparison:
                 return ids
         return [*ids, STRANGER]
 
-    async def _compare(self, lookup: BatchLookup, members: Sequence[MemberKind], ids: Sequence[str]) -> None:
-        """Run one pass. Raises LimitExceeded if a single entity is too large, or if there are too many."""
-        counts = {name: _ChangeCounter(lookup, self._changes[kind, name], self._examples) for kind, name in members}
-        start, size = 0, max(1, _PLACES_PER_BATCH // len(members))
+    async def _run_pass(self, lookup: BatchLookup, kind: str, names: Sequence[str], ids: Sequence[str]) -> None:
+        """Raises LimitExceeded if a single entity is too large, or if there are too many."""
+        counters = {name: _ChangeCounter(lookup, self._changes[kind, name], self._examples) for name in names}
+        for start in range(0, len(ids), _GROUPED_AT_ONCE):
+            part = ids[start : start + _GROUPED_AT_ONCE]
+            groups = await self._data.group_alike(kind, part, plans=self._plans, target=lookup.target)
+            await self._compare(lookup, kind, groups, counters)
+        if ids[-1] != STRANGER:
+            raise LimitExceeded(f"there are more than {MAX_ENTITIES} entities of the type")
+
+    async def _compare(
+        self, lookup: BatchLookup, kind: str, groups: Mapping[str, int], counters: Mapping[str, _ChangeCounter]
+    ) -> None:
+        """Compare the first entity of each group, in batches that get smaller if they reach a limit."""
+        ids, start, size = list(groups), 0, max(1, _PLACES_PER_BATCH // len(counters))
         while start < len(ids):
-            places = [(kind, one, name) for one in ids[start : start + size] for kind, name in members]
+            places = [(kind, one, name) for one in ids[start : start + size] for name in counters]
             try:
                 extents = await lookup.extents(places)
             except LimitExceeded:
@@ -114,13 +127,11 @@ class SchemaComparison:
                 size = max(1, size // 8)
                 continue
             for (_, entity_id, name), (before, after) in zip(places, extents, strict=True):
+                self._done += groups[entity_id]
                 if before != after or before[0] != before[1]:
-                    counts[name].add(entity_id, before, after)
+                    counters[name].add(entity_id, before, after, alike=groups[entity_id])
                     await give_way()
             start += size
-            self._done += len(places)
-        if ids[-1] != STRANGER:
-            raise LimitExceeded(f"there are more than {MAX_ENTITIES} entities of the type")
 
 
 class _ChangeCounter:
@@ -133,8 +144,8 @@ class _ChangeCounter:
         self._by_kind: dict[pb.AccessChangeKind, pb.AccessChange] = {}
         self._subjects: dict[pb.AccessChangeKind, int] = defaultdict(int)
 
-    def add(self, entity_id: str, before: BitExtent, after: BitExtent) -> None:
-        """Count the subjects of one entity."""
+    def add(self, entity_id: str, before: BitExtent, after: BitExtent, *, alike: int) -> None:
+        """Count the subjects of an entity that stands for so many."""
         if entity_id == STRANGER and self._lookup.target.relation:
             return  # it contains only its own usersets, which are empty
         was_allowed, was_undecided, was_denied = before[0], before[0] ^ before[1], ~before[1]
@@ -147,14 +158,14 @@ class _ChangeCounter:
             (pb.ACCESS_CHANGE_KIND_UNDECIDED, was_undecided & undecided),
         ):
             if subjects:
-                self._count(kind, entity_id, subjects)
+                self._count(kind, entity_id, subjects, alike)
 
-    def _count(self, kind: pb.AccessChangeKind, entity_id: str, subjects: int) -> None:
+    def _count(self, kind: pb.AccessChangeKind, entity_id: str, subjects: int, alike: int) -> None:
         if kind not in self._by_kind:
             self._by_kind[kind] = pb.AccessChange(kind=kind, subject_type="#".join(filter(None, self._lookup.target)))
             self._changes.append(self._by_kind[kind])
         change, new = self._by_kind[kind], subjects & ~self._subjects[kind]
-        change.entities += entity_id != STRANGER
+        change.entities += 0 if entity_id == STRANGER else alike
         change.unstored_entities |= entity_id == STRANGER
         if not new:
             return

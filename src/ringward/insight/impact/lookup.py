@@ -6,9 +6,7 @@ same under both schemas are solved once.
 
 from __future__ import annotations
 
-from collections.abc import AsyncIterator, Mapping, Sequence
-from dataclasses import dataclass
-from functools import partial
+from collections.abc import Mapping, Sequence
 
 from cachetools import LRUCache
 
@@ -19,45 +17,25 @@ from ringward.engine.overlay import overlay_of
 from ringward.engine.plan import Plan
 from ringward.insight.impact.affected import AffectedMembers
 from ringward.insight.impact.bitsets import BitExtent, SubjectBits
+from ringward.insight.impact.data import TenantSnapshot
 from ringward.model.check import NO_CONTEXT, CheckRequest, Question, Verdict
 from ringward.model.errors import LimitExceeded
-from ringward.model.snapshot import Snapshot
 from ringward.model.tuples import EntityRef, EntityRelation, SubjectRef
 from ringward.model.turns import give_way
 from ringward.schema.compiled import RelationTarget
-from ringward.storage.reads import GraphReader, KnownEntities, Listing, SubjectsHeld
+from ringward.storage.reads import KnownEntities, SubjectsHeld
 
 MAX_BATCH_BYTES = 320 << 20
 """The sets of one batch, if each were as large as the largest. They rarely take half of that."""
 
 _CACHE_BYTES = 32 << 20
 _ENTRY_BYTES = 500
-_IDS_PER_READ = 500
 _LISTINGS_PER_READ = 200
 _CHECKS_AT_ONCE = 32
 _DEEP = 100_000  # as in a lookup of subjects
 
 _Key = tuple[Plan | None, Place]
 """A place, and its schema unless it means the same under both."""
-
-
-@dataclass(frozen=True, slots=True)
-class TenantSnapshot:
-    """The stored data that is compared."""
-
-    reader: GraphReader
-    tenant: str
-    snapshot: Snapshot
-
-    async def pages(self, listing: Listing, beyond: str | None = "") -> AsyncIterator[Sequence[str]]:
-        """The rest of a list of ids."""
-        while beyond is not None:
-            await give_way()
-            ranges = await self.reader.list_ids(
-                self.tenant, self.snapshot, [listing], beyond=beyond, about=_IDS_PER_READ
-            )
-            ((ids, beyond),) = ranges
-            yield ids
 
 
 class BatchLookup:
@@ -96,8 +74,8 @@ class BatchLookup:
                 found[place] = extent
             return extent is not None
 
-        read, overlay = partial(data.reader.read, data.tenant, data.snapshot), overlay_of(NO_CONTEXT, plan.schema)
-        equations = await equations_for(read, plan, self.target, overlay, *places, is_solved=is_solved)
+        overlay = overlay_of(NO_CONTEXT, plan.schema)
+        equations = await equations_for(data.read, plan, self.target, overlay, *places, is_solved=is_solved)
         for place in own_entities:
             if (key := self._key(plan, place)) not in self._of_own_entities:
                 self._of_own_entities[key] = await self._check_each_subject(plan, place[2])
@@ -119,7 +97,7 @@ class BatchLookup:
         for start in range(0, len(relations) + 1, _LISTINGS_PER_READ):
             part = [direct.relation for direct in relations[start : start + _LISTINGS_PER_READ]]
             listings = [SubjectsHeld(*relation, *self.target) for relation in part]
-            ranges = await data.reader.list_ids(data.tenant, data.snapshot, listings, beyond="", about=_IDS_PER_READ)
+            ranges = await data.list_ids(listings) if listings else ()
             for relation, listing, (ids, through) in zip(part, listings, ranges, strict=True):
                 holding[relation] = self.bits.of(ids)
                 if ids:

@@ -1,0 +1,82 @@
+"""Reads the stored data for a comparison, and groups the entities that must have the same subjects."""
+
+from __future__ import annotations
+
+from collections.abc import AsyncIterator, Sequence, Set
+from dataclasses import dataclass
+from hashlib import blake2b
+
+from ringward.engine.lookup.equations import STRANGER
+from ringward.engine.plan import Plan
+from ringward.model.snapshot import Snapshot
+from ringward.model.tuples import SubjectRef
+from ringward.model.turns import give_way
+from ringward.schema.compiled import RelationTarget
+from ringward.storage.reads import FIRST_SUBJECTS, EntityRead, Facts, GraphReader, IdRange, Listing, Wanted
+
+_IDS_PER_READ = 500
+_ENTITIES_PER_READ = 100
+
+
+@dataclass(frozen=True, slots=True)
+class TenantSnapshot:
+    """The stored data that is compared. Its methods raise as the reader."""
+
+    reader: GraphReader
+    tenant: str
+    snapshot: Snapshot
+
+    async def read(self, reads: Sequence[EntityRead]) -> Sequence[Facts]:
+        """See ``GraphReader``."""
+        await give_way()
+        return await self.reader.read(self.tenant, self.snapshot, reads)
+
+    async def list_ids(self, listings: Sequence[Listing], beyond: str = "") -> Sequence[IdRange]:
+        """See ``GraphReader``."""
+        await give_way()
+        return await self.reader.list_ids(self.tenant, self.snapshot, listings, beyond=beyond, about=_IDS_PER_READ)
+
+    async def pages(self, listing: Listing, beyond: str | None = "") -> AsyncIterator[Sequence[str]]:
+        """The rest of a list of ids."""
+        while beyond is not None:
+            ((ids, beyond),) = await self.list_ids([listing], beyond)
+            yield ids
+
+    async def group_alike(
+        self, kind: str, ids: Sequence[str], *, plans: Sequence[Plan], target: RelationTarget
+    ) -> dict[str, int]:
+        """Group the entities whose rows are equal for a type of subject. Returns the first id and the size of each.
+
+        Documents of one folder that differ only in their owners are one group for usersets, for example.
+        """
+        if target.relation and target.type == kind:  # each contains its own userset
+            return dict.fromkeys(ids, 1)
+        definitions = [plan.schema.entities[kind] for plan in plans if kind in plan.schema.entities]
+        wanted = Wanted(
+            subjects=tuple(sorted({name for one in definitions for name in one.relations})),
+            attributes=tuple(sorted({name for one in definitions for name in one.attributes})),
+            is_partial=True,
+        )
+        arrows, nobody = {name for plan in plans for name in plan.arrow_relations}, SubjectRef(kind, STRANGER)
+        first_ids: dict[bytes, str] = {}
+        sizes: dict[str, int] = {}
+        for start in range(0, len(ids), _ENTITIES_PER_READ):
+            part = ids[start : start + _ENTITIES_PER_READ]
+            found = await self.read([EntityRead(kind, one, nobody, wanted) for one in part])
+            for one, facts in zip(part, found, strict=True):
+                is_alone = one == STRANGER or max(map(len, facts.subjects.values()), default=0) >= FIRST_SUBJECTS
+                first = one if is_alone else first_ids.setdefault(_digest(facts, arrows, target), one)
+                sizes[first] = sizes.get(first, 0) + 1
+        return sizes
+
+
+def _digest(facts: Facts, arrows: Set[str], target: RelationTarget) -> bytes:
+    """Of all rows but those that only hold a subject of another type."""
+    rows = [
+        (name, *subject)
+        for name, subjects in facts.subjects.items()
+        for subject in subjects
+        if subject.relation or name in arrows or (subject.type, "") == target
+    ]
+    values = [(name, value.kind, value.value) for name, value in facts.attributes.items()]
+    return blake2b(repr((rows, values)).encode(), digest_size=16).digest()
