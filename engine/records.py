@@ -8,9 +8,9 @@ type of subject, so a compiled permission never sees tuples that its schema vers
 
 from __future__ import annotations
 
-from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
 from functools import lru_cache
-from itertools import chain
+from itertools import chain, islice
 from operator import itemgetter
 from typing import Any
 
@@ -34,6 +34,7 @@ snapshot, but may stop at the limit; None if they are not in memory. Valid until
 EMPTY_RECORD: Record = {}
 
 _CACHED_SLOTS = 10_000  # up to 600 bytes each; contextual tuples can name any slot
+_MAX_PARTIAL = 500  # subjects of a slot in a partial read; listing a million would block the event loop
 _STORED_ORDER = itemgetter(2, 0, 1)
 
 
@@ -83,7 +84,7 @@ def facts_from_record(record: Record, subject: SubjectRef, wanted: Wanted) -> Fa
         if subject_relation and relation in wanted.usersets:
             _list(usersets, slot, held)
         if relation in wanted.subjects:
-            _list(subjects, slot, held)
+            _list(subjects, slot, islice(held, _MAX_PARTIAL) if wanted.is_partial else held)
     return Facts(memberships, usersets, subjects, attributes)
 
 
@@ -108,7 +109,7 @@ def _add(record: dict[str, Any], relation: str, subject: SubjectRef) -> None:
     record.setdefault(slot_of(relation, subject.type, subject.relation), {})[f"{subject.type}:{subject.id}"] = None
 
 
-def _list(by_relation: dict[str, Sequence[SubjectRef]], slot: str, held: Collection[EntityKey]) -> None:
+def _list(by_relation: dict[str, Sequence[SubjectRef]], slot: str, held: Iterable[EntityKey]) -> None:
     relation, kind, subject_relation = parse_slot(slot)
     if found := [SubjectRef(kind, key[len(kind) + 1 :], subject_relation) for key in held]:
         found += by_relation.get(relation, ())
