@@ -260,8 +260,11 @@ async def test_an_erasure_is_complete_only_after_every_node_with_a_file(database
         miscounted = await erase(first, node_count=1)
         assert miscounted.remaining
         assert (await erase(first, node_count=2, erased_at=miscounted.erased_at)).remaining
+        tried = await erase(first, node_count=2, dry_run=True)
+        assert not (await erase(second, node_count=2, erased_at=tried.erased_at, dry_run=True)).remaining
         last = await erase(second, node_count=2, erased_at=miscounted.erased_at)
         assert (last.decisions, last.remaining) == (1, [])
+        assert (await erase(second, node_count=2, erased_at=tried.erased_at)).remaining
 
 
 async def test_a_node_with_a_file_is_alone_only_if_the_database_shows_that(database, tmp_path):
@@ -290,6 +293,7 @@ async def test_a_dry_run_predicts_the_erasure_and_changes_nothing(any_store, tmp
         predicted = await erase(client, dry_run=True)
         erased = await erase(client)
     erased.ClearField("snap_token")
+    erased.erased_at[:] = predicted.erased_at
     assert predicted == erased
     assert (len(erased.bans), erased.similar, erased.redacted) == (1, ["ids of the type user: 1"], 1)
     assert ZOE not in str(erased)
@@ -345,7 +349,7 @@ entity doc {
 
 async def test_bans_are_named_and_can_be_kept(any_store):
     bans = ["doc:1#blocked", "group:inner#member", "folder:used#blocked", "group:later#member"]
-    others = ["group:staff#member", "folder:empty#blocked", "doc:5#pardoned", "doc:5#owner", "doc:5#viewer"]
+    others = ["group:staff#member", "doc:5#pardoned", "doc:5#owner", "doc:5#viewer"]
     async with node_with(any_store) as (client, _):
         await client.write_schema(BANS)
         await client.write(
@@ -368,8 +372,21 @@ async def test_bans_are_named_and_can_be_kept(any_store):
             ("doc:4#blocked@user:(erased)", "doc.view", True),
             ("user:(erased)$suspended", "doc.edit", False),
         ]
-        assert (kept.deleted, kept.remaining) == (8, [])
+        assert (kept.deleted, kept.remaining) == (7, [])
         assert not any([await client.can(f"doc:{id_}#view@user:zoe") for id_ in "1235"])
         lifted = await erase(client, "zoe")
         assert (lifted.bans, lifted.deleted) == (kept.bans, 6)
         assert all([await client.can(f"doc:{id_}#view@user:zoe") for id_ in "123"])
+
+
+async def test_a_member_that_is_only_excluded_is_a_ban_without_links(client):
+    await client.write_schema("""
+        entity user {}
+        entity group { relation member @user }
+        entity org { relation banned @user @group#member  permission bad = banned }
+        entity doc { relation org @org  relation viewer @group#member  permission view = viewer not org.bad }
+    """)
+    bans = ["org:o#banned", "group:out#member"]
+    await client.write(*(f"{row}@user:eve" for row in (*bans, "group:staff#member")), "org:o#banned@group:out#member")
+    kept = await erase(client, "eve", keep_bans=True)
+    assert ([ban.fact for ban in kept.bans], kept.deleted) == ([f"{row}@user:(erased)" for row in bans], 1)

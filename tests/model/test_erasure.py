@@ -73,3 +73,36 @@ def test_evidence_is_redacted_in_ids_and_values_but_not_in_names():
     facts = ["doc:admin#admin@user:admin", "doc:1$admin|string[]:admin,admins", "user:admin$a|string:x,admin"]
     redacted = [SubjectMentions(EntityRef("user", "admin")).redact_fact(fact, "?") for fact in facts]
     assert redacted == ["doc:admin#admin@user:?", "doc:1$admin|string[]:?,admins", "user:?$a|string:x,admin"]
+
+
+@pytest.mark.parametrize(("id_", "prefix"), [("kim", "user:"), ("zoe@ex.com", "user:"), ("zoe@ex.com", "")])
+@pytest.mark.parametrize(
+    "form",
+    ["see by=% now", "%'s", "a,%,b", "(%)", "'%'", "<%>", "mailto:%", "申请人%已离职", "b@ex.com;%", "“%”", "?a=%&b"],
+)
+def test_punctuation_delimits_an_id_in_text(id_, prefix, form):
+    redacted = SubjectMentions(EntityRef("user", id_)).redact(form.replace("%", prefix + id_), "?")
+    assert redacted == form.replace("%", prefix + "?")
+
+
+@pytest.mark.parametrize(
+    ("id_", "text"),
+    [
+        ("zoe@ex.com", "o'zoe@ex.com,o\u2019zoe@ex.com,zoe@ex.com.au,ézoe@ex.com,idp|zoe@ex.com,team:zoe@ex.com"),
+        ("christina.miller", "(christina.miller2)"),
+        ("o", "user:o'shea, user:o\u0308, user:o=, ext-user:o"),
+        ("张三", "(user:张三丰)"),
+    ],
+)
+def test_a_longer_id_in_text_is_no_mention(id_, text):
+    assert not SubjectMentions(EntityRef("user", id_)).occurs_in(text)
+
+
+@pytest.mark.parametrize("other", ["zoe@ex.com,b", "cn=zoe@ex.com", "a,user:zoe@ex.com", "zoe@ex.com's"])
+def test_punctuation_is_part_of_an_id_in_a_fact(other):
+    reference = {"type": "user", "id": other}
+    record = {
+        "evidence": [f"doc:1#owner@user:{other} until 2099-01-01T00:00:00Z", f"user:{other}$city|string:Oslo"],
+        "context": {"tuples": [{"subject": reference}], "data": {"for": reference}},
+    }
+    assert SubjectMentions(EntityRef("user", "zoe@ex.com")).redact_record(json.dumps(record)) == json.dumps(record)

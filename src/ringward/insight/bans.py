@@ -1,8 +1,9 @@
 """Finds the bans among a subject's relationships and attributes: those whose deletion can widen access.
 
 The search starts at a fact and follows the schema in reverse, over stored and pending relationships, until it reaches
-an exclusion. So a membership is a ban only if that very group is excluded somewhere. Nothing is evaluated: a ban counts
-even if nothing grants what it denies, and so does an attribute that a rule reads, since a rule can negate it.
+an exclusion. So a membership is a ban only if that very group is excluded somewhere. From a member that the schema
+reads only behind a ``not``, it needs no relationships. Nothing is evaluated: a ban counts even if nothing grants what
+it denies, and so does an attribute that a rule reads, since a rule can negate it.
 """
 
 from __future__ import annotations
@@ -74,6 +75,7 @@ class BanFinder:
         self._own_members = {fact.item[2] for fact in self._facts if fact.item[:2] == subject}
         self._harmless: set[tuple[MemberKind, str]] = set()
         self._excludable: dict[MemberKind, bool] = {}
+        self._only_excluded: dict[MemberKind, bool] = {}
 
     async def bans(self) -> list[SubjectFact]:
         """Return the bans, each with one permission that it restricts."""
@@ -91,6 +93,8 @@ class BanFinder:
             edge, id_ = stack.pop()
             if edge.negates:
                 return edge.kind
+            if self._is_only_excluded(edge.kind):
+                id_ = _ANY_ENTITY
             if (place := (edge.kind, id_)) in seen or place in self._harmless:
                 continue
             seen.add(place)
@@ -128,6 +132,17 @@ class BanFinder:
             above = self._reverse.dependents(kind)
             self._excludable[kind] = any(edge.negates for each in above for edge in self._reverse.edges[each])
         return self._excludable[kind]
+
+    def _is_only_excluded(self, kind: MemberKind) -> bool:
+        """Whether every use of a member leads to an exclusion."""
+        if kind not in self._only_excluded:
+            granted, stack = {kind}, [kind]
+            while stack:
+                found = {edge.kind for edge in self._reverse.edges[stack.pop()] if not edge.negates} - granted
+                granted |= found
+                stack += found
+            self._only_excluded[kind] = all(map(self._is_excludable, granted))
+        return self._only_excluded[kind]
 
 
 def _is_default(item: RelationTuple | Attribute) -> bool:

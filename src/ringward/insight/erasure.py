@@ -24,6 +24,7 @@ from ringward.storage.reads import PageRequest
 
 SETTLE_S = 2.0
 
+_DRY_RUN = "dry-run:"  # marks a node in ``erased_at`` that has erased nothing
 _OUT_OF_REACH = (
     "backups and exports; erase again after a restore",
     "PostgreSQL's dead rows, statistics and write-ahead log, until it has vacuumed, analyzed and recycled them",
@@ -81,8 +82,10 @@ class ErasureService:
         bans = await BanFinder(reader, plan, subject=subject, facts=facts).bans() if plan else []
         kept = {_key_of(ban) for ban in bans if request.keep_bans}
         erasure = Erasure(tenant, await self._mentions_of(tenant, subject, plan), request.dry_run, kept)
-        erased_at = {*request.erased_at, self._logs.node}
-        erase_logs = partial(self._logs.erase, erasure, erased_at=erased_at, node_count=request.node_count)
+        erased_at = {name for name in request.erased_at if request.dry_run or not name.startswith(_DRY_RUN)}
+        erased_at.add(_DRY_RUN + self._logs.node if request.dry_run else self._logs.node)
+        reached = {name.removeprefix(_DRY_RUN) for name in erased_at}
+        erase_logs = partial(self._logs.erase, erasure, erased_at=reached, node_count=request.node_count)
         response = pb.EraseSubjectResponse(erased_at=sorted(erased_at), out_of_reach=self._out_of_reach)
         if request.dry_run:
             await erase_logs()

@@ -12,6 +12,7 @@ from typing import Any
 
 from ringward.model.attributes import EntityAttribute
 from ringward.model.history import Author
+from ringward.model.identifiers import has_id_characters
 from ringward.model.tuples import EntityRef, RelationTuple
 
 REDACTED = "(erased)"
@@ -25,10 +26,11 @@ OTHER_NODES = "the decision logs of other nodes"
 _REDACTED_IN_RECORD = "?"  # no longer than any id, so a record still fits its line
 _MIN_SEARCHED_LENGTH = 3
 _MIN_DISTINCTIVE_LENGTH = 8
-# Ids may contain punctuation, so it delimits one only in prose, and only next to a blank or an end of the text.
-_IS_PROSE = re.compile(r'[\s"]')
-_WORD_START = r"""(?<![^\s"])['`(<\[]*"""
-_WORD_END = r"""(?=[#$]|['`)>\].,;:!?]*(?![^\s"]))"""
+# The contents of character classes that delimit an id in free text. Other signs, such as - and /, are part of it.
+_PUNCTUATION = r'\s"`;!?*()<>\[\]{}«»“”„—…、。「」【】\uff01\uff08\uff09\uff0c\uff1a\uff1b\uff1f'
+_UNSPACED_SCRIPTS = r"\u0e00-\u0e7f\u3040-\u30ff\u3400-\u9fff\uac00-\ud7a3"  # Thai, Japanese, Chinese, Korean
+_APOSTROPHES = r"'\u2018\u2019"
+_IS_PROSE = re.compile(rf"[{_PUNCTUATION}{_UNSPACED_SCRIPTS}{_APOSTROPHES},=&]|mailto:")
 _TEXT_ATTRIBUTE = re.compile(r"([^#$]+\$\w+\|string(\[\])?:)(.*)", re.DOTALL)
 
 
@@ -73,7 +75,7 @@ def is_distinctive(id_: str) -> bool:
 class SubjectMentions:
     """Tells mentions of a subject, which are whole and have its case, from text that only resembles its id.
 
-    ``type:id`` is always a mention. owns_values: so is a value that equals the id, unless that is a number or very
+    ``type:id`` is a mention. owns_values: so is a value that equals the id, unless that is a number or very
     short, and a word that equals a distinctive id. owns_caller: so is a caller of that name.
     needle: lower-case ASCII that every mention and everything similar contains, also in JSON; may be empty.
     """
@@ -86,8 +88,8 @@ class SubjectMentions:
         self._owns_values = owns_values and is_searched
         self._owns_caller = owns_caller
         prefix = f"(?:{type_}:)?" if self._owns_values and is_distinctive(subject.id) else f"{type_}:"
-        self._in_prose = re.compile(rf"({_WORD_START}{prefix}|#\w+@{type_}:){id_}{_WORD_END}")
-        self._in_reference = re.compile(rf"(^{prefix}|#\w+@{type_}:){id_}(?![^#$])")
+        self._in_prose = _prose_pattern(subject, prefix)
+        self._in_reference = re.compile(rf"(^{prefix}|#\w+@{type_}:){id_}(?![^#$\s])")
         self._word = re.compile(
             rf"(?<![^\W_]){id_}(?![^\W_])" if is_searched else rf"(?<![^\s:]){id_}\b", re.IGNORECASE
         )
@@ -116,14 +118,17 @@ class SubjectMentions:
         redacted = {self._redact_words(key, marker): self.redact(item, marker) for key, item in value.items()}
         if "type" in value and value.get("id") == self.subject.id:
             redacted["id"] = marker if value["type"] == self.subject.type else value["id"]
+        elif "type" in value and isinstance(id_ := value.get("id"), str) and has_id_characters(id_):
+            redacted["id"] = self._redact_reference(id_, marker)
         return redacted
 
     def redact_fact(self, text: str, marker: str = REDACTED) -> str:
         """As ``redact``, for the text form of a relationship or an attribute."""
         if not (found := _TEXT_ATTRIBUTE.fullmatch(text)):
-            return self._redact_words(text, marker)
+            return self._redact_reference(text, marker)
         key, is_list, value = found.groups()
-        return self._redact_words(key, marker) + ",".join(self.redact(value.split(",") if is_list else [value], marker))
+        values = self.redact(value.split(",") if is_list else [value], marker)
+        return self._redact_reference(key, marker) + ",".join(values)
 
     def redact_source(self, text: str, marker: str = REDACTED) -> str:
         """As ``redact``, for a schema or an error message, in which values are quoted."""
@@ -152,7 +157,8 @@ class SubjectMentions:
         if str(self.subject) in (record.get("entity"), str(record.get("subject")).partition("#")[0]):
             return None
         changed = {name: self._redact_field(name, value) for name, value in record.items()}
-        if self.occurs_in(_values_of(record.get("context", {}))):
+        values, references = _contents_of(record.get("context", {}))
+        if self.occurs_in(values) or str(self.subject) in references:
             changed = {name: value for name, value in changed.items() if name not in ("context", "masked_fields")}
             changed["masked"] = True
         return text if changed == record else json.dumps(changed, separators=(",", ":"))
@@ -166,7 +172,7 @@ class SubjectMentions:
         fields = [record.get(name) for name in ("entity", "subject", "evidence", "error", "request_id")]
         caller = record.get("caller", {})
         return self.resembles(
-            [fields, caller.get("key_id"), caller.get("agent"), _values_of(record.get("context", {}))]
+            [fields, caller.get("key_id"), caller.get("agent"), *_contents_of(record.get("context", {}))]
         )
 
     def _redact_field(self, name: str, value: Any) -> Any:
@@ -193,11 +199,27 @@ class SubjectMentions:
         pattern = self._in_prose if _IS_PROSE.search(text) else self._in_reference
         return pattern.sub(lambda found: found[1] + marker, text)
 
+    def _redact_reference(self, text: str, marker: str) -> str:
+        return self._in_reference.sub(lambda found: found[1] + marker, text)
 
-def _values_of(context: dict[str, Any]) -> list[Any]:
-    """Return the data, attribute values and ``type:id`` references of a context, without the names of the schema."""
-    values = [context.get("data")]
-    for fact in (*context.get("tuples", ()), *context.get("attributes", ())):
-        values += (f"{fact[side].get('type')}:{fact[side].get('id')}" for side in ("entity", "subject") if side in fact)
-        values.append(fact.get("value", {}).get("data"))
-    return values
+
+def _prose_pattern(subject: EntityRef, prefix: str) -> re.Pattern[str]:
+    """Return the pattern of a mention in free text. Its group is what precedes the id."""
+    type_, id_ = map(re.escape, subject)
+    delimiters = _PUNCTUATION
+    if not re.search("[,=]", subject.id):  # cn=ann is not cn=ann,ou=x
+        delimiters += ","
+    if not re.search(f"[{_UNSPACED_SCRIPTS}]", subject.id):
+        delimiters += _UNSPACED_SCRIPTS
+    start = rf"(?<![^{delimiters}=])[{_APOSTROPHES}]*(?:mailto:)?{prefix}"
+    typed_start = rf"(?:#\w+@|[,&{_UNSPACED_SCRIPTS}]){type_}:"
+    end = rf"[#$]|(?:[{_APOSTROPHES}]s)?[{_APOSTROPHES}.,:]*(?![^{delimiters}&])"
+    return re.compile(f"({start}|{typed_start}){id_}(?={end})")
+
+
+def _contents_of(context: dict[str, Any]) -> tuple[list[Any], list[str]]:
+    """Return the data and attribute values of a context, and the ``type:id`` references of its facts."""
+    facts = (*context.get("tuples", ()), *context.get("attributes", ()))
+    sides = [fact[side] for fact in facts for side in ("entity", "subject") if side in fact]
+    values = [context.get("data"), *(fact.get("value", {}).get("data") for fact in facts)]
+    return values, [f"{side.get('type')}:{side.get('id')}" for side in sides]
