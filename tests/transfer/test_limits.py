@@ -54,7 +54,7 @@ def test_a_state_in_the_last_row_stops_the_import_before_any_write(tenant: Run, 
     for words in (["--dry-run"], []):
         assert "column 'hr' holds states, such as 'revoked'" in tenant("import", name, *words, code=2).stderr
     assert stored(tenant) == []
-    assert "0 rejected, 1 skipped" in tenant("import", name, "--where=hr!=Revoked").stderr
+    assert "0 rejected, 1 skipped" in tenant("import", name, "--where=hr=").stderr
     assert stored(tenant) == [ANN]
 
 
@@ -79,11 +79,12 @@ def test_all_columns_of_a_file_are_named_at_once(tenant: Run) -> None:
 def test_the_advised_options_work(tenant: Run, column: str) -> None:
     rows = file(table(f"{column},note", "", "2099-01-01T09:00Z"))
     advice = re.findall(r"^.*?  (--\S+ .+?)  ", tenant("import", rows, code=2).stderr, re.MULTILINE)
-    results = [[f"{BOB} until 2099-01-01T09:00:00Z"], [f"{BOB} from 2099-01-01T09:00:00Z"], [], [BOB]]
+    ending, starting = (f"{BOB} {word} 2099-01-01T09:00:00Z" for word in ("until", "from"))
+    results = [[ANN, ending], [ANN, starting], [starting], [ANN], [ANN, BOB]]
     for option, expected in zip(advice, results, strict=True):
         tenant("import", rows, *shlex.split(option))
-        assert stored(tenant) == [ANN, *expected]
-        tenant("data", "delete", BOB)
+        assert stored(tenant) == expected
+        tenant("data", "delete", ANN, BOB)
 
 
 @pytest.mark.parametrize(("column", "cell"), [("note", "hi"), ("note", ""), ("active", "true")])
@@ -110,7 +111,7 @@ def test_a_filter_is_never_ignored(tenant: Run) -> None:
     for name in ("all.jsonl", "relationships-alone.yaml", "plain.csv", file(ANN)):
         assert "no column" in tenant("import", name, "--where=status=live", code=2).stderr
     tenant("import", file(json.dumps([ANN])), "--where=status=live", code=1)
-    assert "no key 'status'" in tenant("import", "list.json", "--where=status=live").stderr
+    assert "no key 'status'" in tenant("import", "list.json", "--where=status=live", code=2).stderr
     assert "COLUMN=VALUE" in tenant("import", "plain.csv", "--where=status", code=2).stderr
     assert stored(tenant) == []
 
@@ -135,3 +136,67 @@ def test_an_ambiguous_date_is_rejected_until_its_format_is_given(tenant: Run) ->
     assert "--ignore-column" not in reason
     tenant("import", "rows.rejected.csv", "--time-zone=UTC", "--date-format=%d/%m/%Y")
     assert stored(tenant) == [f"{ANN} until 2099-03-01T00:00:00Z", f"{BOB} until 2099-03-02T00:00:00Z"]
+
+
+def test_a_filter_cannot_list_the_values_to_skip(tenant: Run) -> None:
+    assert "values to import" in tenant("import", file(table("deleted", "t")), "--where=deleted!=true", code=2).stderr
+
+
+@pytest.mark.parametrize(
+    ("column", "cell", "code"), [("active", "0", 1), ("status", "revoked", 2), ("Offboarding", "2020-01-01", 2)]
+)
+def test_a_column_that_must_not_be_empty_is_still_checked(tenant: Run, column: str, cell: str, code: int) -> None:
+    tenant("import", file(table(column, cell)), f"--where={column}!=", code=code)
+    assert stored(tenant) == []
+
+
+def test_a_filter_that_skips_every_row_fails(tenant: Run) -> None:
+    assert "every row" in tenant("import", file(table("status", "active")), "--where=status=activ", code=2).stderr
+
+
+@pytest.mark.parametrize("value", ["", "NULL", r"\N"])
+def test_a_filter_takes_null_as_empty(tenant: Run, value: str) -> None:
+    rows = file(table("deleted_at", "", "NULL", r"\N", "2020-01-01"))
+    assert "3 written, 0 rejected, 1 skipped" in tenant("import", rows, f"--where=deleted_at={value}").stderr
+
+
+def test_nested_keys_are_columns(tenant: Run) -> None:
+    ann = TUPLE | {"employment": {"status": "active", "contract": {"end": "2099-01-01T09:00Z"}}}
+    rows = file(json.dumps([ann, TUPLE | {"user": "user:bob", "employment": {"status": "terminated"}}]))
+    assert "--where employment_status=VALUE" in tenant("import", rows, code=2).stderr
+    words = ("import", rows, "--where=employment_status=active")
+    assert "--end-column employment_contract_end" in tenant(*words, code=2).stderr
+    tenant(*words, "--end-column=employment_contract_end")
+    assert stored(tenant) == [f"{ANN} until 2099-01-01T09:00:00Z"]
+    tenant(*words, "--ignore-column=employment")
+    assert stored(tenant) == [ANN]
+
+
+@pytest.mark.parametrize("words", [["expires_at"], ["valid_from"], ["deleted"], ["hr", "--where=hr="]])
+def test_a_row_that_ends_before_a_limit_stays_rejected(tenant: Run, words: list[str]) -> None:
+    column, *options = words
+    for name in (file(table(f"note,{column},more", "hi,", "hi")), "rows.rejected.csv"):
+        tenant("import", name, *options, code=1)
+        assert stored(tenant) == [ANN]
+
+
+@pytest.mark.parametrize("content", [table("active", "", r"\N"), json.dumps(TUPLE | {"active": None})])
+def test_an_empty_cell_is_not_active(tenant: Run, content: str) -> None:
+    tenant("import", file(content), code=1)
+    assert stored(tenant) == []
+
+
+@pytest.mark.parametrize("second", ["valid_from,expires_at", "Note,Deleted"])
+def test_a_second_header_with_other_columns_stops_the_import(tenant: Run, second: str) -> None:
+    rows = file(table("expires_at,valid_from", "2020-01-01T09:00Z,") + table(second, "2099-01-01T09:00Z,"))
+    assert "rows:3: a second header" in tenant("import", rows, code=2).stderr
+    assert stored(tenant) == []
+
+
+def test_a_first_column_named_reason_is_checked(tenant: Run) -> None:
+    assert "column 'reason'" in tenant("import", file(f"reason,relationship\nrevoked,{ANN}\n"), code=2).stderr
+
+
+@pytest.mark.parametrize("column", ["last_login", "lastSignInAt", "last_seen_at", "Last Login Date", "date_of_birth"])
+def test_a_past_event_limits_nothing(tenant: Run, column: str) -> None:
+    tenant("import", file(table(column, "2020-01-01")))

@@ -32,6 +32,7 @@ def test_the_order_of_day_and_month_is_never_guessed(time, day, clock):
     [
         ("44322", "excel", "2021-05-06 00:00:00"),
         ("44322,333333", "excel", "2021-05-06 08:00:00"),
+        ("2958465", "excel", "9999-12-31 00:00:00"),
         ("42860", "excel-1904", "2021-05-06 00:00:00"),
         ("2021-05-06", "excel", "2021-05-06 00:00:00"),
         ("6-May-21 12:00 AM", "%d-%b-%y", "2021-05-06 00:00:00"),
@@ -50,6 +51,7 @@ def test_formats_and_zones_are_applied(cell, date_format, expected):
         *((cell, "") for cell in ("6-May", "May 2021", "16-May-21", "16/05/21", "44322", "2021/02/30")),
         *((f"2021/05/06 {clock}", "") for clock in ("7:00 CST", "13:00 AM", "25:00")),
         *(("05/16/2021", "%d/%m/%Y"), ("1112027", "%d%m%Y"), ("9999999", "excel"), ("excel", "excel")),
+        *(("311220", "excel"), ("011220", "excel")),
     ],
 )
 def test_incomplete_and_invalid_times_are_refused(cell, date_format):

@@ -91,7 +91,7 @@ Run again after a break, it goes on where it was. Exit code: 0 all is imported, 
     "--where",
     multiple=True,
     type=TextForm(RowFilter.parse, "column=value"),
-    help="Import only rows with this value, or with != another. May be given often.",
+    help="Import only rows with this value; column!= means not empty. May be given often.",
 )
 @click.option("--strict", is_flag=True, help="Stop at any column that is not mapped, filtered on or ignored.")
 @click.option("--start-column", default="", metavar="NAME", help="The column that says when a relationship starts.")
@@ -216,6 +216,8 @@ def _import_one(
     report_rows(log, target.schema, done=done)
     if log.progress.rejected:
         raise click.exceptions.Exit(REJECTED)
+    if options.filters and 0 < log.progress.read == log.progress.skipped:
+        give_up("every row was skipped; check the columns and values of --where", code=FAILED)
 
 
 def _open_checked(file: TextFile, options: ReadOptions, *, kind_of: KindOf, encoding: str) -> ExportFile | FileSource:

@@ -16,12 +16,13 @@ from ringward.text.text_file import NO_TEXT, TextFile, is_text
 from ringward.transfer.columns import column_name, references_in
 from ringward.transfer.json_values import json_texts
 from ringward.transfer.reading import FileReader, ReadContext, with_unique_positions
-from ringward.transfer.row_mapping import RowMapper
+from ringward.transfer.row_mapping import RowMapper, restriction_of
 from ringward.transfer.source import Rejected, Row
 
 _PAGE_LISTS = ("tuples", "relation_tuples", "attributes")
 _PAGE_TOKENS = ("continuous_token", "continuation_token", "next_page_token")
 _PAGE_KEYS = frozenset(_PAGE_LISTS + _PAGE_TOKENS)
+_MAX_NAME_LENGTH = 200  # of a nested column, which bounds the depth
 _MAX_SHAPES = 1000  # sets of keys whose mappers are cached
 
 
@@ -61,6 +62,8 @@ class JsonMapper:
         named = [*references_in(options.templates), *filter(None, (options.start_column, options.end_column))]
         named += [each.column for each in options.filters]
         self._named = list({column_name(name): name for name in named}.values())
+        self._named_columns = set(map(column_name, named))
+        self._whole = {"value", *self._named_columns, *map(column_name, options.ignored_columns)}
         self._decode = json.JSONDecoder(object_pairs_hook=_unique_keys).decode
         self._mapper_for = lru_cache(_MAX_SHAPES)(self._new_mapper)
 
@@ -113,8 +116,24 @@ class JsonMapper:
     def _mapper_and_cells(self, value: Mapping[str, Any]) -> tuple[RowMapper, list[str]]:
         columns: list[str] = []
         cells: list[str] = []
-        _flatten(value, columns, cells)
+        for key, item in _flatten(value):
+            for column, each in self._unnest(key, item, value) if isinstance(item, dict) else ((key, item),):
+                columns.append(column)
+                cells.append(_cell(each))
         return self._mapper_for(tuple(columns)), cells + [""] * len(self._named)
+
+    def _unnest(self, key: str, item: Any, row: Mapping[str, Any]) -> list[tuple[str, Any]]:
+        """Return columns such as ``employment_status`` for the keys of an object, with their values.
+
+        An object whose own name has a meaning stays one column, besides those of its keys that the options name.
+        """
+        if not (isinstance(item, dict) and item) or len(key) > _MAX_NAME_LENGTH:
+            return [(key, item)]
+        parts = [pair for part, each in item.items() for pair in self._unnest(f"{key}_{part}", each, row)]
+        new = [pair for pair in parts if pair[0] not in row]
+        if column_name(key) in self._whole or restriction_of(key) or len(new) < len(parts):
+            return [(key, item), *(pair for pair in new if column_name(pair[0]) in self._named_columns)]
+        return parts
 
     def _new_mapper(self, keys: tuple[str, ...]) -> RowMapper:
         """Columns that the options name and the object lacks are empty."""
@@ -151,8 +170,8 @@ def _is_page(value: object) -> bool:
     return {type(value[key]) for key in _PAGE_LISTS if key in value} == {list}
 
 
-def _flatten(value: Mapping[str, Any], columns: list[str], cells: list[str]) -> None:
-    """Append a column and a cell for each key: ``{"entity": {"type": …}}`` has the column ``entity_type``.
+def _flatten(value: Mapping[str, Any]) -> Iterator[tuple[str, Any]]:
+    """Yield a column and a value for each key: ``{"entity": {"type": …}}`` has the column ``entity_type``.
 
     Raises InvalidRequest for a deletion from a change feed.
     """
@@ -162,14 +181,11 @@ def _flatten(value: Mapping[str, Any], columns: list[str], cells: list[str]) -> 
         value = {key: item for key, item in value.items() if key not in ("operation", "snap_token")}
     for key, item in value.items():
         if not isinstance(item, dict):
-            columns.append(key)
-            cells.append(_cell(item))
+            yield key, item
         elif key in ("tuple", "attribute", "key") and ("relation" in item or "attribute" in item):
-            _flatten(item, columns, cells)
+            yield from _flatten(item)
         else:
-            nested = _nested_cells(key, item)
-            columns += nested
-            cells += map(_cell, nested.values())
+            yield from _nested_cells(key, item).items()
 
 
 def _nested_cells(key: str, item: Mapping[str, Any]) -> Mapping[str, Any]:

@@ -20,7 +20,7 @@ _MAX_WARNINGS = 100
 
 
 class RowFilter(NamedTuple):
-    """A condition of ``--where``. value: case-folded."""
+    """A condition of ``--where``. value: as of ``filter_value``. is_negated: the cell must not be empty."""
 
     column: str
     value: str
@@ -28,11 +28,20 @@ class RowFilter(NamedTuple):
 
     @classmethod
     def parse(cls, text: str) -> RowFilter:
-        """Read ``status=active`` or ``status!=revoked``; the value may be quoted. Raises InvalidRequest."""
+        """Read ``status=active`` or ``accepted_at!=``; the value may be quoted. Raises InvalidRequest."""
         found = re.fullmatch(r"""([^=]+?)\s*(!?)==?\s*(["']?)(.*)\3""", text.strip(), re.DOTALL)
         if found is None:
-            raise InvalidRequest(f"expected COLUMN=VALUE or COLUMN!=VALUE, got {text!r}")
-        return cls(found[1], found[4].casefold(), bool(found[2]))
+            raise InvalidRequest(f"expected COLUMN=VALUE or COLUMN!=, got {text!r}")
+        value = filter_value(found[4])
+        if found[2] and value:
+            raise InvalidRequest(f"{text!r} would let unforeseen values pass; name the values to import with =")
+        return cls(found[1], value, bool(found[2]))
+
+
+def filter_value(text: str) -> str:
+    """Return a text as ``--where`` compares it: case-folded, and empty for a null."""
+    text = text.strip().casefold()
+    return "" if text in ("null", r"\n") else text
 
 
 @dataclass(frozen=True, slots=True)

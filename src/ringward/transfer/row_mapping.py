@@ -17,7 +17,7 @@ from ringward.model.periods import ALWAYS, Period, Relationship
 from ringward.node_access.data_text import DataItem
 from ringward.text.documents import UnusableFile
 from ringward.transfer.columns import Cells, column_name, place_of, template_of, templates_for
-from ringward.transfer.reading import ReadContext
+from ringward.transfer.reading import ReadContext, filter_value
 from ringward.transfer.source import Rejected
 from ringward.transfer.time_columns import in_zone, is_midnight, read_time
 from ringward.transfer.unmapped_columns import UnmappedColumn, describe_unmapped, words_of
@@ -49,6 +49,7 @@ class RowMapper:
 
     templates: those of the options, else those for well-known columns; empty if there are neither.
     unmapped: the columns that may stop the import, by place.
+    min_cells: a shorter row lacks a cell that may limit it.
     """
 
     def __init__(self, columns: Sequence[str], context: ReadContext) -> None:
@@ -65,12 +66,16 @@ class RowMapper:
         self._filters: dict[tuple[int, bool], set[str]] = {}
         for column, value, is_negated in options.filters:
             self._filters.setdefault((place_of(column, columns), is_negated), set()).add(value)
-        settled = {*self._bounds, *(place for place, _ in self._filters)}
+        settled = {*self._bounds, *(place for place, is_negated in self._filters if not is_negated)}
         self._used = [place for place in checked if place in used - settled]
         self._unused = [place for place in checked if place not in used | settled]
         firsts = {place: names.index(names[place]) for place in self._unused if names[place]}
         self._repeated = {place: first for place, first in firsts.items() if first in used | settled}
-        self._restrictions = [_restriction(column) for column in columns]
+        self._restrictions = [restriction_of(column) for column in columns]
+        restricting = {place: found[1] for place in self._unused if (found := self._restrictions[place])}
+        self._must_grant = {place for place, harmless in restricting.items() if harmless is _GRANTED}
+        limiting = [*self._bounds, *restricting, *(place for place, _ in self._filters)]
+        self.min_cells = max((place + 1 for place in limiting if place is not None), default=0)
         self.unmapped = {
             place: UnmappedColumn(columns[place])
             for place in self._unused
@@ -99,7 +104,7 @@ class RowMapper:
         if not self._context.is_checked and (errors := self.check(cells, line)):
             raise UnusableFile(*errors.values())
         for place in self._unused if len(items) == len(self.templates) else self._unused_in(cells):
-            if cells[place] and (fault := self._check_unused(cells, place, line)):
+            if (cells[place] or place in self._must_grant) and (fault := self._check_unused(cells, place, line)):
                 return [Rejected(fault)]
         if period == ALWAYS:
             return items
@@ -127,7 +132,7 @@ class RowMapper:
 
     def _passes_filters(self, cells: Cells) -> bool:
         tests = self._filters.items()
-        return all((cells[place].strip().casefold() in values) != is_negated for (place, is_negated), values in tests)
+        return all((filter_value(cells[place]) in values) != is_negated for (place, is_negated), values in tests)
 
     def _find_bounds(self, unused: Sequence[int]) -> list[int | None]:
         """Return the places of the start and the end: as the options name them, or else by their usual names."""
@@ -154,8 +159,7 @@ class RowMapper:
         if cell.lower() in _NO_START:
             return None
         if cell.lower() in _NEVER:
-            skipping = shlex.quote(f"{self._columns[self._bounds[0] or 0]}!={cell}")
-            raise InvalidRequest(f"a start of {cell!r} never comes; --where {skipping} skips such rows")
+            raise InvalidRequest(f"a start of {cell!r} never comes")
         return in_zone(read_time(cell, options.date_format), options.time_zone)
 
     def _end(self, cell: str, line: int) -> datetime | None:
@@ -188,7 +192,7 @@ class RowMapper:
         meaning, harmless = restriction
         if cell.lower() in harmless:
             return ""
-        name = shlex.quote(column)
+        name, cell = shlex.quote(column), cell or "empty"
         mapping = f"{_TIME_OPTIONS[meaning]} {name} reads its times, " if meaning in _TIME_OPTIONS else ""
         return (
             f"{meaning} ({column}: {cell}), which would be lost; {mapping}--where {name}=VALUE imports only the rows"
@@ -202,6 +206,7 @@ class RowMapper:
         return f"matches no --row template (empty: {', '.join(sorted(empty))}); --skip-unmatched skips such rows"
 
 
-def _restriction(column: str) -> tuple[str, frozenset[str]] | None:
+def restriction_of(column: str) -> tuple[str, frozenset[str]] | None:
+    """Return what a column of this name says about a row, and its harmless values; None if the name is unknown."""
     words = words_of(column)
     return next(((meaning, values) for pattern, meaning, values in _RESTRICTIONS if re.search(pattern, words)), None)

@@ -14,7 +14,7 @@ from ringward.model.errors import InvalidRequest
 from ringward.node_access.data_text import DataItem, parse_item
 from ringward.text.documents import UnusableFile
 from ringward.text.text_file import NO_TEXT, TextFile, is_text
-from ringward.transfer.columns import Cells, references_in
+from ringward.transfer.columns import Cells, column_name, references_in
 from ringward.transfer.json_file import JsonMapper
 from ringward.transfer.reading import FileReader, ReadContext
 from ringward.transfer.row_mapping import RowMapper
@@ -25,6 +25,7 @@ _NO_DELIMITER = "\x1f"
 _HEAD_LINES = 200
 _MOST_ABOVE = 10  # rows above the header, such as a title
 _REJECTED_HEADINGS = (["line", "reason"], ["reason"])  # what a file of rejected rows has before the original columns
+_PERMIFY_ENDING = ["subject_relation", "attribute", "kind", "value"]  # only rejected rows of a Permify have no line
 _TOTALS = frozenset({"total", "totals", "total:", "subtotal", "grand total", "sum", "summe", "gesamt"})
 
 _NULL = r"\N"  # of PostgreSQL and MySQL
@@ -44,7 +45,8 @@ class _Layout:
     """How a table is read.
 
     header_line: where its header ends, 0 if it has none. is_escaped: as COPY writes text. first_cell: where the data of
-    a row begins, which in a file of rejected rows is after the line and the reason.
+    a row begins, which in a file of rejected rows is after the line and the reason. mapped_names: those of the columns
+    that templates use, in lower case, by which a second header is recognized.
     """
 
     delimiter: str
@@ -53,6 +55,7 @@ class _Layout:
     header_line: int = 0
     is_escaped: bool = False
     first_cell: int = 0
+    mapped_names: frozenset[str] = frozenset()
 
     def items(self, cells: Cells, line: int) -> Sequence[DataItem | Rejected]:
         """The items of a row. A rejected row of a JSON file has its text in one cell."""
@@ -60,6 +63,13 @@ class _Layout:
             return self.mapper.items(cells, line)
         rows = self.mapper.rows(cells[0], line)
         return rows[0].items if len(rows) == 1 else [Rejected("expected one relationship or attribute")]
+
+    def is_other_header(self, cells: Cells) -> bool:
+        """Whether a row is a header whose columns, or their order, differ from the first."""
+        if not (self.mapped_names and self.mapped_names.issubset(map(str.lower, cells))):
+            return False
+        names, first = [*map(column_name, cells)], [*map(column_name, self.columns)]
+        return len({*names} & {*first} - {""}) > 1 and names[: len(first)] != first
 
     def reader(self, lines: Iterable[str]) -> Any:
         """The rows of some lines, as ``csv.reader``."""
@@ -161,10 +171,15 @@ class TableFile(FileReader):
         text = "".join(cells)
         if "\\" in text or "'" in text:
             cells = _unescaped(cells, is_escaped=layout.is_escaped)
+        if line > layout.header_line and layout.is_other_header(cells):
+            raise UnusableFile(f"{self._file.place}:{line}: a second header has other columns; split the file there")
         width = len(layout.columns)
         if len(cells) < width:
             if not self._last_line.endswith(("\n", "\r")):
                 return line, cells, "the file ends within this row; is it whole?"
+            needed = layout.mapper.min_cells if isinstance(layout.mapper, RowMapper) else 0
+            if len(cells) < needed and line > layout.header_line:
+                return line, cells, f"ends before the column {layout.columns[needed - 1]!r}, which may limit access"
             cells += [""] * (width - len(cells))  # Excel leaves out empty cells at the end
         if line < layout.header_line:
             return self._row_above_header(line, cells, layout)
@@ -211,6 +226,7 @@ class TableFile(FileReader):
                     if options.templates and all(map(str.isdecimal, references_in(options.templates))):
                         message = "the first row is taken as the header; if it is data, pass --columns"
                         self._context.warnings.add(message, line, delimiter.join(cells))
+                        return replace(layout, mapped_names=frozenset())
                     return layout
         if not options.templates and _is_stored(next(filter(str.strip, head), "").strip()):
             return self._layout_of(_NO_DELIMITER, ["relationship"], first)
@@ -225,13 +241,14 @@ class TableFile(FileReader):
         mapper = RowMapper(columns, self._context)
         if not mapper.templates:
             raise InvalidRequest(f"unrecognized columns {', '.join(columns)[:200]}; {_COLUMNS_HELP}")
-        return _Layout(delimiter, columns, mapper, header_line)
+        names = frozenset(columns[place].lower() for template in mapper.templates for place in template.used)
+        return _Layout(delimiter, columns, mapper, header_line, mapped_names=names if header_line else frozenset())
 
     def _layout_of_rejected(self, head: Sequence[str]) -> _Layout | None:
         """Return the layout of a file of rejected rows, whatever the format of their source; None for other files."""
         for delimiter, heading in product(_DELIMITERS, _REJECTED_HEADINGS):
             line, cells = next(iter(_first_rows(head, delimiter)), (0, []))
-            if cells[: len(heading)] != heading:
+            if cells[: len(heading)] != heading or (heading == ["reason"] and cells[-4:] != _PERMIFY_ENDING):
                 continue
             columns = cells[len(heading) :]
             if columns == ["json"]:

@@ -20,7 +20,7 @@ _MONTHS = {name[:length]: number for number, name in enumerate(_MONTH_NAMES.spli
 
 # The patterns match text in upper case and with single blanks.
 _UNIX_TIME = re.compile(r"(\d{10})(\d{3}|\.\d+)?", re.ASCII).fullmatch
-_SERIAL = re.compile(r"\d{5,7}([.,]\d+)?").fullmatch
+_SERIAL = re.compile(r"(\d{5}|2958465|2957003)([.,]\d+)?").fullmatch  # the long ones are 9999-12-31; 311220 is none
 _CLOCK = re.compile(
     r"(?:,? (?:AT )?|T)(\d\d?)(:\d\d(?::\d\d(?:[.,]\d+)?)?) ?([AP]M)? ?(Z|UTC|GMT|[+-]\d\d(?::?\d\d)?)?$"
 ).search

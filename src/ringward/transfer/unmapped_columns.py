@@ -36,7 +36,8 @@ _MAY_NAME_A_TIME = re.compile(
 ).search
 _NAMES_A_PAST_EVENT = re.compile(
     r"((date|time|last|when) ?)*"
-    r"((creat|updat|chang)(e|ed|ion)|modified|inserted|added|granted|imported|exported|synced)"
+    r"((creat|updat|chang)(e|ed|ion)|modified|inserted|added|granted|imported|exported|synced|(of )?birth(day)?"
+    r"|last ?((log(ged)?|sign(ed)?) ?[io]n|seen|used|accessed|activity|visit(ed)?|sync))"
     r"( ?(at|on|date|time|timestamp|ts|utc))*|timestamp|commit ?time"
 ).fullmatch
 _NAMES_A_LABEL = re.compile(
@@ -131,8 +132,9 @@ def describe_unmapped(name: str, *, number: int, cell: str, limit: str) -> str:
     column = shlex.quote(reference)
     if limit == "dates":
         options = {
-            f"--end-column {column}": "if access ends then",
-            f"--start-column {column}": "if access starts then",
+            f"--end-column {column}": "if access ends then, and empty means never",
+            f"--start-column {column}": "if access starts then, and empty means at once",
+            f"--where {column}!= --start-column {column}": "if access starts then, and empty means no access",
             f"--where {column}=": "to import only the rows where it is empty",
         }
     else:
