@@ -21,6 +21,7 @@ from ringward.storage.postgres.errors import DRIVER_ERRORS, cause_of
 from ringward.storage.postgres.sessions import connect_to_foreign
 from ringward.storage.postgres.settings import place_of
 from ringward.transfer.columns import Cells
+from ringward.transfer.reconcile.queries import without_terminator
 
 Conditions = Mapping[str, Collection[str]]
 """The texts that each of some columns may have."""
@@ -211,8 +212,7 @@ class _Sqlite:
 
 
 def _subquery(sql: str) -> str:
-    statement = sql.rstrip("; \t\r\n")
-    return f"({statement}\n) AS q"  # the line break ends a comment
+    return f"({without_terminator(sql)}\n) AS q"  # the line break ends a comment
 
 
 def _column(name: str) -> str:

@@ -48,6 +48,16 @@ def read_queries(document: SourceDocument) -> list[Query]:
     return queries
 
 
+def without_terminator(sql: str) -> str:
+    """Return a statement without the semicolons and comments at its end."""
+
+    def blank_comment(found: re.Match[str]) -> str:
+        return " " * len(found[0]) if found[0].startswith(("--", "/*")) else found[0]
+
+    codes = (comment.sub(blank_comment, sql) for comment in (_POSTGRES_COMMENT, _SQLITE_COMMENT))
+    return sql[: max(len(code.rstrip("; \t\r\n")) for code in codes)]
+
+
 def _code_of(sql: str) -> list[str]:
     """Return a statement without line comments and white space, as each kind of database reads it."""
     return ["".join(comment.sub(r"\1", sql).split()) for comment in (_POSTGRES_COMMENT, _SQLITE_COMMENT)]
