@@ -152,6 +152,7 @@ export interface Validation {
 
 export interface ComparisonPart {
   progress: number;
+  schema_version: string;
   result: PermissionImpact | null;
   warning: string;
 }

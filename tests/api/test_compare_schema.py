@@ -60,10 +60,20 @@ async def test_what_the_time_limit_cuts_off_is_unknown(channel):
 async def test_a_caller_who_leaves_frees_the_tenant(channel, gate, monkeypatch):
     call = compare(channel, time_limit_ms=3_600_000)
     assert [(await call.read()).progress for _ in range(2)] == [0, 0]
+    assert "after waiting for another" in (await summaries(compare(channel, time_limit_ms=1)))[0]
     monkeypatch.undo()
     call.cancel()
     assert (await summaries(compare(channel)))[0].startswith("widens")
     assert not gate.is_set()
+
+
+async def test_a_schema_that_is_written_midway_is_an_error(client, channel, gate):
+    call = compare(channel)
+    await call.read()
+    await client.write_schema(SCHEMA.replace("not banned", "and banned"))
+    gate.set()
+    with pytest.raises(grpc.aio.AioRpcError, match="was written during the comparison"):
+        await summaries(call)
 
 
 async def test_a_tenant_that_is_deleted_midway_is_an_error(client, channel, gate):

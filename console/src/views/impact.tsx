@@ -36,14 +36,15 @@ export function AccessImpact({ tenant, draft }: { tenant: string; draft: string 
             <progress value={value} />
           </label>
         ) : (
-          <Results tenant={tenant} parts={value} extend={extend} />
+          <Results tenant={tenant} parts={value} extend={extend} reload={loaded.reload} />
         )
       }
     </Await>
   );
 }
 
-function Results({ tenant, parts, extend }: { tenant: string; parts: ComparisonPart[]; extend?: () => void }) {
+function Results(props: { tenant: string; parts: ComparisonPart[]; extend?: () => void; reload: () => void }) {
+  const { tenant, parts, extend, reload } = props;
   const results = parts.flatMap((part) => part.result ?? []);
   const rank = (each: PermissionImpact) => (each.may_widen ? 0 : each.may_narrow ? 1 : 2);
   const affected = results.filter((each) => each.affected).sort((one, other) => rank(one) - rank(other));
@@ -66,13 +67,18 @@ function Results({ tenant, parts, extend }: { tenant: string; parts: ComparisonP
             <span class="badge warn">Warning</span> <WithIds text={warning} />
           </li>
         ))}
-      {extend && affected.some((each) => each.incomplete) && (
-        <li>
+      <li class="change">
+        <Muted>Compared with version {parts[0]?.schema_version}</Muted>
+        {extend && affected.some((each) => each.incomplete) ? (
           <button type="button" onClick={extend}>
             Allow {LONG_LIMIT_MS / 60_000} minutes
           </button>
-        </li>
-      )}
+        ) : (
+          <button type="button" onClick={reload}>
+            Refresh
+          </button>
+        )}
+      </li>
     </ul>
   );
 }

@@ -53,9 +53,11 @@ def test_a_name_too_long_for_requests_has_no_rows(ringward):
     assert "unchanged for the stored data (it is new)" in ringward("schema", "diff", "-", stdin=draft).stdout
 
 
-def test_relationships_that_start_later_get_a_warning(ringward):
-    ringward("data", "write", "document:1#owner@user:kim", "--from=2099-01-01T00:00:00Z")
-    assert "not compared, such as document:1#owner@user:kim" in ringward("schema", "diff", "-", stdin=ANY_SIZE).stderr
+@pytest.mark.parametrize("option", ["--from", "--until"])
+def test_relationships_that_start_or_end_later_get_a_warning(ringward, option):
+    assert not ringward("schema", "diff", "-", stdin=ANY_SIZE).stderr
+    ringward("data", "write", "document:1#owner@user:kim", option, "2099-01-01T00:00:00Z")
+    assert "only the present was compared" in ringward("schema", "diff", "-", stdin=ANY_SIZE).stderr
 
 
 def test_a_mistyped_tenant_does_not_pass_a_pipeline(run, address):

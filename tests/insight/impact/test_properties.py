@@ -105,6 +105,6 @@ def _assert_counts(change, checks):
     entities, subjects = map(set, zip(*checks, strict=True))
     assert (change.entities, change.unstored_entities) == (len(entities - {""}), "" in entities)
     assert change.everyone == ("" in subjects)
-    assert change.subjects == len({*SUBJECTS} - subjects if change.everyone else subjects)
+    assert change.subjects == len({*IDS} - subjects if change.everyone else subjects)
     assert {(one.entity_id, one.subject_id) for one in change.examples} <= checks
     assert change.everyone or sorted(one.subject_id for one in change.examples) == sorted(subjects)

@@ -13,7 +13,7 @@ from ringward.insight.impact.affected import AffectedMembers
 from ringward.insight.impact.comparison import SchemaComparison
 from ringward.insight.impact.data import TenantSnapshot
 from ringward.model.check import CheckRequest
-from ringward.model.errors import InvalidRequest
+from ringward.model.errors import FailedPrecondition, InvalidRequest
 from ringward.model.snapshot import encode_snap_token
 from ringward.model.turns import give_way
 from ringward.proto.ringward.v1 import insight_pb2 as pb
@@ -36,14 +36,18 @@ class SchemaComparer:
         self._tenants: WeakValueDictionary[str, asyncio.Lock] = WeakValueDictionary()
 
     async def compare(self, request: pb.CompareSchemaRequest) -> Responses:
-        """Raises InvalidSchema for the draft, NotFound for the version, and what the store raises."""
+        """Raises InvalidSchema for the draft, NotFound for the version, and what the store raises.
+
+        Raises FailedPrecondition if the latest version is replaced meanwhile: storing the draft would undo that.
+        """
         for name, most in (("time_limit_ms", _MAX_TIME_LIMIT_MS), ("examples", _MAX_EXAMPLES)):
             if getattr(request, name) > most:
                 raise InvalidRequest(f"{name}: expected at most {most}, got {getattr(request, name)}")
         tenant, resolver = request.tenant_id, self._invoker.resolver
         limit_s = (request.time_limit_ms or _USUAL_TIME_LIMIT_MS) / 1000
         draft = await resolver.catalog.draft(request.schema)
-        at = await resolver.resolve(StateRequest(tenant, schema_version=request.schema_version))
+        wanted = StateRequest(tenant, schema_version=request.schema_version)
+        at = await resolver.resolve(wanted)
         data = TenantSnapshot(self._invoker.memory(at, CheckRequest(tenant, (), 0)), tenant, at.snapshot)
         affected = await asyncio.to_thread(AffectedMembers, at.plan, draft)
         examples = request.examples or _USUAL_EXAMPLES
@@ -51,6 +55,7 @@ class SchemaComparer:
         token = encode_snap_token(at.snapshot, self._storage.mark)
         response = partial(pb.CompareSchemaResponse, snap_token=token, schema_version=at.state.schema_version)
         yield response()
+        waited = " after waiting for another comparison" if self._is_busy(tenant) else ""
         if affected.passes:
             work = asyncio.create_task(self._run(tenant, comparison))
             timer = asyncio.get_running_loop().call_later(limit_s, work.cancel)
@@ -63,17 +68,27 @@ class SchemaComparer:
                 await asyncio.gather(work, return_exceptions=True)
             if not work.cancelled():
                 work.result()
-            if warning := await self._pending_warning(data):
+            if warning := await self._warning_of_times(data):
                 yield response(progress=1, warning=warning)
-        for impact in comparison.results(f"the time limit of {limit_s:g} s was reached"):
+        if (latest := (await resolver.resolve(wanted)).state.schema_version) != at.state.schema_version:
+            raise FailedPrecondition(f"schema version {latest} was written during the comparison; compare again")
+        for impact in comparison.results(f"the time limit of {limit_s:g} s was reached{waited}"):
             await give_way()
             yield response(progress=1, result=impact)
+
+    def _is_busy(self, tenant: str) -> bool:
+        return self._running.locked() or ((lock := self._tenants.get(tenant)) is not None and lock.locked())
 
     async def _run(self, tenant: str, comparison: SchemaComparison) -> None:
         async with self._tenants.setdefault(tenant, asyncio.Lock()), self._running:
             await comparison.run()
 
-    async def _pending_warning(self, data: TenantSnapshot) -> str:
+    async def _warning_of_times(self, data: TenantSnapshot) -> str:
         """Also raises SnapshotExpired if the tenant was deleted meanwhile, or a subject was erased."""
         page = await self._storage.schedule.read_pending(data.tenant, data.snapshot, TupleFilter(), PageRequest(1))
-        return f"relationships that start later were not compared, such as {page.items[0]}" if page.items else ""
+        if not page.items and not await self._invoker.resolver.heads.store.has_times(data.tenant, data.snapshot):
+            return ""
+        example = f", such as {page.items[0]}" if page.items else ""
+        return (
+            f"only the present was compared; access may differ further once timed relationships start or end{example}"
+        )

@@ -170,7 +170,8 @@ class _ChangeCounter:
         if not new:
             return
         self._subjects[kind] = total = self._subjects[kind] | new
-        change.everyone, change.subjects = total < 0, max(total, ~total).bit_count()
+        change.everyone = total < 0
+        change.subjects = (~(total | self._lookup.bits.of([WILDCARD])) if change.everyone else total).bit_count()
         if new < 0:  # an entity that changes for everyone is the example to lead with
             del change.examples[:]
         for subject_id in islice(self._lookup.bits.ids(new), self._examples - len(change.examples)):
