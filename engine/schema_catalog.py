@@ -5,6 +5,7 @@ The largest plan is not counted, so a schema that exceeds the budget is compiled
 
 from __future__ import annotations
 
+import asyncio
 import sys
 import time
 from collections import Counter, OrderedDict
@@ -19,7 +20,9 @@ from cachetools import TTLCache
 from ringward.engine.plan import Plan
 from ringward.engine.thread_jobs import ThreadJobs
 from ringward.model.errors import ErrorCode, NotFound
+from ringward.schema.compiled import CompiledSchema
 from ringward.schema.compiler import compile_schema
+from ringward.schema.source import MAX_SCHEMA_BYTES, require_size
 from ringward.storage.base import SchemaStore
 from ringward.text.value_forms import print_size
 
@@ -42,14 +45,18 @@ class SchemaCatalog:
     """Plans by tenant and schema version. A version never changes; it disappears only when its tenant is deleted.
 
     Beyond ``entries`` versions or ``max_bytes``, the least recently used are evicted. Equal texts share one plan.
+    ``max_text_bytes`` limits the texts that requests bring. Stored versions are exempt: another node may allow more.
     """
 
-    def __init__(self, store: SchemaStore, entries: int, *, max_bytes: int = sys.maxsize) -> None:
+    def __init__(
+        self, store: SchemaStore, entries: int, *, max_bytes: int = sys.maxsize, max_text_bytes: int = MAX_SCHEMA_BYTES
+    ) -> None:
         self.max_bytes = max_bytes
         self.size_bytes = 0
         self._store = store
         self._plans: OrderedDict[_Key, _CachedPlan] = OrderedDict()
         self._entries = entries
+        self._max_text_bytes = max_text_bytes
         self._by_digest: dict[str, Plan] = {}
         self._digests: dict[Plan, str] = {}
         self._versions: Counter[Plan] = Counter()
@@ -83,8 +90,14 @@ class SchemaCatalog:
         return await self._compile((tenant, version), record.text, incarnation)
 
     async def draft(self, text: str) -> Plan:
-        """The plan of a schema that is not stored. Raises as ``compile_schema``."""
+        """The plan of a schema that is not stored. Raises as ``compile_new``."""
+        require_size(text, self._max_text_bytes)
         return await self._compile((None, text_digest(text)), text, None)
+
+    async def compile_new(self, text: str) -> CompiledSchema:
+        """Compile the text of a request without caching it. Raises InvalidSchema, or LimitExceeded if too large."""
+        require_size(text, self._max_text_bytes)
+        return await asyncio.to_thread(compile_schema, text)
 
     def peek(self, tenant: str, version: str, incarnation: object) -> Plan | None:
         """The result of ``plan`` if it needs no read."""

@@ -81,6 +81,8 @@ def test_setting_validates_choices_minimum_and_type() -> None:
         SETTINGS_BY_KEY["service.permission.concurrency_limit"].parse("1")
     with pytest.raises(ValueError, match="expected at least 1s"):
         SETTINGS_BY_KEY["service.watch.stall_timeout"].parse("999ms")
+    with pytest.raises(ValueError, match="expected at most 2MiB"):
+        SETTINGS_BY_KEY["service.schema.max_size"].parse("3MiB")
     with pytest.raises(ValueError, match="not a list"):
         SETTINGS_BY_KEY["server.host"].parse(("a", "b"))
     assert SETTINGS_BY_KEY["logger.level"].parse("WARN") == "warn"

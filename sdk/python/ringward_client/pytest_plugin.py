@@ -46,6 +46,8 @@ def ringward_address(tmp_path_factory: pytest.TempPathFactory) -> Iterator[str]:
     """The address of a node that serves from memory. Override it to use a node of your own."""
     home = tmp_path_factory.mktemp("ringward")
     variables = {name: value for name, value in os.environ.items() if not name.startswith(("RINGWARD_", "PERMIFY_"))}
+    if max_size := os.environ.get("RINGWARD_SERVICE_SCHEMA_MAX_SIZE"):  # the application's schema may need it
+        variables["RINGWARD_SERVICE_SCHEMA_MAX_SIZE"] = max_size
     with (
         (home / "log").open("w") as log,
         subprocess.Popen(  # noqa: S603 - a fixed command

@@ -175,6 +175,7 @@ def node_settings(configuration: Configuration) -> NodeSettings:
         grpc_transport=GrpcTransport(configuration.text("server.grpc.transport")),
         connection_age_s=age_s,
         connection_age_grace_s=age_grace_s,
+        max_schema_bytes=configuration.integer("service.schema.max_size"),
         schema_cache_entries=configuration.integer("service.schema.cache.number_of_counters"),
         schema_cache_bytes=configuration.integer("service.schema.cache.max_size"),
         answer_cache_entries=configuration.integer("service.permission.cache.number_of_counters"),

@@ -47,7 +47,8 @@ class Setting:
     """One key of the configuration.
 
     default: as text. flag and env: only if they do not follow from the key. choices: the accepted texts, in lower case,
-    if only some are. least: the smallest accepted number. has_effect: false if it is accepted for compatibility only.
+    if only some are. least and most: the smallest and the largest accepted number. has_effect: false if it is accepted
+    for compatibility only.
     """
 
     key: str
@@ -58,6 +59,7 @@ class Setting:
     env: str = ""
     choices: tuple[str, ...] = ()
     least: int | None = None
+    most: int | None = None
     secrecy: Secrecy = Secrecy.OPEN
     has_effect: bool = True
 
@@ -96,6 +98,8 @@ class Setting:
         value = _PARSERS[self.kind](text)
         if self.least is not None and isinstance(value, int | float) and value < self.least:
             raise ValueError(f"expected at least {self.print(self.least)}")
+        if self.most is not None and isinstance(value, int | float) and value > self.most:
+            raise ValueError(f"expected at most {self.print(self.most)}")
         return value
 
     def _choose(self, text: str) -> str:

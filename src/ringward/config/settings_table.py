@@ -7,6 +7,7 @@ and metrics are not sent anywhere by default. Each entry says only what differs 
 from __future__ import annotations
 
 from ringward.config.setting import Secrecy, Setting, ValueKind
+from ringward.schema.source import MAX_SCHEMA_BYTES
 
 _OTLP_EXPORTERS = "otlp, otlp-http or otlp-grpc"
 
@@ -353,6 +354,14 @@ SETTINGS: tuple[Setting, ...] = (
         ValueKind.DURATION,
         "30s",
         least=1,
+    ),
+    Setting(
+        "service.schema.max_size",
+        "Longest schema text that may be written or tried as a draft, up to 2MiB. Stored schemas always open.",
+        ValueKind.SIZE,
+        "512KiB",
+        least=1024,
+        most=MAX_SCHEMA_BYTES,
     ),
     Setting(
         "service.schema.cache.number_of_counters",

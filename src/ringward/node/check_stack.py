@@ -36,7 +36,12 @@ class CheckStack:
         """New parts with empty caches. is_traced: record the reads of traced calls as spans."""
         heads = HeadTracker(storage, mark=storage.mark, replica=replica_of(storage, settings.database))
         indexes = Indexes(storage, heads, settings.index_bytes)
-        catalog = SchemaCatalog(storage.schemas, settings.schema_cache_entries, max_bytes=settings.schema_cache_bytes)
+        catalog = SchemaCatalog(
+            storage.schemas,
+            settings.schema_cache_entries,
+            max_bytes=settings.schema_cache_bytes,
+            max_text_bytes=settings.max_schema_bytes,
+        )
         resolver = SnapshotResolver(heads, catalog, is_in_memory=indexes.find, advances_tokens=settings.advances_tokens)
         cache = AnswerCache(max_bytes=settings.answer_cache_bytes, max_entries=settings.answer_cache_entries)
         evaluator = EvaluatingChecker(TracedReads(storage) if is_traced else storage, indexes, cache)

@@ -124,7 +124,7 @@ class NodeSettings:
     metrics and health are served, profiler: where profiles are; None means nowhere. decisions: how checks are
     recorded; None means not at all. index_bytes: the memory budget of the tenant index; 0 turns it off.
     advances_tokens: checks and lookups with a snap token are answered at the newest state. slow_call_s: calls that take
-    this long are logged; 0 for none.
+    this long are logged; 0 for none. max_schema_bytes: the longest schema text that a request may bring.
     """
 
     host: str = ""
@@ -133,6 +133,7 @@ class NodeSettings:
     max_message_bytes: int = 4 * 1024 * 1024
     connection_age_s: float = 300.0
     connection_age_grace_s: float = math.inf
+    max_schema_bytes: int = 512 * 1024
     schema_cache_entries: int = 1000
     schema_cache_bytes: int = 64 * 2**20
     answer_cache_entries: int = 1_000_000

@@ -10,9 +10,9 @@ from typing import NamedTuple
 from ringward.model.errors import ErrorCode, InvalidSchema, LimitExceeded
 from ringward.model.suggestions import LONGEST_NAME, closest_name
 
-MAX_SCHEMA_BYTES = 1 << 19
-"""The longest schema text accepted, UTF-8 encoded: room for 10 000 lines. Raise it for larger schemas; the price is
-compile time, about a second per 10 000 ordinary lines and ten times that for hostile ones."""
+MAX_SCHEMA_BYTES = 2 * 2**20
+"""The longest text that is parsed, in UTF-8. It is half of the largest request, which leaves room for JSON's escapes.
+Never lower it: stored schemas must open. Nodes limit new texts further, by ``service.schema.max_size``."""
 
 _MAX_QUOTED_LINE = 2_000
 _MOST_NAMES_LISTED = 8
@@ -41,9 +41,8 @@ class SchemaText:
 
         Raises LimitExceeded beyond MAX_SCHEMA_BYTES and InvalidSchema for text that has no UTF-8 form.
         """
-        if len(text) > MAX_SCHEMA_BYTES:
-            raise _too_long(len(text))
-        text = text.removeprefix("\ufeff").partition("\0")[0].replace("\r\n", "\n").replace("\r", "\n")
+        require_size(text, MAX_SCHEMA_BYTES)
+        text = _normalized(text)
         source = cls(text, (0, *(i + 1 for i, character in enumerate(text) if character == "\n")))
         source._require_utf8()
         return source
@@ -83,13 +82,21 @@ class SchemaText:
 
     def _require_utf8(self) -> None:
         try:
-            size_bytes = len(self.text.encode())
+            self.text.encode()
         except UnicodeEncodeError as error:
             hint = "the schema must be valid Unicode text; a lone surrogate stands here"
             message = "expected text, got ILLEGAL instead"
             raise self.fault(error.start, message, code=ErrorCode.SCHEMA_PARSE, hint=hint) from error
-        if size_bytes > MAX_SCHEMA_BYTES:
-            raise _too_long(size_bytes)
+
+
+def require_size(text: str, max_bytes: int) -> None:
+    """Raise LimitExceeded if a schema text is longer than max_bytes."""
+    size_bytes = len(text) if len(text) > max_bytes else len(_normalized(text).encode(errors="surrogatepass"))
+    if size_bytes > max_bytes:
+        raise LimitExceeded(
+            f"the schema has {size_bytes} bytes or more, at most {max_bytes} are accepted; "
+            f"service.schema.max_size sets a node's limit, up to {MAX_SCHEMA_BYTES // 2**20}MiB"
+        )
 
 
 def did_you_mean(name: str, known: Iterable[str]) -> str:
@@ -100,5 +107,5 @@ def did_you_mean(name: str, known: Iterable[str]) -> str:
     return f"known here: {', '.join(names)}" if 0 < len(names) <= _MOST_NAMES_LISTED else ""
 
 
-def _too_long(size_bytes: int) -> LimitExceeded:
-    return LimitExceeded(f"the schema has {size_bytes} bytes or more, at most {MAX_SCHEMA_BYTES} are accepted")
+def _normalized(text: str) -> str:
+    return text.removeprefix("\ufeff").partition("\0")[0].replace("\r\n", "\n").replace("\r", "\n")

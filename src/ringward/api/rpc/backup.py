@@ -18,7 +18,6 @@ from ringward.model.caller import Role, current_caller
 from ringward.model.errors import ErrorCode, InvalidRequest
 from ringward.model.snapshot import encode_snap_token
 from ringward.proto.ringward.v1 import backup_pb2 as pb
-from ringward.schema.compiler import compile_schema
 from ringward.schema.printer import shown_text
 from ringward.storage.base import SchemaRecord, Storage, Tenant
 from ringward.storage.reads import Page, PageRequest
@@ -72,7 +71,7 @@ class BackupService:
         """
         times = [_creation_time(each.created_at).replace(microsecond=0) for each in request.versions]
         for text in dict.fromkeys(each.schema for each in request.versions):
-            await asyncio.to_thread(compile_schema, text)
+            await self._invoker.resolver.catalog.compile_new(text)
         if is_dated_now := Role.ADMIN not in current_caller().roles:
             times = [datetime.now(UTC)] * len(times)
         records = [

@@ -20,7 +20,6 @@ from ringward.model.identifiers import has_id_characters
 from ringward.model.snapshot import Snapshot
 from ringward.proto.ringward.v1 import inspect_pb2 as pb
 from ringward.schema.compiled import CompiledSchema
-from ringward.schema.compiler import compile_schema
 from ringward.schema.warnings import schema_warnings
 from ringward.storage.base import Storage
 from ringward.storage.reads import KnownEntities, just_before
@@ -84,9 +83,9 @@ class InspectService:
     async def validate_schema(self, request: pb.ValidateSchemaRequest) -> pb.ValidateSchemaResponse:
         """The first fault, or the warnings and orphans. Raises LimitExceeded for a text that is too long."""
         try:
-            draft = await asyncio.to_thread(compile_schema, request.schema)
+            draft = await self._invoker.resolver.catalog.compile_new(request.schema)
         except InvalidSchema as error:
-            return pb.ValidateSchemaResponse(fault=_fault_of(error))
+            return pb.ValidateSchemaResponse(fault=fault_to_proto(error))
         response = pb.ValidateSchemaResponse(warnings=await asyncio.to_thread(lambda: [*schema_warnings(draft)]))
         if request.find_orphans:
             response.MergeFrom(
@@ -125,6 +124,7 @@ class InspectService:
         return pb.ListIdsResponse(ids=ids[:size], continuous_token=token_of(ids[size - 1]) if len(ids) > size else "")
 
 
-def _fault_of(error: InvalidSchema) -> pb.SchemaFault:
+def fault_to_proto(error: InvalidSchema) -> pb.SchemaFault:
+    """The fault, with its position apart from its message."""
     message = str(error).removeprefix(f"{error.line}:{error.column}: ")
     return pb.SchemaFault(line=error.line, column=error.column, message=message, hint=error.hint)

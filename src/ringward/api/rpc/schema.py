@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Mapping
 from datetime import datetime
 
 from ringward.api.convert_schema import schema_to_proto
@@ -13,7 +12,6 @@ from ringward.cluster.invoker.invoker import Invoker
 from ringward.cluster.invoker.snapshot_resolver import latest_version
 from ringward.model.errors import Conflict
 from ringward.proto.base.v1 import service_pb2 as pb
-from ringward.schema.compiler import compile_schema
 from ringward.schema.partial import Partial, apply_partials
 from ringward.storage.base import Storage
 
@@ -27,7 +25,7 @@ class SchemaService:
 
     async def write(self, request: pb.SchemaWriteRequest) -> pb.SchemaWriteResponse:
         """Store a schema, with its comments and layout, as the new latest version. Raises InvalidSchema."""
-        text = (await asyncio.to_thread(compile_schema, request.schema)).text
+        text = (await self._invoker.resolver.catalog.compile_new(request.schema)).text
         async with self._invoker.writing(request.tenant_id):
             version = await self._storage.schemas.write(request.tenant_id, text, author=current_author())
         return pb.SchemaWriteResponse(schema_version=version)
@@ -46,7 +44,8 @@ class SchemaService:
         while True:
             latest = await self._latest(tenant)
             plan = await self._invoker.plan_for_write(tenant, base or latest)
-            text = await asyncio.to_thread(_merged, plan.schema.text, partials)
+            merged = await asyncio.to_thread(apply_partials, plan.schema.text, partials)
+            text = (await self._invoker.resolver.catalog.compile_new(merged)).text
             try:
                 async with self._invoker.writing(tenant):
                     version = await self._storage.schemas.write(
@@ -59,7 +58,7 @@ class SchemaService:
     async def read(self, request: pb.SchemaReadRequest) -> pb.SchemaReadResponse:
         """The compiled form of a version, the latest if none is given."""
         plan = await self._invoker.plan(request.tenant_id, request.metadata.schema_version)
-        return pb.SchemaReadResponse(schema=schema_to_proto(plan.schema))
+        return pb.SchemaReadResponse(schema=await asyncio.to_thread(schema_to_proto, plan.schema))
 
     async def list(self, request: pb.SchemaListRequest) -> pb.SchemaListResponse:
         """A page of versions, newest first, and which one is the latest."""
@@ -77,10 +76,6 @@ class SchemaService:
 
     async def _latest(self, tenant: str) -> str:
         return latest_version(tenant, await self._storage.head(tenant))
-
-
-def _merged(text: str, partials: Mapping[str, Partial]) -> str:
-    return compile_schema(apply_partials(text, partials)).text
 
 
 def _time_text(moment: datetime) -> str:
