@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Set
 
+from ringward.model.identifiers import MAX_NAME_LENGTH
 from ringward.model.tuples import WILDCARD, RelationTuple
 from ringward.schema.compiled import (
     Arrow,
@@ -19,23 +20,13 @@ from ringward.schema.compiled import (
 )
 from ringward.schema.components import components
 
+_MAX_QUOTED = 200
+
 
 def schema_warnings(schema: CompiledSchema) -> Iterator[str]:
-    """A warning for each path such as ``viewer.is_admin`` that tests a viewer's attribute and then allows anybody.
-
-    The same path to a container, ``folder.is_public``, is intended. So only types that are used as subjects count.
-    """
-    open_members = {kind: _open_permissions(schema.entities[kind]) for kind in _subject_types(schema)}
-    for entity in schema.entities.values():
-        for name, rewrite in entity.permissions.items():
-            for arrow in dict.fromkeys(leaf for leaf in _granting_leaves(rewrite) if isinstance(leaf, Arrow)):
-                ends = dict.fromkeys(target.type for target in entity.relations[arrow.relation])
-                for kind in (end for end in ends if arrow.name in open_members.get(end, ())):
-                    yield (
-                        f"{entity.name}#{name}: {arrow.relation}.{arrow.name} allows any subject, strangers too, once "
-                        f"{arrow.name} holds for one {arrow.relation}, since {kind}#{arrow.name} does not depend on "
-                        f"who asks. To test the subject, write `{arrow.relation} and @{kind}.{arrow.name}`"
-                    )
+    """Warnings about paths that allow anybody, and about names that requests cannot use."""
+    yield from _open_path_warnings(schema)
+    yield from _long_name_warnings(schema)
 
 
 def new_wildcard_warning(example: str, subject_type: str) -> str:
@@ -58,6 +49,35 @@ def is_undeclared_wildcard(schema: CompiledSchema, row: RelationTuple) -> bool:
     if entity is None or row.relation not in entity.relations:
         return False
     return row.looks_like_wildcard and not entity.is_wildcard(row.relation, row.subject)
+
+
+def _long_name_warnings(schema: CompiledSchema) -> Iterator[str]:
+    for entity in schema.entities.values():
+        members = (*entity.relations, *entity.attributes, *entity.permissions)
+        for path in ((entity.name,), *((entity.name, member) for member in members)):
+            if len(path[-1]) > MAX_NAME_LENGTH:
+                yield (
+                    f"{'#'.join(name[:_MAX_QUOTED] for name in path)}: the name has {len(path[-1])} characters, "
+                    f"but requests can use only names of up to {MAX_NAME_LENGTH}; shorten it"
+                )
+
+
+def _open_path_warnings(schema: CompiledSchema) -> Iterator[str]:
+    """A warning for each path such as ``viewer.is_admin`` that tests a viewer's attribute and then allows anybody.
+
+    The same path to a container, ``folder.is_public``, is intended. So only types that are used as subjects count.
+    """
+    open_members = {kind: _open_permissions(schema.entities[kind]) for kind in _subject_types(schema)}
+    for entity in schema.entities.values():
+        for name, rewrite in entity.permissions.items():
+            for arrow in dict.fromkeys(leaf for leaf in _granting_leaves(rewrite) if isinstance(leaf, Arrow)):
+                ends = dict.fromkeys(target.type for target in entity.relations[arrow.relation])
+                for kind in (end for end in ends if arrow.name in open_members.get(end, ())):
+                    yield (
+                        f"{entity.name}#{name}: {arrow.relation}.{arrow.name} allows any subject, strangers too, once "
+                        f"{arrow.name} holds for one {arrow.relation}, since {kind}#{arrow.name} does not depend on "
+                        f"who asks. To test the subject, write `{arrow.relation} and @{kind}.{arrow.name}`"
+                    )
 
 
 def _subject_types(schema: CompiledSchema) -> Set[str]:
