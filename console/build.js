@@ -7,7 +7,7 @@ const TARGET = "../src/ringward/api/rest/console/static";
 
 const { outputFiles } = await build({
   entryPoints: ["src/app.tsx", "src/style.css", "src/index.html", "src/icon.svg"],
-  loader: { ".html": "copy", ".svg": "copy" },
+  loader: { ".html": "copy", ".svg": "copy", ".yaml": "text" },
   outdir: TARGET,
   bundle: true,
   minify: true,

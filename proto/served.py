@@ -12,6 +12,7 @@ from ringward.proto.ringward.v1 import (
     insight_pb2,
     inspect_pb2,
     lookup_pb2,
+    playground_pb2,
     relationships_pb2,
 )
 
@@ -26,4 +27,5 @@ SERVICE_FILES = (
     relationships_pb2.DESCRIPTOR,
     inspect_pb2.DESCRIPTOR,
     erasure_pb2.DESCRIPTOR,
+    playground_pb2.DESCRIPTOR,
 )

@@ -10,6 +10,7 @@ import { Access } from "./views/access";
 import { Cluster } from "./views/cluster";
 import { Decisions } from "./views/decisions";
 import { History } from "./views/history";
+import { Playground } from "./views/playground";
 import { Schema } from "./views/schema";
 import { Why } from "./views/why";
 
@@ -20,6 +21,7 @@ const VIEWS = new Map<string, [title: string, view: FunctionComponent<Route>]>([
   ["decisions", ["Decisions", Decisions]],
   ["history", ["History", History]],
   ["schema", ["Schema", Schema]],
+  ["playground", ["Playground", Playground]],
   ["cluster", ["Cluster", Cluster]],
 ]);
 
@@ -78,6 +80,8 @@ function App() {
         <h1 class="unseen">{title}</h1>
         {needsKey ? (
           <SignIn />
+        ) : View === Playground ? (
+          <Playground />
         ) : (
           <Await loaded={tenants}>
             {({ patterns }) =>

@@ -63,8 +63,12 @@ export function csvName(...parts: string[]): string {
 export function downloadCsv(name: string, rows: string[][]) {
   const cell = (text: string) => `"${text.replace(/^(?=\s*[=+\-@＝＋－＠]|[\t\r\n])/, "'").replaceAll('"', '""')}"`;
   const lines = rows.map((row) => `${row.map(cell).join(",")}\r\n`);
+  download(name, new Blob(["\ufeff", ...lines], { type: "text/csv" }));
+}
+
+export function download(name: string, content: Blob) {
   const link = document.createElement("a");
-  link.href = URL.createObjectURL(new Blob(["\ufeff", ...lines], { type: "text/csv" }));
+  link.href = URL.createObjectURL(content);
   link.download = name;
   link.click();
   setTimeout(() => URL.revokeObjectURL(link.href), 60_000);

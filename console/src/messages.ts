@@ -209,3 +209,29 @@ export interface ClusterState {
   zonal: boolean;
   decision_sink: string;
 }
+
+export interface PlaygroundRun {
+  fault: Validation["fault"];
+  problems: { line: number; message: string }[];
+  warnings: { line: number; message: string }[];
+  assertions: CheckedAssertion[];
+  explained: {
+    subject: string;
+    permission: string;
+    entity: string;
+    explanation: Explanation | null;
+    error: string;
+  } | null;
+}
+
+export interface CheckedAssertion {
+  scenario: string;
+  kind: string;
+  title: string;
+  line: number;
+  passed: boolean;
+  expected: string;
+  actual: string;
+  context: string;
+  ids: string[];
+}

@@ -186,6 +186,10 @@ EXAMPLES: Mapping[str, Any] = {
     },
     "ringward.v1.Inspect.DescribeCluster": {},
     "ringward.v1.Inspect.ValidateSchema": {"schema": _SCHEMA},
+    "ringward.v1.Playground.Run": {
+        "file": 'schema: "entity user { relation friend @user }"\n'
+        "scenarios: [{checks: [{entity: 'user:ann', subject: 'user:ben', assertions: {friend: false}}]}]\n",
+    },
     "ringward.v1.Inspect.ListIds": {"type": "user", "prefix": "a", "page_size": 10},
     "ringward.v1.Erasure.Erase": {"subject": {"type": "user", "id": "zoe"}, "dry_run": True},
     "ringward.v1.Erasure.EraseSubject": {"subject": {"type": "user", "id": "zoe"}},

@@ -16,6 +16,7 @@ def test_the_source_is_clean_and_the_built_files_are_current(tmp_path):
     npm = shutil.which("npm") or pytest.fail("npm is not on the PATH; install Node.js 20 or newer")
     shutil.copytree(ROOT / "console", tmp_path / "console", ignore=shutil.ignore_patterns("node_modules"))
     shutil.copytree(ROOT / STATIC, tmp_path / STATIC)
+    shutil.copytree(ROOT / "examples", tmp_path / "examples")
     for arguments in (["ci", "--prefer-offline"], ["run", "check"]):
         done = subprocess.run([npm, *arguments], cwd=tmp_path / "console", capture_output=True, text=True, check=False)
         assert done.returncode == 0, done.stdout + done.stderr

@@ -4,12 +4,12 @@ from __future__ import annotations
 
 import pytest
 
-from ringward.cli.validate import admit_data
 from ringward.model.attributes import Attribute
 from ringward.model.errors import InvalidSchema
 from ringward.model.periods import Relationship
 from ringward.model.tuples import RelationTuple
 from ringward.text.documents import UnusableFile
+from ringward.validation.admission import admit_data
 from ringward.validation.file import ValidationFile
 
 SCHEMA = "entity user {}\nentity doc {\n relation owner @user\n attribute size integer\n}"

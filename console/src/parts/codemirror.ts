@@ -1,14 +1,24 @@
-// Sets up CodeMirror for the schema language. Loaded only by the views that show a schema's text.
+// Sets up CodeMirror for schemas, relationships and assertions. Loaded only by the views that show them.
 import { defaultKeymap, history, historyKeymap } from "@codemirror/commands";
-import { HighlightStyle, StreamLanguage, syntaxHighlighting } from "@codemirror/language";
+import { HighlightStyle, indentOnInput, StreamLanguage, syntaxHighlighting } from "@codemirror/language";
 import { lintGutter, setDiagnostics } from "@codemirror/lint";
 import { unifiedMergeView } from "@codemirror/merge";
 import { EditorState } from "@codemirror/state";
-import { EditorView, keymap, lineNumbers } from "@codemirror/view";
+import { EditorView, keymap, lineNumbers, placeholder } from "@codemirror/view";
 import { tags } from "@lezer/highlight";
-import type { Validation } from "../messages";
+
+/** A problem to underline: the word at a column, or else the line. */
+export interface Mark {
+  line: number;
+  column?: number;
+  message: string;
+  severity?: "error" | "warning";
+}
 
 export interface EditorOptions {
+  language?: keyof typeof LANGUAGES;
+  /** Shown while there is no text. */
+  hint?: string;
   label: string;
   text: string;
   /** A text to show the differences from. */
@@ -17,8 +27,10 @@ export interface EditorOptions {
   onChange?: (text: string) => void;
 }
 
-const language = StreamLanguage.define({
-  startState: () => ({ inComment: false }),
+const schema = StreamLanguage.define({
+  startState: () => ({ inComment: false, depth: 0 }),
+  indent: ({ depth }, after, { unit }) => Math.max(0, depth - Number(after.startsWith("}"))) * unit,
+  languageData: { indentOnInput: /^\s*}$/, commentTokens: { line: "//" } },
   token(stream, state) {
     if (state.inComment || stream.match("/*")) {
       state.inComment = !stream.match(/^.*?\*\//);
@@ -29,10 +41,34 @@ const language = StreamLanguage.define({
     if (stream.match(/^(entity|relation|permission|action|attribute|rule|and|or|not)\b/)) return "keyword";
     if (stream.match(/^(@[\w#:*]+|(boolean|string|integer|double)\b)/)) return "typeName";
     if (stream.match(/^("(\\.|[^"\\])*"|'(\\.|[^'\\])*'|\d+)/)) return "string";
-    if (!stream.match(/^\w+/)) stream.next();
+    if (stream.eat("{")) state.depth++;
+    else if (stream.eat("}")) state.depth--;
+    else if (!stream.match(/^\w+/)) stream.next();
     return null;
   },
 });
+
+const rows = StreamLanguage.define({
+  token(stream) {
+    if (stream.sol() && stream.match(/^\s*(#|\/\/).*/)) return "comment";
+    if (stream.match(/^[#$]\w+/)) return "keyword";
+    if (stream.match(/^\w+(?=:)/)) return "typeName";
+    if (!stream.match(/^(:[^#$\s]*|\w+)/)) stream.next();
+    return null;
+  },
+});
+
+const yaml = StreamLanguage.define({
+  token(stream) {
+    if (stream.match(/^#.*/)) return "comment";
+    if (stream.match(/^\w+(?=:(\s|$))/)) return "keyword";
+    if (stream.match(/^("(\\.|[^"\\])*"|'[^']*'|(true|false)\b)/)) return "string";
+    if (!stream.match(/^[^\s,[\]{}]+/)) stream.next();
+    return null;
+  },
+});
+
+const LANGUAGES = { schema, rows, yaml };
 
 const colours = HighlightStyle.define([
   { tag: tags.comment, color: "var(--muted)" },
@@ -42,11 +78,12 @@ const colours = HighlightStyle.define([
 ]);
 
 const theme = EditorView.theme({
-  "&": { maxHeight: "68vh", fontSize: "13px" },
+  "&": { maxHeight: "68vh", height: "100%", fontSize: "var(--editor-font, 13px)" },
   "&.cm-focused": { outline: "2px solid var(--accent)" },
   ".cm-scroller": { fontFamily: "var(--mono)", lineHeight: "1.6" },
   ".cm-content": { caretColor: "var(--text)" },
   ".cm-gutters": { background: "var(--page)", color: "var(--muted)", border: "none" },
+  ".cm-placeholder": { color: "var(--edge)", fontStyle: "italic" },
   ".cm-tooltip": { background: "var(--card)", border: "1px solid var(--line)" },
   ".cm-collapsedLines": { background: "var(--page)", color: "var(--muted)" },
   ".cm-collapsedLines:before, .cm-collapsedLines:after": { display: "none" },
@@ -55,9 +92,10 @@ const theme = EditorView.theme({
 });
 
 /** root: in a shadow root CodeMirror uses constructed style sheets, which the content security policy allows. */
-export function createEditor(root: ShadowRoot, { label, text, original, onChange }: EditorOptions) {
+export function createEditor(root: ShadowRoot, { label, text, language, hint, original, onChange }: EditorOptions) {
   const editing = onChange && [
     history(),
+    indentOnInput(),
     keymap.of([...defaultKeymap, ...historyKeymap]),
     lintGutter(),
     EditorView.domEventHandlers({ beforeinput: replaceSelection }),
@@ -69,7 +107,8 @@ export function createEditor(root: ShadowRoot, { label, text, original, onChange
     doc: text,
     extensions: [
       lineNumbers(),
-      language,
+      LANGUAGES[language ?? "schema"],
+      hint ? placeholder(`For example:\n\n${hint}`) : [],
       syntaxHighlighting(colours),
       theme,
       EditorView.contentAttributes.of({ "aria-label": label }),
@@ -79,8 +118,18 @@ export function createEditor(root: ShadowRoot, { label, text, original, onChange
   });
   return {
     destroy: () => view.destroy(),
-    showFault(fault: Validation["fault"]) {
-      view.dispatch(setDiagnostics(view.state, fault ? [diagnostic(view.state, fault)] : []));
+    show(marks: Mark[]) {
+      view.dispatch(
+        setDiagnostics(
+          view.state,
+          marks.map((mark) => diagnostic(view.state, mark)),
+        ),
+      );
+    },
+    goTo(mark: Mark) {
+      const { from } = diagnostic(view.state, mark);
+      view.dispatch({ selection: { anchor: from }, effects: EditorView.scrollIntoView(from, { yMargin: 80 }) });
+      view.focus();
     },
   };
 }
@@ -92,10 +141,11 @@ function replaceSelection({ inputType, data }: InputEvent, view: EditorView): bo
   return true;
 }
 
-function diagnostic({ doc }: EditorState, fault: NonNullable<Validation["fault"]>) {
-  const line = doc.line(Math.min(Math.max(fault.line, 1), doc.lines));
-  const offset = [...line.text].slice(0, fault.column - 1).join("").length;
+function diagnostic({ doc }: EditorState, { line: number, column, message, severity = "error" }: Mark) {
+  const line = doc.line(Math.min(Math.max(number, 1), doc.lines));
+  if (!column) return { from: line.to - line.text.trimStart().length, to: line.to, severity, message };
+  const offset = [...line.text].slice(0, column - 1).join("").length;
   const length = /^(\w+|.?)/u.exec(line.text.slice(offset))?.[0].length ?? 0;
   const from = line.from + offset;
-  return { from, to: from + length, severity: "error" as const, message: fault.message };
+  return { from, to: from + length, severity, message };
 }

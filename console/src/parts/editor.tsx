@@ -1,12 +1,11 @@
-// Shows or edits the text of a schema.
+// Shows or edits a schema, or a part of a validation file.
 import { useEffect, useRef, useState } from "preact/hooks";
 import { useLoad } from "../loading";
-import type { Validation } from "../messages";
-import type { createEditor, EditorOptions } from "./codemirror";
+import type { createEditor, EditorOptions, Mark } from "./codemirror";
 import { Await } from "./states";
 
-/** The options count when it first appears; give it a new key for others. */
-export function Editor({ fault, ...options }: EditorOptions & { fault?: Validation["fault"] }) {
+/** The options count when it first appears; give it a new key for others. cursor: moves there when it changes. */
+export function Editor({ marks, cursor, ...options }: EditorOptions & { marks?: Mark[]; cursor?: Mark }) {
   const host = useRef<HTMLDivElement>(null);
   const initial = useRef(options);
   const library = useLoad("", () => import("./codemirror"));
@@ -18,7 +17,10 @@ export function Editor({ fault, ...options }: EditorOptions & { fault?: Validati
     return created.destroy;
   }, [library.value]);
   useEffect(() => {
-    if (fault !== undefined) editor?.showFault(fault);
-  }, [editor, fault]);
+    if (marks) editor?.show(marks);
+  }, [editor, JSON.stringify(marks)]);
+  useEffect(() => {
+    if (cursor) editor?.goTo(cursor);
+  }, [cursor]);
   return <Await loaded={library}>{() => <div class="editor" ref={host} />}</Await>;
 }

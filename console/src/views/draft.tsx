@@ -45,7 +45,13 @@ export function Draft({ tenant, latest }: { tenant: string; latest: SchemaVersio
   return (
     <div class="columns wide-first">
       <Card title="Draft" actions={actions}>
-        <Editor key={resets} label="Draft" text={text} onChange={edit} fault={validation.value?.fault} />
+        <Editor
+          key={resets}
+          label="Draft"
+          text={text}
+          onChange={edit}
+          marks={validation.value && (validation.value.fault ? [validation.value.fault] : [])}
+        />
       </Card>
       <div class="stack">
         <Card title="Validation">

@@ -42,7 +42,8 @@ export function Schema({ tenant, params }: Route) {
           return (
             <Notice title="This tenant has no schema">
               <p>
-                Write one with <code>ringward schema write FILE</code>, or choose another tenant.
+                Design and test one in the <a href={href("playground", tenant)}>playground</a>, then store it with{" "}
+                <code>ringward schema write FILE</code>.
               </p>
             </Notice>
           );

@@ -206,7 +206,7 @@ function Copy({ label, text }: { label: string; text: string }) {
   ) : null;
 }
 
-function Changes({ explanation: { can, changes, obstacle, evidence } }: { explanation: Explanation }) {
+export function Changes({ explanation: { can, changes, obstacle, evidence } }: { explanation: Explanation }) {
   if (can === ALLOWED) {
     const stored = evidence.filter((each) => !each.contextual);
     return stored.length ? (
@@ -283,7 +283,7 @@ function SchemaLines({ tenant, explanation }: { tenant: string; explanation: Exp
   );
 }
 
-function StepItem({ step }: { step: Step }) {
+export function StepItem({ step }: { step: Step }) {
   const holds = step.can === ALLOWED;
   const tone = step.error ? "warn" : holds ? (step.excluded ? "bad" : "good") : "";
   return (

@@ -74,5 +74,6 @@ async def _run(file: ValidationFile, settings: NodeSettings, once: bool, stop: a
             await write_later_changes(channel)
         if not once:
             say(f"See it in a browser: {node.console_url}")
+            say(f"Try a model of your own: {node.console_url}#/playground")
             say("\nserving until Ctrl-C", style="bold")
             await node.serve_until(stop)

@@ -4,26 +4,33 @@ from __future__ import annotations
 
 import asyncio
 from collections import Counter
-from collections.abc import AsyncIterator, Iterator, Sequence
+from collections.abc import AsyncIterator, Sequence
 
 import click
 from rich.progress import track
 
 from ringward.cli.arguments import DOCUMENT_PATH
 from ringward.cli.terminal import console, is_watched, say, say_line, warn
-from ringward.model.errors import AuthzError, InvalidRequest, InvalidSchema, NotFound
+from ringward.model.errors import AuthzError, InvalidSchema
 from ringward.node.node import open_services
 from ringward.node.settings import NodeSettings
-from ringward.schema.admission import admit_attribute, admit_tuple
-from ringward.schema.compiler import compile_schema
-from ringward.schema.warnings import is_undeclared_wildcard, plain_id_warning, schema_warnings
+from ringward.schema.source import MAX_SCHEMA_BYTES
 from ringward.text.documents import UnusableFile, read_document
 from ringward.text.escapes import one_line
 from ringward.transfer.store_validation import read_store
+from ringward.validation.admission import admit_data, traps_in
 from ringward.validation.clients import InProcessClient, ServiceClient
-from ringward.validation.file import ChangeResult, EveryoneExcept, ValidationFile
+from ringward.validation.file import ValidationFile
 from ringward.validation.reader import read_validation_file
-from ringward.validation.runner import Answer, Assertion, AssertionResult, Result, assertions_of, load, settle
+from ringward.validation.runner import (
+    Assertion,
+    AssertionResult,
+    Result,
+    answer_text,
+    assertions_of,
+    load,
+    settle,
+)
 
 UNUSABLE = 2  # the exit code for a file that cannot be run at all
 
@@ -58,9 +65,9 @@ async def outcomes_of(file: ValidationFile, *, is_reported: bool = True) -> list
     for warning in file.warnings:
         warn(str(warning))
     admit_data(file)
-    for warning in _traps_in(file):
+    for warning in traps_in(file):
         warn(warning)
-    async with open_services(NodeSettings()) as services:
+    async with open_services(NodeSettings(max_schema_bytes=MAX_SCHEMA_BYTES)) as services:
         server = InProcessClient(services)
         await load(server, file)
         assertions = assertions_of(file)
@@ -125,36 +132,6 @@ async def _told_one_by_one(server: ServiceClient, assertions: Sequence[Assertion
         yield outcome
 
 
-def admit_data(file: ValidationFile) -> None:
-    """Return if the schema admits every relationship and attribute of the file.
-
-    Raises UnusableFile with a line for each that it does not, InvalidSchema for a faulty schema.
-    """
-    schema = compile_schema(file.schema)
-    problems = []
-    for relationship, _ in file.relationships:
-        try:
-            admit_tuple(schema, relationship)
-        except (InvalidRequest, NotFound) as error:
-            problems.append(f"{file.places[relationship]}: relationship {relationship}: {error}")
-    for attribute in file.attributes:
-        try:
-            admit_attribute(schema, attribute)
-        except (InvalidRequest, NotFound) as error:
-            problems.append(f"{file.places[attribute]}: attribute {attribute}: {error}")
-    if problems:
-        raise UnusableFile(*problems)
-
-
-def _traps_in(file: ValidationFile) -> Iterator[str]:
-    schema = compile_schema(file.schema)
-    yield from schema_warnings(schema)
-    contextual = (row for scenario in file.scenarios for case in scenario.cases for row in case.context.tuples)
-    for row in dict.fromkeys((*(key for key, _ in file.relationships), *contextual)):
-        if is_undeclared_wildcard(schema, row):
-            yield f"{file.places[row]}: {plain_id_warning(row)}" if row in file.places else plain_id_warning(row)
-
-
 def _print_scenario(name: str) -> None:
     """The heading of a scenario."""
     say()
@@ -169,7 +146,7 @@ def _print_kind(kind: str) -> None:
 def _print_outcome(outcome: AssertionResult) -> None:
     """``success:`` or ``fail:`` with the question, and for failures what was expected and what came."""
     if outcome.result is Result.PASSED:
-        say_line(f"    success: {outcome.assertion.title} ({_print(outcome.assertion.expected)})", style="green")
+        say_line(f"    success: {outcome.assertion.title} ({answer_text(outcome.assertion.expected)})", style="green")
     elif outcome.result is Result.NOT_CHECKED:
         say_line(f"    not checked: {outcome.assertion.title} ({outcome.error})", style="yellow")
     else:
@@ -199,19 +176,9 @@ def print_summary(source: str, outcomes: Sequence[AssertionResult]) -> None:
 def _difference(outcome: AssertionResult) -> list[str]:
     expected, actual = outcome.assertion.expected, outcome.actual
     if actual is None:
-        return [f"expected: {_print(expected)}", f"error:    {outcome.error}"]
-    lines = [f"expected: {_print(expected)}", f"actual:   {outcome.error or _print(actual)}"]
+        return [f"expected: {answer_text(expected)}", f"error:    {outcome.error}"]
+    lines = [f"expected: {answer_text(expected)}", f"actual:   {outcome.error or answer_text(actual)}"]
     if isinstance(expected, frozenset) and isinstance(actual, frozenset):
-        lines += [f"missing:  {_print(expected - actual)}"] if expected - actual else []
-        lines += [f"too many: {_print(actual - expected)}"] if actual - expected else []
+        lines += [f"missing:  {answer_text(expected - actual)}"] if expected - actual else []
+        lines += [f"too many: {answer_text(actual - expected)}"] if actual - expected else []
     return lines
-
-
-def _print(answer: Answer) -> str:
-    if isinstance(answer, ChangeResult):
-        return answer.value
-    if isinstance(answer, bool):
-        return "allowed" if answer else "denied"
-    if isinstance(answer, EveryoneExcept):
-        return f"everyone except {_print(answer.ids)}" if answer.ids else "everyone"
-    return f"[{', '.join(sorted(answer))}]"

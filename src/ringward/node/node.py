@@ -22,6 +22,7 @@ from ringward.api.rpc.bundle import BundleListService, BundleService
 from ringward.api.rpc.data import ChangesService, DataService
 from ringward.api.rpc.inspect import InspectService
 from ringward.api.rpc.permission import LookupService, PermissionService
+from ringward.api.rpc.playground import PlaygroundService
 from ringward.api.rpc.relationships import RelationshipService
 from ringward.api.rpc.schema import SchemaService
 from ringward.api.rpc.tenancy import TenancyService
@@ -156,8 +157,17 @@ async def open_node(settings: NodeSettings, log_tap: LogTap | None = None) -> As
         erasure = ErasureService(
             storage, invoker, logs=logs, is_person=partial(is_token_subject, authenticator, settings.auth)
         )
+        playground = PlaygroundService(is_enabled=bool(settings.http and settings.http.console))
         services = _services(
-            settings, storage, invoker, tails, inspect=inspect, erasure=erasure, decisions=decisions, cluster=cluster
+            settings,
+            storage,
+            invoker,
+            tails,
+            inspect=inspect,
+            erasure=erasure,
+            decisions=decisions,
+            cluster=cluster,
+            playground=playground,
         )
         admission = AdmissionControl(authenticator, settings.limits, cluster_limit, settings.staleness)
         edge = ApiContext(services, health, admission, _observation(settings, services, tracer, measured))
@@ -176,7 +186,7 @@ async def open_node(settings: NodeSettings, log_tap: LogTap | None = None) -> As
         )
         async with (
             measuring(measured, parts, settings),
-            kept_running(authenticator.keep_current, *beside),
+            kept_running(authenticator.keep_current, playground.serve, *beside),
             cluster.running() if cluster else nullcontext(),
             _listening(hosts, health, settings.grace_s),
             garbage_collected(storage, settings.database.garbage_collection, collections),
@@ -223,7 +233,7 @@ def _observation(
         observers.append(CallTraces(tracer))
     if settings.slow_call_s:
         streams = {name for name, endpoint in services.endpoints.items() if isinstance(endpoint, StreamEndpoint)}
-        observers.append(SlowCalls(settings.slow_call_s, streams))
+        observers.append(SlowCalls(settings.slow_call_s, {*streams, "/ringward.v1.Playground/Run"}))
     if measured is not None:
         observers.append(measured.calls)
     return Observation(*observers)
@@ -290,6 +300,7 @@ def _services(  # noqa: PLR0913 - the composition root
     erasure: ErasureService,
     decisions: DecisionLog = NO_DECISION_LOG,
     cluster: Cluster | None = None,
+    playground: PlaygroundService | None = None,
 ) -> Services:
     forwarder = cluster.forwarder if cluster else None
     data = DataService(storage, invoker, settings.database.max_data_per_write)
@@ -306,6 +317,7 @@ def _services(  # noqa: PLR0913 - the composition root
             "Backup": BackupService(storage, invoker),
             "Inspect": inspect,
             "Erasure": erasure,
+            "Playground": playground or PlaygroundService(is_enabled=False),
             "Tenancy": TenancyService(storage.tenants, invoker),
             "Watch": WatchService(tails, settings.watch, storage.mark),
             "Feed": WatchService(tails, settings.watch, storage.mark, is_feed=True),

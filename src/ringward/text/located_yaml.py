@@ -71,7 +71,10 @@ def read_yaml(text: str, *, name: str) -> YamlNode:
         raise InvalidRequest(f"{name}:1: not valid YAML: {error}") from error
     finally:
         loader.dispose()
-    return _Reader(name).read(root) if root is not None else YamlScalar("", None, 1)
+    try:
+        return _Reader(name).read(root) if root is not None else YamlScalar("", None, 1)
+    except RecursionError as error:
+        raise InvalidRequest(f"{name}:1: values are nested too deeply") from error
 
 
 def _likely_cause(text: str, line: int) -> str:
@@ -158,7 +161,7 @@ class _Reader:
     def _value(self, node: yaml.ScalarNode) -> str | int | float | bool | None:
         try:
             value = self._constructor.construct_object(node)
-        except (yaml.YAMLError, ValueError) as error:  # ValueError: a date such as 2024-13-45
+        except (yaml.YAMLError, ValueError, LookupError, AttributeError) as error:  # 2024-13-45, or !!bool maybe
             line = node.start_mark.line + 1
             raise InvalidRequest(f"{self._name}:{line}: cannot read {node.value!r}") from error
         return value if value is None or isinstance(value, str | int | float | bool) else str(node.value)

@@ -47,13 +47,19 @@ Lines = Mapping[str, int]
 """Where in the file each assertion stands, by its permission."""
 
 
+class Undecided(StrEnum):
+    """A check that fails because a rule lacks a value of the context, as SpiceDB's ``assertCaveated`` expects."""
+
+    NEEDS_CONTEXT = "needs_context"
+
+
 @dataclass(frozen=True, slots=True)
 class CheckCase:
     """May the subject do this to the entity? Expected verdicts by permission."""
 
     entity: EntityRef
     subject: SubjectRef
-    assertions: Mapping[str, bool]
+    assertions: Mapping[str, bool | Undecided]
     depth: int
     context: Context
     lines: Lines = field(default_factory=dict, compare=False)

@@ -33,6 +33,7 @@ from ringward.validation.file import (
 
 DEFAULT_DEPTH = 100
 LEAST_DEPTH = 3
+_MAX_DEPTH = 1 << 30  # fits into a request, and no check gets that deep
 
 _SECTIONS = ("tenant_id", "schema", "relationships", "attributes", "scenarios")  # the tenant changes nothing here
 
@@ -43,12 +44,15 @@ T = TypeVar("T")
 D = TypeVar("D", RelationTuple, Relationship, Attribute)
 
 
-def read_validation_file(document: SourceDocument) -> ValidationFile:
-    """The file a document holds. Raises UnusableFile with everything that is wrong with it, each with its line."""
+def read_validation_file(document: SourceDocument, *, is_self_contained: bool = False) -> ValidationFile:
+    """The file a document holds. Raises UnusableFile with everything that is wrong with it, each with its line.
+
+    is_self_contained: the schema is never taken for a path or an address.
+    """
     if _DEFINITION.search(document.text) and not _KEY.search(document.text):
         place = document.place
         raise UnusableFile(f"{place}: this is a schema, not a validation file; `ringward ast {place}` checks it")
-    return _ValidationFileReader(document, FieldReader(document.place)).read(_parse(document))
+    return _ValidationFileReader(document, is_self_contained=is_self_contained).read(_parse(document))
 
 
 def schema_of(document: SourceDocument) -> str:
@@ -89,9 +93,10 @@ def _resolve_schema(document: SourceDocument, text: str) -> str:
 
 
 class _ValidationFileReader:
-    def __init__(self, document: SourceDocument, fields: FieldReader) -> None:
+    def __init__(self, document: SourceDocument, *, is_self_contained: bool) -> None:
         self._document = document
-        self._fields = fields
+        self._is_self_contained = is_self_contained
+        self._fields = FieldReader(document.place)
         self._places: dict[RelationTuple | Attribute, str] = {}
         self._periods: dict[RelationTuple, Period] = {}
 
@@ -113,8 +118,9 @@ class _ValidationFileReader:
         if field is None:
             self._fields.complain(root, "schema is missing")
             return ""
+        text = self._fields.text(field)
         try:
-            return _resolve_schema(self._document, self._fields.text(field))
+            return text if self._is_self_contained else _resolve_schema(self._document, text)
         except UnusableFile as error:
             self._fields.complain(field, str(error))
             return ""
@@ -225,7 +231,7 @@ class _ValidationFileReader:
         depth = self._fields.integer(field) if field is not None else 0
         if field is not None and depth is not None and depth != 0 and depth < LEAST_DEPTH:
             self._fields.complain(field, f"expected 0 (meaning {DEFAULT_DEPTH}) or at least {LEAST_DEPTH}, got {depth}")
-        return depth or DEFAULT_DEPTH
+        return min(depth or DEFAULT_DEPTH, _MAX_DEPTH)
 
     def _context(self, field: Field | None) -> Context:
         if field is None:

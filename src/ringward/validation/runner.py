@@ -18,6 +18,7 @@ from ringward.model.tuples import EntityRef, SubjectRef
 from ringward.node_access.change_request import APPLY, apply_request
 from ringward.proto.base.v1 import base_pb2, service_pb2
 from ringward.proto.ringward.v1.lookup_pb2 import LookupSubjectsResponse
+from ringward.schema.rule_errors import MISSING_CONTEXT
 from ringward.validation.clients import (
     CHECK,
     LOOKUP_ENTITY,
@@ -36,11 +37,12 @@ from ringward.validation.file import (
     EveryoneExcept,
     Scenario,
     SubjectFilterCase,
+    Undecided,
     ValidationFile,
 )
 
 Ids = frozenset[str]
-Answer = bool | Ids | EveryoneExcept | ChangeResult
+Answer = bool | Ids | EveryoneExcept | ChangeResult | Undecided
 
 TENANT = "t1"
 
@@ -110,6 +112,17 @@ class AssertionResult:
     error: str = ""
 
 
+def answer_text(answer: Answer) -> str:
+    """Such as ``allowed`` or ``[ann, ben]``."""
+    if isinstance(answer, ChangeResult | Undecided):
+        return answer.value
+    if isinstance(answer, bool):
+        return "allowed" if answer else "denied"
+    if isinstance(answer, EveryoneExcept):
+        return f"everyone except {answer_text(answer.ids)}" if answer.ids else "everyone"
+    return f"[{', '.join(sorted(answer))}]"
+
+
 def assertions_of(file: ValidationFile) -> list[Assertion]:
     """All assertions, scenario by scenario with its changes first. They must be settled in this order."""
     assertions = []
@@ -143,7 +156,9 @@ async def settle(server: ServiceClient, assertion: Assertion) -> AssertionResult
         return AssertionResult(assertion, result, ChangeResult.PRECONDITION_FAILED, str(error))
     except NotImplementedError:
         return AssertionResult(assertion, Result.NOT_CHECKED, error="this server does not have the call yet")
-    except AuthzError as error:
+    except (AuthzError, OverflowError) as error:  # a number in the context may not fit into a request
+        if assertion.expected is Undecided.NEEDS_CONTEXT and MISSING_CONTEXT in str(error):
+            return AssertionResult(assertion, Result.PASSED, Undecided.NEEDS_CONTEXT)
         return AssertionResult(assertion, Result.BROKEN, error=str(error))
     return AssertionResult(assertion, Result.PASSED if actual == assertion.expected else Result.FAILED, actual)
 

@@ -1,0 +1,133 @@
+// The view "Playground": edits a validation file in three panes, and runs it while the user types.
+import { useRef, useState } from "preact/hooks";
+import { call } from "../api";
+import { download } from "../format";
+import { pause, useLoad } from "../loading";
+import type { PlaygroundRun } from "../messages";
+import { Editor } from "../parts/editor";
+import { Choice } from "../parts/fields";
+import { Card, Muted } from "../parts/layout";
+import { Await, Notice } from "../parts/states";
+import { go, href, useRoute } from "../route";
+import { EXAMPLES, type Example, join, type Pane, type Panes } from "./examples";
+import { type Chosen, type Finding, findingsOf, Reasons, Results, Score } from "./results";
+
+const EDITORS = [
+  {
+    pane: "Schema",
+    language: "schema",
+    about: "types and permissions",
+    hint: "entity user {}\n\nentity document {\n  relation owner @user\n  attribute public boolean\n  permission view = owner or public\n}",
+  },
+  {
+    pane: "Relationships",
+    language: "rows",
+    about: "and attributes, one per line",
+    hint: "document:plan#owner@user:ann\ndocument:news$public|boolean:true",
+  },
+  {
+    pane: "Assertions",
+    language: "yaml",
+    about: "who should have access",
+    hint: "- name: owners may view\n  checks:\n    - entity: document:plan\n      subject: user:ann\n      assertions: {view: true}",
+  },
+] as const;
+
+export function Playground() {
+  const { tenant, params } = useRoute();
+  const [resets, setResets] = useState(0);
+  const name = params.example ?? "roles";
+  const example = EXAMPLES.get(name);
+  return example ? (
+    <Workspace key={`${name} ${resets}`} {...{ tenant, name, example }} onReset={() => setResets(resets + 1)} />
+  ) : (
+    <Notice title={`There is no example ${name}`}>
+      <a href={href("playground", tenant)}>Open the first one</a>
+    </Notice>
+  );
+}
+
+/** The edits of each example stay in the tab. */
+function Workspace(props: { tenant: string; name: string; example: Example; onReset: () => void }) {
+  const { tenant, name, example, onReset } = props;
+  const place = `ringward.playground.${name}`;
+  const [panes, setPanes] = useState<Panes>(() => JSON.parse(sessionStorage.getItem(place) ?? "null") ?? example.panes);
+  const [chosen, setChosen] = useState<Chosen>({ explain: 1, explain_id: "" });
+  const [cursor, setCursor] = useState<Finding>();
+  const lines = join(panes);
+  const file = lines.map(({ text }) => text).join("\n");
+  const isEmpty = !panes.Schema.trim();
+  const previous = useRef<ReturnType<typeof findingsOf>>(undefined);
+  const loaded = useLoad([panes, chosen], async (signal) => {
+    if (isEmpty) return undefined;
+    await pause(200, signal);
+    return findingsOf(await call<PlaygroundRun>("playground/run", { file, ...chosen }, signal), lines);
+  });
+  const shown = isEmpty || loaded.error ? undefined : (loaded.value ?? previous.current);
+  previous.current = shown;
+  const edit = (pane: Pane, text: string) =>
+    setPanes((before) => {
+      const edited = { ...before, [pane]: text };
+      sessionStorage.setItem(place, JSON.stringify(edited));
+      return edited;
+    });
+  const reset = () => {
+    if (!confirm("Discard your edits of this example?")) return;
+    sessionStorage.removeItem(place);
+    onReset();
+  };
+  return (
+    <div class="stack playground">
+      <div class="toolbar">
+        <Choice
+          label="Example"
+          value={name}
+          options={[...EXAMPLES].map(([key, { title }]) => [key, title])}
+          onChange={(key) => go("playground", tenant, { example: key })}
+        />
+        <p class="muted">{example.about}</p>
+        <button type="button" disabled={panes === example.panes} onClick={reset}>
+          Discard edits
+        </button>
+        <button
+          type="button"
+          class="primary"
+          disabled={isEmpty}
+          onClick={() => download(`${name}.yaml`, new Blob([file]))}
+        >
+          Download {name}.yaml
+        </button>
+      </div>
+      <div class="panes">
+        {EDITORS.map(({ pane, about, ...options }) => (
+          <Card key={pane} title={pane} actions={<Muted>{about}</Muted>}>
+            <Editor
+              {...options}
+              label={pane}
+              text={panes[pane]}
+              onChange={(text) => edit(pane, text)}
+              marks={shown ? loaded.value?.marks.filter((mark) => mark.pane === pane) : []}
+              cursor={cursor?.pane === pane ? cursor : undefined}
+            />
+          </Card>
+        ))}
+      </div>
+      {isEmpty ? (
+        <Notice title="Begin with the schema">
+          <p>Results appear here while you type. The grey text shows the form of each part.</p>
+        </Notice>
+      ) : (
+        <Await loaded={{ ...loaded, value: shown }}>
+          {(run) => (
+            <div class="outcome" aria-busy={!loaded.value}>
+              <Card title="Results" actions={<Score run={run} />}>
+                <Results run={run} chosen={chosen} onChoose={setChosen} onGo={(mark) => setCursor({ ...mark })} />
+              </Card>
+              <Reasons run={run} chosen={chosen} onChoose={setChosen} />
+            </div>
+          )}
+        </Await>
+      )}
+    </div>
+  );
+}

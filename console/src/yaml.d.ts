@@ -1,0 +1,5 @@
+// The build includes YAML files as text.
+declare module "*.yaml" {
+  const text: string;
+  export default text;
+}

@@ -1,0 +1,43 @@
+"""Compares the data of a validation file with its schema, before anything is loaded."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+
+from ringward.model.errors import InvalidRequest, NotFound
+from ringward.schema.admission import admit_attribute, admit_tuple
+from ringward.schema.compiler import compile_schema
+from ringward.schema.warnings import is_undeclared_wildcard, plain_id_warning, schema_warnings
+from ringward.text.documents import UnusableFile
+from ringward.validation.file import ValidationFile
+
+
+def admit_data(file: ValidationFile) -> None:
+    """Return if the schema admits every relationship and attribute of the file.
+
+    Raises UnusableFile with a line for each that it does not, InvalidSchema for a faulty schema.
+    """
+    schema = compile_schema(file.schema)
+    problems = []
+    for relationship, _ in file.relationships:
+        try:
+            admit_tuple(schema, relationship)
+        except (InvalidRequest, NotFound) as error:
+            problems.append(f"{file.places[relationship]}: relationship {relationship}: {error}")
+    for attribute in file.attributes:
+        try:
+            admit_attribute(schema, attribute)
+        except (InvalidRequest, NotFound) as error:
+            problems.append(f"{file.places[attribute]}: attribute {attribute}: {error}")
+    if problems:
+        raise UnusableFile(*problems)
+
+
+def traps_in(file: ValidationFile) -> Iterator[str]:
+    """Warnings about the schema, and about each ``*`` that is a plain id."""
+    schema = compile_schema(file.schema)
+    yield from schema_warnings(schema)
+    contextual = (row for scenario in file.scenarios for case in scenario.cases for row in case.context.tuples)
+    for row in dict.fromkeys((*(key for key, _ in file.relationships), *contextual)):
+        if is_undeclared_wildcard(schema, row):
+            yield f"{file.places[row]}: {plain_id_warning(row)}" if row in file.places else plain_id_warning(row)

@@ -1,0 +1,164 @@
+"""The playground's process: runs the validation files that a node sends (``api/rpc/playground.py``)."""
+
+from __future__ import annotations
+
+import asyncio
+import json
+import os
+import re
+import resource
+import signal
+import socket
+import sys
+from contextlib import suppress
+
+from ringward.api.rpc.inspect import fault_to_proto
+from ringward.api.rpc.playground import LENGTH, too_much
+from ringward.model.check import Context
+from ringward.model.errors import AuthzError, InvalidSchema
+from ringward.model.tuples import EntityRef, SubjectRef
+from ringward.node.node import open_services
+from ringward.node.settings import NodeSettings
+from ringward.proto.ringward.v1 import playground_pb2 as pb
+from ringward.proto.ringward.v1.insight_pb2 import ExplainRequest
+from ringward.text.documents import SourceDocument, UnusableFile
+from ringward.validation.admission import admit_data, traps_in
+from ringward.validation.clients import InProcessClient, ServiceClient
+from ringward.validation.file import ChangeCase, CheckCase, EntityFilterCase, EveryoneExcept, SubjectFilterCase
+from ringward.validation.reader import read_validation_file
+from ringward.validation.runner import (
+    Answer,
+    Assertion,
+    AssertionResult,
+    Result,
+    answer_text,
+    assertions_of,
+    check_request,
+    load,
+    settle,
+)
+
+MAX_ASSERTIONS = 2_000
+
+_MAX_MEMORY_BYTES = 256 << 20
+_MAX_LISTED = 100
+_MAX_TEXT_LENGTH = 500
+_MAX_RESPONSE_BYTES = 2 << 20
+_NICENESS = 10
+_PLACE = "file"
+
+
+def main(time_limit_s: float) -> None:
+    """Answer the requests on the socket that is standard input. The process is killed if one takes too long."""
+    os.nice(_NICENESS)
+    resource.setrlimit(resource.RLIMIT_CORE, (0, 0))
+    with suppress(ValueError, OSError):  # the limit is lower already, or the system has none
+        resource.setrlimit(resource.RLIMIT_DATA, (_MAX_MEMORY_BYTES, _MAX_MEMORY_BYTES))
+    with (
+        socket.socket(fileno=0) as connection,
+        connection.makefile("rb") as requests,
+        suppress(MemoryError, ConnectionError),
+    ):
+        while length := requests.read(LENGTH.size):
+            request = pb.PlaygroundRequest.FromString(requests.read(*LENGTH.unpack(length)))
+            signal.setitimer(signal.ITIMER_REAL, time_limit_s)
+            response = asyncio.run(run_file(request)).SerializeToString()
+            signal.setitimer(signal.ITIMER_REAL, 0)
+            connection.sendall(LENGTH.pack(len(response)) + response)
+
+
+async def run_file(request: pb.PlaygroundRequest) -> pb.PlaygroundResponse:
+    """The results of a file, or what is wrong with it."""
+    try:
+        return await _run(request)
+    except InvalidSchema as error:
+        return pb.PlaygroundResponse(fault=fault_to_proto(error))
+    except AuthzError as error:
+        problems = error.problems if isinstance(error, UnusableFile) else [str(error)]
+        return pb.PlaygroundResponse(problems=map(_remark, problems[:_MAX_LISTED]))
+
+
+async def _run(request: pb.PlaygroundRequest) -> pb.PlaygroundResponse:
+    file = read_validation_file(SourceDocument(_PLACE, request.file), is_self_contained=True)
+    admit_data(file)
+    assertions = assertions_of(file)
+    if len(assertions) > MAX_ASSERTIONS:
+        raise too_much(f"has {len(assertions)} assertions, more than {MAX_ASSERTIONS}")
+    response = pb.PlaygroundResponse(warnings=map(_remark, [*file.warnings, *traps_in(file)][:_MAX_LISTED]))
+    async with open_services(NodeSettings()) as services:
+        server = InProcessClient(services)
+        await load(server, file)
+        for number, assertion in enumerate(assertions, 1):
+            response.assertions.append(checked := _result_to_proto(await settle(server, assertion)))
+            chosen = request.explain_id or next(iter(checked.ids), "")
+            if number == request.explain and (case := _as_check(assertion, chosen)):
+                response.explained.CopyFrom(await _explain(server, assertion, case))
+    if response.ByteSize() > _MAX_RESPONSE_BYTES:
+        raise too_much(f"has more than {_MAX_RESPONSE_BYTES} bytes of results")
+    return response
+
+
+def _remark(text: str) -> pb.FileRemark:
+    found = re.match(rf"{_PLACE}:(\d*):? ", text)
+    line, message = (int(found[1] or 0), text[found.end() :]) if found else (0, text)
+    return pb.FileRemark(line=line, message=_shortened(message))
+
+
+def _result_to_proto(outcome: AssertionResult) -> pb.CheckedAssertion:
+    assertion = outcome.assertion
+    expected, actual = _ids_in(assertion.expected), _ids_in(outcome.actual)
+    return pb.CheckedAssertion(
+        scenario=_shortened(assertion.scenario),
+        kind=assertion.kind,
+        title=_shortened(assertion.title),
+        line=assertion.line,
+        passed=outcome.result is Result.PASSED,
+        expected=_shortened(answer_text(assertion.expected)),
+        actual=_shortened(outcome.error if outcome.actual is None else outcome.error or answer_text(outcome.actual)),
+        ids=[*sorted(expected ^ actual), *sorted(expected & actual)][:_MAX_LISTED],
+        context="" if isinstance(assertion.case, ChangeCase) else _shortened(_context_text(assertion.case.context)),
+    )
+
+
+def _context_text(context: Context) -> str:
+    data = (f"{key}: {json.dumps(value, ensure_ascii=False)}".removesuffix(".0") for key, value in context.data.items())
+    return ", ".join([*map(str, (*context.tuples, *context.attributes)), *data])
+
+
+def _ids_in(answer: Answer | None) -> frozenset[str]:
+    return (
+        answer.ids if isinstance(answer, EveryoneExcept) else answer if isinstance(answer, frozenset) else frozenset()
+    )
+
+
+def _shortened(text: str) -> str:
+    return text if len(text) <= _MAX_TEXT_LENGTH else f"{text[:_MAX_TEXT_LENGTH]}…"
+
+
+def _as_check(assertion: Assertion, chosen: str) -> CheckCase | None:
+    """The check itself, or the one that decides whether a lookup lists an id."""
+    match case := assertion.case:
+        case CheckCase():
+            return case
+        case EntityFilterCase() if chosen:
+            return CheckCase(EntityRef(case.entity_type, chosen), case.subject, {}, case.depth + 1, case.context)
+        case SubjectFilterCase(subject_reference=(kind, relation)) if chosen:
+            return CheckCase(case.entity, SubjectRef(kind, chosen, relation), {}, case.depth, case.context)
+        case _:
+            return None
+
+
+async def _explain(server: ServiceClient, assertion: Assertion, case: CheckCase) -> pb.ExplainedAssertion:
+    found = pb.ExplainedAssertion(subject=str(case.subject), permission=assertion.permission, entity=str(case.entity))
+    try:
+        request = ExplainRequest.FromString(check_request(case, assertion.permission).SerializeToString())
+        request.tenant_id = assertion.tenant
+        response = await server.answer("/ringward.v1.Insight/Explain", request)
+        found.explanation.ParseFromString(response.SerializeToString())
+    except (AuthzError, OverflowError) as error:
+        found.error = str(error)
+    return found
+
+
+if __name__ == "__main__":
+    main(float(sys.argv[1]))

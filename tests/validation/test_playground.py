@@ -1,0 +1,135 @@
+"""The playground: what it reports for a file, and how its process is bounded."""
+
+from __future__ import annotations
+
+import asyncio
+import json
+
+import pytest
+
+from ringward.api.rpc import playground as service_module
+from ringward.api.rpc.playground import PlaygroundService
+from ringward.cluster.task_group import kept_running
+from ringward.model.errors import LimitExceeded, NotServed
+from ringward.proto.ringward.v1.playground_pb2 import PlaygroundRequest
+from ringward.validation import playground
+from ringward.validation.playground import run_file
+from tests.support.eventually import wait_until
+from tests.support.patience import NEVER_S
+
+FILE = """schema: |
+  entity user {}
+  entity doc { relation owner @user }
+relationships:
+  - doc:a#owner@user:ann
+scenarios:
+  - name: moved
+    changes: [{delete: ["doc:a"], write: ["doc:b#owner@user:ann"]}]
+    entity_filters: [{entity_type: doc, subject: "user:ann", assertions: {owner: [b, c]}}]
+  - name: with context
+    checks:
+      - {entity: "doc:a", subject: "user:ben", context: {tuples: ["doc:a#owner@user:ben"]}, assertions: {owner: true}}
+    subject_filters: [{entity: "doc:a", subject_reference: user, assertions: {ownr: [ann]}}]
+"""
+REQUEST = PlaygroundRequest(file=FILE)
+
+
+async def test_each_assertion_has_its_line_and_its_result():
+    results = (await run_file(REQUEST)).assertions
+    assert [(one.line, one.passed) for one in results] == [(8, True), (9, False), (12, True), (13, False)]
+    assert (results[1].expected, results[1].actual, results[1].ids) == ("[b, c]", "[b]", ["c", "b"])
+    assert results[2].context == "doc:a#owner@user:ben"
+    assert "'ownr'" in results[3].actual
+
+
+@pytest.mark.parametrize(
+    ("number", "id_", "entity", "facts"),
+    [(2, "", "doc:c", 0), (2, "a", "doc:a", 0), (2, "b", "doc:b", 1), (3, "", "doc:a", 1)],
+)
+async def test_an_explanation_sees_the_changes_and_the_context_of_its_assertion(number, id_, entity, facts):
+    found = (await run_file(PlaygroundRequest(file=FILE, explain=number, explain_id=id_))).explained
+    assert (found.error, found.entity, len(found.explanation.evidence)) == ("", entity, facts)
+
+
+async def test_errors_have_their_lines():
+    assert (await run_file(PlaygroundRequest(file=FILE.replace("@user }", "@usr }")))).fault.line == 2
+    (problem,) = (await run_file(PlaygroundRequest(file=FILE.replace("- doc:a#owner", "- doc:a#boss")))).problems
+    assert (problem.line, "doc:a#boss" in problem.message) == (5, True)
+
+
+@pytest.mark.parametrize("value", ["!!bool maybe", "!!timestamp x", '!!int ""', "[" * 2000 + "]" * 2000], ids=range(4))
+async def test_odd_yaml_is_a_problem_of_the_file(value):
+    assert (await run_file(PlaygroundRequest(file=f"schema: {value}"))).problems[0].line == 1
+
+
+@pytest.mark.parametrize(("text", "passes"), [("depth: %d, context: {", True), ("context: {data: {n: %d}, ", False)])
+async def test_a_huge_number_gets_a_result(text, passes):
+    response = await run_file(PlaygroundRequest(file=FILE.replace("context: {", text % 10**400), explain=3))
+    assert response.assertions[2].passed is passes
+
+
+async def test_a_schema_is_never_read_from_a_file_or_an_address(tmp_path, monkeypatch):
+    (tmp_path / "schema.perm").write_text("entity user {}")
+    monkeypatch.chdir(tmp_path)
+    monkeypatch.setattr("ringward.text.documents._fetch", pytest.fail)
+    for place in ("schema.perm", str(tmp_path / "schema.perm"), "http://localhost/schema.perm"):
+        assert (await run_file(PlaygroundRequest(file=f"schema: {json.dumps(place)}"))).fault.line == 1
+
+
+async def test_too_many_assertions_are_refused(monkeypatch):
+    monkeypatch.setattr(playground, "MAX_ASSERTIONS", 3)
+    assert "4 assertions, more than 3" in (await run_file(REQUEST)).problems[0].message
+
+
+async def test_calls_are_refused_without_the_console_and_beyond_the_limits():
+    with pytest.raises(NotServed, match=r"server\.http\.console"):
+        await PlaygroundService(is_enabled=False).run(REQUEST)
+    service = PlaygroundService(is_enabled=True)
+    with pytest.raises(LimitExceeded, match="more than 262144"):
+        await service.run(PlaygroundRequest(file=" " * 300_000))
+    async with kept_running(*[lambda: service.run(REQUEST)] * 8):
+        await asyncio.sleep(0)
+        with pytest.raises(LimitExceeded, match="busy"):
+            await service.run(REQUEST)
+
+
+@pytest.fixture
+def processes(monkeypatch):
+    started, worker = [], service_module._PlaygroundWorker
+    monkeypatch.setattr(service_module, "_PlaygroundWorker", lambda *parts: started.append(parts[0]) or worker(*parts))
+    return started
+
+
+@pytest.fixture
+async def service(monkeypatch, processes):
+    monkeypatch.setattr(service_module, "TIME_LIMIT_S", NEVER_S)
+    service = PlaygroundService(is_enabled=True)
+    serving = asyncio.create_task(service.serve())
+    yield service
+    serving.cancel()
+    await asyncio.wait([serving])
+    assert all(one.returncode is not None for one in processes)
+
+
+async def test_one_process_answers_each_caller_and_keeps_nothing(service, processes, monkeypatch):
+    leaving = asyncio.create_task(service.run(REQUEST))
+    await wait_until(lambda: processes)
+    leaving.cancel()
+    without_rows = FILE.replace("  - doc:a#owner@user:ann", "").replace("ownr", "owner")
+    assert (await service.run(PlaygroundRequest(file=without_rows))).assertions[3].actual == "[]"
+    monkeypatch.setattr(service_module, "_IDLE_S", 0)
+    assert await service.run(REQUEST) == await run_file(REQUEST)
+    (process,) = processes
+    await wait_until(lambda: process.returncode is not None)
+
+
+@pytest.mark.extended
+async def test_a_file_that_needs_too_much_time_or_memory_ends_only_its_process(service, monkeypatch):
+    anchors = "a0: &a0 x\n" + "".join(f"a{n + 1}: &a{n + 1} {{a: *a{n}, b: *a{n}}}\n" for n in range(30))
+    with monkeypatch.context() as patch:
+        patch.setattr(service_module, "TIME_LIMIT_S", 0.01)
+        with pytest.raises(LimitExceeded, match=r"more than 0\.01 s"):
+            await service.run(PlaygroundRequest(file=anchors))
+    with pytest.raises(LimitExceeded, match="memory"):
+        await service.run(PlaygroundRequest(file=anchors))
+    assert len((await service.run(REQUEST)).assertions) == 4
