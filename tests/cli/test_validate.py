@@ -40,6 +40,11 @@ def test_a_question_that_cannot_be_answered_fails_with_its_error(tmp_path: Path)
     assert "(broken)" in result.stdout
 
 
+def test_a_schema_may_exceed_the_default_limit_of_a_node(tmp_path: Path) -> None:
+    result = run(write(tmp_path, json.dumps({"schema": "entity user {}\n// " + "x" * 2**19})))
+    assert result.exit_code == 0, result.output
+
+
 def test_filters_read_all_pages(tmp_path: Path) -> None:
     documents = [str(number) for number in range(2500)]
     relationships = "".join(f"  - doc:{number}#viewer@user:1\n  - doc:1#viewer@user:{number}\n" for number in documents)
