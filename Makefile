@@ -96,6 +96,7 @@ check: setup ## format, lint, types, layers, generated code: all without changin
 	$(BIN)/python -m ringward.proto.generate --check
 	$(BIN)/python -m ringward.proto.generate_client --check
 	$(BIN)/python -m ringward.cli.settings_page --check
+	$(BIN)/python -m ringward.cli.api_page --check
 	$(BIN)/python -m helm.dashboards.generate --check
 	$(BIN)/python -m helm.generate --check
 	@if command -v cargo >/dev/null; then cd native && cargo fmt --check && cargo clippy --quiet --locked --all-targets -- -D warnings; \
@@ -105,9 +106,10 @@ fmt: setup ## format the code and mend what ruff can mend
 	$(BIN)/ruff format .
 	$(BIN)/ruff check --fix .
 
-proto: setup ## generate the Python modules of the .proto files
+proto: setup ## generate the Python modules, openapi.json and the API reference from the .proto files
 	$(BIN)/python -m ringward.proto.generate
 	$(BIN)/python -m ringward.proto.generate_client
+	$(BIN)/python -m ringward.cli.api_page
 
 console: ## format, build and check the console; needs Node.js
 	cd console && npm ci && npm run fmt && npm run build && npm run check

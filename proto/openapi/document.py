@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import re
 from collections.abc import Iterator, Mapping, Sequence
 from typing import Any, NamedTuple
 
@@ -20,7 +21,7 @@ _ABOUT = """\
 May this subject do this to that entity? Write a schema, write relationships, and ask.
 
 - Every path below a tenant takes its `tenant_id`; `t1` is there from the start.
-- A field that is left out counts as empty. Unknown fields are ignored.
+- A field that is left out counts as empty. Writes and Explain refuse unknown fields; other calls ignore them.
 - A write answers with a snap token. A request with that token sees the state after that write, one without sees the
   newest state.
 - Errors have the number of a gRPC code, the contract's name of the error as message, and an explanation in `details`.
@@ -30,7 +31,7 @@ May this subject do this to that entity? Write a schema, write relationships, an
 - The same services are served over gRPC, as package `base.v1`; Ringward's additions as `ringward.v1`."""
 
 _JSON = "application/json"
-_HEALTH_TAG = {"name": "Health", "description": "The node."}
+_HEALTH_TAG = {"name": "Health", "description": "The state of the node, for load balancers and probes."}
 _SWITCHED_OFF = ("Watch", "Decisions")
 """What a node may serve or not, by its settings."""
 
@@ -53,7 +54,7 @@ _REFUSALS: Mapping[int, _Refusal] = {
     ),
     401: _Refusal(
         "Unauthenticated",
-        "The node asks for a token, and there is none that opens the door.",
+        "The key or token is missing or invalid.",
         16,
         "ERROR_CODE_MISSING_BEARER_TOKEN",
     ),
@@ -77,7 +78,7 @@ _REFUSALS: Mapping[int, _Refusal] = {
     ),
     429: _Refusal("TooMuch", "Too large, or too many requests at once.", 8, "the body is larger than 4194304 bytes"),
     500: _Refusal("Failed", "Something is broken at the node; its log says what.", 13, "internal error"),
-    501: _Refusal("NotServed", "It is switched off on this node.", 12, "watching is switched off on this server"),
+    501: _Refusal("NotServed", "The call is switched off on this node.", 12, "watching is switched off on this server"),
     503: _Refusal(
         "Unavailable", "The node cannot answer now; the same request may succeed later.", 14, "the node is stopping"
     ),
@@ -140,12 +141,13 @@ def _paths(rpcs: Sequence[MethodDescriptor], comments: Mapping[str, str]) -> dic
 
 
 def _operation(rpc: MethodDescriptor, comments: Mapping[str, str]) -> dict[str, Any]:
-    summary, _, rest = comments.get(rpc.full_name, "").partition(". ")
+    summary, *rest = re.split(r"\.\s+", comments.get(rpc.full_name, ""), maxsplit=1)
     operation: dict[str, Any] = {
         "operationId": operation_id(rpc),
         "tags": [rpc.containing_service.name],
         "summary": summary.rstrip("."),
-        "description": rest,
+        "description": "".join(rest),
+        "x-grpc-method": f"{rpc.containing_service.full_name}/{rpc.name}",
         "parameters": [_parameter(field, comments) for field in _path_fields(rpc)],
         "responses": {"200": _answer(rpc, comments), **_refusals(rpc)},
     }
@@ -277,18 +279,19 @@ _ERROR: Schema = {
 
 
 def _health() -> dict[str, Any]:
-    def state(name: str, description: str) -> dict[str, Any]:
-        schema = {"type": "object", "required": ["status"], "properties": {"status": {"const": name}}}
+    def state(names: list[str], description: str) -> dict[str, Any]:
+        status = {"type": "string", "enum": names, "description": description}
+        schema = {"type": "object", "required": ["status"], "properties": {"status": status}}
         return {"description": description, "content": {_JSON: {"schema": schema}}}
 
     return {
         "operationId": "health",
         "tags": ["Health"],
         "summary": "Tells whether the node takes requests and its store works",
-        "description": "Asks for no token and counts for no limit.",
+        "description": "If not, the status is 503. Asks for no token and counts for no limit.",
         "security": [{}],
         "responses": {
-            "200": state("SERVING", "It does."),
-            "503": state("NOT_SERVING", "Its store does not work, or the node is on its way out."),
+            "200": state(["SERVING", "DEGRADED"], "A degraded node cannot reach its store and gives stale answers."),
+            "503": state(["NOT_SERVING"], "Its store does not work, or the node is on its way out."),
         },
     }

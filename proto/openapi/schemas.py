@@ -73,6 +73,7 @@ def schemas_of(
             continue
         if isinstance(kind, EnumDescriptor):
             schema: Schema = {"type": "string", "enum": [value.name for value in kind.values]}
+            schema["x-enum-descriptions"] = [comments.get(f"{kind.full_name}.{name}", "") for name in schema["enum"]]
         else:
             schema = _Message(kind, comments, is_asked=kind in asked, is_answered=kind in answered).schema(left_out)
         found[schema_name(kind)] = _described(schema, comments.get(kind.full_name))
@@ -127,7 +128,11 @@ class _Message:
         may_be_null = _is_single_message(field) and not _is_needed(field)
         if self._is_answered and may_be_null and field.containing_oneof is None:
             schema = {"anyOf": [schema, {"type": "null"}]}
-        return _described(schema, self._comments.get(field.full_name))
+        comment = self._comments.get(field.full_name, "")
+        group = field.containing_oneof.fields if field.containing_oneof else ()
+        if others := [f"`{other.name}`" for other in group if other.name != field.name]:
+            comment += f" Excludes {', '.join(others)}."
+        return _described(schema, comment.strip())
 
     def _is_required(self, field: FieldDescriptor) -> bool:
         """What must be sent, or else, of what is only answered with, what is always there."""
@@ -201,7 +206,8 @@ def _attribute_value(requests: Iterable[Descriptor], comments: Mapping[str, str]
 
 
 def _typed(kind: Descriptor, comments: Mapping[str, str]) -> Schema:
-    name = {"type": "string", "const": f"type.googleapis.com/{kind.full_name}"}
+    # OpenAPI Generator's Go clients ignore const, and need the pattern to tell an integer from a double.
+    name = {"type": "string", "const": f"type.googleapis.com/{kind.full_name}", "pattern": f"{kind.name}$"}
     schema: Schema = {
         "type": "object",
         "title": kind.name,

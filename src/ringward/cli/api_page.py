@@ -1,0 +1,256 @@
+"""``python -m ringward.cli.api_page``: writes docs/reference/api.md from proto/openapi.json and the table of roles.
+
+With ``--check`` nothing is written, and the exit code tells whether the page is up to date.
+"""
+
+from __future__ import annotations
+
+import json
+import re
+import sys
+from collections import Counter
+from collections.abc import Iterator
+from pathlib import Path
+from typing import Any, NamedTuple
+
+from ringward.api.auth.roles import REQUIREMENTS
+from ringward.proto.openapi.schemas import Schema
+
+PAGE = Path(__file__).resolve().parents[3] / "docs" / "reference" / "api.md"
+DOCUMENT = PAGE.parents[2] / "proto" / "openapi.json"
+
+_JSON = "application/json"
+_EXAMPLE_WIDTH = 110
+_LIMITS = {"minimum": "at least {}", "maxItems": "up to {}"}
+
+_INTRODUCTION = """\
+# API reference
+
+<!-- made by `make proto` from proto/openapi.json; edit the .proto files or src/ringward/cli/api_page.py -->
+
+A node serves REST on port 3476 and gRPC on 3478, with the same fields. The package `base.v1` is Permify's API, and
+`ringward.v1` has Ringward's additions. To begin, see [a first write and check](../guides/languages.md) and the
+[conventions](#conventions) for keys, errors, pages and streams.
+
+## Index
+
+Paths without a leading slash are below `/v1/tenants/{tenant_id}/`."""
+
+_CONVENTIONS = """\
+These paths need no key: `/livez` and `/readyz` for [probes](../guides/operations.md#health-and-stopping), `/console`,
+`/openapi.json`, and `/docs`, where you can try each call in a browser.
+
+## Conventions
+
+Send an example as the body of its call. The tenant `t1` exists from the start:
+
+```sh
+curl localhost:3476/v1/tenants/t1/schemas/list -H "Authorization: Bearer $RINGWARD_TOKEN" --json '{"page_size": 20}'
+```
+
+The examples build on those of [schemas/write](#post-schemaswrite), [data/write](#post-datawrite) and
+[bundle/write](#post-bundlewrite), so send these first. Watching needs the [setting](configuration.md)
+`service.watch.enabled`, and reading decisions needs a [decision log](../guides/decision-log.md).
+
+- **Authentication.** If the node [requires a key](../guides/secure-a-node.md) or an OIDC token, send it as above, or as
+  gRPC metadata. Each call names the [role](security.md#roles) that it needs.
+- **Fields.** A field that is left out counts as empty. Writes and Explain refuse unknown fields; other calls ignore
+  them. In gRPC, the parameters of the path are fields of the request. In JSON, an int64 or uint64 is a string, and a
+  date-time reads `2030-01-31T12:00:00Z`. See also [valid ids](compatibility.md#ids-and-names) and
+  [limits](security.md#limits).
+- **Consistency.** A call without a snap token sees every acknowledged write.
+  [With one](../design/consistency.md#snap-tokens), it sees the data as of that write. A header lets it
+  [accept stale answers](../design/consistency.md#accept-stale-answers).
+- **Pages.** Repeat the request with the `continuous_token` of the response, until that is empty.
+- **Streams.** Over REST, each message is one line, `{"result": …}`. If a stream fails after it has begun, the status is
+  still 200 and the last line is `{"error": …}`.
+- **Deadlines.** Over REST, the header `Grpc-Timeout: 500m` ends a call after 500 milliseconds.
+
+### Errors
+
+A denied check is an answer, with the status 200. A failed call has one of the statuses below. Its body has the gRPC
+`code` and a `message`, and `details[0].metadata.explanation` says what went wrong. A write that timed out may still
+have been committed."""
+
+
+class _Call(NamedTuple):
+    method: str
+    path: str
+    operation: Schema
+
+    @property
+    def title(self) -> str:
+        return f"{self.method} {self.path.removeprefix('/v1/tenants/{tenant_id}/')}"
+
+
+def api_page(document: Schema) -> str:
+    """The Markdown text for an OpenAPI document. Raises KeyError for a call that the table of roles lacks."""
+    calls: dict[str, list[_Call]] = {tag["name"]: [] for tag in document["tags"]}
+    for path, operations in document["paths"].items():
+        for method, operation in operations.items():
+            calls[operation["tags"][0]].append(_Call(method.upper(), path, operation))
+    types = _Types(document)
+    parts = [_INTRODUCTION, "\n".join(_index(calls)), _CONVENTIONS, "\n".join(_errors(document))]
+    for tag in document["tags"]:
+        parts += [f"## {tag['name']}", tag["description"]]
+        parts += [part for call in calls[tag["name"]] for part in _section(call, types)]
+    return "\n\n".join(filter(None, [*parts, "## Types", *types.sections()])) + "\n"
+
+
+def main() -> None:
+    """Write the page, or with ``--check`` say whether it differs."""
+    text = api_page(json.loads(DOCUMENT.read_bytes()))
+    if PAGE.exists() and PAGE.read_text(encoding="utf-8") == text:
+        return
+    if sys.argv[1:] == ["--check"]:
+        sys.exit(f"{PAGE}: not up to date; run `make proto`")
+    PAGE.write_text(text, encoding="utf-8")
+
+
+def _index(calls: dict[str, list[_Call]]) -> Iterator[str]:
+    yield "| service | call | purpose |\n|--|--|--|"
+    for service, its_calls in calls.items():
+        for call in its_calls:
+            yield _row(f"**{service}**" if call is its_calls[0] else "", _link(call.title), call.operation["summary"])
+
+
+def _errors(document: Schema) -> Iterator[str]:
+    yield "| status | meaning |\n|--|--|"
+    names = re.findall(r'"(\d+)": {"\$ref": "#/components/responses/(\w+)"', json.dumps(document["paths"]))
+    for status, name in sorted(set(names)):
+        yield _row(status, document["components"]["responses"][name]["description"])
+
+
+def _section(call: _Call, types: _Types) -> Iterator[str]:
+    operation = call.operation
+    rpc = operation.get("x-grpc-method")
+    role = REQUIREMENTS[f"/{rpc}" if rpc else call.path.removeprefix("/{tenant}")].role
+    facts = [f"`{call.method} {call.path}`", f"gRPC `{rpc}`" if rpc else "", f"role `{role}`" if role else "no role"]
+    yield f"### {call.title}"
+    yield f"{operation['summary']}. {operation.get('description', '')}".strip()
+    yield " · ".join(filter(None, facts))
+    if "requestBody" in operation:
+        request = operation["requestBody"]["content"][_JSON]
+        yield f"```json\n{_example(request['example'])}\n```"
+        yield types.body("request", request["schema"])
+    response = operation["responses"]["200"]["content"][_JSON]["schema"]
+    streamed = response.get("properties", {}).get("result")
+    yield types.body("streamed response" if streamed else "response", streamed or response)
+
+
+class _Types:
+    """Describes schemas. One that is used once is shown in place; the others are linked, and listed by ``sections``."""
+
+    def __init__(self, document: Schema) -> None:
+        self._schemas: dict[str, Schema] = document["components"]["schemas"]
+        self._uses = Counter(_references(document))
+        self._linked: list[str] = []
+        self._sent = _references([op.get("requestBody") for path in document["paths"].values() for op in path.values()])
+        for name in self._sent:  # grows while it is walked
+            self._sent.extend(set(_references(self._schemas[name])).difference(self._sent))
+
+    def body(self, label: str, schema: Schema) -> str:
+        """The table of a request or response, or a link to it."""
+        if (inlined := self._inlined(schema)) is None:
+            return f"The {label} is {self._type(schema)}."
+        return self._table(label, inlined, is_sent=label == "request") or f"The {label} has no fields."
+
+    def sections(self) -> list[str]:
+        """A section for each type that has been linked, in alphabetical order."""
+        found = []
+        for name in self._linked:  # grows while it is walked
+            schema = self._schemas[name]
+            table = self._table("field", schema, is_sent=name in self._sent)
+            found.append("\n\n".join(filter(None, [f"### {_title(name)}", schema.get("description"), table])))
+        return sorted(found, key=str.lower)
+
+    def _inlined(self, schema: Schema) -> Schema | None:
+        """The schema to show in place; None for a shared one."""
+        if "$ref" not in schema:
+            return schema
+        (name,) = _references(schema)
+        return self._schemas[name] if self._uses[name] == 1 and not name.startswith("google.") else None
+
+    def _table(self, label: str, schema: Schema, *, is_sent: bool) -> str:
+        if "enum" in schema:
+            described = zip(schema["enum"], schema["x-enum-descriptions"], strict=True)
+            return "\n".join(f"- `{value}`: {text}".removesuffix(": ") for value, text in described)
+        if choices := schema.get("oneOf"):
+            if "@type" not in choices[0].get("properties", {}):
+                return "\n\nOr else:\n\n".join(self.body(label, choice) for choice in choices)
+            rows = [_row(*map(self._type, choice["properties"].values())) for choice in choices]
+            return "\n".join(["| `@type` | `data` |\n|--|--|", *rows])
+        rows = list(self._fields(schema, "", is_sent=is_sent))
+        return "\n".join([f"| {label} | type | meaning |\n|--|--|--|", *rows]) if rows else ""
+
+    def _fields(self, schema: Schema, prefix: str, *, is_sent: bool) -> Iterator[str]:
+        """The rows of an object's fields, and of one level of objects inside it."""
+        for name, field in schema.get("properties", {}).items():
+            is_list = "items" in field
+            inner = self._inlined(field["items"] if is_list else field.get("anyOf", [field])[0]) or {}
+            if prefix or "properties" not in inner:
+                inner = {}
+            facts = [("list" if is_list else "object") if inner else self._type(field)]
+            facts += ["required"] if is_sent and name in schema.get("required", ()) else []
+            facts += [text.format(field[key]) for key, text in _LIMITS.items() if field.get(key)]
+            yield _row(f"`{prefix}{name}`", ", ".join(facts), self._meaning(field))
+            yield from self._fields(inner, f"{name}[]." if is_list else f"{name}.", is_sent=is_sent)
+
+    def _meaning(self, field: Schema) -> str:
+        """A field without a description of its own gets that of its type."""
+        described = [field, *(self._schemas[name] for name in _references(field))]
+        return next((schema["description"] for schema in described if "description" in schema), "")
+
+    def _type(self, schema: Schema) -> str:
+        if "$ref" in schema:
+            return self._named(*_references(schema))
+        if "anyOf" in schema:
+            return self._type(schema["anyOf"][0])
+        if "items" in schema:
+            return f"list of {self._type(schema['items'])}"
+        if isinstance(values := schema.get("additionalProperties"), dict):
+            return f"map of {self._type(values)}"
+        if "enum" in schema or "const" in schema:
+            return " or ".join(f"`{value}`" for value in schema.get("enum") or [schema["const"]])
+        kind: str = schema.get("type", "any")
+        return schema.get("format", kind) if kind == "string" else kind
+
+    def _named(self, name: str) -> str:
+        if name.startswith("google.api.expr."):
+            return "[CEL syntax tree](../../proto/google/api/expr/v1alpha1/checked.proto)"
+        if name not in self._linked:
+            self._linked.append(name)
+        return _link(_title(name))
+
+
+def _example(value: Any, indent: str = "", key: str = "") -> str:
+    """JSON in which an object or list is spread over several lines only if it does not fit on one."""
+    line = f"{indent}{key}{json.dumps(value)}"
+    if len(line) <= _EXAMPLE_WIDTH or not isinstance(value, dict | list):
+        return line
+    if isinstance(value, dict):
+        opening, items = "{", [_example(item, f"{indent}  ", f'"{name}": ') for name, item in value.items()]
+    else:
+        opening, items = "[", [_example(item, f"{indent}  ") for item in value]
+    return "\n".join([f"{indent}{key}{opening}", ",\n".join(items), f"{indent}{line[-1]}"])
+
+
+def _references(part: Any) -> list[str]:
+    return re.findall(r'"#/components/schemas/([^"]+)"', json.dumps(part))
+
+
+def _title(name: str) -> str:
+    return name.removeprefix("ringward.v1.")
+
+
+def _link(heading: str) -> str:
+    anchor = re.sub(r"[^\w -]", "", heading.lower()).replace(" ", "-")
+    return f"[{heading}](#{anchor})"
+
+
+def _row(*cells: str) -> str:
+    return "| " + " | ".join(" ".join(cell.replace("|", r"\|").split()) for cell in cells) + " |"
+
+
+if __name__ == "__main__":
+    main()

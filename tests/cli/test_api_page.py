@@ -1,0 +1,68 @@
+"""The API reference names every route, links without ambiguity, and has examples that a node accepts."""
+
+from __future__ import annotations
+
+import json
+import re
+from collections import Counter
+from pathlib import Path
+
+import pytest
+
+from ringward.api.auth.roles import REQUIREMENTS
+from ringward.api.settings import DecisionLogSettings, RestSettings, WatchSettings
+from ringward.cli import api_page
+from ringward.node.node import open_node
+from ringward.node.settings import NodeSettings
+from tests.support.rest import client_of
+
+TEXT = api_page.api_page(json.loads(api_page.DOCUMENT.read_bytes()))
+
+
+def test_every_route_is_named_with_its_role() -> None:
+    for name, requirement in REQUIREMENTS.items():
+        if requirement.role:
+            assert f"{name[1:]}` · role `{requirement.role.value}`" in TEXT
+        elif not name.startswith(("/grpc.", "/console/")):
+            assert name in TEXT
+
+
+def test_no_two_headings_share_an_anchor() -> None:
+    anchors = Counter(re.sub(r"[^\w -]", "", title.lower()) for title in re.findall(r"(?m)^#+ (.*)", TEXT))
+    assert [anchor for anchor, count in anchors.items() if count > 1] == []
+
+
+def test_shared_messages_are_linked_and_others_shown_in_place() -> None:
+    assert "| `entity` | [Entity](#entity), required |" in TEXT
+    assert "| `items[].permission` | string, required |" in TEXT
+    assert "PermissionBulkCheckRequestItem" not in TEXT
+
+
+def test_check_refuses_a_stale_page_and_leaves_it(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(api_page, "PAGE", tmp_path / "api.md")
+    monkeypatch.setattr("sys.argv", ["api_page", "--check"])
+    api_page.PAGE.write_text("old", encoding="utf-8")
+    with pytest.raises(SystemExit, match="make proto"):
+        api_page.main()
+    assert api_page.PAGE.read_text("utf-8") == "old"
+
+
+@pytest.mark.extended
+async def test_every_example_works_after_the_three_that_the_page_says_to_send_first(tmp_path: Path) -> None:
+    examples = re.findall(r"`([A-Z]+) (\S+)`.*\n\n```json\n([^`]*)```", TEXT)
+    first = [example for example in examples if example[1].endswith(("schemas/write", "data/write", "bundle/write"))]
+    assert len(examples) == TEXT.count("```json")
+    settings = NodeSettings(
+        host="127.0.0.1",
+        grpc_port=0,
+        grace_s=0.1,
+        http=RestSettings(port=0, console=True),
+        watch=WatchSettings(enabled=True),
+        decisions=DecisionLogSettings(path=tmp_path / "log"),
+    )
+    async with open_node(settings) as node, client_of(node.rest_url) as rest:
+        for number, example in enumerate(examples):
+            for method, path, body in [*first, example]:
+                url = rest.url + re.sub(r"{\w+}", f"t{number}", path)
+                async with rest.session.request(method, url, json=json.loads(body)) as response:
+                    assert response.status == 200, (path, await response.text())
