@@ -15,7 +15,6 @@ import argparse
 import re
 import shutil
 import sys
-from importlib.metadata import distribution
 from pathlib import Path
 from tempfile import TemporaryDirectory
 
@@ -27,6 +26,7 @@ from ringward.proto.openapi.document import document_of, print_document
 SOURCES = Path(__file__).parent
 GENERATED = ("*_pb2.py", "*_pb2.pyi", "openapi.json")
 
+_IMPORTED_ONLY = ("google/api/annotations.proto", "google/api/http.proto")  # googleapis-common-protos has their modules
 _OWN_IMPORT = re.compile(r"^from (?P<package>[\w.]+) import (?P<module>\w+_pb2)\b", re.MULTILINE)
 _OWN_NAME = re.compile(r"(?<=_builder\.BuildTopDescriptorsAndMessages\(DESCRIPTOR, ')(?=[\w.]+_pb2')")
 _STUB_CONSTANT = re.compile(r"^(\w+): _ClassVar\[int\]$", re.MULTILINE)
@@ -55,7 +55,8 @@ def generate(target: Path) -> None:
     Raises SystemExit if protoc refuses the files.
     """
     names = sorted(str(path.relative_to(SOURCES)) for path in SOURCES.rglob("*.proto"))
-    includes = [SOURCES, distribution("googleapis-common-protos").locate_file(""), _well_known_types()]
+    names = [name for name in names if name not in _IMPORTED_ONLY]
+    includes = [SOURCES, _well_known_types()]
     options = [f"-I{folder}" for folder in includes] + [f"--python_out={target}", f"--pyi_out={target}"]
     described = target / "described"
     options += [f"--descriptor_set_out={described}", "--include_source_info", "--include_imports"]

@@ -21,6 +21,8 @@ jobs:
         with: {python-version: "${{ matrix.python }}"}
       - uses: actions/setup-go@v6
         with: {go-version: stable, cache: false}
+      - uses: actions/setup-java@v5
+        with: {distribution: temurin, java-version: "17"}
       - uses: actions/cache@v4
         with:
           path: ~/.cache/ringward

@@ -7,12 +7,12 @@ import re
 
 import pytest
 
-from tests.clients.environments import HERE
+from tests.support.client_environments import CLIENTS
 
 
 @pytest.mark.parametrize("client", ["python", "node"])
 def test_every_python_package_is_pinned_with_hashes(client: str) -> None:
-    text = (HERE / client / "requirements.txt").read_text(encoding="utf-8")
+    text = (CLIENTS / client / "requirements.txt").read_text(encoding="utf-8")
     packages = re.findall(r"^[a-z][^\n]*\\\n(?:    --hash=sha256:[0-9a-f]{64}(?: \\)?\n)+", text, re.MULTILINE)
 
     assert len(packages) == len(re.findall(r"^\w", text, re.MULTILINE)) > 0
@@ -20,7 +20,7 @@ def test_every_python_package_is_pinned_with_hashes(client: str) -> None:
 
 
 def test_every_node_package_is_pinned_with_a_hash() -> None:
-    lock = json.loads((HERE / "node" / "package-lock.json").read_text(encoding="utf-8"))
+    lock = json.loads((CLIENTS / "node" / "package-lock.json").read_text(encoding="utf-8"))
     packages = {path: package for path, package in lock["packages"].items() if path}
 
     assert "node_modules/@permify/permify-node" in packages

@@ -14,11 +14,11 @@ from typing import NamedTuple
 import pytest
 import trustme
 
-from tests.clients.environments import HERE, node_client, python_client
+from tests.support.client_environments import CLIENTS, node_client, python_client
 from tests.support.patience import PATIENCE_S
 from tests.support.running_node import Addresses, running_node
 
-ROOT = HERE.parents[1]
+ROOT = CLIENTS.parents[1]
 KEY = "a-preshared-key"
 
 
@@ -68,7 +68,7 @@ def reached(script: str, request: pytest.FixtureRequest) -> Reached:
 @pytest.mark.parametrize("script", ["scenario.py", "guarded.py"])
 @pytest.mark.timeout(900)  # downloads and builds
 def test_python_client_scenarios_pass(script: str, reached: Reached) -> None:
-    path = HERE / "python" / script
+    path = CLIENTS / "python" / script
     result = _run(str(python_client()), str(path), node=reached, PYTHONPATH=str(ROOT))
 
     assert result.returncode == 0, result.stderr
@@ -81,7 +81,7 @@ def test_python_client_scenarios_pass(script: str, reached: Reached) -> None:
 @pytest.mark.parametrize("script", ["scenario.js", "guarded.js"])
 @pytest.mark.timeout(900)  # downloads and builds
 def test_node_client_scenarios_pass(script: str, reached: Reached) -> None:
-    path = HERE / "node" / script
+    path = CLIENTS / "node" / script
     node, modules = node_client()
     options = ["--test", "--test-reporter=tap", "--test-force-exit"]
     result = _run(str(node), *options, str(path), node=reached, NODE_PATH=str(modules))

@@ -25,8 +25,9 @@ _BASH = ("bash", "-a", "-e", "-o", "pipefail", "-c")
 class Session(ExitStack):
     """A shell in a folder with the examples. Each port of the page, the defaults included, stands for a free one."""
 
-    def __init__(self, folder: Path, variables: dict[str, str]) -> None:
+    def __init__(self, folder: Path, variables: dict[str, str], *, timeout_s: float | None = PATIENCE_S) -> None:
         super().__init__()
+        self._timeout_s = timeout_s
         self._folder = folder
         self._ports: dict[str, int] = defaultdict(free_port)
         self._nodes: dict[str, ExitStack] = defaultdict(lambda: self.enter_context(ExitStack()))
@@ -62,7 +63,7 @@ class Session(ExitStack):
         script = f"trap 'env -0 > \"$HOME/.variables\"' EXIT\n{self._with_free_ports(command.script)}"
         with self._start(script) as process:
             try:
-                output, _ = process.communicate(timeout=PATIENCE_S)
+                output, _ = process.communicate(timeout=self._timeout_s)
             finally:
                 _kill(process)
         variables = (self._folder / ".variables").read_text("utf-8").split("\0")[:-1]

@@ -21,7 +21,7 @@ PAGES = [*sorted(DOCS.glob("tutorial*.md")), *sorted(DOCS.glob("guides/*.md")), 
             page, id=page.stem, marks=[] if page.stem in {"tutorial", "validation-files"} else [pytest.mark.extended]
         )
         for page in PAGES
-        if "```" in page.read_text("utf-8")
+        if "```" in page.read_text("utf-8") and page.stem != "languages"  # see test_languages.py
     ],
 )
 def test_commands_do_what_the_page_says(page: Path, tmp_path: Path, request: pytest.FixtureRequest) -> None:

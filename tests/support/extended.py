@@ -19,8 +19,8 @@ from hypothesis import settings
 
 PROGRAMS = frozenset(
     """
-    actionlint cargo chromedriver chromium consul dnsmasq etcd go h2spec helm ip kube-apiserver kubectl micromamba nginx
-    npm pgbouncer prometheus promtool
+    actionlint cargo chromedriver chromium consul dnsmasq etcd go h2spec helm ip java kube-apiserver kubectl micromamba
+    mvn nginx npm pgbouncer prometheus promtool
     """.split()  # noqa: SIM905 - easier to add to
 )
 """Programs that only extended tests may start."""

@@ -17,8 +17,8 @@ from contextlib import contextmanager
 from hashlib import sha256
 from pathlib import Path
 
-HERE = Path(__file__).parent
-CACHE = HERE.parents[1] / ".venv" / "clients"
+CLIENTS = Path(__file__).parents[1] / "clients"
+CACHE = CLIENTS.parents[1] / ".venv" / "clients"
 
 _INSTALL_TIMEOUT_S = 900
 _COMPLETE = ".complete"
@@ -39,14 +39,14 @@ def _made(name: str, sources: Sequence[str], make: Callable[[Path, Path], None])
     """The folder of an environment, made unless it is there already; those of older sources are removed."""
     digest = sha256(sys.version.encode())
     for source in sources:
-        digest.update((HERE / name / source).read_bytes())
+        digest.update((CLIENTS / name / source).read_bytes())
     folder = CACHE / f"{name}-{digest.hexdigest()[:12]}"
     CACHE.mkdir(parents=True, exist_ok=True)
     with _alone(CACHE / f"{name}.lock"):
         if not (folder / _COMPLETE).exists():
             for old in CACHE.glob(f"{name}-*"):
                 shutil.rmtree(old)
-            make(HERE / name, folder)
+            make(CLIENTS / name, folder)
             (folder / _COMPLETE).touch()
     return folder
 

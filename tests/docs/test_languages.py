@@ -1,0 +1,117 @@
+"""Runs each section of docs/guides/languages.md with its real toolchain, in a new folder and against a new node."""
+
+from __future__ import annotations
+
+import os
+import re
+import shutil
+import subprocess
+from collections.abc import Iterator
+from contextlib import contextmanager
+from http.server import BaseHTTPRequestHandler, HTTPServer
+from pathlib import Path
+from threading import Thread
+
+import pytest
+
+from tests.docs.session import Session
+from tests.docs.steps import Command, File, steps_of
+from tests.support.client_environments import node_client
+from tests.support.programs import ROOT
+
+pytestmark = [pytest.mark.extended, pytest.mark.timeout(900)]
+
+_, *PARTS = re.split(r"^##+ (.*)$", (ROOT / "docs/guides/languages.md").read_text("utf-8"), flags=re.MULTILINE)
+SECTIONS = {title: steps for title, text in zip(PARTS[::2], PARTS[1::2], strict=True) if (steps := steps_of(text))}
+START = SECTIONS.pop("Start a node")
+FIRST_PROGRAMS = ["curl", "Go", "TypeScript", "Java"]
+
+CHECK_TYPES = Command("npm install typescript@5.9.3 @types/node@24.10.1; npx tsc --strict --noEmit -m nodenext *.mts")
+BEFORE = {"gRPC in Go": [Command("npm install -C .buf @bufbuild/buf@1.76.0; PATH=$PWD/.buf/node_modules/.bin:$PATH")]}
+
+
+def caller(name: str, folder: str = ".") -> File:
+    """A program that uses a generated REST client; the page shows none."""
+    return File(f"{folder}/{name}", (Path(__file__).with_name("rest_callers") / name).read_text("utf-8"))
+
+
+AFTER: dict[str, list[Command | File]] = {
+    "TypeScript": [CHECK_TYPES],
+    "gRPC in TypeScript": [CHECK_TYPES],
+    "REST in TypeScript": [caller("editors.mts"), CHECK_TYPES, Command("node editors.mts", "[ 'ann' ]")],
+    "REST in Go and Java": [
+        caller("editors.go", "ringward-go/editors"),
+        Command("go -C ringward-go get gopkg.in/validator.v2@v2.0.1"),
+        Command("go -C ringward-go run ./editors", "[ann]"),
+        caller("Editors.java"),
+        Command("mvn -q -f ringward-java compile dependency:copy-dependencies"),
+        Command("java -cp 'ringward-java/target/classes:ringward-java/target/dependency/*' Editors.java", "[ann]"),
+    ],
+}
+
+
+@pytest.fixture
+def session(tmp_path: Path) -> Iterator[Session]:
+    """A shell after the page's first section. It keeps the user's package caches, proxies and certificates."""
+    go_names = ["GOPATH", "GOCACHE", "GOENV"]
+    go = shutil.which("go") or "/usr/local/go/bin/go"
+    variables = {
+        "npm_config_cache": str(Path.home() / ".npm"),
+        "npm_config_userconfig": str(Path.home() / ".npmrc"),
+        "npm_config_ignore_scripts": "true",
+        "npm_config_audit": "false",
+        **dict(zip(go_names, subprocess.check_output([go, "env", *go_names], text=True).splitlines(), strict=True)),
+        **{name: text for name, text in os.environ.items() if re.search(r"(?i)^(go|npm|java|maven)|cert|proxy", name)},
+    }
+    shutil.copytree(ROOT / "proto", tmp_path / "proto")
+    (tmp_path / "node_modules").mkdir()  # or npm would install into a project further up
+    with Session(tmp_path, variables, timeout_s=None) as started:
+        for step in [Command(f'PATH="{node_client()[0].parent}:$PATH:{Path(go).parent}"'), *START]:
+            started.do(step)
+        yield started
+
+
+@contextmanager
+def failing_checks(status: int, body: bytes) -> Iterator[int]:
+    """The port of a server that accepts writes and gives this response to checks. Asserts that one arrived."""
+    checks = []
+
+    class Handler(BaseHTTPRequestHandler):
+        def do_POST(self) -> None:
+            request = self.rfile.read(int(self.headers["Content-Length"]))
+            if is_check := self.path.endswith("/check"):
+                checks.append(request)
+            answer = body if is_check else b'{"snap_token": "of-the-write"}'
+            self.send_response(status if is_check else 200)
+            self.send_header("Content-Length", str(len(answer)))
+            self.send_header("Connection", "close")
+            self.end_headers()
+            self.wfile.write(answer)
+
+    with HTTPServer(("127.0.0.1", 0), Handler) as server:
+        Thread(target=server.serve_forever).start()
+        try:
+            yield server.server_port
+        finally:
+            server.shutdown()
+    assert b"of-the-write" in checks[0]
+
+
+@pytest.mark.parametrize("title", FIRST_PROGRAMS)
+def test_a_first_program_allows_the_owner_and_nobody_after_a_failure(title: str, session: Session) -> None:
+    *preparation, run = SECTIONS[title]
+    assert isinstance(run, Command)
+    for step in [*preparation, Command(run.script, run.shown or "… ann true bob false"), *AFTER.get(title, [])]:
+        session.do(step)
+
+    session.do(File("first.sh", run.script))
+    session.do(Command("RINGWARD_TOKEN=wrong bash first.sh", "… 401 …"))
+    for status, body in [(503, b'{"code": 14}'), (200, b"{}"), (200, b"<html>"), (200, b"")]:
+        with failing_checks(status, body) as port:
+            session.do(Command(f"sed -i -E 's|:[0-9]+/v1|:{port}/v1|' [fF]irst.*; bash first.sh | grep -c true", "… 0"))
+
+
+@pytest.mark.parametrize("title", [title for title in SECTIONS if title not in FIRST_PROGRAMS])
+def test_a_generated_client_compiles_and_calls_the_node(title: str, session: Session) -> None:
+    for step in [*SECTIONS["curl"], *BEFORE.get(title, []), *SECTIONS[title], *AFTER.get(title, [])]:
+        session.do(step)
