@@ -32,7 +32,7 @@ May this subject do this to that entity? Write a schema, write relationships, an
 
 _JSON = "application/json"
 _HEALTH_TAG = {"name": "Health", "description": "The state of the node, for load balancers and probes."}
-_SWITCHED_OFF = ("Watch", "Decisions")
+_SWITCHED_OFF = ("Watch", "Decisions", "Validate")
 """What a node may serve or not, by its settings."""
 
 

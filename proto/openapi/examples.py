@@ -186,7 +186,7 @@ EXAMPLES: Mapping[str, Any] = {
     },
     "ringward.v1.Inspect.DescribeCluster": {},
     "ringward.v1.Inspect.ValidateSchema": {"schema": _SCHEMA},
-    "ringward.v1.Playground.Run": {
+    "ringward.v1.Playground.Validate": {
         "file": 'schema: "entity user { relation friend @user }"\n'
         "scenarios: [{checks: [{entity: 'user:ann', subject: 'user:ben', assertions: {friend: false}}]}]\n",
     },

@@ -112,7 +112,11 @@ def test_every_operation_documents_its_errors(operation: dict[str, Any]) -> None
     elif operation["operationId"] == "authzenConfiguration":
         assert set(operation["responses"]) == {"200", "400"}
     else:
-        can_be_off = {"501"} if operation["operationId"] in {"watch", "feedWatch", "insightDecisions"} else set()
+        can_be_off = (
+            {"501"}
+            if operation["operationId"] in {"watch", "feedWatch", "insightDecisions", "playgroundValidate"}
+            else set()
+        )
         usual = {"200", "400", "401", "404", "429", "500", "503", "504"}
         has_preconditions = {"409"} if operation["operationId"] in {"changesApply", "changesAdd"} else set()
         assert set(operation["responses"]) == usual | can_be_off | {"403"} | has_preconditions

@@ -83,14 +83,14 @@ async def test_too_many_assertions_are_refused(monkeypatch):
 
 async def test_calls_are_refused_without_the_console_and_beyond_the_limits():
     with pytest.raises(NotServed, match=r"server\.http\.console"):
-        await PlaygroundService(is_enabled=False).run(REQUEST)
+        await PlaygroundService(is_enabled=False).validate(REQUEST)
     service = PlaygroundService(is_enabled=True)
     with pytest.raises(LimitExceeded, match="more than 262144"):
-        await service.run(PlaygroundRequest(file=" " * 300_000))
-    async with kept_running(*[lambda: service.run(REQUEST)] * 8):
+        await service.validate(PlaygroundRequest(file=" " * 300_000))
+    async with kept_running(*[lambda: service.validate(REQUEST)] * 8):
         await asyncio.sleep(0)
         with pytest.raises(LimitExceeded, match="busy"):
-            await service.run(REQUEST)
+            await service.validate(REQUEST)
 
 
 @pytest.fixture
@@ -112,13 +112,13 @@ async def service(monkeypatch, processes):
 
 
 async def test_one_process_answers_each_caller_and_keeps_nothing(service, processes, monkeypatch):
-    leaving = asyncio.create_task(service.run(REQUEST))
+    leaving = asyncio.create_task(service.validate(REQUEST))
     await wait_until(lambda: processes)
     leaving.cancel()
     without_rows = FILE.replace("  - doc:a#owner@user:ann", "").replace("ownr", "owner")
-    assert (await service.run(PlaygroundRequest(file=without_rows))).assertions[3].actual == "[]"
+    assert (await service.validate(PlaygroundRequest(file=without_rows))).assertions[3].actual == "[]"
     monkeypatch.setattr(service_module, "_IDLE_S", 0)
-    assert await service.run(REQUEST) == await run_file(REQUEST)
+    assert await service.validate(REQUEST) == await run_file(REQUEST)
     (process,) = processes
     await wait_until(lambda: process.returncode is not None)
 
@@ -129,7 +129,7 @@ async def test_a_file_that_needs_too_much_time_or_memory_ends_only_its_process(s
     with monkeypatch.context() as patch:
         patch.setattr(service_module, "TIME_LIMIT_S", 0.01)
         with pytest.raises(LimitExceeded, match=r"more than 0\.01 s"):
-            await service.run(PlaygroundRequest(file=anchors))
+            await service.validate(PlaygroundRequest(file=anchors))
     with pytest.raises(LimitExceeded, match="memory"):
-        await service.run(PlaygroundRequest(file=anchors))
-    assert len((await service.run(REQUEST)).assertions) == 4
+        await service.validate(PlaygroundRequest(file=anchors))
+    assert len((await service.validate(REQUEST)).assertions) == 4

@@ -61,7 +61,7 @@ function Workspace(props: { tenant: string; name: string; example: Example; onRe
   const loaded = useLoad([panes, chosen], async (signal) => {
     if (isEmpty) return undefined;
     await pause(200, signal);
-    return findingsOf(await call<PlaygroundRun>("playground/run", { file, ...chosen }, signal), lines);
+    return findingsOf(await call<PlaygroundRun>("playground/validate", { file, ...chosen }, signal), lines);
   });
   const shown = isEmpty || loaded.error ? undefined : (loaded.value ?? previous.current);
   previous.current = shown;

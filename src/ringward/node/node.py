@@ -233,7 +233,7 @@ def _observation(
         observers.append(CallTraces(tracer))
     if settings.slow_call_s:
         streams = {name for name, endpoint in services.endpoints.items() if isinstance(endpoint, StreamEndpoint)}
-        observers.append(SlowCalls(settings.slow_call_s, {*streams, "/ringward.v1.Playground/Run"}))
+        observers.append(SlowCalls(settings.slow_call_s, {*streams, "/ringward.v1.Playground/Validate"}))
     if measured is not None:
         observers.append(measured.calls)
     return Observation(*observers)

@@ -148,6 +148,7 @@ def test_every_rpc_but_the_lists_of_tenants_has_its_tenant_checked():
         "/base.v1.Tenancy/List",
         "/ringward.v1.Backup/ListTenants",
         "/ringward.v1.Inspect/DescribeCluster",
+        "/ringward.v1.Playground/Validate",
     }
 
 

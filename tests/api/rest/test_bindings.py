@@ -37,7 +37,7 @@ async def rest(tmp_path: Path) -> AsyncIterator[Rest]:
         host="127.0.0.1",
         grpc_port=0,
         grace_s=0.1,
-        http=RestSettings(port=0),
+        http=RestSettings(port=0, console=True),
         watch=WatchSettings(enabled=True),
         decisions=DecisionLogSettings(path=tmp_path / "log"),
     )
@@ -112,7 +112,7 @@ def assert_every_field_is_there(rpc: MethodDescriptor, message: Any) -> None:
 
 def test_every_binding_of_the_contract_is_understood() -> None:
     bindings = [Binding.of(rpc) for rpc in RPCS.values()]
-    assert len(set(bindings)) == len(RPCS) == 46
+    assert len(set(bindings)) == len(RPCS) == 49
     assert Binding("POST", "/v1/tenants/{tenant_id}/permissions/check", has_body=True) in bindings
     assert Binding("DELETE", "/v1/tenants/{id}", has_body=False) in bindings
 

@@ -51,7 +51,7 @@ def node_beside() -> Iterator[str]:
 
     async def run() -> None:
         nonlocal url
-        told = NodeSettings(host="127.0.0.1", grpc_port=0, grace_s=0.1, http=RestSettings(port=0))
+        told = NodeSettings(host="127.0.0.1", grpc_port=0, grace_s=0.1, http=RestSettings(port=0, console=True))
         async with open_node(told) as node:
             url = node.rest_url
             is_up.set()
@@ -89,7 +89,7 @@ def session(url: str) -> Iterator[requests.Session]:
 @answering.parametrize()
 @bounded
 def test_fuzzed_requests_get_documented_responses(case: Any, url: str, session: requests.Session) -> None:
-    is_stream = case.operation.definition.raw["operationId"] == "permissionLookupEntityStream"
+    is_stream = case.operation.definition.raw["operationId"] in ("permissionLookupEntityStream", "insightCompareSchema")
     checks = CHECKS[:3] if is_stream else CHECKS  # lines of JSON, which are not one JSON
     response = case.call(base_url=url, session=session, timeout=PATIENCE_S)
     if response.status_code == 504 and "not_after is" in response.text:  # the request's own deadline has passed

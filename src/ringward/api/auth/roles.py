@@ -79,7 +79,7 @@ REQUIREMENTS: Mapping[str, Requirement] = {
     "/ringward.v1.Inspect/DescribeCluster": Requirement(Role.INSIGHT, ""),  # names only the caller's tenants
     "/ringward.v1.Inspect/ValidateSchema": _READ,
     "/ringward.v1.Inspect/ListIds": _READ,
-    "/ringward.v1.Playground/Run": Requirement(Role.READ, ""),  # touches no tenant
+    "/ringward.v1.Playground/Validate": Requirement(Role.READ, ""),  # touches no tenant
     "/access/v1/evaluation": _AUTHZEN,
     "/access/v1/evaluations": _AUTHZEN,
     "/access/v1/search/subject": _AUTHZEN,

@@ -49,7 +49,7 @@ class PlaygroundService:
         self._jobs: list[_PlaygroundJob] = []
         self._arrived = asyncio.Event()
 
-    async def run(self, request: pb.PlaygroundRequest) -> pb.PlaygroundResponse:
+    async def validate(self, request: pb.PlaygroundRequest) -> pb.PlaygroundResponse:
         """Raises NotServed, LimitExceeded, and Unavailable if the process cannot start."""
         if not self._is_enabled:
             raise NotServed("the playground is part of the console; set server.http.console to true")
