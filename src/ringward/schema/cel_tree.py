@@ -5,12 +5,13 @@ The CEL library exposes its trees only as bytes: a protobuf Any around a cel.exp
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from dataclasses import dataclass, field
 
 from google.protobuf.any_pb2 import Any
 
 from ringward.proto.cel import tree_pb2 as pb
+from ringward.schema.rule_functions import Parameter, parse_parameters
 
 
 @dataclass(frozen=True, slots=True)
@@ -92,27 +93,45 @@ def nodes_of(tree: Node) -> Iterator[Node]:
                 open_nodes += (fold.range, fold.init, fold.condition, fold.step, fold.result)
 
 
+def declared_parameters(tree: Node) -> dict[str, Parameter]:
+    """What the calls of ``parameters`` in an expression declare. Raises ValueError for a malformed call."""
+    declared: dict[str, Parameter] = {}
+    for node in nodes_of(tree):
+        match node:
+            case FunctionCall("parameters", (Constant(str(text)), Ident(), Select(Ident("context"), "data"))):
+                declared |= parse_parameters(text)
+            case FunctionCall("parameters"):
+                raise ValueError("parameters() takes a string literal, an attribute and context.data")
+    return declared
+
+
 def context_keys(tree: Node) -> frozenset[str] | None:
     """The keys of ``context.data`` that an expression can read; None if it may read any."""
-    keys, uses = [], 0
+    keys: list[Iterable[str]] = []
+    uses = 0
     for node in nodes_of(tree):
         match node:
             case Ident("context" | ".context"):
                 uses += 1
             case Select(Select(Ident("context"), "data"), key):
-                keys.append(key)
+                keys.append([key])
             case FunctionCall("_[_]", (Select(Ident("context"), "data"), Constant(str(key)))):
-                keys.append(key)
-    return frozenset(keys) if len(keys) == uses else None
+                keys.append([key])
+            case FunctionCall("parameters"):
+                keys.append(declared_parameters(node))
+    return frozenset().union(*keys) if len(keys) == uses else None
 
 
 def context_paths(tree: Node) -> set[tuple[str, ...]]:
     """The key paths of the values in ``context.data`` that an expression can read; the empty path for all of it."""
-    paths = set()
+    paths: set[tuple[str, ...]] = set()
     inner: set[int] = set()  # operands of a longer path
     for outer in nodes_of(tree):
         if id(outer) in inner:
             continue
+        if isinstance(outer, FunctionCall) and outer.function == "parameters":
+            paths.update((name,) for name in declared_parameters(outer))
+            inner.update(map(id, nodes_of(outer.arguments[-1])))
         keys: list[str] = []
         node = outer
         while selection := _selection(node):

@@ -13,10 +13,12 @@ from __future__ import annotations
 
 import re
 from collections.abc import Mapping, Sequence
+from contextlib import suppress
 from dataclasses import dataclass
 from typing import NamedTuple
 
 from ringward.schema.cel_tree import Comprehension, Constant, FunctionCall, Ident, Literal, Node, Select, nodes_of
+from ringward.schema.rule_functions import parse_parameters, parse_values
 
 MAX_WORK = 4_000_000
 """How much work one evaluation may cause: about 0.1 s and 100 MB at the very worst, were every estimate exact. Raise it
@@ -30,6 +32,9 @@ CHARACTERS_PER_UNIT = 8
 _CAP = 1 << 62
 _SIZES = (32_768, 4_096, 1_024, 256, 64, 16, 4, 1)  # the first fits most rules; each one more is a walk of the tree
 _INPUT_WORK = 10  # units to convert one unit of input from Python
+_ADDRESS_WORK = 1500  # units to parse an address and a range in Python
+_PARAMETER_WORK = 600  # units to check and convert one unit of a parameter's value in Python
+_VALUES_PER_UNIT = CHARACTERS_PER_UNIT // 2  # in a JSON text
 _BRIEF = {"_&&_", "_||_", "!_", "_?_:_", "@not_strictly_false", "_[_]", "dyn", "type", "-_", "_-_", "_*_", "_/_", "_%_"}
 _LOCKSTEP = {"_==_", "_!=_", "_<_", "_<=_", "_>_", "_>=_", "startsWith", "endsWith"}
 
@@ -39,6 +44,7 @@ class Estimate(NamedTuple):
 
     text: the value itself where it is a string and known. fields: what is known of a map's values. element and length:
     the size of the largest element of a list, or key of a map, and how many there are, where less than size is known.
+    only: the element of a list of one, with which a macro names a value.
     """
 
     size: int
@@ -47,6 +53,7 @@ class Estimate(NamedTuple):
     fields: Mapping[str, Estimate] | None = None
     element: int | None = None
     length: int | None = None
+    only: Estimate | None = None
 
     @classmethod
     def of(cls, value: object) -> Estimate:
@@ -128,7 +135,8 @@ def _estimate(node: Node, scope: Mapping[str, Estimate]) -> Estimate:
             parts = [_estimate(item, scope) for item in items]
             size, work = 1 + sum(part.size for part in parts), len(parts) + sum(part.work for part in parts)
             element = max((part.size for part in parts), default=0)
-            return Estimate(min(size, _CAP), min(work, _CAP), element=element, length=len(parts))
+            only = parts[0] if len(parts) == 1 else None
+            return Estimate(min(size, _CAP), min(work, _CAP), element=element, length=len(parts), only=only)
         case Comprehension():
             return _folded(node, scope)
 
@@ -143,7 +151,12 @@ def _selected(operand: Estimate, field: str | None) -> Estimate:
 def _called(function: str, arguments: Sequence[Estimate]) -> Estimate:
     sizes = [argument.size for argument in arguments]
     work = 1 + sum(argument.work for argument in arguments)
-    if function == "matches":
+    if function == "parameters":
+        values = _parameters(*arguments)
+        return values._replace(work=min(work + _INPUT_WORK * sum(sizes) + _PARAMETER_WORK * values.size, _CAP))
+    if function in ("in_cidr", "ipaddress"):
+        work += _ADDRESS_WORK + _INPUT_WORK * sum(sizes)
+    elif function == "matches":
         work += _matching(arguments[0], arguments[-1])
     elif function in _LOCKSTEP:
         work += min(sizes)
@@ -168,10 +181,25 @@ def _result(function: str, arguments: Sequence[Estimate]) -> Estimate:
             size = min(sum(part.size for part in arguments), _CAP)
             element = max(part.largest_element for part in arguments)
             return Estimate(size, element=element, length=sum(part.rounds for part in arguments))
-        case "string" | "bytes":
+        case "string" | "bytes" | "ipaddress":
             return Estimate(4 + sum(part.size for part in arguments))
         case _:
             return Estimate(1)
+
+
+def _parameters(declaration: Estimate, stored: Estimate, data: Estimate) -> Estimate:
+    """The map that ``parameters`` returns. Only values that it leaves as they are have a known text."""
+    known = None
+    if stored.text is not None and data.fields is not None and stored.size * _PARAMETER_WORK <= MAX_WORK:
+        with suppress(ValueError, RecursionError):
+            known = {**data.fields, **{key: Estimate.of(item) for key, item in parse_values(stored.text).items()}}
+    fields = {}
+    for name, (type_, _) in parse_parameters(declaration.text or "").items():
+        largest = max(data.size, stored.size * (1 if type_ == "string" else _VALUES_PER_UNIT))
+        field = Estimate(largest) if known is None else known.get(name, Estimate(1))
+        may_grow = "duration" in type_ or "ipaddress" in type_  # these are spelt anew
+        fields[name] = Estimate(3 * field.size, length=field.length) if may_grow else field
+    return Estimate(declaration.size + sum(1 + field.size for field in fields.values()), fields=fields)
 
 
 def _matching(text: Estimate, pattern: Estimate) -> int:
@@ -189,7 +217,7 @@ def _folded(node: Comprehension, scope: Mapping[str, Estimate]) -> Estimate:
     a list that each round may copy and add an element to.
     """
     over, init = _estimate(node.range, scope), _estimate(node.init, scope)
-    inner = {**scope, node.variable: Estimate(over.largest_element), node.accumulator: _EMPTY}
+    inner = {**scope, node.variable: over.only or Estimate(over.largest_element), node.accumulator: _EMPTY}
     step, condition = _estimate(node.step, inner), _estimate(node.condition, inner)
     folded, copied = Estimate(1), 0
     if isinstance(node.init, Literal):

@@ -10,13 +10,16 @@ import re
 from collections.abc import Iterator, Mapping
 from typing import Any
 
-from ringward.schema.cel_tree import Node, context_paths
+from ringward.schema.cel_tree import Node, context_paths, declared_parameters
 from ringward.schema.time_zones import INVALID_TIME_ZONE, invalid_time_zone
+
+MISSING_CONTEXT = "context.data has no key"
 
 _MISSING_KEY = "Key not found in map"
 _WITHOUT_OPERANDS = re.compile(
     rf"{_MISSING_KEY}|Index error|invalid regular expression|(divide|modulus) by zero|duplicate key in map"
     r"|Iteration budget exceeded"
+    rf"|(invalid IP (address|range)|the stored values|parameter '\w+' is not a valid|{MISSING_CONTEXT}).*"
     r"|(integer|unsigned integer|timestamp|duration) overflow|\w+ out of \w+ range|cannot convert \w+ to \w+"
     r"|String to (Timestamp|Duration) conversion failed|Type conversion error from '\w+' to '\w+'"
     r"|Applying SELECT to non-message type|malformed UTF-8 bytes|No matching overloads found : \S+(\([\w, .]*\))?$"
@@ -27,8 +30,10 @@ def failure_reason(message: str, tree: Node, data: Mapping[str, Any], *, reads_a
     """Return what a caller may learn from an error of the library. data: the request's context data."""
     if message == INVALID_TIME_ZONE:
         return invalid_time_zone(tree, {"context": {"data": data}})
-    if message.startswith(_MISSING_KEY) and (missing := sorted(set(_missing_paths(tree, data)))):
-        return f"context.data has no key {', '.join(map(repr, missing))}"
+    if message.startswith(_MISSING_KEY):
+        maybe_stored = {name for name in declared_parameters(tree) if not message.endswith(f'"{name}"')}
+        if missing := sorted(set(_missing_paths(tree, data)) - maybe_stored):
+            return f"{MISSING_CONTEXT} {', '.join(map(repr, missing))}"
     if not reads_attributes:
         return message
     found = _WITHOUT_OPERANDS.match(message)

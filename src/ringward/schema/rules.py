@@ -19,21 +19,20 @@ from cel_expr_python import cel
 from ringward.model.attributes import AttributeKind, PlainValue
 from ringward.model.errors import ErrorCode, InvalidSchema, RuleFailed
 from ringward.schema.cel_chains import shorten_chains
-from ringward.schema.cel_tree import context_keys, tree_of, unwrapped
+from ringward.schema.cel_tree import context_keys, declared_parameters, tree_of, unwrapped
 from ringward.schema.rule_cost import LARGEST_INPUT, MAX_WORK, Estimate, RuleExpression, size_of_text
 from ringward.schema.rule_errors import failure_reason
+from ringward.schema.rule_functions import FUNCTIONS, MAX_VALUE_DEPTH
 from ringward.schema.tokens import code_replaced, without_block_comments
 
 MAX_BODY_CHARACTERS = 16_384
 """The longest rule body. Longer costs compile time, a few milliseconds per thousand characters at the worst."""
 
-MAX_VALUE_DEPTH = 64
-"""How deep lists and maps may nest in context data; deeper ones would overflow the library's stack."""
-
 MIN_INPUT_SIZE = 1
 """A rule that cannot take inputs of even this size is refused with its schema."""
 
 _TOO_DEEP = "Exceeded max recursion depth"
+_OPTIONS = cel.Options(enable_pratt_parser=False)  # the newer parser refuses some rules that are already stored
 
 
 @dataclass(frozen=True, slots=True)
@@ -75,6 +74,10 @@ class Rule:
         for parameter, alias in aliases.items():  # both have the same length, so the message stays whole
             checked_expr = checked_expr.replace(alias.encode(), parameter.encode())
         workload = RuleExpression(tree_of(checked_expr))
+        try:
+            declared_parameters(workload.tree)
+        except ValueError as error:
+            raise _fault(str(error)) from None
         elements = {name: None if kind.element is AttributeKind.STRING else 1 for name, kind in parameters.items()}
         largest = workload.largest_input({**elements, "context": None})
         if largest < MIN_INPUT_SIZE:
@@ -188,7 +191,9 @@ def _compiled(parameters: Mapping[str, AttributeKind], body: str, aliases: Alias
     variables = {aliases.get(name, name): _cel_type(kind) for name, kind in parameters.items()}
     text = with_aliases(without_block_comments(body), aliases)
     try:
-        environment = cel.NewEnv(variables={**variables, "context": cel.Type.DYN})
+        environment = cel.NewEnv(
+            variables={**variables, "context": cel.Type.DYN}, extensions=[FUNCTIONS], options=_OPTIONS
+        )
         return environment.compile(text)
     except (RuntimeError, TypeError) as error:
         if _TOO_DEEP not in str(error):
