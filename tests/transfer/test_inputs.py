@@ -90,7 +90,7 @@ def test_restricted_rows_stay_rejected(tenant: Run, name: str, reason: str, expe
         (json.dumps(TUPLE | {"user": "team:a", "userRelation": "member"}), "subject relation"),
         (json.dumps({"tuples": [{"key": TUPLE | {"condition": {"name": "x"}}}]}), "condition"),
         (yaml.dump({"tuples": [TUPLE | {"expires": "soon"}]}), "time limit"),
-        (f"relationships:\n- {ANN}[on_duty][expiration:2020-01-01T00:00:00Z]\n", "is limited"),
+        (f"relationships:\n- {ANN}[on_duty][expiration:2020-01-01T00:00:00Z]\n", "has a condition"),
     ],
 )
 def test_no_restriction_is_dropped(tenant: Run, content: str, reason: str) -> None:
@@ -208,9 +208,9 @@ def test_stores_answer_as_their_source(empty: Run, name: str, allowed: str, deni
     empty("check", denied, code=1)
 
 
-def test_a_store_with_conditions_is_refused_whole(empty: Run) -> None:
+def test_a_store_with_an_undefined_condition_is_refused_whole(empty: Run) -> None:
     store = file(Path("stores/wildcard.yaml").read_text().replace("user:*]", "user with on_duty]"), "store.yaml")
-    assert ":7: user with on_duty: conditions" in empty("import", store, code=2).stderr
+    assert ":7: 'on_duty' is not defined" in empty("import", store, code=2).stderr
     assert "has no schema" in empty("import", "plain.csv", code=2).stderr
 
 

@@ -95,7 +95,7 @@ def test_every_kind_of_assertion_is_run(run, store, count):
     [
         ("spicedb", "  lab/s3:b#barred@lab/person:eve\n", "", 1, "fail: lab_person:eve action_ lab_s3:b"),
         ("spicedb", "melt = nil", "melt = guest", 1, "too many: [ida, josé]"),
-        ("spicedb", "assertFalse", "assertCaveated", 2, "caveats are not supported"),
+        ("spicedb", "assertFalse", "assertCaveated", 1, "expected: needs_context"),
         ("spicedb", "a#guest@lab/crew:night#staff", "a#barred@lab/person:*", 2, "-:20: * is a wildcard only"),
         ("openfga", '["map:2"]', "[]", 1, "-:22: tests[1]: user:bo can_see map"),
         ("openfga", "list_objects", "list_object", 2, "unknown key"),

@@ -127,7 +127,7 @@ def import_file(
 
     FILE is CSV, TSV, JSON, a validation file, a store of SpiceDB or OpenFGA, or what `ringward export` wrote; `-` is
     standard input. Rows that cannot be stored go to FILE.rejected.csv, each with its line and the reason. An import
-    only adds: it never shortens or removes a relationship.
+    only adds: it never shortens or removes a relationship, except one that can have a condition, which it replaces.
 
     From Permify's database come all tenants, or the one that --tenant names, with schemas and bundles.
     """

@@ -75,7 +75,7 @@ _TOKEN = re.compile(
 )
 
 # Every alternative that can fail to end runs to the end of its line or of the text instead, so that the scan is linear.
-_BODY_PIECE = re.compile(
+BODY_PIECE = re.compile(
     r"""(?P<comment> //[^\n]* | /\*.*?(?:\*/|\Z) )
       | (?P<string>
             [bB]?[rR] (?: \"{3}.*?(?P<e1>\"{3}|\Z) | '{3}.*?(?P<e2>'{3}|\Z) | "[^"\n]*(?P<e3>"|) | '[^'\n]*(?P<e4>'|) )
@@ -139,14 +139,14 @@ def without_block_comments(body: str) -> str:
     """The body with ``/* … */`` blanked out, which CEL does not know; every character keeps its place."""
     if "/*" not in body:
         return body
-    return _BODY_PIECE.sub(_blanked, body)
+    return BODY_PIECE.sub(_blanked, body)
 
 
 def code_replaced(body: str, replace: Callable[[str], str]) -> str:
     """A rule's body with what lies between its strings and comments replaced."""
     parts: list[str] = []
     end = 0
-    for piece in _BODY_PIECE.finditer(body):
+    for piece in BODY_PIECE.finditer(body):
         if piece["string"] is not None or piece["comment"] is not None:
             parts += replace(body[end : piece.start()]), piece.group()
             end = piece.end()
@@ -156,7 +156,7 @@ def code_replaced(body: str, replace: Callable[[str], str]) -> str:
 def split_at_strings(body: str) -> Iterator[tuple[str, str]]:
     """A rule's body as pairs of code and the string literal after it, empty at the end. Comments become blanks."""
     code, end = "", 0
-    for piece in _BODY_PIECE.finditer(body):
+    for piece in BODY_PIECE.finditer(body):
         if piece["string"] is not None:
             yield code + body[end : piece.start()], piece.group()
             code, end = "", piece.end()
@@ -168,7 +168,7 @@ def split_at_strings(body: str) -> Iterator[tuple[str, str]]:
 def _end_of_body(source: SchemaText, start: int) -> int:
     """The offset of the brace that closes the body, or the end of the text."""
     depth = 0
-    for piece in _BODY_PIECE.finditer(source.text, start):
+    for piece in BODY_PIECE.finditer(source.text, start):
         if piece.lastgroup == "brace":
             depth += 1 if piece.group() == "{" else -1
             if depth < 0:

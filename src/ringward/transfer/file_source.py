@@ -7,14 +7,15 @@ import re
 import unicodedata
 from collections.abc import Iterator, Sequence
 
+from ringward.model.attributes import Attribute
 from ringward.model.errors import InvalidRequest
 from ringward.model.periods import Relationship
 from ringward.model.tuples import RelationTuple
-from ringward.node_access.data_text import DataItem
 from ringward.schema.compiled import CompiledSchema
+from ringward.transfer.foreign.grants import Grants
 from ringward.transfer.foreign.names import RowNames
 from ringward.transfer.reading import FileReader, ReadContext
-from ringward.transfer.source import Rejected, Row, has_ended
+from ringward.transfer.source import Conditional, Rejected, Row, RowItem, has_ended
 
 _SUSPECT_ID = re.compile(
     r"(?P<wildcard>\*)|(?P<shortened>\d([.,]\d+)?[eE]\+\d+)|(?P<point>-?\d+[.,]0+)"
@@ -51,12 +52,14 @@ class FileSource(FileReader):
         self._renamed = context.renamed
         self._schema: CompiledSchema | None = None
         self._names: RowNames | None = None
+        self._grants: Grants | None = None
 
     def use_schema(self, schema: CompiledSchema | None) -> None:
-        """Set the schema that the rows are written under."""
+        """Set the schema that the rows are written under, and forget earlier rows."""
         self._schema = schema
         if schema and not self._is_native:
             self._names = RowNames(schema, self._renamed if self._has_schema else None, self.warnings.add)
+            self._grants = Grants(schema, self.warnings.add) or None
 
     def check_columns(self) -> Sequence[str]:
         """As FileReader says."""
@@ -76,9 +79,10 @@ class FileSource(FileReader):
     def rows(self, after: int) -> Iterator[Row]:
         """As Source says."""
         row = None
-        for row in self._reader.rows(after):
+        for row in self._reader.rows(0 if self._grants else after):  # a row may conflict with one before the break
             self.columns = self._reader.columns
-            yield self.checked(row)
+            if (checked := self.checked(row)).position > after:
+                yield checked
         if row is None and not after:
             content = "has only a schema" if self._has_schema else "is empty"
             self.warnings.add(f"{self.files[0].place} {content}: no relationships or attributes were found")
@@ -88,32 +92,46 @@ class FileSource(FileReader):
         items = [self._checked(item, row.line or row.position) for item in row.items]
         return row if items == row.items else Row(row.position, items, row.cells, row.line)
 
-    def _checked(self, item: DataItem | Rejected, line: int | str) -> DataItem | Rejected:
-        if isinstance(item, Relationship):
-            if has_ended(item):
-                self.warnings.add("a relationship has ended, and is skipped", line, str(item))
-            key = self._checked_relationship(item.key, line)
-            if isinstance(key, Rejected):
-                return key
-            return item if key is item.key else Relationship(key, item.period)
-        if isinstance(item, Rejected):
-            return item
+    def _checked(self, item: RowItem, line: int | str) -> RowItem:
+        try:
+            if isinstance(item, Relationship):
+                item = self._renamed_relationship(item)
+                if not (self._grants and self._grants.takes_condition(item.key)):
+                    if has_ended(item):
+                        self.warnings.add("a relationship has ended, and is skipped", line, str(item))
+                    return self._check_ids(item.key, line) or item
+                return self._change(self._grants, Conditional(item), line)
+            if isinstance(item, Conditional):
+                renamed = item._replace(relationship=self._renamed_relationship(item.relationship))
+                return self._change(self._grants, renamed, line) if self._grants else Rejected(item.reason)
+        except InvalidRequest as error:
+            return Rejected(str(error))
+        return self._checked_attribute(item, line) if isinstance(item, Attribute) else item
+
+    def _renamed_relationship(self, item: Relationship) -> Relationship:
+        key = self._names.relationship(item.key) if self._names else item.key
+        return item if key is item.key else Relationship(key, item.period)
+
+    def _change(self, grants: Grants, item: Conditional, line: int | str) -> RowItem:
+        change = grants.change(item)
+        if not change.write:
+            self.warnings.add("a relationship has ended, and is deleted if it is stored", line, str(item.relationship))
+        rejections = (self._check_ids(each.key, line) for each in change.write if isinstance(each, Relationship))
+        return next(filter(None, rejections), change)
+
+    def _checked_attribute(self, item: Attribute, line: int | str) -> Attribute | Rejected:
         value = item.value.value
         if any(map(_is_nan, value)) if isinstance(value, tuple) else _is_nan(value):
             self.warnings.add("a value is NaN, which often stands for a missing value", line, str(item))
         return self._check_id(item.entity_id, line) or item
 
-    def _checked_relationship(self, item: RelationTuple, line: int | str) -> RelationTuple | Rejected:
-        try:
-            item = self._names.relationship(item) if self._names else item
-        except InvalidRequest as error:
-            return Rejected(str(error))
+    def _check_ids(self, item: RelationTuple, line: int | str) -> Rejected | None:
         if not (_SUSPECT_ID(item.entity_id) or _SUSPECT_ID(item.subject_id)):
-            return item
+            return None
         entity = self._schema.entities.get(item.entity_type) if self._schema else None
         if entity and entity.is_wildcard(item.relation, item.subject):
-            return self._check_id(item.entity_id, line) or item
-        return self._check_id(item.entity_id, line) or self._check_id(item.subject_id, line) or item
+            return self._check_id(item.entity_id, line)
+        return self._check_id(item.entity_id, line) or self._check_id(item.subject_id, line)
 
     def _check_id(self, text: str, line: int | str) -> Rejected | None:
         kind = _suspicion(text) if self._checks_ids else None

@@ -1,7 +1,7 @@
 """Imports the rows of a source: reads and checks them in order, and writes them concurrently.
 
 Each row has exactly one outcome: it is written, rejected with a reason, or skipped on request or because it has
-ended. Writes only add, so the order of relationships makes no difference.
+ended. Writes only add, or replace a relationship that no other row has, so their order makes no difference.
 """
 
 from __future__ import annotations
@@ -15,9 +15,9 @@ from itertools import groupby
 from typing import Protocol
 
 from ringward.model.attributes import Attribute
-from ringward.node_access.data_text import DataItem
+from ringward.model.periods import Relationship
 from ringward.transfer.import_log import ImportProgress
-from ringward.transfer.source import Row, RowRules, Source, has_ended
+from ringward.transfer.source import Row, RowRules, Source, Writable, has_ended
 
 BATCH_SIZE = 1000
 """Items in one write, which is what nodes accept unless set otherwise."""
@@ -26,7 +26,7 @@ BATCH_SIZE = 1000
 class Writer(Protocol):
     """Where items go, from several threads at once."""
 
-    def write(self, items: Sequence[DataItem]) -> Mapping[DataItem, str]:
+    def write(self, items: Sequence[Writable]) -> Mapping[Writable, str]:
         """Write the items, and return those that are refused, each with its reason."""
         ...
 
@@ -56,7 +56,7 @@ class _Batch:
     end: int = 0
     read: int = 0
     skipped: int = 0
-    items: list[DataItem] = field(default_factory=list)
+    items: list[Writable] = field(default_factory=list)
     rows: list[Row] = field(default_factory=list)
     rejected: list[tuple[Row, str]] = field(default_factory=list)
     has_attributes: bool = False
@@ -70,7 +70,7 @@ def import_rows(
     Batches are written side by side and settled in order, so that the log never says more than is done. If an error
     ends it, the log says how far it came.
     """
-    pending: deque[tuple[_Batch, Future[Mapping[DataItem, str]]]] = deque()
+    pending: deque[tuple[_Batch, Future[Mapping[Writable, str]]]] = deque()
 
     def settle_first() -> None:
         batch, written = pending[0]
@@ -84,7 +84,7 @@ def import_rows(
         tell()
 
     with ThreadPoolExecutor(calls) as pool:
-        last_attributes: Future[Mapping[DataItem, str]] | None = None
+        last_attributes: Future[Mapping[Writable, str]] | None = None
         try:
             for batch in _batches(source, rules, log.progress.position):
                 after = last_attributes if batch.has_attributes else None
@@ -104,7 +104,7 @@ def import_rows(
 
 
 def _settle_done(
-    pending: deque[tuple[_Batch, Future[Mapping[DataItem, str]]]], settle_first: Callable[[], None]
+    pending: deque[tuple[_Batch, Future[Mapping[Writable, str]]]], settle_first: Callable[[], None]
 ) -> None:
     """Settle the first batches for as long as they are written or being written; the others are not begun."""
     for _, written in pending:
@@ -113,11 +113,11 @@ def _settle_done(
         settle_first()
 
 
-def _write_batch(writer: Writer, batch: _Batch, after: Future[Mapping[DataItem, str]] | None) -> Mapping[DataItem, str]:
+def _write_batch(writer: Writer, batch: _Batch, after: Future[Mapping[Writable, str]] | None) -> Mapping[Writable, str]:
     """Write a batch. Attributes are written in the order of their rows, as the last value of each counts."""
     if after is not None:
         after.exception()
-    refused: dict[DataItem, str] = {}
+    refused: dict[Writable, str] = {}
     now = time.time()  # of two periods with a gap, the earlier is written and the later refused
     items = sorted(batch.items, key=lambda item: max(now, _start_of(item)))
     while items:
@@ -129,8 +129,8 @@ def _write_batch(writer: Writer, batch: _Batch, after: Future[Mapping[DataItem, 
     return refused
 
 
-def _start_of(item: DataItem) -> int:
-    return 0 if isinstance(item, Attribute) else item.period.starts_at or 0
+def _start_of(item: Writable) -> int:
+    return (item.period.starts_at or 0) if isinstance(item, Relationship) else 0
 
 
 def _batches(source: Source, rules: RowRules, after: int) -> Iterator[_Batch]:
@@ -161,5 +161,5 @@ def _once_per_row(faults: Sequence[tuple[Row, str]]) -> list[tuple[Row, str]]:
     return [(row, "; ".join(dict.fromkeys(reason for _, reason in group))) for row, group in by_row]
 
 
-def _pairs(batch: _Batch) -> Iterator[tuple[DataItem, Row]]:
+def _pairs(batch: _Batch) -> Iterator[tuple[Writable, Row]]:
     return zip(batch.items, batch.rows, strict=True)

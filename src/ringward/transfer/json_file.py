@@ -10,14 +10,14 @@ from typing import Any
 
 from ringward.model.attributes import AttributeKind
 from ringward.model.errors import InvalidRequest
-from ringward.node_access.data_text import DataItem, parse_item
 from ringward.text.documents import UnusableFile
 from ringward.text.text_file import NO_TEXT, TextFile, is_text
 from ringward.transfer.columns import column_name, references_in
+from ringward.transfer.foreign.condition_cells import parse_limited_item
 from ringward.transfer.json_values import json_texts
 from ringward.transfer.reading import FileReader, ReadContext, with_unique_positions
 from ringward.transfer.row_mapping import RowMapper, restriction_of
-from ringward.transfer.source import Rejected, Row
+from ringward.transfer.source import Rejected, Row, RowItem
 
 _PAGE_LISTS = ("tuples", "relation_tuples", "attributes")
 _PAGE_TOKENS = ("continuous_token", "continuation_token", "next_page_token")
@@ -98,12 +98,12 @@ class JsonMapper:
                     errors = found | errors
         return [f"{place}: {error}" for error in errors.values()]
 
-    def _items(self, value: object, line: int) -> Sequence[DataItem | Rejected]:
+    def _items(self, value: object, line: int) -> Sequence[RowItem]:
         try:
             if isinstance(value, str):
                 if self._context.options.filters:
                     return [Rejected("has no columns for --where to test")]
-                return [parse_item(value) if is_text(value) else Rejected(NO_TEXT)]
+                return [parse_limited_item(value) if is_text(value) else Rejected(NO_TEXT)]
             if not isinstance(value, dict):
                 return [Rejected("expected a text or an object")]
             mapper, cells = self._mapper_and_cells(value)

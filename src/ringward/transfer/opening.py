@@ -27,7 +27,14 @@ _YAML = re.compile(
     re.MULTILINE,
 )
 _JSON = re.compile(r'\s*(\{|\[\s*($|[\[\]{"])|"[^"]*[#$][^"]*"\s*$)', re.MULTILINE)
-_SCHEMA_KEYS = {".fga": "model_file", ".mod": "model_file", ".zed": "schemaFile"}
+_SCHEMA_KEYS = {".fga": "model", ".openfga": "model", ".mod": "model_file", ".zed": "schemaFile"}
+_SCHEMA_START = re.compile(
+    r"(?:\s|#[^\n]*|//[^\n]*|/\*.*?\*/)*+"
+    r"(?:(?P<model>model(?:\s|#[^\n]*)++schema\s|module[ \t]+[\w-]+\s+(?:type|extend|condition|#)"
+    r'|\{.*?"type_?[dD]efinitions"\s*:\s*\[)'
+    r"|(?P<schema>(?:definition|caveat)\s+[\w/]+\s*[{(]|use[ \t]+\w+\s+(?:definition|caveat|use|/)))",
+    re.DOTALL,
+)
 
 
 def open_source(place: str | TextFile, options: ReadOptions, kind_of: KindOf, *, encoding: str = "") -> FileSource:
@@ -44,6 +51,18 @@ def open_store(
     return store_file_of(document, root, context, open_file=partial(_open_reader, context=context, encoding=encoding))
 
 
+def schema_key(text: str) -> str | None:
+    """Return the key under which a store would have a text, if that begins like a model of OpenFGA or SpiceDB."""
+    found = _SCHEMA_START.match(text)
+    return found.lastgroup if found else None
+
+
+def store_of_schema(document: SourceDocument, key: str) -> YamlMap:
+    """Return a store that has only a schema: the document's text, or its name if the key is that of a file."""
+    text = Path(document.place).name if key in ("model_file", "schemaFile") else f"{document.text}\n"
+    return YamlMap({key: YamlScalar(text, text, 0)}, {key: 0}, 0)  # a text begins in the line after its key
+
+
 def _open_reader(place: str | TextFile, *, context: ReadContext, encoding: str) -> FileReader:
     file = TextFile(place, encoding) if isinstance(place, str) else place
     head = file.head()
@@ -51,7 +70,8 @@ def _open_reader(place: str | TextFile, *, context: ReadContext, encoding: str) 
         raise UnusableFile(f"{file.place} is included more than once")
     context.files.append(file)
     suffix = Path(file.place.lower().removesuffix(".gz")).suffix
-    if suffix not in (".yaml", ".yml", *_SCHEMA_KEYS):
+    key = _SCHEMA_KEYS.get(suffix) or schema_key(head)
+    if not key and suffix not in (".yaml", ".yml"):
         if _JSON.match(head):
             return JsonFile(file, context)
         if context.options.templates or context.options.columns or not _YAML.search(head):
@@ -60,9 +80,7 @@ def _open_reader(place: str | TextFile, *, context: ReadContext, encoding: str) 
         document = SourceDocument(file.place, text.read())
     if not is_text(document.text):
         raise UnusableFile(f"{file.place} {NO_TEXT}")
-    key = _SCHEMA_KEYS.get(suffix)  # a schema alone is read as a store that names it
-    name = Path(file.place).name
-    root = YamlMap({key: YamlScalar(name, name, 1)}, {key: 1}, 1) if key else parse_yaml(document)
+    root = store_of_schema(document, key) if key else parse_yaml(document)
     return open_store(document, root, context, encoding=encoding) or ScenarioFile(document, context)
 
 

@@ -17,8 +17,9 @@ from ringward.model.periods import ALWAYS, Period, Relationship
 from ringward.node_access.data_text import DataItem
 from ringward.text.documents import UnusableFile
 from ringward.transfer.columns import Cells, column_name, place_of, template_of, templates_for
+from ringward.transfer.foreign.condition_cells import ConditionColumns, parse_limited_item
 from ringward.transfer.reading import ReadContext, filter_value
-from ringward.transfer.source import Rejected
+from ringward.transfer.source import Conditional, Rejected, RowItem
 from ringward.transfer.time_columns import in_zone, is_midnight, read_time
 from ringward.transfer.unmapped_columns import UnmappedColumn, describe_unmapped, words_of
 
@@ -63,10 +64,13 @@ class RowMapper:
         used = {place for template in self.templates for place in template.used}
         checked = [place for place, name in enumerate(names) if name not in ignored]
         self._bounds = self._find_bounds([place for place in checked if place not in used])
+        self._conditions = ConditionColumns(columns, (place for place in checked if place not in used))
+        self._is_text = names == ["relationship"] and not given
         self._filters: dict[tuple[int, bool], set[str]] = {}
         for column, value, is_negated in options.filters:
             self._filters.setdefault((place_of(column, columns), is_negated), set()).add(value)
         settled = {*self._bounds, *(place for place, is_negated in self._filters if not is_negated)}
+        settled |= self._conditions.parts.keys()
         self._used = [place for place in checked if place in used - settled]
         self._unused = [place for place in checked if place not in used | settled]
         firsts = {place: names.index(names[place]) for place in self._unused if names[place]}
@@ -74,7 +78,7 @@ class RowMapper:
         self._restrictions = [restriction_of(column) for column in columns]
         restricting = {place: found[1] for place in self._unused if (found := self._restrictions[place])}
         self._must_grant = {place for place, harmless in restricting.items() if harmless is _GRANTED}
-        limiting = [*self._bounds, *restricting, *(place for place, _ in self._filters)]
+        limiting = [*self._bounds, *self._conditions.parts, *restricting, *(place for place, _ in self._filters)]
         self.min_cells = max((place + 1 for place in limiting if place is not None), default=0)
         self.unmapped = {
             place: UnmappedColumn(columns[place])
@@ -87,7 +91,7 @@ class RowMapper:
             for column in columns
         ]
 
-    def items(self, cells: Cells, line: int) -> Sequence[DataItem | Rejected]:
+    def items(self, cells: Cells, line: int) -> Sequence[RowItem]:
         """Return the items of a row. The result is empty only if the user asked to skip such rows.
 
         Raises UnusableFile for the errors of ``check``.
@@ -95,6 +99,8 @@ class RowMapper:
         if self._filters and not self._passes_filters(cells):
             return []
         try:
+            if self._is_text and cells[0].endswith("]"):
+                return [parse_limited_item(cells[0])]
             items = [item for template in self.templates if (item := template(cells)) is not None]
             period = self._period(cells, line) if items and self._bounds != [None, None] else ALWAYS
         except InvalidRequest as error:
@@ -106,14 +112,9 @@ class RowMapper:
         for place in self._unused if len(items) == len(self.templates) else self._unused_in(cells):
             if (cells[place] or place in self._must_grant) and (fault := self._check_unused(cells, place, line)):
                 return [Rejected(fault)]
-        if period == ALWAYS:
+        if period == ALWAYS and not self._conditions.parts:
             return items
-        return [
-            Relationship(item.key, period)
-            if isinstance(item, Relationship) and item.period == ALWAYS
-            else Rejected(f"{item} cannot be limited {period}")
-            for item in items
-        ]
+        return [self._limited(item, period, cells) for item in items]
 
     def check(self, cells: Cells, line: int) -> dict[str, str]:
         """Return an error for each unmapped column that stops the import at this row, unless it has done so before."""
@@ -126,6 +127,17 @@ class RowMapper:
                 errors[name] = f"line {line}: {describe_unmapped(name, number=place + 1, cell=cell, limit=limit)}"
                 self._reported.add(name)
         return errors
+
+    def _limited(self, item: DataItem, period: Period, cells: Cells) -> DataItem | Conditional | Rejected:
+        """Return an item with the times and the condition of its row."""
+        if period != ALWAYS:
+            if not (isinstance(item, Relationship) and item.period == ALWAYS):
+                return Rejected(f"{item} cannot be limited {period}")
+            item = Relationship(item.key, period)
+        try:
+            return self._conditions.attach(item, cells)
+        except InvalidRequest as error:
+            return Rejected(str(error))
 
     def _is_imported(self, cells: Cells) -> bool:
         return self._passes_filters(cells) and any(all(map(cells.__getitem__, each.needed)) for each in self.templates)

@@ -10,6 +10,7 @@ from ringward.model.errors import AuthzError
 from ringward.model.identifiers import id_fault, name_fault
 from ringward.model.periods import Relationship
 from ringward.model.tuples import WILDCARD, RelationTuple
+from ringward.node_access.change_request import PatternChange
 from ringward.node_access.data_text import DataItem
 from ringward.schema.admission import admit_attribute, admit_tuple
 from ringward.schema.compiled import CompiledSchema
@@ -23,6 +24,26 @@ class Rejected(NamedTuple):
     reason: str
 
 
+class Conditional(NamedTuple):
+    """A relationship with the name of a condition, and with its stored values as a JSON object."""
+
+    relationship: Relationship
+    condition: str = ""
+    values: str = "{}"
+
+    @property
+    def reason(self) -> str:
+        """Why it is rejected under a schema without grants."""
+        return f"has a condition, {self.condition!r}, that no relation of the schema takes"
+
+
+Writable = DataItem | PatternChange
+"""What an import writes whole or not at all."""
+
+RowItem = Writable | Conditional | Rejected
+"""What a row says. A FileSource turns each Conditional of its reader into a PatternChange."""
+
+
 class Row(NamedTuple):
     """A row of a source: what it says, and its cells as they were.
 
@@ -31,7 +52,7 @@ class Row(NamedTuple):
     """
 
     position: int
-    items: Sequence[DataItem | Rejected]
+    items: Sequence[RowItem]
     cells: Sequence[str]
     line: int | str = ""
 
@@ -65,12 +86,14 @@ class RowRules:
         self._schema = schema
         self._by_shape: dict[tuple[str, str, str, str, bool], str] = {}
 
-    def fault_of(self, item: DataItem | Rejected) -> str:
+    def fault_of(self, item: RowItem) -> str:
         """Why it cannot be stored; empty if it can."""
         if isinstance(item, Relationship):
             return self._fault_of_relationship(item.key)
-        if isinstance(item, Rejected):
+        if isinstance(item, Rejected | Conditional):
             return item.reason
+        if isinstance(item, PatternChange):
+            return next(filter(None, map(self.fault_of, item.write)), "")
         if fault := name_fault(item.entity_type) or id_fault(item.entity_id):
             return fault
         try:
@@ -109,7 +132,7 @@ class RowRules:
         return ""
 
 
-def has_ended(item: DataItem | Rejected) -> bool:
+def has_ended(item: RowItem) -> bool:
     """Whether an item is a relationship that has ended, by this machine's clock."""
     return isinstance(item, Relationship) and item.period.has_ended(time.time())
 

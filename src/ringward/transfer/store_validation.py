@@ -9,6 +9,7 @@ from time import time
 from ringward.model.attributes import Attribute
 from ringward.model.check import Context
 from ringward.model.periods import Relationship
+from ringward.node_access.change_request import PatternChange
 from ringward.node_access.data_text import DataItem, without_times
 from ringward.schema.compiler import compile_schema
 from ringward.text.documents import SourceDocument, UnusableFile
@@ -18,9 +19,9 @@ from ringward.transfer.file_source import FileSource
 from ringward.transfer.foreign.assertions import OpenFgaAssertions, SpiceDbAssertions
 from ringward.transfer.foreign.names import RowNames
 from ringward.transfer.foreign.store_file import parse_yaml
-from ringward.transfer.opening import open_store
+from ringward.transfer.opening import open_store, schema_key, store_of_schema
 from ringward.transfer.reading import FileReader, ReadContext, ReadOptions
-from ringward.transfer.source import Rejected, RowRules, Source
+from ringward.transfer.source import RowRules, Source
 from ringward.validation.file import ValidationFile
 
 _STORE = re.compile(r"^(?:model|model_file|schemaFile)[ \t]*:|^[ \t]+definition[ \t]+[\w/]+[ \t]*\{", re.MULTILINE)
@@ -32,9 +33,10 @@ def read_store(document: SourceDocument) -> ValidationFile | None:
 
     Raises UnusableFile for all that an import would refuse or reject, and InvalidSchema.
     """
-    if not _STORE.search(document.text) or _NATIVE.search(document.text):
+    key = schema_key(document.text)
+    if not (key or _STORE.search(document.text)) or _NATIVE.search(document.text):
         return None
-    root = parse_yaml(document)
+    root = store_of_schema(document, key) if key else parse_yaml(document)
     context = ReadContext(ReadOptions(), lambda *_: None)
     store = open_store(document, root, context)
     return _StoreReader(document, store, context).read(Field("", root)) if store else None
@@ -52,7 +54,6 @@ class _StoreReader:
             raise UnusableFile(f"{document.place}: the schema is missing")
         self._text = schemas[-1]
         self._schema = compile_schema(self._text)
-        self._source.use_schema(self._schema)
 
     def read(self, root: Field) -> ValidationFile:
         items = self._items(self._store)
@@ -80,10 +81,11 @@ class _StoreReader:
         store = open_store(self._document, keys, replace(self._context, files=[]))  # tests may share a tuple file
         items = self._items(store) if store else {}
         holding = (item.key for item in items if isinstance(item, Relationship) and item.period.holds_at(time()))
-        return Context(tuples=tuple(holding))
+        return Context(tuples=tuple(holding), attributes=tuple(item for item in items if isinstance(item, Attribute)))
 
     def _items(self, store: Source) -> dict[DataItem, str]:
         """Return the valid items of a store, each with its place. The others become problems."""
+        self._source.use_schema(self._schema)
         rules = RowRules(self._schema)
         places: dict[DataItem, str] = {}
         for row in map(self._source.checked, store.rows(0)):
@@ -91,6 +93,8 @@ class _StoreReader:
             for item in row.items:
                 if fault := rules.fault_of(item):
                     self._fields.problems.append(f"{place}: {fault}")
-                elif not isinstance(item, Rejected):
+                elif isinstance(item, PatternChange):
+                    places |= dict.fromkeys(item.write, place)
+                elif isinstance(item, DataItem):
                     places.setdefault(item, place)
         return places

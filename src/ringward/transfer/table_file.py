@@ -11,14 +11,14 @@ from itertools import chain, islice, product
 from typing import Any, TextIO
 
 from ringward.model.errors import InvalidRequest
-from ringward.node_access.data_text import DataItem, parse_item
 from ringward.text.documents import UnusableFile
 from ringward.text.text_file import NO_TEXT, TextFile, is_text
 from ringward.transfer.columns import Cells, column_name, references_in
+from ringward.transfer.foreign.condition_cells import parse_limited_item
 from ringward.transfer.json_file import JsonMapper
 from ringward.transfer.reading import FileReader, ReadContext
 from ringward.transfer.row_mapping import RowMapper
-from ringward.transfer.source import Rejected, Row
+from ringward.transfer.source import Rejected, Row, RowItem
 
 _DELIMITERS = (",", ";", "\t", "|")
 _NO_DELIMITER = "\x1f"
@@ -57,7 +57,7 @@ class _Layout:
     first_cell: int = 0
     mapped_names: frozenset[str] = frozenset()
 
-    def items(self, cells: Cells, line: int) -> Sequence[DataItem | Rejected]:
+    def items(self, cells: Cells, line: int) -> Sequence[RowItem]:
         """The items of a row. A rejected row of a JSON file has its text in one cell."""
         if isinstance(self.mapper, RowMapper):
             return self.mapper.items(cells, line)
@@ -267,7 +267,7 @@ def _first_rows(head: Sequence[str], delimiter: str) -> list[tuple[int, list[str
 
 def _is_stored(text: str) -> bool:
     try:
-        parse_item(text)
+        parse_limited_item(text)
     except InvalidRequest:
         return False
     return True

@@ -4,6 +4,8 @@ from __future__ import annotations
 
 from collections import defaultdict
 from collections.abc import Callable, Mapping, Sequence
+from functools import partial
+from typing import TypeVar
 
 import grpc
 
@@ -17,6 +19,7 @@ from ringward.node_access.retries import RetryingCaller
 from ringward.proto.base.v1 import base_pb2
 from ringward.proto.base.v1 import service_pb2 as pb
 from ringward.proto.ringward.v1.changes_pb2 import ApplyResponse
+from ringward.transfer.source import Writable
 
 _REFUSALS = frozenset({
     grpc.StatusCode.INVALID_ARGUMENT,
@@ -27,9 +30,12 @@ _REFUSALS = frozenset({
 _NO_SCHEMA = "ERROR_CODE_SCHEMA_NOT_FOUND"
 _NO_BUNDLE = "ERROR_CODE_BUNDLE_NOT_FOUND"
 _TOO_MANY = "ERROR_CODE_MAX_DATA_PER_WRITE_EXCEEDED"
+_CHANGES_PER_CALL = 100  # each has several items, and a node takes 1000 unless set otherwise
 
 DELETION_BUNDLE = "ringward_import_deletions"
 """The bundle that ``BatchWriter.delete`` needs for a moment."""
+
+_W = TypeVar("_W", bound=Writable)
 
 
 class BatchWriter:
@@ -43,23 +49,35 @@ class BatchWriter:
         self._tenant = node.tenant
         self._caller = RetryingCaller(node)
 
-    def write(self, items: Sequence[DataItem]) -> Mapping[DataItem, str]:
-        """Add the items, and return those that the node refuses, each with its reason.
+    def write(self, items: Sequence[Writable]) -> Mapping[Writable, str]:
+        """Add the items, and return those that the node refuses, each with its reason. A change is never split.
 
         Writing what is there changes nothing, so a call without an answer is made again. Raises CallFailed if no
         attempt is answered, and for refusals that are about the caller.
         """
         by_version: defaultdict[str, list[DataItem]] = defaultdict(list)
+        changes = []
         for item in items:
-            by_version[self._version_for(item)].append(item)
-        refused: dict[DataItem, str] = {}
+            if isinstance(item, PatternChange):
+                changes.append(item)
+            else:
+                by_version[self._version_for(item)].append(item)
+        refused: dict[Writable, str] = {}
         for version, group in by_version.items():
-            refused.update(self._write(group, version))
+            add = partial(write_items, self._caller, self._tenant, version=version, only_adds=True)
+            refused.update(self._write(group, add))
+        for start in range(0, len(changes), _CHANGES_PER_CALL):
+            refused.update(self._write(changes[start : start + _CHANGES_PER_CALL], self._apply))
         return refused
 
-    def _write(self, items: Sequence[DataItem], version: str) -> Mapping[DataItem, str]:
+    def _apply(self, changes: Sequence[PatternChange]) -> None:
+        delete = [pattern for change in changes for pattern in change.delete]
+        write = [item for change in changes for item in change.write]
+        self._caller.call(APPLY, apply_request(self._tenant, PatternChange(delete=delete, write=write)), ApplyResponse)
+
+    def _write(self, items: Sequence[_W], send: Callable[[Sequence[_W]], object]) -> Mapping[Writable, str]:
         try:
-            write_items(self._caller, self._tenant, items, version, only_adds=True)
+            send(items)
         except CallFailed as error:
             if error.code is grpc.StatusCode.UNIMPLEMENTED:
                 raise CallFailed(f"importing times needs a newer node: {error}", error.code) from error
@@ -68,7 +86,7 @@ class BatchWriter:
             if len(items) == 1:
                 return {items[0]: str(error)}
             middle = len(items) // 2
-            return {**self._write(items[:middle], version), **self._write(items[middle:], version)}
+            return {**self._write(items[:middle], send), **self._write(items[middle:], send)}
         return {}
 
     def delete(self, items: Sequence[Stored]) -> None:
@@ -112,7 +130,7 @@ class BatchWriter:
 class NoWriter:
     """Takes everything and writes nothing."""
 
-    def write(self, items: Sequence[DataItem]) -> Mapping[DataItem, str]:  # noqa: ARG002 - as the protocol has it
+    def write(self, items: Sequence[Writable]) -> Mapping[Writable, str]:  # noqa: ARG002 - as the protocol has it
         """Refuse none."""
         return {}
 

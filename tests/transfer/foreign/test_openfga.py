@@ -63,9 +63,9 @@ def test_tuples_do_not_go_to_a_relation_that_grants_more(use: str) -> None:
         (f"define b: [user]\n define {'a' * 60}: [user] or b", "_direct' is not a name"),
         ("define a: [user]\n define a: [document]", "already defined at store.yaml:6"),
         ("extend type folder", "no module defines it"),
-        ("define a: [user with x]", "conditions on relationships are not supported"),
+        ("define a: [user with x]", "'x' is not defined"),
         ("define a: [user with $inline]", "user with $inline: conditions"),
-        ('define a: [user]\ncondition c(u: string) { u == "https://a" }', "condition c: conditions"),
+        ('define a: [user]\ncondition c(u: string) { v == "https://a" }', "condition c: undeclared reference to 'v'"),
         ("define a: [user", "expected ',' or ']', got the end"),
     ],
 )

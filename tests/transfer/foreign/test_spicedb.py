@@ -4,7 +4,7 @@ import pytest
 
 from ringward.schema.compiler import compile_schema
 from ringward.text.documents import UnusableFile
-from ringward.transfer.foreign.spicedb import read_spicedb_relationship, translate_spicedb
+from ringward.transfer.foreign.spicedb import translate_spicedb
 
 SCHEMA = """
 /** who
@@ -50,7 +50,7 @@ def test_a_translated_schema_keeps_its_semantics() -> None:
 @pytest.mark.parametrize(
     ("member", "problem"),
     [
-        ("relation r: user with at_night", "conditions on relationships are not supported"),
+        ("relation r: user with at_night", "'at_night' is not defined"),
         ("relation r: acme/team | acme_team", "would both be named 'acme_team'"),
         ("relation r: user permission p = r & r - r", "put one of them in parentheses"),
         ("relation r: document permission p = r.all(p)", "not supported"),
@@ -62,9 +62,3 @@ def test_unsupported_features_are_reported_with_their_line(member: str, problem:
         translate_spicedb(f"definition user {{}}\ndefinition document {{\n {member}\n}}", "a.yaml", 10)
     assert problem in str(caught.value)
     assert "a.yaml:12: " in str(caught.value)
-
-
-def test_relationships_with_conditions_are_rejected() -> None:
-    assert str(read_spicedb_relationship("doc:1#reader@group:a#member")) == "doc:1#reader@group:a#member"
-    assert str(read_spicedb_relationship("doc:1#reader@user:a#...")) == "doc:1#reader@user:a"
-    assert "is limited by at_night" in str(read_spicedb_relationship('doc:1#reader@user:a[at_night:{"a":1}]'))

@@ -53,9 +53,9 @@ def test_schema_and_relationships_are_read_together(tmp_path: Path, content: str
 
 
 def test_unsupported_features_are_reported_with_their_line(tmp_path: Path) -> None:
-    with pytest.raises(UnusableFile, match=r"store.yaml:4: user with x: conditions"):
+    with pytest.raises(UnusableFile, match=r"store.yaml:4: 'x' is not defined"):
         opened(tmp_path, SPICEDB.replace("reader: user", "reader: user with x")).schemas()
-    with pytest.raises(UnusableFile, match=r"store.yaml:8: user with x: conditions"):
+    with pytest.raises(UnusableFile, match=r"store.yaml:8: 'x' is not defined"):
         opened(tmp_path, OPENFGA.replace("[user]", "[user with x]")).schemas()
 
 

@@ -23,7 +23,7 @@ from ringward.schema.admission import admit_attribute, admit_tuple
 from ringward.schema.compiled import CompiledSchema
 from ringward.schema.compiler import compile_schema
 from ringward.storage.base import SchemaRecord
-from ringward.transfer.source import Rejected, RowRules, shape_of
+from ringward.transfer.source import RowItem, RowRules, shape_of
 
 _MAX_SHAPES = 10_000
 
@@ -48,10 +48,10 @@ class VersionRules(RowRules):
             return _compile(self._versions[-1].text) if self._versions else None
         return None
 
-    def fault_of(self, item: DataItem | Rejected) -> str:
+    def fault_of(self, item: RowItem) -> str:
         """Why the item cannot be stored, in terms of the latest version; empty if it can."""
-        if isinstance(item, Rejected):
-            return item.reason
+        if not isinstance(item, DataItem):
+            return super().fault_of(item)
         return super().fault_of(item) or self._admission(without_times(item))[1]
 
     def version_for(self, item: DataItem) -> str:

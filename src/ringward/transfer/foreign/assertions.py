@@ -4,26 +4,44 @@ A list of subjects that has a wildcard becomes checks: the wildcard and the list
 excepted ones denied. Both systems may leave out of such a list the subjects that the wildcard covers.
 
 Usersets in SpiceDB's lists become checks too: it lists those that tuples name, and a lookup here also implied ones.
+So does a list with a subject marked ``[...]``. The mark says that a caveat is on the way, not what it comes to.
 """
 
 from __future__ import annotations
 
 import re
 from collections.abc import Callable, Iterator, Mapping, Sequence
+from dataclasses import replace
 from itertools import product
 
 from ringward.model.check import NO_CONTEXT, Context
 from ringward.model.errors import InvalidRequest
 from ringward.model.tuples import WILDCARD, EntityRef, RelationTuple, SubjectRef
+from ringward.schema.rule_functions import parse_values
 from ringward.text.field_reader import Field, FieldReader
 from ringward.text.located_yaml import YamlMap
 from ringward.transfer.foreign.names import RowNames
-from ringward.validation.file import Case, CheckCase, EntityFilterCase, Scenario, SubjectFilterCase, SubjectReference
+from ringward.transfer.foreign.store_file import context_value
+from ringward.validation.file import (
+    Case,
+    CheckCase,
+    EntityFilterCase,
+    Scenario,
+    SubjectFilterCase,
+    SubjectReference,
+    Undecided,
+)
 from ringward.validation.reader import DEFAULT_DEPTH
 
 _TUPLE_KEYS = ("tuples", "tuple_file", "tuple_files")
+_VERDICTS: Mapping[str, bool | Undecided] = {
+    "assertTrue": True,
+    "assertFalse": False,
+    "assertCaveated": Undecided.NEEDS_CONTEXT,
+}
+_CAVEATED = "[...]"
 _EXPECTED_SUBJECT = re.compile(
-    r"\[(?P<subject>[^\s\[\]]+)(?:\s*-\s*\{(?P<excepted>[^{}]*)\})?\](?:\s+is\s.*)?", re.DOTALL
+    r"\[(?P<subject>[^\s\[\]]+(?:\[\.\.\.\])?)(?:\s*-\s*\{(?P<excepted>[^{}]*)\})?\](?:\s+is\s.*)?", re.DOTALL
 )
 
 
@@ -44,7 +62,9 @@ class _Assertions:
         type_ = self._names.type(subject.type)
         return SubjectRef(type_, subject.id, self._names.member(type_, subject.relation))
 
-    def _check(self, entity: EntityRef, name: str, subject: SubjectRef, *, is_allowed: bool, line: int) -> CheckCase:
+    def _check(
+        self, entity: EntityRef, name: str, subject: SubjectRef, *, is_allowed: bool | Undecided, line: int
+    ) -> CheckCase:
         name = self._names.member(entity.type, name)
         return CheckCase(entity, subject, {name: is_allowed}, DEFAULT_DEPTH, self._context, {name: line})
 
@@ -75,16 +95,20 @@ class SpiceDbAssertions(_Assertions):
         return found
 
     def _checks(self, field: Field) -> Iterator[Case]:
-        for key, listed in self._fields.section(field, ("assertTrue", "assertFalse", "assertCaveated")).items():
+        for key, listed in self._fields.section(field, _VERDICTS).items():
             for item in self._fields.items(listed):
-                if key == "assertCaveated":
-                    self._fields.complain(item, "caveats are not supported")
-                elif question := self._fields.parsed(item, self._question):
-                    yield self._check(*question, is_allowed=key == "assertTrue", line=item.node.line)
+                if question := self._fields.parsed(item, self._question):
+                    case = self._check(*question[:3], is_allowed=_VERDICTS[key], line=item.node.line)
+                    yield replace(case, context=question[3])
 
-    def _question(self, text: str) -> tuple[EntityRef, str, SubjectRef]:
-        row = RelationTuple.parse(text.partition(" with ")[0])  # only caveats read what follows
-        return self._entity(str(row.entity)), row.relation, self._subject(str(row.subject))
+    def _question(self, text: str) -> tuple[EntityRef, str, SubjectRef, Context]:
+        relationship, _, data = text.partition(" with ")
+        row = RelationTuple.parse(relationship)
+        try:
+            context = Context(data=parse_values(data or "{}"))
+        except ValueError:
+            raise InvalidRequest(f"expected a JSON object after 'with', got {data!r}") from None
+        return self._entity(str(row.entity)), row.relation, self._subject(str(row.subject)), context
 
     def _lists(self, field: Field, subject_types: Sequence[str]) -> Iterator[Case]:
         for key, listed in self._fields.entries(field).items():
@@ -96,6 +120,11 @@ class SpiceDbAssertions(_Assertions):
             for item in self._fields.items(listed):
                 expected |= self._fields.parsed(item, self._expected) or {}
             entity, line = self._entity(owner), listed.node.line
+            if any(_CAVEATED in self._fields.text(item) for item in self._fields.items(listed)):
+                place = self._fields.place_of(listed)
+                self._fields.warnings.append(f"{place}: only the listed subjects without {_CAVEATED} are checked")
+                yield from (self._check(entity, name, each, is_allowed=expected[each], line=line) for each in expected)
+                continue
             for userset in (each for each in expected if each.relation):
                 yield self._check(entity, name, userset, is_allowed=expected[userset], line=line)
             kinds = [SubjectReference(each.type) for each in expected if not each.relation]
@@ -107,7 +136,8 @@ class SpiceDbAssertions(_Assertions):
         if found is None:
             raise InvalidRequest(f"expected [type:id] is <type:id#relation>, got {text!r}")
         excepted = found["excepted"].split(",") if found["excepted"] else ()
-        return {self._subject(found["subject"]): True} | dict.fromkeys(map(self._subject, excepted), False)
+        verdicts = {found["subject"]: True} | dict.fromkeys(excepted, False)
+        return {self._subject(each): verdict for each, verdict in verdicts.items() if _CAVEATED not in each}
 
 
 class OpenFgaAssertions(_Assertions):
@@ -128,7 +158,7 @@ class OpenFgaAssertions(_Assertions):
         return found
 
     def _checks(self, field: Field) -> Iterator[Case]:
-        sections = self._fields.section(field, ("user", "users", "object", "objects", "context", "assertions"))
+        sections = self._begin_case(field, "user", "users", "object", "objects")
         subjects = [self._fields.parsed(each, self._subject) for each in self._one_or_many(field, sections, "user")]
         entities = [self._fields.parsed(each, self._entity) for each in self._one_or_many(field, sections, "object")]
         for name, entry in self._assertions(field, sections).items():
@@ -137,7 +167,7 @@ class OpenFgaAssertions(_Assertions):
                 yield self._check(entity, name, subject, is_allowed=is_allowed, line=entry.node.line)
 
     def _object_lists(self, field: Field) -> Iterator[Case]:
-        sections = self._fields.section(field, ("user", "type", "context", "assertions"))
+        sections = self._begin_case(field, "user", "type")
         subject = self._fields.required(field, sections.get("user"), "user", self._subject)
         type_ = self._fields.required(field, sections.get("type"), "type", self._names.type)
         if not (subject and type_):
@@ -149,7 +179,7 @@ class OpenFgaAssertions(_Assertions):
             yield EntityFilterCase(type_, subject, {name: ids}, DEFAULT_DEPTH, self._context, {name: entry.node.line})
 
     def _user_lists(self, field: Field) -> Iterator[Case]:
-        sections = self._fields.section(field, ("object", "user_filter", "context", "assertions"))
+        sections = self._begin_case(field, "object", "user_filter")
         entity = self._fields.required(field, sections.get("object"), "object", self._entity)
         kinds = [self._kind(item) for item in self._fields.items(sections.get("user_filter"))]
         if not kinds:
@@ -165,6 +195,16 @@ class OpenFgaAssertions(_Assertions):
             if entity:
                 for kind in kinds:
                     yield from self._subject_list(entity, name, kind, expected, line=entry.node.line)
+
+    def _begin_case(self, field: Field, *keys: str) -> Mapping[str, Field]:
+        """Return the sections of a case, and put its data into the context."""
+        sections = self._fields.section(field, (*keys, "context", "assertions"))
+        data = context_value(sections["context"].node) if "context" in sections else {}
+        if isinstance(data, dict):
+            self._context = replace(self._context, data=data)
+        else:
+            self._fields.complain(sections["context"], "expected keys with values")
+        return sections
 
     def _kind(self, field: Field) -> SubjectReference:
         sections = self._fields.section(field, ("type", "relation"))

@@ -6,7 +6,7 @@ The mapping of a name depends on that name alone, so rows that are imported late
 from __future__ import annotations
 
 import re
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Callable, Container, Iterable, Mapping
 
 from ringward.model.errors import InvalidRequest
 from ringward.model.tuples import RelationTuple
@@ -26,6 +26,19 @@ def local_name(name: str) -> str:
     if local in KEYWORDS:
         return f"{local}_"
     return f"_{local}" if local[:1].isdigit() else local
+
+
+def rule_name(condition: str, types: Container[str]) -> str:
+    """Return the name of a condition's rule. Rules and types share their names here."""
+    name = local_name(condition)
+    return f"{name}_condition" if name in types else name
+
+
+def unused_name(name: str, taken: Container[str]) -> str:
+    """Return the name, with underscores appended if it is taken."""
+    while name in taken:
+        name += "_"
+    return name
 
 
 class RowNames:

@@ -1,4 +1,4 @@
-"""Translates OpenFGA's models, written in its modelling language.
+"""Translates OpenFGA's models, written in its modelling language or in JSON.
 
 A relation there may be stored and computed at once, ``define viewer: [user] or editor``. Here that is a permission
 ``viewer``, so that checks keep their names, over a relation ``viewer_direct``, to which its tuples go. If the model
@@ -11,20 +11,13 @@ from __future__ import annotations
 import re
 from collections.abc import Sequence
 
-from ringward.text.documents import SourceDocument, UnusableFile
+from ringward.text.documents import SourceDocument
 from ringward.transfer.foreign.names import local_name, longest_direct_name
-from ringward.transfer.foreign.translation import (
-    NO_CONDITIONS,
-    Expression,
-    Operation,
-    Tokens,
-    Translated,
-    Translation,
-    take_target,
-)
+from ringward.transfer.foreign.openfga_json import WORD, json_tokens
+from ringward.transfer.foreign.tokens import Tokens, tokenize, with_line_feeds
+from ringward.transfer.foreign.translation import Expression, Operation, Translated, Translation
 
 _COMMENT = re.compile(r"(^|\s)#[^\n]*")
-_WORD = r"[\w/.\-]+"
 
 
 def translate_openfga(text: str, place: str, first_line: int = 1) -> Translated:
@@ -35,15 +28,20 @@ def translate_openfga(text: str, place: str, first_line: int = 1) -> Translated:
 def translate_modules(modules: Sequence[SourceDocument], place: str, first_line: int = 1) -> Translated:
     """As ``translate_openfga``, for a model in several files."""
     schema = Translation(place)
-    texts = [_COMMENT.sub(r"\1", module.text) for module in modules]
-    taken = {local_name(word) for text in texts for word in re.findall(_WORD, text) if "direct" in word}
-    for module, text in zip(modules, texts, strict=True):
-        if text.lstrip().startswith("{"):
-            raise UnusableFile(f"{module.place}: the model is JSON; convert it with `fga model transform`")
-        schema.place = module.place
-        _module(Tokens(text, module.place, first_line, word=_WORD), schema, taken)
+    files = [_tokens(module, first_line) for module in modules]
+    taken = {local_name(word) for tokens in files for word in tokens if "direct" in word}
+    for tokens in files:
+        schema.place = tokens.place
+        _module(tokens, schema, taken)
     schema.place = place
     return schema.finish()
+
+
+def _tokens(module: SourceDocument, first_line: int) -> Tokens:
+    text = with_line_feeds(module.text)
+    if text.lstrip().startswith("{"):
+        return Tokens(json_tokens(text, module.place, first_line), module.place)
+    return Tokens(tokenize(_COMMENT.sub(r"\1", text), first_line, word=WORD), module.place)
 
 
 def _module(tokens: Tokens, schema: Translation, taken: set[str]) -> None:
@@ -53,8 +51,7 @@ def _module(tokens: Tokens, schema: Translation, taken: set[str]) -> None:
     while tokens.next:
         line, keyword = tokens.line, tokens.take("type", "extend", "condition")
         if keyword == "condition":
-            schema.complain(line, f"condition {tokens.take()}: {NO_CONDITIONS}")
-            tokens.skip_braces()
+            schema.take_condition(tokens, keyword, needs_all_values=True)
             continue
         if keyword == "extend":
             tokens.take("type")
@@ -78,7 +75,7 @@ def _define(tokens: Tokens, schema: Translation, type_: str, taken: set[str]) ->
         return
     schema.permissions[type_][name] = expression
     if targets:
-        schema.begin_member(type_, direct, line)
+        schema.begin_member(type_, direct, line, part_of=name)
         schema.relations[type_][direct] = targets
 
 
@@ -102,7 +99,7 @@ def _operand(tokens: Tokens, schema: Translation, direct: str, targets: list[str
         return inner
     if tokens.skip("["):
         while True:
-            take_target(tokens, schema, targets)
+            schema.take_target(tokens, targets)
             if tokens.take(",", "]") == "]":
                 return direct
     name = schema.take_member(tokens)

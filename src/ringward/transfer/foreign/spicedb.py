@@ -1,36 +1,19 @@
-"""Translates SpiceDB's schemas, and reads the YAML of ``zed import`` and ``zed backup``.
+"""Translates SpiceDB's schemas.
 
 In that language, unions bind more tightly than intersections and exclusions.
 """
 
 from __future__ import annotations
 
-import re
+from ringward.transfer.foreign.tokens import Tokens, tokenize, with_line_feeds
+from ringward.transfer.foreign.translation import Expression, Operation, Translated, Translation, leaves
 
-from ringward.model.errors import InvalidRequest
-from ringward.model.periods import Period, Relationship, parse_time
-from ringward.model.tuples import RelationTuple
-from ringward.node_access.data_text import DataItem, parse_item
-from ringward.transfer.foreign.translation import (
-    NO_CONDITIONS,
-    Expression,
-    Operation,
-    Tokens,
-    Translated,
-    Translation,
-    leaves,
-    take_target,
-)
-from ringward.transfer.source import Rejected
-
-_LIMITED = re.compile(r"^[^$\[]*\[(.*)\]$", re.DOTALL)
-_EXPIRING = re.compile(r"([^$\[]*)\[expiration:([^\]]*)\]")
 _LOOSE = {"&": "and", "-": "not"}
 
 
 def translate_spicedb(text: str, place: str, first_line: int = 1) -> Translated:
     """Return the schema in our language. Raises UnusableFile for what is not supported, with each line."""
-    tokens = Tokens(text, place, first_line)
+    tokens = Tokens(tokenize(with_line_feeds(text), first_line, word=r"[\w/]+"), place)
     schema = Translation(place)
     while tokens.next:
         line = tokens.line
@@ -38,27 +21,15 @@ def translate_spicedb(text: str, place: str, first_line: int = 1) -> Translated:
             case "definition":
                 _definition(tokens, schema)
             case "caveat":
-                schema.complain(line, f"caveat {tokens.take()}: {NO_CONDITIONS}")
-                tokens.skip_braces()
+                if tokens.next == "expiration":
+                    schema.complain(line, "caveat expiration: the name stands for a relationship's end; rename it")
+                schema.take_condition(tokens, "caveat", needs_all_values=False)
             case "use":
                 tokens.take()
             case word:
                 schema.complain(line, f"{word} {tokens.take()}: compile the schema into one file first")
-                return schema.finish()
-    return schema.finish()
-
-
-def read_spicedb_relationship(text: str) -> DataItem | Rejected:
-    """A relationship or an attribute; an expiration becomes its end. Caveats are rejected."""
-    expiring = _EXPIRING.fullmatch(text)
-    if not expiring and (limited := _LIMITED.search(text)):
-        return Rejected(f"is limited by {limited[1]}, which relationships cannot be here")
-    try:
-        if expiring:
-            return Relationship(RelationTuple.parse(expiring[1]), Period.between(None, parse_time(expiring[2])))
-        return parse_item(text)
-    except InvalidRequest as error:
-        return Rejected(str(error))
+                break
+    return schema.finish(allows_dangling_arrows=True)
 
 
 def _definition(tokens: Tokens, schema: Translation) -> None:
@@ -83,7 +54,7 @@ def _definition(tokens: Tokens, schema: Translation) -> None:
 def _targets(tokens: Tokens, schema: Translation) -> list[str]:
     targets: list[str] = []
     while True:
-        take_target(tokens, schema, targets, has_expiration=True)
+        schema.take_target(tokens, targets, has_expiration=True)
         if not tokens.skip("|"):
             return targets
 

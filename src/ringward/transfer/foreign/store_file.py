@@ -10,12 +10,13 @@ from ringward.model.errors import InvalidRequest
 from ringward.text.documents import SourceDocument, UnusableFile, place_beside, read_beside
 from ringward.text.field_reader import Field, FieldReader
 from ringward.text.located_yaml import YamlList, YamlMap, YamlNode, YamlScalar, read_yaml
+from ringward.transfer.foreign.condition_cells import parse_limited_item
 from ringward.transfer.foreign.openfga import translate_modules, translate_openfga
-from ringward.transfer.foreign.spicedb import read_spicedb_relationship, translate_spicedb
+from ringward.transfer.foreign.spicedb import translate_spicedb
 from ringward.transfer.foreign.translation import Translated
 from ringward.transfer.json_file import JsonMapper
 from ringward.transfer.reading import FileReader, ReadContext, with_unique_positions
-from ringward.transfer.source import Row
+from ringward.transfer.source import Rejected, Row, RowItem
 
 OpenFile = Callable[[str], FileReader]
 
@@ -54,6 +55,8 @@ class _StoreFile(FileReader):
         self._context.renamed.update(schema.renamed)
         if changes := ", ".join(f"{name} is {local}" for name, local in schema.renamed.items()):
             self._context.warnings.add(f"applications must use these new names: {changes}")
+        for warning in schema.warnings:
+            self._context.warnings.add(warning)
         return [schema.text]
 
 
@@ -81,7 +84,7 @@ class SpiceDbFile(_StoreFile):
                 block = _text(self._document, node, key)
                 for number, line in enumerate(block.split("\n"), node.line + ("\n" in block)):
                     if (text := line.strip()) and not text.startswith("//"):
-                        yield Row(number, [read_spicedb_relationship(text)], [text])
+                        yield Row(number, [_item_of(text)], [text])
 
 
 class OpenFgaFile(_StoreFile):
@@ -163,6 +166,22 @@ def parse_yaml(document: SourceDocument) -> YamlNode:
         raise UnusableFile(str(error)) from error
 
 
+def context_value(node: YamlNode) -> object:
+    """Return the values of a condition as OpenFGA reads YAML, where ``no`` and ``9:30`` are strings."""
+    if isinstance(node, YamlList):
+        return [context_value(item) for item in node.items]
+    if isinstance(node, YamlMap):
+        return {key: context_value(item) for key, item in node.entries.items()}
+    return node.text if ":" in node.text or node.text.lower() in ("yes", "no", "on", "off") else node.value
+
+
+def _item_of(text: str) -> RowItem:
+    try:
+        return parse_limited_item(text)
+    except InvalidRequest as error:
+        return Rejected(str(error))
+
+
 def _required(document: SourceDocument, key: str) -> YamlNode:
     root = parse_yaml(document)
     if not (isinstance(root, YamlMap) and key in root.entries):
@@ -189,7 +208,9 @@ def _as_written(node: YamlNode) -> object:
         return None if node.value is None else node.text
     if isinstance(node, YamlList):
         return [_as_written(item) for item in node.items]
-    return {key: _as_written(item) for key, item in node.entries.items()}
+    return {
+        key: (context_value if key.endswith("context") else _as_written)(item) for key, item in node.entries.items()
+    }
 
 
 def _as_json(columns: Sequence[str], cells: Sequence[str]) -> str:

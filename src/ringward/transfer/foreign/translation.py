@@ -1,17 +1,37 @@
-"""Holds a schema during translation from another language, and prints it as schema text."""
+"""Holds a schema during translation from another language, and prints it as schema text.
+
+A target with a condition, ``payer: user with within``, becomes a userset of a type of grants (see grants.py):
+
+    entity account_payer_with_within {
+      relation holder @user
+      attribute stored string
+      permission holds = holder and within(stored)
+    }
+
+An arrow over such a relation arrives at the grant, which passes it on: ``view = holder.view and within(stored)``.
+"""
 
 from __future__ import annotations
 
 import re
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
+from hashlib import sha256
 from typing import NamedTuple
 
-from ringward.model.identifiers import name_fault
+from ringward.model.errors import InvalidSchema
+from ringward.model.identifiers import MAX_NAME_LENGTH, name_fault
+from ringward.schema.compiler import compile_schema
 from ringward.text.documents import UnusableFile
-from ringward.transfer.foreign.names import local_name
+from ringward.transfer.foreign.conditions import ForeignCondition, rule_body, take_condition
+from ringward.transfer.foreign.names import local_name, rule_name, unused_name
+from ringward.transfer.foreign.tokens import Tokens
 
-NO_CONDITIONS = "conditions on relationships are not supported"
+_ADVICE = (
+    "the schema cannot be translated; write a schema of your own with `ringward schema write`, then import with"
+    " --schema keep"
+)
+_WITH = " with "
 
 
 class Operation(NamedTuple):
@@ -30,6 +50,18 @@ class Translated(NamedTuple):
 
     text: str
     renamed: Mapping[str, str]
+    warnings: Sequence[str] = ()
+
+
+class _Definition(NamedTuple):
+    """Where a type or member is defined, as ``file:line``. mentions: the same for each name that it uses."""
+
+    name: str
+    place: str
+    mentions: dict[str, str]
+
+    def place_of(self, word: str) -> str:
+        return self.mentions.get(word, self.place)
 
 
 @dataclass(slots=True)
@@ -40,7 +72,11 @@ class Translation:
     relations: dict[str, dict[str, list[str]]] = field(default_factory=dict)
     permissions: dict[str, dict[str, Expression]] = field(default_factory=dict)
     problems: list[str] = field(default_factory=list)
-    _defined_at: dict[tuple[str, str], str] = field(default_factory=dict)
+    _warnings: list[str] = field(default_factory=list)
+    _conditions: dict[str, ForeignCondition] = field(default_factory=dict)
+    _attributes: dict[str, str] = field(default_factory=dict)  # of each type of grants
+    _defined: dict[tuple[str, str], _Definition] = field(default_factory=dict)
+    _mentions: dict[str, str] = field(default_factory=dict)  # of the latest definition
     _originals: dict[tuple[str, str], str] = field(default_factory=dict)
 
     def take_type(self, tokens: Tokens) -> str:
@@ -51,10 +87,37 @@ class Translation:
         """Take the name of a relation or permission, and return it as it is spelt here."""
         return self._take_name(tokens, "member")
 
+    def take_target(self, tokens: Tokens, targets: list[str], *, has_expiration: bool = False) -> None:
+        """Take a target of a relation, such as ``group#member`` or ``user:* with at_night``, and add it to targets.
+
+        has_expiration: ``with expiration`` is no condition. Any relationship may have an end here.
+        """
+        line, target = tokens.line, self.take_type(tokens)
+        if tokens.skip(":"):
+            target += f":{tokens.take('*')}"
+        elif tokens.skip("#"):
+            target += f"#{self.take_member(tokens)}"
+        if tokens.skip("with") and not (has_expiration and tokens.skip("expiration")):
+            if tokens.skip("$"):
+                self.complain(line, f"{target} with ${tokens.take()}: conditions must be defined in the model")
+                return
+            target += _WITH + self._take_name(tokens, "condition")
+            if has_expiration and tokens.skip("and"):
+                tokens.take("expiration")
+        if target not in targets:
+            targets.append(target)
+
+    def take_condition(self, tokens: Tokens, keyword: str, *, needs_all_values: bool) -> None:
+        """Take the definition that follows the keyword of a condition. needs_all_values: see conditions.py."""
+        line, title, name = tokens.line, f"{keyword} {tokens.next}", self._take_name(tokens, "condition")
+        self.begin_member(_WITH, name, line)  # a scope that is no type
+        self._conditions[name] = take_condition(tokens, title, needs_all_values=needs_all_values)
+
     def _take_name(self, tokens: Tokens, kind: str) -> str:
         """Members of different types collide too, because an arrow can lead to both."""
         line, name = tokens.line, tokens.take()
         local = local_name(name)
+        self._mentions.setdefault(local, f"{self.place}:{line}")
         other = self._originals.setdefault((kind, local), name)
         if other != name:
             self.complain(line, f"{name!r} and {other!r} would both be named {local!r}; rename one, in tuples too")
@@ -67,13 +130,16 @@ class Translation:
         self.relations.setdefault(name, {})
         self.permissions.setdefault(name, {})
 
-    def begin_member(self, type_: str, name: str, line: int) -> None:
-        """Record where a name is defined, and report it if it is invalid or taken."""
+    def begin_member(self, type_: str, name: str, line: int, *, part_of: str = "") -> None:
+        """Record where a name is defined, and report it if it is invalid or taken. part_of: the user's member."""
         if fault := name_fault(name):
             self.complain(line, f"{fault}; rename it, in tuples too")
-        if (type_, name) in self._defined_at:
-            self.complain(line, f"{name!r} is already defined at {self._defined_at[type_, name]}")
-        self._defined_at[type_, name] = f"{self.place}:{line}"
+        if (type_, name) in self._defined:
+            self.complain(line, f"{name!r} is already defined at {self._defined[type_, name].place}")
+        self._mentions = {}
+        self._defined[type_, name] = self._defined.get((type_, part_of)) or _Definition(
+            name, f"{self.place}:{line}", self._mentions
+        )
 
     def complain(self, line: int, problem: str) -> None:
         """Record what cannot be translated."""
@@ -84,28 +150,107 @@ class Translation:
         if name not in self.relations[type_]:
             self.permissions[type_].setdefault(name, name)  # a cycle contributes nothing
 
-    def finish(self) -> Translated:
-        """Return the schema. Raises UnusableFile if anything is not supported: leaving it out would change answers."""
-        for type_ in self.relations:
-            if ("", type_) not in self._defined_at:
-                self.problems.append(f"{self.place}: type {type_!r} is extended, but no module defines it")
-        if self.problems:
-            advice = "write a schema of your own with `ringward schema write`, then import with --schema keep"
-            raise UnusableFile(*self.problems, f"the schema cannot be translated; {advice}")
-        for type_ in self.relations:
-            self._complete_arrows(type_)
-        text = "\n".join(_entity(name, self.relations[name], self.permissions[name]) for name in self.relations)
-        return Translated(text, {name: local for (_, local), name in self._originals.items() if name != local})
+    def finish(self, *, allows_dangling_arrows: bool = False) -> Translated:
+        """Return the schema. Raises UnusableFile if anything is not supported: leaving it out would change answers.
 
-    def _complete_arrows(self, type_: str) -> None:
+        allows_dangling_arrows: an arrow to a name that none of its types has gives a warning instead of an error.
+        """
+        for type_ in self.relations:
+            if ("", type_) not in self._defined:
+                self.problems.append(f"{self.place}: type {type_!r} is extended, but no module defines it")
+            self._complete_arrows(type_, allows_dangling=allows_dangling_arrows)
+        stored = unused_name("stored", {name for type_ in self.relations for _, _, name in self._arrows(type_)})
+        rules = list(self._rules(stored))
+        for type_, relation in [(type_, name) for type_, relations in self.relations.items() for name in relations]:
+            self._add_grant_types(type_, relation, stored=stored)
+        if self.problems:
+            raise UnusableFile(*self.problems, _ADVICE)
+        lines = [line for type_ in self.relations for line in self._entity(type_)]
+        text = "\n".join([*(line for line, _ in lines), *rules])
+        try:
+            compile_schema(text)
+        except InvalidSchema as error:
+            raise UnusableFile(self._located(error, lines)) from None
+        names = [(name, local) for (kind, local), name in self._originals.items() if kind != "condition"]
+        return Translated(text, {name: local for name, local in names if name != local}, self._warnings)
+
+    def _arrows(self, type_: str) -> list[tuple[str, str, str]]:
+        """Return permission, relation and name for each arrow of a type."""
+        parts = [(key, *leaf.partition(".")) for key, each in self.permissions[type_].items() for leaf in leaves(each)]
+        return [(permission, relation, name) for permission, relation, dot, name in parts if dot]
+
+    def _complete_arrows(self, type_: str, *, allows_dangling: bool) -> None:
         """Add an arrow's name to the types that lack it: other systems skip those, and our compiler refuses them."""
-        for leaf in [leaf for expression in self.permissions[type_].values() for leaf in leaves(expression)]:
-            relation, dot, name = leaf.partition(".")
-            owners = [target.partition("#")[0] for target in self.relations[type_].get(relation, ()) if dot]
-            if any((owner, name) in self._defined_at for owner in owners):  # otherwise the compiler reports the name
-                for owner in owners:
-                    if owner in self.relations:
-                        self.add_empty(owner, name)
+        for permission, relation, name in self._arrows(type_):
+            owners = [re.split("[# ]", target)[0] for target in self.relations[type_].get(relation, ())]
+            owners = [owner for owner in owners if owner in self.relations]
+            if owners and not any((owner, name) in self._defined for owner in owners):
+                place = self._defined[type_, permission].place_of(name)
+                problem = f"no type of {self._original(relation)!r} has {self._original(name)!r}"
+                reports = self._warnings if allows_dangling else self.problems
+                reports.append(f"{place}: {problem}, so this arrow never holds")
+            for owner in owners:
+                self.add_empty(owner, name)
+
+    def _rules(self, stored: str) -> Iterator[str]:
+        for name, condition in self._conditions.items():
+            rule = rule_name(name, self.relations)
+            if rule != name and (rule in self.relations or rule in self._conditions):
+                self.problems.append(f"{condition.place}:{condition.line}: {name!r} is also a type; rename one")
+            try:
+                yield f"rule {rule}({stored} string) {{\n{rule_body(condition, stored)}\n}}\n"
+            except UnusableFile as error:
+                self.problems += error.problems
+
+    def _add_grant_types(self, type_: str, relation: str, *, stored: str) -> None:
+        """Replace the targets of a relation that have a condition by a type of grants for each condition."""
+        by_condition: dict[str, list[str]] = {}
+        for target, _, condition in (each.partition(_WITH) for each in self.relations[type_][relation]):
+            by_condition.setdefault(condition, []).append(target)
+        targets = self.relations[type_][relation] = by_condition.pop("", [])
+        origin = self._defined[type_, relation]
+        for condition, holders in by_condition.items():
+            if condition not in self._conditions:
+                self.problems.append(f"{origin.place_of(condition)}: {self._original(condition)!r} is not defined")
+            passed = [name for _, over, name in self._arrows(type_) if over == relation]
+            holder, holds = unused_name("holder", passed), unused_name("holds", passed)
+            call = f"{rule_name(condition, self.relations)}({stored})"
+            operands = {holds: holder} | {name: f"{holder}.{name}" for name in passed}
+            grant = self._grant_type_name(type_, origin.name, condition)
+            self.relations[grant], self._attributes[grant] = {holder: holders}, stored
+            self.permissions[grant] = {name: Operation("and", (each, call)) for name, each in operands.items()}
+            self._defined["", grant] = origin
+            targets.append(f"{grant}#{holds}")
+
+    def _grant_type_name(self, *parts: str) -> str:
+        name = "{}_{}_with_{}".format(*parts)
+        taken = {*self.relations, *(rule_name(each, self.relations) for each in self._conditions)}
+        if len(name) > MAX_NAME_LENGTH or name in taken:
+            name = f"{name[: MAX_NAME_LENGTH - 12]}_{sha256(' '.join(parts).encode()).hexdigest()[:8]}"
+        return unused_name(name, taken)
+
+    def _entity(self, type_: str) -> list[tuple[str, _Definition]]:
+        """Return the lines of a type, each with the definition that it comes from."""
+        members = {key: f"relation {key} @{' @'.join(targets)}" for key, targets in self.relations[type_].items()}
+        if stored := self._attributes.get(type_):
+            members[stored] = f"attribute {stored} string"
+        members |= {key: f"permission {key} = {_print(each)}" for key, each in self.permissions[type_].items()}
+        own = self._defined["", type_]
+        lines = [(f"  {text}", self._defined.get((type_, key), own)) for key, text in members.items()]
+        return [(f"entity {type_} {{", own), *lines, ("}", own), ("", own)]
+
+    def _located(self, error: InvalidSchema, lines: Sequence[tuple[str, _Definition]]) -> str:
+        """Return an error of the translated text with the user's own line and word."""
+        problem = "; ".join(filter(None, (str(error).partition(": ")[2], error.hint)))
+        if error.line > len(lines):
+            return f"{self.place}: {problem}"
+        text, origin = lines[error.line - 1]
+        word = next(iter(re.findall(r"\w+", text[error.column - 1 :])), "")
+        word = word if word in origin.mentions else origin.name
+        return f"{origin.place_of(word)}: {self._original(word)!r}: {problem}"
+
+    def _original(self, local: str) -> str:
+        return next((name for (_, each), name in self._originals.items() if each == local), local)
 
 
 def leaves(expression: Expression) -> Iterator[str]:
@@ -117,12 +262,6 @@ def leaves(expression: Expression) -> Iterator[str]:
             yield from leaves(operand)
 
 
-def _entity(name: str, relations: Mapping[str, Sequence[str]], permissions: Mapping[str, Expression]) -> str:
-    lines = [f"  relation {key} {' '.join(f'@{target}' for target in targets)}" for key, targets in relations.items()]
-    lines += [f"  permission {key} = {_print(expression)}" for key, expression in permissions.items()]
-    return "\n".join((f"entity {name} {{", *lines, "}\n"))
-
-
 def _print(expression: Expression) -> str:
     if isinstance(expression, str):
         return expression
@@ -131,74 +270,3 @@ def _print(expression: Expression) -> str:
     if not isinstance(first, str) and first.operator == expression.operator:  # chains associate to the left
         operands[0] = operands[0][1:-1]
     return f" {expression.operator} ".join(operands)
-
-
-class Tokens:
-    """The words and signs of a text, with their lines. Blanks and comments are passed over. first_line: of the text."""
-
-    def __init__(self, text: str, place: str, first_line: int = 1, *, word: str = r"[\w/]+") -> None:
-        self._place = place
-        self._found = list(_tokens(text, first_line, word))
-        self._next = 0
-
-    @property
-    def next(self) -> str:
-        """The next word or sign, which stays; empty at the end."""
-        return self._found[self._next][0] if self._next < len(self._found) else ""
-
-    @property
-    def line(self) -> int:
-        """The line of the next word or sign; at the end the last."""
-        return self._found[min(self._next, len(self._found) - 1)][1] if self._found else 1
-
-    def take(self, *expected: str) -> str:
-        """Take the next word or sign. Raises UnusableFile if something else is expected, or if there is none."""
-        token = self.next
-        if not token or (expected and token not in expected):
-            wanted = " or ".join(map(repr, expected)) or "more"
-            raise UnusableFile(f"{self._place}:{self.line}: expected {wanted}, got {token or 'the end'!r}")
-        self._next += 1
-        return token
-
-    def skip(self, token: str) -> bool:
-        """Take the next word or sign if it is this one; return whether it was."""
-        if self.next != token:
-            return False
-        self._next += 1
-        return True
-
-    def skip_braces(self) -> None:
-        """Take everything up to the end of the next pair of braces."""
-        while self.take() != "{":
-            pass
-        depth = 1
-        while depth and self.next:  # a string in between may hide a brace
-            depth += {"{": 1, "}": -1}.get(self.take(), 0)
-
-
-def take_target(tokens: Tokens, schema: Translation, targets: list[str], *, has_expiration: bool = False) -> None:
-    """Take a target of a relation, such as ``group#member`` or ``user:*``, and add it to the targets.
-
-    has_expiration: ``with expiration`` is no condition. Any relationship may have an end here.
-    """
-    line, target = tokens.line, schema.take_type(tokens)
-    if tokens.skip(":"):
-        target += f":{tokens.take('*')}"
-    elif tokens.skip("#"):
-        target += f"#{schema.take_member(tokens)}"
-    if tokens.skip("with"):
-        sign = "$" if tokens.skip("$") else ""
-        trait = sign + tokens.take()
-        if trait != "expiration" or not has_expiration or tokens.next == "and":
-            schema.complain(line, f"{target} with {trait}: {NO_CONDITIONS}")
-        while tokens.skip("and"):
-            tokens.take()
-    if target not in targets:
-        targets.append(target)
-
-
-def _tokens(text: str, line: int, word: str) -> Iterator[tuple[str, int]]:
-    for found in re.finditer(rf"(?P<blank>\s+|//[^\n]*|/\*.*?\*/)|{word}|->|.", text, re.DOTALL):
-        if not found["blank"]:
-            yield found[0], line
-        line += found[0].count("\n")

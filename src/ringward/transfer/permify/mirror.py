@@ -41,7 +41,7 @@ from ringward.transfer.permify.definitions import (
     write_schemas,
 )
 from ringward.transfer.permify.tenant_rows import COPIED, PermifyRows, deleted_items, describe_outdated_rows, live_items
-from ringward.transfer.source import Rejected, Row, RowRules
+from ringward.transfer.source import Rejected, Row, RowRules, Writable
 from ringward.transfer.writing import BatchWriter, NoWriter
 
 _log = logging.getLogger(__name__)
@@ -397,7 +397,7 @@ class _LateWriter:
         self._writer = writer
         self._former = former
 
-    def write(self, items: Sequence[DataItem]) -> Mapping[DataItem, str]:
+    def write(self, items: Sequence[Writable]) -> Mapping[Writable, str]:
         """As Writer says."""
         return self._writer.write([item for item in items if self._former.fault_of(item)])
 

@@ -1,0 +1,151 @@
+"""Turns relationships with a condition into the rows of grants.
+
+``account:ops#payer@user:kim`` with the condition ``within`` is stored as:
+
+    account:ops#payer@account_payer_with_within:ID#holds
+    account_payer_with_within:ID#holder@user:kim
+    account_payer_with_within:ID$stored|string:{"ceiling": 500}
+
+The types of grants are recognized by their shape, so rows that are imported later need only the tenant's schema.
+"""
+
+from __future__ import annotations
+
+import json
+from collections import Counter
+from collections.abc import Callable, Mapping
+from hashlib import sha256
+from typing import NamedTuple
+
+from ringward.model.attributes import Attribute, AttributeKind, AttributeValue
+from ringward.model.errors import InvalidRequest
+from ringward.model.identifiers import id_fault
+from ringward.model.periods import Relationship
+from ringward.model.tuples import RelationTuple
+from ringward.node_access.change_request import PatternChange
+from ringward.node_access.data_text import DataItem, DataPattern
+from ringward.schema.cel_tree import declared_parameters, tree_of
+from ringward.schema.compiled import CompiledSchema, ComputedUserset, Operator, RelationTarget, RuleCall, SetOperation
+from ringward.schema.rule_functions import Parameter, parse_values, typed_values
+from ringward.transfer.foreign.names import rule_name
+from ringward.transfer.source import Conditional, has_ended
+
+
+def grant_id(row: RelationTuple) -> str:
+    """Return the id of a relationship's grant. The grant's type stands for the relation, which may be renamed."""
+    return sha256(f"{row.entity}@{row.subject}".encode()).hexdigest()[:32]
+
+
+class _GrantType(NamedTuple):
+    """The names in ``entity NAME { … permission HOLDS = HOLDER and RULE(STORED) }``, and the rule's parameters."""
+
+    name: str
+    holds: str
+    holder: str
+    rule: str
+    stored: str
+    parameters: Mapping[str, Parameter]
+
+    def rows(self, relationship: Relationship, values: str) -> tuple[DataItem, ...]:
+        """Return the rows of a grant. Only the first has the relationship's times."""
+        row, period = relationship
+        id_ = grant_id(row)
+        return (
+            Relationship(RelationTuple(*row.entity, row.relation, self.name, id_, self.holds), period),
+            Relationship(RelationTuple(self.name, id_, self.holder, *row.subject)),
+            Attribute(self.name, id_, self.stored, AttributeValue(AttributeKind.STRING, values)),
+        )
+
+
+class Grants:
+    """Makes the changes that store the relationships of one input, in relations that take conditions.
+
+    As in OpenFGA and SpiceDB, a relationship has one form: plain, or with one condition. A change deletes the others.
+    """
+
+    def __init__(self, schema: CompiledSchema, warn: Callable[[str], None]) -> None:
+        self._schema = schema
+        self._warn = warn
+        self._types = _grant_types(schema)
+        self._seen: dict[bytes, bytes] = {}  # digests of each relationship and of its form
+
+    def __bool__(self) -> bool:
+        """Whether the schema has any type of grants."""
+        return bool(self._types)
+
+    def takes_condition(self, row: RelationTuple) -> bool:
+        """Whether the relationship could have a condition."""
+        return bool(self._types_for(row))
+
+    def change(self, item: Conditional) -> PatternChange:
+        """Return the change for a relationship, which is plain if its condition is empty. Raises InvalidRequest."""
+        relationship, row = item.relationship, item.relationship.key
+        if fault := id_fault(row.entity_id) or id_fault(row.subject_id):
+            raise InvalidRequest(fault)
+        types = self._types_for(row)
+        rule = rule_name(item.condition, self._schema.entities)
+        values = _stored_values(item, types[rule].parameters) if rule in types else ""
+        forms = {name: each.rows(relationship, values) for name, each in types.items()}
+        if types and self._schema.entities[row.entity_type].admits(row.relation, row.subject):
+            forms[""] = (relationship,)
+        owner = f"{row.entity_type}#{row.relation}"
+        if rule not in forms:
+            given = f"a condition, {item.condition!r}" if item.condition else "no condition"
+            raise InvalidRequest(f"has {given}, but for this subject {owner} takes {' or '.join(types) or 'none'}")
+        form = _digest((rule, values, relationship.period))
+        if self._seen.setdefault(_digest(row), form) != form:
+            raise InvalidRequest("an earlier row has this relationship with another condition, values or times")
+        self._warn(f"{owner} takes conditions, so an imported row overwrites the same stored relationship")
+        written = () if has_ended(relationship) else forms.pop(rule)
+        return PatternChange(delete=tuple(_pattern(each) for rows in forms.values() for each in rows), write=written)
+
+    def _types_for(self, row: RelationTuple) -> Mapping[str, _GrantType]:
+        types = self._types.get((row.entity_type, row.relation), ())
+        return {each.rule: each for each in types if self._schema.entities[each.name].admits(each.holder, row.subject)}
+
+
+def _stored_values(item: Conditional, parameters: Mapping[str, Parameter]) -> str:
+    """Return the values in one spelling, whatever the file's. Raises InvalidRequest."""
+    try:
+        values = parse_values(item.values)
+        typed_values(parameters, values)
+    except ValueError as error:
+        raise InvalidRequest(f"condition {item.condition}: {error}") from None
+    if unknown := values.keys() - parameters.keys():
+        raise InvalidRequest(f"condition {item.condition} has no parameter {min(unknown)!r}")
+    return json.dumps(values, sort_keys=True, ensure_ascii=False)
+
+
+def _grant_types(schema: CompiledSchema) -> Mapping[tuple[str, str], list[_GrantType]]:
+    """Return the types of grants by entity type and relation. One that relations share would mix their grants up."""
+    uses = [
+        (type_, relation, target)
+        for type_, entity in schema.entities.items()
+        for relation, targets in entity.relations.items()
+        for target in targets
+    ]
+    counts = Counter(target.type for _, _, target in uses)
+    found: dict[tuple[str, str], list[_GrantType]] = {}
+    for type_, relation, target in uses:
+        if counts[target.type] == 1 and (grant := _grant_type(schema, target)):
+            found.setdefault((type_, relation), []).append(grant)
+    return found
+
+
+def _grant_type(schema: CompiledSchema, target: RelationTarget) -> _GrantType | None:
+    entity = schema.entities.get(target.type)
+    match entity and entity.permissions.get(target.relation):
+        case SetOperation(Operator.INTERSECTION, (ComputedUserset(holder), RuleCall(rule, (stored,)))):
+            if parameters := declared_parameters(tree_of(schema.rules[rule].checked_expr)):
+                return _GrantType(target.type, target.relation, holder, rule, stored, parameters)
+    return None
+
+
+def _pattern(item: DataItem) -> DataPattern:
+    if isinstance(item, Attribute):
+        return DataPattern(item.entity_type, item.entity_id, attribute=item.name)
+    return DataPattern(*item.key)
+
+
+def _digest(value: object) -> bytes:
+    return sha256(ascii(value).encode()).digest()[:16]
