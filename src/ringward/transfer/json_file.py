@@ -13,7 +13,7 @@ from ringward.model.errors import InvalidRequest
 from ringward.text.documents import UnusableFile
 from ringward.text.text_file import NO_TEXT, TextFile, is_text
 from ringward.transfer.columns import column_name, references_in
-from ringward.transfer.foreign.condition_cells import parse_limited_item
+from ringward.transfer.condition_cells import parse_limited_item
 from ringward.transfer.json_values import json_texts
 from ringward.transfer.reading import FileReader, ReadContext, with_unique_positions
 from ringward.transfer.row_mapping import RowMapper, restriction_of

@@ -17,7 +17,7 @@ from ringward.model.periods import ALWAYS, Period, Relationship
 from ringward.node_access.data_text import DataItem
 from ringward.text.documents import UnusableFile
 from ringward.transfer.columns import Cells, column_name, place_of, template_of, templates_for
-from ringward.transfer.foreign.condition_cells import ConditionColumns, parse_limited_item
+from ringward.transfer.condition_cells import ConditionColumns, parse_limited_item
 from ringward.transfer.reading import ReadContext, filter_value
 from ringward.transfer.source import Conditional, Rejected, RowItem
 from ringward.transfer.time_columns import in_zone, is_midnight, read_time

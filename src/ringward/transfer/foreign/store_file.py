@@ -10,7 +10,7 @@ from ringward.model.errors import InvalidRequest
 from ringward.text.documents import SourceDocument, UnusableFile, place_beside, read_beside
 from ringward.text.field_reader import Field, FieldReader
 from ringward.text.located_yaml import YamlList, YamlMap, YamlNode, YamlScalar, read_yaml
-from ringward.transfer.foreign.condition_cells import parse_limited_item
+from ringward.transfer.condition_cells import parse_limited_item
 from ringward.transfer.foreign.openfga import translate_modules, translate_openfga
 from ringward.transfer.foreign.spicedb import translate_spicedb
 from ringward.transfer.foreign.translation import Translated
