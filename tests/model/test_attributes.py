@@ -123,8 +123,7 @@ def test_doubles_are_written_in_any_usual_way(text: str, number: float) -> None:
         "doc:1|boolean:true",
         "doc:1$|boolean:true",
         "doc:1$a|boolean:true|x",
-        "doc:1$a|string:x:y",
-        "doc:1$a|string:http://example.com",
+        "doc:1$a|string:x until 2099-01-01T00:00Z",
     ],
 )
 def test_malformed_attributes_are_rejected(text: str) -> None:
@@ -227,3 +226,8 @@ def assert_refused(text: str, *, quoting: str, is_literal: bool = True) -> None:
 def test_python_only_literals_are_rejected(text: str) -> None:
     with pytest.raises(InvalidRequest):
         Attribute.parse(text)
+
+
+@pytest.mark.parametrize("value", ["2027-01-01T09:00:00Z", "2001:db8::/32", '{"ceiling": 5}'])
+def test_a_value_may_have_colons(value):
+    assert Attribute.parse(f"doc:1$a|string:{value}").value.value == value
