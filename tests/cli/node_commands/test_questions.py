@@ -51,3 +51,16 @@ def test_arguments_may_begin_with_the_subject_or_the_entity(asking: Run) -> None
     refusal = asking("check", "document:plan", "vew", "user:ann", code=2).stderr
     assert "'document' has no permission 'vew'" in refusal
     assert "expected" in asking("check", "ann", "view", "plan", code=2).stderr
+
+
+def test_a_relation_with_conditions_is_no_column_of_a_filter(ringward):
+    schema = """entity user {}
+    entity terms { relation holder @user; attribute stored string; permission holds = holder and open(stored) }
+    entity room { relation guest @user @terms#holds }
+    rule open(stored string) { parameters("hour: int", stored, context.data).hour < 18 }"""
+    ringward("schema", "write", "-", stdin=schema)
+    ringward(
+        "data", "write", "room:lab#guest@terms:a#holds", "terms:a#holder@user:kim", 'terms:a$stored|string:{"hour": 9}'
+    )
+    assert "lab" in ringward("filter", "room#guest@user:kim").stdout
+    assert "has conditions" in ringward("filter", "room#guest@user:kim", "--column=guest@user", code=2).stderr
