@@ -26,7 +26,9 @@ schema: |
   }
 
   rule seat_left(seats integer) {
-    has(context.data.used) && context.data.used < seats
+    has(context.data.used) &&
+    context.data.used >= 0 &&
+    context.data.used < seats
   }
 
 relationships:

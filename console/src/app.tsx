@@ -10,7 +10,7 @@ import { Access } from "./views/access";
 import { Cluster } from "./views/cluster";
 import { Decisions } from "./views/decisions";
 import { History } from "./views/history";
-import { Playground } from "./views/playground";
+import { hasPlaygroundEdits, Playground } from "./views/playground";
 import { Schema } from "./views/schema";
 import { Why } from "./views/why";
 
@@ -69,7 +69,7 @@ function App() {
               ))}
             </datalist>
             {hasKey() && (
-              <button type="button" onClick={() => changeKey(null)}>
+              <button type="button" onClick={signOut}>
                 Sign out
               </button>
             )}
@@ -105,6 +105,10 @@ function App() {
       </footer>
     </>
   );
+}
+
+function signOut() {
+  if (!hasPlaygroundEdits() || confirm("Signing out discards your edits in the playground. Go on?")) changeKey(null);
 }
 
 /** ids: some tenants that the key may use. first: the one to start on. patterns: known if it may not list tenants. */

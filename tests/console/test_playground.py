@@ -59,16 +59,20 @@ async def test_a_model_is_built_from_an_empty_tenant(show, page):
     await fill(
         page,
         "Assertions",
-        "- subject_filters:\n  - {entity: 'doc:a', subject_reference: user, assertions: {owner: [ann, ben]}}",
+        "scenarios:\n- subject_filters:\n"
+        "  - {entity: 'doc:a', subject_reference: user, assertions: {owner: [ann, ben]}}",
     )
     await expect(card(page, "Results")).to_contain_text("expected [ann, ben], got [ann]")
     await expect(card(page, "Why?")).to_contain_text("Denied")
     await page.get_by_label("For the id").fill("ann")
     await expect(card(page, "Why?")).to_contain_text("ann is owner of doc a")
+    await press(page, "Sign out")  # the question is dismissed
+    await page.get_by_role("link", name="Cluster").click()
+    await page.get_by_role("link", name="Playground").click()
     await page.reload()
     await expect(score(page)).to_have_text("1 of 1 failed")
     file = await saved(page)
-    assert (file.schema.rstrip(), str(file.attributes[0])) == (schema.replace("usr", "user"), rows.splitlines()[0])
+    assert (file.schema.rstrip(), str(file.attributes[0])) == (schema.replace("usr", "user"), rows.partition(" #z")[0])
     page.once("dialog", lambda dialog: dialog.accept())
     await press(page, "Discard edits")
     await expect(page.locator("main")).to_contain_text("Begin with the schema")

@@ -68,6 +68,17 @@ async def test_a_huge_number_gets_a_result(text, passes):
     assert response.assertions[2].passed is passes
 
 
+async def test_mistakes_that_would_pass_unnoticed_are_named():
+    file = FILE.replace('"user:ben", context: {', '"usr:ben", context: {data: {a: [no, "no", 17:30, 0.5, true]}, ')
+    assert [one.message.split(";")[0] for one in (await run_file(PlaygroundRequest(file=file))).warnings] == [
+        "YAML reads no as false",
+        "YAML reads 17:30 as 1050",
+        "an assertion has a subject of the type 'usr', which is not in the schema",
+    ]
+    (problem,) = (await run_file(PlaygroundRequest(file=FILE + "  - assertions: {owner: false}"))).problems
+    assert (problem.line, "would not run" in problem.message) == (14, True)
+
+
 async def test_a_schema_is_never_read_from_a_file_or_an_address(tmp_path, monkeypatch):
     (tmp_path / "schema.perm").write_text("entity user {}")
     monkeypatch.chdir(tmp_path)
@@ -103,6 +114,7 @@ def processes(monkeypatch):
 @pytest.fixture
 async def service(monkeypatch, processes):
     monkeypatch.setattr(service_module, "TIME_LIMIT_S", NEVER_S)
+    monkeypatch.setattr(service_module, "_ABANDONED_S", NEVER_S)
     service = PlaygroundService(is_enabled=True)
     serving = asyncio.create_task(service.serve())
     yield service
@@ -121,6 +133,16 @@ async def test_one_process_answers_each_caller_and_keeps_nothing(service, proces
     assert await service.validate(REQUEST) == await run_file(REQUEST)
     (process,) = processes
     await wait_until(lambda: process.returncode is not None)
+
+
+@pytest.mark.extended
+async def test_a_long_job_whose_caller_has_left_is_ended(service, processes, monkeypatch):
+    monkeypatch.setattr(service_module, "_ABANDONED_S", 0)
+    leaving = asyncio.create_task(service.validate(PlaygroundRequest(file=FILE + "  - at: 2030-01-01T00:00Z\n" * 5000)))
+    await wait_until(lambda: processes)
+    leaving.cancel()
+    assert len((await service.validate(REQUEST)).assertions) == 4
+    assert [one.returncode for one in processes] == [-9, None]
 
 
 @pytest.mark.extended

@@ -62,16 +62,22 @@ export function join(panes: Panes): FileLine[] {
   const attributes: FileLine[] = [];
   const waiting: FileLine[] = [];
   for (const each of linesOf("Relationships")) {
-    const text = each.text.trim().replace(/^\/\//, "#").replace(/^- +/, "");
-    const isRow = /^[^#]/.test(text);
-    waiting.push({ ...each, text: isRow ? `- ${quoted(text)}` : text });
-    if (isRow) (/^[^#]*\$/.test(text) ? attributes : relationships).push(...waiting.splice(0));
+    const [text = "", comment] = each.text
+      .trim()
+      .replace(/^- +/, "")
+      .split(/(?:^|\s+)(?:#|\/\/)(.*)/);
+    const parts = [text && `- ${quoted(text)}`, comment !== undefined && `#${comment}`];
+    waiting.push({ ...each, text: parts.filter(Boolean).join(" ") });
+    if (text) (/^[^#]*\$/.test(text) ? attributes : relationships).push(...waiting.splice(0));
   }
   return [
     ...section("schema: |2", linesOf("Schema")),
     ...section("relationships:", [...relationships, ...waiting]),
     ...section("attributes:", attributes),
-    ...section("scenarios:", linesOf("Assertions")),
+    ...section(
+      "scenarios:",
+      linesOf("Assertions").filter(({ text }) => text.trim() !== "scenarios:"),
+    ),
   ];
 }
 
@@ -82,4 +88,4 @@ function section(key: string, lines: FileLine[]): FileLine[] {
   return [{ ...first, text: key }, ...indented, { ...last, text: "" }];
 }
 
-const quoted = (text: string) => (/^\w[!-~]*[\w*]$/.test(text) ? text : JSON.stringify(text));
+const quoted = (text: string) => (/^(\w[!-~]*[\w*]|".*"|'.*')$/.test(text) ? text : JSON.stringify(text));

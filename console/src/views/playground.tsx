@@ -33,10 +33,16 @@ const EDITORS = [
   },
 ] as const;
 
+const LAST_EDITED = "ringward.playground";
+const placeOf = (name: string) => `ringward.playground.${name}`;
+const isEdited = (name: string) => sessionStorage.getItem(placeOf(name)) !== null;
+
+export const hasPlaygroundEdits = () => [...EXAMPLES.keys()].some(isEdited);
+
 export function Playground() {
   const { tenant, params } = useRoute();
   const [resets, setResets] = useState(0);
-  const name = params.example ?? "roles";
+  const name = params.example ?? sessionStorage.getItem(LAST_EDITED) ?? "roles";
   const example = EXAMPLES.get(name);
   return example ? (
     <Workspace key={`${name} ${resets}`} {...{ tenant, name, example }} onReset={() => setResets(resets + 1)} />
@@ -50,7 +56,7 @@ export function Playground() {
 /** The edits of each example stay in the tab. */
 function Workspace(props: { tenant: string; name: string; example: Example; onReset: () => void }) {
   const { tenant, name, example, onReset } = props;
-  const place = `ringward.playground.${name}`;
+  const place = placeOf(name);
   const [panes, setPanes] = useState<Panes>(() => JSON.parse(sessionStorage.getItem(place) ?? "null") ?? example.panes);
   const [chosen, setChosen] = useState<Chosen>({ explain: 1, explain_id: "" });
   const [cursor, setCursor] = useState<Finding>();
@@ -69,6 +75,7 @@ function Workspace(props: { tenant: string; name: string; example: Example; onRe
     setPanes((before) => {
       const edited = { ...before, [pane]: text };
       sessionStorage.setItem(place, JSON.stringify(edited));
+      sessionStorage.setItem(LAST_EDITED, name);
       return edited;
     });
   const reset = () => {
@@ -82,7 +89,10 @@ function Workspace(props: { tenant: string; name: string; example: Example; onRe
         <Choice
           label="Example"
           value={name}
-          options={[...EXAMPLES].map(([key, { title }]) => [key, title])}
+          options={[...EXAMPLES].map(([key, { title }]) => [
+            key,
+            isEdited(key) ? `${key === "model" ? "Your model" : title} (edited)` : title,
+          ])}
           onChange={(key) => go("playground", tenant, { example: key })}
         />
         <p class="muted">{example.about}</p>
@@ -120,7 +130,7 @@ function Workspace(props: { tenant: string; name: string; example: Example; onRe
         <Await loaded={{ ...loaded, value: shown }}>
           {(run) => (
             <div class="outcome" aria-busy={!loaded.value}>
-              <Card title="Results" actions={<Score run={run} />}>
+              <Card title="Results" actions={[!loaded.value && <Muted>Running…</Muted>, <Score run={run} />]}>
                 <Results run={run} chosen={chosen} onChoose={setChosen} onGo={(mark) => setCursor({ ...mark })} />
               </Card>
               <Reasons run={run} chosen={chosen} onChoose={setChosen} />

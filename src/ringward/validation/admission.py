@@ -9,7 +9,7 @@ from ringward.schema.admission import admit_attribute, admit_tuple
 from ringward.schema.compiler import compile_schema
 from ringward.schema.warnings import is_undeclared_wildcard, plain_id_warning, schema_warnings
 from ringward.text.documents import UnusableFile
-from ringward.validation.file import ValidationFile
+from ringward.validation.file import SubjectFilterCase, ValidationFile
 
 
 def admit_data(file: ValidationFile) -> None:
@@ -34,10 +34,14 @@ def admit_data(file: ValidationFile) -> None:
 
 
 def traps_in(file: ValidationFile) -> Iterator[str]:
-    """Warnings about the schema, and about each ``*`` that is a plain id."""
+    """Warnings about the schema, about subjects of unknown types, and about each ``*`` that is a plain id."""
     schema = compile_schema(file.schema)
     yield from schema_warnings(schema)
-    contextual = (row for scenario in file.scenarios for case in scenario.cases for row in case.context.tuples)
+    cases = [case for scenario in file.scenarios for case in scenario.cases]
+    subjects = (case.subject_reference if isinstance(case, SubjectFilterCase) else case.subject for case in cases)
+    for kind in sorted({subject.type for subject in subjects} - schema.entities.keys()):
+        yield f"an assertion has a subject of the type {kind!r}, which is not in the schema"
+    contextual = (row for case in cases for row in case.context.tuples)
     for row in dict.fromkeys((*(key for key, _ in file.relationships), *contextual)):
         if is_undeclared_wildcard(schema, row):
             yield f"{file.places[row]}: {plain_id_warning(row)}" if row in file.places else plain_id_warning(row)

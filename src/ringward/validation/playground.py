@@ -13,7 +13,7 @@ import sys
 from contextlib import suppress
 
 from ringward.api.rpc.inspect import fault_to_proto
-from ringward.api.rpc.playground import LENGTH, too_much
+from ringward.api.rpc.playground import LENGTH, READY, too_much
 from ringward.model.check import Context
 from ringward.model.errors import AuthzError, InvalidSchema
 from ringward.model.tuples import EntityRef, SubjectRef
@@ -59,7 +59,7 @@ def main(time_limit_s: float) -> None:
         connection.makefile("rb") as requests,
         suppress(MemoryError, ConnectionError),
     ):
-        while length := requests.read(LENGTH.size):
+        while connection.send(READY) and (length := requests.read(LENGTH.size)):
             request = pb.PlaygroundRequest.FromString(requests.read(*LENGTH.unpack(length)))
             signal.setitimer(signal.ITIMER_REAL, time_limit_s)
             response = asyncio.run(run_file(request)).SerializeToString()

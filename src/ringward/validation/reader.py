@@ -2,8 +2,9 @@
 
 from __future__ import annotations
 
+import json
 import re
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Iterator, Mapping
 from typing import TypeVar
 
 from ringward.model.attributes import Attribute
@@ -16,7 +17,7 @@ from ringward.node_access.change_request import PatternChange
 from ringward.node_access.data_text import DataItem, DataPattern, parse_stored
 from ringward.text.documents import SourceDocument, UnusableFile, is_web_address, read_beside, read_document
 from ringward.text.field_reader import Field, FieldReader
-from ringward.text.located_yaml import Plain, YamlMap, YamlNode, plain, read_yaml
+from ringward.text.located_yaml import Plain, YamlMap, YamlNode, YamlScalar, plain, read_yaml
 from ringward.validation.file import (
     Case,
     ChangeCase,
@@ -151,6 +152,8 @@ class _ValidationFileReader:
             "subject_filters": self._subject_filter,
         }
         sections = self._fields.section(field, ("name", "description", "at", "changes", *kinds))
+        if isinstance(field.node, YamlMap) and "assertions" in field.node.entries:
+            self._fields.complain(field, f"these assertions would not run; put them below {' or '.join(kinds)}")
         changes = tuple(self._change(item) for item in self._fields.items(sections.get("changes")))
         cases = [read(item) for kind, read in kinds.items() for item in self._fields.items(sections.get(kind))]
         name, description = (self._optional_text(sections.get(key)) for key in ("name", "description"))
@@ -247,7 +250,19 @@ class _ValidationFileReader:
         data = plain(field.node) if field is not None else {}
         if field is not None and not isinstance(data, dict):
             self._fields.complain(field, "expected keys with values")
+        for one in _surprising_values(field.node) if field is not None else ():
+            advice = f"YAML reads {one.text} as {json.dumps(one.value)}; put it in quotes if it is text"
+            self._fields.warnings.append(f"{self._document.place}:{one.line}: {advice}")
         return data if isinstance(data, dict) else {}
+
+
+def _surprising_values(node: YamlNode) -> Iterator[YamlScalar]:
+    """The values that look like text but are booleans or numbers, such as ``no``, ``17:30`` and ``01234``."""
+    if not isinstance(node, YamlScalar):
+        for item in node.entries.values() if isinstance(node, YamlMap) else node.items:
+            yield from _surprising_values(item)
+    elif not isinstance(node.value, str) and re.fullmatch(r"yes|no|on|off|0\d+|.*:.*", node.text.lower()):
+        yield node
 
 
 def _lines(assertions: Field | None) -> Lines:

@@ -14,7 +14,7 @@ import struct
 import subprocess
 import sys
 from collections.abc import AsyncIterator
-from contextlib import asynccontextmanager, closing
+from contextlib import asynccontextmanager, closing, suppress
 from typing import NamedTuple
 
 from ringward.model.errors import AuthzError, LimitExceeded, NotServed, Unavailable
@@ -23,11 +23,15 @@ from ringward.proto.ringward.v1 import playground_pb2 as pb
 LENGTH = struct.Struct("!I")
 """Precedes each message between the processes."""
 
+READY = b"."
+"""The process sends this whenever it waits for a request."""
+
 MAX_REQUEST_BYTES = 256 * 1024
 TIME_LIMIT_S = 10.0
 
 _START_S = 60.0
 _IDLE_S = 120.0
+_ABANDONED_S = 2.0  # for which a job may go on without its caller; about what a new process costs
 _MAX_WAITING = 8
 _INHERITED = ("PYTHON", "LD_", "DYLD_", "HOME", "TZ")  # other variables may hold the node's secrets
 
@@ -69,12 +73,12 @@ class PlaygroundService:
         return pb.PlaygroundResponse.FromString(result)
 
     async def serve(self) -> None:
-        """Run the jobs. One whose caller has left still runs to its end, which is quicker than a new process."""
+        """Run the jobs, and replace the process after an error."""
         while job := await self._next_job(None):
             try:
                 async with _started_worker() as worker:
                     while job:
-                        job.finish(await worker.answer(job.request))
+                        job.finish(await worker.answer(job))
                         job = await self._next_job(_IDLE_S)
             except AuthzError as error:
                 if job:
@@ -101,11 +105,19 @@ class _PlaygroundWorker(NamedTuple):
     reader: asyncio.StreamReader
     writer: asyncio.StreamWriter
 
-    async def answer(self, request: bytes) -> bytes:
-        """Raises LimitExceeded if the process ends, as it does at its limits."""
+    async def answer(self, job: _PlaygroundJob) -> bytes:
+        """Raises LimitExceeded if the process ends, as it does at its limits. Ends it for a long, abandoned job."""
+        limit = asyncio.timeout(_START_S + TIME_LIMIT_S)
+
+        def hurry(_result: object) -> None:
+            with suppress(RuntimeError):  # the job has ended
+                limit.reschedule(asyncio.get_running_loop().time() + _ABANDONED_S)
+
         try:
-            async with asyncio.timeout(_START_S + TIME_LIMIT_S):
-                self.writer.write(LENGTH.pack(len(request)) + request)
+            async with limit:
+                await self.reader.readexactly(len(READY))
+                job.result.add_done_callback(hurry)
+                self.writer.write(LENGTH.pack(len(job.request)) + job.request)
                 return await self.reader.readexactly(*LENGTH.unpack(await self.reader.readexactly(LENGTH.size)))
         except (EOFError, OSError, RuntimeError) as error:  # uvloop raises the last for a closed connection
             self.process.kill()
