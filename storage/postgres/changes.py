@@ -19,7 +19,7 @@ from ringward.storage.changes import last_values
 from ringward.storage.encoding import encode_value
 from ringward.storage.postgres.snapshot_query import is_searchable
 from ringward.storage.postgres.snapshots import LIVE
-from ringward.storage.reads import DataFilter
+from ringward.storage.reads import AttributeFilter, DataFilter
 from ringward.storage.schedule import PENDING, SCHEDULE
 from ringward.storage.tables import TUPLES, restriction_of, table_of
 
@@ -140,10 +140,12 @@ def changeset_statements(changesets: Sequence[Changeset]) -> Iterator[ChangeStat
 
 
 def deletion_statements(deletions: Sequence[Deletion]) -> Iterator[ChangeStatement]:
-    """Yield the statements for deletions, before the transaction creates rows; single tuples share them."""
-    for part in _parts([where for where, _ in deletions if isinstance(where, RelationTuple) and is_searchable(*where)]):
-        yield _over_rows(f"{_EXPIRE_TUPLES} RETURNING true AS is_item", part)._replace(is_counted=True)
-    yield from (expiry_statement(*each) for each in deletions if not isinstance(each.where, RelationTuple))
+    """Yield the statements for deletions, before the transaction creates rows; single rows share them."""
+    keys = [_single_key(each.where) for each in deletions]
+    for kind, template in ((RelationTuple, _EXPIRE_TUPLES), (EntityAttribute, _EXPIRE_ATTRIBUTES)):
+        for part in _parts([key for key in keys if key and isinstance(key, kind) and is_searchable(*key)]):
+            yield _over_rows(f"{template} RETURNING true AS is_item", part)._replace(is_counted=True)
+    yield from (expiry_statement(*each) for each, key in zip(deletions, keys, strict=True) if key is None)
 
 
 def expiry_statement(
@@ -173,6 +175,13 @@ async def has_match(connection: asyncpg.Connection, tenant: str, where: DataFilt
     condition, arguments = _matching(where)
     statement = f"SELECT EXISTS (SELECT FROM ringward.{table_of(where).name} WHERE {condition})"  # noqa: S608 - constants
     return bool(await connection.fetchval(statement, tenant, *arguments))
+
+
+def _single_key(where: DataFilter) -> RelationTuple | EntityAttribute | None:
+    """Return the key of the one row that a filter names; None if it may match several."""
+    if isinstance(where, AttributeFilter) and where.entity_type and len(where.entity_ids) == len(where.names) == 1:
+        return EntityAttribute(where.entity_type, where.entity_ids[0], where.names[0])
+    return where if isinstance(where, RelationTuple) else None
 
 
 def _matching(where: DataFilter) -> tuple[str, list[Sequence[str]]]:

@@ -9,7 +9,7 @@ import pytest
 from ringward.model.attributes import Attribute
 from ringward.model.errors import FailedPrecondition
 from ringward.model.tuples import RelationTuple
-from ringward.storage.atomic import Precondition
+from ringward.storage.atomic import Deletion, Precondition
 from ringward.storage.base import AtomicChange, Changeset
 from ringward.storage.postgres import changes
 from ringward.storage.postgres.locks import lock_statement, locks_on_keys
@@ -66,3 +66,11 @@ async def test_deletions_that_name_their_rows_wait_for_no_other_writer(connectio
         await connection.execute(lock_statement(locks_on_keys("t1", [Changeset([other])])))
         change = AtomicChange(deletes=[row, row, AttributeFilter("doc", ["1"], ["public", "absent"])])
         assert (await store.apply("t1", change)).deleted == 2
+
+
+async def test_deletions_of_single_attributes_share_a_statement(store):
+    written = [Attribute.parse(f"doc:{number}${name}|boolean:true") for number in range(3) for name in "ab"]
+    await store.write("t1", [Changeset([], written)])
+    filters = [AttributeFilter("doc", [id_], ["a"]) for id_ in ("0", "1", "1", "absent", "\0")]
+    assert len([*changes.deletion_statements([Deletion(where) for where in filters])]) == 1
+    assert (await store.apply("t1", AtomicChange(deletes=filters))).deleted == 2
