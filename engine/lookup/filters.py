@@ -44,8 +44,8 @@ from ringward.model.lookup import FilterRequest
 from ringward.model.snapshot import Snapshot
 from ringward.model.tuples import EntityRef
 from ringward.model.turns import give_way
-from ringward.schema.cel_tree import declared_parameters, tree_of
-from ringward.schema.compiled import CompiledSchema, RelationTarget, RuleCall, leaves_of
+from ringward.schema.compiled import CompiledSchema, RelationTarget, RuleCall
+from ringward.schema.grants import is_grant
 from ringward.storage.reads import (
     EntityRead,
     Facts,
@@ -348,7 +348,7 @@ def _columns_of(schema: CompiledSchema, request: FilterRequest) -> _Columns:
     relations = {}
     for column in request.columns:
         name, has_subject, _ = column.partition("@")
-        if any(_is_grant(schema, target) for target in entity.relations.get(name, ())):
+        if any(is_grant(schema, target) for target in entity.relations.get(name, ())):
             message = (
                 f"the relation {name!r} has conditions, which a column would skip; leave out the column {column!r}"
             )
@@ -368,13 +368,6 @@ def _columns_of(schema: CompiledSchema, request: FilterRequest) -> _Columns:
             message = f"the column {column!r} is no relation or attribute of {request.entity_type}"
             raise InvalidRequest(message, ErrorCode.VALIDATION)
     return _Columns(relations, entity.attributes.keys() & request.columns)
-
-
-def _is_grant(schema: CompiledSchema, target: RelationTarget) -> bool:
-    """Whether a userset stands for a relationship with a condition, whose holder the application has in its column."""
-    rewrite = schema.entities[target.type].permissions.get(target.relation)
-    calls = [leaf for leaf in leaves_of(rewrite) if isinstance(leaf, RuleCall)] if rewrite else []
-    return any(declared_parameters(tree_of(schema.rules[call.rule].checked_expr)) for call in calls)
 
 
 def _lists_attribute(leaf: SetLeaf, columns: _Columns) -> bool:

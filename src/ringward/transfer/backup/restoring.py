@@ -10,7 +10,9 @@ from ringward.node_access.cel_text import NotPrintable
 from ringward.node_access.connection import NodeClient
 from ringward.node_access.retries import RetryingCaller
 from ringward.proto.base.v1 import service_pb2 as pb
+from ringward.schema.compiled import CompiledSchema
 from ringward.schema.compiler import compile_schema
+from ringward.schema.grants import is_grant
 from ringward.storage.base import SchemaRecord
 from ringward.text.documents import UnusableFile
 from ringward.text.text_file import TextFile
@@ -48,15 +50,21 @@ def restore_definitions(node: NodeClient, state: TenantState, *, choice: str | N
         versions = [*target.versions, *(missing if is_dry_run else restore_versions(node, missing))]
         if not (is_dry_run or is_same_schema(versions[-1].text, latest)):  # its id is that of an older version here
             versions.append(write_version(node, latest))
+    rules = VersionRules(versions)
     if target.versions:
         _log.info(f"tenant {node.tenant!r} is not empty; `ringward compare` lists what else it holds")
+        if rules.latest and _has_grants(rules.latest):
+            _log.warning(
+                "an export only adds: a relationship that the tenant has with another condition, or with none, keeps"
+                " both forms; to avoid that, import into a new tenant"
+            )
     if not is_dry_run:
         if state.registration and state.id == target.id and state.registration != target.registration:
             restore_tenant(node, state.registration)
         for bundle in state.bundles:  # together they may exceed the size of a request
             request = pb.BundleWriteRequest(tenant_id=node.tenant, bundles=[bundle])
             RetryingCaller(node).call("/base.v1.Bundle/Write", request, pb.BundleWriteResponse)
-    return VersionRules(versions)
+    return rules
 
 
 def can_resume(node: NodeClient, state: TenantState) -> bool:
@@ -74,6 +82,11 @@ def remove_example_tenant(node: NodeClient, folder: ExportFolder) -> None:
     if is_unused and target.registration and target.registration.name == _EXAMPLE_NAME:
         node.call("/base.v1.Tenancy/Delete", pb.TenantDeleteRequest(id=_EXAMPLE_ID), pb.TenantDeleteResponse)
         _log.warning(f"deleted the empty example tenant {_EXAMPLE_ID!r}, as the source of the export had")
+
+
+def _has_grants(schema: CompiledSchema) -> bool:
+    relations = (targets for entity in schema.entities.values() for targets in entity.relations.values())
+    return any(is_grant(schema, target) for targets in relations for target in targets)
 
 
 def _read_target(node: NodeClient) -> TenantState:

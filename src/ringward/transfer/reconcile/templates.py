@@ -10,7 +10,8 @@ from ringward.model.attributes import Attribute, AttributeKind, AttributeValue
 from ringward.model.errors import ErrorCode, InvalidRequest, NotFound
 from ringward.model.tuples import ELLIPSIS_RELATION, RelationTuple
 from ringward.schema.admission import admit_attribute, admit_tuple
-from ringward.schema.compiled import CompiledSchema
+from ringward.schema.compiled import CompiledSchema, RelationTarget
+from ringward.schema.grants import is_grant
 from ringward.transfer.columns import SHAPE, Cells, place_of, references_in
 
 _TEMPLATE = re.compile(r"([^:#$]+):([^#$]+)(?:#([^@]+)@(.+)|\$([^|]+)\|(?:([^:]+):)?.+)").fullmatch
@@ -100,6 +101,13 @@ def declared_by(template: str, schema: CompiledSchema) -> Declared:
             [subject_type, userset] if parts else [subject]
         ):
             raise
+    targets = schema.entities[entity_type].targets_with_wildcards(relation)
+    grants = {target for target in targets if is_grant(schema, target)}
+    if grants and grants != {*targets, RelationTarget(subject_type, userset)}:
+        raise InvalidRequest(
+            f"{entity_type}#{relation} takes conditions, so {template!r} cannot declare all its rows, and a repair"
+            " would delete the others; load this relation with `ringward import`"
+        )
     if not parts:
         return Declared(template, entity_type, relation, False, pattern, None)
     subjects = re.compile(f"{_regex(f'{subject_type}:{subject_id}', '.+')}#{_regex(userset, '.*')}")
