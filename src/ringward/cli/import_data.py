@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from contextlib import suppress
 from pathlib import Path
 from typing import Any
 
@@ -29,7 +30,7 @@ from ringward.schema.compiled import CompiledSchema
 from ringward.schema.compiler import compile_schema
 from ringward.text.documents import STANDARD_INPUT, UnusableFile
 from ringward.text.text_file import TextFile
-from ringward.transfer.backup.catalog import read_latest_version
+from ringward.transfer.backup.catalog import read_latest_version, read_versions
 from ringward.transfer.backup.export_file import ExportFile, is_export
 from ringward.transfer.backup.folder import read_folder
 from ringward.transfer.backup.restoring import can_resume, remove_example_tenant, restore_definitions
@@ -128,6 +129,7 @@ def import_file(
     FILE is CSV, TSV, JSON, a validation file, a store of SpiceDB or OpenFGA, or what `ringward export` wrote; `-` is
     standard input. Rows that cannot be stored go to FILE.rejected.csv, each with its line and the reason. An import
     only adds: it never shortens or removes a relationship, except one that can have a condition, which it replaces.
+    An export does not replace even those, so restore it into a new tenant.
 
     From Permify's database come all tenants, or the one that --tenant names, with schemas and bundles.
     """
@@ -194,7 +196,7 @@ def _import_one(
             writer, target.schema = BatchWriter(node, versions.version_for), versions.latest
         else:
             target.prepare(source, given["schema"], is_dry_run=dry_run)
-            source.use_schema(target.schema)
+            source.use_schema(target.schema, target.versions())
             rules, writer = RowRules(target.schema), BatchWriter(node)
         subject = (_where(place), node.address, node.tenant, options, rejected.absolute(), dry_run)
         log = ImportLog(subject, [_version(each) for each in files], rejected)
@@ -264,6 +266,12 @@ class _Target:
         """The kind of an attribute by the schema."""
         entity = self.schema.entities.get(entity_type) if self.schema else None
         return entity.attributes.get(attribute) if entity else None
+
+    def versions(self) -> Iterator[CompiledSchema]:
+        """Yield the tenant's schema versions that compile. They are read when the first is needed."""
+        for text in {record.text for record in read_versions(self._node)}:
+            with suppress(AuthzError):
+                yield compile_schema(text)
 
     def prepare(self, source: Source, choice: str | None, *, is_dry_run: bool) -> None:
         """Write the schemas of the source. Ends the command if there is no schema, or a choice to make.

@@ -14,6 +14,8 @@ from ringward.schema.rule_functions import parse_values
 from ringward.transfer.source import Conditional
 from ringward.transfer.unmapped_columns import words_of
 
+VALUES_ADVICE = "a condition's values belong in condition_context, or under context in the object condition"
+
 _LIMITED = re.compile(r"([^$\[]*)(\[.*\])", re.DOTALL)
 _LIMITS = re.compile(r"(?:\[(?!expiration:)([\w/.-]+)(?::(\{.*\}))?\])?(?:\[expiration:([^\]]+)\])?", re.DOTALL)
 _COLUMN = re.compile(r"(?:optional )?(?:caveat|condition)(?: (name|context))?")
@@ -41,9 +43,10 @@ class ConditionColumns:
     """
 
     def __init__(self, columns: Sequence[str], places: Iterable[int]) -> None:
+        self._columns = columns
         self.parts = {place: found[1] for place in places if (found := _COLUMN.fullmatch(words_of(columns[place])))}
 
-    def attach(self, item: DataItem, cells: Sequence[str]) -> DataItem | Conditional:
+    def attach(self, item: DataItem, cells: Sequence[str], unused: Iterable[int]) -> DataItem | Conditional:
         """Return an item with the condition of its row, if there is one. Raises InvalidRequest."""
         found: dict[str, str] = {}
         for place, column in self.parts.items():
@@ -56,7 +59,8 @@ class ConditionColumns:
             raise InvalidRequest("has a condition without a name")
         if not isinstance(item, Relationship):
             raise InvalidRequest(f"has a condition, {found['name']!r}, which an attribute cannot have")
-        return Conditional(item, found["name"], found.get("context", "{}"))
+        others = tuple((self._columns[place], cells[place]) for place in unused if cells[place].lower() not in _UNSET)
+        return Conditional(item, found["name"], found.get("context", "{}"), others)
 
 
 def _parts_of(column: str | None, cell: str) -> list[tuple[str, str]]:

@@ -5,7 +5,7 @@ from __future__ import annotations
 import math
 import re
 import unicodedata
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 
 from ringward.model.attributes import Attribute
 from ringward.model.errors import InvalidRequest
@@ -25,6 +25,7 @@ _SUSPECT_ID = re.compile(
 _SUSPECT_CHARACTERS = re.compile(
     r"(?P<misread>[\xc2\xc3][\xa1-\xbf]|\xe2\u20ac)|(?P<typographic>[\u2010-\u2015\u2018-\u201f])"
 ).search
+_ENDED = "a relationship has ended, and is skipped"
 _REJECTIONS = {
     "wildcard": "is a wildcard only as a subject whose relation declares it, as in @user:*",
     "shortened": "is a number that a spreadsheet has shortened",
@@ -54,12 +55,12 @@ class FileSource(FileReader):
         self._names: RowNames | None = None
         self._grants: Grants | None = None
 
-    def use_schema(self, schema: CompiledSchema | None) -> None:
-        """Set the schema that the rows are written under, and forget earlier rows."""
+    def use_schema(self, schema: CompiledSchema | None, versions: Iterable[CompiledSchema] = ()) -> None:
+        """Set the schema that the rows are written under, and forget earlier rows. versions: as of Grants."""
         self._schema = schema
         if schema and not self._is_native:
             self._names = RowNames(schema, self._renamed if self._has_schema else None, self.warnings.add)
-            self._grants = Grants(schema, self.warnings.add) or None
+            self._grants = Grants(schema, self.warnings.add, versions=versions) or None
 
     def check_columns(self) -> Sequence[str]:
         """As FileReader says."""
@@ -98,7 +99,7 @@ class FileSource(FileReader):
                 item = self._renamed_relationship(item)
                 if not (self._grants and self._grants.takes_condition(item.key)):
                     if has_ended(item):
-                        self.warnings.add("a relationship has ended, and is skipped", line, str(item))
+                        self.warnings.add(_ENDED, line, str(item))
                     return self._check_ids(item.key, line) or item
                 return self._change(self._grants, Conditional(item), line)
             if isinstance(item, Conditional):
@@ -114,8 +115,9 @@ class FileSource(FileReader):
 
     def _change(self, grants: Grants, item: Conditional, line: int | str) -> RowItem:
         change = grants.change(item)
-        if not change.write:
-            self.warnings.add("a relationship has ended, and is deleted if it is stored", line, str(item.relationship))
+        if isinstance(change, Relationship):
+            self.warnings.add(_ENDED, line, str(item.relationship))
+            return change
         rejections = (self._check_ids(each.key, line) for each in change.write if isinstance(each, Relationship))
         return next(filter(None, rejections), change)
 

@@ -17,7 +17,7 @@ from ringward.model.periods import ALWAYS, Period, Relationship
 from ringward.node_access.data_text import DataItem
 from ringward.text.documents import UnusableFile
 from ringward.transfer.columns import Cells, column_name, place_of, template_of, templates_for
-from ringward.transfer.condition_cells import ConditionColumns, parse_limited_item
+from ringward.transfer.condition_cells import VALUES_ADVICE, ConditionColumns, parse_limited_item
 from ringward.transfer.reading import ReadContext, filter_value
 from ringward.transfer.source import Conditional, Rejected, RowItem
 from ringward.transfer.time_columns import in_zone, is_midnight, read_time
@@ -135,7 +135,7 @@ class RowMapper:
                 return Rejected(f"{item} cannot be limited {period}")
             item = Relationship(item.key, period)
         try:
-            return self._conditions.attach(item, cells)
+            return self._conditions.attach(item, cells, self._unused)
         except InvalidRequest as error:
             return Rejected(str(error))
 
@@ -206,6 +206,8 @@ class RowMapper:
             return ""
         name, cell = shlex.quote(column), cell or "empty"
         mapping = f"{_TIME_OPTIONS[meaning]} {name} reads its times, " if meaning in _TIME_OPTIONS else ""
+        if meaning == "has a condition" and self._conditions.parts:
+            mapping = f"{VALUES_ADVICE}; "
         return (
             f"{meaning} ({column}: {cell}), which would be lost; {mapping}--where {name}=VALUE imports only the rows"
             f" with that value, and --ignore-column {name} drops the restriction, which may make the grant permanent"

@@ -25,11 +25,15 @@ class Rejected(NamedTuple):
 
 
 class Conditional(NamedTuple):
-    """A relationship with the name of a condition, and with its stored values as a JSON object."""
+    """A relationship with the name of a condition, and with its stored values as a JSON object.
+
+    unused: the columns of its row that are not imported, with their cells.
+    """
 
     relationship: Relationship
     condition: str = ""
     values: str = "{}"
+    unused: Sequence[tuple[str, str]] = ()
 
     @property
     def reason(self) -> str:

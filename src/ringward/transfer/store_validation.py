@@ -3,7 +3,9 @@
 from __future__ import annotations
 
 import re
+from collections.abc import Callable
 from dataclasses import replace
+from pathlib import Path
 from time import time
 
 from ringward.model.attributes import Attribute
@@ -14,14 +16,14 @@ from ringward.node_access.data_text import DataItem, without_times
 from ringward.schema.compiler import compile_schema
 from ringward.text.documents import SourceDocument, UnusableFile
 from ringward.text.field_reader import Field, FieldReader
-from ringward.text.located_yaml import YamlMap
+from ringward.text.located_yaml import YamlMap, YamlNode
 from ringward.transfer.file_source import FileSource
 from ringward.transfer.foreign.assertions import OpenFgaAssertions, SpiceDbAssertions
 from ringward.transfer.foreign.names import RowNames
 from ringward.transfer.foreign.store_file import parse_yaml
 from ringward.transfer.opening import open_store, schema_key, store_of_schema
 from ringward.transfer.reading import FileReader, ReadContext, ReadOptions
-from ringward.transfer.source import RowRules, Source
+from ringward.transfer.source import RowRules, Source, has_ended
 from ringward.validation.file import ValidationFile
 
 _STORE = re.compile(r"^(?:model|model_file|schemaFile)[ \t]*:|^[ \t]+definition[ \t]+[\w/]+[ \t]*\{", re.MULTILINE)
@@ -33,13 +35,28 @@ def read_store(document: SourceDocument) -> ValidationFile | None:
 
     Raises UnusableFile for all that an import would refuse or reject, and InvalidSchema.
     """
-    key = schema_key(document.text)
+    context = ReadContext(ReadOptions(), lambda *_: None)
+    root = _root_of(document)
+    store = open_store(document, root, context) if root else None
+    return _StoreReader(document, store, context).read(Field("", root)) if root and store else None
+
+
+def translated_schema(document: SourceDocument, warn: Callable[[str], None]) -> str | None:
+    """Return the schema that an import would write; None if the document has no model. Raises UnusableFile."""
+    context = ReadContext(ReadOptions(), lambda *_: None)
+    root = _root_of(document)
+    store = open_store(document, root, context) if root else None
+    schemas = store.schemas() if store else ()
+    for warning in context.warnings:
+        warn(warning)
+    return schemas[-1] if schemas else None
+
+
+def _root_of(document: SourceDocument) -> YamlNode | None:
+    key = "model_file" if Path(document.place).name == "fga.mod" else schema_key(document.text)
     if not (key or _STORE.search(document.text)) or _NATIVE.search(document.text):
         return None
-    root = store_of_schema(document, key) if key else parse_yaml(document)
-    context = ReadContext(ReadOptions(), lambda *_: None)
-    store = open_store(document, root, context)
-    return _StoreReader(document, store, context).read(Field("", root)) if store else None
+    return store_of_schema(document, key) if key else parse_yaml(document)
 
 
 class _StoreReader:
@@ -95,6 +112,6 @@ class _StoreReader:
                     self._fields.problems.append(f"{place}: {fault}")
                 elif isinstance(item, PatternChange):
                     places |= dict.fromkeys(item.write, place)
-                elif isinstance(item, DataItem):
+                elif isinstance(item, DataItem) and not has_ended(item):
                     places.setdefault(item, place)
         return places

@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 import json
+import sqlite3
+from contextlib import closing
 from pathlib import Path
 from textwrap import indent
 from uuid import uuid4
@@ -132,7 +134,7 @@ def test_a_later_import_replaces_the_relationship(vans: Run) -> None:
         ('[dry:{"rain":false}]', 3, 0),
         ("[dry]", 3, 2),
         ("", 1, 0),
-        ("[below][expiration:2020-01-01T00:00:00Z]", 0, 1),
+        ("[below][expiration:2020-01-01T00:00:00Z]", 1, 0),
     ]:
         vans("import", file(KIM + ending))
         assert len(stored(vans)) == count
@@ -153,6 +155,12 @@ def test_a_later_import_replaces_the_relationship(vans: Run) -> None:
         (HEADER + 'van:a,driver,person:kim,,"{""most"": 9}"\n', "without a name"),
         (HEADER + "van:a,driver,person:kim\n", "ends before the column"),
         (json.dumps(TUPLE | {"condition": {"name": "below", "values": {"most": 9}}}), "name and context"),
+        (json.dumps(TUPLE | {"condition": {"name": "below"}, "context": {"mots": 9}}), "condition_context"),
+        (json.dumps(TUPLE | {"condition": {"name": "below"}, "contxt": {"most": 9}}), "condition_context"),
+        (json.dumps(TUPLE | {"condition_name": "below", "condition_contxt": {"most": 9}}), "condition_context"),
+        ('object,relation,user,caveat,args\nvan:a,driver,person:kim,below,"{""most"": 9}"\n', "condition_context"),
+        ("object,relation,user,caveat,Most\nvan:a,driver,person:kim,below,9\n", "condition_context"),
+        (KIM + " from 2099-01-01T00:00:00Z", "starts later"),
     ],
 )
 def test_a_wrong_grant_is_rejected_whole(vans: Run, content: str, reason: str) -> None:
@@ -188,3 +196,72 @@ def test_an_export_restores_grants(vans: Run, run: Run, address: str) -> None:
     copy = ("--address", address, "--tenant", uuid4().hex)
     assert run("import", file(vans("export", "-").stdout), *copy).exit_code == 0
     assert sorted(run("data", "read", *copy).stdout.splitlines()) == stored(vans)
+
+
+def test_an_export_warns_that_it_replaces_no_form(vans: Run) -> None:
+    assert "keeps both forms" in vans("import", file(vans("export", "-").stdout)).stderr
+
+
+def test_unrelated_and_ignored_columns_may_accompany_a_condition(vans: Run) -> None:
+    row = TUPLE | {"condition_name": "below", "almost": "x", "context": {}, "kg": 1}
+    vans("import", file(json.dumps(row)), "--ignore-column", "kg")
+    assert len(stored(vans)) == 3
+
+
+@pytest.mark.parametrize("live", [KIM, LIMITED])
+@pytest.mark.parametrize("ended", [KIM, LIMITED])
+def test_an_ended_row_does_not_affect_a_live_one(vans: Run, run: Run, live: str, ended: str) -> None:
+    ended += "[expiration:2020-01-01T00:00:00Z]"
+    rows = f"{ended}\n{live}\n{ended}\n"
+    assert "1 written, 0 rejected, 2 skipped" in vans("import", file(rows)).stderr
+    vans("check", KIM, "--data", '{"kg": 1}')
+    store = {"schema": SCHEMA, "relationships": rows}
+    text = "".join(f"{key}: |\n{indent(value, '  ')}" for key, value in store.items())
+    text += f"assertions: {{assertTrue: ['{KIM} with {json.dumps({'kg': 1})}']}}"
+    assert "SUCCESS: 1 of 1" in run("validate", "-", stdin=text).output
+
+
+def test_a_grant_replaces_a_plain_row_that_only_an_earlier_model_admits(vans: Run) -> None:
+    vans("import", file(KIM))
+    vans("import", file(SCHEMA.replace("driver: person |", "driver:")), "--schema", "force")
+    vans("import", file(LIMITED))
+    assert KIM not in stored(vans)
+
+
+def test_the_rule_may_precede_the_holder(empty: Run) -> None:
+    text = translate_spicedb(SCHEMA, "").text
+    assert "holder and below(stored)" in text
+    empty("schema", "write", file(text.replace("holder and below(stored)", "below(stored) and holder")))
+    empty("import", file(LIMITED))
+    assert len(stored(empty)) == 3
+
+
+@pytest.mark.parametrize("model", [SCHEMA, f"schema: |{indent(SCHEMA, '  ')}{SPICEDB}", OPENFGA])
+def test_schema_diff_translates_a_model(empty: Run, model: str) -> None:
+    assert "+ entity van" in empty("schema", "diff", file(model)).stdout
+    assert "ringward import" in empty("schema", "write", file(model), code=2).stderr
+    empty("import", file(model))
+    assert "nothing changes" in empty("schema", "diff", file(model)).stdout
+
+
+def test_a_schema_may_quote_a_model_in_a_comment(empty: Run) -> None:
+    empty("schema", "write", file("/* was:\n  definition a { relation b: a }\n*/\nentity a {}"))
+
+
+@pytest.mark.parametrize(
+    ("template", "code"),
+    [
+        ("van:a#driver@person:{u}", 2),
+        ("van:a#barred@{u}", 2),
+        ("van:a#driver@van_driver_with_dry:{u}#holds", 2),
+        ("van:a#barred@van_barred_with_below:{u}#holds", 0),
+    ],
+)
+def test_reconcile_keeps_conditions(vans: Run, template: str, code: int) -> None:
+    vans("import", file(LIMITED))
+    before = set(stored(vans))
+    with closing(sqlite3.connect("app.db")) as database:
+        database.executescript("CREATE TABLE t (u); INSERT INTO t VALUES ('kim')")
+    options = ("--query", "SELECT u FROM t", "--row", template, "--settle", "0s", "--repair")
+    assert ("takes conditions" in vans("reconcile", "app.db", *options, code=code).stderr) == bool(code)
+    assert before <= set(stored(vans))

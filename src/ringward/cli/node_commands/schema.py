@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
+from contextlib import suppress
 from itertools import chain
 from typing import Any
 
@@ -32,6 +33,7 @@ from ringward.schema.warnings import schema_warnings
 from ringward.text.documents import UnusableFile, read_document
 from ringward.transfer.backup.catalog import read_latest_version, read_text, write_version
 from ringward.transfer.orphans import find_orphans, find_revived
+from ringward.transfer.store_validation import translated_schema
 from ringward.validation.reader import schema_of
 
 ORPHANS = 1
@@ -77,7 +79,7 @@ def write(
     `-` is standard input. Stored data that the new version does not admit stays where it is and counts for nothing,
     until a later version admits it again. Warnings name both. With a --fail-on option that applies, nothing is stored.
     """
-    text, options = schema_text_in(source), ImpactOptions(**more)
+    text, options = schema_text_in(source, translates=dry_run), ImpactOptions(**more)
     compiled = _compile_and_warn(node, text)
     if dry_run:
         _compare(node, source, text, version="", output=output, options=options)
@@ -138,7 +140,8 @@ def list_versions(node: NodeClient, output: str) -> None:
 def diff(node: NodeClient, source: str, version: str, output: str, **more: Any) -> None:
     """Compare the schema in a file with the tenant's: statements, rows that stop or start counting, and access.
 
-    Who gains and who loses access is found over all stored data, and needs the role insight.
+    Who gains and who loses access is found over all stored data, and needs the role insight. A store or model
+    of SpiceDB or OpenFGA is translated, as by `ringward import`.
 
     Exit code: 0 all stored data fits, 1 some would be orphaned, 2 the schema is not valid or the node does not answer,
     3 a --fail-on option applies.
@@ -230,10 +233,17 @@ def _print_changes(changes: Sequence[SchemaChange]) -> None:
         say("nothing changes")
 
 
-def schema_text_in(source: str) -> str:
-    """The schema in a file or validation file, as text. Ends the command if there is none."""
+def schema_text_in(source: str, *, translates: bool = True) -> str:
+    """The schema in a file, validation file or another system's store, as text. Ends the command if there is none."""
     try:
-        return schema_of(read_document(source))
+        document = read_document(source)
+        with suppress(UnusableFile, InvalidSchema, LimitExceeded):  # ours first: its comments may quote another's model
+            parse_schema(text := schema_of(document))
+            return text
+        translated = translated_schema(document, warn)
+        if translated and not translates:
+            give_up(f"{source} has a model of SpiceDB or OpenFGA; use `ringward import --schema write`", code=FAILED)
+        return translated or schema_of(document)
     except UnusableFile as error:
         give_up(*error.problems, code=FAILED)
 

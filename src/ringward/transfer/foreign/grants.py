@@ -12,8 +12,10 @@ The types of grants are recognized by their shape, so rows that are imported lat
 from __future__ import annotations
 
 import json
+import time
 from collections import Counter
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Iterable, Mapping
+from functools import cached_property
 from hashlib import sha256
 from typing import NamedTuple
 
@@ -27,8 +29,10 @@ from ringward.node_access.data_text import DataItem, DataPattern
 from ringward.schema.cel_tree import declared_parameters, tree_of
 from ringward.schema.compiled import CompiledSchema, ComputedUserset, Operator, RelationTarget, RuleCall, SetOperation
 from ringward.schema.rule_functions import Parameter, parse_values, typed_values
+from ringward.transfer.condition_cells import VALUES_ADVICE
 from ringward.transfer.foreign.names import rule_name
 from ringward.transfer.source import Conditional, has_ended
+from ringward.transfer.unmapped_columns import words_of
 
 
 def grant_id(row: RelationTuple) -> str:
@@ -46,7 +50,7 @@ class _GrantType(NamedTuple):
     stored: str
     parameters: Mapping[str, Parameter]
 
-    def rows(self, relationship: Relationship, values: str) -> tuple[DataItem, ...]:
+    def rows(self, relationship: Relationship, values: str) -> tuple[Relationship, *tuple[DataItem, ...]]:
         """Return the rows of a grant. Only the first has the relationship's times."""
         row, period = relationship
         id_ = grant_id(row)
@@ -61,9 +65,13 @@ class Grants:
     """Makes the changes that store the relationships of one input, in relations that take conditions.
 
     As in OpenFGA and SpiceDB, a relationship has one form: plain, or with one condition. A change deletes the others.
+    versions: the tenant's schemas, which are read only if a relation does not admit a row's plain form now.
     """
 
-    def __init__(self, schema: CompiledSchema, warn: Callable[[str], None]) -> None:
+    def __init__(
+        self, schema: CompiledSchema, warn: Callable[[str], None], *, versions: Iterable[CompiledSchema]
+    ) -> None:
+        self._versions = versions
         self._schema = schema
         self._warn = warn
         self._types = _grant_types(schema)
@@ -77,8 +85,11 @@ class Grants:
         """Whether the relationship could have a condition."""
         return bool(self._types_for(row))
 
-    def change(self, item: Conditional) -> PatternChange:
-        """Return the change for a relationship, which is plain if its condition is empty. Raises InvalidRequest."""
+    def change(self, item: Conditional) -> PatternChange | Relationship:
+        """Return the change for a relationship, which is plain if its condition is empty. Raises InvalidRequest.
+
+        One that has ended changes nothing: the result is its ended row, which an import skips.
+        """
         relationship, row = item.relationship, item.relationship.key
         if fault := id_fault(row.entity_id) or id_fault(row.subject_id):
             raise InvalidRequest(fault)
@@ -92,12 +103,33 @@ class Grants:
         if rule not in forms:
             given = f"a condition, {item.condition!r}" if item.condition else "no condition"
             raise InvalidRequest(f"has {given}, but for this subject {owner} takes {' or '.join(types) or 'none'}")
+        written = forms.pop(rule)
+        if has_ended(relationship):
+            return written[0]
+        if (relationship.period.starts_at or 0) > time.time():
+            raise InvalidRequest(f"starts later, but {owner} takes conditions, so it would replace what holds now")
         form = _digest((rule, values, relationship.period))
         if self._seen.setdefault(_digest(row), form) != form:
             raise InvalidRequest("an earlier row has this relationship with another condition, values or times")
-        self._warn(f"{owner} takes conditions, so an imported row overwrites the same stored relationship")
-        written = () if has_ended(relationship) else forms.pop(rule)
+        self._warn(f"{owner} takes conditions, so a row of this file overwrites the same stored relationship")
+        if rule and "" not in forms and self._was_admitted(row):
+            forms[""] = (relationship,)
         return PatternChange(delete=tuple(_pattern(each) for rows in forms.values() for each in rows), write=written)
+
+    def _was_admitted(self, row: RelationTuple) -> bool:
+        """Whether any version admits the plain row. A node refuses to delete one that none does."""
+        types = (row.subject_type, f"{row.subject_type}:{row.subject_id}")  # the latter matches a wildcard
+        return any((row.entity_type, row.relation, each, row.subject_relation) in self._admitted for each in types)
+
+    @cached_property
+    def _admitted(self) -> set[tuple[str, str, str, str]]:
+        return {
+            (type_, relation, *target)
+            for schema in self._versions
+            for type_, entity in schema.entities.items()
+            for relation in entity.relations
+            for target in entity.targets_with_wildcards(relation)
+        }
 
     def _types_for(self, row: RelationTuple) -> Mapping[str, _GrantType]:
         types = self._types.get((row.entity_type, row.relation), ())
@@ -106,6 +138,10 @@ class Grants:
 
 def _stored_values(item: Conditional, parameters: Mapping[str, Parameter]) -> str:
     """Return the values in one spelling, whatever the file's. Raises InvalidRequest."""
+    for column, cell in item.unused:
+        words = f" {words_of(column)} "  # the keys of a nested object are columns such as context_ceiling
+        if cell.startswith("{") or any(f" {words_of(name)} " in words for name in ("context", *parameters)):
+            raise InvalidRequest(f"column {column!r} would be lost: {VALUES_ADVICE}; --ignore-column drops it")
     try:
         values = parse_values(item.values)
         typed_values(parameters, values)
@@ -135,7 +171,10 @@ def _grant_types(schema: CompiledSchema) -> Mapping[tuple[str, str], list[_Grant
 def _grant_type(schema: CompiledSchema, target: RelationTarget) -> _GrantType | None:
     entity = schema.entities.get(target.type)
     match entity and entity.permissions.get(target.relation):
-        case SetOperation(Operator.INTERSECTION, (ComputedUserset(holder), RuleCall(rule, (stored,)))):
+        case SetOperation(
+            Operator.INTERSECTION,
+            (ComputedUserset(holder), RuleCall(rule, (stored,))) | (RuleCall(rule, (stored,)), ComputedUserset(holder)),
+        ):
             if parameters := declared_parameters(tree_of(schema.rules[rule].checked_expr)):
                 return _GrantType(target.type, target.relation, holder, rule, stored, parameters)
     return None
