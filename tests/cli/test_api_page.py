@@ -10,11 +10,8 @@ from pathlib import Path
 import pytest
 
 from ringward.api.auth.roles import REQUIREMENTS
-from ringward.api.settings import DecisionLogSettings, RestSettings, WatchSettings
 from ringward.cli import api_page
-from ringward.node.node import open_node
-from ringward.node.settings import NodeSettings
-from tests.support.rest import client_of
+from tests.support.rest import node_serving_all
 
 TEXT = api_page.api_page(json.loads(api_page.DOCUMENT.read_bytes()))
 
@@ -52,15 +49,7 @@ async def test_every_example_works_after_the_three_that_the_page_says_to_send_fi
     examples = re.findall(r"`([A-Z]+) (\S+)`.*\n\n```json\n([^`]*)```", TEXT)
     first = [example for example in examples if example[1].endswith(("schemas/write", "data/write", "bundle/write"))]
     assert len(examples) == TEXT.count("```json")
-    settings = NodeSettings(
-        host="127.0.0.1",
-        grpc_port=0,
-        grace_s=0.1,
-        http=RestSettings(port=0, console=True),
-        watch=WatchSettings(enabled=True),
-        decisions=DecisionLogSettings(path=tmp_path / "log"),
-    )
-    async with open_node(settings) as node, client_of(node.rest_url) as rest:
+    async with node_serving_all(tmp_path) as rest:
         for number, example in enumerate(examples):
             for method, path, body in [*first, example]:
                 url = rest.url + re.sub(r"{\w+}", f"t{number}", path)

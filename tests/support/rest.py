@@ -5,6 +5,7 @@ from __future__ import annotations
 import math
 from collections.abc import AsyncIterator, Callable, Mapping
 from contextlib import asynccontextmanager
+from pathlib import Path
 from typing import Any, NamedTuple
 
 import aiohttp
@@ -15,8 +16,10 @@ from ringward.api.health import Health
 from ringward.api.observation import CallObserver, Observation
 from ringward.api.rest.host import RestHost
 from ringward.api.services import Endpoint, Rpc, Services, StreamEndpoint, UnaryEndpoint
-from ringward.api.settings import RestSettings
+from ringward.api.settings import DecisionLogSettings, RestSettings, WatchSettings
 from ringward.model.errors import StorageFailed
+from ringward.node.node import open_node
+from ringward.node.settings import NodeSettings
 from ringward.proto.base.v1 import service_pb2 as pb
 from tests.support.patience import PATIENCE_S
 
@@ -61,6 +64,21 @@ async def client_of(url: str) -> AsyncIterator[Rest]:
     timeout = aiohttp.ClientTimeout(total=PATIENCE_S)
     async with aiohttp.ClientSession(timeout=timeout) as session:
         yield Rest(session, url)
+
+
+@asynccontextmanager
+async def node_serving_all(tmp_path: Path) -> AsyncIterator[Rest]:
+    """A client of a node on which no call is switched off."""
+    settings = NodeSettings(
+        host="127.0.0.1",
+        grpc_port=0,
+        grace_s=0.1,
+        http=RestSettings(port=0, console=True),
+        watch=WatchSettings(enabled=True),
+        decisions=DecisionLogSettings(path=tmp_path / "log"),
+    )
+    async with open_node(settings) as node, client_of(node.rest_url) as client:
+        yield client
 
 
 def check_by(handler: Callable[[Any], Any]) -> Endpoint:

@@ -64,8 +64,8 @@ async def outcomes_of(file: ValidationFile, *, is_reported: bool = True) -> list
     """
     for warning in file.warnings:
         warn(str(warning))
-    admit_data(file)
-    for warning in traps_in(file):
+    schema = admit_data(file)
+    for warning in traps_in(file, schema):
         warn(warning)
     async with open_services(NodeSettings(max_schema_bytes=MAX_SCHEMA_BYTES)) as services:
         server = InProcessClient(services)

@@ -13,7 +13,7 @@ from functools import partial
 from typing import NamedTuple, TypeVar
 
 from ringward.engine.plan import Plan
-from ringward.insight.explain.dependents import Edge, MemberKind, reverse_schema
+from ringward.insight.explain.dependents import Edge, MemberKind, reachable, reverse_schema
 from ringward.model.attributes import Attribute
 from ringward.model.snapshot import Snapshot
 from ringward.model.tuples import EntityRef, RelationTuple
@@ -136,11 +136,7 @@ class BanFinder:
     def _is_only_excluded(self, kind: MemberKind) -> bool:
         """Whether every use of a member leads to an exclusion."""
         if kind not in self._only_excluded:
-            granted, stack = {kind}, [kind]
-            while stack:
-                found = {edge.kind for edge in self._reverse.edges[stack.pop()] if not edge.negates} - granted
-                granted |= found
-                stack += found
+            granted = reachable([kind], lambda one: (edge for edge in self._reverse.edges[one] if not edge.negates))
             self._only_excluded[kind] = all(map(self._is_excludable, granted))
         return self._only_excluded[kind]
 

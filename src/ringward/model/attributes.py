@@ -116,9 +116,8 @@ class Attribute(NamedTuple):
         kind_text, colon, value = typed.partition(":")
         if not (dollar and bar and colon and name) or "$" in name:
             raise InvalidRequest(f"expected type:id$name|kind:value, got {text!r}", ErrorCode.VALIDATION)
-        if "|" in value or re.search(
-            r"\s(from|until)\s+\d{4}-\S+:", value
-        ):  # two items, or the times of a relationship
+        has_times = re.search(r"\s(from|until)\s+\d{4}-\S+:", value)  # which only a relationship can have
+        if "|" in value or has_times:
             message = f"a value in a text has no '|', start or end (Data.Write takes any value), got {text!r}"
             raise InvalidRequest(message, ErrorCode.VALIDATION)
         entity, kind = EntityRef.parse(owner), AttributeKind.parse(kind_text)

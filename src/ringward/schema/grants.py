@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from ringward.schema.cel_tree import declared_parameters, tree_of
 from ringward.schema.compiled import CompiledSchema, RelationTarget, RuleCall, leaves_of
 
 
@@ -14,4 +13,4 @@ def is_grant(schema: CompiledSchema, target: RelationTarget) -> bool:
     entity = schema.entities.get(target.type)
     rewrite = entity.permissions.get(target.relation) if entity else None
     calls = [leaf for leaf in leaves_of(rewrite) if isinstance(leaf, RuleCall)] if rewrite else []
-    return any(declared_parameters(tree_of(schema.rules[call.rule].checked_expr)) for call in calls)
+    return any(schema.rules[call.rule].declared for call in calls)

@@ -22,7 +22,7 @@ from ringward.schema.cel_chains import shorten_chains
 from ringward.schema.cel_tree import context_keys, declared_parameters, tree_of, unwrapped
 from ringward.schema.rule_cost import LARGEST_INPUT, MAX_WORK, Estimate, RuleExpression, size_of_text
 from ringward.schema.rule_errors import failure_reason
-from ringward.schema.rule_functions import FUNCTIONS, MAX_VALUE_DEPTH
+from ringward.schema.rule_functions import FUNCTIONS, MAX_VALUE_DEPTH, Parameter
 from ringward.schema.tokens import code_replaced, without_block_comments
 
 MAX_BODY_CHARACTERS = 16_384
@@ -41,7 +41,7 @@ class Rule:
 
     parameters: in declared order. body: CEL as written, without the blanks around it. checked_expr: the serialised
     google.api.expr.v1alpha1.CheckedExpr, positions counted in the body. context_keys: the keys of the context data that
-    it can read, None for all; it is not given the others.
+    it can read, None for all; it is not given the others. declared: by its calls of ``parameters()``.
     """
 
     name: str
@@ -49,6 +49,7 @@ class Rule:
     body: str
     checked_expr: bytes = field(compare=False, repr=False)
     context_keys: frozenset[str] | None = field(compare=False, repr=False)
+    declared: Mapping[str, Parameter] = field(compare=False, repr=False)
     _expression: cel.Expression = field(compare=False, repr=False)
     _workload: RuleExpression = field(compare=False, repr=False)
     _largest_input: int = field(compare=False, repr=False)  # inputs that weigh less, all together, need no estimate
@@ -75,7 +76,7 @@ class Rule:
             checked_expr = checked_expr.replace(alias.encode(), parameter.encode())
         workload = RuleExpression(tree_of(checked_expr))
         try:
-            declared_parameters(workload.tree)
+            declared = declared_parameters(workload.tree)
         except ValueError as error:
             raise _fault(str(error)) from None
         elements = {name: None if kind.element is AttributeKind.STRING else 1 for name, kind in parameters.items()}
@@ -91,6 +92,7 @@ class Rule:
             body,
             checked_expr,
             context_keys(workload.tree),
+            declared,
             _expression=expression,
             _workload=workload,
             _largest_input=largest,

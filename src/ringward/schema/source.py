@@ -107,5 +107,10 @@ def did_you_mean(name: str, known: Iterable[str]) -> str:
     return f"known here: {', '.join(names)}" if 0 < len(names) <= _MOST_NAMES_LISTED else ""
 
 
+def with_line_feeds(text: str) -> str:
+    """Return a text with LF for each line end, so that a comment ends with its line."""
+    return text.replace("\r\n", "\n").replace("\r", "\n")
+
+
 def _normalized(text: str) -> str:
-    return text.removeprefix("\ufeff").partition("\0")[0].replace("\r\n", "\n").replace("\r", "\n")
+    return with_line_feeds(text.removeprefix("\ufeff").partition("\0")[0])

@@ -6,14 +6,15 @@ from collections.abc import Iterator
 
 from ringward.model.errors import InvalidRequest, NotFound
 from ringward.schema.admission import admit_attribute, admit_tuple
+from ringward.schema.compiled import CompiledSchema
 from ringward.schema.compiler import compile_schema
 from ringward.schema.warnings import is_undeclared_wildcard, plain_id_warning, schema_warnings
 from ringward.text.documents import UnusableFile
 from ringward.validation.file import SubjectFilterCase, ValidationFile
 
 
-def admit_data(file: ValidationFile) -> None:
-    """Return if the schema admits every relationship and attribute of the file.
+def admit_data(file: ValidationFile) -> CompiledSchema:
+    """Return the compiled schema if it admits every relationship and attribute of the file.
 
     Raises UnusableFile with a line for each that it does not, InvalidSchema for a faulty schema.
     """
@@ -31,11 +32,11 @@ def admit_data(file: ValidationFile) -> None:
             problems.append(f"{file.places[attribute]}: attribute {attribute}: {error}")
     if problems:
         raise UnusableFile(*problems)
+    return schema
 
 
-def traps_in(file: ValidationFile) -> Iterator[str]:
+def traps_in(file: ValidationFile, schema: CompiledSchema) -> Iterator[str]:
     """Warnings about the schema, about subjects of unknown types, and about each ``*`` that is a plain id."""
-    schema = compile_schema(file.schema)
     yield from schema_warnings(schema)
     cases = [case for scenario in file.scenarios for case in scenario.cases]
     subjects = (case.subject_reference if isinstance(case, SubjectFilterCase) else case.subject for case in cases)

@@ -80,11 +80,11 @@ async def run_file(request: pb.PlaygroundRequest) -> pb.PlaygroundResponse:
 
 async def _run(request: pb.PlaygroundRequest) -> pb.PlaygroundResponse:
     file = read_validation_file(SourceDocument(_PLACE, request.file), is_self_contained=True)
-    admit_data(file)
+    schema = admit_data(file)
     assertions = assertions_of(file)
     if len(assertions) > MAX_ASSERTIONS:
         raise too_much(f"has {len(assertions)} assertions, more than {MAX_ASSERTIONS}")
-    response = pb.PlaygroundResponse(warnings=map(_remark, [*file.warnings, *traps_in(file)][:_MAX_LISTED]))
+    response = pb.PlaygroundResponse(warnings=map(_remark, [*file.warnings, *traps_in(file, schema)][:_MAX_LISTED]))
     async with open_services(NodeSettings()) as services:
         server = InProcessClient(services)
         await load(server, file)

@@ -14,13 +14,12 @@ from google.protobuf.descriptor_pb2 import FileDescriptorProto
 from google.protobuf.descriptor_pool import DescriptorPool
 
 from ringward.api.rest.calls import Binding
-from ringward.api.settings import DecisionLogSettings, RestSettings, WatchSettings
-from ringward.node.node import open_node, open_services
+from ringward.node.node import open_services
 from ringward.node.settings import NodeSettings
 from ringward.proto.openapi.examples import EXAMPLES
 from ringward.proto.served import SERVICE_FILES
 from tests.support.patience import PATIENCE_S
-from tests.support.rest import Rest, client_of
+from tests.support.rest import Rest, node_serving_all
 
 RPCS = {
     method.full_name: method
@@ -33,15 +32,7 @@ IN_ORDER = [name for name in EXAMPLES if name in RPCS] + [name for name in RPCS 
 
 @pytest.fixture
 async def rest(tmp_path: Path) -> AsyncIterator[Rest]:
-    settings = NodeSettings(
-        host="127.0.0.1",
-        grpc_port=0,
-        grace_s=0.1,
-        http=RestSettings(port=0, console=True),
-        watch=WatchSettings(enabled=True),
-        decisions=DecisionLogSettings(path=tmp_path / "log"),
-    )
-    async with open_node(settings) as node, client_of(node.rest_url) as client:
+    async with node_serving_all(tmp_path) as client:
         yield client
 
 

@@ -82,7 +82,7 @@ def write(
     text, options = schema_text_in(source, translates=dry_run), ImpactOptions(**more)
     compiled = _compile_and_warn(node, text)
     if dry_run:
-        _compare(node, source, text, version="", output=output, options=options)
+        _compare(node, source, text, compiled, version="", output=output, options=options)
         return
     latest = read_latest_version(node) if skip_unchanged else None
     if latest and compiled and _is_unchanged(latest.text, compiled.text):
@@ -147,8 +147,8 @@ def diff(node: NodeClient, source: str, version: str, output: str, **more: Any) 
     3 a --fail-on option applies.
     """
     text = schema_text_in(source)
-    _compile_and_warn(node, text)
-    _compare(node, source, text, version=version, output=output, options=ImpactOptions(**more))
+    compiled = _compile_and_warn(node, text)
+    _compare(node, source, text, compiled, version=version, output=output, options=ImpactOptions(**more))
 
 
 def _is_unchanged(stored: str, text: str) -> bool:
@@ -192,11 +192,21 @@ def _report_revived(node: NodeClient, stored: CompiledSchema, compiled: Compiled
         warn(f"stored data that starts counting cannot be named: {error}")
 
 
-def _compare(node: NodeClient, source: str, text: str, *, version: str, output: str, options: ImpactOptions) -> None:
+def _compare(
+    node: NodeClient,
+    source: str,
+    text: str,
+    draft: CompiledSchema | None,
+    *,
+    version: str,
+    output: str,
+    options: ImpactOptions,
+) -> None:
     """Print the differences from a stored version, and end the command with the exit code of ``diff``."""
     before = read_schema(node, version)
-    changes = changes_between(before, definition_in(source, text))
-    draft, is_first = compile_schema(text), not before.entity_definitions
+    changes = changes_between(before, definition_in(source, text, draft))
+    assert draft, "a text that does not compile has ended the command"
+    is_first = not before.entity_definitions
     stored = draft if is_first else compile_schema(read_text(node, version))
     orphans, revived = find_orphans(node, stored, draft), find_revived(node, stored, draft)
     if output == "text":
@@ -248,10 +258,10 @@ def schema_text_in(source: str, *, translates: bool = True) -> str:
         give_up(*error.problems, code=FAILED)
 
 
-def definition_in(source: str, text: str) -> base_pb2.SchemaDefinition:
+def definition_in(source: str, text: str, compiled: CompiledSchema | None = None) -> base_pb2.SchemaDefinition:
     """The compiled form of the text from a file. Ends the command if it does not compile."""
     try:
-        return schema_to_proto(compile_schema(text))
+        return schema_to_proto(compiled or compile_schema(text))
     except InvalidSchema as error:
         give_up(f"{source}: the schema is not valid\n{error.explain()}", code=FAILED)
     except LimitExceeded as error:

@@ -75,12 +75,7 @@ class ReverseSchema:
 
     def dependents(self, kind: MemberKind) -> set[MemberKind]:
         """A member, and all relations and permissions that can depend on it."""
-        seen, stack = {kind}, [kind]
-        while stack:
-            found = {edge.kind for edge in self.edges[stack.pop()]} - seen
-            seen |= found
-            stack += found
-        return seen
+        return reachable([kind], self.edges.__getitem__)
 
     def is_private(self, kind: MemberKind) -> bool:
         """True if a member of a subject's entity reaches other entities, and only by arrows to that subject."""
@@ -107,6 +102,17 @@ class ReverseSchema:
                         self.edges[entity_type, name] += [edge, edge._replace(negates=not edge.negates)]
                 case _:
                     self.edges[entity_type, leaf.name].append(edge)
+
+
+def reachable(members: Iterable[MemberKind], edges_of: Callable[[MemberKind], Iterable[Edge]]) -> set[MemberKind]:
+    """Some members, and all that their edges lead to, directly or through others."""
+    seen = set(members)
+    stack = list(seen)
+    while stack:
+        found = {edge.kind for edge in edges_of(stack.pop())} - seen
+        seen |= found
+        stack += found
+    return seen
 
 
 def reverse_schema(plan: Plan) -> ReverseSchema:

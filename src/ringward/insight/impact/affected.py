@@ -6,7 +6,7 @@ from collections.abc import Hashable, Iterator
 from itertools import chain
 
 from ringward.engine.plan import Plan
-from ringward.insight.explain.dependents import MemberKind, ReverseSchema
+from ringward.insight.explain.dependents import MemberKind, ReverseSchema, reachable
 from ringward.schema.compiled import CompiledSchema, Operator, RelationTarget, Rewrite, RuleCall, SetOperation
 
 OTHER_SUBJECTS = RelationTarget("")
@@ -24,7 +24,8 @@ class AffectedMembers:
     def __init__(self, before: Plan, after: Plan) -> None:
         schemas, graphs = (after.schema, before.schema), (ReverseSchema(after), ReverseSchema(before))
         new, old = (dict(_definitions(schema)) for schema in schemas)
-        self.members = _with_dependents({one for one in new | old if new.get(one) != old.get(one)}, graphs[0])
+        redefined = (one for one in new | old if new.get(one) != old.get(one))
+        self.members = reachable(redefined, lambda one: graphs[0].edges[one] + graphs[0].arrows[one])
         self.linked = {one for graph in graphs for one, edges in graph.edges.items() if any(edge.via for edge in edges)}
         entities = [entity for schema in schemas for entity in schema.entities.values()]
         permissions = {(entity.name, name) for entity in entities for name in entity.permissions}
@@ -62,16 +63,6 @@ def _normal_form(schema: CompiledSchema, rewrite: Rewrite) -> Hashable:
             return rule.body, frozenset(rule.parameters.items()), frozenset(arguments)
         case _:
             return rewrite
-
-
-def _with_dependents(members: set[MemberKind], graph: ReverseSchema) -> set[MemberKind]:
-    stack = list(members)
-    while stack:
-        member = stack.pop()
-        found = {edge.kind for edge in (*graph.edges[member], *graph.arrows[member])} - members
-        members |= found
-        stack += found
-    return members
 
 
 def _subject_types(schema: CompiledSchema, entity_type: str, name: str) -> Iterator[RelationTarget]:

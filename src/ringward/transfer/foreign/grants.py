@@ -26,7 +26,6 @@ from ringward.model.periods import Relationship
 from ringward.model.tuples import RelationTuple
 from ringward.node_access.change_request import PatternChange
 from ringward.node_access.data_text import DataItem, DataPattern
-from ringward.schema.cel_tree import declared_parameters, tree_of
 from ringward.schema.compiled import CompiledSchema, ComputedUserset, Operator, RelationTarget, RuleCall, SetOperation
 from ringward.schema.rule_functions import Parameter, parse_values, typed_values
 from ringward.transfer.condition_cells import VALUES_ADVICE
@@ -175,7 +174,7 @@ def _grant_type(schema: CompiledSchema, target: RelationTarget) -> _GrantType | 
             Operator.INTERSECTION,
             (ComputedUserset(holder), RuleCall(rule, (stored,))) | (RuleCall(rule, (stored,)), ComputedUserset(holder)),
         ):
-            if parameters := declared_parameters(tree_of(schema.rules[rule].checked_expr)):
+            if parameters := schema.rules[rule].declared:
                 return _GrantType(target.type, target.relation, holder, rule, stored, parameters)
     return None
 

@@ -11,10 +11,11 @@ from __future__ import annotations
 import re
 from collections.abc import Sequence
 
+from ringward.schema.source import with_line_feeds
 from ringward.text.documents import SourceDocument
 from ringward.transfer.foreign.names import local_name, longest_direct_name
 from ringward.transfer.foreign.openfga_json import WORD, json_tokens
-from ringward.transfer.foreign.tokens import Tokens, tokenize, with_line_feeds
+from ringward.transfer.foreign.tokens import Tokens, tokenize
 from ringward.transfer.foreign.translation import Expression, Operation, Translated, Translation
 
 _COMMENT = re.compile(r"(^|\s)#[^\n]*")

@@ -5,7 +5,8 @@ In that language, unions bind more tightly than intersections and exclusions.
 
 from __future__ import annotations
 
-from ringward.transfer.foreign.tokens import Tokens, tokenize, with_line_feeds
+from ringward.schema.source import with_line_feeds
+from ringward.transfer.foreign.tokens import Tokens, tokenize
 from ringward.transfer.foreign.translation import Expression, Operation, Translated, Translation, leaves
 
 _LOOSE = {"&": "and", "-": "not"}

@@ -53,11 +53,6 @@ class Tokens:
         return self.next == token and bool(self.take())
 
 
-def with_line_feeds(text: str) -> str:
-    """Return a text with LF for each line end, so that a comment ends with its line."""
-    return re.sub(r"\r\n?", "\n", text)
-
-
 def tokenize(text: str, line: int, *, word: str) -> Iterator[Token]:
     """Yield the tokens of a text that begins in a line, without blanks and comments.
 
