@@ -106,7 +106,7 @@ class _Worker:
         requests = None if schedule.requests is None else schedule.requests // 10
         most = None if schedule.most_requests is None else schedule.most_requests // 10
         short = replace(schedule, duration_s=warm_up_s, requests=requests, most_requests=most, before=None, after=None)
-        tried = await self._load(short)
+        tried = await self._load(replace(short, min_requests=0))
         if schedule.rate_per_s is not None:
             expected = sum(1 for _ in schedule.starts_s()) // self._task.processes
         elif schedule.requests is not None:

@@ -17,7 +17,7 @@ from array import array
 from collections import Counter
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager, suppress
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from itertools import count, islice
 from typing import Literal, NamedTuple, TypeAlias
 
@@ -78,7 +78,8 @@ class Schedule:
     open loop drops requests while this many are unanswered. most_requests: the load ends early after this many.
     deadline_s: requests time out so long after their intended start, and none is dropped. before, after: phases of an
     open loop at other rates, in addition to the duration. pins_callers: each caller stays with one server. Otherwise
-    callers gather at a server that is throttled, and the others are not saturated.
+    callers gather at a server that is throttled, and the others are not saturated. min_requests: a closed loop goes on
+    after its duration until it has sent this many.
     """
 
     duration_s: float
@@ -93,6 +94,7 @@ class Schedule:
     before: Phase | None = None
     after: Phase | None = None
     pins_callers: bool = False
+    min_requests: int = 0
 
     def __str__(self) -> str:
         if self.rate_per_s is not None:
@@ -168,7 +170,7 @@ async def generate_load(
         calls = islice(calls, len(range(process, schedule.most_requests, processes)))
     duration_s = schedule.duration_s if schedule.requests is None else _COUNTED_S
     with suppress(TimeoutError), _no_garbage_collection():
-        async with asyncio.timeout(duration_s + answer_timeout_s):
+        async with asyncio.timeout(duration_s + answer_timeout_s + (_COUNTED_S if schedule.min_requests else 0)):
             if schedule.rate_per_s is not None:
                 most_open = math.inf if schedule.deadline_s else -(-schedule.most_open // processes)
                 await _open_loop(recorder, calls, islice(schedule.starts_s(), process, None, processes), most_open)
@@ -176,7 +178,9 @@ async def generate_load(
                 if schedule.requests is not None:
                     calls = islice(calls, len(range(process, schedule.requests, processes)))
                 callers = len(range(process, schedule.callers, processes))
-                await _closed_loop(recorder, calls, callers=callers, duration_s=duration_s, pins=schedule.pins_callers)
+                fewest = -(-schedule.min_requests // min(processes, schedule.callers))
+                part = replace(schedule, duration_s=duration_s, callers=callers, min_requests=fewest)
+                await _closed_loop(recorder, calls, part)
     recorder.check_answers(endpoint)
     return recorder.result
 
@@ -262,19 +266,18 @@ async def _open_loop(recorder: _Recorder, calls: Iterator[Call], starts_s: Itera
                 task.add_done_callback(unanswered.discard)
 
 
-async def _closed_loop(
-    recorder: _Recorder, calls: Iterator[Call], *, callers: int, duration_s: float, pins: bool
-) -> None:
-    result = recorder.result
+async def _closed_loop(recorder: _Recorder, calls: Iterator[Call], schedule: Schedule) -> None:
+    result, pins = recorder.result, schedule.pins_callers
     result.began_s = result.ended_s = time.monotonic()
+    end_s = result.began_s + schedule.duration_s
 
     async def call_repeatedly(caller: int) -> None:
-        while time.monotonic() < result.began_s + duration_s and (call := next(calls, None)) is not None:
+        while (time.monotonic() < end_s or result.sent < schedule.min_requests) and (call := next(calls, None)):
             operation, request = call
             await recorder.send((operation, request._replace(caller=caller)) if pins else call, time.monotonic())
 
     async with asyncio.TaskGroup() as group:
-        for caller in range(callers):
+        for caller in range(schedule.callers):
             group.create_task(call_repeatedly(caller))
 
 

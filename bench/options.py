@@ -30,6 +30,7 @@ class BenchOptions:
     serve_options: Sequence[str] = ()
     runs: int = 3
     duration: float = 3.0
+    min_requests: int = 0
     warm_up: float = 1.0
     rate: float | None = None
     callers: int | None = None

@@ -36,6 +36,7 @@ _RATIOS_TEXT = (
     "absolute figures may differ several times."
 )
 _RATIOS = ("cpu_us", "server_cpu_us", "p50_ms", "p99_ms", "per_s", "round_trips")
+_ANSWERS_FOR_P99 = 1_000  # ten of them lie above it
 _STYLE = """
 body { font: 16px/1.5 system-ui, sans-serif; margin: 2rem auto; max-width: 80rem; padding: 0 1rem }
 table { border-collapse: collapse; display: block; overflow-x: auto }
@@ -141,6 +142,11 @@ def _warnings(run: BenchRun) -> Iterator[str]:
             yield f"{_load(row)} on {system_text(row)}: {ratio:.2%} of the requests failed or were dropped ({reasons})."
         if row.loop == "open" and lateness_ms(row) > medians_of(row).get("p99_ms", 0) / 2:
             yield f"{_load(row)} on {system_text(row)}: the load generator itself was {lateness_ms(row):.1f} ms late."
+    if short := [row for row in run.rows if any(0 < sample.completed < _ANSWERS_FOR_P99 for sample in row.samples)]:
+        yield (
+            f"Samples with fewer than {_ANSWERS_FOR_P99} answers are too short for a p99 (see --min-requests and "
+            f"--duration): {'; '.join(f'{_load(row)} on {system_text(row)}' for row in short)}."
+        )
 
 
 def _load(row: ResultRow) -> str:

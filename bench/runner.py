@@ -310,7 +310,12 @@ def schedule_of(workload: Workload, options: BenchOptions, turn: int = 0, *, nod
     most = None if workload.supply is None else max(1, int(workload.supply * 0.9) // options.runs)  # the rest warms up
     callers = options.callers or workload.callers_per_node * nodes or workload.callers
     return Schedule(
-        options.duration, callers=callers, requests=requests, most_requests=most, pins_callers=bool(options.cpu_limit)
+        options.duration,
+        callers=callers,
+        requests=requests,
+        most_requests=most,
+        pins_callers=bool(options.cpu_limit),
+        min_requests=options.min_requests,
     )
 
 

@@ -66,7 +66,7 @@ def openfga(where: Path | str) -> PeerProgram:
     return PeerProgram(
         name="openfga",
         where=where,
-        note="over HTTP; answers may be 600 s old: 200 000 checks and reads are cached; PostgreSQL, 20 connections",
+        note="over HTTP; its caches are turned on, for 200 000 entries and 600 s; PostgreSQL, 20 connections",
         module="github.com/openfga/openfga",
         migrate=("migrate",),
         serve=("run", "--http-addr=127.0.0.1:{port}", f"--grpc-addr=127.0.0.1:{free_port()}"),

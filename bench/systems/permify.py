@@ -32,6 +32,7 @@ from ringward.bench.operations import (
     Write,
     only_message,
 )
+from ringward.bench.processes import free_port
 from ringward.bench.systems.connections import connect_grpc, connect_http
 from ringward.bench.systems.system import BenchDatabase, Load, PeerProgram, send_writes, store
 from ringward.model.check import NO_CONTEXT, Context, Question
@@ -76,6 +77,7 @@ def permify(where: Path | str) -> PeerProgram:
         module="github.com/Permify/permify",
         serve=(
             *("serve", "--grpc-port={port}", "--database-engine=postgres", "--database-uri={uri}"),
+            *(f"--distributed-port={free_port()}", "--meter-enabled=false"),
             *("--http-enabled=false", "--log-level=error", "--server-rate-limit=1000000"),
             *("--database-max-connections=20", "--service-permission-concurrency-limit=100", *CACHE_OPTIONS),
         ),

@@ -222,6 +222,7 @@ def _drive_workloads(size: int) -> Iterator[Workload]:
         mixed = DriveChecks(data, part, cached=0.8, writes=writes)
         yield Workload("mixed", {**tuples, "writes": writes}, data, mixed, rate_per_s=1_000.0)
     yield Workload("cached-beside-writes", {**tuples, "writes": 0.01}, data, DriveChecks(data, cached=1, writes=0.01))
+    yield Workload("single-write", tuples, data, DriveWrites(data, 1))
     yield Workload("bulk-write", {**tuples, "batch": _BATCH}, data, DriveWrites(data, _BATCH), items=_BATCH)
 
 

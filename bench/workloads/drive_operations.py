@@ -136,6 +136,6 @@ class DriveWrites:
         seed = 1_000 + process
         while True:
             for row in replace(self.data, size=_WRITTEN_PART, seed=seed).tuples():
-                new = f"n{seed}-"
+                new = f"n{self.batch}-{seed}-"  # workloads on one dataset differ in their batch size
                 yield row._replace(entity_id=new + row.entity_id, subject_id=new + row.subject_id)
             seed += processes

@@ -163,6 +163,12 @@ async def test_a_number_of_requests_is_sent_however_long_it_takes() -> None:
     assert next(sent)[1].body == b"20"
 
 
+@pytest.mark.parametrize(("takes_s", "sent"), [(50.0, 20), (0.3, 68)])
+def test_a_closed_loop_lasts_for_its_duration_and_its_minimum_of_requests(on_virtual_time, takes_s, sent) -> None:
+    result = on_virtual_time(load(StubConnection(takes_s=takes_s), calls(), Schedule(10, callers=2, min_requests=20)))
+    assert (result.sent, result.completed) == (sent, sent)
+
+
 def test_errors_count_by_status_and_have_no_latency(on_virtual_time) -> None:
     connection = StubConnection(failing=frozenset({b"1", b"3"}), never=frozenset({b"2"}))
     result = on_virtual_time(load(connection, itertools.islice(calls(), 5), Schedule(0.1, callers=5), 0.1))

@@ -93,6 +93,13 @@ def test_a_late_load_generator_is_in_a_warning_if_it_spoils_latencies(tmp_path: 
     assert warnings(report_of(bench_run(row(samples=in_time, loop="open", rate_per_s=9.0)), tmp_path)) == []
 
 
+def test_a_sample_that_is_too_short_for_its_p99_is_in_a_warning(tmp_path: Path) -> None:
+    long = row("cached", "ringward", [sample(completed=1_000)])
+    short = row("cached", "openfga", [sample(completed=1_000), sample(completed=999)])
+    (warning,) = warnings(report_of(bench_run(long, short), tmp_path))
+    assert "too short for a p99 (see --min-requests and --duration): cached on openfga." in warning
+
+
 def test_a_row_without_a_single_answer_is_in_a_warning(tmp_path: Path) -> None:
     dead = row(samples=[sample(completed=0, errors={"UNAVAILABLE": 10})], loop="open", rate_per_s=9.0)
     markdown = report_of(bench_run(dead), tmp_path, Targets())

@@ -136,6 +136,13 @@ def bench() -> None:
     "--duration", type=click.FloatRange(0.1), default=3.0, show_default=True, metavar="S", help="Length of a sample."
 )
 @click.option(
+    "--min-requests",
+    type=click.IntRange(0),
+    default=0,
+    metavar="N",
+    help="Extend each sample of a closed loop until it has N requests. A p99 needs 1000.",
+)
+@click.option(
     "--warm-up", type=click.FloatRange(0), default=1.0, show_default=True, metavar="S", help="Load before each sample."
 )
 @click.option(

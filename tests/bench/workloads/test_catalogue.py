@@ -34,7 +34,7 @@ def operations_of(workload: Workload, count: int, process: int = 0, processes: i
 def test_names_and_parameters_identify_workloads() -> None:
     assert len(set(map(str, ALL))) == len(ALL)
     assert {workload.name for workload in ALL} == {
-        *("cached", "never-seen", "lookup-entities", "mixed", "cached-beside-writes", "bulk-write"),
+        *("cached", "never-seen", "lookup-entities", "mixed", "cached-beside-writes", "single-write", "bulk-write"),
         *("sessions", "nesting", "wide-group", "fan-out", "beside-lookups"),
     }
 
@@ -72,7 +72,7 @@ def test_a_sample_has_no_side_effects_and_is_always_the_same(workload: Workload)
     sample = list(workload.source.sample())
     assert not any(isinstance(operation, Write) for operation in sample)
     assert sample == list(workload.source.sample())
-    assert bool(sample) == (workload.name != "bulk-write")
+    assert bool(sample) == (workload.name not in {"single-write", "bulk-write"})
 
 
 @pytest.mark.parametrize("workload", NEW_EACH_TIME, ids=str)
@@ -111,7 +111,7 @@ async def test_checks_have_the_expected_results_and_some_of_each(workload: Workl
     operations = [*workload.source.sample(), *operations_of(workload, 100, 1, 2)]
     checks = [operation for operation in operations if isinstance(operation, Check)]
     if not checks:
-        assert workload.name in {"lookup-entities", "bulk-write"}
+        assert workload.name in {"lookup-entities", "single-write", "bulk-write"}
         return
     results = await results_of(workload.dataset, checks)
     assert 0.05 < sum(results) / len(results) < 0.95
