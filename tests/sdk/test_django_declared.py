@@ -126,6 +126,16 @@ def test_a_manager_that_may_vary_is_refused_unless_all_rows_count(app, declare, 
         assert reconciled() == of_both_books([1, 2, 3])
 
 
+def test_a_manager_with_an_unknown_instruction_is_refused(declare, monkeypatch):
+    from django.core.exceptions import ImproperlyConfigured
+
+    from ringward_client.django import bytecode
+
+    monkeypatch.setattr(bytecode, "_NAME_OPERATIONS", bytecode._NAME_OPERATIONS - {"LOAD_GLOBAL"})
+    with pytest.raises(ImproperlyConfigured, match=r"Alive\..* LOAD_GLOBAL is unknown"):
+        declare("shares.person")
+
+
 def test_where_replaces_the_managers_condition_on_its_column(app, declare, reconciled, monkeypatch):
     monkeypatch.setattr(app.Alive, "get_queryset", app.REFUSED["branch"])
     declare(Related("shares.person", where={"deleted": True}))

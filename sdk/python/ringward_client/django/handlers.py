@@ -11,9 +11,12 @@ from typing import Any
 
 from rest_framework.permissions import SAFE_METHODS
 
+from .bytecode import instructions_of
+
 _GENERIC_ACTIONS = {"post": "create", "put": "update", "patch": "partial_update", "delete": "destroy"}
 GETS, CHECKS, _FILTERS = "self.get_object", "self.check_object_permissions", "self.filter_queryset"
 _OWN_CHECKS = {"has_perm", "ahas_perm", "permitted"}
+_ATTRIBUTE_LOADS = ("LOAD_ATTR", "LOAD_METHOD")
 _IN_HELPERS = {"check_object_permissions": CHECKS, **{each: each for each in _OWN_CHECKS}}
 
 
@@ -144,13 +147,13 @@ def _names_in_function(function: object, seen: set[object]) -> Iterator[str]:
 
 def _names_in_code(code: CodeType) -> Iterator[str]:
     previous = None
-    for instruction in dis.get_instructions(code):
+    for instruction in instructions_of(code):
         operation, name = instruction.opname, instruction.argval
         if operation == "EXTENDED_ARG" or (previous == "super" and operation in ("PRECALL", "CALL")):
             continue
         if isinstance(name, CodeType):
             yield from _names_in_code(name)
-        elif operation in ("LOAD_ATTR", "LOAD_METHOD", "LOAD_SUPER_ATTR") and previous in ("self", "super"):
+        elif operation == "LOAD_SUPER_ATTR" or (operation in _ATTRIBUTE_LOADS and previous in ("self", "super")):
             yield f"self.{name}"
         elif instruction.opcode in dis.hasname:
             yield name

@@ -7,7 +7,6 @@ constant. A manager that filters nothing outside of requests is ignored, whateve
 
 from __future__ import annotations
 
-import dis
 from collections.abc import Collection, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, suppress
@@ -23,6 +22,7 @@ from django.db.models.sql import Query
 from django.db.models.sql.where import WhereNode
 
 from ..declarations import InvalidDeclaration, Restriction
+from .bytecode import instructions_of
 
 _ENTRY_POINTS = ("__init__", "get_queryset", "_chain", "_clone")
 _ORM_NAMES = {
@@ -157,4 +157,4 @@ def _globals(method: Any) -> list[object]:
 
 
 def _operands(method: Any, *suffixes: str) -> list[str]:
-    return [each.argval for each in dis.get_instructions(method) if each.opname.endswith(suffixes)]
+    return [each.argval for each in instructions_of(method.__code__) if each.opname.endswith(suffixes)]
