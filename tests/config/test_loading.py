@@ -215,8 +215,12 @@ def test_garbage_collection_reports_its_missing_settings() -> None:
     configuration = load({f"{COLLECTION}.enabled": "true", f"{COLLECTION}.interval": "1h"})
     assert configuration.problems == (
         f"{COLLECTION}.window: must be given and above 0s, since {COLLECTION}.enabled is true",
-        f"{COLLECTION}.timeout: must be given and above 0s, since {COLLECTION}.enabled is true",
     )
+
+
+def test_garbage_collection_needs_only_a_window() -> None:
+    settings = node_settings(load({f"{COLLECTION}.enabled": "true", f"{COLLECTION}.window": "1h"}))
+    assert settings.database.garbage_collection == GarbageCollection(window_s=3600, interval_s=180, timeout_s=300)
 
 
 def test_authentication_is_never_silently_off() -> None:

@@ -28,6 +28,8 @@ OTHER_DEFAULTS = {
     "service.permission.cache.number_of_counters": "1000000",  # sub-checks are cached too
     "service.permission.cache.max_cost": "2%",
     "database.engine": "sqlite",
+    "database.garbage_collection.interval": "3m",
+    "database.garbage_collection.timeout": "5m",
     "meter.endpoint": "",
     "logger.service_name": "ringward",
     "tracer.service_name": "ringward",

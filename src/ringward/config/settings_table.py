@@ -539,7 +539,7 @@ SETTINGS: tuple[Setting, ...] = (
     ),
     Setting(
         "database.garbage_collection.enabled",
-        "Delete old versions of data; needs interval, window and timeout.",
+        "Delete old versions of data; needs a window.",
         ValueKind.SWITCH,
         "false",
     ),
@@ -547,13 +547,13 @@ SETTINGS: tuple[Setting, ...] = (
         "database.garbage_collection.interval",
         "Pause between two runs of garbage collection.",
         ValueKind.DURATION,
-        "0s",
+        "3m",
     ),
     Setting(
         "database.garbage_collection.timeout",
         "How long one run of garbage collection may take.",
         ValueKind.DURATION,
-        "0s",
+        "5m",
     ),
     Setting(
         "database.garbage_collection.window",
