@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import fcntl
 import os
 import sqlite3
 from contextlib import suppress
@@ -111,6 +110,8 @@ class FileOwnership:
     @classmethod
     def claim(cls, path: Path) -> Self:
         """Take the lock. Raises StorageFailed, naming the path, if another process has it or it cannot be made."""
+        import fcntl  # noqa: PLC0415 - not there on Windows, where stores are in memory
+
         lock_path = path.with_name(path.name + ".lock")
         try:
             lock = os.open(lock_path, os.O_RDWR | os.O_CREAT | os.O_CLOEXEC, 0o644)

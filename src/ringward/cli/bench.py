@@ -13,7 +13,7 @@ import click
 from click.core import ParameterSource
 
 from ringward.cli.node_commands.command import ClientCommand
-from ringward.cli.terminal import give_up
+from ringward.cli.terminal import give_up, require_unix
 from ringward.node_access.connection import NodeClient
 from ringward.version import install_command
 
@@ -290,4 +290,6 @@ def compare(before: Path, after: Path) -> None:
 
 
 def _give_up_without(error: ModuleNotFoundError) -> NoReturn:
+    if error.name in {"fcntl", "pwd", "resource", "uvloop"}:
+        require_unix("running a benchmark")
     give_up(f"benchmarks need {error.name}, which is not installed: {install_command('bench')}")

@@ -3,14 +3,13 @@
 from __future__ import annotations
 
 import signal
-import sys
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 
 
 def ignore_hangup() -> None:
     """Ignore SIGHUP from now on. Call it on the main thread."""
-    if sys.platform != "win32":
+    if hasattr(signal, "SIGHUP"):
         signal.signal(signal.SIGHUP, signal.SIG_IGN)
 
 
@@ -20,7 +19,7 @@ def on_hangup(handler: Callable[[], object]) -> Iterator[None]:
 
     The event loop's ``add_signal_handler`` is not used: its removal restores the default, which ends the process.
     """
-    if sys.platform != "win32":
+    if hasattr(signal, "SIGHUP"):
         signal.signal(signal.SIGHUP, lambda _number, _frame: handler())
         signal.siginterrupt(signal.SIGHUP, False)
     try:

@@ -19,7 +19,7 @@ from ringward.cli.progress import progress_shown
 from ringward.cli.terminal import give_up, say, warn
 from ringward.config.postgres_uri import is_postgres_address
 from ringward.model.attributes import AttributeKind
-from ringward.model.errors import AuthzError
+from ringward.model.errors import AuthzError, InvalidSchema, LimitExceeded
 from ringward.node_access.cel_text import NotPrintable
 from ringward.node_access.connection import CallFailed, NodeClient
 from ringward.node_access.pages import read_schema
@@ -270,7 +270,7 @@ class _Target:
     def versions(self) -> Iterator[CompiledSchema]:
         """Yield the tenant's schema versions that compile. They are read when the first is needed."""
         for text in {record.text for record in read_versions(self._node)}:
-            with suppress(AuthzError):
+            with suppress(InvalidSchema, LimitExceeded):
                 yield compile_schema(text)
 
     def prepare(self, source: Source, choice: str | None, *, is_dry_run: bool) -> None:

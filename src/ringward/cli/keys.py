@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import fcntl
 import os
 import secrets
 import tempfile
@@ -15,7 +14,7 @@ import click
 
 from ringward.api.auth.authenticator import digest_of
 from ringward.api.auth.key_file import NO_KEYS, NamedKey, edited, key_name, parse_keys, read_key_file
-from ringward.cli.terminal import TextTable, give_up, say
+from ringward.cli.terminal import TextTable, give_up, require_unix, say
 from ringward.model.caller import Role, tenant_pattern
 from ringward.model.errors import AuthzError, NotFound
 from ringward.model.suggestions import suggestion
@@ -116,6 +115,9 @@ def _issue(path: Path, content: bytes, template: NamedKey) -> None:
 @contextmanager
 def _locked(path: Path) -> Iterator[None]:
     """Exclude other edits, and turn errors into messages. The folder is locked, since the file gets replaced."""
+    require_unix("editing a key file")
+    import fcntl  # noqa: PLC0415 - not there on Windows
+
     try:
         folder = os.open(path.resolve().parent, os.O_RDONLY)
         try:

@@ -10,6 +10,7 @@ from collections.abc import AsyncIterator
 from contextlib import AsyncExitStack, asynccontextmanager
 from functools import partial
 from pathlib import Path
+from typing import TYPE_CHECKING
 
 import click
 import grpc.aio
@@ -17,17 +18,19 @@ import grpc.aio
 from ringward.cli.cluster_report import members_table, status_tables
 from ringward.cli.running import run_until_signal
 from ringward.cli.sample import demonstrate, read_sample
-from ringward.cli.terminal import give_up, say
+from ringward.cli.terminal import give_up, require_unix, say
 from ringward.cluster.invoker.results import NoAnswer
 from ringward.cluster.peers.admin import NodeReport, UnreachableNode
 from ringward.config.loading import cluster_access, load_configuration
-from ringward.demo.layout import Layout, NodeLayout
 from ringward.demo.processes import ChildProcess, Programs, as_plain_user, give_to_plain_user, run_to_end, running
 from ringward.model.errors import Misconfigured, Unavailable
 from ringward.node.cluster_access import cluster_admin_of
 from ringward.text.documents import UnusableFile
 from ringward.validation.clients import GrpcClient
 from ringward.validation.file import ValidationFile
+
+if TYPE_CHECKING:
+    from ringward.demo.layout import Layout, NodeLayout
 
 _SERVER_S = 30.0
 _NODE_S = 60.0  # they migrate, and find each other
@@ -40,6 +43,9 @@ _RINGWARD = (sys.executable, "-c", "from ringward.cli.main import main; main()")
 @click.option("--once", is_flag=True, help="Stop after the first answers instead of serving on.")
 def local_cluster(once: bool) -> None:
     """Run three nodes in two zones on loopback, with PostgreSQL, Redis, serf agents and a load balancer."""
+    require_unix("running a node")
+    from ringward.demo.layout import Layout  # noqa: PLC0415 - needs Unix, and --help imports this module
+
     try:
         file, programs = read_sample(), Programs.found()
     except UnusableFile as error:

@@ -13,6 +13,7 @@ import click
 
 from ringward.cli.exit_codes import ended_by_code
 from ringward.cli.hangup import ignore_hangup
+from ringward.model.errors import RulesUnavailable
 from ringward.model.suggestions import closest_name
 
 _EPILOG = """\b
@@ -76,7 +77,11 @@ class _LazyGroup(click.Group):
     def invoke(self, ctx: click.Context) -> Any:
         """Run the command."""
         with ended_by_code():
-            return super().invoke(ctx)
+            try:
+                return super().invoke(ctx)
+            except RulesUnavailable as error:  # many commands compile a schema on their way
+                click.echo(f"error: {error}", err=True)
+                ctx.exit(2)
 
     def resolve_command(
         self, ctx: click.Context, args: list[str]
@@ -126,6 +131,7 @@ def _print_version(context: click.Context, _option: click.Parameter, is_asked: b
 def main(context: click.Context) -> None:
     """Ringward answers one question, very often and very fast: may this subject do this to that entity?"""
     if isinstance(sys.stdout, io.TextIOWrapper):  # a terminal without Unicode gets escapes, as on the error stream
-        sys.stdout.reconfigure(errors="backslashreplace")
+        encoding = "utf-8" if sys.platform == "win32" else None  # redirected output would get a legacy code page
+        sys.stdout.reconfigure(encoding=encoding, errors="backslashreplace")
     if context.invoked_subcommand is None:
         click.echo(context.get_help())

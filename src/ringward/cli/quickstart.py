@@ -17,7 +17,7 @@ from ringward.cli.running import run_until_signal
 from ringward.cli.sample import demonstrate, read_sample
 from ringward.cli.sample_history import write_earlier_schema, write_later_changes
 from ringward.cli.serve import describe_node, start_logs
-from ringward.cli.terminal import give_up, say
+from ringward.cli.terminal import give_up, require_unix, say
 from ringward.model.errors import Unavailable
 from ringward.node.node import open_node
 from ringward.node.settings import DatabaseEngine, DatabaseSettings, NodeSettings
@@ -41,6 +41,7 @@ The data lives in a new temporary folder, which is removed at the end."""
 @click.option("--once", is_flag=True, help="Stop after the first answers instead of serving on.")
 def quickstart(once: bool) -> None:
     """Start a node with sample data, ask it something over gRPC, and serve until Ctrl-C."""
+    require_unix("running a node")
     start_logs(LogLevel.WARN, is_json=False)
     try:
         file = read_sample()

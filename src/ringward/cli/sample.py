@@ -3,12 +3,14 @@
 from __future__ import annotations
 
 import shlex
+from dataclasses import replace
 from pathlib import Path
 
 from google.protobuf import json_format
 
 from ringward.cli.terminal import say
 from ringward.model.errors import Unavailable
+from ringward.schema.cel_library import HAS_CEL, NO_CEL
 from ringward.text.documents import read_document
 from ringward.validation.clients import CHECK, ServiceClient
 from ringward.validation.file import CheckCase, ValidationFile
@@ -23,8 +25,9 @@ _SHOWN = 4  # questions of the sample: enough to see both answers
 
 
 def read_sample() -> ValidationFile:
-    """The sample. Raises UnusableFile."""
-    return read_validation_file(read_document(str(_SAMPLE)))
+    """The sample, without its rule if the CEL library is missing. Raises UnusableFile."""
+    file = read_validation_file(read_document(str(_SAMPLE)))
+    return file if HAS_CEL else _without_rule(file)
 
 
 async def demonstrate(server: ServiceClient, file: ValidationFile, *, address: str) -> None:
@@ -46,7 +49,17 @@ async def demonstrate(server: ServiceClient, file: ValidationFile, *, address: s
     say(f"all {len(outcomes)} sample questions are answered as expected")
     say("\nAsk it yourself:", style="bold")
     say(_ask_command(assertions[0], address))
-    say(f"Read the sample, change it, and test it: ringward validate {_SAMPLE}")
+    if HAS_CEL:
+        say(f"Read the sample, change it, and test it: ringward validate {_SAMPLE}")
+    else:
+        say(f"The sample's rule was left out: {NO_CEL}", style="yellow")
+
+
+def _without_rule(file: ValidationFile) -> ValidationFile:
+    """Drop the permission ``print`` and its rule, which end the schema, and the scenarios that ask for it."""
+    schema = file.schema.partition("// printing")[0].rstrip() + "\n}\n"
+    scenarios = (each for each in file.scenarios if all("print" not in case.assertions for case in each.cases))
+    return replace(file, schema=schema, scenarios=tuple(scenarios))
 
 
 def _ask_command(assertion: Assertion, address: str) -> str:

@@ -22,12 +22,13 @@ from ringward.cli.running import (
     run_until_signal,
 )
 from ringward.cli.setting_options import SettingsCommand, configuration_of
-from ringward.cli.terminal import give_up, say, takes_colour
+from ringward.cli.terminal import give_up, require_unix, say, takes_colour
 from ringward.config.loading import Configuration, InvalidConfiguration, node_settings
 from ringward.config.security_checks import open_to_all
 from ringward.node.memory import ShortCollections, memory_trimmed
 from ringward.node.node import Node, open_node
 from ringward.node.settings import NodeSettings
+from ringward.schema.cel_library import HAS_CEL, NO_CEL
 from ringward.telemetry.logs import LogLevel, LogTap, configure_logs
 from ringward.telemetry.otel_environment import drop_unusable_variables
 from ringward.version import installed_version
@@ -51,6 +52,7 @@ def serve(config: Path | None, **given: Sequence[str]) -> None:
     at once. SIGHUP reopens the file of the decision log, and never ends the node.
     If nobody reads its logs, lines are dropped and counted, and the node keeps serving.
     """
+    require_unix("running a node")
     configuration = configuration_of(config, given)
     try:
         settings = node_settings(configuration)
@@ -79,9 +81,17 @@ def describe_node(node: Node) -> str:
             f"  data      {node.storage_place}",
             f"  HTTP      {describe_rest(node)}",
             *_operations(node),
+            f"  listens   {describe_interfaces(node.host)}",
             f"  try       grpcurl {_grpcurl_options(node)} {reachable(node.grpc_address)} list",
         ]
     )
+
+
+def describe_interfaces(host: str) -> str:
+    """Where a node listens. The other lines keep addresses to call from this machine, since programs read them."""
+    if host in ("", "0.0.0.0", "::"):  # noqa: S104  (compared, not bound)
+        return "on every interface, so other machines can connect; --server-host 127.0.0.1 prevents that"
+    return f"on {host} only"
 
 
 def describe_rest(node: Node) -> str:
@@ -118,6 +128,8 @@ async def _serve(configuration: Configuration, settings: NodeSettings, tap: LogT
     log = structlog.get_logger()
     for warning in configuration.warnings:
         log.warning(warning)
+    if not HAS_CEL:
+        log.warning(NO_CEL)
     async with AsyncExitStack() as stack:
         try:
             async with broken_off_by(stop):
@@ -138,6 +150,7 @@ async def _serve(configuration: Configuration, settings: NodeSettings, tap: LogT
             data=node.storage_place,
             http=node.rest_url or "not served",
             metrics=node.operations_url or "not served",
+            listens=node.host or "every interface",
         )
         async with memory_trimmed(), ShortCollections():
             await node.serve_until(stop)

@@ -18,7 +18,7 @@ import msgpack
 from ringward.cli.node_commands.command import FAILED, ClientCommand, read_duration
 from ringward.cli.running import open_many_files, output_without_waiting, run_until_signal
 from ringward.cli.shadow_process import DIFFERENT
-from ringward.cli.terminal import give_up, say_line
+from ringward.cli.terminal import give_up, require_unix, say_line
 from ringward.node_access.connection import NodeAccess, NodeClient
 from ringward.shadow.comparing import ComparisonSettings
 from ringward.shadow.observed import ComparisonQueue
@@ -127,6 +127,7 @@ def shadow(node: NodeClient, primary: Address, primary_http: Address | None, **g
         summary_every_s=given["every"],
         is_json=given["output"] == "json",
     )
+    require_unix("relaying calls", code=FAILED)
     codes: list[int] = []
 
     async def run(stop: asyncio.Event) -> None:

@@ -7,6 +7,7 @@ import logging
 import sys
 from collections.abc import Sequence
 from dataclasses import dataclass
+from importlib.util import find_spec
 from typing import TYPE_CHECKING, Any, NoReturn, TextIO
 
 import click
@@ -56,6 +57,12 @@ def give_up(*problems: str, code: int = 1) -> NoReturn:
     for problem in problems:
         say(f"error: {problem}", style="red", is_error=True)
     raise click.exceptions.Exit(code)
+
+
+def require_unix(action: str, *, code: int = 1) -> None:
+    """End the command on a system without the file locks and signals of Unix. action: the subject of the message."""
+    if find_spec("fcntl") is None:
+        give_up(f"{action} needs Linux or macOS; on Windows, use WSL or the container image", code=code)
 
 
 def confirm(warning: str, *, is_confirmed: bool) -> None:

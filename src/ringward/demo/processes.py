@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import asyncio
 import os
-import pwd
 import shutil
 import signal
 from collections.abc import AsyncIterator, Sequence
@@ -151,6 +150,8 @@ def as_plain_user() -> Sequence[str]:
     """A prefix that runs a command as nobody, since it refuses root; it ends with this process."""
     if os.geteuid() != 0:
         return ()
+    import pwd  # noqa: PLC0415 - not there on Windows
+
     nobody = pwd.getpwnam("nobody")
     ids = (f"--reuid={nobody.pw_uid}", f"--regid={nobody.pw_gid}", "--clear-groups")
     return (shutil.which("setpriv") or "setpriv", *ids, "--pdeathsig=INT")

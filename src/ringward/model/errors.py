@@ -17,6 +17,7 @@
     ├── Unavailable           the caller may try again as it is
     ├── StorageFailed         the operator must act: disk full, file corrupt
     └── Misconfigured         the operator must change what the node is told
+        └── RulesUnavailable  … or install the CEL library
 
 The type says whose move it is; the message quotes the offending value; the code, where the contract has one, is what
 travels to clients. How each becomes a gRPC and an HTTP status stands in ``api/errors.py``.
@@ -201,3 +202,10 @@ class StorageFailed(AuthzError):
 
 class Misconfigured(AuthzError):
     """What the node is told cannot work, as shows when it is tried: a key that is not the certificate's, say."""
+
+
+class RulesUnavailable(Misconfigured):
+    """A schema has rules, and the CEL library is not installed.
+
+    It is not NotServed, because clients take UNIMPLEMENTED for an earlier release and skip or replace the call.
+    """

@@ -67,7 +67,7 @@ class Node:
     served, empty for nowhere. is_grpc_encrypted and asks_for_tokens: what clients must know to be let in. drained: set
     when people have it leave the cluster. operations_url and profiler_url: where metrics and health are served, and
     where profiles; empty for nowhere. reopen_decision_log: see ``DecisionFile.reopen``. console_url: where the
-    console is served, empty for nowhere.
+    console is served, empty for nowhere. host: what the listeners are bound to, empty for every interface.
     """
 
     grpc_address: str
@@ -81,6 +81,7 @@ class Node:
     profiler_url: str = ""
     reopen_decision_log: Callable[[], None] | None = None
     console_url: str = ""
+    host: str = ""
 
     async def serve_until(self, stop: asyncio.Event) -> None:
         """Serve until the event is set, or the node is drained; then report NOT_SERVING: no new call is sent here."""
@@ -211,6 +212,7 @@ async def open_node(settings: NodeSettings, log_tap: LogTap | None = None) -> As
                 profiler_url=profiler_url,
                 reopen_decision_log=decisions.file.reopen if decisions.file else None,
                 console_url=f"{rest_host.url}/console" if rest_host and settings.http and settings.http.console else "",
+                host=settings.host,
             )
 
 

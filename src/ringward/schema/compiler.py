@@ -28,7 +28,7 @@ def compile_schema(text: str) -> CompiledSchema:
     """The compiled form of a schema text.
 
     Raises InvalidSchema for the first fault, with its place, code and a hint; LimitExceeded for a text that is too
-    long or has too many rules.
+    long or has too many rules; RulesUnavailable for a rule without the CEL library.
     """
     return compile_tree(parse_schema(text))
 

@@ -11,11 +11,11 @@ import re
 from collections.abc import Callable, Mapping
 from datetime import datetime
 from fractions import Fraction
-from functools import lru_cache
+from functools import cache, lru_cache
 from ipaddress import IPv4Address, IPv6Address, IPv6Network, ip_address, ip_network
 from typing import Any, NamedTuple
 
-from cel_expr_python import cel
+from ringward.schema.cel_library import cel
 
 MAX_VALUE_DEPTH = 64
 """How deep lists and maps may nest in a rule's inputs; deeper ones would overflow the library's stack."""
@@ -178,6 +178,21 @@ def _require(is_valid: bool) -> None:
         raise ValueError
 
 
+@cache
+def cel_extension() -> cel.CelExtension:
+    """The functions, declared for the library."""
+    return cel.CelExtension(
+        "ringward",
+        [
+            _declare("in_cidr", in_cidr, cel.Type.STRING, cel.Type.STRING, result=cel.Type.BOOL, is_member=True),
+            _declare("ipaddress", canonical_address, cel.Type.STRING, result=cel.Type.STRING),
+            _declare(
+                "parameters", bind_parameters, cel.Type.STRING, cel.Type.STRING, cel.Type.DYN, result=cel.Type.DYN
+            ),
+        ],
+    )
+
+
 def _declare(
     name: str, function: Callable[..., Any], *arguments: cel.Type, result: cel.Type, is_member: bool = False
 ) -> cel.FunctionDecl:
@@ -195,12 +210,3 @@ _SCALARS: Mapping[str, Callable[[Any], Any]] = {
     "duration": _duration,
     "ipaddress": lambda value: canonical_address(_string(value)),
 }
-
-FUNCTIONS = cel.CelExtension(
-    "ringward",
-    [
-        _declare("in_cidr", in_cidr, cel.Type.STRING, cel.Type.STRING, result=cel.Type.BOOL, is_member=True),
-        _declare("ipaddress", canonical_address, cel.Type.STRING, result=cel.Type.STRING),
-        _declare("parameters", bind_parameters, cel.Type.STRING, cel.Type.STRING, cel.Type.DYN, result=cel.Type.DYN),
-    ],
-)

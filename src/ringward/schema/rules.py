@@ -14,15 +14,14 @@ from dataclasses import dataclass, field
 from itertools import product
 from typing import Any
 
-from cel_expr_python import cel
-
 from ringward.model.attributes import AttributeKind, PlainValue
 from ringward.model.errors import ErrorCode, InvalidSchema, RuleFailed
 from ringward.schema.cel_chains import shorten_chains
+from ringward.schema.cel_library import cel, require_cel
 from ringward.schema.cel_tree import context_keys, declared_parameters, tree_of, unwrapped
 from ringward.schema.rule_cost import LARGEST_INPUT, MAX_WORK, Estimate, RuleExpression, size_of_text
 from ringward.schema.rule_errors import failure_reason
-from ringward.schema.rule_functions import FUNCTIONS, MAX_VALUE_DEPTH, Parameter
+from ringward.schema.rule_functions import MAX_VALUE_DEPTH, Parameter, cel_extension
 from ringward.schema.tokens import code_replaced, without_block_comments
 
 MAX_BODY_CHARACTERS = 16_384
@@ -32,7 +31,6 @@ MIN_INPUT_SIZE = 1
 """A rule that cannot take inputs of even this size is refused with its schema."""
 
 _TOO_DEEP = "Exceeded max recursion depth"
-_OPTIONS = cel.Options(enable_pratt_parser=False)  # the newer parser refuses some rules that are already stored
 
 
 @dataclass(frozen=True, slots=True)
@@ -59,7 +57,11 @@ class Rule:
 
     @classmethod
     def compile(cls, name: str, parameters: Mapping[str, AttributeKind], body: str) -> Rule:
-        """Check the body against its parameters. Raises InvalidSchema, its position counted from the body's start."""
+        """Check the body against its parameters. Raises InvalidSchema, its position counted from the body's start.
+
+        Raises RulesUnavailable without the CEL library.
+        """
+        require_cel()
         if "context" in parameters:
             hint = "every rule has a variable 'context' already; rename the parameter"
             raise _fault("overlapping identifier for name 'context'", hint=hint)
@@ -181,20 +183,13 @@ def _is_encodable(text: str) -> bool:
     return True
 
 
-_SCALARS = {
-    AttributeKind.BOOLEAN: cel.Type.BOOL,
-    AttributeKind.STRING: cel.Type.STRING,
-    AttributeKind.INTEGER: cel.Type.INT,
-    AttributeKind.DOUBLE: cel.Type.DOUBLE,
-}
-
-
 def _compiled(parameters: Mapping[str, AttributeKind], body: str, aliases: Aliases) -> cel.Expression:
     variables = {aliases.get(name, name): _cel_type(kind) for name, kind in parameters.items()}
     text = with_aliases(without_block_comments(body), aliases)
+    options = cel.Options(enable_pratt_parser=False)  # the newer parser refuses some rules that are already stored
     try:
         environment = cel.NewEnv(
-            variables={**variables, "context": cel.Type.DYN}, extensions=[FUNCTIONS], options=_OPTIONS
+            variables={**variables, "context": cel.Type.DYN}, extensions=[cel_extension()], options=options
         )
         return environment.compile(text)
     except (RuntimeError, TypeError) as error:
@@ -207,7 +202,12 @@ def _compiled(parameters: Mapping[str, AttributeKind], body: str, aliases: Alias
 
 
 def _cel_type(kind: AttributeKind) -> cel.Type:
-    scalar = _SCALARS[kind.element]
+    scalar = {
+        AttributeKind.BOOLEAN: cel.Type.BOOL,
+        AttributeKind.STRING: cel.Type.STRING,
+        AttributeKind.INTEGER: cel.Type.INT,
+        AttributeKind.DOUBLE: cel.Type.DOUBLE,
+    }[kind.element]
     return cel.Type.List(scalar) if kind.is_array else scalar
 
 

@@ -6,8 +6,7 @@ from collections.abc import Iterator, Mapping
 from functools import cache
 from typing import Any
 
-from cel_expr_python import cel
-
+from ringward.schema.cel_library import cel
 from ringward.schema.cel_tree import Constant, FunctionCall, Ident, Node, Select, nodes_of
 
 INVALID_TIME_ZONE = "Invalid timezone"

@@ -131,12 +131,15 @@ def parse_list(text: str) -> tuple[str, ...]:
     return tuple(item.strip() for item in text.split(",")) if text.strip() else ()
 
 
+_ASSUMED_MEMORY_BYTES = 4 * 2**30  # on Windows, where no node runs
 _CGROUPS = Path("/sys/fs/cgroup")
 _OWN_CGROUPS = Path("/proc/self/cgroup")
 
 
 def usable_memory_bytes(cgroups: Path = _CGROUPS, own: Path = _OWN_CGROUPS) -> int:
     """The least of the machine's memory and of the limits of this process's cgroup and all above it."""
+    if not hasattr(os, "sysconf"):
+        return _ASSUMED_MEMORY_BYTES
     machine = os.sysconf("SC_PAGE_SIZE") * os.sysconf("SC_PHYS_PAGES")
     return min([machine, *_limits(cgroups, own)])
 

@@ -11,6 +11,7 @@ there, so they reject the whole file.
 from __future__ import annotations
 
 import json
+import os
 import weakref
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
@@ -131,11 +132,10 @@ class ExportFile:
 
     def _copy_of(self, stream: TextFile) -> TextFile:
         """A temporary copy of a stream, since an export is read twice. It is deleted with this object."""
-        with stream.opened() as lines:
-            copy = NamedTemporaryFile(prefix="ringward-")  # noqa: SIM115 - closed with this object
-            weakref.finalize(self, copy.close)
+        # Windows cannot open a file again that is deleted on closing.
+        with stream.opened() as lines, NamedTemporaryFile(prefix="ringward-", delete=False) as copy:
+            weakref.finalize(self, os.unlink, copy.name)
             copy.writelines(line.encode(errors="surrogateescape") for line in lines)
-            copy.flush()
         return TextFile(copy.name)
 
     def _decoded(self, after: int) -> Iterator[tuple[int, DataItem, str]]:

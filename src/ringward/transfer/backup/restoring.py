@@ -19,7 +19,7 @@ from ringward.text.text_file import TextFile
 from ringward.transfer.backup.catalog import restore_tenant, restore_versions, write_version
 from ringward.transfer.backup.export_file import ExportFile
 from ringward.transfer.backup.folder import ExportFolder
-from ringward.transfer.backup.schema_versions import VersionRules, is_same_schema
+from ringward.transfer.backup.schema_versions import VersionRules, is_same_schema, require_rule_support
 from ringward.transfer.backup.state import Gap, TenantState, client_for, read_state
 from ringward.transfer.orphans import report_orphans
 
@@ -41,6 +41,7 @@ def restore_definitions(node: NodeClient, state: TenantState, *, choice: str | N
             raise UnusableFile(f"tenant {node.tenant!r} has no schema; `ringward schema write` gives it one")
         versions = target.versions[-1:]
     else:
+        require_rule_support([*state.versions, *target.versions])
         missing = _missing_versions(state, target, may_replace=choice is not None)
         latest = state.versions[-1].text
         if target.versions and not is_same_schema(target.versions[-1].text, latest):

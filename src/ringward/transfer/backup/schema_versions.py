@@ -14,12 +14,13 @@ from contextlib import suppress
 from functools import lru_cache
 
 from ringward.api.convert_schema import schema_to_proto
-from ringward.model.errors import AuthzError
+from ringward.model.errors import AuthzError, InvalidSchema, LimitExceeded
 from ringward.model.tuples import WILDCARD, RelationTuple
 from ringward.node_access.cel_text import NotPrintable
 from ringward.node_access.data_text import DataItem, Stored, without_times
 from ringward.node_access.schema_text import print_definition
 from ringward.schema.admission import admit_attribute, admit_tuple
+from ringward.schema.cel_library import HAS_CEL
 from ringward.schema.compiled import CompiledSchema
 from ringward.schema.compiler import compile_schema
 from ringward.storage.base import SchemaRecord
@@ -38,6 +39,7 @@ class VersionRules(RowRules):
 
     def __init__(self, versions: Sequence[SchemaRecord]) -> None:
         super().__init__(None)
+        require_rule_support(versions)
         self._versions = versions
         self._admissions: dict[tuple[object, ...], tuple[str, str]] = {}
 
@@ -87,11 +89,19 @@ class VersionRules(RowRules):
         return "", fault or "the tenant has no schema"
 
 
+def require_rule_support(versions: Sequence[SchemaRecord]) -> None:
+    """Raise RulesUnavailable if a version has rules that cannot be compiled here: its rows would all be rejected."""
+    if not HAS_CEL:
+        for record in versions:
+            with suppress(InvalidSchema, LimitExceeded):
+                _compile(record.text)
+
+
 def is_same_schema(first: str, second: str) -> bool:
     """Whether two texts define the same, apart from layout, comments and the order of definitions."""
     try:
         return first == second or _normalized(first) == _normalized(second)
-    except (AuthzError, NotPrintable):
+    except (InvalidSchema, LimitExceeded, NotPrintable):
         return False
 
 
