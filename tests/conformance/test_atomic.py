@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-import random
 from contextlib import suppress
 
 import pytest
@@ -15,6 +14,7 @@ from ringward.model.tuples import RelationTuple
 from ringward.storage.atomic import Precondition
 from ringward.storage.base import AtomicChange, ChangeKind, Changeset, RequiredSchema, Storage
 from ringward.storage.reads import AttributeFilter, TupleFilter
+from tests.support.seeds import seeded
 from tests.support.store_examples import ALL, attributes, attributes_at, head_of, tuples, tuples_at
 from tests.support.store_model import State
 
@@ -104,7 +104,7 @@ async def test_exactly_one_of_conflicting_callers_succeeds(store: Storage, must_
 
 async def test_concurrent_history_equals_the_model_in_commit_order(store: Storage) -> None:
     """Each call writes or deletes a marker, by which its transaction is found in the feed."""
-    chance = random.Random(1)
+    chance = seeded(1)
     count = 150
     markers = [RelationTuple("doc", "1", "call", "folder", f"call{n}") for n in range(count)]
     start = await store.write("t1", [Changeset(markers[::5])])

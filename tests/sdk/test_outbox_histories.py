@@ -1,7 +1,6 @@
 """Raw SQL, cascades, migrations, killed workers, lost and late replies and outages leave no difference."""
 
 import os
-import random
 import subprocess
 import sys
 import threading
@@ -19,6 +18,7 @@ from ringward_client.pytest_plugin import ringward_django
 from tests.sdk.drive import SCHEMA, settings, stored
 from tests.sdk.drive.histories import KEPT, DjangoApplication, SqlalchemyApplication
 from tests.support.programs import ROOT
+from tests.support.seeds import seeded
 
 __all__ = ("ringward_django",)
 
@@ -47,7 +47,7 @@ class Network:
     def __init__(self, relay):
         self.victim = None
         self.delayed = []
-        self._relay, self._chance = relay, random.Random(1)
+        self._relay, self._chance = relay, seeded(1)
 
     def __call__(self, send):
         if self.victim and str(self.victim.pid + 10**8).encode() in send.args[0]:
@@ -81,7 +81,7 @@ def facts(client):
 
 
 def write_until(is_over, application, seed):
-    chance = random.Random(seed)
+    chance = seeded(seed)
     with application.thread():
         while not is_over.wait(0.01):
             with suppress(application.errors):  # a deadlock or a conflict of the application
@@ -109,7 +109,7 @@ def levels_since(client, token):
 
 
 def test_each_commit_of_a_history_is_delivered_before_it_returns(application, ringward_client):
-    chance = random.Random(1)
+    chance = seeded(1)
     for number in range(4):
         for _ in range(30):
             application.step(chance)

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import asyncio
 import codecs
-import random
 from hashlib import sha256
 from unittest.mock import patch
 
@@ -20,6 +19,7 @@ from ringward.config.loading import load_configuration
 from ringward.model.caller import ALL_ROLES, Role
 from ringward.model.errors import Misconfigured
 from tests.support.eventually import wait_until
+from tests.support.seeds import seeded
 
 SECRET = "a-secret-of-enough-length"
 DIGEST = sha256(SECRET.encode()).hexdigest()
@@ -83,7 +83,7 @@ def test_an_invalid_file_is_refused_without_quoting_a_key(text, message):
 
 
 def test_damaged_files_are_read_or_refused():
-    chance, refused = random.Random(1), 0
+    chance, refused = seeded(1), 0
     for _ in range(300):
         content = bytearray(FILE.encode())
         for _ in range(3):

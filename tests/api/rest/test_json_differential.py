@@ -15,6 +15,7 @@ from ringward.api.rest.json_reader import fill_plain
 from ringward.model.errors import InvalidRequest
 from ringward.proto.base.v1 import base_pb2, service_pb2
 from tests.support.random_messages import MESSAGE_TYPES, randomize
+from tests.support.seeds import seeded
 
 every_type = pytest.mark.parametrize("kind", MESSAGE_TYPES, ids=lambda kind: kind.__name__)
 
@@ -84,7 +85,7 @@ def assert_read_as_by_json_format(body: bytes, kind: Any) -> None:
 
 @every_type
 def test_printed_text_is_that_of_json_format_with_nulls(kind: Any) -> None:
-    for message in [kind(), *(randomize(kind(), Random(seed)) for seed in range(20))]:
+    for message in [kind(), *(randomize(kind(), seeded(seed)) for seed in range(20))]:
         expected = json_format.MessageToDict(
             message, preserving_proto_field_name=True, always_print_fields_with_no_presence=True
         )
@@ -94,7 +95,7 @@ def test_printed_text_is_that_of_json_format_with_nulls(kind: Any) -> None:
 
 @every_type
 def test_reading_gives_the_message_or_error_of_json_format(kind: Any) -> None:
-    random = Random(kind.__name__)
+    random = seeded(kind.__name__)
     for _ in range(20):
         message = randomize(kind(), random)
         value = json_format.MessageToDict(message, preserving_proto_field_name=random.random() < 0.5)
@@ -121,6 +122,6 @@ def test_ordinary_requests_do_not_need_json_format() -> None:
 
 def test_context_data_is_converted_as_by_json_format() -> None:
     for seed in range(200):
-        context = randomize(base_pb2.Context(), Random(seed))
+        context = randomize(base_pb2.Context(), seeded(seed))
         context.ClearField("attributes")  # random ones may lack a value
         assert context_from_proto(context).data == json_format.MessageToDict(context.data)

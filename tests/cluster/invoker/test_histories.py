@@ -8,7 +8,6 @@ leave the ring, and place questions by different rules, as during an upgrade.
 from __future__ import annotations
 
 import asyncio
-import random
 from collections import Counter
 from collections.abc import Iterator, Sequence
 from contextlib import suppress
@@ -56,6 +55,7 @@ from tests.support.cases import IDS, TYPES, Case, cases
 from tests.support.concurrent_store import ConcurrentStore, Item
 from tests.support.memory_reader import MemoryReader
 from tests.support.naive import NaiveEvaluator, outcome_of
+from tests.support.seeds import seeded
 from tests.support.width import is_wide
 
 __all__ = ("is_wide",)
@@ -154,7 +154,7 @@ class History:
     """One run: the store, the nodes over it, and what has been promised to whom."""
 
     def __init__(self, case: Case, other_schema: str, seed: int) -> None:
-        self.chance = random.Random(seed)
+        self.chance = seeded(seed)
         self.store = ConcurrentStore(self.chance, max_changes=self.chance.choice((4, 1000, 1000)))
         self.seen: Counter[str] = Counter()
         self.case = case

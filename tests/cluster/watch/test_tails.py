@@ -19,6 +19,7 @@ from ringward.storage.base import Changeset, Commit
 from ringward.storage.sqlite import SqliteStorage
 from tests.support.eventually import wait_until
 from tests.support.patience import PATIENCE_S
+from tests.support.seeds import seeded
 
 KEPT = 5
 
@@ -343,12 +344,12 @@ async def follow_at_random(tails: Tails[int], since: Snapshot, many: int, random
 async def test_followers_of_any_speed_from_any_token_get_the_same(
     storage: CountingStorage, tails: Tails[int], seed: int
 ) -> None:
-    random = Random(seed)
+    random = seeded(seed)
     await write(storage, times=20)
     async with asyncio.TaskGroup() as group:
         starts = [random.randrange(21) for _ in range(20)]
         following = [
-            group.create_task(follow_at_random(tails, Snapshot.at_commit(start), 80 - start, Random(f"{seed} {n}")))
+            group.create_task(follow_at_random(tails, Snapshot.at_commit(start), 80 - start, seeded(f"{seed} {n}")))
             for n, start in enumerate(starts)
         ]
         for _ in range(60):

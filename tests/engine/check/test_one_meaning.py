@@ -1,6 +1,5 @@
 """Search, walk and naive evaluator agree on small graphs that are full of cycles, at every depth and with any cache."""
 
-import random
 from functools import partial
 
 import pytest
@@ -18,6 +17,7 @@ from ringward.schema.compiler import compile_schema
 from tests.support.check_memory import DictMemory
 from tests.support.memory_reader import MemoryReader
 from tests.support.naive import NaiveEvaluator, outcome_of
+from tests.support.seeds import seeded
 from tests.support.width import assert_same_results, is_wide
 
 __all__ = ("is_wide",)
@@ -46,7 +46,7 @@ SUBJECTS = ("user:u", "user:u", "user:u", "f:1#a", "f:1#p")
 @pytest.mark.parametrize("seed", range(4))
 async def test_all_evaluators_agree(seed, monkeypatch, rounds):
     monkeypatch.setattr(ringward.engine.check.check, "MIN_CACHED_COST", 0)
-    chance = random.Random(seed)
+    chance = seeded(seed)
     for _ in rounds(60):
         plan = Plan(compile_schema(SCHEMA % tuple(_rewrite(chance, 2) for _ in range(3))))
         for _ in range(4):

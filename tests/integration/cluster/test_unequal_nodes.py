@@ -5,7 +5,6 @@ tells which generation it saw. The ring has more than three nodes, so that looku
 """
 
 import asyncio
-import random
 from collections import Counter
 from contextlib import AsyncExitStack
 from dataclasses import dataclass, field
@@ -24,6 +23,7 @@ from tests.support.cluster_load import client_of
 from tests.support.eventually import eventually, wait_until
 from tests.support.fleet import ClusterNode, fleet_of
 from tests.support.postgres import postgres_server, replica_of
+from tests.support.seeds import seeded
 
 SCHEMA = "entity user {} entity doc { relation viewer @user  permission view = viewer }"
 TENANTS = [f"tenant{number}" for number in range(24)]  # few requests each, so that none is placed on all nodes
@@ -83,7 +83,7 @@ class History:
     """generations: by node and tenant; nodes on one database share them. cut_off: nodes that have no database."""
 
     def __init__(self, fleet, clients, seed):
-        self.fleet, self.clients, self.chance = fleet, clients, random.Random(seed)
+        self.fleet, self.clients, self.chance = fleet, clients, seeded(seed)
         self.generations = dict.fromkeys("abcd", {tenant: [] for tenant in TENANTS})  # noqa: RUF024
         self.generations["s"] = {tenant: [] for tenant in TENANTS}
         self.cut_off, self.wrong, self.answered = "", [], Counter()

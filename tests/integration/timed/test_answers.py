@@ -1,7 +1,6 @@
 """No answer outlives a start or an end: not from the cache, a token, a stale head or another node."""
 
 import asyncio
-import random
 from contextlib import AsyncExitStack, aclosing
 from functools import partial
 from math import inf
@@ -38,6 +37,7 @@ from tests.support.eventually import wait_until
 from tests.support.naive import NaiveEvaluator
 from tests.support.patience import PATIENCE_S
 from tests.support.pipeline import Pipeline, question, request, rows_snapshot
+from tests.support.seeds import seeded
 
 USERS = ("ann", "ben", "cy")
 
@@ -247,7 +247,7 @@ class History:
     """
 
     def __init__(self, stores, clock, seed):
-        self._stores, self._clock, self._chance = stores, clock, random.Random(seed)
+        self._stores, self._clock, self._chance = stores, clock, seeded(seed)
         self._schema = compile_schema(SCHEMA)
         self._periods = {}
         self._states = [self._verdicts(clock())]

@@ -1,7 +1,6 @@
 """A list filter equals the checks at its own snapshot, whatever starts, ends, writes and other filters do."""
 
 import asyncio
-import random
 from itertools import product
 from unittest.mock import patch
 
@@ -21,6 +20,7 @@ from ringward.storage.reads import TypedRelation
 from tests.integration.timed.grants import grant, period
 from tests.support.naive import NaiveEvaluator
 from tests.support.pipeline import Pipeline, question, write
+from tests.support.seeds import seeded
 from tests.support.store_examples import tuples
 
 SCHEMA = """
@@ -192,7 +192,7 @@ async def test_times_are_read_only_after_a_change_of_a_tenant_that_has_them(stor
 
 @pytest.mark.parametrize("seed", [0, 1, *(pytest.param(n, marks=pytest.mark.extended) for n in range(2, 16))])
 async def test_concurrent_filters_equal_the_naive_evaluator(store, clock, node, monkeypatch, seed):
-    chance = random.Random(seed)
+    chance = seeded(seed)
     if seed % 2:
         for name in ("MAX_TIMED", "_MAX_CLEARED", "_MAX_CHANGED"):
             monkeypatch.setattr(columns, name, chance.randrange(3))

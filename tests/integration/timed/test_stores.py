@@ -1,7 +1,6 @@
 """Both stores keep, replace, apply and collect the times of relationships."""
 
 import asyncio
-import random
 from math import inf
 
 import pytest
@@ -28,6 +27,7 @@ from ringward.storage.reads import (
 from ringward.storage.schedule import TRANSITIONS_PER_COMMIT
 from tests.integration.timed.grants import ANN, BEN, changeset, grant, period
 from tests.support.database_clock import START
+from tests.support.seeds import seeded
 from tests.support.store_examples import head_of, tuples, tuples_at
 from tests.support.store_reads import entries
 
@@ -184,7 +184,7 @@ async def test_a_deletion_counts_pending_relationships_once(store, deletes):
 
 
 async def test_the_feed_with_times_keeps_a_copy_equal(store, clock):
-    chance, copy = random.Random(1), {}
+    chance, copy = seeded(1), {}
     since = (await store.head("t1")).snapshot
     for now in range(1, 150):
         clock.set(now)
@@ -204,7 +204,7 @@ async def test_the_feed_with_times_keeps_a_copy_equal(store, clock):
 
 
 async def test_a_snapshot_with_a_time_reads_what_the_transitions_will_write(store, clock):
-    chance, wanted = random.Random(2), Wanted(("viewer",), ("viewer",), ("viewer",))
+    chance, wanted = seeded(2), Wanted(("viewer",), ("viewer",), ("viewer",))
     subjects = [*(f"user:{n}" for n in range(4)), *(f"group:{n}#member" for n in range(3))]
     rows = tuples(*(f"doc:{n}#viewer@{subject}" for n in range(5) for subject in subjects))
     reads = [EntityRead(*row.entity, row.subject, wanted) for row in rows]
@@ -256,7 +256,7 @@ async def test_a_scan_finds_what_was_given_times_in_one_relation(store, clock, m
 
 
 async def test_the_next_transition_is_found_from_the_one_that_is_known(store, clock):
-    chance = random.Random(3)
+    chance = seeded(3)
     update = await store.read_head(None, {"t1": None})
     for now in range(40):
         clock.set(now)

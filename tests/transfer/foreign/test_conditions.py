@@ -15,6 +15,7 @@ from ringward.text.documents import UnusableFile
 from ringward.transfer.condition_cells import parse_limited_item
 from ringward.transfer.foreign.openfga import translate_openfga
 from ringward.transfer.foreign.spicedb import translate_spicedb
+from tests.support.seeds import seeded
 from tests.transfer.input_files import empty, file
 
 __all__ = ("empty",)
@@ -137,7 +138,7 @@ def mutated(text: str, random: Random) -> str:
 
 @pytest.mark.parametrize("model", MODELS)
 def test_damaged_input_is_read_or_refused(model: str) -> None:
-    (text, translate), random = MODELS[model], Random(model)
+    (text, translate), random = MODELS[model], seeded(model)
     for _ in range(200):
         with suppress(UnusableFile):
             compile_schema(translate(mutated(text, random), "m").text)

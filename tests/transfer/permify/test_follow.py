@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import random
 import signal
 import subprocess
 import time
@@ -20,6 +19,7 @@ from tests.support.patience import PATIENCE_S
 from tests.support.permify import DEFINITIONS, PermifyStore
 from tests.support.postgres import postgres_server, replica_of
 from tests.support.programs import read_until, started
+from tests.support.seeds import seeded
 
 BREAK = "SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE application_name = 'ringward import'"
 RELEASE = "SELECT pg_advisory_unlock(1)"
@@ -77,7 +77,7 @@ def until_replayed(primary: PermifyStore, replica: PermifyStore) -> None:
 
 def write_by_chance(uri: str, tenant: str, seed: int) -> None:
     """Write and delete; every fourth transaction stays open for a while, so that later ones commit before it."""
-    store, chance = PermifyStore(uri), random.Random(seed)
+    store, chance = PermifyStore(uri), seeded(seed)
     for _ in range(80):
         with suppress(asyncpg.SerializationError, asyncpg.UniqueViolationError), store.transaction(tenant):
             for _ in range(chance.randrange(1, 5)):

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import random
 import sqlite3
 import threading
 from collections import deque
@@ -28,6 +27,7 @@ from ringward.transfer.reconcile.sides import ApplicationSide, TenantSide
 from ringward.transfer.reconcile.templates import declared_by
 from tests.support.commands import SCHEMA
 from tests.support.patience import PATIENCE_S
+from tests.support.seeds import seeded
 
 SETTLE = 100
 QUERIES = [
@@ -190,7 +190,7 @@ def test_both_sides_are_equal_after_a_concurrent_history(
 ) -> None:
     monkeypatch.setattr(reconciling, "_BATCH_SIZE", 4)
     monkeypatch.setattr(reconciling, "_MAX_WAITING", 3)
-    chance = random.Random(seed)
+    chance = seeded(seed)
     values = {"owner": [None, ""], "size": [None, "1", "2"]}
     free_at = dict.fromkeys(product(map(str, range(20)), values), 0.0)  # changes of one fact do not overlap
     for fact in free_at:

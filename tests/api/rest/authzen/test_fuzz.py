@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import json
-import random
 from collections import Counter
 from functools import partial
 
@@ -17,6 +16,7 @@ from ringward.api.rest.authzen.searches import search_of
 from ringward.model.errors import AuthzError, InvalidRequest
 from ringward.proto.base.v1 import service_pb2 as pb
 from tests.api.rest.authzen.pdp import ask, entity
+from tests.support.seeds import seeded
 
 ITEM = ask(entity("user:a", p=[1]), {"name": "read", "properties": {}}, entity("doc:1", q={"r": 2}), context={"s": "t"})
 VALID = {
@@ -49,7 +49,7 @@ def sent_to_a_peer(context):
 
 
 def test_readers_accept_or_refuse():
-    chance, outcomes = random.Random(1), Counter()
+    chance, outcomes = seeded(1), Counter()
     for _ in range(1_500):
         body = bytearray(json.dumps(mutated(VALID, chance)).encode())
         if chance.random() < 0.2:

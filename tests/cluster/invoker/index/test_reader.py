@@ -1,6 +1,5 @@
 """The index reads what the store reads, at every snapshot of random histories."""
 
-import random
 from itertools import product
 
 import pytest
@@ -18,6 +17,7 @@ from ringward.storage.postgres.store import PostgresStorage
 from ringward.storage.reads import EntitiesHolding, EntityRead, KnownEntities, SubjectsHeld, Wanted, WithAttribute
 from ringward.storage.sqlite import SqliteStorage
 from tests.support.pipeline import SCHEMA, Pipeline, write
+from tests.support.seeds import seeded
 
 IDS = ("a", "a:b", "a-", "B", "10", "9")
 TARGETS = (("user", ""), ("group", "member"))
@@ -74,7 +74,7 @@ async def test_reads_and_paged_listings_equal_those_of_the_store(storage, monkey
         if not keeps_history:
             monkeypatch.setattr(versioned_records, "MAX_EXPIRED", 32 if seed % 2 else 2)
             monkeypatch.setattr(tenant_index, "MIN_EXPIRED_ROWS", 0)
-        chance, tenant, pipeline, heads = random.Random(seed), f"tenant{seed}", Pipeline(storage), []
+        chance, tenant, pipeline, heads = seeded(seed), f"tenant{seed}", Pipeline(storage), []
         await storage.schemas.write(tenant, SCHEMA)
         for number in range(10):
             await storage.write(tenant, [changeset(chance) for _ in range(chance.randint(1, 4))])
