@@ -7,7 +7,8 @@ SHELL := /bin/bash
 # Python keeps what it compiled, also where the environment says that it should not: tests start it hundreds of times.
 export PYTHONDONTWRITEBYTECODE :=
 
-PYTHON ?= python3
+# Empty keeps the Python of .venv, or picks one that has all wheels.
+PYTHON ?=
 BIN := .venv/bin
 UV := $(BIN)/uv
 TOOLS := .venv/.tools
@@ -19,19 +20,21 @@ INSTALL = { $(UV) pip install --quiet --python $(BIN)/python --no-deps --require
 	|| $(BIN)/python -m pip install --quiet --disable-pip-version-check --no-deps --require-hashes -r $(1); }
 PACKAGE = $(BIN)/python -m pip install --quiet --disable-pip-version-check --no-deps --no-build-isolation -e .
 
-.PHONY: help setup run cluster servers extended-programs rust-tests ready ready-all test test-all bench check fmt proto console lock clean
+.PHONY: help setup run cluster servers extended-programs rust-tests ready ready-all test test-all bench check fmt proto console lock clean always
 
 help: ## list the tasks
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "  make %-8s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
 
 setup: $(SET_UP) ## create .venv with everything that is needed; .venv/bin/ringward is the program
 
-$(TOOLS): requirements-dev.txt
-	@$(PYTHON) -c 'import sys; sys.exit(sys.version_info < (3, 11))' 2>/dev/null \
-		|| { echo "Python 3.11 or newer is needed, and $(PYTHON) is not. Try: make setup PYTHON=python3.12" >&2; exit 1; }
-	@test -x $(BIN)/python || $(PYTHON) -m venv .venv
-	@awk '/^[a-z]/ { wanted = /^(packaging|semantic-version|setuptools|setuptools-rust|uv)==/ } wanted' $< >$@
-	@$(BIN)/python -m pip install --quiet --disable-pip-version-check --no-deps --require-hashes -r $@
+# The file changes only if everything has to be installed again.
+.venv/pyvenv.cfg: always
+	@bash .ci/ensure-venv $(PYTHON)
+
+$(TOOLS): .venv/pyvenv.cfg requirements-dev.txt
+	@awk '/^[a-z]/ { wanted = /^(packaging|semantic-version|setuptools|setuptools-rust|uv)==/ } wanted' requirements-dev.txt >$@.new
+	@$(BIN)/python -m pip install --quiet --disable-pip-version-check --no-deps --require-hashes -r $@.new
+	@mv $@.new $@
 
 # What running needs, installed in seconds; the native transport takes a minute to build and comes with setup.
 $(RUNNING): $(TOOLS) requirements.txt pyproject.toml setup.py
