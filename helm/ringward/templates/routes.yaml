@@ -1,6 +1,7 @@
 {{- if not .Values.sidecar.enabled }}
 {{- $name := include "ringward.name" . }}
 {{- $gateway := .Values.gateway }}
+{{- $isGke := include "ringward.gke-gateway" . }}
 {{- $kinds := dict "http" "HTTPRoute" "grpc" (include "ringward.grpc-route-kind" .) }}
 {{- range $protocol, $hostnames := dict "grpc" $gateway.grpcHostnames "http" $gateway.httpHostnames }}
 {{- if $hostnames }}
@@ -16,7 +17,7 @@ spec:
   rules:
     - backendRefs:
         - {name: {{ $name }}, port: {{ index $.Values.ports $protocol }}}
-    {{- if and $gateway.streamTimeout (eq (index $kinds $protocol) "HTTPRoute") }}
+    {{- if and $gateway.streamTimeout (not $isGke) (eq (index $kinds $protocol) "HTTPRoute") }}
     {{- /* A rule, not a route, of their own: policies that target the route apply to streams too. */}}
     - matches:
         {{- if eq $protocol "http" }}
@@ -33,6 +34,22 @@ spec:
         - {name: {{ $name }}, port: {{ index $.Values.ports $protocol }}}
     {{- end }}
 {{- end }}
+{{- end }}
+{{- if and $isGke (or $gateway.httpHostnames $gateway.grpcHostnames) }}
+{{- /* GKE ignores readiness probes, and by default expects 200 from "/" of each port. */}}
+{{- $scheme := .Values.tls.public.enabled | ternary "https" "http" }}
+---
+apiVersion: networking.gke.io/v1
+kind: HealthCheckPolicy
+metadata:
+  name: {{ $name }}-gateway
+  {{- include "ringward.namespaced" . | nindent 2 }}
+spec:
+  targetRef: {group: "", kind: Service, name: {{ $name }}}
+  default:
+    config:
+      type: {{ upper $scheme }}
+      {{ $scheme }}HealthCheck: {portSpecification: USE_FIXED_PORT, port: {{ .Values.ports.http }}, requestPath: /readyz}
 {{- end }}
 {{- if eq (include "ringward.backend-tls" .) "rendered" }}
 ---
@@ -60,7 +77,16 @@ spec:
 
 {{- /* Not every gateway applies a BackendTLSPolicy to a GRPCRoute; Traefik does not. */}}
 {{- define "ringward.grpc-route-kind" -}}
-{{- .Values.gateway.grpcRouteKind | default (.Values.tls.public.enabled | ternary "HTTPRoute" "GRPCRoute") -}}
+{{- $needsHttp := or .Values.tls.public.enabled (eq (include "ringward.gke-gateway" .) "true") -}}
+{{- .Values.gateway.grpcRouteKind | default ($needsHttp | ternary "HTTPRoute" "GRPCRoute") -}}
+{{- end }}
+
+{{- /* "true" for GKE's own gateway. A GKE cluster may run another one, and values without streamTimeout already work. */}}
+{{- define "ringward.gke-gateway" -}}
+{{- $apis := .Capabilities.APIVersions -}}
+{{- $hasOther := regexMatch `envoyproxy|istio|traefik|projectcontour|nginx|konghq|kgateway|solo\.io` (toJson $apis) -}}
+{{- $isLikely := and ($apis.Has "networking.gke.io/v1/HealthCheckPolicy") (not $hasOther) (not (empty .Values.gateway.streamTimeout)) -}}
+{{- if eq (.Values.gateway.provider | default ($isLikely | ternary "gke" "other")) "gke" }}true{{ end -}}
 {{- end }}
 
 {{- /* "rendered", "unsupported" where the cluster's Gateway API is older than 1.4, or empty where none is needed. */}}
