@@ -1,9 +1,13 @@
-# Runs every test each night, including those that `make test` leaves out.
+# Runs every test, including those that `make test` leaves out: each night with a new seed, and before a release.
 name: extended
 on:
   schedule:
     - cron: "17 2 * * *"
   workflow_dispatch:
+    inputs:
+      seed:
+        description: The seed of a run to repeat; empty takes a new one
+  workflow_call:
 permissions:
   contents: read
 jobs:
@@ -13,7 +17,7 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        python: ["3.11", "3.13"]
+        python: ["3.11", "3.14"]
     steps:
       - uses: actions/checkout@v5
         with: {persist-credentials: false, fetch-depth: 0} # tests run earlier releases
@@ -31,4 +35,12 @@ jobs:
         run: |
           "$CONDA/bin/conda" create --quiet --yes --prefix "$RUNNER_TEMP/mamba" --override-channels --channel conda-forge micromamba
           mkdir -p ~/.local/bin && ln -s "$RUNNER_TEMP/mamba/bin/micromamba" ~/.local/bin/
-      - run: make test-all ARGS="--examples 1"
+      - if: github.event_name == 'push' # a release
+        run: make test-all
+      - if: github.event_name != 'push'
+        env: {SEED: "${{ inputs.seed }}"}
+        run: |
+          seed="${SEED:-$((GITHUB_RUN_ID % 1000000000))}"
+          [[ "$seed" =~ ^[0-9]+$ ]] || { echo "the seed must be a number" >&2; exit 1; }
+          echo "To repeat this run: make test-all ARGS='--examples 1 --seed $seed'" | tee -a "$GITHUB_STEP_SUMMARY"
+          make test-all ARGS="--examples 1 --seed $seed"

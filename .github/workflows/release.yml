@@ -20,6 +20,9 @@ jobs:
   test:
     needs: version
     uses: ./.github/workflows/test.yml
+  test-all:
+    needs: version
+    uses: ./.github/workflows/extended.yml
   image:
     needs: version
     uses: ./.github/workflows/image.yml
@@ -56,7 +59,7 @@ jobs:
       - uses: actions/upload-artifact@v4
         with: {name: dist-packages, path: dist}
   publish-image:
-    needs: [test, image, chart, wheels, packages]
+    needs: [test, test-all, image, chart, wheels, packages]
     runs-on: ubuntu-24.04
     timeout-minutes: 120
     permissions:
@@ -98,6 +101,8 @@ jobs:
           sbom: true
           provenance: mode=max
       - uses: actions/attest-build-provenance@v3
+        # Only GitHub Enterprise Cloud stores attestations of private repositories. The image has its own provenance too.
+        continue-on-error: ${{ github.event.repository.private }}
         with:
           subject-name: ${{ steps.image.outputs.name }}
           subject-digest: ${{ steps.push.outputs.digest }}

@@ -27,13 +27,25 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        python: ["3.11", "3.13"]
+        python: ["3.11", "3.13", "3.14"]
     steps:
       - uses: actions/checkout@v5
         with: {persist-credentials: false, fetch-depth: 0} # tests run the previous release
       - uses: actions/setup-python@v6
         with: {python-version: "${{ matrix.python }}"}
       - run: make test
+  without-cel: # cel-expr-python has no wheel for 3.15
+    runs-on: ubuntu-24.04
+    timeout-minutes: 15
+    steps:
+      - uses: actions/checkout@v5
+        with: {persist-credentials: false}
+      - uses: actions/setup-python@v6
+        with: {python-version: "3.15"}
+      - run: make run RUN_ONCE=1 PYTHON=python3.15
+      - run: RINGWARD_NATIVE=0 python3.15 -m pip install .
+      - run: ringward quickstart --once
+      - run: ringward validate examples/drive.yaml 2>&1 | grep cel-expr-python
   schemas:
     runs-on: ubuntu-24.04
     timeout-minutes: 10

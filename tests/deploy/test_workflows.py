@@ -48,7 +48,7 @@ def test_changes_run_the_quick_tests_and_a_schedule_runs_all() -> None:
     assert list(files) == ["chart", "extended", "image", "release", "test"]
     commands = {name: [step.get("run") for step in steps_of(file)] for name, file in files.items()}
     assert "make test" in commands["test"]
-    assert [name for name in files if 'make test-all ARGS="--examples 1"' in commands[name]] == ["extended"]
+    assert 'make test-all ARGS="--examples 1 --seed $seed"' in commands["extended"][-1]
     assert "schedule" in yaml.safe_load(files["extended"].read_text(encoding="utf-8"))[True]  # YAML reads `on` so
 
 
@@ -88,6 +88,12 @@ def test_only_a_tag_publishes_and_only_after_all_tests_and_builds() -> None:
     for name in publishing:
         assert before(name) >= jobs.keys() - publishing
         assert "if" not in jobs[name]
+    assert "make test-all" in [step.get("run") for step in steps_of(ROOT / jobs["test-all"]["uses"])]
+
+
+def test_a_private_repository_is_released_without_an_attestation() -> None:
+    (step,) = (step for step in steps_of(RELEASE) if "attest" in step.get("uses", ""))
+    assert step["continue-on-error"] == "${{ github.event.repository.private }}"
 
 
 @workflows()
