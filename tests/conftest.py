@@ -11,6 +11,7 @@ from pathlib import Path
 import pytest
 from hypothesis import settings
 from hypothesis.internal.conjecture import providers
+from hypothesis.internal.entropy import deterministic_PRNG
 
 from ringward.model import turns
 from tests.support.postgres import Databases
@@ -22,6 +23,10 @@ settings.load_profile("steady")
 # Hypothesis also draws literals from whichever of our modules are imported, so examples would depend on which tests the
 # worker ran before. No setting turns that off.
 providers.is_local_module_file = lambda _path: False
+# On first use it makes a generator, and warns if the garbage collector sees nothing that refers to it. Frozen objects
+# are not seen, so that use has to come before any gc.freeze().
+with deterministic_PRNG():
+    pass
 
 # In this process long work yields one turn at each chance, so that the speed of the machine decides no interleaving.
 turns.SLICE_S, turns.QUIET_S = 0, -1
