@@ -314,7 +314,13 @@ def _with_public_authorities(options: Sequence[tuple[str, str]]) -> Sequence[tup
 
 def _has_own_authorities() -> bool:
     """Whether the driver finds certificate authorities in the places of libpq."""
-    return bool(os.environ.get("PGSSLROOTCERT")) or Path("~/.postgresql/root.crt").expanduser().exists()
+    if os.environ.get("PGSSLROOTCERT"):
+        return True
+    try:
+        Path("~/.postgresql/root.crt").expanduser().stat()  # exists() hides all errors since Python 3.14
+    except OSError as error:  # public authorities must not stand in for a file that is only unreadable
+        return not isinstance(error, FileNotFoundError | NotADirectoryError)
+    return True
 
 
 def _public_authorities() -> str:

@@ -6,6 +6,7 @@ Values are parsed later, in ``config``, once it is known which source wins.
 from __future__ import annotations
 
 import re
+import stat
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from pathlib import Path
@@ -94,8 +95,10 @@ def default_file(folder: Path = Path()) -> Path | None:
     """The file that is read where no other is named: config/config.yaml below a folder; None if it is not there."""
     path = folder / _DEFAULT_FILE
     try:
-        return path if path.is_file() else None
-    except PermissionError:  # it may exist, so reading it must fail
+        return path if stat.S_ISREG(path.stat().st_mode) else None  # is_file() hides all errors since Python 3.14
+    except (FileNotFoundError, NotADirectoryError):
+        return None
+    except OSError:  # it may exist, so reading it must fail
         return path
 
 

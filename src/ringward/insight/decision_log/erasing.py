@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import glob
 import os
+import stat
 import time
 from contextlib import suppress
 from pathlib import Path
@@ -49,8 +50,9 @@ def _files_of(path: Path, done: set[int]) -> dict[int, Path]:
     files = {}
     for each in (path, *path.parent.glob(f"{glob.escape(path.name)}[.-][0-9]*")):
         with suppress(FileNotFoundError):
-            if each.is_file() and (inode := each.stat().st_ino) not in done:
-                files[inode] = each
+            status = each.stat()  # is_file() hides all errors since Python 3.14
+            if stat.S_ISREG(status.st_mode) and status.st_ino not in done:
+                files[status.st_ino] = each
     return files
 
 
