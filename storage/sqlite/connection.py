@@ -91,8 +91,12 @@ def _connect(database: str, settings: SqliteSettings, busy_timeout_s: float) -> 
         cached_statements=_STATEMENTS_KEPT,
     )
     # No memory-mapped reads: they are not faster, and an I/O error would kill the process.
-    connection.execute(f"PRAGMA cache_size = -{settings.cache_bytes // 1024}")
-    connection.execute("PRAGMA temp_store = MEMORY")
+    try:
+        connection.execute(f"PRAGMA cache_size = -{settings.cache_bytes // 1024}")
+        connection.execute("PRAGMA temp_store = MEMORY")
+    except BaseException:
+        connection.close()
+        raise
     return connection
 
 
