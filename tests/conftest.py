@@ -45,6 +45,11 @@ _BENCH = Path(__file__).with_name("bench")  # the benchmark is no part of a node
 _ONLY_EXTENDED = (_BENCH, _BENCH.with_name("kubernetes"), _BENCH.parent / "api" / "rest" / "test_fuzz.py")
 
 
+def pytest_configure(config: pytest.Config) -> None:
+    """Python 3.14 warns of the structures of hdrhistogram when it is imported."""
+    config.addinivalue_line("filterwarnings", "ignore:Due to '_pack_', the '.*Header' Structure:DeprecationWarning")
+
+
 @pytest.hookimpl(wrapper=True)
 def pytest_collection() -> Iterator[None]:
     """Keep the garbage collector off the modules and collected tests: they live to the end, and are slow to visit."""

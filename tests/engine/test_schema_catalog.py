@@ -104,8 +104,9 @@ def test_derived_parts_are_counted_and_freed_without_the_garbage_collector(deriv
     derive(plan)
     assert plan.size_bytes > before
     del plan
-    references = sys.getrefcount(expression)
-    assert (alive(), references) == (None, 2)
+    unshared = object()  # whether the argument counts depends on the version of Python
+    other_references = sys.getrefcount(expression) - sys.getrefcount(unshared)
+    assert (alive(), other_references) == (None, 0)
 
 
 def test_the_estimate_is_near_the_allocated_memory():
