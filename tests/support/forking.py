@@ -1,7 +1,7 @@
 """Starts Python programs from a fork server that has imported Ringward already, which saves a second for each.
 
-The server is ``python -m tests.support.forking FD``. For each request it forks twice, and the test process, a child
-subreaper for that moment, adopts the grandchild. So signals, ``waitpid`` and exit codes work as for any child.
+The server is ``python -m tests.support.forking FD SOURCE``. For each request it forks twice, and the test process, a
+child subreaper for that moment, adopts the grandchild. So signals, ``waitpid`` and exit codes work as for any child.
 """
 
 from __future__ import annotations
@@ -18,7 +18,7 @@ import subprocess
 import sys
 import threading
 from collections.abc import Mapping, Sequence
-from functools import cache
+from functools import cache, partial
 from importlib import import_module
 from pathlib import Path
 from typing import Any
@@ -28,11 +28,13 @@ ROOT = Path(__file__).parents[2]
 _PRELOADED = (
     "ringward.cli.main",
     "ringward.cli.serve",
+    "ringward.storage.postgres.migrating",
+    "ringward.storage.postgres.store",
+)
+_PRELOADED_IF_CURRENT = (
     "ringward.cli.shadow",
     "ringward.cluster.membership.redis",
     "ringward.cluster.membership.serf",
-    "ringward.storage.postgres.migrating",
-    "ringward.storage.postgres.store",
     "tests.support.peers",
 )
 _READ_AT_START = ("GRPC_", "LANG", "LC_", "LD_", "PYTHON", "TZ")  # prefixes of variables
@@ -41,10 +43,13 @@ _PR_SET_CHILD_SUBREAPER = 36
 _forking = threading.Lock()
 
 
-def python(*arguments: str, env: Mapping[str, str] | None = None, **options: Any) -> subprocess.Popen[Any]:
+def python(
+    *arguments: str, env: Mapping[str, str] | None = None, source: str = "", **options: Any
+) -> subprocess.Popen[Any]:
     """``Popen`` of this Python with ``-c CODE`` or ``-m MODULE`` and further arguments; forked where that is the same.
 
     Of the options of ``Popen`` it takes ``cwd``, ``text`` and the three standard streams.
+    source: the folder from which the code imports another release of Ringward, if it does.
     """
     assert options.keys() <= {"cwd", "text", "stdin", "stdout", "stderr"}, options
     variables = {**(os.environ if env is None else env), "PYTHONPATH": str(ROOT)}
@@ -52,12 +57,16 @@ def python(*arguments: str, env: Mapping[str, str] | None = None, **options: Any
         name.startswith(_READ_AT_START) and name != "PYTHONPATH" and value != os.environ.get(name)
         for name, value in variables.items()
     )
-    start = subprocess.Popen if needs_real_start or sys.platform != "linux" else _Forked
+    start = subprocess.Popen if needs_real_start or sys.platform != "linux" else partial(_Forked, source)
     return start([sys.executable, *arguments], env=variables, **options)
 
 
 class _Forked(subprocess.Popen):
     """Replaces the one step of ``Popen`` that creates the process."""
+
+    def __init__(self, source: str, *arguments: Any, **options: Any) -> None:
+        self._source = source
+        super().__init__(*arguments, **options)
 
     def _execute_child(self, *given: Any) -> None:
         named = inspect.signature(super()._execute_child).bind(*given).arguments
@@ -67,7 +76,7 @@ class _Forked(subprocess.Popen):
         request = json.dumps([named["args"][1:], named["env"], str(named["cwd"] or Path.cwd())])
         prctl = ctypes.CDLL(None).prctl
         with _forking:
-            server = _server()
+            server = _server(self._source)
             server.recv(1)  # it is ready
             prctl(_PR_SET_CHILD_SUBREAPER, 1, 0, 0, 0)
             try:
@@ -81,12 +90,12 @@ class _Forked(subprocess.Popen):
 
 
 @cache
-def _server() -> socket.socket:
-    """The connection to this process's fork server, which ends when it is closed."""
+def _server(source: str) -> socket.socket:
+    """The connection to this process's fork server for a release, which ends when it is closed."""
     ours, theirs = socket.socketpair(type=socket.SOCK_SEQPACKET)
     with theirs:
         process = subprocess.Popen(
-            [sys.executable, "-m", __name__, str(theirs.fileno())],
+            [sys.executable, "-m", __name__, str(theirs.fileno()), source],
             env={"PYTHONPATH": str(ROOT)},
             pass_fds=[theirs.fileno()],
             stdin=subprocess.DEVNULL,
@@ -124,7 +133,9 @@ def _serve(connection: socket.socket) -> tuple[bytes, Sequence[int]]:
 
 def _main() -> None:
     before = set(os.environ)
-    for name in _PRELOADED:
+    if source := sys.argv[2]:
+        sys.path.insert(0, source)
+    for name in _PRELOADED if source else (*_PRELOADED, *_PRELOADED_IF_CURRENT):
         import_module(name)
     set_by_imports = {name: value for name, value in os.environ.items() if name not in before}
     assert len(os.listdir("/proc/self/task")) == 1, "an import started a thread, which a fork would lose"

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import atexit
+import os
 import shutil
 import subprocess
 from collections.abc import Iterator
@@ -11,6 +12,7 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, contextmanager
 from functools import cache, cached_property
 from pathlib import Path
+from tempfile import mkdtemp
 
 import asyncpg
 
@@ -22,7 +24,6 @@ from ringward.bench.postgres_server import (
     give_to_plain_user,
     migrate,
     plain_user,
-    server_folder,
 )
 from ringward.bench.processes import free_port
 from tests.support.patience import PATIENCE_S
@@ -45,6 +46,7 @@ __all__ = (
 )
 
 _TEMPLATE = "template_of_tests"
+_MEMORY, _MIN_FREE_BYTES = "/dev/shm", 6 << 30
 
 # Fails if a timed write has renamed the horizon's columns.
 _EMPTY_TABLES = """DO $$ DECLARE name text; BEGIN
@@ -94,7 +96,7 @@ def postgres_server(
 
     The copies have one system identifier; a test that tells servers apart by it takes the original function.
     """
-    with server_folder() as folder:
+    with _server_folder() as folder:
         server = PostgresServer(folder, free_port(), host, through, environment)
         if log_at:
             server.initialize(log_at)
@@ -104,11 +106,23 @@ def postgres_server(
             yield server
 
 
+@contextmanager
+def _server_folder() -> Iterator[Path]:
+    """In memory if there is plenty: each database is hundreds of files, which are made faster there."""
+    has_room = os.access(_MEMORY, os.W_OK) and shutil.disk_usage(_MEMORY).free > _MIN_FREE_BYTES
+    folder = Path(mkdtemp(prefix="ringward-pg-", dir=_MEMORY if has_room else "/tmp"))
+    try:
+        give_to_plain_user(folder)
+        yield folder
+    finally:
+        shutil.rmtree(folder, ignore_errors=True)
+
+
 @cache
 def _new_data_directory() -> Path:
     kept = ExitStack()
     atexit.register(kept.close)
-    folder = kept.enter_context(server_folder())
+    folder = kept.enter_context(_server_folder())
     PostgresServer(folder, port=0).initialize()
     return folder / "data"
 
@@ -119,7 +133,7 @@ def replica_of(primary: PostgresServer) -> Iterator[PostgresServer]:
     # Each backup makes a checkpoint, which would remove log that a lagging standby needs to catch up.
     primary.execute("ALTER SYSTEM SET wal_keep_size = '256MB'")
     primary.execute("SELECT pg_reload_conf()")
-    with server_folder() as folder:
+    with _server_folder() as folder:
         server = PostgresServer(folder, free_port())
         primary.run(
             "pg_basebackup", "-D", folder / "data", "-d", primary.uri(), "-R", "-X", "stream", "-c", "fast", "--no-sync"

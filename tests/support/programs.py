@@ -14,10 +14,13 @@ from tests.support.forking import ROOT, python
 from tests.support.patience import PATIENCE_S
 
 RINGWARD = "from ringward.cli.main import main; main()"
-"""Code that runs the program. It is forked; any other code gets a new interpreter."""
+"""Code that runs the program."""
 
 REAL_START = f"{RINGWARD}  # not forked"
 """The same for tests of the start itself: imports, and signals that come early."""
+
+FORKED = {RINGWARD: ""}
+"""Code that is forked, with the ``source`` of its release. Any other code gets a new interpreter."""
 
 
 def start(
@@ -26,8 +29,8 @@ def start(
     """Start ``python -c`` at home in a folder, without this process's variables. options: of ``Popen``."""
     variables = {"PATH": os.environ["PATH"], "HOME": str(home), "PYTHONPATH": str(ROOT), **(environment or {})}
     options |= {"env": variables, "cwd": home, "stdin": subprocess.DEVNULL}
-    if code == RINGWARD:
-        return python("-c", code, *arguments, **options)
+    if code in FORKED:
+        return python("-c", code, *arguments, source=FORKED[code], **options)
     return subprocess.Popen([sys.executable, "-c", code, *arguments], **options)
 
 

@@ -14,7 +14,7 @@ import pytest
 
 from tests.support.client import Client
 from tests.support.forking import ROOT
-from tests.support.programs import read_until, started
+from tests.support.programs import FORKED, read_until, started
 
 FIRST_RELEASE = "dc732357adea41f74fb35a8c72b4f61631b03962"
 PREVIOUS_RELEASE = "920f6341d13e778da374cb5522840f4fe60001e4"
@@ -39,10 +39,12 @@ def program_of(commit: str) -> str:
     if not (folder / "src").exists():  # the first release has its packages at the top
         return f"import sys; sys.path.insert(0, {str(folder)!r}); from cli.main import main; main()"
     path = str(folder / "src")
-    return (
+    code = (
         f"import sys; sys.path.insert(0, {path!r}); import ringward; assert ringward.__file__.startswith({path!r});"
         " from ringward.cli.main import main; main()"
     )
+    FORKED[code] = path
+    return code
 
 
 @asynccontextmanager

@@ -512,7 +512,7 @@ def _fitting(schema: str) -> list[Item]:
     ]
 
 
-@lru_cache(maxsize=16)
+@lru_cache(maxsize=64)  # all subsets of six nodes
 def _ring_of(addresses: frozenset[str]) -> Ring:
     return Ring.of([Member(address) for address in addresses])
 
