@@ -107,7 +107,7 @@ BOUNDS: Mapping[str, Schema] = {
     "gateway.grpcRouteKind": _one_of("", "GRPCRoute", "HTTPRoute"),
     "gateway.httpHostnames": _NAMES,
     "gateway.parentRefs": {"type": "array", "items": _ROUTE_PARENT},
-    "gateway.provider": _one_of("", "gke", "other"),
+    "gateway.provider": _one_of("", "gke"),
     "gateway.streamTimeout": {"type": "string", "pattern": "^([0-9]{1,5}(h|m|s|ms)){0,4}$"},
     "image.digest": {"type": "string", "pattern": "^(sha256:[0-9a-f]{64})?$"},
     "image.pullPolicy": _one_of("Always", "IfNotPresent", "Never"),

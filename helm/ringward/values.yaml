@@ -311,14 +311,14 @@ ingress:
 gateway:
   # Gateways to attach to, `{name: …, namespace: …, sectionName: …}` each.
   parentRefs: []
-  # `gke` for a gateway class of GKE, `other` for any other. Empty decides by the APIs of the cluster ([details](#gke)).
+  # `gke` for a gateway class of GKE, which refuses the default routes; empty for any other ([details](#gke)).
   provider: ""
   # Host names of REST; empty means no HTTPRoute.
   httpHostnames: []
   # Host names of gRPC, different from those of REST; empty means no route for gRPC.
   grpcHostnames: []
-  # Kind of the route for gRPC: GRPCRoute or HTTPRoute. Empty means HTTPRoute with `tls.public` or on GKE, else GRPCRoute
-  # ([why](#gateway)).
+  # Kind of the route for gRPC: GRPCRoute or HTTPRoute. Empty means HTTPRoute with `tls.public` or the provider `gke`,
+  # else GRPCRoute ([why](#gateway)).
   grpcRouteKind: ""
   # Request timeout of HTTPRoutes for long streams such as Watch; 0s means none. Empty leaves it to the gateway
   # ([details](#long-streams)).

@@ -150,15 +150,7 @@ def test_the_timeout_of_streams_can_be_set_or_left_to_the_gateway() -> None:
         timeouts("1 day")
 
 
-@pytest.mark.parametrize(
-    ("options", "is_gke"),
-    [
-        ((), True),
-        (("--set=gateway.provider=other",), False),
-        (("--api-versions=gateway.envoyproxy.io/v1alpha1",), False),
-        (("--api-versions=gateway.envoyproxy.io/v1alpha1", "--set=gateway.provider=gke"), True),
-    ],
-)
+@pytest.mark.parametrize(("options", "is_gke"), [((), False), (("--set=gateway.provider=gke",), True)])
 def test_the_gateway_of_gke_gets_plain_routes_and_a_health_check(options: tuple[str, ...], is_gke: bool) -> None:
     on_gke = "--api-versions=networking.gke.io/v1/HealthCheckPolicy"
     text = helm("template", CHART, "--values", values_file("three-az"), on_gke, *options)

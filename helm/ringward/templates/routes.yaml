@@ -1,7 +1,7 @@
 {{- if not .Values.sidecar.enabled }}
 {{- $name := include "ringward.name" . }}
 {{- $gateway := .Values.gateway }}
-{{- $isGke := include "ringward.gke-gateway" . }}
+{{- $isGke := eq ($gateway.provider | default "") "gke" }}
 {{- $kinds := dict "http" "HTTPRoute" "grpc" (include "ringward.grpc-route-kind" .) }}
 {{- range $protocol, $hostnames := dict "grpc" $gateway.grpcHostnames "http" $gateway.httpHostnames }}
 {{- if $hostnames }}
@@ -77,16 +77,8 @@ spec:
 
 {{- /* Not every gateway applies a BackendTLSPolicy to a GRPCRoute; Traefik does not. */}}
 {{- define "ringward.grpc-route-kind" -}}
-{{- $needsHttp := or .Values.tls.public.enabled (eq (include "ringward.gke-gateway" .) "true") -}}
+{{- $needsHttp := or .Values.tls.public.enabled (eq (.Values.gateway.provider | default "") "gke") -}}
 {{- .Values.gateway.grpcRouteKind | default ($needsHttp | ternary "HTTPRoute" "GRPCRoute") -}}
-{{- end }}
-
-{{- /* "true" for GKE's own gateway. A GKE cluster may run another one, and values without streamTimeout already work. */}}
-{{- define "ringward.gke-gateway" -}}
-{{- $apis := .Capabilities.APIVersions -}}
-{{- $hasOther := regexMatch `envoyproxy|istio|traefik|projectcontour|nginx|konghq|kgateway|solo\.io` (toJson $apis) -}}
-{{- $isLikely := and ($apis.Has "networking.gke.io/v1/HealthCheckPolicy") (not $hasOther) (not (empty .Values.gateway.streamTimeout)) -}}
-{{- if eq (.Values.gateway.provider | default ($isLikely | ternary "gke" "other")) "gke" }}true{{ end -}}
 {{- end }}
 
 {{- /* "rendered", "unsupported" where the cluster's Gateway API is older than 1.4, or empty where none is needed. */}}
