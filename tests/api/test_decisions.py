@@ -31,13 +31,14 @@ from tests.api.insight_calls import logged, records
 from tests.support.api import SCHEMA
 from tests.support.client import Client, check_request, context, explanation
 from tests.support.collector import Collector, values_of
+from tests.support.extended import if_extended
 from tests.support.postgres import Databases
 
 NODE = NodeSettings(host="127.0.0.1", grpc_port=0, grace_s=0.1)
 ALLOWED, DENIED = base.CHECK_RESULT_ALLOWED, base.CHECK_RESULT_DENIED
 
 
-@pytest.fixture(params=["native", "grpcio", "postgres"])
+@pytest.fixture(params=["native", *if_extended("grpcio"), "postgres"])
 async def channel(
     request: pytest.FixtureRequest, databases: Databases, tmp_path: Path
 ) -> AsyncIterator[grpc.aio.Channel]:

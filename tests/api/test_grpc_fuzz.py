@@ -96,6 +96,7 @@ async def test_any_bytes_are_answered(channel: grpc.aio.Channel, method: MethodD
 @every_method
 @bounded
 @given(data=st.data())
+@pytest.mark.extended
 async def test_any_message_whole_cut_or_damaged_is_answered(
     channel: grpc.aio.Channel, method: MethodDescriptor, data: st.DataObject
 ) -> None:

@@ -56,6 +56,7 @@ async def items_of(client, method, request, field):
         request.continuous_token = response.continuous_token
 
 
+@pytest.mark.extended
 async def test_a_large_transaction_takes_several_messages_and_is_repeated_on_resuming(address, channel, client):
     before = await write_long_ids(client)
     where = {"tuple_filter": base.TupleFilter(entity=DOCS), "attribute_filter": base.AttributeFilter()}

@@ -261,6 +261,7 @@ async def stays(count: Callable[[], int]) -> bool:
     return before == count() > 0
 
 
+@pytest.mark.extended
 async def test_a_burst_that_arrives_while_the_node_is_busy_loses_no_call(transport: GrpcTransport) -> None:
     async def answer(_: Message) -> Message:
         return pb.TenantListResponse()

@@ -39,6 +39,7 @@ async def test_port_in_use_falls_back_to_a_free_one_with_a_notice(capsys: pytest
     assert "the usual ports are taken, so this node uses free ones" in capsys.readouterr().out
 
 
+@pytest.mark.extended
 def test_two_instances_serve_until_interrupted(tmp_path: Path) -> None:
     with (
         started("quickstart", home=tmp_path) as first,

@@ -12,6 +12,7 @@ from ringward.model.snapshot import Snapshot
 from ringward.model.tuples import RelationTuple
 from ringward.storage.base import Changeset, Storage
 from ringward.storage.reads import AttributeFilter, PageRequest, TupleFilter
+from tests.support.extended import if_extended
 
 _FILTERS = [
     TupleFilter(),
@@ -37,7 +38,7 @@ async def pages_of(store: Storage, snapshot: Snapshot, where: TupleFilter, size:
 
 
 @pytest.mark.parametrize("where", _FILTERS)
-@pytest.mark.parametrize("size", [1, 7, 100])
+@pytest.mark.parametrize("size", [7, *if_extended(1, 100)])
 async def test_pages_have_no_gaps_and_no_duplicates_while_writes_go_on(
     store: Storage, where: TupleFilter, size: int
 ) -> None:
@@ -52,6 +53,7 @@ async def test_pages_have_no_gaps_and_no_duplicates_while_writes_go_on(
 
 
 @pytest.mark.parametrize("ids", [["1"], ["1", "2"]])
+@pytest.mark.extended
 async def test_wide_selections_page_like_narrow_ones(store: Storage, ids: list[str]) -> None:
     written = [RelationTuple("doc", str(i % 3), "viewer", "user", str(i)) for i in range(9000)]
     snapshot = await store.write("t1", [Changeset(written)])

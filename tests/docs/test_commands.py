@@ -17,9 +17,7 @@ PAGES = [*sorted(DOCS.glob("tutorial*.md")), *sorted(DOCS.glob("guides/*.md")), 
 @pytest.mark.parametrize(
     "page",
     [
-        pytest.param(
-            page, id=page.stem, marks=[] if page.stem in {"tutorial", "validation-files"} else [pytest.mark.extended]
-        )
+        pytest.param(page, id=page.stem, marks=[] if page.stem == "tutorial" else [pytest.mark.extended])
         for page in PAGES
         if "```" in page.read_text("utf-8") and page.stem != "languages"  # see test_languages.py
     ],

@@ -11,6 +11,7 @@ from tests.sdk.drive.fixtures import app, configured, outage
 
 __all__ = ("app", "configured", "outage", "ringward_django")
 
+MIGRATES_ONCE = True  # see the fixture app
 JSON = "application/json"
 DOCUMENTS = "/admin/drive/document/"
 

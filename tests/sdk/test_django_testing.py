@@ -199,16 +199,19 @@ def test_the_plugin_gives_each_test_a_tenant_with_the_class_data(project):
     assert project(*PYTEST, tests=FIXTURES + CLASS_DATA) == REAL
 
 
+@pytest.mark.extended
 def test_one_line_keeps_the_tenant_of_a_test_settings_module(project):
     words = ("manage.py", "test", "-k", "same_tenant")
     assert "note:1#owner@user:ann" in project(*words, tests=UNPREPARED, setting="RINGWARD_TEST = RINGWARD")
 
 
+@pytest.mark.extended
 def test_an_empty_fixture_keeps_the_setting(project):
     tests = f"{FIXTURES}{CLASS_DATA}\n@pytest.fixture\ndef ringward_django():\n    yield"
     assert "note:1#owner@user:ben" in project(*PYTEST, "-k", "Again and first", tests=tests)
 
 
+@pytest.mark.extended
 def test_the_real_database_delivers_in_a_shell_with_the_test_environment(project):
     script = (
         "from django.core.management import call_command; call_command('migrate')\n"

@@ -108,6 +108,7 @@ def levels_since(client, token):
     return levels.values()
 
 
+@pytest.mark.extended
 def test_each_commit_of_a_history_is_delivered_before_it_returns(application, ringward_client):
     chance = seeded(1)
     for number in range(4):

@@ -16,6 +16,7 @@ from ringward.storage.postgres.readiness import open_connection
 from ringward.storage.postgres.settings import PostgresSettings
 from ringward.storage.postgres.store import PostgresStorage
 from ringward.storage.sqlite import SqliteStorage
+from tests.support.extended import if_extended
 from tests.support.releases import FIRST_RELEASE, PREVIOUS_RELEASE, node_running, program_of
 from tests.support.store_examples import attributes_at, head_of, tuples, tuples_at
 from tests.support.store_reads import changes, entries
@@ -26,7 +27,7 @@ PUBLIC = "doc:old$public|boolean:true"
 ANN = Author("ann", "request", "reason")
 
 
-@pytest.fixture(scope="module", params=[FIRST_RELEASE, PREVIOUS_RELEASE], ids=lambda commit: commit[:7])
+@pytest.fixture(scope="module", params=[*if_extended(FIRST_RELEASE), PREVIOUS_RELEASE], ids=lambda commit: commit[:7])
 def release(request):
     return program_of(request.param)
 

@@ -40,6 +40,11 @@ def require_marker(what: str) -> None:
         pytest.fail(_complaint(what))
 
 
+def if_extended(*values: object) -> list[Any]:
+    """Values of one parameter that a quick run leaves out, since the test runs there with others."""
+    return [pytest.param(each, marks=pytest.mark.extended) for each in values]
+
+
 def pytest_addoption(parser: pytest.Parser) -> None:
     parser.addoption("--quick", action="store_true", help="leave out extended tests; run fewer examples of properties")
     parser.addoption("--examples", type=float, metavar="FACTOR", help="multiply the examples of properties by this")

@@ -5,6 +5,8 @@ import random
 import subprocess
 from pathlib import Path
 
+import pytest
+
 from tests.support.eventually import wait_until
 from tests.support.jitter import delays, jitter
 
@@ -16,6 +18,7 @@ def test_delays_are_bounded_and_become_rarer():
     assert sum(map(bool, drawn[1000:])) < 20
 
 
+@pytest.mark.extended
 async def test_a_child_is_paused_and_runs_again_afterwards():
     def is_stopped():
         return Path(f"/proc/{child.pid}/stat").read_text().split()[2] == "T"

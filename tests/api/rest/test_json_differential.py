@@ -94,9 +94,9 @@ def test_printed_text_is_that_of_json_format_with_nulls(kind: Any) -> None:
 
 
 @every_type
-def test_reading_gives_the_message_or_error_of_json_format(kind: Any) -> None:
+def test_reading_gives_the_message_or_error_of_json_format(kind: Any, rounds) -> None:
     random = seeded(kind.__name__)
-    for _ in range(20):
+    for _ in rounds(60):
         message = randomize(kind(), random)
         value = json_format.MessageToDict(message, preserving_proto_field_name=random.random() < 0.5)
         for body in (to_json(message), json.dumps(mutated(value, random)).encode()):

@@ -128,6 +128,7 @@ def test_a_schema_that_does_not_compile_is_explained(ringward: Run, tmp_path: Pa
 
 @pytest.mark.parametrize("operator", ["or", "and", "not"])
 @pytest.mark.parametrize("operands", [46, 48, 250])
+@pytest.mark.extended
 def test_a_long_chain_is_read_back(ringward: Run, operator: str, operands: int) -> None:
     chain = f" {operator} ".join(["small(size)"] * operands)
     text = f"entity doc {{ attribute size integer permission view = {chain} }} rule small(size integer) {{ size < 9 }}"

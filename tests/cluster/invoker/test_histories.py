@@ -482,6 +482,7 @@ class GroupHistory(FolderHistory):
         self.changing, self.asked = self.items[-5:], self.asked[:2]
 
 
+@pytest.mark.extended
 def test_answers_are_exact_while_nested_groups_change(runner: asyncio.Runner, rounds) -> None:
     for seed in rounds(600):
         runner.run(GroupHistory(seed).run())

@@ -29,7 +29,7 @@ CLUSTER = "tests"
 
 
 @pytest.fixture(
-    params=[pytest.param(name, marks=[] if name in {"redis", "serf"} else [pytest.mark.extended]) for name in ENGINES]
+    params=[pytest.param(name, marks=[] if name == "redis" else [pytest.mark.extended]) for name in ENGINES]
 )
 def engine(request: pytest.FixtureRequest) -> Iterator[Engine]:
     with ENGINES[request.param]() as engine:
@@ -134,6 +134,7 @@ async def test_unreachable_backend_raises(engine: Engine) -> None:
             await anext(one.views())
 
 
+@pytest.mark.extended
 async def test_invalid_member_is_skipped_with_a_warning(engine: Engine) -> None:
     one = node_of(engine)
     async with announced(one, ANN):

@@ -60,6 +60,7 @@ async def test_paused_process_expires_and_returns_when_resumed(engine: Engine) -
             await wait_for_members(one, ANN, BEN)
 
 
+@pytest.mark.extended
 async def test_the_clock_of_a_node_does_not_matter(engine: Engine) -> None:
     one = membership_of(engine.place(CLUSTER).url)
     async with announced(one, ANN):

@@ -66,6 +66,7 @@ async def test_polling_finds_changes_without_a_notification(redis: OwnRedis) -> 
         await wait_until(lambda: views[-1] == frozenset())
 
 
+@pytest.mark.extended
 async def test_announcements_propagate_across_a_redis_cluster() -> None:
     with redis_cluster() as (one, other):
         async with following(node_of(one, poll_s=3600)) as views:
@@ -183,6 +184,7 @@ async def silent(redis: OwnRedis) -> AsyncIterator[OwnRedis]:
         yield redis
 
 
+@pytest.mark.extended
 async def test_an_unresponsive_redis_is_unavailable(silent: OwnRedis) -> None:
     one = node_of(silent)
     async with asyncio.timeout(PATIENCE_S):

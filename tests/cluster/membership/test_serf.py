@@ -86,6 +86,7 @@ async def test_each_side_of_split_gossip_sees_itself_until_they_are_joined(agent
         await wait_for_members(other, ANN, BEN)
 
 
+@pytest.mark.extended
 async def test_views_follow_a_flapping_agent_without_duplicates(agents: OwnAgents) -> None:
     steady, flapping = agents.new(), agents.new()
     one, other = SerfMembership.of(steady.url()), SerfMembership.of(flapping.url())

@@ -73,6 +73,7 @@ def test_questions_asked_together_are_answered_as_if_asked_alone(runner: asyncio
 
 @settings(max_examples=300, deadline=None)
 @given(case=cases())
+@pytest.mark.extended
 def test_questions_of_one_sort_are_answered_as_if_asked_alone(runner: asyncio.Runner, case: Case) -> None:
     entities = [EntityRef(kind, entity_id) for kind in TYPES for entity_id in (*IDS, "unheard-of")]
     questions = tuple(replace(question, entity=entity) for question in case.questions for entity in entities)

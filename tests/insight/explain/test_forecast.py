@@ -53,6 +53,7 @@ async def forecasts(schema, periods, verdicts, *, attributes=(), context=NO_CONT
 
 @settings(max_examples=400, deadline=None)
 @given(case=cases(), data=st.data(), due_at=st.sampled_from([0, 0, NOW + 2]))
+@pytest.mark.extended
 def test_forecast_equals_the_naive_evaluator_at_later_times(case, data, due_at):
     schema = compile_schema(case.schema)
     periods = {row: data.draw(st.sampled_from(PERIODS)) for row in case.tuples}

@@ -38,6 +38,7 @@ def test_numbers_and_short_ids_are_not_similar(given, stored):
     assert distance(given, stored) is None
 
 
+@pytest.mark.extended
 async def test_similar_ids_are_found_with_bounded_reads_among_many(store, monkeypatch):
     others = [viewer(str(uuid5(NAMESPACE_URL, str(n))), f"{chr(97 + n % 26)}{n}@example.com") for n in range(8000)]
     snapshot = await store.write("t1", [Changeset([*others, viewer(UUID, EMAIL)])])

@@ -26,12 +26,14 @@ def test_the_witness_is_the_way_through_the_company(permission, facts):
     assert explanation.cost.entities_read < 20
 
 
+@pytest.mark.extended
 def test_all_paths_of_a_denial_are_bounded():
     explanation = explain("user:eve view doc:1", COMPANY, paths=Paths.ALL)
     assert explanation.verdict is Verdict.DENIED
     assert len(list(explanation.tree.walk())) < 1_500
 
 
+@pytest.mark.extended
 def test_a_denial_proposes_one_of_very_many_groups():
     (change,) = explain("user:eve work doc:1", UNITS).proposals[0].changes
     assert str(change.fact) == "group:0#member@user:eve"

@@ -53,6 +53,7 @@ def edits(draw):
 
 @settings(max_examples=200, deadline=None)
 @given(edit=edits(), batch=st.sampled_from([1, 200]), cache_bytes=st.sampled_from([1_200, 1 << 20]))
+@pytest.mark.extended
 def test_the_report_counts_exactly_the_checks_that_differ(edit, batch, cache_bytes):
     case, *texts = edit
     both = [compile_schema(text) for text in texts]

@@ -8,7 +8,16 @@ from ringward.storage.sqlite import SqliteStorage
 from tests.support.database_clock import DatabaseClock, postgres_clock
 
 
-@pytest.fixture(params=["sqlite", "postgres"])
+def pytest_generate_tests(metafunc):
+    """A quick run leaves PostgreSQL to the tests of the stores and of filters."""
+    is_chosen = any("clock" in each.args[0] for each in metafunc.definition.iter_markers("parametrize"))
+    if "clock" in metafunc.fixturenames and not is_chosen:
+        is_quick = metafunc.definition.path.name in ("test_stores.py", "test_filters.py")
+        postgres = pytest.param("postgres", marks=() if is_quick else pytest.mark.extended)
+        metafunc.parametrize("clock", ["sqlite", postgres], indirect=True)
+
+
+@pytest.fixture
 def clock(request, databases):
     if request.param == "sqlite":
         yield DatabaseClock()

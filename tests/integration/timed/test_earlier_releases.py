@@ -96,6 +96,7 @@ async def contents(node, token=""):
 
 
 @pytest.mark.parametrize("engine", ["sqlite", "postgres"])
+@pytest.mark.extended
 async def test_times_and_history_survive_an_upgrade_and_a_rollback(engine, tmp_path, databases, database):
     databases.server.execute("DROP SCHEMA ringward CASCADE", database.rpartition("/")[2])
     place = (tmp_path, engine, database if engine == "postgres" else tmp_path / "store.db")
@@ -130,6 +131,7 @@ async def test_the_release_that_knows_times_runs_on_the_newer_tables(tmp_path, d
         assert not await old.can(VIEW)
 
 
+@pytest.mark.extended
 async def test_a_sqlite_file_shuts_out_the_previous_release(previous, tmp_path):
     path = tmp_path / "store.db"
     store = await SqliteStorage.open(path)

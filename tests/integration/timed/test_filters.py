@@ -18,6 +18,7 @@ from ringward.schema.compiler import compile_schema
 from ringward.storage import timed_scan
 from ringward.storage.reads import TypedRelation
 from tests.integration.timed.grants import grant, period
+from tests.support.extended import if_extended
 from tests.support.naive import NaiveEvaluator
 from tests.support.pipeline import Pipeline, question, write
 from tests.support.seeds import seeded
@@ -190,7 +191,7 @@ async def test_times_are_read_only_after_a_change_of_a_tenant_that_has_them(stor
     assert [await scans(), await scans()] == [2, 0]
 
 
-@pytest.mark.parametrize("seed", [0, 1, *(pytest.param(n, marks=pytest.mark.extended) for n in range(2, 16))])
+@pytest.mark.parametrize("seed", [0, *if_extended(*range(1, 16))])
 async def test_concurrent_filters_equal_the_naive_evaluator(store, clock, node, monkeypatch, seed):
     chance = seeded(seed)
     if seed % 2:

@@ -2,6 +2,7 @@
 # ruff: noqa: PLC0415 - Django must be configured first, and slow imports would delay every test run
 # ruff: noqa: ARG001 - fixtures that only set something up
 
+from pathlib import Path
 from types import SimpleNamespace
 
 import pytest
@@ -21,16 +22,27 @@ def configured():
     settings.configure()
 
 
+_prepared = {}  # the SQLite file of each test module that sets MIGRATES_ONCE: migrating takes longer than most tests
+
+
 @pytest.fixture
-def app(application_uri, ringward_django):
+def app(application_uri, ringward_django, request):
     from django.contrib.auth.models import Permission, User
+    from django.contrib.contenttypes.models import ContentType
     from django.core.management import call_command
 
     from ringward_client import django as ringward
     from tests.sdk.drive import models
 
     connection = settings.connect(application_uri)
-    call_command("migrate", run_syncdb=True, verbosity=0, skip_checks=True)
+    file = Path(connection.settings_dict["NAME"]) if connection.vendor == "sqlite" else None
+    if file and request.module in _prepared:
+        file.write_bytes(_prepared[request.module])
+        ContentType.objects.clear_cache()
+    else:
+        call_command("migrate", run_syncdb=True, verbosity=0, skip_checks=True)
+        if file and getattr(request.module, "MIGRATES_ONCE", False):
+            _prepared[request.module] = file.read_bytes()
     users = [User.objects.create(username=name, is_staff=True) for name in ("ann", "ben", "cy")]
     for user in users:
         user.user_permissions.set(Permission.objects.all())

@@ -152,6 +152,7 @@ async def test_a_replica_that_lagged_while_another_was_set_up_catches_up_and_ans
             assert store.counts.replica_reads["answered"] == 1
 
 
+@pytest.mark.extended
 async def test_a_hung_replica_delays_only_one_reader(primary: PostgresServer, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("ringward.storage.postgres.replica._PAUSE_S", 3600.0)
     with socket.socket() as silent:  # takes connections and never says a word

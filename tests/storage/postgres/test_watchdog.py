@@ -137,6 +137,7 @@ async def test_a_large_result_that_arrives_slowly_is_not_silence(store, proxy):
     assert store.counts.pools["writer"].uses == before.uses + 1
 
 
+@pytest.mark.extended
 async def test_a_silent_connection_for_notifications_is_replaced(stack, database, admin, monkeypatch):
     monkeypatch.setattr(commit_notifier, "_HEARTBEAT_S", 0.1)
     proxy = await stack.enter_async_context(database_proxy(database))

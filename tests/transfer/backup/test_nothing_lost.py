@@ -7,6 +7,7 @@ import pytest
 
 import ringward_client as sdk
 from ringward.transfer.backup.catalog import read_versions, write_version
+from tests.support.extended import if_extended
 from tests.support.patience import PATIENCE_S
 from tests.transfer.backup.nodes import NEW, OLD, clear, command, rows_of
 
@@ -29,7 +30,7 @@ TUPLES = "tuples:\n" + "".join(
 )
 
 
-@pytest.fixture(params=["embedded", "postgres"])
+@pytest.fixture(params=["embedded", *if_extended("postgres")])
 def empty(nodes, request):
     return clear(nodes[request.param])
 

@@ -137,9 +137,9 @@ def mutated(text: str, random: Random) -> str:
 
 
 @pytest.mark.parametrize("model", MODELS)
-def test_damaged_input_is_read_or_refused(model: str) -> None:
+def test_damaged_input_is_read_or_refused(model: str, rounds) -> None:
     (text, translate), random = MODELS[model], seeded(model)
-    for _ in range(200):
+    for _ in rounds(500):
         with suppress(UnusableFile):
             compile_schema(translate(mutated(text, random), "m").text)
         with suppress(InvalidRequest):

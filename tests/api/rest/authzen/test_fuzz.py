@@ -48,6 +48,7 @@ def sent_to_a_peer(context):
     return context_from_proto(pb.PermissionCheckRequest.FromString(wire).context)
 
 
+@pytest.mark.extended
 def test_readers_accept_or_refuse():
     chance, outcomes = seeded(1), Counter()
     for _ in range(1_500):
