@@ -441,6 +441,11 @@ def test_a_list_is_filtered_whichever_way_it_takes_the_queryset(app, plan, site,
     assert [browser(app.users[2]).get(f"/documents/{each}").json() for each in ("", "count/")] == [[], [0, 0, 0]]
 
 
+def test_a_list_is_filtered_if_its_handler_has_another_name_for_the_view(app, plan, site, configure):
+    configure(site.Documents, count=lambda view, _request: site.Response(view.queryset.count()))
+    assert [browser(each).get("/documents/count/").json() for each in app.users] == [1, 1, 0]
+
+
 def test_a_handler_may_look_beyond_the_queryset_or_choose_its_permission(app, plan, site, configure):
     def restore(self, _request, pk):
         self.queryset = app.Document.objects.all()

@@ -15,6 +15,7 @@ from .bytecode import instructions_of
 
 _GENERIC_ACTIONS = {"post": "create", "put": "update", "patch": "partial_update", "delete": "destroy"}
 GETS, CHECKS, _FILTERS = "self.get_object", "self.check_object_permissions", "self.filter_queryset"
+QUERYSET = {"self.queryset", "queryset"}  # the view may have another name than self
 _OWN_CHECKS = {"has_perm", "ahas_perm", "permitted"}
 _ATTRIBUTE_LOADS = ("LOAD_ATTR", "LOAD_METHOD")
 _IN_HELPERS = {"check_object_permissions": CHECKS, **{each: each for each in _OWN_CHECKS}}
@@ -121,7 +122,7 @@ def calls_of(view: type, method: str) -> frozenset[str]:
     while pending:
         name = pending.pop()
         for definition in (vars(each)[name] for each in view.__mro__ if name in vars(each)):
-            names = {*_names_in_function(definition, set())} - ({"self.queryset"} if name == "get_queryset" else set())
+            names = {*_names_in_function(definition, set())} - (QUERYSET if name == "get_queryset" else set())
             pending += [each.removeprefix("self.") for each in names - found if each.startswith("self.")]
             found |= names
             if not names & {name, f"self.{name}"} or "super" not in names:  # the overridden method is not called

@@ -28,7 +28,7 @@ from rest_framework.permissions import SAFE_METHODS, BasePermission
 from ..errors import Unavailable
 from .backend import OUTAGE, _is_superuser, allows, permitted
 from .foreign_keys import pin_key, saving_as
-from .handlers import CHECKS, GETS, Route, calls_of, is_stock, renamed
+from .handlers import CHECKS, GETS, QUERYSET, Route, calls_of, is_stock, renamed
 from .serializers import restrict_serializer
 
 log = logging.getLogger("ringward_client")
@@ -159,7 +159,7 @@ class _Guard:
 
     def _check_object(self) -> None:
         """The object is not kept: the handler may want to read it under a lock."""
-        if self._filters_queryset and "self.queryset" in self.route.calls and self.view.queryset is not None:
+        if self._filters_queryset and self.route.calls & QUERYSET and getattr(self.view, "queryset", None) is not None:
             self.view.queryset = self._get_queryset(self.view.queryset.all)
         if not self.route.checks_first():
             return
