@@ -99,6 +99,14 @@ def test_system_cas_require_hostname_verification(tmp_path: Path, monkeypatch: p
         PostgresUri.parse("postgres://h/d?sslmode=require&sslrootcert=system")
 
 
+def test_system_cas_do_not_replace_a_root_certificate_that_cannot_be_read(tmp_path, monkeypatch):
+    monkeypatch.setenv("HOME", str(tmp_path))
+    monkeypatch.delenv("PGSSLROOTCERT", raising=False)
+    (tmp_path / ".postgresql").symlink_to(".postgresql")  # unlike a missing permission, a loop stops root too
+    uri = "postgres://h/d?sslmode=verify-full"
+    assert PostgresUri.parse(uri).uri == uri
+
+
 # --- passwords ---
 
 
