@@ -6,7 +6,7 @@ they need with SET LOCAL. A single statement gets such a transaction if the sess
 which costs two more round trips. Nothing stays behind for the pooler's other clients, not even a prepared statement.
 
 A pooler that accepts the options is recognised by the process id that it reports, which is not the server's.
-docs/guides/postgres.md lists the settings that are left to the operator.
+docs/reference/postgres.md lists the settings that are left to the operator.
 """
 
 from __future__ import annotations

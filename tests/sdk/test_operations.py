@@ -41,7 +41,10 @@ def test_both_clients_have_the_same_methods():
 
 
 def test_the_example_in_the_readme_runs(ringward_address, ringward_tenant, capsys):
-    code = re.search(r"```python\n(from ringward_client .*?)```", (ROOT / "README.md").read_text("utf-8"), re.DOTALL)[1]
+    blocks = dict(re.findall(r"```(\w+)\n(.*?)```", (ROOT / "README.md").read_text("utf-8"), re.DOTALL))
+    with Client(ringward_address, tenant=ringward_tenant, timeout=60) as client:
+        client.write_schema(blocks["perm"])
+    code = blocks["python"]
     with pytest.raises(Denied):
         exec(code.replace('"localhost:3478"', f"{ringward_address!r}, tenant={ringward_tenant!r}, timeout=60"), {})
     assert capsys.readouterr().out == "Ann may view the plan\n['plan']\n"
