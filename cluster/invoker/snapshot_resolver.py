@@ -21,7 +21,7 @@ from ringward.cluster.invoker.state import (
 )
 from ringward.engine.plan import Plan
 from ringward.engine.schema_catalog import SchemaCatalog
-from ringward.model.current_call import EXACT, StalenessBound, set_writer_lost
+from ringward.model.current_call import EXACT, StalenessBound, is_writer_lost, set_writer_lost
 from ringward.model.errors import AuthzError, Unavailable
 from ringward.model.snapshot import decode_snap_token
 from ringward.storage.base import Head
@@ -166,7 +166,12 @@ class SnapshotResolver:
                     return state, tenant
                 case Missing.TIMES:
                     set_writer_lost(known.is_writer_lost and wanted.bound != EXACT)
-                    has_times = await heads.store.has_times(name, decode_snap_token(wanted.snap_token))
+                    try:
+                        has_times = await heads.store.has_times(name, decode_snap_token(wanted.snap_token))
+                    except Unavailable:
+                        if not is_writer_lost():
+                            raise
+                        wanted = replace(wanted, bound=EXACT)  # as in ``retry_of``
                 case Missing.TRANSITION if tenant:
                     tenant, has_waited = await heads.after_transition(tenant), True
                 case Missing.ALL_TRANSITIONS if tenant:

@@ -135,14 +135,18 @@ def choose_state(wanted: StateRequest, known: Known, *, advances_tokens: bool) -
 
 
 def retry_of(wanted: StateRequest, state: State, error: AuthzError) -> StateRequest | None:
-    """The request to try after work at a state has failed, as when the tenant was deleted meanwhile; None for none."""
+    """The request to try after work at a state has failed, as when the tenant was deleted meanwhile; None for none.
+
+    Work that fails without the writer runs again as an exact call, since a writer that counts as lost may be just slow.
+    """
     is_expired = isinstance(error, SnapshotExpired)
     if wanted.terms is not None and wanted.terms.schema_version:
         return None
     if is_expired and state.is_at_token:
         return replace(wanted, is_token_expired=True) if wanted.use is TokenUse.QUESTION else None
     is_gone = is_expired or (isinstance(error, NotFound) and state.age_s is not None)
-    return replace(wanted, bound=EXACT, is_retry=True) if is_gone and not wanted.is_retry else None
+    needs_writer = state.is_writer_lost and isinstance(error, Unavailable)
+    return replace(wanted, bound=EXACT, is_retry=True) if (is_gone or needs_writer) and not wanted.is_retry else None
 
 
 def has_reached(tenant: TenantHead, terms: PeerTerms, snap_token: str) -> bool:

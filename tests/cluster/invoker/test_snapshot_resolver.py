@@ -16,7 +16,7 @@ from ringward.cluster.invoker.head_tracker import HeadTracker
 from ringward.cluster.invoker.outage import PATIENCE_S
 from ringward.cluster.invoker.snapshot_resolver import SnapshotResolver
 from ringward.cluster.invoker.state import StateRequest, TokenUse
-from ringward.model.current_call import EXACT, StalenessBound
+from ringward.model.current_call import EXACT, StalenessBound, is_writer_lost
 from ringward.model.errors import Unavailable
 from ringward.model.snapshot import Snapshot, encode_snap_token
 from ringward.storage.versions import StoreHead, StoreUpdate, TenantUpdate, Versions
@@ -227,6 +227,29 @@ def test_work_waiting_for_a_lost_writer_is_retried(bound: StalenessBound, ends_a
             group.create_task(asked(resolver, 0.0, 60.0))
             assert await with_retry(resolver, work, bound) == (2 if bound.outage_s else 1)
             assert asyncio.get_running_loop().time() == ends_after_s
+
+    story(play)
+
+
+@pytest.mark.parametrize("token", ["", encode_snap_token(Snapshot.at_commit(0))], ids=["head", "token"])
+def test_a_call_that_only_the_writer_can_answer_fails_only_if_an_exact_call_would(token: str) -> None:
+    async def read(*_: object) -> bool:
+        if is_writer_lost():
+            raise Unavailable("no replica shows what is needed")
+        return False
+
+    async def work(state, _tenant):
+        await read()
+        return state
+
+    async def play(store: Store) -> None:
+        resolver, wanted = resolver_of(store), StateRequest(TENANT, token, bound=StalenessBound(0.0, 60.0))
+        await asked(resolver, 0.0)
+        store.has_times, store.reads_s = read, 10 * PATIENCE_S
+        assert (await resolver.run(wanted, work)).age_s is None
+        store.is_lost = True
+        with pytest.raises(Unavailable, match="it has gone"):
+            await resolver.run(wanted, work)
 
     story(play)
 

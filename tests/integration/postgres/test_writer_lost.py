@@ -14,17 +14,21 @@ from dataclasses import dataclass, field
 from itertools import count
 from pathlib import Path
 from time import monotonic
+from unittest.mock import Mock, create_autospec
 
+import asyncpg
 import grpc
 import pytest
 from google.protobuf.message import Message
 
 from ringward.api.settings import RestSettings
+from ringward.cluster.invoker.index.indexes import Indexes
 from ringward.model.current_call import StalenessBound
 from ringward.node.node import Node, open_node
 from ringward.node.settings import DatabaseEngine, DatabaseSettings, NodeSettings
 from ringward.proto.base.v1 import base_pb2 as base
 from ringward.proto.base.v1 import service_pb2 as pb
+from ringward.storage.postgres import reading
 from ringward.storage.postgres.settings import PostgresSettings
 from tests.support.client import Answer, Client, check_request
 from tests.support.eventually import eventually, wait_until
@@ -163,10 +167,14 @@ async def node_over(primary: PostgresServer, replica: PostgresServer) -> AsyncIt
 @pytest.mark.extended
 @pytest.mark.parametrize("way", WAYS)
 async def test_answers_go_on_while_the_writer_is_lost(
-    primary: PostgresServer, replica: PostgresServer, way: str
+    primary: PostgresServer, replica: PostgresServer, way: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
+    run = create_autospec(Indexes.run, side_effect=Indexes.run)
+    monkeypatch.setattr(Indexes, "run", run)
     async with node_over(primary, replica) as (node, client), client_of(node.rest_url) as rest, loaded(client) as load:
         await asyncio.sleep(2.0)
+        (indexes,) = run.call_args.args
+        await wait_until(lambda: indexes.loads > 0)  # the replica may never receive the last writes
         lost_at = monotonic()
         stopped = WAYS[way](primary)
         await asyncio.to_thread(stopped.__enter__)
@@ -204,6 +212,40 @@ async def test_answers_go_on_while_the_writer_is_lost(
     during = list(load.since(gone_at + 2.0, lets_go_at))
     assert all(answer.age_s is not None and answer.age_s <= BOUND_S for _, _, answer in during)
     assert not load.errors
+
+
+async def value_of(server: PostgresServer, query: str):
+    connection = await asyncpg.connect(server.uri())
+    try:
+        return await connection.fetchval(query)
+    finally:
+        await connection.close()
+
+
+@pytest.mark.extended
+async def test_a_check_waits_for_a_writer_that_is_slow_after_its_restart(
+    primary: PostgresServer, replica: PostgresServer, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """The new timeline empties index and cache, and the replica is still on the old one."""
+    gave_up = Mock(wraps=reading._writer_lost)
+    monkeypatch.setattr(reading, "_writer_lost", gave_up)
+    rows = pb.RelationshipReadRequest(tenant_id="t1", metadata={}, filter={"entity": {"type": "folder"}})
+    async with node_over(primary, replica) as (_, client):
+        await client.answer("Permission.Check", cached(0))
+        written = await value_of(primary, "SELECT pg_current_wal_flush_lsn()::text")
+        await eventually(lambda: value_of(replica, f"SELECT pg_last_wal_replay_lsn() >= '{written}'"))
+        replica.execute("SELECT pg_wal_replay_pause()")
+        try:
+            primary.stop()
+            primary.start()
+            await client.answer("Data.ReadRelationships", rows, max_staleness="0")  # reads a head, and loads no index
+            with primary.frozen():
+                check = asyncio.ensure_future(client.answer("Permission.Check", cached(0)))
+                await wait_until(lambda: gave_up.called or check.done())
+            answer = await check
+        finally:
+            replica.execute("SELECT pg_wal_replay_resume()")
+    assert (answer.message.can, answer.age_s) == (base.CHECK_RESULT_ALLOWED, None)
 
 
 def _tell(load: Load, lost_at: float, gone_at: float, back_at: float, exact_at: float) -> None:
