@@ -389,14 +389,15 @@ async def test_tokens_go_to_waiters_in_arrival_order() -> None:
 
 
 @leaps
-async def test_call_arriving_during_a_round_trip_is_admitted() -> None:
+async def test_call_arriving_during_a_round_trip_gets_one_of_its_own() -> None:
     tokens = Tokens(2)
-    async with limit_over(tokens) as limit:
+    async with limit_over(tokens, per_s=10) as limit:  # too low a rate to lease ahead
         first = await waiting(limit, tokens, 1)
         second = asyncio.create_task(passes(limit))
         await asyncio.sleep(0)
         tokens.is_open.set()
         assert [await first[0], await second] == [True, True]
+        assert tokens.asked == [0, 1, 1]  # the first found the bucket
 
 
 @leaps

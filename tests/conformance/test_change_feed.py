@@ -11,8 +11,11 @@ from ringward.model.errors import SnapshotExpired, Unavailable
 from ringward.model.snapshot import Snapshot
 from ringward.model.tuples import RelationTuple
 from ringward.storage.base import Change, ChangeKind, Changeset, Commit, Storage
+from ringward.storage.postgres.commit_notifier import PostgresCommitNotifier
+from ringward.storage.postgres.store import PostgresStorage
 from ringward.storage.reads import AttributeFilter, TupleFilter
 from tests.conformance.factories import DURABLE_KINDS, StoreFactory
+from tests.support.eventually import wait_until
 from tests.support.patience import PATIENCE_S
 from tests.support.store_examples import attributes, head_of, tuples
 from tests.support.store_reads import changes_since, commits_of, texts
@@ -216,16 +219,31 @@ async def test_snapshot_from_before_a_tenants_deletion_is_refused(store: Storage
 # --- waiting ---
 
 
+@pytest.fixture
+def no_polls(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Turn off PostgreSQL's polls and notifications, which would make up for a missed wake-up."""
+    monkeypatch.setattr(PostgresCommitNotifier, "_start", lambda _: None)
+
+
+async def until_waiting(store: Storage) -> None:
+    """Let new waiters find that there is no commit yet."""
+    await asyncio.sleep(0)
+    if isinstance(store, PostgresStorage):
+        await wait_until(lambda: not store.counts.pools["writer"].used)
+
+
+@pytest.mark.usefixtures("no_polls")
 async def test_commit_wakes_all_waiters(store: Storage) -> None:
     start = await head_of(store)
     async with asyncio.timeout(PATIENCE_S), asyncio.TaskGroup() as group:
         waiting = [group.create_task(store.feed.wait_for_commit("t1", start)) for _ in range(10)]
-        await asyncio.sleep(0)
+        await until_waiting(store)
         assert not any(task.done() for task in waiting)
         await store.write("t1", [])
     assert len(await store.feed.commits_since("t1", start, 10)) == 1
 
 
+@pytest.mark.usefixtures("no_polls")
 async def test_wait_for_a_past_commit_returns_at_once(store: Storage) -> None:
     start = await head_of(store)
     await store.write("t1", [])
@@ -233,26 +251,28 @@ async def test_wait_for_a_past_commit_returns_at_once(store: Storage) -> None:
         await store.feed.wait_for_commit("t1", start)
 
 
+@pytest.mark.usefixtures("no_polls")
 async def test_tenant_deletion_wakes_its_waiters(store: Storage) -> None:
     await store.tenants.create("gone", "")
     start = await head_of(store, "gone")
 
     async def follow() -> None:
-        with pytest.raises(SnapshotExpired, match="was deleted"):  # noqa: PT012 - the wait raises if it looks late
-            await store.feed.wait_for_commit("gone", start)
+        await store.feed.wait_for_commit("gone", start)
+        with pytest.raises(SnapshotExpired, match="was deleted"):
             await store.feed.commits_since("gone", start, 1)
 
     async with asyncio.timeout(PATIENCE_S), asyncio.TaskGroup() as group:
         group.create_task(follow())
-        assert await store.feed.commits_since("gone", start, 1) == []
+        await until_waiting(store)
         await store.tenants.delete("gone")
 
 
+@pytest.mark.usefixtures("no_polls")
 async def test_cancelling_one_waiter_leaves_the_others(store: Storage) -> None:
     start = await head_of(store)
     async with asyncio.timeout(PATIENCE_S), asyncio.TaskGroup() as group:
         leaving, staying = (group.create_task(store.feed.wait_for_commit("t1", start)) for _ in range(2))
-        await asyncio.sleep(0)
+        await until_waiting(store)
         leaving.cancel()
         await asyncio.wait([leaving])
         assert leaving.cancelled()
@@ -265,7 +285,7 @@ async def test_closing_ends_waiting_and_reading(factory: StoreFactory) -> None:
     start = await head_of(store)
     async with asyncio.timeout(PATIENCE_S):
         waiting = [asyncio.create_task(store.feed.wait_for_commit(tenant, start)) for tenant in ("t1", "t1", "t2")]
-        await asyncio.sleep(0)
+        await until_waiting(store)
         await store.close()
         for task in waiting:
             with pytest.raises(Unavailable, match="closed"):

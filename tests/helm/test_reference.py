@@ -14,6 +14,7 @@ from helm.schema import BOUNDS, DECIDED, schema_of, settable
 from helm.values_file import ChartValue, Undocumented, entries
 from ringward.config.setting import Secrecy
 from ringward.config.settings_table import SETTINGS
+from ringward.config.sources import ENV_PREFIX
 from tests.support.chart import CHART, ROOT, VALUE_FILES, rendered
 
 
@@ -46,13 +47,17 @@ def test_constraints_for_unknown_values_are_rejected() -> None:
         schema_of([])
 
 
-def test_chart_managed_settings_exist_and_secrets_are_not_settable() -> None:
-    keys = {setting.key for setting in SETTINGS}
+def test_every_setting_is_open_to_config_or_managed_by_the_chart_or_a_secret() -> None:
+    keys, managed = {setting.key for setting in SETTINGS}, set()
     for decided in DECIDED:
-        assert any(key.startswith(decided) if decided.endswith(".") else key == decided for key in keys), decided
-    secret = {setting.key for setting in SETTINGS if setting.secrecy is not Secrecy.OPEN}
-    open_keys = {setting.key for setting in settable()}
-    assert not open_keys & secret
+        matching = {key for key in keys if (key.startswith(decided) if decided.endswith(".") else key == decided)}
+        assert matching, decided
+        managed |= matching
+    secret = {one.key: ENV_PREFIX + one.env_suffix for one in SETTINGS if one.secrecy is not Secrecy.OPEN}
+    values = json.loads((CHART / "values.schema.json").read_text("utf-8"))["properties"]
+    open_keys = keys.intersection(_schema_keys(values["config"]))
+    assert open_keys == keys - managed - secret.keys()
+    assert values["secretEnv"]["properties"].keys() == set(secret.values())
     assert {"service.watch.enabled", "database.garbage_collection.window", "distributed.weight"} <= open_keys
 
 

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from collections.abc import AsyncIterator
+from contextlib import asynccontextmanager
 from pathlib import Path
 
 import grpc
@@ -11,6 +13,7 @@ from structlog.testing import capture_logs
 
 import ringward.node.transports
 from ringward.api.tls import ListenerTls
+from ringward.cluster.invoker.results import NoAnswer
 from ringward.cluster.member import Member
 from ringward.cluster.peers.client import PeerClient
 from ringward.cluster.peers.handshake import Handshake
@@ -56,36 +59,45 @@ async def test_start_fails_if_the_required_native_transport_is_missing() -> None
             pass
 
 
-@pytest.mark.parametrize("transport", [NATIVE, GRPCIO])
-async def test_peer_calls_work_before_and_after_certificate_renewal(transport: GrpcTransport, tmp_path: Path) -> None:
-    files = Files(tmp_path)
-
-    def renew() -> None:
-        """Put certificates in place that nobody accepts who has the ones before."""
-        ca = trustme.CA()
-        files.write(issue(ca))
-        files.client_ca.write_bytes(ca.cert_pem.bytes())
-
-    renew()
-    tls = ListenerTls(files.settings(asks_clients=True))
-    settings = ClusterSettings("static://127.0.0.1:5000", tls=files.settings(asks_clients=True))
+@asynccontextmanager
+async def peer(transport: GrpcTransport, tls: ListenerTls) -> AsyncIterator[tuple[str, PeerClient]]:
+    """The address of a node's peer port, and its client."""
     address = f"127.0.0.1:{free_port()}"
-    peers = Transports(transport).peers(QUICK, settings, address, tls)
+    peers = Transports(transport).peers(QUICK, ClusterSettings(f"static://{address}"), address, tls)
     handshake = Handshake(address, KEY, PROTOCOLS)
-    info = NodeInfo(KEY.digest, PROTOCOLS, Member(handshake.address), NodeState.SERVING)
+    info = NodeInfo(KEY.digest, PROTOCOLS, Member(address), NodeState.SERVING)
     service = PeerService(
         FakeOwn().new_call, handshake, QUICK, info=lambda: info, on_leave=lambda _: None, hot_entries=gives_nothing
     )
     listener = peers.listener(service.methods())
     await listener.listen(address)
-    client = PeerClient(handshake, QUICK, peers.client)
     try:
         async with peers.client.running():
-            for _ in range(2):
-                assert await client.fetch_node_info(address) == info
-                async with client.open_stream(address) as (_stream, peer):
-                    assert peer.address == handshake.address
-                renew()
-                await tls.look()
+            yield address, PeerClient(handshake, QUICK, peers.client)
     finally:
         await listener.close(0)
+
+
+@pytest.mark.parametrize("transport", [NATIVE, GRPCIO])
+async def test_a_renewed_certificate_is_used_for_calls_to_and_from_peers(
+    transport: GrpcTransport, tmp_path: Path
+) -> None:
+    files = Files(tmp_path)
+
+    def of_a_new_ca() -> ListenerTls:
+        ca = trustme.CA()
+        files.write(issue(ca))
+        files.client_ca.write_bytes(ca.cert_pem.bytes())
+        return ListenerTls(files.settings(asks_clients=True))
+
+    old, new = of_a_new_ca(), of_a_new_ca()
+    async with peer(transport, old) as (old_address, old_client), peer(transport, new) as (new_address, new_client):
+        calls = (old_client, new_address), (new_client, old_address)
+        for client, address in calls:
+            with pytest.raises(NoAnswer):
+                await client.fetch_node_info(address)
+        await old.look()
+        for client, address in calls:
+            assert (await client.fetch_node_info(address)).member.address == address
+            async with client.open_stream(address) as (_stream, called):
+                assert called.address == address

@@ -45,6 +45,16 @@ def test_a_key_is_in_a_move_exactly_if_its_owner_changes(
         assert covering == ([owners] if owners[0] != owners[1] else [])
 
 
+def test_flows_are_the_shares_that_each_pair_of_members_exchanges() -> None:
+    a, b, c, d = (Member(f"{name}:1") for name in "abcd")
+    part = SPACE // 16
+    old = {a: [4 * part], b: [12 * part]}
+    before, after = ring_on(old), ring_on(old | {c: [part, 6 * part], d: [2 * part, 9 * part]})
+    exchanged = {("a:1", "c:1"): 5 / 16, ("a:1", "d:1"): 1 / 16, ("b:1", "c:1"): 2 / 16, ("b:1", "d:1"): 3 / 16}
+    assert flows(before, after) == exchanged
+    assert flows(after, before) == {(taker, giver): share for (giver, taker), share in exchanged.items()}
+
+
 def test_flows_add_up_to_the_shares_of_new_members() -> None:
     before, after = Ring.of(fleet(3)), Ring.of(fleet(5))
     exchanged = flows(before, after)

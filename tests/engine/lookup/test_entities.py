@@ -50,6 +50,7 @@ entity doc {
   permission small_ones = view and small(size)
   permission tiny_ones = tiny(size)
   permission odd_ones = odd(size)
+  permission own_or_odd = owner or odd(size)
   permission opened = parent.open
   permission twice = parent.view or parent.open
   permission up = down or owner
@@ -137,12 +138,21 @@ class TestWhatIsFound:
         ]
         assert sorted(one for ids in below for one in ids) == ["sub", "top"]
 
-    async def test_a_large_exclusion_set_is_applied_without_check_reads(self) -> None:
+    async def test_a_large_exclusion_set_is_listed_only_as_far_as_needed(self) -> None:
         owned = [f"doc:{n:03}#owner@user:u" for n in range(80)]
-        blocked = [f"doc:{n:03}-{k}#blocked@user:u" for n in range(80) for k in range(3)]
+        blocked = [f"doc:{n:03}-{k}#blocked@user:u" for n in range(400) for k in range(3)]
         reader = store(*owned, *blocked, "doc:079#blocked@user:u")
-        assert len((await found(reader, "view")).split()) == 79
+        list_ids, listed = reader.list_ids, []
+
+        async def recording(*arguments, **options):
+            ranges = await list_ids(*arguments, **options)
+            listed.extend(one for part in ranges for one in part.ids)
+            return ranges
+
+        reader.list_ids = recording
+        assert (await found(reader, "view")).split() == [f"{n:03}" for n in range(79)]
         assert reader.batches == []
+        assert max(listed) < "160"  # less than twice as far as the last candidate
 
     async def test_an_intersection_needs_both_sides(self) -> None:
         reader = store("doc:a#owner@user:u", "doc:b#owner@user:u", "doc:b#cleared@user:u", "doc:c#cleared@user:u")
@@ -293,10 +303,14 @@ class TestFailures:
         with pytest.raises(NotFound, match="'ghost'"):
             await found(store(), "view", kind="ghost")
 
-    async def test_a_rule_failure_fails_the_lookup(self) -> None:
-        reader = store("doc:a#owner@user:u", attributes=("doc:b$size|integer:1",))
-        with pytest.raises(RuleFailed, match="absent"):
-            await found(reader, "odd_ones")
+    async def test_a_rule_failure_ends_the_list_at_the_failing_entity(self) -> None:
+        reader = store(*(f"doc:{one}#owner@user:u" for one in "abd"), attributes=("doc:c$size|integer:1",))
+        request = EntitiesRequest("t1", "doc", "own_or_odd", SubjectRef.parse("user:u"), 100, NO_SCOPE, "")
+        async with aclosing(lookup_entities(reader, PLAN, Snapshot.at_commit(1), request, about=100)) as ids:
+            assert [await anext(ids), await anext(ids)] == ["a", "b"]
+            with pytest.raises(RuleFailed, match="absent"):
+                await anext(ids)
+        assert await found(reader, "own_or_odd", beyond="c") == "d"
 
     async def test_a_check_that_runs_out_of_depth_is_no_denial(self) -> None:
         rows = [f"folder:{n}#parent@folder:{n + 1}" for n in range(20)]
