@@ -74,7 +74,20 @@ def test_a_client_without_cel_asks_and_exports_but_imports_no_rules(run, tmp_pat
             assert NO_CEL in lacking(f"{command} --tenant new", exits=2)
         complete("schema read --tenant new", exits=2)
         complete("compare backup.jsonl")
-        assert NO_CEL in lacking("schema write plain.perm")
+        assert NO_CEL in lacking("schema write plain.perm", exits=2)  # it cannot name the rows that this orphans
+        assert "does not compile" not in lacking("import backup.jsonl --dry-run", exits=2)
+
+
+@pytest.mark.extended
+def test_a_tenant_with_rules_stops_no_other_in_a_restore_without_cel(run, tmp_path):
+    with node(tmp_path) as (_, address):
+        complete, lacking = (partial(run, code, address=address) for code in (RINGWARD, WITHOUT_CEL))
+        complete("import drive.yaml --tenant a")
+        complete("schema write plain.perm --tenant b")
+        complete("export backup --all-tenants")
+        complete("tenant delete b --yes")
+        assert "not completely restored: a\n" in lacking("import backup", exits=2)
+        assert "owner" in complete("schema read --tenant b")
 
 
 @pytest.mark.extended

@@ -19,7 +19,7 @@ from ringward.cli.progress import progress_shown
 from ringward.cli.terminal import give_up, say, warn
 from ringward.config.postgres_uri import is_postgres_address
 from ringward.model.attributes import AttributeKind
-from ringward.model.errors import AuthzError, InvalidSchema, LimitExceeded
+from ringward.model.errors import InvalidSchema, LimitExceeded, RulesUnavailable
 from ringward.node_access.cel_text import NotPrintable
 from ringward.node_access.connection import CallFailed, NodeClient
 from ringward.node_access.pages import read_schema
@@ -168,8 +168,8 @@ def _import_folder(node: NodeClient, place: str, **given: Any) -> None:
             _import_one(client_for(node, tenant), file, **given)
         except click.exceptions.Exit as ended:
             codes[tenant] = ended.exit_code
-        except CallFailed as error:
-            if error.code in TRANSIENT:
+        except (CallFailed, RulesUnavailable) as error:
+            if isinstance(error, CallFailed) and error.code in TRANSIENT:
                 raise
             say(f"error: {error}", style="red", is_error=True)
             codes[tenant] = FAILED
@@ -307,7 +307,7 @@ class _Target:
 def _compiled(text: str) -> CompiledSchema:
     try:
         return compile_schema(text)
-    except AuthzError as error:
+    except (InvalidSchema, LimitExceeded) as error:
         give_up(f"the schema does not compile: {error}", code=FAILED)
 
 

@@ -17,7 +17,7 @@ from ringward.cli.node_commands.impact import ACCESS_CHANGES, ImpactOptions, imp
 from ringward.cli.node_commands.output import output_option, print_each, print_one
 from ringward.cli.node_commands.warnings import stored_warnings
 from ringward.cli.terminal import give_up, say, warn
-from ringward.model.errors import InvalidSchema, LimitExceeded, RulesUnavailable
+from ringward.model.errors import InvalidSchema, LimitExceeded
 from ringward.node_access.cel_text import NotPrintable
 from ringward.node_access.connection import CallFailed, NodeClient
 from ringward.node_access.pages import pages, read_schema, read_version
@@ -172,7 +172,7 @@ def _report_orphans(node: NodeClient, compiled: CompiledSchema, *, must_fit: boo
         latest = read_latest_version(node)
         stored = compile_schema(latest.text) if latest else compiled
         orphans = [f"orphaned: {each}" for each in find_orphans(node, stored, compiled)]
-    except (CallFailed, NotPrintable, InvalidSchema, RulesUnavailable) as error:  # such as a key that may not read
+    except (CallFailed, NotPrintable, InvalidSchema) as error:  # such as a key that may not read
         if isinstance(error, CallFailed) and (must_fit or error.code in TRANSIENT):
             raise
         orphans = [f"stored data that stops counting cannot be named: {error}"]
