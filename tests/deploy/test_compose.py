@@ -19,6 +19,7 @@ def names() -> pytest.MarkDecorator:
     return pytest.mark.parametrize("service", SERVICES.values(), ids=lambda service: service.name)
 
 
+@pytest.mark.extended
 def test_compose_file_conforms_to_the_specification() -> None:
     subprocess.run(
         [sys.executable, "-m", "check_jsonschema", "--builtin-schema", "vendor.compose-spec", str(FILE)], check=True

@@ -195,6 +195,7 @@ def test_the_mixin_gives_each_test_a_tenant_with_the_class_data(project, workers
     assert project(*words, tests=MIXIN + CLASS_DATA, setting="RINGWARD_TEST = OTHER") == REAL
 
 
+@pytest.mark.extended
 def test_the_plugin_gives_each_test_a_tenant_with_the_class_data(project):
     assert project(*PYTEST, tests=FIXTURES + CLASS_DATA) == REAL
 

@@ -80,6 +80,7 @@ async def test_a_sqlite_file_is_upgraded_and_can_be_rolled_back(release, tmp_pat
     await store.close()
 
 
+@pytest.mark.extended
 async def test_postgres_is_upgraded_under_a_running_node(release, tmp_path, databases):
     name = databases.new()
     databases.server.execute("DROP SCHEMA ringward CASCADE", name)

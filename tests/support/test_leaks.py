@@ -3,6 +3,8 @@
 import subprocess
 import sys
 
+import pytest
+
 from tests.support.forking import ROOT
 
 TESTS = """
@@ -26,6 +28,7 @@ def test_next(shared):
 """
 
 
+@pytest.mark.extended
 def test_only_the_leaking_test_fails(tmp_path):
     (tmp_path / "test_it.py").write_text(TESTS, encoding="utf-8")
     command = [

@@ -92,6 +92,7 @@ async def test_new_announcement_replaces_the_old_one(engine: Engine) -> None:
             await wait_for_members(one, ANN, heavier)
 
 
+@pytest.mark.extended
 async def test_a_killed_member_vanishes_by_itself(engine: Engine) -> None:
     one, place = node_of(engine), engine.place(CLUSTER)
 

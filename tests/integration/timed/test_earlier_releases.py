@@ -56,6 +56,7 @@ async def ensure_shut_out(old, store):
             await call()
 
 
+@pytest.mark.extended
 async def test_postgres_shuts_out_the_previous_release_until_the_times_are_gone(previous, tmp_path, database):
     settings = PostgresSettings(database)
     migrations = Migrations(partial(open_connection, settings))

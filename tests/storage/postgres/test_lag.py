@@ -55,6 +55,7 @@ async def until_caught_up(store: PostgresStorage) -> None:
     await eventually(has_none)
 
 
+@pytest.mark.extended
 async def test_the_lag_grows_while_the_replica_stands_still_and_ends_when_it_has_caught_up(
     primary: PostgresServer, replica: PostgresServer
 ) -> None:

@@ -1,5 +1,6 @@
 from __future__ import annotations
 
+import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
@@ -24,6 +25,7 @@ def test_both_differences_are_found_in_any_order(first: list[DataItem], second: 
     assert (found.count, found.is_equal, found.is_complete) == (len(first), set(first) == set(second), True)
 
 
+@pytest.mark.extended
 def test_of_very_many_differences_a_part_is_listed() -> None:
     many = [Relationship(RelationTuple("document", str(number), "owner", "user", "a")) for number in range(200_000)]
     found = compare(lambda: many, list)
