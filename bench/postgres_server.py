@@ -157,9 +157,9 @@ def postgres_server(
 
 
 @contextmanager
-def server_folder() -> Iterator[Path]:
+def server_folder(parent: str = "/tmp") -> Iterator[Path]:  # noqa: S108 - the parent of a new folder
     """A temporary folder that the user of a server may write to."""
-    folder = Path(tempfile.mkdtemp(prefix="ringward-pg-", dir="/tmp"))
+    folder = Path(tempfile.mkdtemp(prefix="ringward-pg-", dir=parent))
     try:
         give_to_plain_user(folder)
         yield folder

@@ -7,7 +7,7 @@ from collections.abc import AsyncIterator, Iterator
 import pytest
 
 from ringward.storage.base import Storage
-from tests.conformance.factories import Factories, StoreFactory
+from tests.conformance.factories import KINDS, Factories, StoreFactory
 from tests.support.extended import if_extended
 from tests.support.postgres import Databases
 
@@ -18,7 +18,7 @@ def factories(databases: Databases) -> Factories:
 
 
 # In a quick run, SQLite has its own tests, those that name their kinds, and the nodes of all other tests.
-@pytest.fixture(params=[*if_extended("sqlite-file", "sqlite-memory"), "postgres"])
+@pytest.fixture(params=[*if_extended(*(kind for kind in KINDS if kind != "postgres")), "postgres"])
 def factory(request: pytest.FixtureRequest, factories: Factories) -> Iterator[StoreFactory]:
     with factories.of(request.param) as made:
         yield made

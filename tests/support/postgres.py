@@ -9,10 +9,9 @@ import shutil
 import subprocess
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import ExitStack, contextmanager
+from contextlib import AbstractContextManager, ExitStack, contextmanager
 from functools import cache, cached_property
 from pathlib import Path
-from tempfile import mkdtemp
 
 import asyncpg
 
@@ -24,6 +23,7 @@ from ringward.bench.postgres_server import (
     give_to_plain_user,
     migrate,
     plain_user,
+    server_folder,
 )
 from ringward.bench.processes import free_port
 from tests.support.patience import PATIENCE_S
@@ -106,16 +106,10 @@ def postgres_server(
             yield server
 
 
-@contextmanager
-def _server_folder() -> Iterator[Path]:
+def _server_folder() -> AbstractContextManager[Path]:
     """In memory if there is plenty: each database is hundreds of files, which are made faster there."""
     has_room = os.access(_MEMORY, os.W_OK) and shutil.disk_usage(_MEMORY).free > _MIN_FREE_BYTES
-    folder = Path(mkdtemp(prefix="ringward-pg-", dir=_MEMORY if has_room else "/tmp"))
-    try:
-        give_to_plain_user(folder)
-        yield folder
-    finally:
-        shutil.rmtree(folder, ignore_errors=True)
+    return server_folder(_MEMORY) if has_room else server_folder()
 
 
 @cache
