@@ -29,6 +29,10 @@ _is_malformed_reference = re.compile(
     r"invalid ((Entity|Subject|Tuple|RelationReference)(Filter)?\.(Id|Type|Relation)|\w+\.EntityType): "
 ).match
 _resume_point = re.compile(r"; go on from the snap token (\S+)$").search
+# Nodes up to 0.3.0 send no detail code.
+_says_outside_schema = re.compile(
+    r"is not in the schema|has no permission|is a rule, not|is an entity type, not"
+).search
 
 
 class Denied(Exception):
@@ -48,7 +52,10 @@ class CallFailed(Exception):
 
     reason: the name of the error, such as ``ERROR_CODE_SCHEMA_NOT_FOUND``; empty if the node sent none.
     retry_after_s: set if the node refused the call because it is busy.
+    detail_code: narrows a reason, as ``OUTSIDE_SCHEMA`` does; empty if the node sent none.
     """
+
+    detail_code = ""
 
     def __init__(self, text: str, code: grpc.StatusCode, reason: str = "", retry_after_s: float | None = None) -> None:
         super().__init__(text)
@@ -57,7 +64,7 @@ class CallFailed(Exception):
         self.retry_after_s = retry_after_s
 
     def __reduce__(self) -> tuple[Any, ...]:
-        return type(self), (str(self), self.code, self.reason, self.retry_after_s)
+        return type(self), (str(self), self.code, self.reason, self.retry_after_s), {"detail_code": self.detail_code}
 
 
 class Unavailable(CallFailed):
@@ -84,7 +91,9 @@ def failure_of(error: grpc.RpcError, *, address: str, timeout_s: float) -> CallF
         retry_after_s = retry.retry_delay.seconds + retry.retry_delay.nanos / 1e9 if retry else None
         text = info.metadata["explanation"] or text
         is_over_limit = code is grpc.StatusCode.RESOURCE_EXHAUSTED and not retry and not _resume_point(text)
-        return (TooLarge if is_over_limit else _class_of(code, text))(text, code, info.reason, retry_after_s)
+        failure = (TooLarge if is_over_limit else _class_of(code, text))(text, code, info.reason, retry_after_s)
+        failure.detail_code = info.metadata["code"]
+        return failure
     match code:
         case grpc.StatusCode.UNAVAILABLE:
             text = f"{address} cannot be reached: {text}"
@@ -94,6 +103,13 @@ def failure_of(error: grpc.RpcError, *, address: str, timeout_s: float) -> CallF
             text = f"{address} does not have this call: {text or 'it runs another release'}"
     is_reason = text.startswith("ERROR_CODE_") and text.isidentifier()  # Permify sends the name alone
     return _class_of(code, text)(text or code.name, code, text if is_reason else "")
+
+
+def is_outside_schema(error: CallFailed) -> bool:
+    """Whether the schema lacks the type or permission of a check, lookup or filter. False if there is no schema."""
+    if error.detail_code:
+        return error.detail_code == "OUTSIDE_SCHEMA"
+    return error.reason.endswith("_NOT_FOUND") and bool(_says_outside_schema(str(error)))
 
 
 def resume_token(error: CallFailed) -> str:
