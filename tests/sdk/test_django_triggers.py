@@ -1,14 +1,11 @@
 """``migrate`` installs the triggers of a Django project, also with several databases and row-level security."""
 
-import subprocess
-import sys
 from uuid import UUID, uuid4
 
 import pytest
-import sqlalchemy as sa
 
 from tests.sdk.drive import stored
-from tests.support.programs import ROOT
+from tests.sdk.project import Project
 
 pytestmark = pytest.mark.extended
 
@@ -58,36 +55,10 @@ def ringward_schema():
     return SCHEMA
 
 
-class Project:
-    def __init__(self, folder, uri, access):
-        url, self.folder = sa.make_url(uri), folder
-        database = {"ENGINE": f"django.db.backends.{'postgresql' if url.host else 'sqlite3'}", "NAME": url.database}
-        self.databases = {"default": database | {"HOST": url.host, "PORT": url.port, "USER": url.username}}
-        self.settings = {
-            "INSTALLED_APPS": ["django.contrib.auth", "django.contrib.contenttypes", "notes", "ringward_client"],
-            "RINGWARD_TYPES": {"auth.User": "staff"},
-            "DATABASES": self.databases,
-            "RINGWARD": access,
-        }
-        (folder / "notes").mkdir()
-        (folder / "notes/models.py").write_text(MODELS)
-        self.manage("makemigrations", "notes")
-
-    def manage(self, *words, code=0):
-        (self.folder / "settings.py").write_text(f"globals().update({self.settings})")
-        variables = {"PYTHONPATH": str(ROOT / "sdk/python"), "DJANGO_SETTINGS_MODULE": "settings"}
-        command = [sys.executable, "-B", "-m", "django", *words]
-        done = subprocess.run(command, cwd=self.folder, env=variables, capture_output=True, text=True, check=False)
-        assert done.returncode == code, done.stdout + done.stderr
-        return done.stdout + done.stderr
-
-    def run(self, code):
-        return self.manage("shell", "-c", f"from django.db import connection; from notes.models import *; {code}")
-
-
 @pytest.fixture
 def project(tmp_path, application_uri, ringward_address, ringward_tenant):
-    return Project(tmp_path, application_uri, {"address": ringward_address, "tenant": ringward_tenant, "timeout": 60})
+    access = {"address": ringward_address, "tenant": ringward_tenant, "timeout": 60}
+    return Project(tmp_path, application_uri, access, MODELS)
 
 
 def test_migrations_install_the_triggers_and_are_recorded(project, ringward_client):
