@@ -10,7 +10,8 @@ import ringward_client
 from ringward.api.errors import rich_status
 from ringward.model.errors import LimitExceeded
 from ringward_client import Attribute, CallFailed, InvalidReference, Match, Relationship
-from ringward_client.errors import failure_of
+from ringward_client.errors import failure_of, is_outside_schema
+from tests.support.patience import PATIENCE_S
 
 QUESTION = ("user:ann", "view", "document:plan")
 
@@ -74,3 +75,34 @@ def test_a_status_is_unavailable_only_if_it_may_pass(code, status, expected):
     trailers = [] if isinstance(status, str) else [("grpc-status-details-bin", rich_status(status).SerializeToString())]
     error = SimpleNamespace(code=lambda: grpc.StatusCode[code], details=status.__str__, trailing_metadata=trailers.copy)
     assert type(failure_of(error, address="node:1", timeout_s=1)).__name__ == expected
+
+
+@pytest.mark.parametrize(
+    ("permission", "kind"), [("fly", "document"), ("user", "document"), ("view", "ship"), ("view", "is_open")]
+)
+async def test_a_name_outside_the_schema_has_a_code(authz, permission, kind):
+    await authz.write_schema("entity user {} entity document { relation view @user } rule is_open(a boolean) { a }")
+    for method, subject, target in [
+        ("check", "user:ann", f"{kind}:1"),
+        ("filter", "user:ann", [f"{kind}:1"]),
+        ("lookup_entities", "user:ann", kind),
+        ("lookup_subjects", "user", f"{kind}:1"),
+    ]:
+        with pytest.raises(CallFailed) as raised:
+            await getattr(authz, method)(subject, permission, target)
+        copy = pickle.loads(pickle.dumps(raised.value))
+        assert (copy.detail_code, is_outside_schema(copy)) == ("OUTSIDE_SCHEMA", True)
+        assert is_outside_schema(CallFailed(str(copy), copy.code, copy.reason)), "released clients match the wording"
+
+
+def test_a_missing_schema_is_not_outside_the_schema(ringward_address):
+    with (
+        ringward_client.Client(ringward_address, tenant="no-schema", timeout=PATIENCE_S) as client,
+        pytest.raises(CallFailed, match="has no schema") as raised,
+    ):
+        client.check(*QUESTION)
+    error = raised.value
+    assert not is_outside_schema(error)
+    assert not is_outside_schema(CallFailed(str(error), error.code, error.reason))
+    error.args = ("tenant 't1' has no schema version 'is not in the schema'",)
+    assert not is_outside_schema(error)

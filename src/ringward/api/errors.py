@@ -30,6 +30,7 @@ from ringward.model.errors import (
     NotFound,
     NotServed,
     OutcomeUnknown,
+    OutsideSchema,
     PermissionDenied,
     StorageFailed,
     Unauthenticated,
@@ -124,6 +125,8 @@ def rich_status(error: AuthzError) -> Status:
         domain=ERROR_DOMAIN,
         metadata={"explanation": shorten(explanation_of(error))},
     )
+    if status_of(error) is NOT_FOUND:  # without a code, clients match the explanation, which may quote the request
+        info.metadata["code"] = "OUTSIDE_SCHEMA" if isinstance(error, OutsideSchema) else "OTHER"
     if isinstance(error, PermissionDenied) and error.tenants:
         ids_first = sorted(error.tenants, key=lambda pattern: (pattern.endswith("*"), pattern))
         info.metadata["tenants"] = " ".join(ids_first[:_MAX_TENANTS_NAMED])

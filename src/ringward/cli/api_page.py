@@ -70,7 +70,8 @@ The examples build on those of [schemas/write](#post-schemaswrite), [data/write]
 
 A denied check is an answer, with the status 200. A failed call has one of the statuses below. Its body has the gRPC
 `code` and a `message`, and `details[0].metadata.explanation` says what went wrong. A write that timed out may still
-have been committed."""
+have been committed. With 404, `metadata.code` is `OUTSIDE_SCHEMA` if the schema lacks the type or permission of a
+check, lookup or filter, and `OTHER` for the rest, such as a tenant without a schema."""
 
 
 class _Call(NamedTuple):

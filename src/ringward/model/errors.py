@@ -8,6 +8,7 @@
     │   └── SnapshotExpired   … the token: it is older than the horizon
     ├── Unauthenticated       the caller must show who it is
     ├── NotFound              what the request names does not exist
+    │   └── OutsideSchema     … in the schema: the type or permission of a query
     ├── Conflict              what the request creates exists already
     ├── FailedPrecondition    the data is not as the request requires: the caller must read it again
     ├── LimitExceeded         the caller must send less, or later
@@ -149,6 +150,10 @@ class PermissionDenied(AuthzError):
 
 class NotFound(AuthzError):
     """What the request names does not exist."""
+
+
+class OutsideSchema(NotFound):
+    """The tenant has a schema, which lacks the entity type or permission of a query."""
 
 
 class Conflict(AuthzError):

@@ -8,7 +8,7 @@ from enum import Enum
 from typing import NamedTuple
 
 from ringward.model.attributes import AttributeKind
-from ringward.model.errors import ErrorCode, NotFound
+from ringward.model.errors import ErrorCode, OutsideSchema
 from ringward.model.tuples import WILDCARD, SubjectRef
 from ringward.schema.rules import Rule
 
@@ -189,16 +189,16 @@ class CompiledSchema:
     subject_arrow_types: frozenset[str] = frozenset()
 
     def definition(self, entity_type: str) -> EntityDefinition:
-        """The definition of a type. Raises NotFound if there is none."""
+        """The definition of a type. Raises OutsideSchema if there is none."""
         if entity_type in self.rules:
-            raise NotFound(f"{entity_type!r} is a rule, not an entity type", ErrorCode.ENTITY_DEFINITION_NOT_FOUND)
+            raise OutsideSchema(f"{entity_type!r} is a rule, not an entity type", ErrorCode.ENTITY_DEFINITION_NOT_FOUND)
         definition = self.entities.get(entity_type)
         if definition is None:
-            raise NotFound(f"entity type {entity_type!r} is not in the schema", ErrorCode.SCHEMA_NOT_FOUND)
+            raise OutsideSchema(f"entity type {entity_type!r} is not in the schema", ErrorCode.SCHEMA_NOT_FOUND)
         return definition
 
-    def unknown_member(self, entity_type: str, name: str) -> NotFound:
+    def unknown_member(self, entity_type: str, name: str) -> OutsideSchema:
         """The error for a name that is neither a member of the type nor a rule."""
         if name in self.entities:
-            return NotFound(f"{name!r} is an entity type, not a permission", ErrorCode.RULE_DEFINITION_NOT_FOUND)
-        return NotFound(f"entity type {entity_type!r} has no permission {name!r}", ErrorCode.SCHEMA_NOT_FOUND)
+            return OutsideSchema(f"{name!r} is an entity type, not a permission", ErrorCode.RULE_DEFINITION_NOT_FOUND)
+        return OutsideSchema(f"entity type {entity_type!r} has no permission {name!r}", ErrorCode.SCHEMA_NOT_FOUND)

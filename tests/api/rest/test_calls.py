@@ -22,6 +22,7 @@ from ringward.model.errors import (
     InvalidRequest,
     LimitExceeded,
     NotFound,
+    OutsideSchema,
     StorageFailed,
     Unauthenticated,
     Unavailable,
@@ -124,6 +125,7 @@ ERRORS: list[tuple[AuthzError, int, int, str]] = [
     (InvalidRequest("no", ErrorCode.VALIDATION), 400, 3, "ERROR_CODE_VALIDATION"),
     (Unauthenticated("who?", ErrorCode.MISSING_BEARER_TOKEN), 401, 16, "ERROR_CODE_MISSING_BEARER_TOKEN"),
     (NotFound("none", ErrorCode.NOT_FOUND), 404, 5, "ERROR_CODE_NOT_FOUND"),
+    (OutsideSchema("no type", ErrorCode.SCHEMA_NOT_FOUND), 404, 5, "ERROR_CODE_SCHEMA_NOT_FOUND"),
     (LimitExceeded("slow down", retry_after_s=1.2), 429, 8, "slow down"),
     (Unavailable("later"), 503, 14, "later"),
 ]
@@ -142,6 +144,7 @@ async def test_an_error_has_its_status_its_code_and_an_explanation(expected: tup
     info = answer.body["details"][0]
     assert info["@type"] == "type.googleapis.com/google.rpc.ErrorInfo"
     assert info["metadata"]["explanation"] == str(error)
+    assert info["metadata"].get("code") == {OutsideSchema: "OUTSIDE_SCHEMA", NotFound: "OTHER"}.get(type(error))
     assert answer.headers.get("Retry-After") == ("2" if status == 429 else None)
     assert answer.headers.get("WWW-Authenticate") == ("Bearer" if status == 401 else None)
 

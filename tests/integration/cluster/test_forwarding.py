@@ -5,6 +5,7 @@ import json
 
 import aiohttp
 import asyncpg
+import grpc
 import pytest
 
 from ringward.cluster.hashring.ring import Ring
@@ -13,6 +14,7 @@ from ringward.cluster.member import Member
 from ringward.proto.base.v1 import service_pb2 as pb
 from ringward.proto.ringward.v1.lookup_pb2 import FilterRequest
 from ringward.storage.postgres.locks import lock_statement, locks_on_tenant
+from ringward_client.errors import failure_of
 from tests.support.cluster_load import SCHEMA, client_of, load_on
 from tests.support.eventually import wait_until
 from tests.support.fleet import ClusterNode, fleet_of
@@ -75,6 +77,14 @@ async def test_reads_reach_a_node_that_holds_the_tenant(database_uri, tmp_path):
                 assert response == await direct.call(method, request)
         assert sum(peer.asked for peer in (await outsider.report()).peers) == len(reads)
         assert not (await holder.report()).peers
+        del reads["Permission.SubjectPermission"]
+        reads["Permission.Check"] = pb.PermissionCheckRequest(**common, **doc, **ann, **deep)
+        async with client_of(outsider.client_address) as client:
+            for method, request in reads.items():
+                request.permission = "fly"
+                with pytest.raises(grpc.RpcError) as raised:
+                    await client.call(method, request)
+                assert failure_of(raised.value, address="", timeout_s=1).detail_code == "OUTSIDE_SCHEMA"
 
 
 async def test_forwarded_checks_of_each_protocol_have_reasons_and_are_logged_once(database_uri, tmp_path):
