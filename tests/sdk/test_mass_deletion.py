@@ -8,6 +8,7 @@ import sqlalchemy as sa
 
 from ringward_client import Attribute, TooManyDeletions
 from ringward_client.outbox import commands
+from ringward_client.rows import comparison
 from ringward_client.sqlalchemy import Outbox
 from tests.sdk.drive import SCHEMA, stored
 from tests.sdk.drive.tables import Base, engine_for
@@ -48,6 +49,9 @@ def owners(ids, owner="ann"):
         pytest.param(1, (), "ann", id="empty, small tenant"),
         pytest.param(20, range(100, 200), "ann", id="other ids"),
         pytest.param(20, range(20), "ben", id="other owners"),
+        pytest.param(11, range(11), "ben", id="other owners, just too many"),
+        pytest.param(10, range(2), "ben", id="small, mostly not replaced"),
+        pytest.param(6, range(3), "ann", id="small shard"),
         pytest.param(20, range(10), "ann", id="equal shard"),
         pytest.param(20, range(11), "ann", id="slightly larger shard"),
     ],
@@ -68,7 +72,10 @@ def test_a_large_relation_does_not_hide_the_loss_of_a_small_attribute(outbox_wit
         outbox_with(range(50)).reconcile(repair=True)
 
 
-@pytest.mark.parametrize(("count", "kept", "owner"), [(1, 1, "ben"), (3, 1, "ann"), (20, 12, "ann")])
+@pytest.mark.parametrize(
+    ("count", "kept", "owner"),
+    [(1, 1, "ben"), (3, 3, "ben"), (3, 2, "ben"), (10, 10, "ben"), (3, 1, "ann"), (20, 12, "ann")],
+)
 def test_an_ordinary_repair_needs_no_option(outbox_with, ringward_client, count, kept, owner):
     ringward_client.write(*owners(range(count)))
     outbox_with(range(kept), owner).reconcile(repair=True)
@@ -91,3 +98,16 @@ def test_the_command_has_both_options(outbox_with, ringward_client):
         options = parser.parse_args(["reconcile", "--repair", *words])
         assert outbox_with(()).run_command(partial(commands.run, options=options, out=print, err=print)) == code
         assert len(stored(ringward_client)) == left
+
+
+@pytest.mark.parametrize(
+    ("sizes", "stops"), [([3], False), ([3, 3], False), ([3] * 4, True), ([3] * 30, True), ([3, 50], True)]
+)
+def test_replaced_relations_must_be_small_together(sizes, stops):
+    def rows(person):
+        yield from (("doc", str(each), "owner", "user", "ann", "", "") for each in range(1000))
+        for number, size in enumerate(sizes):
+            yield from (("room", "lab", f"r{number}", "user", f"{person}{each}", "", "") for each in range(size))
+
+    with comparison(rows("new"), rows("old")) as compared:
+        assert bool(compared.mass_deletion()) == stops

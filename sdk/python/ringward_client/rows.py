@@ -31,6 +31,7 @@ _PAGE_SIZE = 10_000
 _CHANGES_PER_CALL = 1000  # the default of database.max_data_per_write; a node that takes fewer gets halves
 _MAX_DELETED_PERCENT = 40  # below half, since the larger of two even shards deletes slightly less than that
 _FEW_DELETIONS = 2
+_MAX_REPLACED = 10  # stored rows, of all replaced relations together: a staging database replaces many small ones
 
 
 class Difference(NamedTuple):
@@ -90,6 +91,7 @@ class Comparison:
         """Describe the deletions that suggest a wrong or partial database; empty if there are none.
 
         Those are more than a few and a large share of one relation or attribute, or any if nothing is wanted.
+        In small relations, such as the people of a shift, each new relationship makes up for a deleted one.
         """
         extra = map(Difference._make, self._file.execute("SELECT * FROM found WHERE ours IS NULL"))
         deleted = Counter((each.entity_type, each.name) for each in extra if not is_exempt(each))
@@ -97,11 +99,15 @@ class Comparison:
             return ""
         totals = self._file.execute("SELECT a, c, count(*) FROM rows WHERE stored IS NOT NULL GROUP BY a, c")
         few = _FEW_DELETIONS if self.wanted else 0
-        return ", ".join(
-            f"{deleted[kind, name]} of {total} of {kind}.{name}"
-            for kind, name, total in totals
-            if deleted[kind, name] > max(few, total * _MAX_DELETED_PERCENT // 100)
-        )
+
+        def is_many(count: int, total: int) -> bool:
+            return count > max(few, total * _MAX_DELETED_PERCENT // 100)
+
+        suspect = {(kind, name): total for kind, name, total in totals if is_many(deleted[kind, name], total)}
+        if 0 < sum(suspect.values()) <= _MAX_REPLACED:
+            added = Counter(self._file.execute("SELECT a, c FROM found WHERE ours = '' AND theirs IS NULL"))
+            suspect = {key: total for key, total in suspect.items() if is_many(deleted[key] - added[key], total)}
+        return ", ".join(f"{deleted[key]} of {total} of {'.'.join(key)}" for key, total in suspect.items())
 
 
 @contextmanager

@@ -229,6 +229,15 @@ def test_a_repair_from_another_database_needs_the_option(app: App, options: tupl
     assert "20 extra" in app.reconcile(*OWNERS, "--repair", "--allow-mass-deletion").stdout
 
 
+def test_a_small_relation_may_be_replaced_but_not_emptied(app: App) -> None:
+    app.ringward("data", "write", *(f"document:1#owner@user:{each}" for each in "abc"))
+    app.execute("DELETE FROM docs")
+    app.reconcile(*OWNERS, "--repair", code=2)
+    app.execute("INSERT INTO docs (id, owner) VALUES (1, 'd'), (1, 'e'), (1, 'f')")
+    app.reconcile(*OWNERS, "--repair")
+    assert app.stored() == {f"document:1#owner@user:{each}" for each in "def"}
+
+
 def test_allow_empty_exempts_only_what_the_empty_template_describes(app: App) -> None:
     words = ("--query", "SELECT id, owner, NULL AS team FROM docs", "--row", OWNER, "--repair", "--allow-empty")
     for subject, code in ("team:a#member", 0), ("user:eve", 2):
