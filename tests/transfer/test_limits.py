@@ -11,6 +11,7 @@ from pathlib import Path
 import pytest
 import yaml
 
+from ringward.text import text_file
 from ringward.transfer import importing
 from tests.support.commands import Run
 from tests.transfer.input_files import empty, file, stored
@@ -65,9 +66,55 @@ def test_a_tuple_file_is_checked_before_the_schema_is_written(empty: Run) -> Non
     assert "has no schema" in empty("import", "plain.csv", code=2).stderr
 
 
-def test_a_stream_stops_at_the_row(tenant: Run) -> None:
-    assert "stopped midway" in tenant("import", "-", stdin=LATE, code=2).stderr
-    assert BOB not in stored(tenant)
+def test_a_stream_is_checked_before_any_write(tenant: Run) -> None:
+    assert "nothing was written" in tenant("import", "-", stdin=LATE, code=2).stderr
+    assert stored(tenant) == []
+
+
+def with_states(form: str, *states: str | None) -> str:
+    """A row for each state; None leaves out the key."""
+    if form == "csv":
+        return table("status", *(each or "" for each in states))
+    rows = [TUPLE | ({} if each is None else {"status": each}) for each in states]
+    return yaml.dump({"tuples": rows}) if form == "yaml" else "\n".join(map(json.dumps, rows))
+
+
+@pytest.mark.parametrize("form", ["csv", "json", "yaml"])
+@pytest.mark.parametrize("place", ["rows", "-"])
+def test_a_status_passes_only_if_it_grants_in_every_row(tenant: Run, form: str, place: str) -> None:
+    def run(states: list[str | None], *words: str, code: int = 0) -> str:
+        file(content := with_states(form, *states))
+        return tenant("import", place, *words, stdin=content, code=code).stderr
+
+    granting = ["active", "Enabled"] * 15
+    for other in ("", None, "NULL", "trial", "inactive"):
+        assert "--where status=VALUE" in run([*granting, other], code=2)
+        run([*[other] * 30, "active"], code=2)
+    run([*granting, ""], "--dry-run", code=2)
+    run(granting, "--strict", code=2)
+    run(granting, "--dry-run")
+    assert stored(tenant) == []
+    assert "30 read, 30 written" in run(granting)
+    assert "2 read, 2 written" in run(["", None])
+
+
+@pytest.mark.parametrize("words", [[], ["--ignore-column=status"]])
+def test_a_long_stream_loses_no_row_by_the_check(
+    tenant: Run, words: list[str], monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(text_file, "_BUFFER_BYTES", 4096)
+    monkeypatch.setattr(text_file, "_SPOOL_BYTES", 4096)
+    rows = table("status", *["active"] * 2000)
+    assert "2000 read" in tenant("import", "-", "--dry-run", *words, stdin=rows).stderr
+
+
+def test_a_skipped_row_needs_no_status(tenant: Run) -> None:
+    tenant("import", file(table("site,status", "b,", "a,active", "b,revoked")), "--where=site=a")
+    assert stored(tenant) == [ANN]
+
+
+def test_a_status_does_not_cover_another_of_the_same_name(tenant: Run) -> None:
+    tenant("import", file(table("status,status", "active,active", "active,")), code=2)
 
 
 def test_all_columns_of_a_file_are_named_at_once(tenant: Run) -> None:

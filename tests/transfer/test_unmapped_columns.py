@@ -94,3 +94,28 @@ def test_harmless_columns_raise_no_alarm(pair):
 @given(st.text(), st.text())
 def test_any_cell_can_be_examined(name, cell):
     assert UnmappedColumn(name).limit_in(cell) in ("", "dates", "states")
+
+
+@pytest.mark.parametrize(
+    "pair",
+    [
+        *("status=ACTIVE", "accountState=enabled", "approval_status=approved", "is_approved=1", "user_active=Y"),
+        *("archived=false", "isLocked=0", "isblocked=no", "membership=active", "Zustand=aktiv", "contract end=never"),
+    ],
+)
+def test_values_that_are_known_to_grant(pair):
+    name, cell = pair.split("=")
+    assert UnmappedColumn(name).grants(cell)
+
+
+@pytest.mark.parametrize(
+    "pair",
+    [
+        *("status=1", "status=false", "status=not active", "status=active?", "status=", "approved=no", "archived=true"),
+        *("blocked=active", "ban_status=active", "revocation=approved", "previous_status=active", "not_active=true"),
+        *("not_blocked=false", "invalid=true", "invited=false", "start=never", "current_status=1", "=active"),
+    ],
+)
+def test_values_that_are_not_known_to_grant(pair):
+    name, cell = pair.split("=")
+    assert not UnmappedColumn(name).grants(cell)

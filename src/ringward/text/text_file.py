@@ -13,6 +13,7 @@ from collections.abc import Callable, Iterator
 from contextlib import ExitStack, contextmanager, suppress
 from functools import cached_property
 from pathlib import Path
+from tempfile import SpooledTemporaryFile
 from typing import IO, Any, TextIO, cast
 
 from ringward.text.documents import STANDARD_INPUT, UnusableFile
@@ -21,6 +22,7 @@ from ringward.text.encoding import encoding_of
 _GZIP = b"\x1f\x8b"
 _BUFFER_BYTES = 1 << 18
 _HEAD_BYTES = 4096
+_SPOOL_BYTES = 1 << 25  # of a stream that is read ahead stay in memory; more go to a temporary file
 
 Emit = Callable[[str], None]
 """Writes text."""
@@ -55,10 +57,20 @@ class TextFile:
         self._encoding = encoding
         self._size_bytes = 0
         self._reader: io.BufferedReader | None = None
+        self._is_reading_ahead = False
+
+    @contextmanager
+    def reading_ahead(self) -> Iterator[None]:
+        """Spool what the block reads of a stream, so that it can be read again."""
+        self._is_reading_ahead = True
+        try:
+            yield
+        finally:
+            self._is_reading_ahead = False
 
     def head(self) -> str:
         """The first characters. Raises UnusableFile if it cannot be read."""
-        with self._bytes() as content:
+        with self.reading_ahead(), self._bytes() as content:
             head = content.peek(_HEAD_BYTES)[:_HEAD_BYTES]
             return head.decode(self._encoding_of(head), "ignore")
 
@@ -80,20 +92,23 @@ class TextFile:
         return 1.0 if self._reader.closed else min(self._reader.tell() / self._size_bytes, 1.0)
 
     @cached_property
-    def _stream(self) -> io.BufferedReader:
-        """The unpacked stream. It stays open, so that ``head`` consumes nothing."""
+    def _stream(self) -> tuple[Iterator[bytes], IO[bytes]]:
+        """The unread chunks, which are full even if the writer is slow, and the spool of those that were read ahead."""
         source = sys.stdin.buffer
         if not self._is_standard_input:
             source = Path(self.place).open("rb")  # noqa: SIM115 - closed with this object
             weakref.finalize(self, source.close)
-        return _unpacked(io.BufferedReader(_FullReads(source), _BUFFER_BYTES))
+        spool = SpooledTemporaryFile(_SPOOL_BYTES)  # noqa: SIM115 - closed with this object
+        weakref.finalize(self, spool.close)
+        return iter(lambda: source.read(_BUFFER_BYTES), b""), spool
 
     @contextmanager
     def _bytes(self) -> Iterator[io.BufferedReader]:
         """The content, unpacked."""
         try:
             if self.path is None:
-                yield self._stream
+                stream = _SpooledStream(*self._stream, keeps=self._is_reading_ahead)
+                yield _unpacked(io.BufferedReader(stream, _BUFFER_BYTES))
                 return
             file: Any = io.FileIO(self.path)
             with io.BufferedReader(file, _BUFFER_BYTES) as reader:
@@ -113,17 +128,28 @@ class TextFile:
             raise UnusableFile(f"{self.place}: {error}") from error
 
 
-class _FullReads(io.RawIOBase):
-    """Fills each read completely, so that ``peek`` sees the whole head of a pipe whose writer is slow."""
+class _SpooledStream(io.RawIOBase):
+    """Reads a spool from its start, and then further chunks. keeps: they are appended to the spool."""
 
-    def __init__(self, source: IO[bytes]) -> None:
-        self._source = source
+    def __init__(self, chunks: Iterator[bytes], spool: IO[bytes], *, keeps: bool) -> None:
+        self._chunks = chunks
+        self._spool = spool
+        self._keeps = keeps
+        self._current = spool
+        spool.seek(0)
 
     def readable(self) -> bool:
         return True
 
     def readinto(self, buffer: Any) -> int:
-        content = self._source.read(len(buffer))
+        if not (content := self._current.read(len(buffer))):
+            self._current = io.BytesIO(chunk := next(self._chunks, b""))
+            if self._keeps:
+                try:
+                    self._spool.write(chunk)
+                except OSError as error:
+                    raise OSError(f"no room for a temporary copy ({error.strerror}); set TMPDIR") from error
+            content = self._current.read(len(buffer))
         buffer[: len(content)] = content
         return len(content)
 

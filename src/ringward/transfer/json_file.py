@@ -16,7 +16,7 @@ from ringward.transfer.columns import column_name, references_in
 from ringward.transfer.condition_cells import parse_limited_item
 from ringward.transfer.json_values import json_texts
 from ringward.transfer.reading import FileReader, ReadContext, with_unique_positions
-from ringward.transfer.row_mapping import RowMapper, restriction_of
+from ringward.transfer.row_mapping import FirstRow, RowMapper, restriction_of
 from ringward.transfer.source import Rejected, Row, RowItem
 
 _PAGE_LISTS = ("tuples", "relation_tuples", "attributes")
@@ -37,10 +37,9 @@ class JsonFile(FileReader):
 
     def check_columns(self) -> Sequence[str]:
         """As FileReader says."""
-        if self._file.path is None:
-            return ()
         self._context = replace(self._context, is_checked=True)
-        return JsonMapper(self._context).check(json_texts(self._file), self._file.place)
+        with self._file.reading_ahead():
+            return JsonMapper(self._context).check(json_texts(self._file), self._file.place)
 
     def share_read(self) -> float | None:
         """As Source says."""
@@ -65,6 +64,7 @@ class JsonMapper:
         self._named_columns = set(map(column_name, named))
         self._whole = {"value", *self._named_columns, *map(column_name, options.ignored_columns)}
         self._decode = json.JSONDecoder(object_pairs_hook=_unique_keys).decode
+        self._first_row = FirstRow()
         self._mapper_for = lru_cache(_MAX_SHAPES)(self._new_mapper)
 
     def rows(self, text: str, line: int) -> Sequence[Row]:
@@ -141,7 +141,8 @@ class JsonMapper:
         for each in self._context.options.filters:
             if each.value and column_name(each.column) not in present:
                 self._context.warnings.add(f"an object has no key {each.column!r}, which --where takes as empty")
-        return RowMapper([*keys, *(name for name in self._named if column_name(name) not in present)], self._context)
+        columns = [*keys, *(name for name in self._named if column_name(name) not in present)]
+        return RowMapper(columns, self._context, first_row=self._first_row)
 
 
 def _objects_in(text: str) -> Sequence[Mapping[str, Any]]:

@@ -117,7 +117,7 @@ class FileReader(Source):
     def check_columns(self) -> Sequence[str]:
         """Read ahead, and return an error for each unmapped column that stops the import. Raises UnusableFile.
 
-        A stream is not read. Without this check, ``rows`` raises UnusableFile when it reaches such a value.
+        Without this check, ``rows`` raises UnusableFile when it reaches such a value.
         """
         if self._context.options.filters:
             raise UnusableFile(f"{self._context.files[0].place} has no columns for --where to test")

@@ -2,7 +2,8 @@
 
 Columns that the options name, or that have the usual names of a start or an end, give their times to the row's
 relationships. An unused cell rejects its row if the column's name says how it restricts access. One that suggests a
-state or a time stops the import, since only the user knows what it means. Any other gives a warning.
+state or a time stops the import, since only the user knows what it means, unless its column is known to grant in every
+row. Any other gives a warning.
 """
 
 from __future__ import annotations
@@ -10,6 +11,7 @@ from __future__ import annotations
 import re
 import shlex
 from collections.abc import Sequence
+from dataclasses import dataclass, field
 from datetime import datetime
 
 from ringward.model.errors import InvalidRequest
@@ -45,20 +47,30 @@ _END = re.compile(
 )
 
 
+@dataclass(slots=True)
+class FirstRow:
+    """The first imported row of a file. granting: the place and value of its unmapped cells that grant, by column."""
+
+    line: int | None = None
+    granting: dict[str, tuple[int, str]] = field(default_factory=dict)
+
+
 class RowMapper:
     """Maps rows with the given columns. Raises InvalidRequest for a template that does not fit the columns.
 
     templates: those of the options, else those for well-known columns; empty if there are neither.
     unmapped: the columns that may stop the import, by place.
     min_cells: a shorter row lacks a cell that may limit it.
+    first_row: shared by the mappers of a file whose rows have different columns.
     """
 
-    def __init__(self, columns: Sequence[str], context: ReadContext) -> None:
+    def __init__(self, columns: Sequence[str], context: ReadContext, *, first_row: FirstRow | None = None) -> None:
         options, kind_of = context.options, context.kind_of
         given = [template_of(text, columns, kind_of) for text in options.templates]
         self.templates = given or templates_for(columns, kind_of)
         self._columns = columns
         self._context = context
+        self._first_row = first_row or FirstRow()
         names = [column_name(column) for column in columns]
         ignored = set(map(column_name, options.ignored_columns))
         used = {place for template in self.templates for place in template.used}
@@ -118,14 +130,32 @@ class RowMapper:
 
     def check(self, cells: Cells, line: int) -> dict[str, str]:
         """Return an error for each unmapped column that stops the import at this row, unless it has done so before."""
-        errors = {}
+        errors, granting, is_strict = {}, {}, self._context.options.strict
         for place, column in self.unmapped.items():
             name, cell = self._columns[place], cells[place]
             if name in self._reported:
                 continue
-            if ((limit := column.limit_in(cell)) or self._context.options.strict) and self._is_imported(cells):
+            limit = column.limit_in(cell)
+            if limit and not is_strict and column.grants(cell) and self._columns.count(name) == 1:
+                granting[name] = place, cell
+            elif (limit or is_strict) and self._is_imported(cells):
                 errors[name] = f"line {line}: {describe_unmapped(name, number=place + 1, cell=cell, limit=limit)}"
                 self._reported.add(name)
+        first = self._first_row
+        if (first.line is None or granting.keys() != first.granting.keys()) and self._is_imported(cells):
+            errors |= self._compare_with_first(granting, line)
+        return errors
+
+    def _compare_with_first(self, granting: dict[str, tuple[int, str]], line: int) -> dict[str, str]:
+        """Return an error for each column that grants in only one of this row and the first."""
+        first, errors = self._first_row, {}
+        if first.line is None:
+            first.line, first.granting = line, granting
+        for name in sorted((granting.keys() ^ first.granting.keys()) - self._reported):
+            place, cell = granting.get(name) or first.granting[name]
+            found = describe_unmapped(name, number=place + 1, cell=cell, limit=UnmappedColumn(name).limit_in(cell))
+            errors[name] = f"line {first.line if name in granting else line}: a value is empty or unknown, and {found}"
+            self._reported.add(name)
         return errors
 
     def _limited(self, item: DataItem, period: Period, cells: Cells) -> DataItem | Conditional | Rejected:

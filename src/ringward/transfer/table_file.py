@@ -92,10 +92,8 @@ class TableFile(FileReader):
 
     def check_columns(self) -> Sequence[str]:
         """As FileReader says."""
-        if self._file.path is None:
-            return ()
         self._context = replace(self._context, is_checked=True)
-        with self._file.opened() as text:
+        with self._file.reading_ahead(), self._file.opened() as text:
             layout, lines = self._begin(text)
             if layout is None:
                 return ()

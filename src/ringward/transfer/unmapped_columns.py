@@ -74,6 +74,21 @@ _PARTIAL_TIME = re.compile(
 _NUMERIC_DATE = re.compile(r"(19|20)\d\d(0[1-9]|1[0-2])[0-3]\d(\d{6})?|[1-4]\d{9}(\d{3}){0,3}(\.\d+)?").fullmatch
 _SERIAL_DATE = re.compile(r"[45]\d{4}([.,]\d+)?").fullmatch  # a spreadsheet's number for a day in 2009 to 2064
 
+# A value is known to grant only if all words of its column's name are known: ``ban_status=active`` grants nothing.
+_NEUTRAL_WORDS = re.compile(
+    r"\b(current (?=stat))?(is|has|status|state|stage|lifecycle|decision|approval|zustand|statut|estado|account|user"
+    r"|person|member(ship)?|employ(ee|ment)|worker|staff|hr|contract|access|grant|permission|role|assignment|share"
+    r"|relation(ship)?|subject|subscription|licen[cs]e|enroll?ment|invit(e|ation)|record|row|flag)\b"
+)
+_GRANTING_STATES = "active|enabled|approved|accepted|confirmed|granted|valid|current|live|aktiv|actif|activo"
+_GRANTING_VALUES = {  # by the rest of the name
+    "": _GRANTING_STATES,
+    f"(is)?({_GRANTING_STATES})": f"true|t|yes|y|1|{_GRANTING_STATES}",
+    f"(is)?({_ENDED}|pending|locked|paused|frozen|closed|ended|retired|departed|former|leaver|left|void|invalid"
+    "|temporary|on hold|on leave|gesperrt|inaktiv|inactif|inactivo)": "false|f|no|n|0",
+    "(ends?|exit|off ?boarding|leaving|departure|termination|last day)( date| on)?": "never|infinity",
+}
+
 
 class UnmappedColumn:
     """Examines the values of one column, in the order of their rows."""
@@ -87,6 +102,13 @@ class UnmappedColumn:
         self._may_name_a_time = bool(_MAY_NAME_A_TIME(words))
         self._harmless = {"", "null", "NULL", "{}", "[]"}
         self._numbers: set[str] = set()
+        rest = _NEUTRAL_WORDS.sub("", words).strip()
+        known = (values for pattern, values in _GRANTING_VALUES.items() if words and re.fullmatch(pattern, rest))
+        self._granting = {value for values in known for value in values.split("|")}
+
+    def grants(self, cell: str) -> bool:
+        """Whether a cell is known not to limit its row, as ``status=active`` and ``archived=false`` are."""
+        return cell.strip().lower() in self._granting
 
     def limit_in(self, cell: str) -> str:
         """Return ``dates`` or ``states`` if a cell may limit its row, and otherwise an empty string."""
