@@ -4,7 +4,7 @@ import asyncio
 import enum
 import subprocess
 import sys
-from contextlib import ExitStack, closing
+from contextlib import closing
 from datetime import date
 from types import SimpleNamespace
 from uuid import UUID, uuid4
@@ -22,61 +22,25 @@ from ringward_client.rows import StoredRows
 from ringward_client.sqlalchemy import AsyncOutbox, Outbox, permitted, run_migrations
 from ringward_client.sqlalchemy.database import SqlalchemyTransaction
 from tests.sdk.drive import SCHEMA, stored
-from tests.sdk.drive.tables import Base, Folder, engine_for
+from tests.sdk.drive.tables import Base, Folder
+from tests.sdk.outboxes import (
+    ANN,
+    BEN,
+    TWO_FOLDERS,
+    engine,
+    folders,
+    on_postgres,
+    on_sqlite,
+    restricted,
+    ringward_schema,
+    run,
+    stack,
+    start,
+)
 from tests.support.programs import ROOT
 from tests.support.releases import RELEASE_0_2, source_of
 
-on_postgres = pytest.mark.parametrize(
-    "application_uri", [pytest.param("postgres", marks=pytest.mark.extended)], indirect=True
-)
-on_sqlite = pytest.mark.parametrize("application_uri", ["sqlite"], indirect=True)
-
-TWO_FOLDERS = "INSERT INTO folders (id, owner) VALUES (1, 'ann'), (2, 'ben')"
-ANN, BEN = "folder:1#owner@user:ann", "folder:2#owner@user:ben"
-
-
-@pytest.fixture
-def ringward_schema():
-    return SCHEMA
-
-
-@pytest.fixture
-def stack():
-    with ExitStack() as stack:
-        yield stack
-
-
-@pytest.fixture
-def engine(application_uri, stack):
-    engine = engine_for(application_uri)
-    stack.callback(engine.dispose)
-    return engine
-
-
-@pytest.fixture
-def start(engine, ringward_client, stack):
-    def start(base=Base, engine=engine, client=ringward_client, **options):
-        outbox = stack.enter_context(closing(Outbox(client, engine, base, **options)))
-        base.metadata.create_all(engine)
-        return outbox
-
-    return start
-
-
-def run(engine, *statements):
-    with Session(engine) as session, session.begin():
-        for each in statements:
-            session.execute(sa.text(each) if isinstance(each, str) else each)
-
-
-def folders(relation="owner", *, key=sa.Integer, **options):
-    """A base with one declared class, which has two columns of names."""
-    base = type("Other", (DeclarativeBase,), {})
-    columns = {"id": mapped_column(key, primary_key=True), **{each: mapped_column(sa.Text) for each in ("owner", "b")}}
-    entity = Entity(relations={"owner": [Related(each, type="user") for each in relation.split()]})
-    values = {"__tablename__": "folders", "__table_args__": options, "__ringward__": entity}
-    base.model = type("Folder", (base,), values | columns)
-    return base
+__all__ = ("engine", "restricted", "ringward_schema", "stack", "start")
 
 
 def test_reads_and_undeclared_writes_run_no_further_statement(engine, start):
@@ -227,14 +191,6 @@ def test_partitions_and_truncation(engine, start, ringward_client):
     assert "without a row here, such as folder:1" in str(outbox.status().refused)
     outbox.reconcile(repair=True)
     assert (stored(ringward_client), outbox.status()) == ({BEN}, (0, 0, {}))
-
-
-@pytest.fixture
-def restricted(engine, stack):
-    """An engine with a new role, and that role."""
-    run(engine, f"CREATE ROLE {(role := f'r{uuid4().hex}')} LOGIN")
-    stack.callback((other := sa.create_engine(engine.url.set(username=role))).dispose)
-    return other, role
 
 
 @on_postgres

@@ -12,6 +12,7 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import AbstractContextManager, ExitStack, contextmanager
 from functools import cache, cached_property
 from pathlib import Path
+from unittest.mock import patch
 
 import asyncpg
 
@@ -26,6 +27,7 @@ from ringward.bench.postgres_server import (
     server_folder,
 )
 from ringward.bench.processes import free_port
+from tests.support.extended import require_marker
 from tests.support.patience import PATIENCE_S
 
 __all__ = (
@@ -39,6 +41,7 @@ __all__ = (
     "give_to_plain_user",
     "migrate",
     "plain_user",
+    "postgres_18",
     "postgres_server",
     "rejoin",
     "replica_of",
@@ -103,6 +106,21 @@ def postgres_server(
         else:
             subprocess.run(["cp", "-a", _new_data_directory(), folder], check=True)
         with server.running(**settings):
+            yield server
+
+
+@contextmanager
+def postgres_18() -> Iterator[PostgresServer]:
+    """A server of PostgreSQL 18. Start no other server while it runs."""
+    require_marker("PostgreSQL 18")
+    installed = Path(os.environ.get("XDG_CACHE_HOME") or Path.home() / ".cache", "ringward", "postgresql-18.6")
+    assert installed.exists(), "PostgreSQL 18 is needed: make test-all installs it"
+    with server_folder() as folder, patch("ringward.bench.postgres_server.programs_folder", lambda: folder / "18/bin"):
+        clone = ["micromamba", "create", "--yes", "--offline", "--prefix", folder / "18", "--clone", installed]
+        subprocess.run(clone, check=True)  # the server's user cannot read root's cache
+        server = PostgresServer(folder, free_port())
+        server.initialize()
+        with server.running():
             yield server
 
 

@@ -8,7 +8,7 @@ A sequence of the same name only serves to restore ``lastval()``, which the id o
 
 from __future__ import annotations
 
-from collections.abc import Collection, Mapping, Sequence
+from collections.abc import Mapping, Sequence
 from typing import NamedTuple
 
 from ...declarations import InvalidDeclaration
@@ -42,7 +42,7 @@ BEGIN
     IF is_gone OR row_security_active(TG_RELID) OR current_setting('transaction_isolation') <> 'read committed' THEN
       {insert} VALUES ({everything}, began, false, 0, '');
     END IF;
-  ELSE
+  ELSE{virtual}
     BEGIN
       old_row := ARRAY[{old}];
       new_row := ARRAY[{new}];
@@ -84,6 +84,30 @@ BEGIN
   RETURN NULL;
 END
 """
+# A trigger sees NULL in a virtual generated column. Its expression is looked up each time, so it may be altered.
+_COMPUTE_VIRTUAL = """
+    DECLARE
+      virtual_names text[];
+      expressions text;
+      computed jsonb;
+    BEGIN
+      SELECT array_agg(attname), format(
+        'SELECT to_jsonb(v.*) FROM (SELECT %s FROM (SELECT ($1).*, $2 AS tableoid) AS r) AS v',
+        string_agg(
+          format('(%s)::%s AS %I', pg_get_expr(adbin, adrelid), format_type(atttypid, atttypmod), attname), ', ')
+      ) INTO virtual_names, expressions FROM pg_attribute JOIN pg_attrdef ON (adrelid, adnum) = (attrelid, attnum)
+      WHERE attrelid = TG_RELID AND attgenerated = 'v' AND attname IN ({names});
+      IF TG_OP <> 'INSERT' THEN
+        EXECUTE expressions INTO computed USING OLD, TG_RELID;
+        OLD := jsonb_populate_record(OLD, computed);
+      END IF;
+      IF TG_OP <> 'DELETE' THEN
+        EXECUTE expressions INTO computed USING NEW, TG_RELID;
+        NEW := jsonb_populate_record(NEW, computed);
+      END IF;
+    EXCEPTION WHEN data_exception THEN
+      missing := virtual_names;
+    END;"""
 _OUTBOX = """
 SELECT nspname, has_schema_privilege(relnamespace, 'CREATE') AND has_table_privilege(c.oid, 'INSERT')
 FROM pg_class c JOIN pg_namespace n ON n.oid = relnamespace WHERE c.oid = to_regclass(?)
@@ -111,6 +135,20 @@ _COLUMNS = """
 SELECT attname, attnum FROM pg_attribute JOIN pg_class c ON c.oid = attrelid
 WHERE attrelid = to_regclass(?) AND relkind IN ('r', 'p') AND attnum > 0 AND NOT attisdropped
 """
+_VIRTUAL = """
+SELECT a.attname, pg_get_expr(adbin, adrelid), base.attname
+FROM pg_attribute a JOIN pg_attrdef d ON (adrelid, adnum) = (attrelid, attnum)
+JOIN pg_depend ON classid = 'pg_attrdef'::regclass AND objid = d.oid AND refobjid = adrelid
+JOIN pg_attribute base ON (base.attrelid, base.attnum) = (adrelid, refobjsubid)
+JOIN to_regclass(?) AS root ON root IN (adrelid, pg_partition_root(adrelid)) WHERE a.attgenerated = 'v'
+"""  # each virtual column and its expression, with itself and each column that it reads
+_LABELS = """
+WITH RECURSIVE types (name, id) AS (
+  SELECT attname, atttypid FROM pg_attribute WHERE attrelid = to_regclass(?)
+  UNION SELECT name, unnest(ARRAY[typbasetype, typelem]) FROM types JOIN pg_type ON oid = id
+)
+SELECT name, enumsortorder::text, enumlabel FROM types JOIN pg_enum ON enumtypid = id
+"""  # of each column's enum, also within domains and arrays
 
 
 class _Trigger(NamedTuple):
@@ -175,7 +213,12 @@ class PostgresTriggers:
         tables, (row, truncate) = self._tables(watch), self._names(watch)
         needed = {(truncate, tables[0].name), *((row, each.name) for each in tables)}
         body = next((each.body for each in self._triggers if each.watch == watch.name), "")
-        return needed <= {*self._enabled()} and all(f"OLD.{quoted(each)}" in body for each in watch.columns)
+        virtual = [] if "virtual_names text[]" in body else self._of_columns(_VIRTUAL, watch)  # as of 0.3.0
+        return (
+            needed <= {(each.name, each.qualified_table) for each in self._triggers if each.is_enabled}
+            and all(f"OLD.{quoted(each)}" in body for each in (*watch.columns, *(base for *_, base in virtual)))
+            and not any(name in (watch.key.name, watch.subject and watch.subject.name) for name, *_ in virtual)
+        )
 
     def removal(self, name: str) -> list[str]:
         """Return the statements that drop the triggers of a watch."""
@@ -184,16 +227,18 @@ class PostgresTriggers:
     def renewal(self, watch: Watch) -> list[str]:
         """Return the statements that install a watch; none if it is as it should be. Raises InvalidDeclaration.
 
-        Rewriting a table, replacing a column and attaching a partition change values without firing a trigger. So the
-        function's comment identifies the table's storage, and a difference counts as a renewal.
+        Rewriting a table, replacing a column, attaching a partition, renaming an enum's label and altering a virtual
+        column change values without firing a trigger. So the function's comment is a digest of all these, and a
+        difference counts as a renewal.
         """
         tables, numbers, function = self._tables(watch), self.columns(watch), self._function(watch.name)
         present = [each for each in self._triggers if each.watch == watch.name]
         if not all(each.may_get_triggers for each in tables):
             return []
         statements = self._trigger_statements(watch, tables, present)
-        body = _body(watch, self._schema)
-        storage = digest([each.file for each in tables], [numbers[each] for each in watch.columns])
+        virtual, labels = self._of_columns(_VIRTUAL, watch), self._of_columns(_LABELS, watch)
+        body = _body(watch, self._schema, has_virtual=bool(virtual))
+        storage = digest([each.file for each in tables], [numbers[each] for each in watch.columns], *virtual, *labels)
         if not statements and (present[0].body, present[0].storage) == (body, storage):
             return []
         settings = "SECURITY DEFINER SET search_path = pg_catalog, pg_temp SET row_security = on"
@@ -230,8 +275,9 @@ class PostgresTriggers:
                 wanted[each.name, table] = f"DROP TRIGGER IF EXISTS {each.name} ON {table}"
         return [*filter(None, wanted.values())]
 
-    def _enabled(self) -> Collection[tuple[str, str]]:
-        return [(each.name, each.qualified_table) for each in self._triggers if each.is_enabled]
+    def _of_columns(self, query: str, watch: Watch) -> list[tuple[str, ...]]:
+        """Return those rows of a query about the table that begin with a watched column."""
+        return sorted(tuple(row) for row in self._execute(query, [quoted(*watch.key[:2])]) if row[0] in watch.columns)
 
     def _tables(self, watch: Watch) -> list[_Table]:
         """The table, and then its partitions or children."""
@@ -246,7 +292,7 @@ class PostgresTriggers:
         return f"{stem}_row", f"{stem}_truncate"
 
 
-def _body(watch: Watch, schema: str) -> str:
+def _body(watch: Watch, schema: str, *, has_virtual: bool) -> str:
     names = [watch.key.name, (watch.subject or watch.key).name, *watch.columns]
     insert = f"INSERT INTO {quoted(schema, 'ringward_outbox')} ({MARK_COLUMNS})"
     old, new = (", ".join(f"to_jsonb({row}.{quoted(each)}) #>> '{{}}'" for each in names) for row in ("OLD", "NEW"))
@@ -268,5 +314,6 @@ def _body(watch: Watch, schema: str) -> str:
         new=new,
         notice=NOTICE,
         old=old,
+        virtual=_COMPUTE_VIRTUAL.format(names=", ".join(map(literal, watch.columns))) if has_virtual else "",
         **{name: literal(text) for name, text in texts.items()},
     )

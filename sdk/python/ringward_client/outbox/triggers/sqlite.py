@@ -7,26 +7,26 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Collection, Iterable, Iterator, Mapping
+from collections.abc import Collection, Iterable, Mapping
 
 from ..receipts import SQLITE_NOW
 from ..tables import MARK_COLUMNS, WRITE_LOCK, Transaction, literal, quoted
 from ..watches import REPLACED, WHOLE, Column, Watch
+from .unique_keys import UniqueKey, unique_keys
 
 _watch_of = re.compile(r"ringward_([0-9a-f]{12})_\w+").fullmatch
-_predicate_of = re.compile(r"\)\s*WHERE\s(.*)", re.IGNORECASE | re.DOTALL).search
 
 
 class SqliteTriggers:
     """The triggers as they are now. A trigger cannot reach from an attached database into the main one."""
 
     def __init__(self, transaction: Transaction) -> None:
+        self._transaction = transaction
         self._execute = transaction.execute
         self._definitions: dict[str, dict[str, str]] = {}
         self.installed: dict[str, str] = {}
         found = self._execute("SELECT type, name, tbl_name, sql FROM sqlite_master")
         self._kinds = {name.lower(): kind for kind, name, *_ in found}
-        self._sql = {name: sql for _, name, _, sql in found}
         self.has_outbox = {"ringward_outbox", "ringward_leases"} <= {*self._kinds} and not transaction.schema
         for kind, name, table, sql in found:
             if kind == "trigger" and (match := _watch_of(name)):
@@ -52,11 +52,15 @@ class SqliteTriggers:
         return self.exists(watch) and bool(self._execute(f"SELECT 1 FROM {quoted(*watch.key[:2])} LIMIT 1"))
 
     def records(self, watch: Watch) -> bool:
+        """Triggers of 0.3.0 lack some keys. They pass, since only REPLACE needs those; a renewal adds them."""
         present = self._definitions.get(watch.name, {})
+        keys = (
+            [each for each in self._keys(watch) if each.is_plain and not _has_same_mark(each, watch)] if present else []
+        )
         return (
             bool(self.columns(watch))
             and self.installed.get(watch.name, "").lower() == watch.key.table.lower()
-            and {*self._wanted(watch)} <= {*present}
+            and {*self._wanted(watch, keys)} <= {*present}
             and all(_differ([each]) in present[f"ringward_{watch.name}_after_update"] for each in watch.columns)
         )
 
@@ -64,10 +68,10 @@ class SqliteTriggers:
         return [f"DROP TRIGGER {each}" for each in self._definitions.get(name, ())]
 
     def renewal(self, watch: Watch) -> list[str]:
-        wanted = self._wanted(watch)
+        wanted = self._wanted(watch, self._keys(watch))
         return [] if wanted == self._definitions.get(watch.name) else [*self.removal(watch.name), *wanted.values()]
 
-    def _wanted(self, watch: Watch) -> Mapping[str, str]:
+    def _wanted(self, watch: Watch, keys: Collection[UniqueKey]) -> Mapping[str, str]:
         """Return the definition of each trigger by its name."""
         own, table = str(int(watch.is_own)), quoted(watch.key.table)
         moved = f"{own} AND {_differ([watch.key.name])}"
@@ -78,11 +82,11 @@ class SqliteTriggers:
         }
         if watch.sources:
             events["AFTER INSERT"] = ("1", [_mark(watch, "NEW", is_whole=own)])
-        if keys := sorted(self._other_unique_keys(watch)):
+        if keys:
             prefix = f"{watch.type}/{REPLACED}:" if watch.is_own else ""
-            replaced = [f"{_mark(watch, table, is_whole=own, prefix=prefix)} AND {conflict}" for _, conflict in keys]
+            replaced = [f"{_mark(watch, table, is_whole=own, prefix=prefix)} AND {key.conflict}" for key in keys]
             events["BEFORE INSERT"] = ("1", replaced)
-            events["BEFORE UPDATE"] = (_differ(name for names, _ in keys for name in names), replaced)
+            events["BEFORE UPDATE"] = (_differ(name for key in keys for name in key.reads), replaced)
         return {
             (name := f"ringward_{watch.name}_{event.lower().replace(' ', '_')}"): (
                 f"CREATE TRIGGER {name} {event} ON {table} WHEN {condition} BEGIN\n"
@@ -91,23 +95,15 @@ class SqliteTriggers:
             for event, (condition, marks) in events.items()
         }
 
-    def _other_unique_keys(self, watch: Watch) -> Iterator[tuple[list[str], str]]:
-        """Yield the columns and the condition of each conflict that the mark of the new row does not cover."""
-        table = watch.key.table
-        indexes = self._execute('SELECT name, origin FROM pragma_index_list(?) WHERE "unique"', [table])
-        keys = [
-            (self._execute("SELECT name, coll FROM pragma_index_xinfo(?) WHERE key", [name]), self._sql.get(name))
-            for name, _ in indexes
-        ]
-        if all(origin != "pk" for _, origin in indexes):
-            keys.append((self._execute("SELECT name, 'BINARY' FROM pragma_table_info(?) WHERE pk", [table]), ""))
-        covered = {(each.name, "BINARY") for each in (watch.key, watch.subject) if each}
-        for columns, definition in keys:
-            if columns and all(name for name, _ in columns) and not covered <= {*map(tuple, columns)}:
-                tests = [f"{quoted(name)} = NEW.{quoted(name)} COLLATE {quoted(order)}" for name, order in columns]
-                if predicate := _predicate_of(definition or ""):
-                    tests.append(f"({predicate[1]}\n)")
-                yield [name for name, _ in columns], " AND ".join(tests)
+    def _keys(self, watch: Watch) -> list[UniqueKey]:
+        """Return the keys whose conflicts the AFTER triggers do not cover."""
+        keys = sorted(unique_keys(self._transaction, watch.key.table))
+        return [each for each in keys if not (_has_same_mark(each, watch) and {*each.reads} <= {*watch.columns})]
+
+
+def _has_same_mark(key: UniqueKey, watch: Watch) -> bool:
+    """Whether rows that conflict have the same entity and subject."""
+    return all((each.name, "BINARY") in key.parts for each in (watch.key, watch.subject) if each)
 
 
 def _mark(watch: Watch, row: str, *, is_whole: str, is_deleted: str = "0", prefix: str = "") -> str:

@@ -1,0 +1,73 @@
+"""Fixtures and small SQLAlchemy applications for the tests of triggers and drift."""
+
+from contextlib import ExitStack, closing
+from uuid import uuid4
+
+import pytest
+import sqlalchemy as sa
+from sqlalchemy.orm import DeclarativeBase, Session, mapped_column
+
+from ringward_client import Entity, Related
+from ringward_client.sqlalchemy import Outbox
+from tests.sdk.drive import SCHEMA
+from tests.sdk.drive.tables import Base, engine_for
+
+on_postgres = pytest.mark.parametrize(
+    "application_uri", [pytest.param("postgres", marks=pytest.mark.extended)], indirect=True
+)
+on_sqlite = pytest.mark.parametrize("application_uri", ["sqlite"], indirect=True)
+
+TWO_FOLDERS = "INSERT INTO folders (id, owner) VALUES (1, 'ann'), (2, 'ben')"
+ANN, BEN = "folder:1#owner@user:ann", "folder:2#owner@user:ben"
+
+
+@pytest.fixture
+def ringward_schema():
+    return SCHEMA
+
+
+@pytest.fixture
+def stack():
+    with ExitStack() as stack:
+        yield stack
+
+
+@pytest.fixture
+def engine(application_uri, stack):
+    engine = engine_for(application_uri)
+    stack.callback(engine.dispose)
+    return engine
+
+
+@pytest.fixture
+def start(engine, ringward_client, stack):
+    def start(base=Base, engine=engine, client=ringward_client, **options):
+        outbox = stack.enter_context(closing(Outbox(client, engine, base, **options)))
+        base.metadata.create_all(engine)
+        return outbox
+
+    return start
+
+
+def run(engine, *statements):
+    with Session(engine) as session, session.begin():
+        for each in statements:
+            session.execute(sa.text(each) if isinstance(each, str) else each)
+
+
+def folders(relation="owner", *, key=sa.Integer, **options):
+    """A base with one declared class, which has two columns of names."""
+    base = type("Other", (DeclarativeBase,), {})
+    columns = {"id": mapped_column(key, primary_key=True), **{each: mapped_column(sa.Text) for each in ("owner", "b")}}
+    entity = Entity(relations={"owner": [Related(each, type="user") for each in relation.split()]})
+    values = {"__tablename__": "folders", "__table_args__": options, "__ringward__": entity}
+    base.model = type("Folder", (base,), values | columns)
+    return base
+
+
+@pytest.fixture
+def restricted(engine, stack):
+    """An engine with a new role, and that role."""
+    run(engine, f"CREATE ROLE {(role := f'r{uuid4().hex}')} LOGIN")
+    stack.callback((other := sa.create_engine(engine.url.set(username=role))).dispose)
+    return other, role
