@@ -6,6 +6,7 @@ import json
 from collections import Counter
 from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
 from contextlib import closing, contextmanager
+from dataclasses import dataclass
 from importlib import import_module
 from itertools import groupby
 from typing import Any, NamedTuple
@@ -118,6 +119,14 @@ def comparison(wanted: Iterable[Row], stored: Iterable[Row]) -> Iterator[Compari
         yield Comparison(file, wanted, stored)
 
 
+@dataclass(slots=True)
+class Cursor:
+    """Limits a read to one page. The read advances the token, which is empty at the start and at the end."""
+
+    size: int
+    token: str
+
+
 class StoredRows:
     """The rows of a tenant. run: performs an operation and returns its result. Methods raise CallFailed.
 
@@ -150,19 +159,19 @@ class StoredRows:
         call = self._call("/base.v1.Schema/Read", "base.v1.SchemaRead", metadata={})
         return self._run(retried(call, read_policy)).schema
 
-    def relationships(self, **where: object) -> Iterator[Row]:
+    def relationships(self, cursor: Cursor | None = None, /, **where: object) -> Iterator[Row]:
         """Yield the relationships that match the fields of a ``TupleFilter``, pending ones too."""
         call = self._call("/ringward.v1.Relationships/Read", "ringward.v1.ReadRelationships", filter=where)
-        for page in self._pages(call):
+        for page in self._pages(call, cursor):
             for each in page.relationships:
                 row, value = each.tuple, TIMED if each.HasField("ends_at") or each.pending else ""
                 entity, subject = row.entity, row.subject
                 yield entity.type, entity.id, row.relation, subject.type, subject.id, subject.relation, value
 
-    def attributes(self, **where: object) -> Iterator[Row]:
+    def attributes(self, cursor: Cursor | None = None, /, **where: object) -> Iterator[Row]:
         """Yield the attributes that match the fields of an ``AttributeFilter``."""
         call = self._call("/base.v1.Data/ReadAttributes", "base.v1.AttributeRead", metadata={}, filter=where)
-        for page in self._pages(call):
+        for page in self._pages(call, cursor):
             for each in page.attributes:
                 yield each.entity.type, each.entity.id, each.attribute, "", "", "", json.dumps(encoding.value_of(each))
 
@@ -212,11 +221,15 @@ class StoredRows:
     def _call(self, method: str, stem: str, **fields: object) -> Any:
         return new_call(self._scope, method, stem, tenant_id=self._scope.tenant, **fields)
 
-    def _pages(self, call: Any) -> Iterator[Any]:
-        call.request.page_size = _PAGE_SIZE
+    def _pages(self, call: Any, cursor: Cursor | None) -> Iterator[Any]:
+        call.request.page_size, call.request.continuous_token = (
+            (cursor.size, cursor.token) if cursor else (_PAGE_SIZE, "")
+        )
         while True:
             yield (page := self._run(retried(call, read_policy)))
-            if not turn_page(call, page, address=self._scope.address):
+            if cursor:
+                cursor.token = page.continuous_token
+            if cursor or not turn_page(call, page, address=self._scope.address):
                 return
 
 
