@@ -1,5 +1,6 @@
 """``migrate`` installs the triggers of a Django project, also with several databases and row-level security."""
 
+import json
 from uuid import UUID, uuid4
 
 import pytest
@@ -125,6 +126,23 @@ def test_a_foreign_key_in_another_case_names_the_row_that_it_refers_to(project, 
     project.run("User.objects.create(id='Ann'); Note.objects.create(owner_id='ann')")
     assert stored(ringward_client) == {"note:1#owner@user:Ann", "user:Ann#note@note:1"}
     project.manage("ringward", "reconcile")
+
+
+def test_the_worker_reports_drift_until_it_is_repaired(project, ringward_client):
+    project.manage("migrate")
+    project.run(CREATE)
+    ringward_client.delete(missing := f"note:2#owner@user:{ANN}")
+    ringward_client.write(extra := "note:9#guest@user:ben")
+    assert f"extra {extra}" in project.run(
+        "from django.core.management import call_command; from ringward_client.outbox import drift;"
+        "drift._PAGE_SIZE, drift._PAUSE_S, drift._PAUSE_PER_STEP = 1, 0, 0\n"
+        "for _ in range(9): call_command('ringward', 'deliver', '--once')"
+    )
+    status = json.loads(project.manage("ringward", "status", "--fail-on-drift", code=1))
+    assert (status["drift"], status["compared_at"] is None) == ([f"extra {extra}", f"missing {missing}"], False)
+    project.manage("ringward", "status", "--max-age=0")
+    project.manage("ringward", "reconcile", "--repair")
+    project.manage("ringward", "status", "--fail-on-drift")
 
 
 def test_deliver_sends_nothing_that_may_still_be_rolled_back(project, ringward_client):

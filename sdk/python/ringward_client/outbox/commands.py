@@ -4,15 +4,18 @@ from __future__ import annotations
 
 import json
 import logging
+import time
 import traceback
 from argparse import ArgumentParser, Namespace
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
 from itertools import count
 from typing import NoReturn
 
 from ..declarations import InvalidDeclaration
 from ..errors import CallFailed, Unavailable
 from .delivery import Delivery
+from .drift import compare_next_page
 from .reconciliation import MAX_DELETIONS, TooManyDeletions, reconcile
 from .triggers.installation import audit, install, uninstall, verify_triggers
 from .worker import deliver_due
@@ -30,8 +33,9 @@ def add_arguments(parser: ArgumentParser) -> None:
     commands = parser.add_subparsers(dest="command", required=True)
     deliver = commands.add_parser("deliver", help="deliver the outbox until stopped")
     deliver.add_argument("--once", action="store_true", help="end when nothing is due; exit with 1 if anything is left")
-    status = commands.add_parser("status", help="print what is undelivered, as JSON")
+    status = commands.add_parser("status", help="print what is undelivered and the drift, as JSON")
     status.add_argument("--max-age", type=float, metavar="SECONDS", help="exit with 1 if a change is older")
+    status.add_argument("--fail-on-drift", action="store_true", help="exit with 1 if the worker has found drift")
     commands.add_parser("verify", help="check the declarations against the schema; exit with 1 if triggers are missing")
     commands.add_parser("install", help="install or renew the triggers; exit with 1 if some are still missing")
     commands.add_parser("uninstall", help="remove the triggers")
@@ -45,7 +49,8 @@ def add_arguments(parser: ArgumentParser) -> None:
         help=f"change nothing beyond (default {MAX_DELETIONS})",
     )
     compare.add_argument("--allow-mass-deletion", action="store_true", help="delete even much or all of a relation")
-    compare.add_argument("--shard", action="store_true", help="compare only entities that have a row in this database")
+    for each in (deliver, compare):
+        each.add_argument("--shard", action="store_true", help="compare only entities with a row in this database")
 
 
 def run(delivery: Delivery, options: Namespace, *, out: Print, err: Print) -> int:
@@ -57,13 +62,16 @@ def run(delivery: Delivery, options: Namespace, *, out: Print, err: Print) -> in
             return _triggers(delivery, options.command, out)
         if options.command == "status":
             status = delivery.status()
-            out(json.dumps(status._asdict()))
-            return int(options.max_age is not None and status.oldest_age > options.max_age)
+            out(json.dumps({**status._asdict(), "drift": status.drift, "compared_at": status.compared_at}))
+            is_late = options.max_age is not None and status.oldest_age > options.max_age
+            return int(is_late or bool(status.drift and options.fail_on_drift))
         if not options.once:
-            _work(delivery)
+            _work(delivery, shard=options.shard)
         delivery.verify()
         verify_triggers(delivery.database)
         delivered, status = deliver_due(delivery), delivery.status()
+        with _logging_failure("comparing"):
+            compare_next_page(delivery, shard=options.shard)
     except (CallFailed, InvalidDeclaration, TooManyDeletions) as error:
         err(str(error))
         return 2
@@ -76,7 +84,7 @@ def run(delivery: Delivery, options: Namespace, *, out: Print, err: Print) -> in
     return int(status.undelivered > 0)
 
 
-def _work(delivery: Delivery) -> NoReturn:
+def _work(delivery: Delivery, *, shard: bool) -> NoReturn:
     """Deliver for ever. At the start any failure ends it, except an outage of Ringward."""
     try:
         delivery.verify()
@@ -85,14 +93,23 @@ def _work(delivery: Delivery) -> NoReturn:
     delivery.status()  # fails without the tables
     rounds = count()
     while True:
-        try:
+        with _logging_failure("delivering"):
             if next(rounds) % _ROUNDS_PER_VERIFICATION == 0:
                 verify_triggers(delivery.database)
             deliver_due(delivery)
-        except Exception as error:
-            is_expected = isinstance(error, CallFailed | InvalidDeclaration)
-            log.warning("delivering failed, and is retried: %s", error, exc_info=not is_expected)
-        delivery.database.sleep(_INTERVAL_S)
+        next_round = time.monotonic() + _INTERVAL_S  # a comparison takes its time from the pause
+        with _logging_failure("comparing"):
+            compare_next_page(delivery, shard=shard)
+        delivery.database.sleep(max(0.0, next_round - time.monotonic()))
+
+
+@contextmanager
+def _logging_failure(activity: str) -> Iterator[None]:
+    try:
+        yield
+    except Exception as error:
+        is_expected = isinstance(error, CallFailed | InvalidDeclaration)
+        log.warning("%s failed, and is retried: %s", activity, error, exc_info=not is_expected)
 
 
 def _triggers(delivery: Delivery, command: str, out: Print) -> int:

@@ -6,6 +6,7 @@ compared again as a delivery does it, under a lease. So a change during the run 
 
 from __future__ import annotations
 
+import time
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass, field
 from itertools import chain, groupby
@@ -15,13 +16,12 @@ from ..rows import Comparison, Difference, Row, comparison
 from .delivery import Delivery
 from .resolution import resolve
 from .selections import Selection, existing
-from .tables import Database, batches, remove_marks, unresolved_marks
+from .tables import MAX_EXAMPLES, Database, Progress, batches, remove_marks, save_progress, unresolved_marks
 from .watches import comparison_marks
 
 MAX_DELETIONS = 1000
 
 _WAIT_FOR_LEASE_S = 10.0
-_MAX_KEPT = 100
 _MAX_UNSEEN = 100_000
 
 
@@ -58,7 +58,7 @@ class Reconciliation:
         self.extra += found.wanted is None
         self.missing += found.stored is None
         self.differing += found.wanted is not None and found.stored is not None
-        if len(self.examples) < _MAX_KEPT:
+        if len(self.examples) < MAX_EXAMPLES:
             self.examples.append(found)
 
 
@@ -111,6 +111,7 @@ def reconcile(
         done = {mark for kind in database.declarations for mark in comparison_marks(kind, database.watches)}
         with database.transaction() as transaction:
             remove_marks(transaction, [number for number, entity in unresolved.items() if entity in done])
+            save_progress(transaction, Progress(compared_at=time.time()), due_at=time.time())
     return report
 
 

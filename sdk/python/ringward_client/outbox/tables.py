@@ -7,6 +7,7 @@ scope; a worker of 0.2.0 ignores it, and delivers the whole entity.
 
 from __future__ import annotations
 
+import json
 import time
 from collections import defaultdict
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
@@ -25,10 +26,14 @@ DIALECTS = ("postgresql", "sqlite")
 BATCH_SIZE = 500
 """How many entities one statement names, and one delivery takes."""
 
+MAX_EXAMPLES = 100
+
 MARK_COLUMNS = "entity, changed_at, is_deleted, due_at, error"
 
 WRITE_LOCK = "UPDATE ringward_leases SET holder = holder WHERE 0"
 """SQL for SQLite, which fails a transaction that reads before it writes if another one wrote in between."""
+
+_PROGRESS = "/drift"  # in ringward_leases, where earlier releases ignore it
 
 
 class Transaction(Protocol):
@@ -100,12 +105,37 @@ class Mark(NamedTuple):
     scope: str = ""
 
 
-class OutboxStatus(NamedTuple):
-    """undelivered: how many entities. oldest_age: of their changes, in seconds. refused: up to 100, and why."""
+class Progress(NamedTuple):
+    """The state of ``drift.py``. earlier: what the last pass found. The fields after that are of the current pass."""
 
+    compared_at: float | None = None
+    earlier: Sequence[str] = ()
+    found: Sequence[str] = ()
+    scan: str = ""
+    token: str = ""
+    has_failed: bool = False
+
+    @property
+    def drift(self) -> list[str]:
+        """The differences of both passes."""
+        return [*dict.fromkeys([*self.found, *self.earlier])][:MAX_EXAMPLES]
+
+
+class _Backlog(NamedTuple):
     undelivered: int
     oldest_age: float
     refused: Mapping[str, str]
+
+
+class OutboxStatus(_Backlog):
+    """undelivered: how many entities. oldest_age: of their changes, in seconds. refused: up to 100, and why.
+
+    Two attributes are not part of the tuple. drift: up to 100 differences that the worker found. compared_at: the Unix
+    time at which its last complete comparison ended.
+    """
+
+    drift: Sequence[str] = ()
+    compared_at: float | None = None
 
 
 @contextmanager
@@ -171,6 +201,12 @@ def unresolved_marks(transaction: Transaction) -> dict[int, str]:
     return {number: entity for number, entity in rows if parts_of(entity)[1]}
 
 
+def has_unresolved_marks(transaction: Transaction, kind: str) -> bool:
+    """Whether a type has any that were not refused."""
+    statement = "SELECT 1 FROM ringward_outbox WHERE substr(entity, 1, ?) = ? AND (due_at = 0 OR error = '') LIMIT 1"
+    return bool(transaction.execute(statement, [len(kind) + 1, f"{kind}/"]))
+
+
 def receipted_entities(transaction: Transaction, receipts: Collection[Receipt]) -> list[str]:
     """Return the entities of the marks that some receipts identify, as far as they are still there."""
     start = "SELECT entity FROM ringward_outbox WHERE due_at = 0"
@@ -193,7 +229,28 @@ def status_of(transaction: Transaction) -> OutboxStatus:
     refused = transaction.execute(
         "SELECT entity, error FROM ringward_outbox WHERE error <> '' AND due_at > 0 ORDER BY id LIMIT 100"
     )
-    return OutboxStatus(count, max(0.0, time.time() - oldest) if count else 0.0, {row[0]: row[1] for row in refused})
+    status = OutboxStatus(count, max(0.0, time.time() - oldest) if count else 0.0, {row[0]: row[1] for row in refused})
+    progress, _ = progress_of(transaction)
+    status.drift, status.compared_at = progress.drift, progress.compared_at
+    return status
+
+
+def progress_of(transaction: Transaction) -> tuple[Progress, float]:
+    """Return the state of the background comparison, and when its next step is due."""
+    rows = transaction.execute("SELECT holder, ends_at FROM ringward_leases WHERE entity = ?", [_PROGRESS])
+    return (Progress(*json.loads(rows[0][0])), rows[0][1]) if rows else (Progress(), 0.0)
+
+
+def save_progress(
+    transaction: Transaction, progress: Progress, *, due_at: float, if_due_at: float | None = None
+) -> bool:
+    """Store it, unless another process has changed ``if_due_at``; return whether it was stored."""
+    statement = (
+        "INSERT INTO ringward_leases (entity, holder, ends_at) VALUES (?, ?, ?)"
+        " ON CONFLICT (entity) DO UPDATE SET holder = excluded.holder, ends_at = excluded.ends_at"
+        " WHERE abs(ringward_leases.ends_at - coalesce(?, ringward_leases.ends_at)) < 0.001 RETURNING 1"
+    )  # with extra_float_digits = 0, PostgreSQL rounds the times that it returns
+    return bool(transaction.execute(statement, [_PROGRESS, json.dumps(progress), due_at, if_due_at]))
 
 
 def by_type(entities: Iterable[str]) -> Mapping[str, set[str]]:

@@ -1,0 +1,173 @@
+"""Compares the declared rows with Ringward in the background, a page at a time, and reports what differs.
+
+A pass scans each watched table and each declared relation in Ringward, and looks up a page's rows on both sides. Only
+entities that differ are leased, and compared again; a difference is drift if no mark accounts for it. Nothing is
+repaired: a page cannot tell drift from a wrong database.
+
+The progress is a row of ``ringward_leases``, so all workers share one pass and one rate, and a restart resumes it.
+"""
+# ruff: noqa: S608 - names and values are quoted
+
+from __future__ import annotations
+
+import json
+import logging
+import time
+from collections import defaultdict
+from collections.abc import Callable, Collection, Iterator, Mapping
+from contextlib import contextmanager
+from functools import partial
+
+from ..declarations import Declaration, Source
+from ..errors import Unavailable
+from ..rows import Cursor, Difference, Row, differences
+from . import tables
+from .delivery import Delivery
+from .leases import LEASE_S, leased
+from .selections import Selection, existing, ids_of
+from .tables import Progress, Transaction, literal, quoted
+from .watches import Watch
+
+log = logging.getLogger("ringward_client")
+
+_PAGE_SIZE = 200
+_PAUSE_S = 1.0
+_PAUSE_PER_STEP = 10  # times its duration
+_REST_S = 600.0  # between passes
+_STATEMENT_TIMEOUT_S = 5
+
+_Scan = Callable[[Cursor], list[Row]]
+
+
+class _Unresolved(Exception):
+    """A mark that names no entity yet may account for a difference."""
+
+
+def compare_next_page(delivery: Delivery, *, shard: bool) -> None:
+    """Take one step, if it is due. shard: as of ``reconcile``. Raises only if the progress cannot be stored."""
+    database, began = delivery.database, time.time()
+    with database.transaction(is_snapshot=True) as transaction:
+        progress, due_at = tables.progress_of(transaction)
+    if due_at > began:
+        return
+    with _transaction(delivery, is_snapshot=False) as transaction:
+        if not tables.save_progress(transaction, progress, due_at=began + LEASE_S, if_due_at=due_at):
+            return
+    scans = _scans(delivery)
+    if name := min((each for each in scans if each >= progress.scan), default=""):
+        progress = progress if name == progress.scan else progress._replace(scan=name, token="")
+        progress = _advanced(delivery, progress, *scans[name], shard=shard)
+        pause_s = max(_PAUSE_S, _PAUSE_PER_STEP * (time.time() - began))
+    elif progress.has_failed:
+        progress, pause_s = Progress(progress.compared_at, progress.drift), _REST_S
+    else:
+        progress, pause_s = Progress(began, progress.found), _REST_S
+    with _transaction(delivery, is_snapshot=False) as transaction:
+        tables.save_progress(transaction, progress, due_at=began + pause_s, if_due_at=began + LEASE_S)
+
+
+def _advanced(
+    delivery: Delivery, progress: Progress, declaration: Declaration, scan: _Scan, *, shard: bool
+) -> Progress:
+    """A page is repeated after an outage. After another failure it is skipped, so that it blocks no other."""
+    cursor, found = Cursor(_PAGE_SIZE, progress.token), list[str]()
+    try:
+        for rows in tables.batches(scan(cursor) if delivery.database.stores(declaration) else ()):
+            found += (str(each)[:1000] for each in _drift(delivery, declaration, rows, shard=shard))
+    except (Unavailable, _Unresolved):
+        return progress
+    except Exception as error:
+        log.warning("comparing %s with its rows failed: %s", declaration.type, error)
+        progress = progress._replace(has_failed=True)
+    if found:
+        hint = "" if shard else "; if the database is one of several, pass --shard to both deliver and reconcile"
+        log.warning("drift: found %d, such as %r; run reconcile --repair%s", len(found), found[0], hint)
+        progress = progress._replace(found=[*dict.fromkeys([*progress.found, *found])][: tables.MAX_EXAMPLES])
+    if cursor.token in ("", progress.token):
+        return progress._replace(scan=f"{progress.scan} ")  # which sorts before the next name
+    return progress._replace(token=cursor.token)
+
+
+def _scans(delivery: Delivery) -> Mapping[str, tuple[Declaration, _Scan]]:
+    """By a name that is the same in all workers."""
+    scans: dict[str, tuple[Declaration, _Scan]] = {}
+    for watch in delivery.database.watches:
+        declaration = delivery.database.declarations[watch.type]
+        if sources := [each for each in watch.sources if watch.via is None and each.key is watch.key.mapped]:
+            page = partial(_table_page, delivery, declaration._replace(sources=sources), watch)
+            scans[f"{watch.type}/{watch.name}"] = declaration, page
+        for each in sources:
+            scans[f"{watch.type}#{each.name}"] = declaration, partial(_stored_page, delivery, watch.type, each)
+    return scans
+
+
+def _stored_page(delivery: Delivery, kind: str, source: Source, cursor: Cursor) -> list[Row]:
+    if source.subject_type:
+        return [*delivery.stored.relationships(cursor, entity={"type": kind}, relation=source.name)]
+    return [*delivery.stored.attributes(cursor, entity={"type": kind}, attributes=[source.name])]
+
+
+def _table_page(delivery: Delivery, declaration: Declaration, watch: Watch, cursor: Cursor) -> list[Row]:
+    """Keyset pagination by key and subject, so that a large group is divided too."""
+    columns = [each for each in (watch.key, watch.subject) if each]
+    names = [quoted("t", each.name) for each in columns]
+    with _transaction(delivery) as transaction:
+        form = "quote({})" if transaction.is_sqlite else "to_jsonb({}) #>> '{{}}'"
+        tests = [f"{each} IS NOT NULL" for each in names]
+        if cursor.token:
+            last = json.loads(cursor.token)
+            tests.append(f"({', '.join(names)}) > ({', '.join(last if transaction.is_sqlite else map(literal, last))})")
+        page = transaction.execute(
+            f"SELECT {', '.join(map(form.format, names))} FROM {quoted(*watch.key[:2])} AS t"
+            f" WHERE {' AND '.join(tests)} ORDER BY {', '.join(names)} LIMIT {cursor.size}"
+        )
+        cursor.token = json.dumps([*page[-1]]) if len(page) == cursor.size else ""
+        if transaction.is_sqlite:  # where the texts are quoted
+            columns = [each._replace(is_id=False) for each in columns]
+        ids = ({*ids_of(transaction, each, [row[n] for row in page])} for n, each in enumerate(columns))
+        return [*Selection(declaration, *ids).wanted(transaction)] if page else []
+
+
+def _drift(delivery: Delivery, declaration: Declaration, rows: Collection[Row], *, shard: bool) -> list[Difference]:
+    if not (found := _unmarked_differences(delivery, declaration, rows, shard=shard)):
+        return []
+    with leased(delivery.database, {each.entity for each in found}, timeout_s=delivery.stored.timeout_s) as lease:
+        rows = [row for row in rows if f"{row[0]}:{row[1]}" in lease.entities]
+        return _unmarked_differences(delivery, declaration, rows, shard=shard) if rows else []
+
+
+def _unmarked_differences(
+    delivery: Delivery, declaration: Declaration, rows: Collection[Row], *, shard: bool
+) -> list[Difference]:
+    """Read the rows on both sides. Without a lease, a delivery in between gives false differences."""
+    groups = defaultdict(list)
+    for row in rows:
+        groups[row[2:4]].append(row)
+    wanted, selections, ids = list[Row](), [], {row[1] for row in rows}
+    with _transaction(delivery) as transaction:
+        named = {f"{kind}:{name}" for row in rows for kind, name in (row[:2], row[3:5])}
+        marked = {mark.entity for mark in tables.marks_of(transaction, named).values()}
+        is_unresolved = tables.has_unresolved_marks(transaction, declaration.type)
+        ids = existing(transaction, declaration, ids) if shard else ids
+        for (name, kind), group in groups.items():
+            subjects = {row[4] for row in group} if kind else None
+            sources = [each for each in declaration.sources if (each.name, each.subject_type) == (name, kind)]
+            wanted += Selection(declaration._replace(sources=sources), ids, subjects).wanted(transaction)
+            sources = [Source(name, None, None, None, kind)]  # Ringward may have subjects of an undeclared type
+            selections.append(Selection(declaration._replace(sources=sources), ids, subjects))
+    keys = {row[:6] for row in rows if marked.isdisjoint((f"{row[0]}:{row[1]}", f"{row[3]}:{row[4]}"))}
+    stored = (row for each in selections for row in each.stored(delivery.stored))
+    found = [each for each in differences(wanted, stored) if each[:6] in keys]
+    if found and is_unresolved:
+        raise _Unresolved
+    return found
+
+
+@contextmanager
+def _transaction(delivery: Delivery, *, is_snapshot: bool = True) -> Iterator[Transaction]:
+    """Deliveries wait for a step, so a lock or a missing index must not hold it for long."""
+    with delivery.database.transaction(is_snapshot=is_snapshot) as transaction:
+        if not transaction.is_sqlite:
+            transaction.execute("SET LOCAL row_security = off")
+            transaction.execute(f"SET LOCAL statement_timeout = '{_STATEMENT_TIMEOUT_S}s'")
+        yield transaction
