@@ -141,12 +141,7 @@ def required(declare):
 
 
 @pytest.fixture
-def configure(monkeypatch, request):
-    from ringward_client.django.handlers import calls_of
-
-    calls_of.cache_clear()
-    request.addfinalizer(calls_of.cache_clear)  # noqa: PT021
-
+def configure(monkeypatch):
     return lambda target, **options: [monkeypatch.setattr(target, *each) for each in options.items()]
 
 
@@ -185,8 +180,9 @@ def test_an_action_on_a_row_is_decided_before_it_runs(app, plan, route):
 def test_an_action_on_many_rows_is_filtered_or_denied(app, ben, caplog):
     assert ben.post("/documents/publish_all/").status_code == 403
     assert "Documents.publish_all" in caplog.text
-    assert ben.post("/unfiltered/publish_mine/").status_code == 403
+    assert not app.Document.objects.filter(public=True)
     assert [browser(each).get("/documents/count/").json() for each in app.users] == [2, 2, 0]
+    assert ben.post("/unfiltered/publish_mine/").json() == 1
     assert ben.post("/documents/publish_mine/").json() == 1
 
 

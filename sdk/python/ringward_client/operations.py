@@ -15,6 +15,7 @@ from .contract import message
 from .encoding import Fields
 from .errors import CallFailed, Denied, TooLarge, TooMany, Unavailable, resume_token
 from .keys import LIMIT
+from .listeners import listeners
 from .steps import Call, Items, Pause, Receive, RetryBudget, Steps, collected, retried, turn_page
 from .values import (
     Ban,
@@ -90,7 +91,9 @@ def check_many(
         for question, result in zip(items, response.results, strict=True):
             # BulkCheck reports an item's error as a denial with a count of 1. Check tells the two apart.
             is_doubtful = result.can != _ALLOWED and result.metadata.check_count == 1
-            verdicts.append((yield from _check(scope, shared, question)) if is_doubtful else result.can == _ALLOWED)
+            verdicts.append(
+                (yield from _check(scope, shared, question)) if is_doubtful else _reported(scope, question, result.can)
+            )
     return verdicts
 
 
@@ -126,6 +129,7 @@ def lookup_entities(
     count = 0
     while True:
         page = yield from retried(call, read_policy, scope.read_budget)
+        _reported(scope, fields)
         count += len(page.entity_ids)
         if limit is not None and count > limit:
             raise TooMany(
@@ -156,6 +160,7 @@ def lookup_filter(
         scope, "/ringward.v1.Lookup/Filter", "ringward.v1.Filter", columns=encoding.listed(columns), **fields
     )
     response = yield from retried(call, read_policy, scope.read_budget)
+    _reported(scope, fields)
     return replace(encoding.condition_of(response.condition), snap_token=response.snap_token)
 
 
@@ -427,7 +432,16 @@ def _present_token(scope: Scope) -> Steps[str]:
 
 def _check(scope: Scope, shared: Fields, question: Fields) -> Steps[bool]:
     call = new_call(scope, "/base.v1.Permission/Check", "base.v1.PermissionCheck", **shared, **question)
-    return bool((yield from retried(call, read_policy, scope.read_budget)).can == _ALLOWED)
+    return _reported(scope, question, (yield from retried(call, read_policy, scope.read_budget)).can)
+
+
+def _reported(scope: Scope, question: Fields, result: int = _ALLOWED) -> bool:
+    """Report a check or a lookup to the request's guards; return whether it allows."""
+    for listener in listeners():
+        subject = ":".join(question["subject"].values())
+        entity = question.get("entity_type") or ":".join(question["entity"].values())
+        listener.on_verdict(scope.tenant, subject, question["permission"], entity, is_allowed=result == _ALLOWED)
+    return result == _ALLOWED
 
 
 def new_call(scope: Scope, method: str, stem: str, /, **fields: Any) -> Call:

@@ -5,22 +5,24 @@ from __future__ import annotations
 import logging
 import re
 from functools import cache
-from typing import Any, TypeVar, Unpack
+from typing import Any, TypeVar, Unpack, cast
 
 from asgiref.sync import sync_to_async
 from django.conf import settings
 from django.contrib.auth.backends import BaseBackend
 from django.core.signals import setting_changed
+from django.db import models
 from django.http import HttpResponse
 from django.utils.deprecation import MiddlewareMixin
 
 from ..clients import Client, permitted_rows
 from ..conditions import ID, columns_of, translated
-from ..errors import CallFailed, Unavailable
+from ..errors import CallFailed, Unavailable, is_outside_schema
 from ..operations import Options
 from .declared import declarations
 from .entity_types import type_of
 from .expressions import DjangoExpressions
+from .queries import Permit, restricted
 from .testing import RefusingClient, client_setting
 
 log = logging.getLogger("ringward_client")
@@ -30,8 +32,6 @@ Q = TypeVar("Q")
 OUTAGE = "Authorization is unavailable"
 
 _is_name = re.compile(r"[A-Za-z_][A-Za-z0-9_]{0,63}").fullmatch
-# The contract has one code for these and for a tenant without a schema, which must not pass for a denial.
-_is_outside_schema = re.compile(r"is not in the schema|has no permission|is a rule, not|is an entity type, not").search
 
 
 def client(using: str | None = None) -> Client:
@@ -47,15 +47,7 @@ class Backend(BaseBackend):  # type: ignore[misc]  # Django has no types
 
         Raises CallFailed, ImproperlyConfigured.
         """
-        if not hasattr(obj, "_meta") or obj.pk is None:
-            return False
-        subject, permission = _subject_of(user_obj), _permission_of(perm, obj)
-        try:
-            return bool(subject and permission) and client().check(subject, permission, f"{type_of(obj)}:{_id_of(obj)}")
-        except CallFailed as error:
-            if error.reason.endswith("_NOT_FOUND") and _is_outside_schema(str(error)):
-                return False
-            raise
+        return bool(_check(user_obj, perm, obj, getattr(obj, "pk", None)))
 
     async def ahas_perm(self, user_obj: Any, perm: str, obj: Any = None) -> bool:
         """``has_perm`` for asynchronous views."""
@@ -78,6 +70,11 @@ def allows(user: Any, permission: str, obj: Any) -> bool:
     return _is_superuser(user) or Backend().has_perm(user, permission, obj)
 
 
+def verdict(user: Any, permission: str, model: Any, key: object) -> bool | None:
+    """As ``allows``, but None for a model or permission outside the schema."""
+    return _is_superuser(user) or _check(user, permission, model, key)
+
+
 def permitted(user: Any, permission: str, queryset: Q, *, limit: int | None = None, **options: Unpack[Options]) -> Q:
     """Return the queryset restricted to the rows on which the user has the permission. Raises TooMany.
 
@@ -85,18 +82,43 @@ def permitted(user: Any, permission: str, queryset: Q, *, limit: int | None = No
     tested in the query, so that the rows need not be listed.
     """
     rows: Any = queryset
-    subject, name = _subject_of(user), _permission_of(permission, rows.model)
     if _is_superuser(user):
         rows = rows.all()
-    elif subject and name:
-        declared = declarations().get(type_of(rows.model))
-        columns = columns_of(declared) if declared and issubclass(rows.model, declared.table) else None
-        found = permitted_rows(client(), subject, name, type_of(rows.model), columns=columns, limit=limit, **options)
-        rows = rows.filter(translated(found, {**(columns or {}), ID: rows.model._meta.pk}, DjangoExpressions()))
+    elif _subject_of(user):
+        rows = restricted(rows, permit_of(user, permission, rows.model, limit=limit, **options))
     else:
         rows = rows.none()
-    restricted: Q = rows
-    return restricted
+    return cast("Q", rows)
+
+
+def permit_of(
+    user: Any, permission: str, model: Any, *, limit: int | None = None, **options: Unpack[Options]
+) -> Permit:
+    """Return the condition of ``permitted`` for a user who is no superuser."""
+    subject, name = _subject_of(user), _permission_of(permission, model)
+    if not (subject and name):
+        return Permit(subject, name, model, models.Q(pk__in=()))
+    declared = declarations().get(type_of(model))
+    columns = columns_of(declared) if declared and issubclass(model, declared.table) else None
+    found = permitted_rows(client(), subject, name, type_of(model), columns=columns, limit=limit, **options)
+    return Permit(subject, name, model, translated(found, {**(columns or {}), ID: model._meta.pk}, DjangoExpressions()))
+
+
+def entity_of(model: Any, key: object, default_type: str = "") -> str:
+    """Return ``type:id``, with the key as the database has it: an instance keeps what it was given, such as "07"."""
+    return f"{type_of(model, default_type)}:{model._meta.pk.to_python(key)}"
+
+
+def _check(user: Any, name: str, model: Any, key: object) -> bool | None:
+    if not hasattr(model, "_meta") or key is None:
+        return False
+    subject, permission = _subject_of(user), _permission_of(name, model)
+    try:
+        return bool(subject and permission) and client().check(subject, permission, entity_of(model, key))
+    except CallFailed as error:
+        if is_outside_schema(error):
+            return None
+        raise
 
 
 def _is_superuser(user: Any) -> bool:
@@ -111,7 +133,7 @@ def _subject_of(user: Any) -> str:
         return ""
     if not hasattr(user, "_meta"):  # such as the user of a token
         return f"{getattr(user, 'ringward_type', 'user')}:{user.pk}"
-    return f"{type_of(user, default='user')}:{_id_of(user)}"
+    return entity_of(user, user.pk, "user")
 
 
 def _permission_of(name: str, model: Any) -> str:
@@ -122,11 +144,6 @@ def _permission_of(name: str, model: Any) -> str:
         names = [permission.removesuffix(f"_{meta.model_name}") for meta in metas]
         permission = min(names, key=len, default="")
     return permission if _is_name(permission) else ""
-
-
-def _id_of(obj: Any) -> object:
-    """The key as the database has it: an instance keeps what it was given, such as ``"07"``."""
-    return obj._meta.pk.to_python(obj.pk)
 
 
 @cache

@@ -11,8 +11,8 @@ from django.db.models import Model, Q, QuerySet
 from rest_framework.fields import SkipField
 from rest_framework.serializers import ListSerializer, ManyRelatedField, RelatedField, Serializer
 
-from ..errors import CallFailed
-from .backend import _is_outside_schema, _is_superuser, permitted
+from ..errors import CallFailed, is_outside_schema
+from .backend import _is_superuser, permitted
 from .foreign_keys import ensure_settable, required_key, requirements, settable
 
 
@@ -97,7 +97,7 @@ def _visible(user: Any, model: Any) -> Any:
     try:
         return permitted(user, "view", QuerySet(model))
     except CallFailed as error:
-        if _is_outside_schema(str(error)):
+        if is_outside_schema(error):
             return QuerySet(model)
         raise
 

@@ -1,0 +1,250 @@
+"""Records the checks and queries of a request, and tells whether the checks cover the rows that its URL names.
+
+The URL doesn't say which models its values belong to, but the handler's queries do: ``Comment.objects.get(pk=7)``
+under ``/documents/1/comments/7`` makes ``comment:7`` a named row. A check of ``document:1`` covers that row only if the
+comment's foreign keys lead there.
+"""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from collections.abc import Iterable, Iterator
+from contextlib import suppress
+from dataclasses import dataclass
+from functools import cached_property
+from typing import Any
+
+from django.conf import settings
+from django.core.exceptions import ObjectDoesNotExist, ValidationError
+from django.db.models import QuerySet
+from django.db.models.query import MAX_GET_RESULTS
+from django.db.models.sql import DeleteQuery, InsertQuery, Query, UpdateQuery
+
+from .backend import _subject_of, entity_of, verdict
+from .entity_types import key_owner, type_of
+from .expressions import target_of
+from .queries import Permit, comparisons_of, permits_of
+from .routes import OBJECT_ACTIONS, Route
+
+
+@dataclass
+class NamedRow:
+    """A row that the request is about. is_main: named by the view's lookup argument, usually ``pk``."""
+
+    model: Any
+    key: object
+    using: str | None = None
+    is_main: bool = False
+    is_written: bool = False
+
+    @cached_property
+    def entity(self) -> str:
+        """Its ``type:id``."""
+        return entity_of(self.model, self.key)
+
+    @cached_property
+    def lineage(self) -> dict[str, Any]:
+        """The stored row and those that its foreign keys lead to, by entity; empty if it doesn't exist."""
+        return lineage_of(QuerySet(self.model, using=self.using).filter(pk=self.key))
+
+
+class RequestChecks:
+    """allowed: the permissions that the user was found to have, by entity, or by type for a list.
+
+    asked: the entities of all checks, also denied ones and those of other users. arguments: the URL's values that
+    queries are compared with. is_refused: ``get_object()`` failed, so only the handler's own checks count.
+    """
+
+    def __init__(self, route: Route) -> None:
+        self.route, self.subject = route, _subject_of(route.user)
+        self.allowed: dict[str, set[str]] = defaultdict(set)
+        self.asked: set[str] = set()
+        self.arguments = {name: str(value) for name, value in route.view.kwargs.items() if value is not None}
+        self.rows: dict[str, NamedRow] = {}
+        self.is_refused = False
+        self._verdicts: dict[object, bool | None] = {}
+        self._selected_by: set[str] = set()
+        self._lists_children = self._creates_row = False
+        self._own_models: set[Any] = set()
+
+    def record_query(self, query: Any, using: str | None) -> None:
+        """Note the rows that a query selects by the URL's values, and those of them that ``permitted()`` allows."""
+        if isinstance(query, InsertQuery) and not query.on_conflict and self.route.lookup is not None:
+            name = getattr(self.route.view, "lookup_field", "pk")
+            self._creates_row |= any(
+                str(getattr(each, name, "") or "") == str(self.route.lookup) for each in query.objs
+            )
+        permits = [each for each in permits_of(query) if each.subject == self.subject]
+        for field, values in comparisons_of(query):
+            target = target_of(field)
+            if _is_user(target.model) and target.primary_key and values == [self.route.user.pk]:
+                self._own_models.add(key_owner(query.model))
+            names = {name for name, text in self.arguments.items() if _is_among(text, values, target)}
+            self._selected_by |= names
+            is_direct = issubclass(query.model, field.model) and (field.primary_key or not field.is_relation)
+            if names and not is_direct and any(self.counts(each.permission) for each in permits):
+                self._lists_children = True
+            for name in names if is_direct or not any(each.model is query.model for each in permits) else ():
+                model = query.model if is_direct else field.related_model or field.model
+                if (key := _selected_key(query, target, self.arguments[name], using)) is not None:
+                    row = self.add(NamedRow(model, key, using))
+                    row.is_main |= name == self.route.lookup_name
+                    row.is_written |= is_direct and isinstance(query, UpdateQuery | DeleteQuery)
+                    self.record_permits(row, permits)
+
+    def add(self, row: NamedRow) -> NamedRow:
+        """Return the record of a row."""
+        return self.rows.setdefault(row.entity, row)
+
+    def record_permits(self, row: NamedRow, permits: Iterable[Permit]) -> None:
+        """Note the permissions through which a row or its parent was fetched."""
+        for permit in (each for each in permits if each.subject == self.subject):
+            for entity, each in row.lineage.items():
+                if type_of(each) == type_of(permit.model) and permit.keys(row.using).filter(pk=each.pk).exists():
+                    self.allowed[entity].add(permit.permission)
+
+    def counts(self, permission: str, *, modifies: bool = False) -> bool:
+        """An unmapped handler chooses its permission, but ``view`` is not enough to PUT, PATCH or DELETE a row."""
+        route = self.route
+        is_weak = modifies and permission == route.to_view and route.method in ("put", "patch", "delete")
+        return permission == route.permission or not (route.is_mapped or is_weak)
+
+    def is_allowed(self, entity: str, *, modifies: bool = False) -> bool:
+        """Whether a check that counts has allowed the entity."""
+        return any(self.counts(each, modifies=modifies) for each in self.allowed.get(entity, ()))
+
+    def verdict(self, permission: str, model: Any, key: object, *, retries_denial: bool = False) -> bool | None:
+        """Check once for each request, so that a handler may delete its row; None outside the schema."""
+        question = permission, model, key
+        if question not in self._verdicts or (retries_denial and not self._verdicts[question]):
+            self._verdicts[question] = verdict(self.route.user, *question)
+        return self._verdicts[question]
+
+    def may_act(self, row: NamedRow) -> bool | None:
+        """Check the request's permission; None if the schema lacks it."""
+        return self.verdict(self.route.permission, row.model, row.key)
+
+    def may_view(self, row: NamedRow) -> bool | None:
+        """Check ``view``; None if the schema lacks it."""
+        return self.verdict(self.route.to_view, row.model, row.key)
+
+    def is_in_schema(self, row: NamedRow) -> bool:
+        """Whether the row has permissions of its own. If not, it follows its parents."""
+        return self.may_act(row) is not None or self.may_view(row) is not None
+
+    def covers(self, row: NamedRow, *, modifies: bool = False) -> bool:
+        """Whether the user has the request's permission on the row, or the handler checked the row or a parent."""
+        route = self.route
+        if route.permission in self.allowed.get(row.entity, ()):
+            return True
+        if self.is_allowed(row.entity, modifies=row.is_written or route.action in OBJECT_ACTIONS):
+            return not self.is_refused or self.may_view(row) is not False
+        if not self.is_in_schema(row):
+            return self._is_own(row) or any(self.is_allowed(each, modifies=modifies) for each in row.lineage)
+        if self.may_act(row) and not self.is_refused:
+            return True
+        inherited = {name for each in row.lineage for name in self.allowed.get(each, ())}
+        is_chosen = not self.is_refused and any(map(self.counts, inherited - {route.to_view}))
+        return (route.permission in inherited or is_chosen) and self.may_view(row) is not False
+
+    def covers_lookup(self) -> bool:
+        """Whether a check covers what the URL names, or the row doesn't exist."""
+        granted, lookup = self._granted(), self.route.lookup
+        if self._creates_row and self.is_refused:
+            return True
+        if lookup is not None and self.route.lookup_name not in self._selected_by:
+            return any(_id_of(each) == str(lookup) for each in granted)
+        if granted or self._lists_children:
+            return True
+        main = [each for each in self.rows.values() if each.is_main]
+        return bool(main) and not self.is_refused and not any(each.lineage for each in main)
+
+    def asked_about_url(self) -> bool:
+        """Whether any check was about something that the URL names."""
+        return any(each in self.rows or _id_of(each) in self.arguments.values() for each in self.asked)
+
+    def selects_by_url(self, query: Any) -> bool:
+        """Whether a list is limited by ``permitted()``, by a value of the URL, or to the children of a named row."""
+        ids = {*self.arguments.values(), *map(_id_of, self.rows)}
+        return any(permits_of(query)) or any(ids & {*map(str, values)} for _, values in comparisons_of(query))
+
+    def foreign_rows(self) -> Iterator[NamedRow]:
+        """Yield the named rows that need a check and have none. Parents of covered rows and of the user need none."""
+        granted = self._granted()
+        for row in (each for each in self.rows.values() if each.entity not in granted):
+            is_child = not _types_above(row.model).isdisjoint(each.partition(":")[0] for each in granted)
+            is_target = row.is_main or row.is_written or row.entity in self.asked
+            if not self.is_in_schema(row):
+                needs_check = is_child
+            else:
+                needs_check = is_target or ((is_child or self.route.is_safe) and not self.may_view(row))
+            parents = (self.rows[each].lineage for each in granted if each in self.rows)
+            is_users = granted and row.entity in self._user_rows
+            if needs_check and row.lineage and not is_users and not any(row.entity in each for each in parents):
+                yield row
+
+    def _granted(self) -> set[str]:
+        unseen = (each for each in self.allowed if each not in self.rows and _id_of(each) in self.arguments.values())
+        return {*filter(self.is_allowed, unseen), *(each for each, row in self.rows.items() if self.covers(row))}
+
+    def _is_own(self, row: NamedRow) -> bool:
+        """Whether a row refers to the user, and was selected by that, as a profile is."""
+        is_selected = key_owner(row.model) in self._own_models and not self.route.is_mapped
+        return is_selected and row.entity != self.subject and self.subject in row.lineage
+
+    @cached_property
+    def _user_rows(self) -> set[str]:
+        user = self.route.user
+        return {self.subject, *lineage_of(_parents_of(user) if hasattr(user, "_meta") else ())}
+
+
+def lineage_of(rows: Iterable[Any]) -> dict[str, Any]:
+    """Return rows and their ancestors by entity. A comment doesn't belong to its author's team, so users end a path."""
+    found, pending = {}, [*rows]
+    for row in pending:
+        if (entity := entity_of(row, row.pk)) not in found:
+            found[entity] = row
+            pending += () if _is_user(row) and len(found) > 1 else _parents_of(row)
+    return found
+
+
+def _parents_of(row: Any) -> Iterator[Any]:
+    for field in (*row._meta.fields, *row._meta.private_fields):  # the latter has generic foreign keys
+        with suppress(ObjectDoesNotExist):
+            if (field.many_to_one or field.one_to_one) and (parent := getattr(row, field.name)) is not None:
+                yield parent
+
+
+def _types_above(model: Any) -> set[str]:
+    models = [model]
+    for each in models:
+        if each is model or not _is_user(each):
+            models += {field.related_model for field in each._meta.fields if field.is_relation} - {*models}
+    return {*map(type_of, models)}
+
+
+def _is_user(model: Any) -> bool:
+    return bool(key_owner(model)._meta.label_lower == settings.AUTH_USER_MODEL.lower())
+
+
+def _id_of(entity: str) -> str | None:
+    return entity.partition(":")[2] or None
+
+
+def _is_among(text: str, values: list[Any], field: Any) -> bool:
+    with suppress(ValidationError, ValueError, TypeError):
+        return not isinstance(value := field.get_prep_value(text), bool) and value in values
+    return False
+
+
+def _selected_key(query: Any, field: Any, text: str, using: str | None) -> object:
+    """Return the primary key of the one row that a query selects by a value of the field, or None."""
+    if field.primary_key:
+        return field.to_python(text)
+    if field.unique:
+        rows = QuerySet(field.model, using=using).filter(**{field.name: text})
+    elif issubclass(query.model, field.model) and query.high_mark in (1, MAX_GET_RESULTS):  # first() or get()
+        rows = QuerySet(query.model, query.chain(Query), using)
+    else:
+        return None
+    return next(iter(rows.values_list("pk", flat=True)), None)

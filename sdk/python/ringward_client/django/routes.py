@@ -1,0 +1,88 @@
+"""Tells what a request asks of a REST framework view, by its URL, its method and the view's attributes."""
+
+from __future__ import annotations
+
+import inspect
+from typing import Any
+
+from django.conf import settings
+from rest_framework.permissions import SAFE_METHODS
+
+OBJECT_ACTIONS = ("retrieve", "update", "partial_update", "destroy")
+
+_GENERIC_ACTIONS = {"post": "create", "put": "update", "patch": "partial_update", "delete": "destroy"}
+_ASYNC_NAMES = {each: f"a{each}" for each in ("list", "create", *OBJECT_ACTIONS)} | {
+    "partial_update": "partial_aupdate"
+}
+_SYNC_NAMES = {name: action for action, name in _ASYNC_NAMES.items()}
+
+
+class Route:
+    """action: as a viewset names it; empty for the own ``get`` or ``post`` of another view.
+
+    lookup: the URL's value for the view's row, or None. exemption: ``public``, ``checks_itself`` or empty.
+    """
+
+    def __init__(self, request: Any, view: Any) -> None:
+        self.view, self.user, self.method = view, request.user, request.method.lower()
+        self.is_safe = request.method in SAFE_METHODS
+        self.is_strict = bool(getattr(settings, "RINGWARD_STRICT", False))
+        self.lookup_name = getattr(view, "lookup_url_kwarg", None) or getattr(view, "lookup_field", "pk")
+        self.lookup = view.kwargs.get(self.lookup_name)
+        self.has_filter = any(hasattr(each, "is_ringward_filter") for each in getattr(view, "filter_backends", ()))
+
+        handler, action = self._handler_and_action()
+        self.name, self.action = f"{type(view).__name__}.{handler}", _SYNC_NAMES.get(action, action)
+        names = (action, self.action, _ASYNC_NAMES.get(action, action))
+        methods = [getattr(view, each) for each in (handler, *names) if hasattr(view, each)]
+        self.is_stock = all(map(is_stock, methods))
+        self.exemption = next(filter(None, (getattr(each, "ringward_exemption", "") for each in (*methods, view))), "")
+
+        detail = getattr(view, "detail", None)  # routers set it
+        has_row = self.lookup is not None if detail is None else detail
+        self.names_object = has_row and self.action not in ("list", "create")
+        self.is_list = hasattr(view, "list") and self.method in ("get", "head") and not self.names_object
+
+        verb = "view" if self.is_safe else "delete" if self.method == "delete" else "change"
+        mapping = getattr(view, "ringward_permissions", {})
+        self.is_mapped = any((each or verb) in mapping for each in names)
+        self.permission: str = next(filter(None, map(mapping.get, (*names, verb))), verb)
+        self.to_view: str = mapping.get("view", "view")
+        self.is_custom = not self.is_mapped and self.action not in _ASYNC_NAMES  # it may choose its own permission
+
+    def has_queryset(self) -> bool:
+        """Return whether the view's ``get_queryset()`` can be called."""
+        get = getattr(self.view, "get_queryset", None)
+        return get is not None and _needs_no_arguments(get) and (not is_stock(get) or self.view.queryset is not None)
+
+    def object_getter(self) -> str:
+        """Return the name of the method that can load the row before the handler; empty if there is none."""
+        is_async = inspect.iscoroutinefunction(getattr(self.view, self.method))
+        names = ("aget_object", "get_object") if is_async else ("get_object", "aget_object")
+        getters = {name: getattr(self.view, name) for name in names if hasattr(self.view, name)}
+        for name, get in getters.items():
+            if not is_stock(get):
+                return name if _needs_no_arguments(get) else ""
+        return next(iter(getters), "") if self.lookup is not None and self.has_queryset() else ""
+
+    def _handler_and_action(self) -> tuple[str, str]:
+        if actions := getattr(self.view, "action_map", None):  # view.action is "metadata" while OPTIONS tries a method
+            action = actions.get(self.method, "metadata")
+            return action, action
+        handler = "get" if self.method == "head" and not hasattr(type(self.view), "head") else self.method
+        action = _GENERIC_ACTIONS.get(handler, "")
+        if handler == "get":
+            retrieves = hasattr(self.view, "retrieve") and (self.lookup is not None or not hasattr(self.view, "list"))
+            action = "retrieve" if retrieves else "list"
+        return handler, getattr(self.view, "action", None) or (action if hasattr(self.view, action) else "")
+
+
+def is_stock(method: Any) -> bool:
+    """Whether the framework defines a method. Its modules import the permission classes, so they can't be imported."""
+    package, _, module = getattr(method, "__module__", "").partition(".")
+    return package in ("rest_framework", "adrf") and module in ("generics", "mixins", "views")
+
+
+def _needs_no_arguments(method: Any) -> bool:
+    parameters = inspect.signature(method).parameters.values()
+    return all(each.kind in (each.VAR_POSITIONAL, each.VAR_KEYWORD) or each.name == "queryset" for each in parameters)

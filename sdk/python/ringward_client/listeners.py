@@ -1,0 +1,42 @@
+"""Reports the verdicts of all clients to the guards of the current request."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
+from contextvars import ContextVar
+from typing import Protocol
+from weakref import WeakSet
+
+
+class Listener(Protocol):
+    """A guard."""
+
+    def on_verdict(self, tenant: str, subject: object, permission: str, entity: str, *, is_allowed: bool) -> None:
+        """Record a check. entity: only the type for a lookup."""
+
+
+# Weak, since a request that another permission class denies never reaches the end of its guard.
+_listeners: ContextVar[tuple[WeakSet[Listener], ...]] = ContextVar("ringward_listeners", default=())
+
+
+def listen(listener: Listener) -> Callable[[], None]:
+    """Add a listener to the current context; return the function that removes it, also from the context's copies."""
+    holder = WeakSet([listener])
+    _listeners.set((*filter(None, _listeners.get()), holder))
+    return holder.clear
+
+
+def listeners() -> list[Listener]:
+    """Return several if a view calls another view."""
+    return [each for holder in _listeners.get() for each in holder]
+
+
+@contextmanager
+def muted() -> Iterator[None]:
+    """Hide a guard's own checks and queries."""
+    token = _listeners.set(())
+    try:
+        yield
+    finally:
+        _listeners.reset(token)
