@@ -7,7 +7,7 @@ from contextlib import suppress
 from decimal import Decimal
 from typing import Any
 
-from sqlalchemy import ARRAY, JSON, Column, Enum, False_, Null, True_, TypeDecorator, or_
+from sqlalchemy import ARRAY, JSON, BindParameter, Column, Enum, False_, Null, True_, TypeDecorator, or_
 from sqlalchemy.engine.default import DefaultDialect
 from sqlalchemy.orm import RelationshipDirection
 
@@ -22,7 +22,7 @@ from ..declarations import (
     wanted_values,
 )
 from .columns import caseless_key, python_types
-from .joins import foreign_column, lineage, primary_key_of, restriction_to
+from .joins import foreign_column, lineage, primary_key_of, restriction_to, table_column
 
 _DIALECT = DefaultDialect()
 _CONSTANTS: Mapping[type, object] = {True_: True, False_: False, Null: None}
@@ -85,6 +85,7 @@ class _Resolver:
             is_own_row = key.table in mapper.tables and key.primary_key
             entities = restriction_to(mapper, key.table, None if is_own_row else key)
             rows = _loaded_rows(mapper, related.path, value)
+            rows &= Restriction(reads=[(values[0], None) for _, values in where if isinstance(values[0], Column)])
             if value.foreign_keys and (spelled := caseless_key(value)) is not None:  # the subject's row has its id
                 rows &= Restriction([value.is_not(None)], [(spelled, value)])
             yield source.restricted(rows, entities)
@@ -165,6 +166,10 @@ def _column(mapper: Any, name: str) -> Any:
 
 
 def _where(column: Any, wanted: object) -> tuple[Any, list[object]]:
+    if getattr(wanted, "table", None) is column.table:
+        return column, [table_column(getattr(wanted, "expression", wanted))]
+    if isinstance(wanted, BindParameter) and wanted.value is not None and not wanted.callable:
+        wanted = wanted.value
     wanted = [wanted] if _is_one_value(column.type, wanted) else wanted
     return column, wanted_values(column, wanted, convert=_value, is_nullable=column.nullable)
 

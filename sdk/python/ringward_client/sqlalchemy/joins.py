@@ -42,8 +42,8 @@ def foreign_column(link: Any, *, is_secondary: bool = False) -> Any:
     if link.direction is RelationshipDirection.MANYTOONE:
         pairs = [pair[::-1] for pair in link.local_remote_pairs]
     if len(pairs) == 1 and getattr(join, "operator", None) is operator.eq:
-        key, foreign = map(_table_column, pairs[0])
-        sides = {_table_column(join.left), _table_column(join.right)}
+        key, foreign = map(table_column, pairs[0])
+        sides = {table_column(join.left), table_column(join.right)}
         if None not in sides and sides == {key, foreign} and key is primary_key_of(key.table):
             return foreign
     raise InvalidDeclaration(
@@ -95,14 +95,14 @@ def _inherited_keys(mapper: Any) -> set[Any]:
 
 
 def _columns_in(expression: Any) -> set[Any]:
-    return {_table_column(each) for each in iterate(expression) if isinstance(each, sa.ColumnClause)}
+    return {table_column(each) for each in iterate(expression) if isinstance(each, sa.ColumnClause)}
 
 
-def _table_column(expression: Any) -> Any:
+def table_column(expression: Any) -> Any:
     """Return the column behind annotations, an alias, and a cast that keeps ids as they are; else None."""
     if isinstance(expression, sa.Cast) and isinstance(expression.clause.type, sa.Integer | sa.UUID):
         is_exact = isinstance(expression.type, sa.Integer | sa.String) and not getattr(expression.type, "length", None)
-        return _table_column(expression.clause) if is_exact else None
+        return table_column(expression.clause) if is_exact else None
     table = _unaliased(getattr(expression, "table", None))
     return table.columns[expression.key] if isinstance(table, sa.Table) else None
 
