@@ -12,6 +12,8 @@ from tests.sdk.drive import settings, stored
 
 __all__ = ("ringward_django",)
 
+BANS = "entity person {} entity doc { relation owner @person  relation guest @person  permission p = guest not owner }"
+
 
 @pytest.fixture
 def ringward_schema():
@@ -120,10 +122,48 @@ def test_a_manager_filters_as_it_does_outside_of_requests(app, declare, reconcil
 def test_a_manager_that_may_vary_is_refused_unless_all_rows_count(app, declare, reconciled, monkeypatch):
     for method in app.REFUSED.values():
         monkeypatch.setattr(app.Alive, "get_queryset", method)
-        with pytest.raises(InvalidDeclaration, match=r"manager Alive of library\.Share .*all_rows=True"):
-            declare("shares.person")
+        declare("shares.person")
+        for refused in (reconciled, lambda: declare(Related("shares.person", all_rows=False))):
+            with pytest.raises(InvalidDeclaration, match=r"manager Alive of library\.Share .*all_rows=True"):
+                refused()
         declare(Related("shares.person", all_rows=True))
         assert reconciled() == of_both_books([1, 2, 3])
+
+
+@pytest.mark.parametrize("manager", ["method", "tenant or none"])
+def test_a_hidden_ban_still_bans_in_a_new_tenant(app, declare, reconciled, ringward_client, monkeypatch, manager):
+    from django.conf import settings
+
+    from ringward_client.django import check_declarations, testing
+
+    ringward_client.write_schema(BANS)
+    monkeypatch.setattr(app.Alive, "get_queryset", (app.FOLLOWED | app.REFUSED)[manager])
+    declare("shares.person")
+    testing.load_rows(["default"], settings.RINGWARD)
+    assert stored(ringward_client) == reconciled() == of_both_books([1, 2, 3])
+    assert "keep that with all_rows=True" in check_declarations()[0].msg
+
+
+def test_a_relation_that_grants_and_bans_needs_the_option(app, declare, reconciled, ringward_client):
+    from ringward_client.django import check_declarations, outbox_status
+
+    declare("shares.person")
+    reconciled()
+    ringward_client.write_schema(BANS.replace("not owner", "not owner  permission appeal = owner"))
+    assert [each.id for each in check_declarations()] == ["ringward_client.E002"]
+    app.Share.objects.filter(book=1, person=1).update(deleted=True)
+    assert "all_rows=False" in outbox_status().refused["doc:1"]
+    app.Share._base_manager.filter(book=2, person__in=[1, 3]).delete()
+    assert "doc:2#owner@person:1" not in stored(ringward_client)
+    declare(Related("shares.person", all_rows=False))
+    assert (reconciled(), check_declarations()) == (of_both_books([2]), [])
+
+
+def test_where_takes_a_wrapped_constant_and_another_column(app, declare, reconciled, ringward_client):
+    declare(Related("shares.person", where={"state": app.models.Value("banned"), "person": app.models.F("tenant")}))
+    assert reconciled() == of_both_books([1])
+    app.Share.objects.update(tenant=9)
+    assert stored(ringward_client) == set()
 
 
 def test_a_manager_with_an_unknown_instruction_is_refused(declare, monkeypatch):

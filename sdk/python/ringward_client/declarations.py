@@ -25,8 +25,8 @@ class Related:
     path: a column, a foreign key or a collection of the model; or ``collection.key`` for a key of the collection's
     rows. type: of the subjects, if the path does not lead to a model. relation: makes each a subject set, as
     ``member``. where: the value, or a list of values, that each column of a row must have for it to count.
-    all_rows: rows that a Django manager hides count too. requires: the permission that Django's guards require on a
-    row before a user sets the foreign key to it.
+    all_rows: whether rows that a Django manager hides count; without it, such a manager causes a warning.
+    requires: the permission that Django's guards require on a row before a user sets the foreign key to it.
     """
 
     path: str
@@ -34,7 +34,7 @@ class Related:
     type: str = ""
     relation: str = ""
     where: Mapping[str, object] = field(default_factory=dict)
-    all_rows: bool = False
+    all_rows: bool | None = None
     requires: str = ""
 
 
@@ -83,7 +83,7 @@ class Source(NamedTuple):
     that decide whether a row counts, each with the column of ``table`` that holds the primary key of its row, or with
     None if it is in ``table``. where: columns, each with the values that count. conditions: further ones, as the
     ORM's expressions. entity_conditions: those that only require the entity to be of the declared subclass.
-    requires: as in ``Related``.
+    requires: as in ``Related``. manager: in Django, the ``ManagerFilter`` if there is one.
     """
 
     name: str
@@ -98,6 +98,7 @@ class Source(NamedTuple):
     conditions: Sequence[Any] = ()
     entity_conditions: Sequence[Any] = ()
     requires: str = ""
+    manager: Any = None
 
     def restricted(self, rows: Restriction, entities: Restriction) -> Source:
         """Return the source with these ``conditions`` and ``entity_conditions``, and their ``reads``."""

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import time
-from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from functools import cache, partial
 from typing import Any
@@ -19,9 +19,12 @@ from django.db.transaction import atomic
 from ..declarations import Declaration, InvalidDeclaration, Source
 from ..keys import keys_of
 from ..outbox.tables import DIALECTS, naming_hidden_rows
-from ..outbox.watches import Column, Watch, watches_of
+from ..outbox.watches import Column, Watch, digest, watches_of
 from .declared import all_rows, caseless_key, declarations, source_rows
 from .expressions import key_of, target_of
+
+CountsHidden = Callable[["DjangoTransaction", Source], bool]
+"""Decides for a source without ``all_rows``; see ``hidden_rows``. Only reading such a source needs it."""
 
 
 class DjangoDatabase:
@@ -31,8 +34,9 @@ class DjangoDatabase:
     install_step = "run manage.py migrate"
     bypass_step = "name a connection with the same NAME in RINGWARD_DELIVERY_DATABASES"
 
-    def __init__(self, using: str) -> None:
+    def __init__(self, using: str, counts_hidden: CountsHidden | None = None) -> None:
         self._using = using
+        self._counts_hidden = counts_hidden
         if connections[using].vendor not in DIALECTS:
             raise InvalidDeclaration(f"the outbox needs PostgreSQL or SQLite, not {connections[using].display_name}")
 
@@ -43,8 +47,17 @@ class DjangoDatabase:
 
     @property
     def watches(self) -> Sequence[Watch]:
-        """See Database."""
-        return _watches(connections[self._using].vendor)
+        """See Database. Versions include ``all_rows``, which tells these triggers from those of 0.3.0."""
+        return [
+            watch._replace(version=digest(watch.version, options))
+            if (
+                options := sorted(
+                    f"{each.manager.key} {each.manager.all_rows}" for each in watch.sources if each.manager
+                )
+            )
+            else watch
+            for watch in plain_watches(is_sqlite=connections[self._using].vendor == "sqlite")
+        ]
 
     @property
     def table_names(self) -> Collection[str]:
@@ -53,14 +66,13 @@ class DjangoDatabase:
 
     def stores(self, declaration: Declaration) -> bool:
         """See Database. Without ``allow_migrate``, a router leaves empty tables in the other databases."""
-        if not router.allow_migrate_model(self._using, declaration.table) and not has_table(
-            declaration.table, self._using
-        ):
+        name = declaration.table._meta.db_table
+        if not (router.allow_migrate_model(self._using, declaration.table) or has_table(name, self._using)):
             return False
         if not router.routers or router.db_for_write(declaration.table) == self._using:
             return True
         with self.transaction(is_snapshot=True) as transaction:
-            return has_table(declaration.table, self._using) and transaction.has_rows(declaration.table)
+            return has_table(name, self._using) and transaction.has_rows(declaration.table)
 
     @contextmanager
     def transaction(self, *, is_snapshot: bool = False, as_application: bool = False) -> Iterator[DjangoTransaction]:
@@ -74,7 +86,7 @@ class DjangoDatabase:
             connection.close_if_unusable_or_obsolete()
         is_outermost = not connection.in_atomic_block and connection.get_autocommit()
         with naming_hidden_rows(self), atomic(connection.alias):
-            transaction = DjangoTransaction(connection.alias)
+            transaction = DjangoTransaction(connection.alias, self._counts_hidden)
             if is_outermost and not transaction.is_sqlite:
                 level = "REPEATABLE READ" if is_snapshot else "READ COMMITTED"
                 with connection.wrap_database_errors, connection.create_cursor() as cursor:
@@ -89,7 +101,9 @@ class DjangoTransaction:
 
     schema = ""
 
-    def __init__(self, using: str) -> None:
+    def __init__(self, using: str, counts_hidden: CountsHidden | None = None) -> None:
+        self.using = using
+        self._counts_hidden = counts_hidden
         self._connection = connections[using]
         self.is_sqlite: bool = self._connection.vendor == "sqlite"
         self._sees_all = self.is_sqlite
@@ -110,8 +124,12 @@ class DjangoTransaction:
         if subjects and len(values := keys_of(subjects, partial(key_of, source.value))) == len(subjects):
             rows = rows.filter(**{f"{value}__in": values})
         if ids is not None:
-            return list(rows.filter(**{f"{key}__in": keys_of(ids, partial(key_of, source.key))}))
-        found: Iterable[Sequence[Any]] = rows.iterator(10_000)
+            rows = rows.filter(**{f"{key}__in": keys_of(ids, partial(key_of, source.key))})
+        if (manager := source.manager) and manager.all_rows is None:
+            assert self._counts_hidden
+            if not rows.exclude(*manager.conditions).exists() or not self._counts_hidden(self, source):
+                rows = rows.none() if manager.refusal else rows.filter(*manager.conditions)
+        found: Iterable[Sequence[Any]] = rows.iterator(10_000) if ids is None else list(rows)
         return found
 
     def loaded(self, column: Any, stored: Sequence[object]) -> Sequence[object]:
@@ -139,21 +157,16 @@ class DjangoTransaction:
             self._sees_all = True
 
 
-def has_table(model: Any, using: str) -> bool:
-    """Whether a database has the table or view of a model."""
-    return model._meta.db_table in connections[using].introspection.table_names(include_views=True)
+def has_table(name: str, using: str) -> bool:
+    """Whether a database has a table or view."""
+    return name in connections[using].introspection.table_names(include_views=True)
 
 
 class _Catalog:
     """Implements ``Catalog``. An inherited field is stored in the table of the model that defines it."""
 
-    def __init__(self, vendor: str) -> None:
-        self._ids = (
-            models.IntegerField,
-            models.CharField,
-            models.TextField,
-            *[models.UUIDField] * (vendor != "sqlite"),
-        )
+    def __init__(self, *, is_sqlite: bool) -> None:
+        self._ids = (models.IntegerField, models.CharField, models.TextField, *[models.UUIDField] * (not is_sqlite))
 
     def column(self, column: Any) -> Column:
         schema, table = split_identifier(column.model._meta.db_table)
@@ -175,8 +188,9 @@ def _spelled(field: Any) -> Any:
 
 
 @cache
-def _watches(vendor: str) -> Sequence[Watch]:
-    return watches_of(declarations().values(), _Catalog(vendor))
+def plain_watches(*, is_sqlite: bool) -> Sequence[Watch]:
+    """Return the watches with the versions that they had in 0.3.0."""
+    return watches_of(declarations().values(), _Catalog(is_sqlite=is_sqlite))
 
 
-setting_changed.connect(lambda **_: _watches.cache_clear(), weak=False)
+setting_changed.connect(lambda **_: plain_watches.cache_clear(), weak=False)

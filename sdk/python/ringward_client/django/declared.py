@@ -3,9 +3,9 @@
 from __future__ import annotations
 
 import logging
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator, Mapping, Sequence
 from functools import cache
-from typing import Any
+from typing import Any, NamedTuple
 
 from django.apps import apps
 from django.conf import settings
@@ -18,12 +18,14 @@ from ..declarations import (
     Declaration,
     Entity,
     InvalidDeclaration,
+    Related,
     Restriction,
     Source,
     ensure_same_value,
     wanted_values,
 )
-from ..keys import EXACT_COLLATIONS
+from ..keys import EXACT_COLLATIONS, id_text
+from ..outbox.watches import digest
 from .entity_types import key_owner, type_of
 from .expressions import target_of
 from .managers import restriction_of
@@ -36,6 +38,20 @@ _KINDS = (
     (models.FloatField | models.DecimalField, float),
     (models.CharField | models.TextField | models.UUIDField | models.DateField, str),
 )
+
+
+class ManagerFilter(NamedTuple):
+    """How a source treats its manager. key: identifies the declaration in the database, and label in messages.
+
+    conditions: the manager's, if ``hidden_rows`` decides whether they apply. refusal: why it cannot be followed.
+    """
+
+    type: str
+    key: str
+    label: str
+    all_rows: bool | None
+    conditions: Sequence[Any] = ()
+    refusal: str = ""
 
 
 @cache
@@ -54,7 +70,7 @@ def declarations() -> Mapping[str, Declaration]:
                 f"{model._meta.label}.__ringward__ must be an Entity, and the only one of its type"
             )
         try:
-            found[type_of(model)] = _declaration(model, [*_sources(model._meta.concrete_model, entity)])
+            found[type_of(model)] = _declaration(model, [*_sources(model._meta.concrete_model, type_of(model), entity)])
         except (FieldDoesNotExist, InvalidDeclaration) as error:
             raise InvalidDeclaration(f"{model._meta.label}.__ringward__: {error}") from error
     referred = [
@@ -98,23 +114,25 @@ def _declaration(model: Any, sources: list[Source]) -> Declaration:
     return Declaration(type_of(model), table, table._meta.pk, sources)
 
 
-def _sources(model: Any, entity: Entity) -> Iterator[Source]:
+def _sources(model: Any, entity_type: str, entity: Entity) -> Iterator[Source]:
     for name, related in entity.relations:
         table, key, value = _path(model, related.path)
         target = _model_of(value, table)
         if not (related.type or target):
             raise InvalidDeclaration(f"{related.path} is no foreign key; give its type, as in Related(…, type='user')")
-        where = [_where(_column(table, column), wanted) for column, wanted in related.where.items()]
+        where = [_where(table, column, wanted) for column, wanted in related.where.items()]
         source = Source(name, table, key, value, related.type or type_of(target), related.relation, where)
         field = model._meta.get_field(related.path.partition(".")[0])
         if related.requires and not isinstance(field, models.ForeignKey):
             raise InvalidDeclaration(f"requires: {related.path} is no foreign key of {model._meta.label}")
         if related.requires and source.subject_type != type_of(target):
             raise InvalidDeclaration(f"requires: {related.path} leads to the type {type_of(target)!r}; remove type=")
-        rows = Restriction() if related.all_rows else _shown_rows(field, source)
+        rows, manager = _manager_filter(entity_type, related, field=field, source=source)
+        compared = (each.name for each in related.where.values() if isinstance(each, models.F))
+        rows &= Restriction(reads=[(_column(table, each), None) for each in compared])
         if value.is_relation and (spelled := caseless_key(value)):  # the subject's row has its id
             rows &= Restriction([models.Q((f"{value.attname}__isnull", False))], [(spelled, value)])
-        yield source._replace(requires=related.requires).restricted(rows, _own_rows(model, field, key))
+        yield source._replace(requires=related.requires, manager=manager).restricted(rows, _own_rows(model, field, key))
     for name, column in entity.attributes.items():
         value = _column(model, column)
         kind = next((kind for fields, kind in _KINDS if isinstance(value, fields)), None)
@@ -153,6 +171,22 @@ def _is_generic(field: Any) -> bool:
     return hasattr(field, "object_id_field_name")
 
 
+def _manager_filter(
+    kind: str, related: Related, *, field: Any, source: Source
+) -> tuple[Restriction, ManagerFilter | None]:
+    """Without ``all_rows``, the triggers watch the manager's columns whether or not its conditions apply."""
+    where = sorted((column.name, sorted(map(id_text, values))) for column, values in source.where)
+    key = f"{kind}.{source.name}:{digest(related.path, source.subject_type, source.subject_relation, where)}"
+    manager = ManagerFilter(kind, key, f"{kind}.{source.name} (from {related.path!r})", related.all_rows)
+    if related.all_rows is not None:
+        return Restriction() if related.all_rows else _shown_rows(field, source), manager
+    try:
+        rows = _shown_rows(field, source)
+    except InvalidDeclaration as error:
+        return Restriction(), manager._replace(refusal=str(error))
+    return Restriction(reads=rows.reads), manager._replace(conditions=rows.conditions) if rows.conditions else None
+
+
 def _shown_rows(field: Any, source: Source) -> Restriction:
     """Follow the manager that Django uses for a collection. That is never the one of a ``through`` model."""
     if field.many_to_many:
@@ -179,7 +213,12 @@ def _own_rows(model: Any, field: Any, key: Any) -> Restriction:
     return Restriction([models.Exists(children)], [(model._meta.pk, key)])
 
 
-def _where(column: Any, wanted: object) -> tuple[Any, list[object]]:
+def _where(table: Any, name: str, wanted: Any) -> tuple[Any, list[object]]:
+    column = _column(table, name)
+    if type(wanted) is models.F:
+        return column, [wanted]
+    if type(wanted) is models.Value and wanted.value is not None:
+        wanted = wanted.value
     holds_lists = isinstance(column, models.JSONField) or hasattr(column, "base_field")
     is_nullable = column.null or column.generated or isinstance(column, models.JSONField)
     return column, wanted_values(column, [wanted] if holds_lists else wanted, convert=_value, is_nullable=is_nullable)

@@ -9,13 +9,12 @@ from typing import Any
 from django.apps import apps
 from django.core import checks
 from django.core.exceptions import ImproperlyConfigured
-from django.db import DEFAULT_DB_ALIAS, connections
+from django.db import DEFAULT_DB_ALIAS, connections, router
 
 from ..clients import Client, stored_rows
 from ..declarations import InvalidDeclaration, ensure_admitted
 from ..errors import CallFailed
 from ..outbox import reconciliation
-from ..outbox.delivery import Delivery
 from ..outbox.reconciliation import MAX_DELETIONS, Reconciliation
 from ..outbox.tables import DIALECTS, OutboxStatus
 from ..outbox.triggers.installation import audit, verify_triggers
@@ -23,6 +22,7 @@ from ..outbox.worker import deliver_due
 from .backend import client
 from .database import DjangoDatabase, DjangoTransaction
 from .declared import declarations
+from .hidden_rows import DjangoDelivery, ambiguous_sources
 from .testing import is_test_database, may_deliver
 
 
@@ -70,6 +70,7 @@ def verify(other: Client | None = None, *, using: str = DEFAULT_DB_ALIAS) -> Non
     verify_schema(other)
     if declarations():
         verify_triggers(DjangoDatabase(using), raises=True)
+        DjangoDelivery(using, stored_rows(other or client())).verify_meanings()
 
 
 def verify_schema(other: Client | None = None) -> None:
@@ -84,13 +85,14 @@ def check_declarations(**_: object) -> list[Any]:
         if declarations() and not apps.is_installed("ringward_client"):
             raise InvalidDeclaration("declared models need ringward_client in INSTALLED_APPS")
         verify_schema()
+        deliveries = [(delivery_of(router.db_for_write(each.table)), each) for each in ambiguous_sources()]
+        return [checks.Warning(each.warning(source), id="ringward_client.W003") for each, source in deliveries]
     except InvalidDeclaration as error:
         return [checks.Error(str(error), id="ringward_client.E002")]
     except CallFailed as error:
         return [checks.Warning(f"the declarations are not verified: {error}", id="ringward_client.W001")]
     except ImproperlyConfigured:  # check_types reports it
-        pass
-    return []
+        return []
 
 
 def check_triggers(*, databases: Iterable[str] | None = None, **_: object) -> list[Any]:
@@ -102,9 +104,9 @@ def check_triggers(*, databases: Iterable[str] | None = None, **_: object) -> li
     return []
 
 
-def delivery_of(using: str) -> Delivery:
+def delivery_of(using: str) -> DjangoDelivery:
     """Return the outbox of a database."""
-    return Delivery(DjangoDatabase(using), stored_rows(client(using)))
+    return DjangoDelivery(using, stored_rows(client(using)))
 
 
 checks.register(check_declarations)

@@ -6,6 +6,7 @@ import math
 import re
 from collections import defaultdict
 from collections.abc import Callable, Iterable
+from contextlib import suppress
 from typing import Any
 
 from django.db import connections
@@ -19,6 +20,8 @@ from ..outbox.tables import DIALECTS
 from ..outbox.triggers.installation import MigrationRun, audit
 from ..outbox.wrappers import WrappedTypes
 from .database import DjangoDatabase, DjangoTransaction
+from .declared import declarations
+from .hidden_rows import ambiguous_sources, store_meanings
 from .outbox import delivery_of
 from .testing import may_deliver
 
@@ -122,6 +125,7 @@ def _connected(*, connection: Any, **_: object) -> None:
 
 def _before_migrations(*, using: str, **_: object) -> None:
     if connections[using].vendor in DIALECTS:
+        store_meanings(using)
         with atomic(using):
             tracker_of(connections[using]).migration = MigrationRun(DjangoDatabase(using), DjangoTransaction(using))
 
@@ -132,6 +136,9 @@ def _after_migrations(*, using: str, **_: object) -> None:
     migration, tracker.migration = tracker.migration, None
     with atomic(using):
         migration.finish()
+    if any(ambiguous_sources()) and may_deliver(using):
+        with suppress(Exception):  # the first delivery does it otherwise, and reports the failure
+            delivery_of(using).settle(declarations())
     types = _wrapped[using, connections[using].settings_dict["NAME"]] = WrappedTypes()
     if (found := audit(DjangoDatabase(using), DjangoTransaction(using))).types:
         found.logged()

@@ -12,7 +12,7 @@ from collections import defaultdict
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from typing import NamedTuple
 
-from ..declarations import ensure_admitted
+from ..declarations import InvalidDeclaration, ensure_admitted
 from ..rows import Difference, Row, StoredRows, differences
 from . import tables
 from .leases import leased
@@ -106,7 +106,7 @@ class Delivery:
             try:
                 selections = [*selections_of(self.database, transaction, marks)]
                 return selections, [row for each in selections for row in each.wanted(transaction)], {}
-            except BAD_VALUE as error:
+            except (*BAD_VALUE, InvalidDeclaration) as error:
                 reason = f"cannot read the rows of {entities[0]}: {error!r}"
         else:  # as of a newer release of the application
             reason = f"no model declares the type of {entities[0]}"

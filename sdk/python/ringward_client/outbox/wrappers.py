@@ -61,7 +61,8 @@ def table_watches(declarations: Iterable[Declaration]) -> list[TableWatch]:
     for kind, table, key, sources in declarations:
         columns: dict[tuple[Any, Any], dict[Any, None]] = defaultdict(dict, {(table, key): {}})
         for source in sources:
-            columns[source.table, source.key] |= dict.fromkeys([source.value, *(each for each, _ in source.where)])
+            read = [*(each for each, _ in source.where), *(each for each, via in source.reads if via is None)]
+            columns[source.table, source.key] |= dict.fromkeys([source.value, *read])
         watches += (TableWatch(kind, *place, [*found], n == 0) for n, (place, found) in enumerate(columns.items()))
     return watches
 

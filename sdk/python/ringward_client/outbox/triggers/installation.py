@@ -24,12 +24,12 @@ _drops = re.compile(r"\bDROP\s", re.IGNORECASE).search
 
 def install(database: Database, transaction: Transaction) -> None:
     """Make the triggers match the declarations, as far as the tables exist and the role may."""
-    _renew(database, transaction, compares=bool(_triggers(transaction).installed))
+    _renew(database, transaction, compares=bool(triggers_of(transaction).installed))
 
 
 def uninstall(transaction: Transaction) -> None:
     """Remove all triggers of the outbox."""
-    triggers = _triggers(transaction)
+    triggers = triggers_of(transaction)
     _run(transaction, [each for name in triggers.installed for each in triggers.removal(name)])
 
 
@@ -52,7 +52,7 @@ class Audit(NamedTuple):
 
 def audit(database: Database, transaction: Transaction) -> Audit:
     """Compare the triggers of the existing tables with the declarations."""
-    triggers = _triggers(transaction)
+    triggers = triggers_of(transaction)
     found = [each for each in database.watches if triggers.exists(each) and not triggers.records(each)]
     problems = []
     if tables := {each.key.table for each in found if triggers.columns(each)}:
@@ -89,7 +89,7 @@ class MigrationRun:
     def __init__(self, database: Database, transaction: Transaction) -> None:
         self._database = database
         self._transaction = transaction
-        triggers = _triggers(transaction)
+        triggers = triggers_of(transaction)
         is_new = not any(triggers.exists(each) for each in database.watches if each.sources)
         self._compares = is_new or triggers.has_outbox  # the first load of existing rows is left to the user
         if not triggers.installed:
@@ -102,7 +102,7 @@ class MigrationRun:
         if _mentions(statement, "ringward_outbox"):
             uninstall(self._transaction)
         elif self._transaction.is_sqlite:
-            triggers = _triggers(self._transaction)
+            triggers = triggers_of(self._transaction)
             names = [name for name, table in triggers.installed.items() if _mentions(statement, table)]
             _run(self._transaction, [each for name in names for each in triggers.removal(name)])
 
@@ -116,7 +116,7 @@ class MigrationRun:
     def finish(self) -> None:
         """Renew all triggers."""
         _renew(self._database, self._transaction, compares=self._compares)
-        if _triggers(self._transaction).may_change():
+        if triggers_of(self._transaction).may_change():
             statement = "UPDATE ringward_outbox SET due_at = 0 WHERE entity LIKE ? AND error = ''"
             self._transaction.execute(statement, [f"%/{ALL}:%"])
 
@@ -125,10 +125,10 @@ def _renew(database: Database, transaction: Transaction, *, compares: bool, due_
     """compares: have the worker compare the types whose triggers change, since those may have missed something."""
     if not _plan(database, transaction)[0]:
         return
-    _triggers(transaction).lock()
+    triggers_of(transaction).lock()
     statements, kinds = _plan(database, transaction)  # another process may have been first
     _run(transaction, statements)
-    triggers = _triggers(transaction)
+    triggers = triggers_of(transaction)
     for watch in database.watches:
         if compares and watch.is_own and watch.type in kinds and triggers.may_have_rows(watch):
             earlier, entity = comparison_marks(watch.type, database.watches)
@@ -138,7 +138,7 @@ def _renew(database: Database, transaction: Transaction, *, compares: bool, due_
 
 def _plan(database: Database, transaction: Transaction) -> tuple[list[str], Collection[str]]:
     """Return the statements to run, and the types that they concern. Other applications keep their triggers."""
-    triggers = _triggers(transaction)
+    triggers = triggers_of(transaction)
     if not triggers.may_change():
         return [], ()
     renewals, kinds, wanted = [], set(), set()
@@ -153,7 +153,8 @@ def _plan(database: Database, transaction: Transaction) -> tuple[list[str], Coll
     return [*(each for name in stale for each in triggers.removal(name)), *renewals], kinds
 
 
-def _triggers(transaction: Transaction) -> PostgresTriggers | SqliteTriggers:
+def triggers_of(transaction: Transaction) -> PostgresTriggers | SqliteTriggers:
+    """Return the triggers as they are now."""
     return SqliteTriggers(transaction) if transaction.is_sqlite else PostgresTriggers(transaction)
 
 

@@ -1,0 +1,173 @@
+"""Decides whether the rows that a manager hides count, for collections that are declared without ``all_rows``.
+
+They counted in 0.2.0 and did not in 0.3.0, and each database keeps the meaning that it has:
+
+- With the triggers that 0.3.0 made for the declaration, they don't count.
+- With an outbox but no triggers, either release may have run. They count if Ringward has their relationships.
+- Otherwise the schema decides: they count in a ban, and don't in a grant.
+
+Triggers and deliveries destroy this evidence, so the result is stored first, as expired leases. That table exists
+before any migration runs, every deliverer may write it, and earlier releases ignore such rows.
+"""
+
+from __future__ import annotations
+
+import logging
+from collections.abc import Callable, Collection, Iterator
+from functools import partial
+from typing import Any
+
+from django.db import connections
+
+from ..declarations import InvalidDeclaration, Source
+from ..outbox.delivery import BatchResult, Delivery
+from ..outbox.selections import Selection
+from ..outbox.tables import WRITE_LOCK
+from ..outbox.triggers.installation import triggers_of
+from ..polarity import negations
+from ..rows import StoredRows
+from .database import DjangoDatabase, DjangoTransaction, has_table, plain_watches
+from .declared import declarations
+
+log = logging.getLogger("ringward_client")
+
+_ALL, _SHOWN, _AS_DELIVERED, _UNKNOWN = "all", "shown", "as delivered", "unknown"
+_PREFIX = "all_rows/"  # alone, it says that declarations without a stored meaning are new
+_INSERT = "INSERT INTO ringward_leases (holder, entity, ends_at) VALUES (?, ?, 0) ON CONFLICT DO NOTHING"
+_UPDATE = "UPDATE ringward_leases SET holder = ? WHERE entity = ?"
+_SQLITE_TRIGGERS = "SELECT sql FROM sqlite_master WHERE type = 'trigger' AND name GLOB 'ringward_*'"
+_POSTGRES_TRIGGERS = """
+SELECT prosrc FROM pg_proc JOIN pg_class c ON relnamespace = pronamespace
+WHERE c.oid = to_regclass('ringward_outbox') AND proname ~ '^ringward_[0-9a-f]{12}$'
+"""
+
+_settled: set[object] = set()
+
+
+class DjangoDelivery(Delivery):
+    """Stores the meanings before it changes what they are derived from."""
+
+    database: DjangoDatabase
+
+    def __init__(self, using: str, stored: StoredRows) -> None:
+        super().__init__(DjangoDatabase(using, partial(counts_hidden, lambda: stored)), stored)
+        self._place = using, connections[using].settings_dict["NAME"]
+
+    def verify(self) -> None:
+        """See Delivery, and ``verify_meanings``."""
+        super().verify()
+        self.verify_meanings()
+
+    def verify_meanings(self) -> None:
+        """Log the warning for each ambiguous source of this database. Raises InvalidDeclaration."""
+        for source in ambiguous_sources():
+            if self.database.stores(declarations()[source.manager.type]):
+                log.warning("%s", self.warning(source))
+
+    def warning(self, source: Source) -> str:
+        """Say what an ambiguous source means here. Raises InvalidDeclaration if it needs the option."""
+        try:
+            with self.database.transaction(is_snapshot=True) as transaction:
+                counts = counts_hidden(lambda: self.stored, transaction, source)
+        except InvalidDeclaration:
+            raise
+        except Exception as error:  # an application may start before its database, and tests may forbid queries
+            return f"{source.manager.label} should have all_rows=True or False; its meaning is not verified: {error}"
+        verb = "counts" if counts else "leaves out"
+        return f"{source.manager.label} {verb} the rows that its manager hides; keep that with all_rows={counts}"
+
+    def deliver_batch(self, entities: Collection[str], **options: Any) -> BatchResult:
+        """See Delivery."""
+        self.settle({each.partition(":")[0] for each in entities})
+        return super().deliver_batch(entities, **options)
+
+    def settle(self, kinds: Collection[str]) -> None:
+        """Store those meanings of some types that only Ringward's relationships tell. The first process wins."""
+        for source in ambiguous_sources():
+            if source.manager.type not in kinds or (key := (*self._place, source.manager.key)) in _settled:
+                continue
+            with self.database.transaction(is_snapshot=True) as transaction:
+                if _meaning(transaction, source) != _AS_DELIVERED:
+                    _settled.add(key)
+                    continue
+                row = [_delivered_meaning(transaction, source, self.stored), _PREFIX + source.manager.key]
+            with self.database.transaction() as transaction:
+                transaction.execute(_INSERT, row)
+                transaction.execute(f"{_UPDATE} AND holder = ?", [*row, _AS_DELIVERED])
+
+
+def ambiguous_sources() -> Iterator[Source]:
+    """Yield the sources that lack ``all_rows`` although their manager hides rows."""
+    return (each for each in _sources() if each.manager.all_rows is None)
+
+
+def store_meanings(using: str) -> None:
+    """Call this before any trigger changes. It needs no node."""
+    if not has_table("ringward_leases", using):
+        return
+    with DjangoDatabase(using).transaction(as_application=True) as transaction:
+        if transaction.is_sqlite:
+            transaction.execute(WRITE_LOCK)
+        elif not transaction.execute("SELECT 1 WHERE has_table_privilege('ringward_leases', 'INSERT')"):
+            return  # a role may run migrations of its own without access to the outbox
+        for source in _sources():
+            option = source.manager.all_rows
+            meaning = _meaning(transaction, source) if option is None else _ALL if option else _SHOWN
+            if option is None and meaning != _UNKNOWN:
+                transaction.execute(_INSERT, [meaning, _PREFIX + source.manager.key])
+            if meaning in (_ALL, _SHOWN):
+                transaction.execute(_UPDATE, [meaning, _PREFIX + source.manager.key])
+        transaction.execute(_INSERT, [_UNKNOWN, _PREFIX])
+
+
+def counts_hidden(stored: Callable[[], StoredRows], transaction: DjangoTransaction, source: Source) -> bool:
+    """Decide for an ambiguous source. Raises InvalidDeclaration if it needs the option, and CallFailed."""
+    manager, meaning = source.manager, _meaning(transaction, source)
+    if meaning == _AS_DELIVERED:
+        meaning = _delivered_meaning(transaction, source, stored())
+    counts = {meaning == _ALL} if meaning in (_ALL, _SHOWN) else negations(stored().schema(), manager.type, source.name)
+    if manager.refusal and counts != {True}:
+        raise InvalidDeclaration(f"{manager.label}: {manager.refusal}")
+    if len(counts) != 1:
+        raise InvalidDeclaration(
+            f"{manager.label} is neither only a grant nor only a ban in the schema, and its manager hides rows;"
+            " count them with Related(…, all_rows=True), or leave them out with all_rows=False"
+        )
+    return counts.pop()
+
+
+def _sources() -> Iterator[Source]:
+    return (source for each in declarations().values() for source in each.sources if source.manager)
+
+
+def _meaning(transaction: DjangoTransaction, source: Source) -> str:
+    """Return what the database tells. Triggers of 0.3.0 override a stored meaning, since they follow a rollback."""
+    if not has_table("ringward_leases", transaction.using):
+        return _UNKNOWN
+    keys = [_PREFIX + source.manager.key, _PREFIX]
+    stored = dict(transaction.execute("SELECT entity, holder FROM ringward_leases WHERE entity IN (?, ?)", keys))
+    if [*stored] == [_PREFIX]:
+        return _UNKNOWN
+    triggers = transaction.execute(_SQLITE_TRIGGERS if transaction.is_sqlite else _POSTGRES_TRIGGERS)
+    watches = [each for each in plain_watches(is_sqlite=transaction.is_sqlite) if source in each.sources]
+    if all(any(each.version in body for (body,) in triggers) for each in watches):
+        return _SHOWN
+    is_older = not triggers and all(map(triggers_of(transaction).exists, watches))
+    return str(stored.get(keys[0], _AS_DELIVERED if is_older else _UNKNOWN))
+
+
+def _delivered_meaning(transaction: DjangoTransaction, source: Source, stored: StoredRows) -> str:
+    """Return ``_ALL`` if Ringward has the hidden rows. Under a manager that cannot be followed, any may be hidden."""
+    declaration = declarations()[source.manager.type]
+    whole = Selection(declaration._replace(sources=[source._replace(manager=None)]))
+    shown = [
+        each._replace(manager=None, conditions=[*each.conditions, *each.manager.conditions]) if each.manager else each
+        for each in declaration.sources
+        if each.name == source.name and not source.manager.refusal
+    ]
+    hidden = {*whole.wanted(transaction)}.difference(Selection(declaration._replace(sources=shown)).wanted(transaction))
+    waiting = {entity for (entity,) in transaction.execute("SELECT DISTINCT entity FROM ringward_outbox")}
+    delivered = {row for row in hidden if f"{row[0]}:{row[1]}" not in waiting}
+    if source.manager.refusal and not delivered:  # 0.3.0 refused it, so any relationship is from 0.2.0
+        return _ALL if any(any(Selection(each).stored(stored)) for each in declarations().values()) else _UNKNOWN
+    return _ALL if hidden and not (delivered or hidden).difference(whole.stored(stored)) else _UNKNOWN

@@ -1,0 +1,53 @@
+"""Finds out from a schema whether the relationships of a relation grant access, deny it, or both."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator
+from typing import Any
+
+from .declarations import InvalidDeclaration
+
+_UNION, _INTERSECTION, _EXCLUSION = 1, 2, 3  # of base.v1.Rewrite
+
+_Use = tuple[str, str, bool]  # an entity type, one of its members, and whether that is negated
+
+
+def negations(schema: Any, kind: str, relation: str) -> set[bool]:
+    """Return for each use of a relation in a ``base.v1.SchemaDefinition`` whether it denies.
+
+    An application may check any permission, even one that others exclude, and any relation that no permission uses.
+    """
+    types = dict(schema.entity_definitions)
+    uses = _reachable(types, ((each, name, False) for each in types for name in types[each].permissions))
+    unused = [(each, name, False) for each in types for name in types[each].relations if (each, name, True) not in uses]
+    return {use[2] for use in uses | _reachable(types, unused) if use[:2] == (kind, relation)}
+
+
+def _reachable(types: dict[str, Any], roots: Iterable[_Use]) -> set[_Use]:
+    found, left = set(), [*roots]
+    while left:
+        kind, name, denies = use = left.pop()
+        if use in found or kind not in types:
+            continue
+        found.add(use)
+        if name in types[kind].permissions:
+            left += _operands(types[kind], types[kind].permissions[name].child, denies=denies)
+        elif name in types[kind].relations:
+            left += ((each.type, each.relation, denies) for each in types[kind].relations[name].relation_references)
+    return found
+
+
+def _operands(entity: Any, child: Any, *, denies: bool) -> Iterator[_Use]:
+    operation, leaf = child.rewrite.rewrite_operation, child.leaf
+    if operation in (_UNION, _INTERSECTION, _EXCLUSION):
+        for number, each in enumerate(child.rewrite.children):
+            yield from _operands(entity, each, denies=denies != (operation == _EXCLUSION and number > 0))
+    elif leaf.HasField("computed_user_set"):
+        yield entity.name, leaf.computed_user_set.relation, denies
+    elif leaf.HasField("tuple_to_user_set"):
+        link, name = leaf.tuple_to_user_set.tupleSet.relation, leaf.tuple_to_user_set.computed.relation
+        kinds = [link[1:]] if link[0] == "@" else [each.type for each in entity.relations[link].relation_references]
+        yield entity.name, link, denies
+        yield from ((kind, name, denies) for kind in kinds)
+    elif not leaf.WhichOneof("type"):
+        raise InvalidDeclaration(f"a permission of {entity.name} has an unknown operator; upgrade ringward-client")
