@@ -167,13 +167,11 @@ def test_where_takes_a_wrapped_constant_and_another_column(app, declare, reconci
 
 
 def test_a_manager_with_an_unknown_instruction_is_refused(declare, monkeypatch):
-    from django.core.exceptions import ImproperlyConfigured
+    from ringward_client.django import managers
 
-    from ringward_client.django import bytecode
-
-    monkeypatch.setattr(bytecode, "_NAME_OPERATIONS", bytecode._NAME_OPERATIONS - {"LOAD_GLOBAL"})
-    with pytest.raises(ImproperlyConfigured, match=r"Alive\..* LOAD_GLOBAL is unknown"):
-        declare("shares.person")
+    monkeypatch.setattr(managers, "_NAME_OPERATIONS", managers._NAME_OPERATIONS - {"LOAD_GLOBAL"})
+    with pytest.raises(InvalidDeclaration, match=r"Alive .* LOAD_GLOBAL is unknown"):
+        declare(Related("shares.person", all_rows=False))
 
 
 def test_where_replaces_the_managers_condition_on_its_column(app, declare, reconciled, monkeypatch):

@@ -7,6 +7,7 @@ constant. A manager that filters nothing outside of requests is ignored, whateve
 
 from __future__ import annotations
 
+import dis
 from collections.abc import Collection, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, suppress
@@ -22,7 +23,6 @@ from django.db.models.sql import Query
 from django.db.models.sql.where import WhereNode
 
 from ..declarations import InvalidDeclaration, Restriction
-from .bytecode import instructions_of
 
 _ENTRY_POINTS = ("__init__", "get_queryset", "_chain", "_clone")
 _ORM_NAMES = {
@@ -33,6 +33,11 @@ _ORM_NAMES = {
     *models.__all__,
 }
 _ORM_CLASSES = (models.Model, models.Manager, models.QuerySet, models.Q, models.F, models.Expression, Enum)
+# All that refer to a global, an attribute or a module in Python 3.11 to 3.15.
+_NAME_OPERATIONS = {
+    *(f"{verb}_{place}" for verb in ("LOAD", "STORE", "DELETE") for place in ("ATTR", "GLOBAL", "NAME")),
+    *("LOAD_METHOD", "LOAD_SUPER_ATTR", "LOAD_FROM_DICT_OR_GLOBALS", "IMPORT_NAME", "IMPORT_FROM"),
+}
 
 
 def restriction_of(manager: Any, *, key: Any = None, replaced: Collection[Any] = ()) -> Restriction:
@@ -157,4 +162,8 @@ def _globals(method: Any) -> list[object]:
 
 
 def _operands(method: Any, *suffixes: str) -> list[str]:
-    return [each.argval for each in instructions_of(method.__code__) if each.opname.endswith(suffixes)]
+    """Raises InvalidDeclaration if a newer Python refers to a name in a way that would be overlooked."""
+    instructions = [*dis.get_instructions(method.__code__)]
+    if unknown := {each.opname for each in instructions if each.opcode in dis.hasname} - _NAME_OPERATIONS:
+        raise InvalidDeclaration(f"cannot be inspected by this client: Python's instruction {min(unknown)} is unknown")
+    return [each.argval for each in instructions if each.opname.endswith(suffixes)]
