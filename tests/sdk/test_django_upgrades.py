@@ -106,6 +106,15 @@ def test_migrate_needs_no_node_and_old_processes_go_on(project, ringward_client,
     assert stored(ringward_client) == notes(kept, 1, 2, 3, 4)
 
 
+@each_release
+def test_list_filters_follow_the_meaning(project, release, kept):
+    guest = "Role.objects.create(note_id=1, kind='guest', name='hidden', hidden=False)"
+    steps(project, "migrate", "add(1)", guest, release=release)
+    imports = "from ringward_client.django import permitted; from types import SimpleNamespace as User"
+    listed = f"{imports}; print('notes:', permitted(User(pk='hidden', is_active=True), 'view', Note.objects).count())"
+    assert f"notes: {int(kept == SHOWN)}" in steps(project, "migrate", "ringward reconcile --repair", listed)
+
+
 def test_0_3_without_triggers_is_not_taken_for_0_2(project, ringward_client):
     steps(project, "migrate", "add(1)", "ringward uninstall", release=RELEASE_0_3)
     steps(project, "Role.objects.update(hidden=True)")
