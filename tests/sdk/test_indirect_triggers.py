@@ -13,6 +13,7 @@ from tests.sdk.drive import stored
 from tests.sdk.drive.tables import engine_for
 from tests.sdk.outboxes import ANN, BEN, TWO_FOLDERS, engine, folders, on_postgres, on_sqlite, run, stack, start
 from tests.support.postgres import postgres_18
+from tests.support.programs import ROOT
 from tests.support.releases import RELEASE_0_3, source_of
 
 __all__ = ("engine", "stack", "start")
@@ -115,6 +116,15 @@ def test_a_renewal_follows_renamed_enum_labels(engine, start, renamed):
     assert (outbox.reconcile().differences, outbox.status()) == (0, (0, 0, {}))
 
 
+@on_postgres
+def test_a_mark_with_a_renamed_label_blocks_no_other(engine, start, ringward_client):
+    run(engine, "CREATE TYPE name_of AS ENUM ('old', '2')")
+    outbox = start(folders(key=sa.Enum("1", "2", name="name_of")))
+    rename = "ALTER TYPE name_of RENAME VALUE 'old' TO '1'"
+    run(engine, "INSERT INTO folders (id, owner) VALUES ('old', 'ann'), ('2', 'ben')", rename)
+    assert (stored(ringward_client), [*outbox.status().refused]) == ({BEN}, ["folder/key:old"])
+
+
 UPDATE = "UPDATE OR REPLACE seats SET {} WHERE id = 2".format
 INSERT = "REPLACE INTO seats (id, {}) VALUES (3, {})".format
 
@@ -173,8 +183,11 @@ def test_a_dump_of_one_table_is_restored_without_its_triggers(engine, start, rin
 
 OLD_APPLICATION = """
 import sys, sqlalchemy as sa
-from tests.sdk.test_triggers import Client, Outbox, folders
+from runpy import run_path
+from ringward_client import Client
+from ringward_client.sqlalchemy import Outbox
 
+folders = run_path(sys.argv[5])["folders"]
 engine, base = sa.create_engine(sys.argv[1]), folders(sys.argv[4])
 outbox = Outbox(Client(sys.argv[2], tenant=sys.argv[3], timeout=60), engine, base)
 outbox.verify()
@@ -189,6 +202,7 @@ def install_0_3(ringward_address, ringward_tenant):
 
     def install(engine, columns="owner"):
         command = [sys.executable, "-c", OLD_APPLICATION, str(engine.url), ringward_address, ringward_tenant, columns]
+        command.append(ROOT / "tests/sdk/outboxes.py")
         subprocess.run(command, cwd=source_of(RELEASE_0_3), env={"PYTHONPATH": "sdk/python"}, check=True)
 
     return install

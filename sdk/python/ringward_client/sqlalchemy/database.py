@@ -169,8 +169,8 @@ class SqlalchemyTransaction:
         return self._connection.execute(query.where(_holds(source.key, ids))).all()
 
     def loaded(self, column: Any, stored: Sequence[object]) -> Sequence[object]:
-        """See Transaction."""
-        typed = sa.type_coerce if self.is_sqlite else sa.cast
+        """See Transaction. A cast of a label that was renamed meanwhile would abort the transaction."""
+        typed = sa.type_coerce if self.is_sqlite or isinstance(column.type, sa.Enum) else sa.cast
         values = (_spelled(typed(sa.func.coalesce(each, sa.null()), column.type), column) for each in stored)
         found = tuple(self._connection.execute(sa.select(*(each.label(None) for each in values))).one())
         if len(values_of(column, map(id_text, found))) < len(found):  # its rows would look absent
