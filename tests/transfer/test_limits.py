@@ -247,3 +247,9 @@ def test_a_first_column_named_reason_is_checked(tenant: Run) -> None:
 @pytest.mark.parametrize("column", ["last_login", "lastSignInAt", "last_seen_at", "Last Login Date", "date_of_birth"])
 def test_a_past_event_limits_nothing(tenant: Run, column: str) -> None:
     tenant("import", file(table(column, "2020-01-01")))
+
+
+@pytest.mark.parametrize("column", ["not_revoked", "isNotDeleted", "not_expired", "unexpired"])
+def test_a_negated_column_grants_only_if_true(tenant: Run, column: str) -> None:
+    tenant("import", file(table(column, "true", "false")), code=1)
+    assert stored(tenant) == [ANN]

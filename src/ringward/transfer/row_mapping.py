@@ -29,13 +29,15 @@ _UNSET = frozenset({"null", "{}", "[]"})
 _NEVER = _UNSET | {"false", "f", "no", "n", "0", "never", "infinity", str(2**63 - 1)}  # the last: a live row's xid
 _NO_START = _UNSET | {"0", "-infinity"}
 _GRANTED = frozenset({"true", "t", "yes", "y", "1", "allow", "permit", "grant"})
+_REVOKED = "deleted|revoked|removed|disabled|suspended|inactive|deny|denied"
 
 # A pattern for the words of a column's name, what such a column says about a row, and the values that don't restrict.
 _RESTRICTIONS = (
+    (rf"\b(not|non|never|un) ?(expired|{_REVOKED})", "is not granted", _GRANTED),
     (r"caveat|\bcondition", "has a condition", _UNSET),
     (r"\b(valid ?from|not ?before|starts? ?(at|date|time))\b", "has a start", _NO_START),
     (r"expir|\b(ttl|until|valid ?(to|until)|not ?after|ends? ?(at|date|time))\b", "has a time limit", _NEVER),
-    (r"\b(deleted|revoked|removed|disabled|suspended|inactive|deny|denied)\b", "is revoked", _NEVER),
+    (rf"\b({_REVOKED})\b", "is revoked", _NEVER),
     (r"^(is ?)?(active|enabled|allow|allowed|granted|effect)$", "is not granted", _GRANTED),
     (r"^(optional|subject|user).*relation$", "has a subject relation", _UNSET | {"..."}),
 )

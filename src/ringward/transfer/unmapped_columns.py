@@ -78,7 +78,7 @@ _SERIAL_DATE = re.compile(r"[45]\d{4}([.,]\d+)?").fullmatch  # a spreadsheet's n
 _NEUTRAL_WORDS = re.compile(
     r"\b(current (?=stat))?(is|has|status|state|stage|lifecycle|decision|approval|zustand|statut|estado|account|user"
     r"|person|member(ship)?|employ(ee|ment)|worker|staff|hr|contract|access|grant|permission|role|assignment|share"
-    r"|relation(ship)?|subject|subscription|licen[cs]e|enroll?ment|invit(e|ation)|record|row|flag)\b"
+    r"|relation(ship)?|subject|subscription|licen[cs]e|enroll?ment|record|row|flag)\b"
 )
 _GRANTING_STATES = "active|enabled|approved|accepted|confirmed|granted|valid|current|live|aktiv|actif|activo"
 _GRANTING_VALUES = {  # by the rest of the name
