@@ -111,3 +111,13 @@ def test_replaced_relations_must_be_small_together(sizes, stops):
 
     with comparison(rows("new"), rows("old")) as compared:
         assert bool(compared.mass_deletion()) == stops
+
+
+@pytest.mark.parametrize(("guests", "owners", "stops"), [(4, 990, False), (3000, 1000, True), (3, 900, True)])
+def test_a_replacement_is_small_and_the_rest_agrees(guests, owners, stops):
+    def rows(person, guests, owners):
+        yield from (("doc", str(each), "owner", "user", "ann", "", "") for each in range(owners))
+        yield from (("room", "lab", "guest", "user", f"{person}{each}", "", "") for each in range(guests))
+
+    with comparison(rows("new", guests, owners), rows("old", 3, 1000)) as compared:
+        assert bool(compared.mass_deletion()) == stops

@@ -33,6 +33,7 @@ _CHANGES_PER_CALL = 1000  # the default of database.max_data_per_write; a node t
 _MAX_DELETED_PERCENT = 40  # below half, since the larger of two even shards deletes slightly less than that
 _FEW_DELETIONS = 2
 _MAX_REPLACED = 10  # stored rows, of all replaced relations together: a staging database replaces many small ones
+_MAX_OTHER_PERCENT = 5  # of all stored rows, that may be deleted beside such a replacement
 
 
 class Difference(NamedTuple):
@@ -105,9 +106,12 @@ class Comparison:
             return count > max(few, total * _MAX_DELETED_PERCENT // 100)
 
         suspect = {(kind, name): total for kind, name, total in totals if is_many(deleted[kind, name], total)}
-        if 0 < sum(suspect.values()) <= _MAX_REPLACED:
+        other_deletions = deleted.total() - sum(deleted[key] for key in suspect)
+        rest_agrees = other_deletions <= max(_MAX_REPLACED, self.stored * _MAX_OTHER_PERCENT // 100)
+        if 0 < sum(suspect.values()) <= _MAX_REPLACED and rest_agrees:
             added = Counter(self._file.execute("SELECT a, c FROM found WHERE ours = '' AND theirs IS NULL"))
-            suspect = {key: total for key, total in suspect.items() if is_many(deleted[key] - added[key], total)}
+            if sum(added[key] for key in suspect) <= 2 * _MAX_REPLACED:
+                suspect = {key: total for key, total in suspect.items() if is_many(deleted[key] - added[key], total)}
         return ", ".join(f"{deleted[key]} of {total} of {'.'.join(key)}" for key, total in suspect.items())
 
 
