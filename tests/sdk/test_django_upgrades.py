@@ -161,3 +161,21 @@ def test_each_database_has_its_own_meaning(project, ringward_client):
     steps(project, "migrate --database=old", "add(1, 'old')", release=RELEASE_0_2)
     steps(project, "migrate", "migrate --database=old", "add(2)", "add(3, 'old')")
     assert stored(ringward_client) == notes(ALL, 1, 3) | notes(SAFE, 2)
+
+
+def test_a_row_that_0_2_missed_does_not_stop_the_application(project, ringward_client):
+    edit(project, *NONE)
+    steps(project, "migrate", "add(1)", release=RELEASE_0_2)
+    ringward_client.delete("note:1#guest@user:shown")
+    steps(project, "check", "migrate", "ringward reconcile --repair")
+    assert stored(ringward_client) == notes(ALL, 1)
+
+
+def test_a_revocation_that_waits_in_the_outbox_is_no_sign_of_0_2(project, ringward_client):
+    steps(project, "migrate", "add(1)", "Role._base_manager.filter(hidden=True).delete()", release=RELEASE_0_3)
+    access = project.settings["RINGWARD"]
+    project.settings["RINGWARD"] = {"address": f"127.0.0.1:{free_port()}", "timeout": 0.2}
+    steps(project, "Role.objects.update(hidden=True)", "ringward uninstall", release=RELEASE_0_3)
+    project.settings["RINGWARD"] = access
+    steps(project, "migrate", "ringward reconcile --repair")
+    assert stored(ringward_client) == notes({"ban@user:shown"}, 1)

@@ -41,6 +41,13 @@ SELECT prosrc FROM pg_proc JOIN pg_class c ON relnamespace = pronamespace
 WHERE c.oid = to_regclass('ringward_outbox') AND proname ~ '^ringward_[0-9a-f]{12}$'
 """
 
+_WARNINGS = {
+    True: "counts the rows that its manager hides, so hiding a row does not revoke its grant; keep that with"
+    " all_rows=True, and add where=… to leave out soft-deleted rows",
+    False: "leaves out the rows that its manager hides, so hiding a row lifts its ban; keep that with all_rows=False,"
+    " or set all_rows=True and run reconcile --repair",
+}
+
 _settled: set[object] = set()
 
 
@@ -73,8 +80,7 @@ class DjangoDelivery(Delivery):
             raise
         except Exception as error:  # an application may start before its database, and tests may forbid queries
             return f"{source.manager.label} should have all_rows=True or False; its meaning is not verified: {error}"
-        verb = "counts" if counts else "leaves out"
-        return f"{source.manager.label} {verb} the rows that its manager hides; keep that with all_rows={counts}"
+        return f"{source.manager.label} {_WARNINGS[counts]}"
 
     def deliver_batch(self, entities: Collection[str], **options: Any) -> BatchResult:
         """See Delivery."""
@@ -168,6 +174,7 @@ def _delivered_meaning(transaction: DjangoTransaction, source: Source, stored: S
     hidden = {*whole.wanted(transaction)}.difference(Selection(declaration._replace(sources=shown)).wanted(transaction))
     waiting = {entity for (entity,) in transaction.execute("SELECT DISTINCT entity FROM ringward_outbox")}
     delivered = {row for row in hidden if f"{row[0]}:{row[1]}" not in waiting}
-    if source.manager.refusal and not delivered:  # 0.3.0 refused it, so any relationship is from 0.2.0
-        return _ALL if any(any(Selection(each).stored(stored)) for each in declarations().values()) else _UNKNOWN
-    return _ALL if hidden and not (delivered or hidden).difference(whole.stored(stored)) else _UNKNOWN
+    if source.manager.refusal:  # 0.3.0 refused it, so any relationship is from 0.2.0
+        selections = [whole] if delivered else map(Selection, declarations().values())
+        return _ALL if any(any(each.stored(stored)) for each in selections) else _UNKNOWN
+    return _ALL if delivered and not delivered.difference(whole.stored(stored)) else _UNKNOWN
