@@ -1,6 +1,7 @@
-"""The REST framework's guard admits the right users to the views of ``views/cases.py``."""
+"""The REST framework's guard admits the right users to the views of ``drive/views/cases.py``."""
 # ruff: noqa: PLC0415 - Django must be configured first
 
+from concurrent.futures import ThreadPoolExecutor
 from inspect import isawaitable
 
 import pytest
@@ -25,14 +26,14 @@ def installed():
     settings.configure()
     from django.test import modify_settings
 
-    with modify_settings(INSTALLED_APPS={"append": "tests.sdk.views"}):
+    with modify_settings(INSTALLED_APPS={"append": "tests.sdk.drive.views"}):
         yield
 
 
 @pytest.fixture
 def cases(app):
     from ringward_client.django import guard
-    from tests.sdk.views import cases
+    from tests.sdk.drive.views import cases
 
     guard._warn_once.cache_clear()
     app.Folder.objects.bulk_create([app.Folder("top", 1), app.Folder("1", 3)])
@@ -154,6 +155,19 @@ def test_get_object_runs_once_unless_its_result_may_differ(cases, ask):
     ):
         visits = []
         assert (ask(cases.Set, "post", "owner", handler, get_object=get_object).data, len(visits)) == (title, count)
+
+
+def test_get_object_shows_what_another_request_wrote_while_the_handler_waited(cases, ask):
+    def write():
+        cases.rename(cases.DOCUMENTS)
+        cases.connection.close()
+
+    def wait_for_lock(view, _request, **_):
+        with ThreadPoolExecutor() as other:
+            other.submit(write).result()
+        return cases.Response(view.get_object().title)
+
+    assert ask(cases.Set, "post", "owner", wait_for_lock, get_object=lambda _: cases.DOCUMENTS.get(pk=1)).data == "new"
 
 
 def test_the_log_names_the_marks_for_views_that_are_unchecked_on_purpose(cases, ask, caplog):

@@ -19,7 +19,7 @@ from typing import Any, NoReturn
 
 from asgiref.sync import sync_to_async
 from django.core import exceptions
-from django.db import DEFAULT_DB_ALIAS, connections, router, transaction
+from django.db import DEFAULT_DB_ALIAS, DatabaseError, connections, router, transaction
 from django.db.models import Manager, QuerySet
 from django.db.models.sql import Query
 from django.http import Http404
@@ -90,10 +90,9 @@ class Guard:
             is_async = iscoroutinefunction(getattr(self.view, route.method))
             wrap(self.view, route.method, self._handle_async if is_async else self._handle)
             wrap(self.view, "get_queryset", self._get_queryset)
-            creates = route.action == "create"
-            is_for_one = creates or bool(route.names_object and route.action)  # in an own get, pk may name a parent
+            is_for_one = route.action == "create" or (route.names_object and route.action)  # else pk may be a parent
             self._filters = not self._is_trusted and (route.is_strict or not is_for_one)
-            if (creates and not route.is_mapped) or (route.is_list and route.has_filter):
+            if route.is_list and route.has_filter:
                 self.checks.arguments.clear()
 
     def on_verdict(self, tenant: str, subject: object, permission: str, entity: str, *, is_allowed: bool) -> None:
@@ -103,6 +102,8 @@ class Guard:
             if is_allowed and subject == self.checks.subject:
                 self.checks.allowed[entity].add(permission)
                 self._commit_if_covered()
+            elif (subject, permission) == (self.checks.subject, self.route.permission):
+                self.checks.denied.add(entity)
 
     def on_query(self, query: Any, using: str | None) -> None:
         """Record a query that is about to run."""
@@ -162,6 +163,9 @@ class Guard:
         route, checks = self.route, self.checks
         try:
             self.loader.preload(getter)
+        except AttributeError as error:  # a handler may set an attribute for get_queryset(); else it fails again
+            if route.is_stock or error.obj is not self.view:
+                raise
         except (*ABSENT, *DENIED) as refusal:
             if route.is_stock:
                 raise
@@ -175,7 +179,7 @@ class Guard:
             may_name_parent = route.is_safe and not route.action and isinstance(refusal, ABSENT)
             if route.is_strict or not (goes_on or may_name_parent):
                 if route.is_custom and row:
-                    _warn_once(route.name, f"is denied to users without {route.permission!r} on its row")
+                    _warn_once(route.name, "was denied before it ran, by a check of its row")
                 raise
             self._refusal, checks.is_refused = refusal, True
             checks.rows.clear()
@@ -207,7 +211,7 @@ class Guard:
                 for row in self._foreign_rows():
                     is_changed = row is self._refused_row or (row.is_written and self.checks.is_in_schema(row))
                     if not self._blocks or (is_changed and not self.checks.may_act(row)):
-                        self._deny(f"it writes before a check has allowed {row.entity}")
+                        self._deny(f"it writes before a check has allowed {self.route.permission!r} on {row.entity}")
         result = execute(statement, *args)
         if text.startswith("RELEASE SAVEPOINT"):  # a block of the handler has ended, and counts on its commit
             self._commit_if_covered()
@@ -222,6 +226,8 @@ class Guard:
                 is_covered = self._verify(outcome)
             elif self._blocks and isinstance(outcome, APIException | Http404) and not is_broken:
                 is_covered = self._is_covered()
+            elif self._blocks and isinstance(outcome, DatabaseError) and not self._refusal:
+                _warn_once(self.route.name, "has failed in the transaction that lasts until its check")
             elif self._refusal and not isinstance(outcome, (CallFailed, APIException, *DENIED)):
                 is_about_row = isinstance(outcome, Exception if self._blocks else ABSENT)
                 outcome = self._refusal if is_about_row else outcome  # the handler counted on its row
@@ -246,6 +252,8 @@ class Guard:
                 _warn_once(route.name, f"gets only the rows with {route.permission!r} from its queryset")
             elif status < 400 and not (self._is_trusted or route.action == "create" or self._has_check()):
                 _warn_once(route.name, "has served a request that no check allowed; RINGWARD_STRICT denies these")
+            elif getattr(response, "streaming", False) and not self._is_trusted and self.checks.unexplained():
+                _warn_once(route.name, "streams its response, so the rows that it reads by its URL are not verified")
             return True
         with muted():
             if status in (401, 403, 404) or (status >= 400 and not any(self._foreign_rows())):

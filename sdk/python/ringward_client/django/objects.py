@@ -11,7 +11,7 @@ from typing import Any
 from asgiref.sync import async_to_sync, sync_to_async
 from django.core import exceptions
 from django.db import connections, router, transaction
-from django.db.models import Model
+from django.db.models import Model, QuerySet
 from django.http import Http404
 from rest_framework.exceptions import NotFound, PermissionDenied
 
@@ -65,8 +65,7 @@ class ObjectLoader:
                 raise Http404 from error
             raise
         else:
-            # A handler may first take a lock outside the database, and the framework's method has no side effects.
-            if self._route.is_safe or self._route.is_stock or not is_stock(get):
+            if self._route.is_safe or self._route.is_stock or not is_stock(get):  # see _is_current
                 self.kept = self._state(get), found
 
     def skips_filter(self) -> bool:
@@ -78,6 +77,16 @@ class ObjectLoader:
         """What a handler changes to make ``get_object()`` load another row, or load it in a transaction."""
         depth = sum(len(each.atomic_blocks) for each in connections.all(initialized_only=True))
         return get, depth, {**self._view.kwargs}, {name: id(each) for name, each in vars(self._view).items()}
+
+    def _is_current(self, found: Any) -> bool:
+        """A handler that writes may have waited for a lock outside the database, and must not get a stale row."""
+        if self._route.is_safe or self._route.is_stock:
+            return True
+        if not _row_of(found) or found._state.fields_cache or hasattr(found, "_prefetched_objects_cache"):
+            return False
+        with muted():
+            stored = QuerySet(found._meta.model, using=found._state.db).filter(pk=found.pk).values().first()
+        return stored is not None and all(vars(found).get(name, value) == value for name, value in stored.items())
 
     def _check(self, check: Any, /, request: Any, obj: Any) -> None:
         """Record the view's verdict, in which composed permission classes and an overridden method have their say."""
@@ -108,7 +117,7 @@ class ObjectLoader:
         load = partial(async_to_sync(get) if iscoroutinefunction(get) else get, *args, **kwargs)
         if self.permits is not None or (route.exemption and not is_stock(get)):  # the check may ask for the object
             return load()
-        if kept and kept[0] == self._state(get) and not (args or kwargs):
+        if kept and kept[0] == self._state(get) and not (args or kwargs) and self._is_current(kept[1]):
             return kept[1]
         self.permits, rows = [], {**checks.rows}
         try:
@@ -163,7 +172,7 @@ class ObjectLoader:
             if checks.is_in_schema(row):
                 return False
             checks.record_permits(row, self.permits or ())
-            return checks.covers(row, modifies=True) or row.entity in lineage_of(filter(_row_of, passed))
+            return checks.covers(row, is_object=True) or row.entity in lineage_of(filter(_row_of, passed))
 
 
 def _row_of(obj: Any) -> NamedRow | None:

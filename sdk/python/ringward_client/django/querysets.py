@@ -56,7 +56,9 @@ class QuerysetFilter:
         return rows
 
     def _yields_to(self, permit: Permit) -> bool:
-        return permit.subject == self._checks.subject and self._checks.counts(permit.permission, modifies=True)
+        return permit.subject == self._checks.subject and self._checks.counts(
+            permit.permission, modifies=self._route.replaces
+        )
 
     def _new_permit(self, model: Any) -> Permit | None:
         """Return None for a model without permissions, whose rows a check of their parent may cover."""

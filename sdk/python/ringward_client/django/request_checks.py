@@ -36,6 +36,7 @@ class NamedRow:
     using: str | None = None
     is_main: bool = False
     is_written: bool = False
+    is_deleted: bool = False
 
     @cached_property
     def entity(self) -> str:
@@ -51,14 +52,16 @@ class NamedRow:
 class RequestChecks:
     """allowed: the permissions that the user was found to have, by entity, or by type for a list.
 
-    asked: the entities of all checks, also denied ones and those of other users. arguments: the URL's values that
-    queries are compared with. is_refused: ``get_object()`` failed, so only the handler's own checks count.
+    asked: the entities of all checks, also denied ones and those of other users. denied: those on which the
+    handler found the request's permission missing. arguments: the URL's values that queries are compared with.
+    is_refused: ``get_object()`` failed, so only the handler's own checks count.
     """
 
     def __init__(self, route: Route) -> None:
         self.route, self.subject = route, _subject_of(route.user)
         self.allowed: dict[str, set[str]] = defaultdict(set)
         self.asked: set[str] = set()
+        self.denied: set[str] = set()
         self.arguments = {name: str(value) for name, value in route.view.kwargs.items() if value is not None}
         self.rows: dict[str, NamedRow] = {}
         self.is_refused = False
@@ -69,11 +72,8 @@ class RequestChecks:
 
     def record_query(self, query: Any, using: str | None) -> None:
         """Note the rows that a query selects by the URL's values, and those of them that ``permitted()`` allows."""
-        if isinstance(query, InsertQuery) and not query.on_conflict and self.route.lookup is not None:
-            name = getattr(self.route.view, "lookup_field", "pk")
-            self._creates_row |= any(
-                str(getattr(each, name, "") or "") == str(self.route.lookup) for each in query.objs
-            )
+        if isinstance(query, InsertQuery):
+            self._record_insert(query, using)
         permits = [each for each in permits_of(query) if each.subject == self.subject]
         for field, values in comparisons_of(query):
             target = target_of(field)
@@ -90,7 +90,27 @@ class RequestChecks:
                     row = self.add(NamedRow(model, key, using))
                     row.is_main |= name == self.route.lookup_name
                     row.is_written |= is_direct and isinstance(query, UpdateQuery | DeleteQuery)
+                    row.is_deleted |= is_direct and isinstance(query, DeleteQuery)
                     self.record_permits(row, permits)
+
+    def _record_insert(self, query: Any, using: str | None) -> None:
+        """A new row may be the URL's own, or refer to one that no query has selected."""
+        route = self.route
+        if route.lookup is not None and not query.on_conflict:
+            values = (getattr(each, getattr(route.view, "lookup_field", "pk"), None) for each in query.objs)
+            self._creates_row |= str(route.lookup) in map(str, filter(None, values))
+        for name in self.unexplained():
+            for field in (each for each in query.fields if each.is_relation and each.target_field.primary_key):
+                keys = (field.get_prep_value(getattr(each, field.attname)) for each in query.objs)
+                if _is_among(self.arguments[name], keys, field):
+                    row = self.add(NamedRow(field.related_model, field.to_python(self.arguments[name]), using))
+                    row.is_main |= name == route.lookup_name
+                    self._selected_by.add(name)
+
+    def unexplained(self) -> list[str]:
+        """Return the URL's arguments that are not yet known as the id of a row."""
+        ids, values = [*map(_id_of, {*self.rows, *self.allowed})], [*self.arguments.values()]
+        return [name for name, text in self.arguments.items() if ids.count(text) < values.count(text)]
 
     def add(self, row: NamedRow) -> NamedRow:
         """Return the record of a row."""
@@ -104,10 +124,9 @@ class RequestChecks:
                     self.allowed[entity].add(permit.permission)
 
     def counts(self, permission: str, *, modifies: bool = False) -> bool:
-        """An unmapped handler chooses its permission, but ``view`` is not enough to PUT, PATCH or DELETE a row."""
+        """An unmapped handler chooses its permission, but not ``view`` if it modifies the row."""
         route = self.route
-        is_weak = modifies and permission == route.to_view and route.method in ("put", "patch", "delete")
-        return permission == route.permission or not (route.is_mapped or is_weak)
+        return permission == route.permission or not (route.is_mapped or (modifies and permission == route.to_view))
 
     def is_allowed(self, entity: str, *, modifies: bool = False) -> bool:
         """Whether a check that counts has allowed the entity."""
@@ -132,15 +151,24 @@ class RequestChecks:
         """Whether the row has permissions of its own. If not, it follows its parents."""
         return self.may_act(row) is not None or self.may_view(row) is not None
 
-    def covers(self, row: NamedRow, *, modifies: bool = False) -> bool:
-        """Whether the user has the request's permission on the row, or the handler checked the row or a parent."""
+    def covers(self, row: NamedRow, *, is_object: bool = False) -> bool:
+        """Whether the user has the request's permission on the row, or the handler checked the row or a parent.
+
+        is_object: ``get_object()`` has returned it.
+        """
         route = self.route
         if route.permission in self.allowed.get(row.entity, ()):
             return True
-        if self.is_allowed(row.entity, modifies=row.is_written or route.action in OBJECT_ACTIONS):
+        is_update = route.replaces or row.entity in self.denied  # a POST may count its comment in the row
+        if self.is_allowed(
+            row.entity, modifies=row.is_deleted or (is_update and row.is_written) or route.action in OBJECT_ACTIONS
+        ):
             return not self.is_refused or self.may_view(row) is not False
         if not self.is_in_schema(row):
-            return self._is_own(row) or any(self.is_allowed(each, modifies=modifies) for each in row.lineage)
+            modifies = (is_object and route.replaces) or (self.is_refused and row.is_written)
+            return self._is_own(row, is_object=is_object) or any(
+                self.is_allowed(each, modifies=modifies) for each in row.lineage
+            )
         if self.may_act(row) and not self.is_refused:
             return True
         inherited = {name for each in row.lineage for name in self.allowed.get(each, ())}
@@ -171,26 +199,33 @@ class RequestChecks:
     def foreign_rows(self) -> Iterator[NamedRow]:
         """Yield the named rows that need a check and have none. Parents of covered rows and of the user need none."""
         granted = self._granted()
-        for row in (each for each in self.rows.values() if each.entity not in granted):
-            is_child = not _types_above(row.model).isdisjoint(each.partition(":")[0] for each in granted)
-            is_target = row.is_main or row.is_written or row.entity in self.asked
-            if not self.is_in_schema(row):
-                needs_check = is_child
-            else:
-                needs_check = is_target or ((is_child or self.route.is_safe) and not self.may_view(row))
-            parents = (self.rows[each].lineage for each in granted if each in self.rows)
-            is_users = granted and row.entity in self._user_rows
-            if needs_check and row.lineage and not is_users and not any(row.entity in each for each in parents):
+        if not (rest := [each for each in self.rows.values() if each.entity not in granted]):
+            return
+        parents = {parent for each in granted & self.rows.keys() for parent in [*self.rows[each].lineage][1:]}
+        types = {each.partition(":")[0] for each in granted - parents or granted}
+        for row in rest:
+            is_parent = row.entity in parents or (granted and row.entity in self._user_rows)
+            if not is_parent and row.lineage and self._needs_check(row, types):
                 yield row
+
+    def _needs_check(self, row: NamedRow, checked_types: set[str]) -> bool:
+        is_child = not _types_above(row.model).isdisjoint(checked_types)
+        if self.is_in_schema(row):
+            is_target = self.route.action != "create" and (row.is_main or row.is_written or row.entity in self.asked)
+            return is_target or ((is_child or self.route.is_safe) and not self.may_view(row))
+        parents = (NamedRow(type(each), each.pk) for each in row.lineage.values() if type_of(each) in checked_types)
+        return is_child and (row.is_written or not any(map(self.may_act, parents)))
 
     def _granted(self) -> set[str]:
         unseen = (each for each in self.allowed if each not in self.rows and _id_of(each) in self.arguments.values())
         return {*filter(self.is_allowed, unseen), *(each for each, row in self.rows.items() if self.covers(row))}
 
-    def _is_own(self, row: NamedRow) -> bool:
-        """Whether a row refers to the user, and was selected by that, as a profile is."""
-        is_selected = key_owner(row.model) in self._own_models and not self.route.is_mapped
-        return is_selected and row.entity != self.subject and self.subject in row.lineage
+    def _is_own(self, row: NamedRow, *, is_object: bool) -> bool:
+        """Whether a row refers to the user, as a profile does. ``get_object()`` must have selected it by that."""
+        if self.route.is_mapped or row.entity == self.subject or self.subject not in row.lineage:
+            return False
+        is_direct = any(entity_of(each, each.pk) == self.subject for each in _parents_of(row.lineage[row.entity]))
+        return key_owner(row.model) in self._own_models or (is_direct and not (is_object or self.is_refused))
 
     @cached_property
     def _user_rows(self) -> set[str]:
@@ -231,7 +266,7 @@ def _id_of(entity: str) -> str | None:
     return entity.partition(":")[2] or None
 
 
-def _is_among(text: str, values: list[Any], field: Any) -> bool:
+def _is_among(text: str, values: Iterable[Any], field: Any) -> bool:
     with suppress(ValidationError, ValueError, TypeError):
         return not isinstance(value := field.get_prep_value(text), bool) and value in values
     return False

@@ -26,6 +26,7 @@ class Route:
     def __init__(self, request: Any, view: Any) -> None:
         self.view, self.user, self.method = view, request.user, request.method.lower()
         self.is_safe = request.method in SAFE_METHODS
+        self.replaces = self.method in ("put", "patch", "delete")
         self.is_strict = bool(getattr(settings, "RINGWARD_STRICT", False))
         self.lookup_name = getattr(view, "lookup_url_kwarg", None) or getattr(view, "lookup_field", "pk")
         self.lookup = view.kwargs.get(self.lookup_name)

@@ -24,7 +24,7 @@ from ringward_client import AsyncClient
 from ringward_client.django import client, permitted
 from ringward_client.django.rest_framework import RingwardFilter, RingwardPermission, checks_itself, public
 from tests.sdk.drive.models import Document, Folder
-from tests.sdk.views.models import Comment, Profile
+from tests.sdk.drive.views.models import Comment, Profile
 
 NOBODY, OWNER, BOTH, ALL = "", "owner", "viewer owner", "stranger viewer owner"
 CASES = {}
@@ -356,7 +356,52 @@ def joins_parent_and_child(view, request, **arguments):
     return Response(row.title if request.method == "GET" else row.delete())
 
 
+@case(Set, "post folder=1 document=2", "stranger", action="create")
+@case(Set, "post folder=1 document=1", NOBODY, action="create")
+@case(Plain, "post folder=top document=1", OWNER, NOBODY)
+@case(Plain, "post folder=1 document=1", NOBODY)
+def comments_under_checked_folder(view, request, folder, document):
+    ensure(request.user.has_perm("view", Folder.objects.get(pk=folder)))
+    return Response(Comment.objects.create(document_id=document).pk)
+
+
+def comments_of_viewable(view):
+    ensure(view.request.user.has_perm("view", parent := DOCUMENTS.get(pk=view.kwargs["document"])))
+    return parent.comments.all()
+
+
+@case(Set, "patch document=1 pk=1", NOBODY, action="partial_update", get_queryset=comments_of_viewable)
+@case(Set, "post document=1 pk=1", NOBODY, get_queryset=comments_of_viewable)
+def changes_child_of_viewable_parent(view, request, document, pk):
+    return rename(view.get_queryset().filter(pk=pk))
+
+
+@case(Set, "post pk=1", OWNER)
+def computes_flags_and_saves(view, request, pk):
+    flags = [request.user.has_perm(each, Document(pk=pk)) for each in ("view", "change")]
+    rename(DOCUMENTS.filter(pk=pk))
+    return Response(flags)
+
+
+@case(Set, "get pk=1", BOTH, NOBODY, action="retrieve", get_queryset=lambda view: view.rows)
+def prepares_its_queryset(view, request, pk):
+    view.rows = DOCUMENTS.all()
+    return Response(view.get_object().title)
+
+
+@case(Detail, "get pk=1", BOTH, member="check_object_permissions", queryset=Comment.objects.all())
+@case(Detail, "patch pk=1", OWNER, member="check_object_permissions", queryset=Comment.objects.all())
+def checks_the_parent_instead(view, request, obj):
+    Detail.check_object_permissions(view, request, obj.document)
+
+
 # One row, in a view without a queryset
+
+
+@case(Plain, "patch pk=2", "viewer", NOBODY)
+def lets_the_author_through(view, request, pk):
+    ensure(Profile.objects.get(pk=pk).user_id == request.user.pk)
+    return rename(Profile.objects.filter(pk=pk))
 
 
 @case(Plain, "get pk=1", BOTH, NOBODY)
@@ -402,6 +447,7 @@ def checks_parent_outside_url(view, request, pk):
 
 @case(Plain, "delete pk=1", OWNER, NOBODY)
 @case(Set, "delete pk=1", OWNER)
+@case(Set, "post pk=1", OWNER)
 def deletes_what_is_viewable(view, request, pk):
     return Response(viewable(view).filter(pk=pk).delete())
 
@@ -515,7 +561,7 @@ async def iterates_queryset(view, request):
 
 
 @case(AsyncSet, "post pk=1", OWNER)
-@case(AsyncPlain, "post pk=1", NOBODY)
+@case(AsyncPlain, "post pk=1", OWNER, NOBODY)
 async def comments_without_check(view, request, pk):
     return Response((await Comment.objects.acreate(document_id=pk)).pk)
 
