@@ -26,7 +26,7 @@ from ringward.model.current_call import (
     set_call,
     set_wants_reasons,
 )
-from ringward.model.errors import NotFound
+from ringward.model.errors import NotFound, OutsideSchema
 from ringward.model.expand import ExpandRequest
 from ringward.model.lookup import EntitiesRequest, PageOf, SubjectsRequest
 from ringward.model.snapshot import Snapshot, encode_snap_token
@@ -153,7 +153,7 @@ async def test_contexts_and_reasons_are_forwarded(node):
 async def test_forwarded_batch_keeps_the_error_of_a_single_item(node):
     asked = CheckRequest("t1", (question("doc:1#view@user:ann"), question("doc:1#fly@user:ann")), 20)
     allowed, unknown = (await node.invoker.check(asked)).answers
-    assert (allowed.outcome, type(unknown.outcome), len(node.sent)) == (Verdict.ALLOWED, NotFound, 1)
+    assert (allowed.outcome, type(unknown.outcome), len(node.sent)) == (Verdict.ALLOWED, OutsideSchema, 1)
 
 
 @pytest.mark.parametrize("levels", [200, 100_000])
