@@ -17,7 +17,7 @@ import asyncio
 import time
 from collections import deque
 from collections.abc import AsyncIterator, Callable, Collection, Sequence
-from contextlib import asynccontextmanager, suppress
+from contextlib import asynccontextmanager
 from dataclasses import dataclass, field, replace
 from functools import partial
 from math import inf
@@ -40,8 +40,6 @@ MAX_TENANTS = 50_000
 
 _MAX_PAST_READINGS = 10_000  # for a replica that lags
 _BUSY_S = 0.2
-_PROBE_PAUSE_S = 0.25  # between two attempts to reach a lost writer
-_PROBE_TIMEOUT_S, _MAX_PROBE_TIMEOUT_S = 1.0, 16.0  # doubled each time, so that a slow writer gets through
 _TRANSITION_S = 0.03  # from its second on, checks wait so long for a transition, which keeps them in memory
 _CLOCK_DRIFT = 1.001  # how much faster than ours the clock of the database may run
 
@@ -156,7 +154,6 @@ class HeadTracker:
         self._past: deque[HeadReading] = deque(maxlen=_MAX_PAST_READINGS if replica else 0)
         self._tenants: dict[str, TenantHead] = {}
         self._written_at = -inf  # for tenants that were not known when they were written
-        self._slowness_s = 0.0  # the time for some reads like the last: a call waits for up to two, of two statements
         self._applying: WeakValueDictionary[str, asyncio.Lock] = WeakValueDictionary()
         self._batcher = StatementBatcher(self._read_for_all, at_once=1, most=MAX_TENANTS // 10)
 
@@ -188,15 +185,8 @@ class HeadTracker:
             return await self._batcher.ask(names) or ()
 
     async def read_unless_lost(self, names: Sequence[str], *, accepts_stale: bool = False) -> Sequence[TenantHead]:
-        """As ``read``; empty if the writer is lost, or turns out to be.
-
-        A slow writer gets more time unless the call accepts an older head: it is as slow for peers, and a read that is
-        cut off may cost its connection.
-        """
-        if not self.outage.is_lost:
-            with suppress(Unavailable):
-                return await self.outage.read(self.read(names), 0.0 if accepts_stale else self._slowness_s)
-        return ()
+        """As ``read``; empty if the writer is lost, or turns out to be. See ``WriterOutage.read``."""
+        return await self.outage.read(partial(self.read, names), accepts_stale=accepts_stale) or ()
 
     async def after_transition(self, tenant: TenantHead) -> TenantHead:
         """Start applying what is due in a tenant, and read its head again if that ends within moments of the second.
@@ -261,19 +251,7 @@ class HeadTracker:
 
     async def watch_writer(self) -> None:
         """While the writer is lost, probe it and the replica. Never ends."""
-        timeout_s = _PROBE_TIMEOUT_S
-        while True:
-            await self.outage.begins()
-            with suppress(AuthzError, TimeoutError):
-                async with asyncio.timeout(_PROBE_TIMEOUT_S):
-                    if self._replica is not None:
-                        await self._replica.look()
-            await asyncio.sleep(_PROBE_PAUSE_S)
-            with suppress(AuthzError, TimeoutError):
-                async with asyncio.timeout(timeout_s + self._slowness_s) as probe:
-                    await self.read([])
-            is_slow = probe.expired() and self.outage.is_lost
-            timeout_s = min(2 * timeout_s, _MAX_PROBE_TIMEOUT_S) if is_slow else _PROBE_TIMEOUT_S
+        await self.outage.probe(partial(self.read, []), self._replica.look if self._replica else None)
 
     async def _read_for_all(self, names: Sequence[str]) -> Sequence[TenantHead]:
         """One statement; a second one if it shows that some of the tenants have changed."""
@@ -296,11 +274,10 @@ class HeadTracker:
         due = {name: tenants[name].due_at for name in names if name in tenants and tenants[name].has_times}
         began_at = self.now()
         update = await self.store.read_head(self._reading.head if self._reading else None, since, due)
-        reading, self._slowness_s = self._advance(update, began_at), 4 * (self.now() - began_at)
+        reading, took_s = self._advance(update, began_at), self.now() - began_at
         for name, of_tenant in update.tenants.items():
             self._update(name, of_tenant, reading)
-        if self.outage.is_lost:
-            self.outage.ended()
+        self.outage.record_read(took_s)
 
     def _advance(self, update: StoreUpdate, began_at: float) -> HeadReading:
         """Move the shared reading to a new head, leaving the tenants behind that may have changed."""

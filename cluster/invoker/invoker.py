@@ -77,7 +77,11 @@ class Invoker:
         self._router = router
 
     def submit(
-        self, request: CheckRequest, arrived: float, bound: StalenessBound = EXACT, terms: PeerTerms | None = None
+        self,
+        request: CheckRequest,
+        arrived: float | None,
+        bound: StalenessBound = EXACT,
+        terms: PeerTerms | None = None,
     ) -> Checked:
         """One answer per question, in order, all at one state. Raises as ``choose_state`` and ``CheckRun.finish``."""
         wanted = StateRequest(request.tenant, request.snap_token, request.schema_version, bound, terms)
@@ -99,7 +103,7 @@ class Invoker:
         self,
         request: CheckRequest,
         wanted: StateRequest,
-        arrived: float,
+        arrived: float | None,
         router: RoutedChecker | None = None,
         begun: tuple[ResolvedRequest, Callable[[], Awaitable[CheckResults]]] | None = None,
     ) -> CheckResults:

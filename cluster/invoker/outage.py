@@ -9,11 +9,12 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Awaitable, Callable
+from contextlib import suppress
 from typing import TypeVar
 
 import structlog
 
-from ringward.model.errors import Unavailable
+from ringward.model.errors import AuthzError, Unavailable
 
 log = structlog.get_logger(__name__)
 
@@ -25,6 +26,9 @@ PATIENCE_S = 1.0
 Shorter turns to older answers when the database is merely slow; longer delays the first calls of an outage.
 """
 
+_PROBE_PAUSE_S = 0.25  # between two attempts to reach a lost writer
+_PROBE_TIMEOUT_S, _MAX_PROBE_TIMEOUT_S = 1.0, 16.0  # doubled each time, so that a slow writer gets through
+
 
 class WriterOutage:
     """Whether the writer is lost now. Used from one event loop.
@@ -34,25 +38,38 @@ class WriterOutage:
 
     def __init__(self) -> None:
         self.is_lost = False
+        self._slowness_s = 0.0
         self._lost = asyncio.Event()  # for those who wait for it
         self._in_progress: dict[asyncio.Task[object] | None, asyncio.Timeout] = {}  # work that can be done again
 
-    async def begins(self) -> None:
-        """Return as soon as the writer is lost."""
-        await self._lost.wait()
+    async def read(self, read: Callable[[], Awaitable[T]], *, accepts_stale: bool) -> T | None:
+        """The result of a head read; None if the writer is lost, or turns out to be.
 
-    async def read(self, reading: Awaitable[T], extra_s: float) -> T:
-        """What the reading of a head gives. Raises Unavailable if it fails or takes too long: the writer is lost."""
+        A slow writer gets more time unless the call accepts an older head: it is as slow for peers, and a read that is
+        cut off may cost its connection.
+        """
+        patience_s = PATIENCE_S + (0.0 if accepts_stale else self._slowness_s)
         try:
-            async with asyncio.timeout(PATIENCE_S + extra_s):
-                return await reading
-        except TimeoutError as error:
-            reason = f"the newest state could not be read within {PATIENCE_S + extra_s:.2g} s"
-            self._lose(reason)
-            raise Unavailable(reason) from error
-        except Unavailable as error:
-            self._lose(str(error))
-            raise
+            async with asyncio.timeout(patience_s):
+                return None if self.is_lost else await read()
+        except (TimeoutError, Unavailable) as error:
+            self._lose(str(error) or f"the newest state could not be read within {patience_s:.2g} s")
+            return None
+
+    async def probe(self, read: Callable[[], Awaitable[object]], look: Callable[[], Awaitable[None]] | None) -> None:
+        """While the writer is lost, read heads and look at the replica. Never ends."""
+        timeout_s = _PROBE_TIMEOUT_S
+        while await self._lost.wait():
+            with suppress(AuthzError, TimeoutError):
+                async with asyncio.timeout(_PROBE_TIMEOUT_S):
+                    if look is not None:
+                        await look()
+            await asyncio.sleep(_PROBE_PAUSE_S)
+            with suppress(AuthzError, TimeoutError):
+                async with asyncio.timeout(timeout_s + self._slowness_s) as probe:
+                    await read()
+            is_slow = probe.expired() and self.is_lost
+            timeout_s = min(2 * timeout_s, _MAX_PROBE_TIMEOUT_S) if is_slow else _PROBE_TIMEOUT_S
 
     async def done_despite(self, work: Callable[[], Awaitable[T]]) -> T:
         """What the work gives. It is cut off and done again if the writer is lost meanwhile: it must change nothing."""
@@ -75,11 +92,13 @@ class WriterOutage:
             del task, scope  # a task that is cancelled here keeps this frame, and would keep itself in memory
         return await work()
 
-    def ended(self) -> None:
-        """Note that a head was read, although the writer was lost."""
-        self.is_lost = False
-        self._lost.clear()
-        log.info("the writer can be reached again, answers are exact")
+    def record_read(self, took_s: float) -> None:
+        """Record a successful head read, which ends an outage."""
+        self._slowness_s = 4 * took_s  # a call waits for up to two reads, of two statements
+        if self.is_lost:
+            self.is_lost = False
+            self._lost.clear()
+            log.info("the writer can be reached again, answers are exact")
 
     def _lose(self, reason: str) -> None:
         if self.is_lost:

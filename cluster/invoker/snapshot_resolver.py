@@ -5,16 +5,16 @@ from __future__ import annotations
 from collections.abc import Awaitable, Callable, Collection
 from dataclasses import dataclass, replace
 from functools import partial
-from math import inf
-from typing import TypeVar
+from typing import Any, TypeVar
 
 from ringward.cluster.invoker.head_tracker import HeadTracker, TenantHead
 from ringward.cluster.invoker.state import (
+    OF_ROWS,
     Known,
     Missing,
+    PeerTerms,
     State,
     StateRequest,
-    TokenUse,
     choose_state,
     no_schema,
     retry_of,
@@ -47,6 +47,11 @@ class ResolvedRequest:
         self.max_steps: int | None = None
 
 
+Work = Callable[[ResolvedRequest], Awaitable[T]]
+RowWork = Callable[[State, TenantHead | None], Awaitable[T]]
+First = ResolvedRequest | None  # the result of ``resolve_now``, for the first attempt
+
+
 @dataclass(slots=True, eq=False)
 class SnapshotResolver:
     """Resolves snap tokens and schema versions. is_in_memory: whether a tenant is loaded.
@@ -75,12 +80,12 @@ class SnapshotResolver:
         else:
             await heads.read([*names])
 
-    def resolve_now(self, wanted: StateRequest, arrived: float) -> ResolvedRequest | None:
-        """The resolved request, if that needs no read. Raises as ``choose_state``."""
-        tenant = self.heads.known(wanted.tenant)
-        if tenant is None:
+    def resolve_now(self, wanted: StateRequest, arrived: float | None) -> ResolvedRequest | None:
+        """The resolved request, if that needs no read. arrived: as for ``run``. Raises as ``choose_state``."""
+        if (tenant := self.heads.known(wanted.tenant)) is None:
             return None
-        state = choose_state(wanted, self._known(wanted, tenant, arrived), advances_tokens=self.advances_tokens)
+        known = self._known(wanted, tenant, arrived is not None and tenant.reading.read_at > arrived)
+        state = choose_state(wanted, known, advances_tokens=self.advances_tokens)
         if isinstance(state, State) and (plan := self.catalog.peek(wanted.tenant, state.schema_version, tenant.log)):
             self._count(wanted, state, tenant)
             return ResolvedRequest(state, plan, tenant)
@@ -88,16 +93,9 @@ class SnapshotResolver:
 
     async def resolve(self, wanted: StateRequest) -> ResolvedRequest:
         """The resolved request. Raises as ``choose_state`` and the store."""
-        return await self._with_plan(wanted, *await self._choose(wanted, inf))
+        return await self._with_plan(wanted, *await self._choose(wanted, None))
 
-    async def answer(
-        self,
-        wanted: StateRequest,
-        work: Callable[[ResolvedRequest], Awaitable[T]],
-        *,
-        arrived: float = inf,
-        first: ResolvedRequest | None = None,
-    ) -> T:
+    async def answer(self, wanted: StateRequest, work: Work[T], arrived: float | None = None, first: First = None) -> T:
         """As ``run``, for work that needs the schema."""
 
         async def with_plan(state: State, tenant: TenantHead | None) -> T:
@@ -105,30 +103,23 @@ class SnapshotResolver:
 
         return await self.run(wanted, with_plan, arrived=arrived, first=first)
 
-    async def run(
-        self,
-        wanted: StateRequest,
-        work: Callable[[State, TenantHead | None], Awaitable[T]],
-        *,
-        arrived: float = inf,
-        first: ResolvedRequest | None = None,
-    ) -> T:
-        """The result of work at the request's state. first: the result of ``resolve_now``, for the first attempt.
+    async def run(self, wanted: StateRequest, work: RowWork[T], arrived: float | None = None, first: First = None) -> T:
+        """The result of work at the request's state. arrived: a head read after this time is fresh; None if none is.
 
         The work must change nothing. It runs again as ``retry_of`` says, and if the writer is lost meanwhile.
         """
         heads, outage, state = self.heads, self.heads.outage, None
-        if wanted.terms and wanted.terms.schema_version and arrived == inf:
+        if wanted.terms and wanted.terms.schema_version and arrived is None:
             arrived = heads.now()  # the store may have become another database since this node's last read
             await heads.read_unless_lost([wanted.tenant])
             first = first if first and first.state.database == heads.database else None
         can_lose_writer = wanted.bound.outage_s or wanted.terms
         if first and can_lose_writer and outage.is_lost and not first.state.is_writer_lost:
-            first, arrived = None, inf
+            first = arrived = None
 
         async def attempt() -> T:
             nonlocal arrived, first, state
-            since, resolved, arrived, first, state = arrived, first, inf, None, None
+            since, resolved, arrived, first, state = arrived, first, None, None, None
             state, tenant = (resolved.state, resolved.tenant) if resolved else await self._choose(wanted, since)
             set_writer_lost(state.is_writer_lost)
             return await work(state, tenant)
@@ -137,9 +128,22 @@ class SnapshotResolver:
             try:
                 return await (outage.done_despite(attempt) if can_lose_writer else attempt())
             except AuthzError as error:
-                if state is None or (again := retry_of(wanted, state, error)) is None:
+                if (again := retry_of(wanted, state, error, is_writer_lost=is_writer_lost())) is None:
                     raise
                 wanted = again
+
+    def terms_for(self, wanted: StateRequest, state: State | None) -> tuple[PeerTerms, float] | None:
+        """The terms for an owner, and the greatest age of a state that it chooses; None if it must not be asked."""
+        if state is not None and not state.is_writer_lost:
+            head, bound = None if state.is_at_token else state.snapshot, EXACT if state.age_s is None else wanted.bound
+            return state.database and (PeerTerms(state.database, head, state.schema_version, bound), 0.0)
+        heads = self.heads
+        tenant, written_at = heads.known(wanted.tenant), heads.written_at(wanted.tenant)
+        if written_at >= heads.read_at:  # the write may have gone to a promoted standby
+            return None
+        own_age_s = state.age_s if state and state.database and tenant and self.is_in_memory(tenant) else None
+        terms = PeerTerms(heads.database, None, "", wanted.bound, self.advances_tokens)
+        return terms, heads.now() - written_at if own_age_s is None else own_age_s
 
     async def plan(self, name: str, schema_version: str) -> Plan:
         """The plan of the version, or of the latest at the time of the call."""
@@ -154,26 +158,21 @@ class SnapshotResolver:
         (tenant,) = await self.heads.read([name])
         return await self.catalog.plan(name, schema_version or latest_version(name, tenant), tenant.log)
 
-    async def _choose(self, wanted: StateRequest, arrived: float) -> tuple[State, TenantHead | None]:
+    async def _choose(self, wanted: StateRequest, arrived: float | None) -> tuple[State, TenantHead | None]:
         heads, name = self.heads, wanted.tenant
-        tenant, head_error, has_times, has_waited = heads.known(name), None, None, False
+        tenant, outcomes = heads.known(name), dict[str, Any]()
+        is_fresh = tenant is not None and arrived is not None and tenant.reading.read_at > arrived
         while True:
-            known = self._known(wanted, tenant, arrived)
-            known = replace(known, head_error=head_error, has_times=has_times, has_waited=has_waited)
+            known = replace(self._known(wanted, tenant, is_fresh), **outcomes)
             match choose_state(wanted, known, advances_tokens=self.advances_tokens):
                 case State() as state:
                     self._count(wanted, state, tenant)
                     return state, tenant
                 case Missing.TIMES:
                     set_writer_lost(known.is_writer_lost and wanted.bound != EXACT)
-                    try:
-                        has_times = await heads.store.has_times(name, decode_snap_token(wanted.snap_token))
-                    except Unavailable:
-                        if not is_writer_lost():
-                            raise
-                        wanted = replace(wanted, bound=EXACT)  # as in ``retry_of``
+                    outcomes["has_times"] = await heads.store.has_times(name, decode_snap_token(wanted.snap_token))
                 case Missing.TRANSITION if tenant:
-                    tenant, has_waited = await heads.after_transition(tenant), True
+                    tenant, outcomes["has_waited"] = await heads.after_transition(tenant), True
                 case Missing.ALL_TRANSITIONS if tenant:
                     tenant = await heads.without_due(tenant)
                 case missing:
@@ -181,18 +180,17 @@ class SnapshotResolver:
                     try:
                         read = await (heads.read if missing is Missing.HEAD else briefly)([name])
                     except Unavailable as error:
-                        read, head_error = (), error
-                    tenant, arrived = (read[0], -inf) if read else (heads.known(name), arrived)
+                        read, outcomes["head_error"] = (), error
+                    tenant, is_fresh = read[0] if read else heads.known(name), bool(read)
 
-    def _known(self, wanted: StateRequest, tenant: TenantHead | None, arrived: float) -> Known:
+    def _known(self, wanted: StateRequest, tenant: TenantHead | None, is_fresh: bool) -> Known:
         heads, replicated = self.heads, None
-        is_fresh = tenant is not None and tenant.reading.read_at > arrived
         if is_fresh and wanted.terms is None:
             return Known(heads.database, tenant, is_fresh)
-        is_lost, reads_rows = heads.outage.is_lost, wanted.use in (TokenUse.ROWS, TokenUse.CURRENT_ROWS)
-        if tenant and (limit_s := wanted.bound.limit_s(is_lost)) and (reads_rows or not self.is_in_memory(tenant)):
+        limit_s = wanted.bound.limit_s(heads.outage.is_lost)
+        if tenant and limit_s and (wanted.use in OF_ROWS or not self.is_in_memory(tenant)):
             replicated = heads.shown_by_replica(tenant, limit_s)
-        return Known(heads.database, tenant, is_fresh, heads.now(), is_lost, replicated)
+        return Known(heads.database, tenant, is_fresh, heads.now(), heads.outage.is_lost, replicated)
 
     async def _with_plan(self, wanted: StateRequest, state: State, tenant: TenantHead | None) -> ResolvedRequest:
         plan = await self.catalog.plan(wanted.tenant, state.schema_version, tenant.log if tenant else None)

@@ -2,22 +2,20 @@
 
 ``choose_state`` holds all rules about snap tokens, staleness, starts and ends, erasure and forwarding
 (docs/design/consistency.md). It does no I/O: ``snapshot_resolver.py`` does the read that it names, and calls it again.
+``tests/cluster/invoker/test_state.py`` has the rules as tables.
 """
 
 from __future__ import annotations
 
 from dataclasses import replace
 from enum import Enum, auto
-from functools import lru_cache
 from typing import NamedTuple
 
 from ringward.cluster.invoker.head_tracker import HeadReading, TenantHead
 from ringward.model.check import value_class
 from ringward.model.current_call import EXACT, StalenessBound
 from ringward.model.errors import AuthzError, ErrorCode, InvalidRequest, NotFound, SnapshotExpired, Unavailable
-from ringward.model.snapshot import DatabaseId, Snapshot, decode_snap_token, is_of_permify, is_of_store
-
-_MAX_CACHED_TOKEN = 200  # characters
+from ringward.model.snapshot import DatabaseId, Snapshot, is_of_permify, is_of_store, parse_snap_token
 
 
 class TokenUse(Enum):
@@ -31,8 +29,18 @@ class TokenUse(Enum):
     CURRENT_ROWS = auto()  # as ROWS, unless a relationship has started or ended since
 
 
-_OF_ROWS = (TokenUse.ROWS, TokenUse.CURRENT_ROWS)
-_OF_STORED = (TokenUse.PAST, *_OF_ROWS)
+class TokenKind(Enum):
+    """What a snap token is to this database."""
+
+    FOREIGN = auto()  # of another database
+    UNCONFIRMED = auto()  # no head was read for the call, and the token may be of a later timeline
+    OUTDATED = auto()  # a relationship may have started or ended since
+    EXPIRED = auto()  # some of its rows may have been collected or erased
+    VALID = auto()
+
+
+OF_ROWS = (TokenUse.ROWS, TokenUse.CURRENT_ROWS)
+_OF_PAST = (TokenUse.PAST, TokenUse.ROWS)
 
 
 class PeerTerms(NamedTuple):
@@ -122,30 +130,30 @@ def choose_state(wanted: StateRequest, known: Known, *, advances_tokens: bool) -
         if terms.schema_version:
             return _on_terms(wanted, terms, known)
         advances_tokens = terms.advances_tokens
-    chosen = None
     if wanted.snap_token and not wanted.is_token_expired:
-        chosen = _for_token(wanted, known, advances_tokens=advances_tokens)
-    if chosen is None:
-        chosen = _at_head(wanted, known, is_token_replaced=bool(wanted.snap_token))
-    if not isinstance(chosen, State) or chosen.schema_version or wanted.use in _OF_ROWS:
+        advances = wanted.use is TokenUse.AT_LEAST or (advances_tokens and wanted.use is TokenUse.QUESTION)
+        chosen = _for_token(wanted, known, advances=advances)
+    else:
+        chosen = _at_head(wanted, known, is_token_replaced=wanted.is_token_expired)
+    if not isinstance(chosen, State) or chosen.schema_version or wanted.use in OF_ROWS:
         return chosen
     if known.is_fresh:
         raise no_schema(wanted.tenant)
     return _missing_head(wanted, known)
 
 
-def retry_of(wanted: StateRequest, state: State, error: AuthzError) -> StateRequest | None:
-    """The request to try after work at a state has failed, as when the tenant was deleted meanwhile; None for none.
+def retry_of(wanted: StateRequest, state: State | None, error: AuthzError, is_writer_lost: bool) -> StateRequest | None:
+    """The request to try after a read has failed, as when the tenant was deleted meanwhile; None for none.
 
-    Work that fails without the writer runs again as an exact call, since a writer that counts as lost may be just slow.
+    A read that fails without the writer runs again as an exact call, since a writer that counts as lost may be slow.
     """
     is_expired = isinstance(error, SnapshotExpired)
     if wanted.terms is not None and wanted.terms.schema_version:
         return None
-    if is_expired and state.is_at_token:
+    if state and state.is_at_token and is_expired:
         return replace(wanted, is_token_expired=True) if wanted.use is TokenUse.QUESTION else None
-    is_gone = is_expired or (isinstance(error, NotFound) and state.age_s is not None)
-    needs_writer = state.is_writer_lost and isinstance(error, Unavailable)
+    is_gone = state and (is_expired or (isinstance(error, NotFound) and state.age_s is not None))
+    needs_writer = is_writer_lost and isinstance(error, Unavailable)
     return replace(wanted, bound=EXACT, is_retry=True) if (is_gone or needs_writer) and not wanted.is_retry else None
 
 
@@ -153,7 +161,7 @@ def has_reached(tenant: TenantHead, terms: PeerTerms, snap_token: str) -> bool:
     """Whether an owner knows a tenant at the snapshot that the called node has chosen, or at a later one."""
     if tenant.database != terms.database or not terms.schema_version:
         return False
-    return tenant.reading.head.snapshot.covers(terms.head or _parse(snap_token, terms.database.mark)[0])
+    return tenant.reading.head.snapshot.covers(terms.head or parse_snap_token(snap_token, terms.database.mark)[0])
 
 
 def no_schema(tenant: str) -> NotFound:
@@ -172,7 +180,7 @@ def _at_head(wanted: StateRequest, known: Known, *, is_token_replaced: bool = Fa
         return State(tenant.database, reading.head.snapshot, version, is_token_replaced, age_s, is_lost)
     snapshot = tenant.reading.head.snapshot
     if tenant.is_due:
-        if wanted.use in _OF_STORED:  # stored rows and the history show a start or an end once it is applied
+        if wanted.use in (TokenUse.PAST, *OF_ROWS):  # rows and the history show a start or an end once it is applied
             return Missing.ALL_TRANSITIONS
         if not known.has_waited:
             return Missing.TRANSITION
@@ -180,48 +188,39 @@ def _at_head(wanted: StateRequest, known: Known, *, is_token_replaced: bool = Fa
     return State(tenant.database, snapshot, version, is_token_replaced)
 
 
-def _for_token(wanted: StateRequest, known: Known, *, advances_tokens: bool) -> State | Missing | None:
-    """None if the head replaces the token."""
-    use, tenant, token = wanted.use, known.tenant, _own_token(wanted, known.database.mark)
-    if token is None:
-        return None
-    advances = use is TokenUse.AT_LEAST or (advances_tokens and use is TokenUse.QUESTION)
+def _for_token(wanted: StateRequest, known: Known, *, advances: bool) -> State | Missing:
+    use, tenant = wanted.use, known.tenant
+    token, kind = _classify(wanted, known, advances=advances)
+    if kind is TokenKind.VALID and tenant and not advances:
+        return State(tenant.database, token, wanted.schema_version or tenant.schema_version, is_at_token=True)
+    if kind is TokenKind.UNCONFIRMED:
+        return _without_head(wanted, known, token, advances=advances)
+    is_permify_read = use in OF_ROWS and kind is TokenKind.FOREIGN and is_of_permify(wanted.snap_token)
+    if advances or use is TokenUse.QUESTION or kind is TokenKind.OUTDATED or is_permify_read:
+        return _at_head(wanted, known, is_token_replaced=kind is not TokenKind.VALID)
+    if kind is TokenKind.EXPIRED and tenant:
+        raise SnapshotExpired(tenant.expiry_of(token))
+    error, cause = InvalidRequest, "was given by another database"
+    if use is TokenUse.FURTHER_PAGE:
+        raise error(f"the continuous token {cause}; begin the list anew", ErrorCode.INVALID_CONTINUOUS_TOKEN)
+    raise error(f"the snap token {cause}; leave it out to read the newest state")
+
+
+def _classify(wanted: StateRequest, known: Known, *, advances: bool) -> tuple[Snapshot, TokenKind]:
+    """advances: the token's own rows are not needed, so it is neither outdated nor expired."""
+    tenant, mark = known.tenant, known.database.mark
+    token, is_ours = parse_snap_token(wanted.snap_token, mark)
+    if not (is_ours or (wanted.use is TokenUse.PAST and is_of_store(wanted.snap_token, mark, accepts_short=True))):
+        return token, TokenKind.FOREIGN
     if tenant is None or not known.is_fresh:
-        return _for_unconfirmed_token(wanted, known, token, advances=advances)
-    is_covered = tenant.reading.head.snapshot.covers(token)
-    if advances and is_covered:
-        return _at_head(wanted, known)
-    is_outdated = tenant.has_times and (token.time or tenant.is_due or tenant.is_outdated(token) or not is_covered)
-    if use is TokenUse.AT_LEAST or (is_outdated and use not in (TokenUse.PAST, TokenUse.ROWS)):
-        return None
-    if is_covered and (expiry := tenant.expiry_of(token)):
-        if use is TokenUse.QUESTION:
-            return None
-        raise SnapshotExpired(expiry)
-    version = wanted.schema_version or tenant.schema_version
-    return State(tenant.database if is_covered else None, token, version, is_at_token=True)
-
-
-def _for_unconfirmed_token(wanted: StateRequest, known: Known, token: Snapshot, *, advances: bool) -> State | Missing:
-    """An older head serves in an outage only, since the token may be of a timeline that began after it."""
-    use, tenant, version, age_s = wanted.use, known.tenant, wanted.schema_version, None
-    if use not in _OF_ROWS:
-        if known.is_writer_lost and tenant is not None and tenant.is_within(wanted.bound.outage_s, known.now):
-            if advances and (known.replicated or tenant.reading).head.snapshot.covers(token):
-                return _at_head(wanted, known)
-            version, age_s = version or tenant.schema_version, known.now - tenant.reading.read_at
-        elif advances or not (version and known.head_error):  # with both given, a replica can answer without a head
-            return _missing_head(wanted, known)
-    if use not in (TokenUse.PAST, TokenUse.ROWS):
-        has_times = (tenant is not None and tenant.has_times) or known.has_times
-        if has_times is None:
-            return Missing.TIMES
-        if has_times and age_s is not None:
-            raise Unavailable("the writer cannot be reached, which a snap token needs in a tenant with times")
-        if has_times or use is TokenUse.AT_LEAST:
-            return _missing_head(wanted, known)
-    is_lost = known.is_writer_lost and wanted.bound != EXACT
-    return State(None, token, version, age_s=age_s, is_writer_lost=is_lost, is_at_token=True)
+        return token, TokenKind.UNCONFIRMED
+    if not tenant.reading.head.snapshot.covers(token):
+        return token, TokenKind.FOREIGN
+    if advances:
+        return token, TokenKind.VALID
+    if tenant.has_times and wanted.use not in _OF_PAST and (token.time or tenant.is_due or tenant.is_outdated(token)):
+        return token, TokenKind.OUTDATED
+    return token, TokenKind.EXPIRED if tenant.expiry_of(token) else TokenKind.VALID
 
 
 def _on_terms(wanted: StateRequest, terms: PeerTerms, known: Known) -> State | Missing:
@@ -231,13 +230,40 @@ def _on_terms(wanted: StateRequest, terms: PeerTerms, known: Known) -> State | M
         if known.is_fresh:
             raise Unavailable("its database is behind the snapshot of the called node")
         return _missing_head(wanted, known)
-    snapshot = terms.head or _parse(wanted.snap_token, terms.database.mark)[0]
+    snapshot = terms.head or parse_snap_token(wanted.snap_token, terms.database.mark)[0]
     has_same_schema = wanted.schema_version or tenant.schema_version == version
     if terms.head and has_same_schema and not (snapshot.time or known.replicated or tenant.may_be_due(known.now)):
         return State(tenant.database, tenant.reading.head.snapshot, version)
     if expiry := tenant.expiry_of(snapshot):
         raise SnapshotExpired(expiry)
     return State(tenant.database, snapshot, version, is_at_token=terms.head is None)
+
+
+# --- the rules of an outage ---
+
+
+def _without_head(wanted: StateRequest, known: Known, token: Snapshot, *, advances: bool) -> State | Missing:
+    """The state for an unconfirmed token. The store or its replica can answer at it, given the schema version."""
+    use, tenant, version, age_s = wanted.use, known.tenant, wanted.schema_version, None
+    if use not in OF_ROWS:
+        if known.is_writer_lost and tenant and tenant.is_within(wanted.bound.outage_s, known.now):
+            if advances and (known.replicated or tenant.reading).head.snapshot.covers(token):
+                return _at_head(wanted, known)
+            version, age_s = version or tenant.schema_version, known.now - tenant.reading.read_at
+        elif advances or not (version and known.head_error):
+            return _missing_head(wanted, known)
+    is_lost = known.is_writer_lost and wanted.bound != EXACT
+    state = State(None, token, version, age_s=age_s, is_writer_lost=is_lost, is_at_token=True)
+    return state if use in _OF_PAST else _unless_timed(wanted, known, state)
+
+
+def _unless_timed(wanted: StateRequest, known: Known, state: State) -> State | Missing:
+    """Only a head tells whether a relationship has started or ended since a token."""
+    if (has_times := (known.tenant and known.tenant.has_times) or known.has_times) is None:
+        return Missing.TIMES
+    if has_times and state.age_s is not None:
+        raise Unavailable("the writer cannot be reached, which a snap token needs in a tenant with times")
+    return _missing_head(wanted, known) if has_times or wanted.use is TokenUse.AT_LEAST else state
 
 
 def _missing_head(wanted: StateRequest, known: Known) -> Missing:
@@ -248,26 +274,3 @@ def _missing_head(wanted: StateRequest, known: Known) -> Missing:
         raise Unavailable("it cannot reach the writer")
     has_fallback = wanted.terms or (known.tenant and known.tenant.is_within(wanted.bound.outage_s, known.now))
     return Missing.HEAD_OR_OUTAGE if has_fallback and not known.is_writer_lost else Missing.HEAD
-
-
-def _own_token(wanted: StateRequest, mark: int) -> Snapshot | None:
-    """The snapshot of the token; None for that of another database, if the head may replace it."""
-    text, use = wanted.snap_token, wanted.use
-    token, is_ours = _parse(text, mark)
-    if is_ours or (use is TokenUse.PAST and is_of_store(text, mark, accepts_short=True)):
-        return token
-    if use is TokenUse.FURTHER_PAGE:
-        message = "the continuous token was given by another database; begin the list anew"
-        raise InvalidRequest(message, ErrorCode.INVALID_CONTINUOUS_TOKEN)
-    if use is TokenUse.PAST or (use in _OF_ROWS and not is_of_permify(text)):
-        raise InvalidRequest("the snap token was given by another database; leave it out to read the newest state")
-    return None
-
-
-def _parse(snap_token: str, mark: int) -> tuple[Snapshot, bool]:
-    return (_parse_cached if len(snap_token) <= _MAX_CACHED_TOKEN else _parse_cached.__wrapped__)(snap_token, mark)
-
-
-@lru_cache(4_096)
-def _parse_cached(snap_token: str, mark: int) -> tuple[Snapshot, bool]:
-    return decode_snap_token(snap_token), is_of_store(snap_token, mark)

@@ -137,7 +137,7 @@ class BatchedCall(ABC):
         assert self._batch is not None
         self._context.run(self._batch.note_wait, self._began_s)
 
-    def _submit(self, arrived: float) -> None:
+    def _submit(self, arrived: float | None) -> None:
         try:
             results = self._handler.submit(self._request, arrived, self._bound, self._terms)
             if isinstance(results, Pending) and results.peer is not None:

@@ -31,7 +31,9 @@ _ALLOWED, _DENIED = Verdict.ALLOWED, Verdict.DENIED  # members of an enum are sl
 class CheckPipeline(Protocol):
     """The part of ``Invoker`` that answers checks."""
 
-    def submit(self, request: CheckRequest, arrived: float, bound: StalenessBound, terms: PeerTerms | None) -> Checked:
+    def submit(
+        self, request: CheckRequest, arrived: float | None, bound: StalenessBound, terms: PeerTerms | None
+    ) -> Checked:
         """Answer at once, unless that takes I/O. Raises AuthzError."""
 
     def revision(self, tenant: str, arrived: float) -> object | None:
@@ -102,7 +104,7 @@ class CheckHandler:
         return results
 
     def submit(
-        self, request: CheckRequest, arrived: float, bound: StalenessBound, terms: PeerTerms | None = None
+        self, request: CheckRequest, arrived: float | None, bound: StalenessBound, terms: PeerTerms | None = None
     ) -> Checked:
         """As ``CheckPipeline.submit``. With a decision log, an error is pending until it is ``recorded``."""
         if self.recorder is None:

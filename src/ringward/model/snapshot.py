@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import base64
 import binascii
+from functools import lru_cache
 from typing import NamedTuple
 
 from ringward.model.errors import InvalidRequest
@@ -86,6 +87,17 @@ def decode_snap_token(token: str) -> Snapshot:
         raise InvalidRequest(f"malformed snap token {token[:200]!r}") from error
 
 
+def parse_snap_token(token: str, mark: int) -> tuple[Snapshot, bool]:
+    """The results of ``decode_snap_token`` and ``is_of_store``, cached."""
+    return (_parse_cached if len(token) <= _MAX_CACHED_TOKEN else _parse_cached.__wrapped__)(token, mark)
+
+
+@lru_cache(4_096)
+def _parse_cached(token: str, mark: int) -> tuple[Snapshot, bool]:
+    snapshot, last = decode_snap_token(token), base64.b64decode(token).rpartition(b":")[2].rpartition(b",")[2]
+    return snapshot, last == b"%d" % (_MARKS_FROM + mark) or is_of_store(token, mark)
+
+
 def is_of_store(token: str, mark: int, *, accepts_short: bool = False) -> bool:
     """False if another store than the one with this mark gave a token. Raises as ``decode_snap_token``.
 
@@ -133,6 +145,7 @@ def _parse_parts(text: str) -> Snapshot:
 MOST_IN_PROGRESS = 100_000
 """How many transactions in progress a token may name: ten times as many as PostgreSQL servers have connections."""
 
+_MAX_CACHED_TOKEN = 200  # characters
 _MOST_STARTED_SINCE = 10_000
 _MARKS_FROM = 2**63
 _TIMES = range(2**62, 2**62 + 2**40)

@@ -6,6 +6,7 @@ import pytest
 
 from ringward.api.convert import RESULTS
 from ringward.api.rpc.permission import PermissionService
+from ringward.cluster.invoker.state import StateRequest
 from ringward.model.check import Context, PermissionsRequest, Verdict
 from ringward.model.current_call import EXACT
 from ringward.model.errors import DepthExhausted, InvalidRequest
@@ -55,12 +56,12 @@ async def test_a_current_token_and_version_share_the_entry_of_the_head(storage, 
     assert pipeline.evaluations == 1
 
 
-async def test_a_token_beyond_the_head_is_left_to_the_store(storage, pipeline):
+async def test_a_token_beyond_the_head_is_replaced_or_refused(storage, pipeline):
     token = encode_snap_token(Snapshot.at_commit(100), storage.mark)
     await pipeline.can("ann")
-    assert (await pipeline.resolve("t1", token)).tenant is None
+    assert (await pipeline.invoker.resolver.resolve(StateRequest("t1", token))).state.is_token_replaced
     with pytest.raises(InvalidRequest, match="another database"):
-        await pipeline.can("ann", snap_token=token)
+        await pipeline.resolve("t1", token)
 
 
 async def test_bulk_questions_are_evaluated_together_and_cached_one_by_one(pipeline):

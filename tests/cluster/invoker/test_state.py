@@ -74,7 +74,7 @@ fresh,token,ended         replaced  head      head      replaced     token     t
 fresh,token,due,waited    replaced  head      head      replaced     token     token    read:ALL_TRANSITIONS
 fresh,token,erased        replaced  head      head      expired      expired   expired  expired
 fresh,collected           replaced  head      head      expired      expired   expired  expired
-fresh,ahead               unconfirmed unconfirmed replaced unconfirmed unconfirmed unconfirmed unconfirmed
+fresh,ahead               replaced  replaced  replaced  invalid      invalid   invalid  invalid
 fresh,foreign             replaced  replaced  replaced  invalid      invalid   invalid  invalid
 fresh,permify             replaced  replaced  replaced  invalid      invalid   replaced replaced
 fresh,malformed           invalid   invalid   invalid   invalid      invalid   invalid  invalid

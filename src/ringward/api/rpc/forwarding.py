@@ -1,7 +1,6 @@
 """Forwards checks and reads to other nodes as the public messages, and reads their answers.
 
-Each call carries this node's terms: its database and the state that it has chosen. Only while it has lost the writer
-does it leave the choice to the owner, who may still reach it.
+Each call carries this node's terms (``SnapshotResolver.terms_for``).
 
 Only successes come back. If a peer gives no answer, for whatever reason, this node answers itself, and so finds the
 error of a bad request too. ``peer_calls.py`` is the other end.
@@ -21,14 +20,13 @@ from ringward.api.convert import VERDICTS, context_to_proto
 from ringward.api.rpc.pages import PageCursor
 from ringward.cluster.invoker.results import CheckResults, NoAnswer, PeerCall
 from ringward.cluster.invoker.snapshot_resolver import SnapshotResolver
-from ringward.cluster.invoker.state import PeerTerms, State, StateRequest
+from ringward.cluster.invoker.state import State, StateRequest
 from ringward.cluster.peers.peer import Peer
 from ringward.cluster.peers.peers import Peers
 from ringward.cluster.peers.stream import Ask
 from ringward.cluster.peers.wire import encode_terms, snapshot_from_proto
 from ringward.model.check import NO_CONTEXT, CheckAnswer, CheckRequest
 from ringward.model.current_call import (
-    EXACT,
     current_call,
     wants_reasons,
 )
@@ -93,7 +91,7 @@ class _ForwardedCall(Ask, Generic[T]):
 
     __slots__ = (
         *("_forwarder", "_address", "_method", "_asked", "_wanted", "_state", "_parse"),
-        *("_database", "_max_age_s", "_peer", "_refusal", "_span", "questions"),
+        *("_terms", "_max_age_s", "_peer", "_refusal", "_span", "questions"),
     )
 
     def __init__(
@@ -127,7 +125,10 @@ class _ForwardedCall(Ask, Generic[T]):
                 span.set_attribute("network.peer.address", self._address)
                 span.set_attribute("ringward.questions", self.questions)
         try:
-            self.terms = encode_terms(self._terms())
+            if not (offer := self._forwarder.resolver.terms_for(self._wanted, self._state)):
+                raise NoAnswer("no head confirms the snap token, or this node's last write")
+            self._terms, self._max_age_s = offer
+            self.terms = encode_terms(self._terms)
             self.request = message or _message_of(self._asked).SerializeToString()
             self._peer = self._forwarder.peers.at(self._address)
             self._peer.ask(self)
@@ -161,33 +162,16 @@ class _ForwardedCall(Ask, Generic[T]):
             span.end()
         return result
 
-    def _terms(self) -> PeerTerms:
-        """Raises NoAnswer if this node does not know which database the answer must come from."""
-        state, wanted, resolver = self._state, self._wanted, self._forwarder.resolver
-        if state is not None and not state.is_writer_lost:
-            if state.database is None:
-                raise NoAnswer("no head confirms the snap token")
-            head = None if state.is_at_token else state.snapshot
-            return PeerTerms(state.database, head, state.schema_version, EXACT if state.age_s is None else wanted.bound)
-        heads = resolver.heads
-        tenant, written_at = heads.known(wanted.tenant), heads.written_at(wanted.tenant)
-        if written_at >= heads.read_at:  # the write may have gone to a promoted standby
-            raise NoAnswer("no head was read since the last write of this node")
-        self._state, self._database, self._max_age_s = None, heads.database, heads.now() - written_at
-        if state and state.database and state.age_s is not None and tenant and resolver.is_in_memory(tenant):
-            self._max_age_s = state.age_s
-        return PeerTerms(heads.database, None, "", wanted.bound, resolver.advances_tokens)
-
     def _answered_at(self) -> State:
-        """Raises NoAnswer for a state that is older than a write of this node, or than what it has in memory."""
+        """Raises NoAnswer if the owner has chosen an older state than the terms accept."""
         state, details = self._state, self.details
-        if state is not None:
+        if state is not None and self._terms.schema_version:
             return state if details is None else replace(state, snapshot=snapshot_from_proto(details.snapshot))
         if details is None or details.staleness_s > self._max_age_s:
             raise NoAnswer("this node knows of a newer state")
         age_s = details.staleness_s if details.HasField("staleness_s") else None
         snapshot = snapshot_from_proto(details.snapshot)
-        return State(self._database, snapshot, details.schema_version, details.is_token_replaced, age_s)
+        return State(self._terms.database, snapshot, details.schema_version, details.is_token_replaced, age_s)
 
 
 def _check_results(call: _ForwardedCall[CheckResults], state: State) -> CheckResults:

@@ -152,7 +152,7 @@ class _PeerCall(BatchedCall):
             and (known := calls.known(tenant))
             and has_reached(known, terms, request.snap_token)
         ):
-            self._submit(inf)
+            self._submit(None)
         else:
             self._batch = handler.batches.join(self, (tenant,), EXACT if terms.schema_version else terms.bound)
 
