@@ -25,6 +25,9 @@ def cgroups(folder: Path, limits: dict[str, str], own: str) -> tuple[Path, Path]
         ({"memory.max": "1073741824"}, "0::/", GIB),
         ({"a/memory.max": "1073741824", "a/b/memory.max": "max"}, "0::/a/b", GIB),
         ({"a/memory.max": "1073741824", "a/b/memory.max": "536870912"}, "0::/a/b", GIB // 2),
+        ({"memory.max": "1073741824", "memory.high": "536870912"}, "0::/", GIB // 2),
+        ({"memory.max": "536870912", "memory.high": "1073741824"}, "0::/", GIB // 2),
+        ({"a/memory.high": "1073741824", "a/b/memory.high": "max", "a/b/memory.max": "max"}, "0::/a/b", GIB),
         ({"memory/docker/1/memory.limit_in_bytes": "1073741824"}, "5:cpu,memory:/docker/1", GIB),
     ],
 )

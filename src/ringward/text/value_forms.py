@@ -145,8 +145,12 @@ def usable_memory_bytes(cgroups: Path = _CGROUPS, own: Path = _OWN_CGROUPS) -> i
 
 
 def _limits(cgroups: Path, own: Path) -> Iterator[int]:
-    """Limits by either version of cgroups; in a container its own cgroup may be mounted as the root."""
-    for folder, name in ((cgroups, "memory.max"), (cgroups / "memory", "memory.limit_in_bytes")):
+    """Limits by either version of cgroups; in a container its own cgroup may be mounted as the root.
+
+    Above ``memory.high`` the kernel does not kill a process, but throttles it until it is of no use.
+    """
+    files = ((cgroups, "memory.max"), (cgroups, "memory.high"), (cgroups / "memory", "memory.limit_in_bytes"))
+    for folder, name in files:
         for path in _places(own):
             try:
                 text = (folder / path / name).read_text(encoding="ascii").strip()
