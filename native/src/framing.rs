@@ -18,6 +18,7 @@ const ESCAPED: &AsciiSet = &CONTROLS.add(b'%');
 pub const GRPC_STATUS: HeaderName = HeaderName::from_static("grpc-status");
 const GRPC_MESSAGE: HeaderName = HeaderName::from_static("grpc-message");
 const GRPC_DETAILS: HeaderName = HeaderName::from_static("grpc-status-details-bin");
+const GRPC_PUSHBACK: HeaderName = HeaderName::from_static("grpc-retry-pushback-ms");
 
 /// The codes this layer gives itself.
 pub mod code {
@@ -36,6 +37,8 @@ pub struct Status {
     pub code: i32,
     pub message: String,
     pub details: Vec<u8>,
+    /// How long a client's retry policy waits before the next attempt.
+    pub pushback_ms: Option<u64>,
 }
 
 impl Status {
@@ -44,7 +47,7 @@ impl Status {
     }
 
     pub fn new(code: i32, message: impl Into<String>) -> Self {
-        Self { code, message: message.into(), details: Vec::new() }
+        Self { code, message: message.into(), details: Vec::new(), pushback_ms: None }
     }
 
     /// What trailers say; None if they say nothing of a status.
@@ -69,6 +72,9 @@ impl Status {
             if let Ok(value) = HeaderValue::from_str(&encoded) {
                 trailers.insert(GRPC_DETAILS, value);
             }
+        }
+        if let Some(pushback_ms) = self.pushback_ms {
+            trailers.insert(GRPC_PUSHBACK, HeaderValue::from(pushback_ms));
         }
         trailers
     }
@@ -306,11 +312,12 @@ mod tests {
 
     #[test]
     fn trailers_escape_what_headers_cannot_hold() {
-        let status = Status { code: 3, message: "100 % é\n".into(), details: vec![0, 255] };
+        let status = Status { code: 3, message: "100 % é\n".into(), details: vec![0, 255], pushback_ms: Some(250) };
         let trailers = status.trailers();
         assert_eq!(trailers["grpc-status"], "3");
         assert_eq!(trailers["grpc-message"], "100 %25 %C3%A9%0A");
         assert_eq!(trailers["grpc-status-details-bin"], "AP8");
+        assert_eq!(trailers["grpc-retry-pushback-ms"], "250");
         assert_eq!(Status::of_trailers(&trailers), Some(Status::new(3, "100 % é\n")));
         assert_eq!(Status::of_trailers(&HeaderMap::new()), None);
         assert_eq!(Status::ok().trailers().len(), 1);

@@ -108,8 +108,9 @@ impl PyCall {
         self.say(Reply::End(Status::ok()));
     }
 
-    fn fail(&self, code: i32, message: String, details: &[u8]) {
-        self.say(Reply::End(Status { code, message, details: details.to_vec() }));
+    #[pyo3(signature = (code, message, details, pushback_ms=None))]
+    fn fail(&self, code: i32, message: String, details: &[u8], pushback_ms: Option<u64>) {
+        self.say(Reply::End(Status { code, message, details: details.to_vec(), pushback_ms }));
     }
 
     #[pyo3(signature = (messages=1))]

@@ -69,7 +69,7 @@ class Call:
     def finish(self) -> None:
         """End what is sent, and with it a call that was taken: well."""
 
-    def fail(self, code: int, message: str, details: bytes) -> None:
+    def fail(self, code: int, message: str, details: bytes, pushback_ms: int | None = None) -> None:
         """End a call that was taken with a status. details: a serialized google.rpc.Status, or nothing."""
 
     def ask(self, messages: int = 1) -> None:

@@ -1,6 +1,7 @@
 """Overload control, first in front of a simulated node, then on each transport."""
 
 import heapq
+import json
 from collections import Counter, defaultdict, deque
 from math import inf
 from statistics import median
@@ -22,6 +23,7 @@ from ringward.node.settings import NodeSettings
 from ringward.proto.base.v1 import service_pb2 as pb
 from ringward.proto.served import SERVICE_FILES
 from tests.support.client import Client, retry_delay_s
+from tests.support.patience import NEVER_S
 from tests.support.rest import CAN, client_of
 
 CAPACITY = 500
@@ -218,6 +220,7 @@ async def test_an_overloaded_node_refuses_checks_and_lookups_but_not_writes_or_h
             with pytest.raises(grpc.aio.AioRpcError) as refused:
                 await client.call(f"Permission.{name}", getattr(pb, f"Permission{name}Request")(tenant_id="t1"))
             assert (refused.value.code().name, retry_delay_s(refused.value)) == ("RESOURCE_EXHAUSTED", 0.25)
+            assert refused.value.trailing_metadata()["grpc-retry-pushback-ms"] == "250"
         for path in (
             *(f"/v1/tenants/t1/permissions/{name}" for name in ("check", "lookup-entity", "lookup-entity-stream")),
             *("/access/v1/evaluation", "/t1/access/v1/search/subject"),
@@ -225,3 +228,19 @@ async def test_an_overloaded_node_refuses_checks_and_lookups_but_not_writes_or_h
             answer = await rest.post(path, CAN)
             assert (answer.status, answer.headers["Retry-After"]) == (429, "1")
             assert "the call had no effect" in str(answer.body)
+
+
+@pytest.mark.both_transports
+@pytest.mark.parametrize("name", ["Check", "Expand"])
+async def test_a_retry_policy_waits_for_the_pushback_instead_of_its_backoff(node_settings, monkeypatch, name):
+    refusals = [True, True]
+    monkeypatch.setattr(OverloadControl, "refuses", lambda *_: bool(refusals) and refusals.pop())
+    monkeypatch.setattr(OverloadControl, "is_busy", property(lambda _: True, lambda *_: None), raising=False)
+    backoff = {"initialBackoff": f"{NEVER_S}s", "maxBackoff": f"{NEVER_S}s", "backoffMultiplier": 1}
+    policy = {"maxAttempts": 3, "retryableStatusCodes": ["RESOURCE_EXHAUSTED"], **backoff}
+    options = [("grpc.service_config", json.dumps({"methodConfig": [{"name": [{}], "retryPolicy": policy}]}))]
+    async with open_node(node_settings) as node, grpc.aio.insecure_channel(node.grpc_address, options) as channel:
+        with pytest.raises(grpc.aio.AioRpcError) as admitted:
+            await Client(channel).call(f"Permission.{name}", getattr(pb, f"Permission{name}Request")(tenant_id="t1"))
+    assert (admitted.value.code().name, refusals) == ("INVALID_ARGUMENT", [])
+    assert "grpc-retry-pushback-ms" not in admitted.value.trailing_metadata()

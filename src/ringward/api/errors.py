@@ -171,7 +171,7 @@ def fail_call(rpc: str, call: Call, record: CallRecord, error: Exception) -> Non
     """End a gRPC call with the status of an error. A bug is logged: its traceback is not for clients."""
     if refusal := refusal_of(error):
         record.failed(StatusCode.RESOURCE_EXHAUSTED, error)
-        call.fail(StatusCode.RESOURCE_EXHAUSTED, refusal.text, details_of(refusal))
+        call.fail(StatusCode.RESOURCE_EXHAUSTED, refusal.text, details_of(refusal), refusal.retry_after_ms)
         return
     if isinstance(error, AuthzError):
         if isinstance(error, StorageFailed):

@@ -81,7 +81,7 @@ class GrpcChecks:
         """Together, so that the transport's thread wakes once."""
         code, details = StatusCode.RESOURCE_EXHAUSTED.value[0], details_of(OVERLOADED)
         while self._refused:
-            self._refused.pop().fail(code, OVERLOADED.text, details)
+            self._refused.pop().fail(code, OVERLOADED.text, details, OVERLOADED.retry_after_ms)
 
     def _begin_group(self, parts: Sequence[native.KnownCalls]) -> None:
         admission, calls, count = self.route.admission, parts[0], sum(map(len, parts))

@@ -121,8 +121,11 @@ class Call(Protocol):
     def stream(self) -> BidiStream:
         """The messages of a method that streams both ways, in place of ``next`` and ``send``."""
 
-    def fail(self, code: StatusCode, text: str, details: bytes = b"") -> None:
-        """End the call with a status. details: a serialized google.rpc.Status, or nothing."""
+    def fail(self, code: StatusCode, text: str, details: bytes = b"", pushback_ms: int | None = None) -> None:
+        """End the call with a status. details: a serialized google.rpc.Status, or nothing.
+
+        pushback_ms: how long the retry policy of a gRPC client waits before its next attempt.
+        """
 
 
 Handle = Callable[[Call], Awaitable[None]]

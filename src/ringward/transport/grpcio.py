@@ -130,7 +130,7 @@ class GrpcioCall:
         self._context = context
         self._max_message_bytes = max_message_bytes
         self._reply: tuple[bytes, Metadata] | None = None
-        self._failure: tuple[grpc.StatusCode, str, bytes] | None = None
+        self._failure: tuple[grpc.StatusCode, str, tuple[tuple[str, str | bytes], ...]] | None = None
 
     @property
     def peer(self) -> str:
@@ -186,9 +186,12 @@ class GrpcioCall:
         with suppress(grpc.aio.InternalError):  # the client has left, and the reader learns that
             await self._context.write(message)
 
-    def fail(self, code: grpc.StatusCode, text: str, details: bytes = b"") -> None:
+    def fail(self, code: grpc.StatusCode, text: str, details: bytes = b"", pushback_ms: int | None = None) -> None:
         """See ``Call``."""
-        self._failure = code, text, details
+        trailers: list[tuple[str, str | bytes]] = [("grpc-status-details-bin", details)] if details else []
+        if pushback_ms is not None:
+            trailers.append(("grpc-retry-pushback-ms", str(pushback_ms)))
+        self._failure = code, text, tuple(trailers)
 
     def size_error(self, message: bytes | None) -> str:
         """Why a message is too large for the method, else nothing: the library has one limit for all methods."""
@@ -199,8 +202,7 @@ class GrpcioCall:
     async def finish(self) -> bytes | None:
         """Send the status if the call has failed, else return the response of a unary call."""
         if self._failure is not None:
-            code, text, details = self._failure
-            await self._context.abort(code, text, (("grpc-status-details-bin", details),) if details else ())
+            await self._context.abort(*self._failure)
         if self._reply is None:
             return None
         message, metadata = self._reply

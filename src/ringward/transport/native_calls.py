@@ -227,9 +227,9 @@ class NativeCall:
         assert self.received, "only a method that streams both ways has a stream"
         return NativeStream(self.received, self._send_side())
 
-    def fail(self, code: StatusCode, text: str, details: bytes = b"") -> None:
+    def fail(self, code: StatusCode, text: str, details: bytes = b"", pushback_ms: int | None = None) -> None:
         """See ``Call``."""
-        self.native.fail(code.value[0], text, details)
+        self.native.fail(code.value[0], text, details, pushback_ms)
 
     def has_room(self) -> None:
         """Let the sender of a streaming response go on."""
