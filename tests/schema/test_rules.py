@@ -184,6 +184,38 @@ def test_an_invalid_computed_time_zone_fails_the_rule() -> None:
     assert text == "failed to evaluate expression: rule 'r': Invalid timezone"
 
 
+@pytest.mark.parametrize(
+    "body",
+    [
+        "timestamp(0).getHours('ZONE') == 9",
+        "timestamp(0).getHours(s) == 9 && timestamp(0).getHours( ) == 0",
+        "dyn(timestamp(0)) . getHours // (\n (context.data.zone /* ) */) == 9",
+        "[s].all(z, timestamp(0).getHours((z) + (z == ')' ? '.getHours(' : '')) == 9)",
+        "r'\\(' != s && timestamp(0).getHours(timestamp(0).getDate('UTC') == 1 ? s : 'UTC') == 9",
+        "timestamp(0).getHours(s)" + " + 0" * 60 + " == 9",
+    ],
+)
+def test_a_time_zone_is_a_name_or_an_offset(body):
+    def ask(zone):
+        return evaluate(body.replace("ZONE", zone), {"s": zone}, {"zone": zone})
+
+    assert all(map(ask, ["Asia/Tokyo", "Etc/GMT-9", "+09:00", "09:30", "+9:00", "-15:00"]))
+    assert not any(map(ask, ["UTC", ""]))
+    paths = ["Asia//Tokyo", "Asia/./Tokyo", "Asia/../Asia/Tokyo", "/usr/share/zoneinfo/Asia/Tokyo", "file:Asia/Tokyo"]
+    for zone in [*paths, "localtime", "Fixed/UTC+09:00:00", "+009:00", "+9.0:00", "+33:00"]:
+        with pytest.raises(RuleFailed, match="Invalid timezone"):
+            ask(zone)
+
+
+@pytest.mark.parametrize("nesting", ["string(%s)", "n == 77 ? s : %s", "[%s][0]"])
+def test_the_check_of_a_time_zone_does_not_count_towards_the_depth_of_a_rule(nesting):
+    zone = "s"
+    while isinstance(compiled_or_fault(f"string(0).contains({nesting % zone}) == true"), Rule):
+        zone = nesting % zone
+    assert evaluate(f"timestamp(0).getHours({zone}) == 9", {"s": "Asia/Tokyo"})
+    assert "Invalid timezone" in failure(lambda: evaluate(f"timestamp(0).getHours({zone}) == 9", {"s": "Asia//Tokyo"}))
+
+
 def test_without_time_zones_on_the_machine_a_rule_says_what_to_install() -> None:
     program = (
         "from ringward.schema.rules import Rule; from ringward.model.errors import RuleFailed\n"

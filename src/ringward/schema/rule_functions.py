@@ -184,18 +184,17 @@ def cel_extension() -> cel.CelExtension:
     return cel.CelExtension(
         "ringward",
         [
-            _declare("in_cidr", in_cidr, cel.Type.STRING, cel.Type.STRING, result=cel.Type.BOOL, is_member=True),
-            _declare("ipaddress", canonical_address, cel.Type.STRING, result=cel.Type.STRING),
-            _declare(
-                "parameters", bind_parameters, cel.Type.STRING, cel.Type.STRING, cel.Type.DYN, result=cel.Type.DYN
-            ),
+            declare("in_cidr", in_cidr, cel.Type.STRING, cel.Type.STRING, result=cel.Type.BOOL, is_member=True),
+            declare("ipaddress", canonical_address, cel.Type.STRING, result=cel.Type.STRING),
+            declare("parameters", bind_parameters, cel.Type.STRING, cel.Type.STRING, cel.Type.DYN, result=cel.Type.DYN),
         ],
     )
 
 
-def _declare(
+def declare(
     name: str, function: Callable[..., Any], *arguments: cel.Type, result: cel.Type, is_member: bool = False
 ) -> cel.FunctionDecl:
+    """Declare a Python function for the library. is_member: its first argument is the receiver."""
     return cel.FunctionDecl(name, [cel.Overload(f"ringward_{name}", result, arguments, is_member, function)])
 
 

@@ -22,6 +22,7 @@ from ringward.schema.cel_tree import context_keys, declared_parameters, tree_of,
 from ringward.schema.rule_cost import LARGEST_INPUT, MAX_WORK, Estimate, RuleExpression, size_of_text
 from ringward.schema.rule_errors import failure_reason
 from ringward.schema.rule_functions import MAX_VALUE_DEPTH, Parameter, cel_extension
+from ringward.schema.time_zones import needs_zone_checks, with_zone_checks, zone_extension
 from ringward.schema.tokens import code_replaced, without_block_comments
 
 MAX_BODY_CHARACTERS = 16_384
@@ -86,6 +87,11 @@ class Rule:
         if largest < MIN_INPUT_SIZE:
             hint = "a macro repeats a costly operation: nested map calls that double a value, or a large counted regex"
             raise _fault(f"rule may need more than {MAX_WORK} steps even for small inputs", hint=hint)
+        if needs_zone_checks(workload.tree):
+            try:
+                expression = _compiled(parameters, with_zone_checks(body, may_nest=True), aliases, zone_extension())
+            except InvalidSchema:  # the rule is at the parser's depth limit
+                expression = _compiled(parameters, with_zone_checks(body, may_nest=False), aliases, zone_extension())
         mentioned = workload.inputs()
         inputs = tuple(parameter for parameter in parameters if parameter in mentioned)
         return cls(
@@ -183,13 +189,15 @@ def _is_encodable(text: str) -> bool:
     return True
 
 
-def _compiled(parameters: Mapping[str, AttributeKind], body: str, aliases: Aliases) -> cel.Expression:
+def _compiled(
+    parameters: Mapping[str, AttributeKind], body: str, aliases: Aliases, *extensions: cel.CelExtension
+) -> cel.Expression:
     variables = {aliases.get(name, name): _cel_type(kind) for name, kind in parameters.items()}
     text = with_aliases(without_block_comments(body), aliases)
     options = cel.Options(enable_pratt_parser=False)  # the newer parser refuses some rules that are already stored
     try:
         environment = cel.NewEnv(
-            variables={**variables, "context": cel.Type.DYN}, extensions=[cel_extension()], options=options
+            variables={**variables, "context": cel.Type.DYN}, extensions=[cel_extension(), *extensions], options=options
         )
         return environment.compile(text)
     except (RuntimeError, TypeError) as error:
