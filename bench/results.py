@@ -8,6 +8,7 @@ from dataclasses import asdict, dataclass, field
 from typing import Literal
 
 from ringward.bench.typed_values import UnexpectedValue, to_dataclass
+from ringward.text.limits import parse_json
 
 Parameter = str | int | float
 """The size of a workload or system: tuples, depth, members, width, batch, writes, nodes; or its popularity."""
@@ -121,11 +122,12 @@ def to_json(run: BenchRun) -> str:
 def from_json(text: str) -> BenchRun:
     """Decode a run. Raises InvalidResults."""
     try:
-        found = json.loads(text)
+        found = parse_json(text)
+    except ValueError as error:
+        raise InvalidResults(f"results: not JSON: {error}") from error
+    try:
         if not isinstance(found, dict) or found.pop("format", None) != _FORMAT:
             raise InvalidResults(f"results: expected a table with format {_FORMAT}, as this version writes it")
         return to_dataclass(BenchRun, found, "results")
-    except json.JSONDecodeError as error:
-        raise InvalidResults(f"results: not JSON: {error}") from error
     except UnexpectedValue as error:
         raise InvalidResults(str(error)) from error

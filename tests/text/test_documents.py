@@ -115,7 +115,7 @@ def test_an_endless_response_is_aborted(page: str, web: str, monkeypatch: pytest
 
 
 def test_the_size_limit_applies_to_every_source(web: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(documents, "_MOST_BYTES", 16)
+    monkeypatch.setattr(documents, "MAX_DOCUMENT_BYTES", 16)
     (tmp_path / "big").write_bytes(b"x" * 17)
     (tmp_path / "just").write_bytes(b"x" * 16)
 

@@ -77,3 +77,32 @@ def test_errors_include_the_line(text: str, complaint: str) -> None:
 def test_a_control_character_is_refused_with_its_line(character: str) -> None:
     with pytest.raises(InvalidRequest, match=rf"^f:3: not valid YAML: .* U\+{ord(character):04X}$"):
         read_yaml(f"a: ü\nb: 2\nc: x{character}\n", name="f")
+
+
+@pytest.mark.parametrize(("opening", "closing"), [("[", "]"), ("{a: ", "}"), ("- ", "")])
+def test_400_levels_are_the_limit(opening: str, closing: str) -> None:
+    assert plain(read_yaml(f"{opening * 400}1{closing * 400}", name="f"))
+    with pytest.raises(InvalidRequest, match="f:1: nested deeper than 400 levels"):
+        read_yaml(f"{opening * 401}1{closing * 401}", name="f")
+
+
+def test_the_depth_of_an_alias_counts() -> None:
+    text = "- &a0 []\n" + "".join(f"- &a{n + 1} [*a{n}, []]\n" for n in range(500))
+
+    with pytest.raises(InvalidRequest, match="f:400: nested deeper"):
+        read_yaml(text, name="f")
+
+
+def test_keys_do_not_count_as_values(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(located_yaml, "_MOST_VALUES", 7)
+
+    assert read_yaml("{a: &x {b: 1, c: 2}, d: *x}", name="f")
+    with pytest.raises(InvalidRequest, match="more than 7 values"):
+        read_yaml("{a: &x {b: 1, c: 2}, d: *x, e: 3}", name="f")
+
+
+@pytest.mark.parametrize("number", ["9" * 5000, "0x" + "f" * 5000, "1" + ":1" * 400 + ".0"], ids=["10", "16", "60"])
+def test_a_huge_number_is_refused_unless_quoted(number: str) -> None:
+    assert plain(read_yaml(f"'{number}'", name="f")) == number
+    with pytest.raises(InvalidRequest, match=r"^f:1: .{,300}$"):
+        read_yaml(number, name="f")

@@ -15,6 +15,7 @@ from click.core import ParameterSource
 from ringward.cli.node_commands.command import ClientCommand
 from ringward.cli.terminal import give_up, require_unix
 from ringward.node_access.connection import NodeClient
+from ringward.text.limits import read_limited
 from ringward.version import install_command
 
 _EPILOG = """\b
@@ -281,7 +282,7 @@ def compare(before: Path, after: Path) -> None:
     for path in (before, after):
         file = path / "results.json" if path.is_dir() else path
         try:
-            runs.append(from_json(file.read_text(encoding="utf-8")))
+            runs.append(from_json(read_limited(file).decode()))
         except (InvalidResults, OSError, UnicodeDecodeError) as error:
             problems.append(f"{file}: {error}")
     if problems:

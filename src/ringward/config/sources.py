@@ -17,6 +17,7 @@ from ringward.config.settings_table import SETTINGS, SETTINGS_BY_KEY, UNUSED_KEY
 from ringward.model.errors import InvalidRequest
 from ringward.model.suggestions import KEY_CUTOFF, closest_name, suggestion
 from ringward.text.encoding import decode_text
+from ringward.text.limits import read_limited
 from ringward.text.located_yaml import YamlList, YamlMap, YamlNode, YamlScalar, read_yaml
 
 _DEFAULT_FILE = Path("config/config.yaml")
@@ -105,7 +106,7 @@ def default_file(folder: Path = Path()) -> Path | None:
 def from_file(path: Path) -> SourceSettings:
     """Settings from a YAML file with nested keys, in any case. A file that cannot be read is one problem."""
     try:
-        root = read_yaml(decode_text(path.read_bytes()), name=str(path))
+        root = read_yaml(decode_text(read_limited(path)), name=str(path))
     except InvalidRequest as error:
         return SourceSettings(problems=[str(error)])
     except (OSError, ValueError) as error:

@@ -15,11 +15,11 @@ from urllib.parse import unquote, urljoin, urlsplit
 
 from ringward.model.errors import InvalidRequest
 from ringward.text.encoding import decode_text
+from ringward.text.limits import MAX_DOCUMENT_BYTES, read_limited
 
 STANDARD_INPUT = "-"
 
 
-_MOST_BYTES = 64 * 1024 * 1024
 _FETCH_TIMEOUT_S = 20.0
 _PIECE_BYTES = 64 * 1024
 
@@ -52,7 +52,7 @@ def read_document(source: str) -> SourceDocument:
         return SourceDocument(source, _decode(_read_standard_input(), "standard input"))
     path = _path_of(source)
     try:
-        content = path.read_bytes()
+        content = read_limited(path)
     except OSError as error:
         raise UnusableFile(f"{source}: cannot read: {error.strerror}") from error
     return SourceDocument(str(path), _decode(content, source))
@@ -93,7 +93,7 @@ def place_beside(document: SourceDocument, relative: str) -> str:
 
 
 def _read_standard_input() -> bytes:
-    return sys.stdin.buffer.read(_MOST_BYTES + 1) if sys.stdin is not None else b""
+    return sys.stdin.buffer.read(MAX_DOCUMENT_BYTES + 1) if sys.stdin is not None else b""
 
 
 def is_web_address(source: str) -> bool:
@@ -158,7 +158,7 @@ def _read_in_time(answer: http.client.HTTPResponse) -> bytes:
     content = bytearray()
     while piece := answer.read1(_PIECE_BYTES):
         content += piece
-        if len(content) > _MOST_BYTES:
+        if len(content) > MAX_DOCUMENT_BYTES:
             return bytes(content)
         if time.monotonic() > end:
             raise TimeoutError
@@ -187,8 +187,8 @@ def _describe(error: OSError | http.client.HTTPException | ValueError) -> str:
 
 
 def _decode(content: bytes, source: str) -> str:
-    if len(content) > _MOST_BYTES:
-        raise UnusableFile(f"{source}: larger than {_MOST_BYTES // 2**20} MiB")
+    if len(content) > MAX_DOCUMENT_BYTES:
+        raise UnusableFile(f"{source}: larger than {MAX_DOCUMENT_BYTES // 2**20} MiB")
     try:
         return decode_text(content)
     except ValueError as error:

@@ -14,11 +14,16 @@ import yaml
 from yaml.reader import Reader
 
 from ringward.model.errors import InvalidRequest
+from ringward.text.limits import MAX_CHARACTERS, MAX_DEPTH, TOO_DEEP
 
 Plain = str | int | float | bool | None | list["Plain"] | dict[str, "Plain"]
 
 _MOST_VALUES = 4_000_000  # far more than files have; stops anchors that multiply each other
+_MAX_NUMBER_LENGTH = 1000  # converting a number takes quadratic time, and matching 1:2:3… much memory
+_NUMBER = re.compile(r"[-+]?(0[xb][0-9a-fA-F_]++|[0-9][0-9_:]*+(\.[0-9_]*+)?|[0-9_]++(:[0-9]++){500}.*)", re.DOTALL)
 _MERGE = "tag:yaml.org,2002:merge"
+_STRING = "tag:yaml.org,2002:str"
+_INTEGER = "tag:yaml.org,2002:int"
 
 _Loader = getattr(yaml, "CSafeLoader", yaml.SafeLoader)  # the C parser, ten times as fast, where libyaml is built in
 
@@ -56,13 +61,14 @@ def read_yaml(text: str, *, name: str) -> YamlNode:
     """The tree of one document; an empty document is an empty scalar.
 
     Raises InvalidRequest, starting with ``name:line:``, for text that is not YAML, for a key given twice, for a
-    value that contains itself and for more than four million values, anchors followed.
+    value that contains itself and for a document that exceeds a limit once its aliases are expanded.
     """
     if found := Reader.NON_PRINTABLE.search(text):  # the parser's error has only an offset
         line = text.count("\n", 0, found.start()) + 1
         raise InvalidRequest(f"{name}:{line}: not valid YAML: it cannot have the character U+{ord(found[0]):04X}")
     loader = _Loader(text)
     try:
+        _check_limits(text, name)
         root = loader.get_single_node()
     except yaml.MarkedYAMLError as error:
         line = error.problem_mark.line + 1 if error.problem_mark else 1
@@ -71,10 +77,56 @@ def read_yaml(text: str, *, name: str) -> YamlNode:
         raise InvalidRequest(f"{name}:1: not valid YAML: {error}") from error
     finally:
         loader.dispose()
-    try:
-        return _Reader(name).read(root) if root is not None else YamlScalar("", None, 1)
-    except RecursionError as error:
-        raise InvalidRequest(f"{name}:1: values are nested too deeply") from error
+    return _Reader(name).read(root) if root is not None else YamlScalar("", None, 1)
+
+
+def _check_limits(text: str, name: str) -> None:
+    """Measure the expanded document from the parser's events, without building it.
+
+    This has to come first: PyYAML builds the tree by recursion in C, and a stack overflow there ends the process.
+    """
+    values = characters = deepest = 0  # deepest: the greatest depth within the innermost open collection
+    enclosing: list[tuple[str | None, int, int, int]] = []  # the anchor, and those three before the collection
+    sizes: dict[str | None, tuple[int, int, int]] = {}  # values, characters and levels, by anchor
+    is_key: list[bool | None] = [None]  # whether a key is next in each open map; None for a list
+    for event in yaml.parse(text, _Loader):
+        problem = ""
+        if isinstance(event, yaml.CollectionEndEvent):
+            anchor, values_before, characters_before, deepest_before = enclosing.pop()
+            sizes[anchor] = values - values_before, characters - characters_before, deepest - len(enclosing)
+            deepest = max(deepest, deepest_before)
+            is_key.pop()
+            continue
+        if is_key[-1] is not None:
+            values -= is_key[-1]  # keys do not count
+            is_key[-1] = not is_key[-1]
+        if isinstance(event, yaml.ScalarEvent):
+            length = len(event.value)
+            sizes[event.anchor] = 1, length, 0
+            values, characters = values + 1, characters + length
+            if length > _MAX_NUMBER_LENGTH and _is_number(event):
+                problem = f"a number has more than {_MAX_NUMBER_LENGTH} characters; put it in quotes if it is text"
+        elif isinstance(event, yaml.CollectionStartEvent):
+            enclosing.append((event.anchor, values, characters, deepest))
+            is_key.append(isinstance(event, yaml.MappingStartEvent) or None)
+            values, deepest = values + 1, len(enclosing)
+        elif isinstance(event, yaml.AliasEvent):
+            count, length, levels = sizes.get(event.anchor, (1, 0, 0))  # undefined or recursive: refused later
+            values, characters, deepest = values + count, characters + length, max(deepest, len(enclosing) + levels)
+        if problem := problem or _exceeded_limit(values=values, characters=characters, depth=deepest):
+            raise InvalidRequest(f"{name}:{event.start_mark.line + 1 if event.start_mark else 1}: {problem}")
+
+
+def _is_number(event: yaml.ScalarEvent) -> bool:
+    return event.tag == _INTEGER or (event.implicit[0] and _NUMBER.fullmatch(event.value) is not None)
+
+
+def _exceeded_limit(*, values: int, characters: int, depth: int) -> str:
+    if values > _MOST_VALUES:
+        return f"more than {_MOST_VALUES} values; do anchors repeat each other?"
+    if characters > MAX_CHARACTERS:
+        return f"more than {MAX_CHARACTERS >> 20} MiB of text; do anchors repeat each other?"
+    return TOO_DEEP if depth > MAX_DEPTH else ""
 
 
 def _likely_cause(text: str, line: int) -> str:
@@ -102,32 +154,27 @@ def plain(node: YamlNode) -> Plain:
 
 
 class _Reader:
-    """Converts the parser's nodes. ``_enclosing`` has the nodes being read, to notice a value that contains itself."""
+    """Converts the parser's nodes. Aliases share one collection, which is None while it is being read."""
 
     def __init__(self, name: str) -> None:
         self._name = name
-        self._enclosing: set[int] = set()
-        self._values = 0
+        self._collections: dict[yaml.Node, YamlNode | None] = {}
         self._constructor = yaml.constructor.SafeConstructor()
 
     def read(self, node: yaml.Node) -> YamlNode:
         line = node.start_mark.line + 1
-        self._values += 1
-        if self._values > _MOST_VALUES:
-            raise InvalidRequest(f"{self._name}:{line}: more than {_MOST_VALUES} values; do anchors repeat each other?")
         if isinstance(node, yaml.ScalarNode):
-            return YamlScalar(node.value, self._value(node), line)
-        if id(node) in self._enclosing:
+            return YamlScalar(node.value, node.value if node.tag == _STRING else self._value(node), line)
+        if node not in self._collections:
+            self._collections[node] = None
+            self._collections[node] = self._collection(node, line)
+        if (collection := self._collections[node]) is None:
             raise InvalidRequest(f"{self._name}:{line}: a value contains itself")
-        self._enclosing.add(id(node))
-        try:
-            return self._collection(node, line)
-        finally:
-            self._enclosing.discard(id(node))
+        return collection
 
     def _collection(self, node: yaml.Node, line: int) -> YamlNode:
         if isinstance(node, yaml.SequenceNode):
-            return YamlList(tuple(self.read(item) for item in node.value), line)
+            return YamlList(tuple(map(self.read, node.value)), line)
         entries: dict[str, YamlNode] = {}
         lines: dict[str, int] = {}
         merged: list[YamlNode] = []
@@ -142,9 +189,10 @@ class _Reader:
                 raise InvalidRequest(f"{self._name}:{key_line}: {key_node.value!r} is given twice")
             entries[key_node.value] = self.read(value_node)
             lines[key_node.value] = key_line
-        for source in self._maps_in(merged):
-            entries = {**source.entries, **entries}
-            lines = {**source.lines, **lines}
+        if merged:
+            sources = [*self._maps_in(merged)][::-1]
+            entries = {key: value for source in sources for key, value in source.entries.items()} | entries
+            lines = {key: number for source in sources for key, number in source.lines.items()} | lines
         return YamlMap(entries, lines, line)
 
     def _maps_in(self, merged: Sequence[YamlNode]) -> Iterator[YamlMap]:
@@ -161,7 +209,7 @@ class _Reader:
     def _value(self, node: yaml.ScalarNode) -> str | int | float | bool | None:
         try:
             value = self._constructor.construct_object(node)
-        except (yaml.YAMLError, ValueError, LookupError, AttributeError) as error:  # 2024-13-45, or !!bool maybe
+        except (yaml.YAMLError, ValueError, LookupError, AttributeError, OverflowError) as error:  # such as 2024-13-45
             line = node.start_mark.line + 1
-            raise InvalidRequest(f"{self._name}:{line}: cannot read {node.value!r}") from error
+            raise InvalidRequest(f"{self._name}:{line}: cannot read {node.value[:200]!r}") from error
         return value if value is None or isinstance(value, str | int | float | bool) else str(node.value)

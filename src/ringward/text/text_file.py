@@ -11,13 +11,15 @@ import weakref
 import zlib
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack, contextmanager, suppress
-from functools import cached_property
+from functools import cached_property, partial
+from itertools import islice
 from pathlib import Path
 from tempfile import SpooledTemporaryFile
 from typing import IO, Any, TextIO, cast
 
 from ringward.text.documents import STANDARD_INPUT, UnusableFile
 from ringward.text.encoding import encoding_of
+from ringward.text.limits import MAX_CHARACTERS
 
 _GZIP = b"\x1f\x8b"
 _BUFFER_BYTES = 1 << 18
@@ -84,6 +86,21 @@ class TextFile:
             encoding = self._encoding_of(content.peek(_HEAD_BYTES)[:_HEAD_BYTES])
             with io.TextIOWrapper(content, encoding, errors="surrogateescape", newline="") as text:
                 yield text
+
+    def lines(self, text: TextIO) -> Iterator[str]:
+        """Yield the lines of the opened text. Raises UnusableFile for one that is too long to hold in memory."""
+        for number, line in enumerate(iter(partial(text.readline, MAX_CHARACTERS + 1), ""), 1):
+            if len(line) > MAX_CHARACTERS:
+                raise UnusableFile(f"{self.place}:{number}: the line is longer than {MAX_CHARACTERS >> 20} MiB")
+            yield line
+
+    def read(self) -> str:
+        """Return the whole text. Raises UnusableFile, also if it is too large to hold in memory."""
+        with self.opened() as text:
+            pieces = list(islice(iter(partial(text.read, 1 << 20), ""), MAX_CHARACTERS >> 20))
+            if text.read(1):
+                raise UnusableFile(f"{self.place}: larger than {MAX_CHARACTERS >> 20} MiB; use CSV or JSON lines")
+        return "".join(pieces)
 
     def share_read(self) -> float | None:
         """How much has been read, from 0 to 1; None for a stream."""

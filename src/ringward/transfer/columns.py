@@ -18,6 +18,7 @@ from ringward.model.periods import Relationship
 from ringward.model.suggestions import closest_name
 from ringward.model.tuples import ELLIPSIS_RELATION, EntityRef, RelationTuple, SubjectRef
 from ringward.node_access.data_text import DataItem, parse_item
+from ringward.text.limits import parse_json
 
 KindOf = Callable[[str, str], AttributeKind | None]
 """The kind of an entity type's attribute by the schema; None if it has none of this name."""
@@ -169,9 +170,9 @@ def read_value(kind_text: str, value: str, declared: AttributeKind | None) -> At
         return AttributeValue.parse(kind, [value])
     if value.startswith("["):
         try:
-            items = json.loads(value)
+            items = parse_json(value)
         except ValueError as error:
-            raise InvalidRequest(f"expected a list, got {value!r}") from error
+            raise InvalidRequest(f"expected a list, got {value[:200]!r}: {error}") from error
         if any(item is None or isinstance(item, list | dict) for item in items):
             raise InvalidRequest(f"expected a flat list without null, got {value!r}")
         return AttributeValue.parse(kind, [item if isinstance(item, str) else json.dumps(item) for item in items])

@@ -15,6 +15,7 @@ from typing import TextIO
 
 from ringward.text.documents import UnusableFile
 from ringward.text.escapes import as_text_cell
+from ringward.text.limits import parse_json
 from ringward.text.text_file import is_stream
 from ringward.transfer.source import Row
 
@@ -55,7 +56,7 @@ class ImportLog:
     def resume(self) -> bool:
         """Take up the progress of an earlier run; return whether there was one. Raises UnusableFile as ``settle``."""
         try:
-            saved = json.loads(self._file.read_text("utf-8"))
+            saved = parse_json(self._file.read_text("utf-8"))
             if saved.pop("version") == self._version:
                 self.progress = ImportProgress(**saved)
         except (OSError, ValueError, KeyError, TypeError):

@@ -11,6 +11,7 @@ from typing import Any
 from ringward.model.attributes import AttributeKind
 from ringward.model.errors import InvalidRequest
 from ringward.text.documents import UnusableFile
+from ringward.text.limits import parse_json
 from ringward.text.text_file import NO_TEXT, TextFile, is_text
 from ringward.transfer.columns import column_name, references_in
 from ringward.transfer.condition_cells import parse_limited_item
@@ -70,10 +71,10 @@ class JsonMapper:
     def rows(self, text: str, line: int) -> Sequence[Row]:
         """Return the row of a JSON text, or all rows of a response page such as ``{"tuples": [...]}``."""
         try:
-            value = self._decode(text)
+            value = parse_json(text, self._decode)
         except InvalidRequest as error:
             return [Row(line, [Rejected(str(error))], [text])]
-        except (ValueError, RecursionError) as error:
+        except ValueError as error:
             return [Row(line, [Rejected(f"is no JSON: {error}; each line holds one value")], [text])]
         if not _is_page(value):
             return [Row(line, self._items(value, line), [text])]
@@ -148,8 +149,8 @@ class JsonMapper:
 def _objects_in(text: str) -> Sequence[Mapping[str, Any]]:
     """Return the object of a JSON text, or those of a response page."""
     try:
-        value = json.loads(text)
-    except (ValueError, RecursionError):
+        value = parse_json(text)
+    except ValueError:
         return ()
     if _is_page(value):
         return [each for key in _PAGE_LISTS for each in value.get(key, ()) if isinstance(each, dict)]

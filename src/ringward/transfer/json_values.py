@@ -8,6 +8,7 @@ from collections.abc import Iterator
 from typing import TextIO
 
 from ringward.text.documents import UnusableFile
+from ringward.text.limits import TOO_DEEP
 from ringward.text.text_file import TextFile
 
 _CHUNK = 1 << 16
@@ -29,7 +30,7 @@ def json_texts(file: TextFile) -> Iterator[tuple[int, str]]:
         if spans_lines:
             yield from _Scanner(text, file.place).values()
             return
-        for number, line in enumerate(text, 1):
+        for number, line in enumerate(file.lines(text), 1):
             if value := line.strip().removesuffix(","):
                 yield number, value
 
@@ -77,7 +78,8 @@ class _Scanner:
                     hint = "; is the file whole?" if may_continue else ""
                     raise UnusableFile(f"{self._place}:{self._line}: invalid JSON: {error.msg}{hint}") from error
             except (ValueError, RecursionError) as error:
-                raise UnusableFile(f"{self._place}:{self._line}: invalid JSON: {error}") from error
+                reason = TOO_DEEP if isinstance(error, RecursionError) else error
+                raise UnusableFile(f"{self._place}:{self._line}: invalid JSON: {reason}") from error
             else:
                 if end < len(self._buffer) - _MAX_TOKEN or not self._refill():  # a number may continue
                     return end

@@ -76,8 +76,7 @@ def _open_reader(place: str | TextFile, *, context: ReadContext, encoding: str) 
             return JsonFile(file, context)
         if context.options.templates or context.options.columns or not _YAML.search(head):
             return TableFile(file, context)
-    with file.opened() as text:
-        document = SourceDocument(file.place, text.read())
+    document = SourceDocument(file.place, file.read())
     if not is_text(document.text):
         raise UnusableFile(f"{file.place} {NO_TEXT}")
     root = store_of_schema(document, key) if key else parse_yaml(document)

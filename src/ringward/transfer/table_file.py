@@ -8,7 +8,7 @@ from collections.abc import Iterable, Iterator, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, replace
 from itertools import chain, islice, product
-from typing import Any, TextIO
+from typing import Any
 
 from ringward.model.errors import InvalidRequest
 from ringward.text.documents import UnusableFile
@@ -94,7 +94,7 @@ class TableFile(FileReader):
         """As FileReader says."""
         self._context = replace(self._context, is_checked=True)
         with self._file.reading_ahead(), self._file.opened() as text:
-            layout, lines = self._begin(text)
+            layout, lines = self._begin(self._file.lines(text))
             if layout is None:
                 return ()
             mapper, place = layout.mapper, self._file.place
@@ -109,17 +109,17 @@ class TableFile(FileReader):
     def rows(self, after: int) -> Iterator[Row]:
         """As Source says; a position is the number of the line in which a row ends."""
         with self._file.opened() as text:
-            layout, lines = self._begin(text)
+            layout, lines = self._begin(self._file.lines(text))
             if layout is None:
                 return
             self.columns = layout.columns
             for line, cells, fault in self._records(layout, lines, after):
                 yield Row(line, [Rejected(fault)] if fault else layout.items(cells, line), cells)
 
-    def _begin(self, text: TextIO) -> tuple[_Layout | None, Iterator[str]]:
+    def _begin(self, text: Iterator[str]) -> tuple[_Layout | None, Iterator[str]]:
         """Return the layout, or None for an empty file, and all lines."""
         blank = 0
-        while (first := text.readline()) and not first.strip(' \t\r\n,;|"\xa0'):
+        while (first := next(text, "")) and not first.strip(' \t\r\n,;|"\xa0'):
             blank += 1
         if not first:
             return None, text

@@ -15,8 +15,11 @@ import yaml
 
 from ringward.cli.node_commands.output import output_option, print_each
 from ringward.cli.terminal import give_up, say
+from ringward.model.errors import InvalidRequest
 from ringward.model.suggestions import closest_name
 from ringward.text.encoding import decode_text
+from ringward.text.limits import read_limited
+from ringward.text.located_yaml import plain, read_yaml
 
 UNUSABLE = 2
 
@@ -66,14 +69,16 @@ def load_contexts() -> SavedContexts:
     """The saved contexts; none if there is no file. Ends the command if the file is of no use."""
     file = contexts_file()
     try:
-        read = yaml.safe_load(decode_text(file.read_bytes())) or {}
+        read: Any = plain(read_yaml(decode_text(read_limited(file)), name=str(file))) or {}
         named = {str(name): _options(options) for name, options in (read.get("contexts") or {}).items()}
         return SavedContexts(named, str(read.get("current-context") or ""))
     except FileNotFoundError:
         return SavedContexts()
     except OSError as error:
-        give_up(f"cannot read {file}: {(error.strerror or '').lower()}", code=UNUSABLE)
-    except (yaml.YAMLError, AttributeError, ValueError) as error:
+        give_up(f"cannot read {file}: {error.strerror}", code=UNUSABLE)
+    except InvalidRequest as error:
+        give_up(str(error), code=UNUSABLE)
+    except (AttributeError, ValueError) as error:
         reason = error if isinstance(error, ValueError) else "expected what `ringward context set` writes"
         give_up(f"{file}: {reason}", code=UNUSABLE)
 

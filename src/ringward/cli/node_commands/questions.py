@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import json
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from dataclasses import dataclass
 from functools import partial
@@ -27,6 +26,7 @@ from ringward.node_access.pages import pages
 from ringward.proto.base.v1 import base_pb2
 from ringward.proto.base.v1 import service_pb2 as pb
 from ringward.proto.ringward.v1.lookup_pb2 import Condition, FilterRequest, FilterResponse, LookupSubjectsResponse
+from ringward.text.limits import parse_json
 
 DENIED = 1
 
@@ -58,9 +58,9 @@ Examples:
 def json_object(text: str) -> dict[str, Any]:
     """Read context data. Raises InvalidRequest for anything but a JSON object."""
     try:
-        value = json.loads(text)
+        value = parse_json(text)
     except ValueError as error:
-        raise InvalidRequest(f"expected a JSON object, got {text!r}") from error
+        raise InvalidRequest(f"expected a JSON object, got {text[:200]!r}: {error}") from error
     if not isinstance(value, dict):
         raise InvalidRequest(f"expected a JSON object, got {text!r}")
     return value

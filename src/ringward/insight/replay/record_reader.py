@@ -5,7 +5,7 @@ from __future__ import annotations
 import json
 import re
 from collections.abc import Iterable, Iterator, Mapping, Sequence
-from typing import Any, NamedTuple, TextIO
+from typing import Any, NamedTuple
 
 from google.protobuf import json_format
 
@@ -14,6 +14,7 @@ from ringward.model.errors import InvalidRequest
 from ringward.proto.base.v1 import base_pb2
 from ringward.proto.ringward.v1 import insight_pb2 as pb
 from ringward.text.documents import UnusableFile
+from ringward.text.limits import parse_json
 from ringward.text.text_file import NO_TEXT, TextFile, is_text
 
 _AROUND = ("", "[", "]")  # lines of a JSON list with an item on each line
@@ -88,7 +89,7 @@ class RecordReader:
         has_records, first_damage = False, None
         try:
             with file.opened() as text:
-                for line, value, is_cut in _values(text):
+                for line, value, is_cut in _values(file.lines(text)):
                     try:
                         checks = [_record(item, self._default_tenant) for item in _items(value)]
                     except InvalidRequest as error:
@@ -125,14 +126,14 @@ class RecordReader:
         return damage
 
 
-def _values(text: TextIO) -> Iterator[tuple[int, str, bool]]:
+def _values(lines: Iterator[str]) -> Iterator[tuple[int, str, bool]]:
     """The JSON values, each with the line it begins in, and whether the file ends within its last line.
 
     Each stands on a line, or is spread over several, as ``jq`` prints it unless told otherwise.
     """
     spread: list[str] = []
     begins, end = 0, ""
-    for number, line in enumerate(text, 1):
+    for number, line in enumerate(lines, 1):
         content = line.strip().removesuffix(",")
         if spread:
             spread.append(line)
@@ -152,10 +153,10 @@ def _items(text: str) -> Sequence[Any]:
     if not is_text(text):
         raise InvalidRequest(NO_TEXT.partition(";")[0])
     try:
-        value = json.loads(text)
+        value = parse_json(text)
     except json.JSONDecodeError as error:
         raise InvalidRequest(f"is no JSON: {error.msg.lower()} at character {error.pos + 1}") from error
-    except (ValueError, RecursionError) as error:  # a number with too many digits, or lists within lists
+    except ValueError as error:  # a number with too many digits
         raise InvalidRequest(f"is no JSON: {error}") from error
     return value if isinstance(value, list) else [value]
 
@@ -174,7 +175,7 @@ def _record(value: Any, default_tenant: str) -> LoggedCheck:
         raise InvalidRequest(f"is no record: it has no {missing[0]!r}")
     try:
         return LoggedCheck(_decision(given, default_tenant), str(given.get("time", "")))
-    except (TypeError, ValueError, json_format.ParseError) as error:
+    except (TypeError, ValueError, OverflowError, json_format.ParseError) as error:
         raise InvalidRequest(f"is no record: {error}") from error
 
 

@@ -31,6 +31,7 @@ from ringward.node_access.data_text import DataItem
 from ringward.proto.base.v1.base_pb2 import DataBundle
 from ringward.storage.base import SchemaRecord, Tenant
 from ringward.text.documents import UnusableFile
+from ringward.text.limits import parse_json
 from ringward.text.text_file import Emit, TextFile
 from ringward.transfer.backup.catalog import parse_time
 from ringward.transfer.backup.state import Gap, TenantState
@@ -112,9 +113,9 @@ class ExportFile:
             raise UnusableFile(f"{file.place}: not a file that `ringward export` wrote")
         self._place = file.place
         self._file = file if file.path else self._copy_of(file)
-        lines = [line for line in self._verified_lines() if line.startswith(_DEFINITIONS)]
+        lines = [each for each in enumerate(self._verified_lines(), 1) if each[1].startswith(_DEFINITIONS)]
         with self._decoding():
-            header, *values = map(json.loads, lines)
+            header, *values = (self._parse(number, line) for number, line in lines)
             self.run = ExportRun(**header["run"]) if "run" in header else None
             self.state = self._state_of(header, values)
 
@@ -133,16 +134,22 @@ class ExportFile:
     def _copy_of(self, stream: TextFile) -> TextFile:
         """A temporary copy of a stream, since an export is read twice. It is deleted with this object."""
         # Windows cannot open a file again that is deleted on closing.
-        with stream.opened() as lines, NamedTemporaryFile(prefix="ringward-", delete=False) as copy:
+        with stream.opened() as text, NamedTemporaryFile(prefix="ringward-", delete=False) as copy:
             weakref.finalize(self, os.unlink, copy.name)
-            copy.writelines(line.encode(errors="surrogateescape") for line in lines)
+            copy.writelines(line.encode(errors="surrogateescape") for line in stream.lines(text))
         return TextFile(copy.name)
 
     def _decoded(self, after: int) -> Iterator[tuple[int, DataItem, str]]:
         with self._decoding():
             for number, line in enumerate(self._verified_lines(), 1):
                 if number > after and not line.startswith(_DEFINITIONS):
-                    yield number, _decode_row(json.loads(line)), line
+                    yield number, _decode_row(self._parse(number, line)), line
+
+    def _parse(self, number: int, line: str) -> Any:
+        try:
+            return parse_json(line)
+        except ValueError as error:
+            raise UnusableFile(f"{self._place}:{number}: invalid export file: {error}") from error
 
     def _state_of(self, header: dict[str, Any], values: Sequence[dict[str, Any]]) -> TenantState:
         registration = None
@@ -166,7 +173,8 @@ class ExportFile:
         """All lines but the trailer. Raises UnusableFile at the end if the trailer does not match them."""
         digest = sha256()
         relationships = attributes = timed = 0
-        with self._file.opened() as lines:
+        with self._file.opened() as text:
+            lines = self._file.lines(text)
             last = next(lines, "")
             for line in lines:
                 digest.update(last.encode(errors="surrogateescape"))

@@ -8,6 +8,7 @@ from collections.abc import Iterator, Mapping, Sequence
 
 from ringward.model.errors import InvalidRequest
 from ringward.text.documents import UnusableFile
+from ringward.text.limits import parse_json
 from ringward.text.located_yaml import YamlList, YamlMap, YamlNode, YamlScalar, read_yaml
 from ringward.transfer.foreign.tokens import Token
 
@@ -22,7 +23,7 @@ def json_tokens(text: str, place: str, first_line: int) -> list[Token]:
     """Return the tokens of a model, or of an API response with one model. Raises UnusableFile."""
     text = "\n" * (first_line - 1) + text
     try:
-        json.loads(text)
+        parse_json(text, json.JSONDecoder(parse_int=str).decode)  # read_yaml refuses long numbers, with their line
         text = _ESCAPE.sub(lambda found: json.loads(f'"{found[1]}"') if found[1] else found[0], text)
         return list(_ModelReader(place).model(read_yaml(text.replace("\t", " "), name=place)))  # YAML keeps lines
     except json.JSONDecodeError as error:

@@ -7,7 +7,6 @@ where the last one ended: a change that is made twice changes nothing.
 
 from __future__ import annotations
 
-import json
 import logging
 from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from contextlib import AbstractContextManager, suppress
@@ -24,6 +23,7 @@ from ringward.node_access.data_text import DataItem, DataPattern, without_times
 from ringward.node_access.pages import current_snap_token, read_items
 from ringward.schema.compiled import CompiledSchema
 from ringward.text.documents import UnusableFile
+from ringward.text.limits import parse_json
 from ringward.transfer.backup.catalog import list_tenant_ids
 from ringward.transfer.backup.schema_versions import VersionRules
 from ringward.transfer.import_log import ImportLog, ImportProgress, save_state, state_file
@@ -120,7 +120,7 @@ class Mirror:
         self._identity = snapshot.identity()
         bundles: dict[str, list[str]] = {}  # of every tenant that was imported, also if Permify has deleted it
         with suppress(OSError, ValueError, KeyError, TypeError):
-            saved = json.loads(state_file(self._subject).read_text("utf-8"))
+            saved = parse_json(state_file(self._subject).read_text("utf-8"))
             self._moment = str(saved["moment"]) if saved["database"] == self._identity else ""
             bundles = dict(saved["bundles"])
         if not self._moment:
