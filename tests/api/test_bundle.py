@@ -7,6 +7,7 @@ from dataclasses import replace
 
 import grpc
 import pytest
+from structlog.testing import capture_logs
 
 from ringward.api.bundle_changes import MAX_FILLED_CHARACTERS
 from ringward.api.convert import attribute_from_proto, tuple_from_proto
@@ -36,6 +37,17 @@ async def test_a_bundle_replaces_the_one_of_its_name_in_its_tenant(client: Clien
     await _write(client, _bundle("b", DISOWN))
     assert await _read(client, "b") == _bundle("b", DISOWN)
     assert await _read(client, "b", tenant="t2") == _bundle("b", OWN)
+
+
+async def test_a_mistyped_list_is_logged_once_and_without_arguments(client: Client) -> None:
+    await client.write_schema("entity doc { attribute tags string[] }")
+    with capture_logs() as logs:
+        for items, tag in [("ru, {{.tag}}", "kp"), ("{{ .tag }}", "kp"), ("{{.tag}}", "ru,kp")] * 2:
+            await _write(client, _bundle("tag", base.Operation(attributes_write=[f"doc:1$tags|string[]:{items}"])))
+            await client.call(
+                "Data.RunBundle", pb.BundleRunRequest(tenant_id=TENANT, name="tag", arguments={"tag": tag})
+            )
+    assert [line["read_as"] for line in logs if "read_as" in line] == ['["ru", " tag"]', '["x", " x"]', '["x,x"]']
 
 
 async def test_writing_no_bundle_gives_no_name(client: Client) -> None:

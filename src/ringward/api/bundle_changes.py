@@ -15,6 +15,7 @@ What comes out must keep the rules of the contract for a Data.Write.
 
 from __future__ import annotations
 
+import json
 import re
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
@@ -91,6 +92,24 @@ def changes_of(bundle: Bundle, arguments: Mapping[str, str]) -> list[Changeset]:
         if size > MAX_FILLED_CHARACTERS:
             raise LimitExceeded(f"gives {size} characters of text; at most {MAX_FILLED_CHARACTERS} are accepted")
         return [_changeset(operation, arguments) for operation in bundle.operations]
+
+
+def mistyped_lists(bundle: Bundle) -> Iterator[str]:
+    """How each list in a valid bundle that looks mistyped is read, with the names of arguments as their values."""
+    for text in chain.from_iterable(operation.attributes_write for operation in bundle.operations):
+        if listed := text.partition("|string[]:")[2]:
+            template = Template.parse(listed)
+            items = template.fill({name: name for name in template.names}).split(",")
+            if shown := AttributeValue.parse(AttributeKind.STRING_ARRAY, items).mistyped_list():
+                yield shown
+
+
+def mistyped_results(changesets: Sequence[Changeset]) -> Iterator[str]:
+    """As ``mistyped_lists`` for a run, where an argument may bring a comma. Words are masked: they may be personal."""
+    for attribute in chain.from_iterable(changes.attributes_written for changes in changesets):
+        items = attribute.value.value
+        if isinstance(items, tuple) and (attribute.value.mistyped_list() or any("," in str(item) for item in items)):
+            yield json.dumps([re.sub(r"\w+", "x", str(item)) for item in items])
 
 
 def _texts(bundle: Bundle) -> Iterator[str]:

@@ -9,7 +9,8 @@ from typing import TYPE_CHECKING, Any, TypeVar
 
 import click
 
-from ringward.model.attributes import Attribute
+from ringward.cli.terminal import warn
+from ringward.model.attributes import Attribute, list_warning
 from ringward.model.errors import InvalidRequest
 from ringward.model.identifiers import id_fault, name_fault
 from ringward.model.periods import Relationship
@@ -41,7 +42,7 @@ class TextForm(_ParamType):
         if not isinstance(value, str):
             return value
         try:
-            return self._parse(value)
+            return _warned(self._parse(value))
         except InvalidRequest as error:
             self.fail(str(error), param, ctx)
 
@@ -79,6 +80,12 @@ def _valid_item(parse: Callable[[str], _T], text: str) -> _T:
     for fault in (*map(name_fault, filter(None, names)), *map(id_fault, ids)):
         if fault:
             raise InvalidRequest(f"{text!r}: {fault}")
+    return _warned(item)
+
+
+def _warned(item: _T) -> _T:
+    if warning := list_warning(item):
+        warn(warning)
     return item
 
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 import re
 from collections.abc import Sequence
 from enum import IntEnum
@@ -20,6 +21,11 @@ BOOLEANS = {
     **dict.fromkeys(("0", "f", "F", "false", "FALSE", "False"), False),
 }
 """The spellings that Go reads as booleans, and so Permify in attributes and in settings."""
+
+MISTYPED_LIST = "blanks, quotes, brackets and empty items count in a list; write a,b unless they are meant"
+
+_MISTYPED_ITEM = re.compile(r"""\A(?:[\s"'\u2018-\u201e]|\Z)|\s\Z""")
+_MOST_SHOWN = 10
 
 
 class AttributeKind(IntEnum):
@@ -86,6 +92,21 @@ class AttributeValue(NamedTuple):
         items = tuple(_parse_scalar(kind.element, text) for text in texts)
         return cls(kind, items if kind.is_array else items[0])
 
+    def mistyped_list(self) -> str:
+        """A list of strings as JSON, if it looks like ``a, b`` or ``["a","b"]`` split at commas; else nothing.
+
+        Of a long list, only the part around the first such item is shown.
+        """
+        if self.kind is not AttributeKind.STRING_ARRAY or not (isinstance(self.value, tuple) and self.value):
+            return ""
+        items = list(map(str, self.value))
+        first = next((at for at, item in enumerate(items) if _MISTYPED_ITEM.search(item)), None)
+        if first is None and items[0][0] + items[-1][-1] not in ("[]", "{}", "()"):
+            return ""
+        start = max(0, (first or 0) + 1 - _MOST_SHOWN)
+        shown = json.dumps(items[start : start + _MOST_SHOWN], ensure_ascii=False)
+        return shown if len(items) <= _MOST_SHOWN else f"{shown} and {len(items) - _MOST_SHOWN} more"
+
     def __str__(self) -> str:
         """The text form ``kind:value``, list elements joined by commas."""
         items = self.value if isinstance(self.value, tuple) else (self.value,)
@@ -132,6 +153,13 @@ class Attribute(NamedTuple):
     def __str__(self) -> str:
         """The text form ``type:id$name|kind:value``."""
         return f"{self.entity_type}:{self.entity_id}${self.name}|{self.value}"
+
+
+def list_warning(item: object) -> str:
+    """The warning for an attribute whose list looks mistyped, with how it was read; empty for anything else."""
+    if isinstance(item, Attribute) and (shown := item.value.mistyped_list()):
+        return f"{item.entity_type}:{item.entity_id}${item.name} is read as {shown}: {MISTYPED_LIST}"
+    return ""
 
 
 def _parse_scalar(kind: AttributeKind, text: str) -> Scalar:

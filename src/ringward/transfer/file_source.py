@@ -7,7 +7,7 @@ import re
 import unicodedata
 from collections.abc import Iterable, Iterator, Sequence
 
-from ringward.model.attributes import Attribute
+from ringward.model.attributes import MISTYPED_LIST, Attribute
 from ringward.model.errors import InvalidRequest
 from ringward.model.periods import Relationship
 from ringward.model.tuples import RelationTuple
@@ -125,6 +125,8 @@ class FileSource(FileReader):
         value = item.value.value
         if any(map(_is_nan, value)) if isinstance(value, tuple) else _is_nan(value):
             self.warnings.add("a value is NaN, which often stands for a missing value", line, str(item))
+        if not self._is_native and (shown := item.value.mistyped_list()):  # a validation file has warned already
+            self.warnings.add(f"{item.entity_type}${item.name}: {MISTYPED_LIST}", f"{line}: read as {shown}")
         return self._check_id(item.entity_id, line) or item
 
     def _check_ids(self, item: RelationTuple, line: int | str) -> Rejected | None:

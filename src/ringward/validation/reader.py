@@ -7,7 +7,7 @@ import re
 from collections.abc import Callable, Iterator, Mapping
 from typing import TypeVar
 
-from ringward.model.attributes import Attribute
+from ringward.model.attributes import Attribute, list_warning
 from ringward.model.check import NO_CONTEXT, Context
 from ringward.model.errors import InvalidRequest
 from ringward.model.identifiers import id_fault, name_fault
@@ -129,13 +129,19 @@ class _ValidationFileReader:
     def _parsed_items(self, field: Field | None, parse: Callable[[str], D]) -> tuple[D, ...]:
         values = []
         for item in self._fields.items(field):
-            value = self._fields.parsed(item, parse)
+            value = self._parsed_item(item, parse)
             if value is not None:
                 self._places.setdefault(
                     value.key if isinstance(value, Relationship) else value, self._fields.place_of(item)
                 )
                 values.append(value)
         return tuple(values)
+
+    def _parsed_item(self, field: Field, parse: Callable[[str], T]) -> T | None:
+        item = self._fields.parsed(field, parse)
+        if warning := list_warning(item):
+            self._fields.warnings.append(f"{self._fields.place_of(field)}: {warning}")
+        return item
 
     def _timed_relationship(self, text: str) -> Relationship:
         """Raises InvalidRequest, also for a relationship that came before with other times."""
@@ -165,7 +171,7 @@ class _ValidationFileReader:
         sections = self._fields.section(field, ("require", "forbid", "delete", "write", "expect"))
 
         def listed(key: str, parse: Callable[[str], T]) -> list[T]:
-            values = (self._fields.parsed(item, parse) for item in self._fields.items(sections.get(key)))
+            values = (self._parsed_item(item, parse) for item in self._fields.items(sections.get(key)))
             return [value for value in values if value is not None]
 
         problems = len(self._fields.problems)

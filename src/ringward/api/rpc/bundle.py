@@ -3,16 +3,23 @@
 from __future__ import annotations
 
 from collections.abc import Iterable
-from functools import partial
+from functools import lru_cache, partial
 
-from ringward.api.bundle_changes import check_bundle, clipped
+import structlog
+
+from ringward.api.bundle_changes import check_bundle, clipped, mistyped_lists
 from ringward.api.convert import bundle_from_proto, bundle_to_proto
 from ringward.api.rpc.author import current_author
 from ringward.api.rpc.pages import message_page, page_request
+from ringward.model.attributes import MISTYPED_LIST
 from ringward.model.errors import ErrorCode, InvalidRequest, NotFound
 from ringward.proto.base.v1 import service_pb2 as pb
 from ringward.proto.ringward.v1.bundles_pb2 import BundleListRequest, BundleListResponse
 from ringward.storage.base import Bundle, BundleStore
+
+log = structlog.get_logger(__name__)
+
+_MOST_LOGGED = 200  # characters
 
 
 class BundleService:
@@ -33,6 +40,8 @@ class BundleService:
         _ensure_distinct(names)
         if bundles:
             await self._bundles.write(request.tenant_id, bundles, author=current_author())
+        for bundle in bundles:
+            warn_of_lists(request.tenant_id, bundle.name, mistyped_lists(bundle))
         return pb.BundleWriteResponse(names=names)
 
     async def read(self, request: pb.BundleReadRequest) -> pb.BundleReadResponse:
@@ -66,6 +75,18 @@ async def find_bundle(bundles: BundleStore, tenant: str, name: str) -> Bundle:
     if bundle is None:
         raise _unknown(name)
     return bundle
+
+
+def warn_of_lists(tenant: str, bundle: str, lists: Iterable[str]) -> None:
+    """Log how a bundle's mistyped lists are read, once: the contract's responses have no field for warnings."""
+    if read_as := " ".join(lists):
+        _warn_once(tenant, bundle[:_MOST_LOGGED], read_as[:_MOST_LOGGED])
+
+
+@lru_cache(1024)
+def _warn_once(tenant: str, bundle: str, read_as: str) -> None:
+    hint = f"{MISTYPED_LIST}; an argument is one item"
+    log.warning("a list in a bundle looks mistyped", tenant=tenant, bundle=bundle, read_as=read_as, hint=hint)
 
 
 def _ensure_distinct(names: Iterable[str]) -> None:

@@ -20,7 +20,7 @@ from ringward.api.atomic_change import (
     precondition_from_proto,
     size_of,
 )
-from ringward.api.bundle_changes import changes_of, count_changes
+from ringward.api.bundle_changes import changes_of, count_changes, mistyped_results
 from ringward.api.convert import (
     attribute_filter_from_proto,
     attribute_from_proto,
@@ -32,7 +32,7 @@ from ringward.api.convert import (
     tuple_to_proto,
 )
 from ringward.api.rpc.author import current_author
-from ringward.api.rpc.bundle import find_bundle
+from ringward.api.rpc.bundle import find_bundle, warn_of_lists
 from ringward.api.rpc.pages import message_page, page_request
 from ringward.api.rpc.reads import read_rows
 from ringward.cluster.invoker.invoker import Invoker
@@ -138,6 +138,7 @@ class DataService:
         bundle = await find_bundle(self._storage.bundles, tenant, request.name)
         self._bound(count_changes(bundle))
         changesets = changes_of(bundle, request.arguments)
+        warn_of_lists(tenant, bundle.name, mistyped_results(changesets))
 
         async def commit(schema: CompiledSchema, required: RequiredSchema) -> str:
             return await self._commit(tenant, _admitted(schema, changesets), required, bundle=bundle.name)

@@ -3,12 +3,13 @@
 from __future__ import annotations
 
 import json
+import logging
 from collections import Counter, defaultdict
 from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from typing import NamedTuple
 
-from ringward.model.attributes import Attribute, AttributeKind
+from ringward.model.attributes import Attribute, AttributeKind, list_warning
 from ringward.model.errors import AuthzError, InvalidRequest
 from ringward.model.tuples import WILDCARD
 from ringward.node_access.data_text import DataItem
@@ -19,6 +20,8 @@ from ringward.transfer.reconcile.database import ReadFailed, SqlDatabase
 from ringward.transfer.reconcile.queries import Query
 from ringward.transfer.reconcile.templates import Declared, declared_by
 from ringward.transfer.source import RowRules
+
+_log = logging.getLogger(__name__)
 
 Key = tuple[str, ...]
 """A ``Row`` without its value."""
@@ -52,6 +55,7 @@ class ApplicationSide:
         self._schema = schema
         self._rules = RowRules(schema)
         self._matches: Counter[tuple[str, str]] = Counter()
+        self._warned: set[tuple[str, str]] = set()
         with database.snapshot():
             self._sources = [self._source(query) for query in queries]
         self.declared = [each for source in self._sources for each, _ in source.templates]
@@ -146,6 +150,13 @@ class ApplicationSide:
             entity = self._schema.entities[key.entity_type]
             if not entity.is_wildcard(key.relation, key.subject):
                 raise InvalidRequest("'*' is a wildcard only where the relation declares it, as in @user:*")
+        if (
+            isinstance(item, Attribute)
+            and (name := (item.entity_type, item.name)) not in self._warned
+            and (warning := list_warning(item))
+        ):
+            self._warned.add(name)
+            _log.warning(f"{warning} (only the first such row is shown)")
         return _row_of(item)
 
 
