@@ -12,18 +12,23 @@ from functools import cache
 from google.protobuf.descriptor import Descriptor, FieldDescriptor
 from google.protobuf.descriptor_pool import Default
 
+from ringward.api.rest.misspellings import misspelt_field
 from ringward.model.errors import InvalidRequest
 from ringward.model.suggestions import closest_name
 
 _MOST_LISTED = 5
 
 
-def ensure_known(names: Mapping[str, object], message: Descriptor, place: str) -> None:
-    """Raise InvalidRequest, with a suggestion, for a name that is no field of the message."""
+def ensure_known(names: Mapping[str, object], message: Descriptor, place: str, *, is_strict: bool) -> None:
+    """Raise InvalidRequest for a misspelt part of a context, and if is_strict for any name that is no field."""
     known = _names(message)
     for name in names:
-        if name not in known:
+        if name in known:
+            continue
+        if is_strict:
             raise InvalidRequest(f"{place} has no field {name[:100]!r}{_suggestion(name, message)}")
+        if (meant := misspelt_field(name, names, message)) and "context" in place + meant.field:
+            raise meant.error(name, place)  # subjects and values also occur outside of contexts
 
 
 def packed_type(type_url: str) -> Descriptor | None:

@@ -50,7 +50,7 @@ def to_object(message: Message) -> dict[str, Any]:
 def from_json(body: bytes, kind: type[M], *, is_strict: bool = False) -> M:
     """The message of a JSON text; an empty one is a message without fields.
 
-    Unknown fields are dropped, or refused if is_strict.
+    Unknown fields are dropped, or refused if is_strict. A misspelt part of a context is always refused.
 
     Raises InvalidRequest, saying what is wrong and where, for anything else than JSON of such a message.
     """
@@ -61,7 +61,7 @@ def from_json(body: bytes, kind: type[M], *, is_strict: bool = False) -> M:
     if fill_plain(message, read, is_strict=is_strict):
         return message
     message = kind()
-    _check_shape(read, _type_of(message), kind.DESCRIPTOR.name, is_strict=is_strict)
+    check_shape(read, _type_of(message), kind.DESCRIPTOR.name, is_strict=is_strict)
     try:
         json_format.ParseDict(read, message, ignore_unknown_fields=True)
     except RecursionError as error:
@@ -162,10 +162,10 @@ def _type_of(message: Message) -> Descriptor:
     return cast("Descriptor", message.DESCRIPTOR)  # the stubs have two types of the same for it
 
 
-def _check_shape(read: Any, message: Descriptor, place: str, *, is_strict: bool) -> None:
+def check_shape(read: Any, message: Descriptor, place: str, *, is_strict: bool) -> None:
     """Raise InvalidRequest if something else than an object stands where a message belongs, here or below.
 
-    is_strict: also for a field that the message does not have.
+    Also raises as ``ensure_known`` does.
     """
     if is_well_known(message) and message.full_name != _ANY:
         return
@@ -174,15 +174,14 @@ def _check_shape(read: Any, message: Descriptor, place: str, *, is_strict: bool)
     if message.full_name == _ANY:
         _check_any(read, place, is_strict=is_strict)
         return
-    if is_strict:
-        ensure_known(read, message, place)
+    ensure_known(read, message, place, is_strict=is_strict)
     for part in _parts(message):
         for name in {part.name, part.json_name} & read.keys():
             value = read[name]
             if value is None:
                 continue
             for key, held in _places(value, part.shape):
-                _check_shape(held, part.message, f"{place}.{name}{key}", is_strict=is_strict)
+                check_shape(held, part.message, f"{place}.{name}{key}", is_strict=is_strict)
 
 
 def _check_any(read: Mapping[str, Any], place: str, *, is_strict: bool) -> None:
@@ -190,8 +189,9 @@ def _check_any(read: Mapping[str, Any], place: str, *, is_strict: bool) -> None:
         return
     if not isinstance(read.get("@type"), str):
         raise InvalidRequest(f'expected an "@type" at {place}, such as "type.googleapis.com/base.v1.StringValue"')
-    if is_strict and (packed := packed_type(read["@type"])) is not None:
-        ensure_known({name: value for name, value in read.items() if name != "@type"}, packed, place)
+    if (packed := packed_type(read["@type"])) is not None:
+        members = {name: value for name, value in read.items() if name != "@type"}
+        ensure_known(members, packed, place, is_strict=is_strict)
 
 
 def _places(value: Any, shape: _Shape) -> Iterator[tuple[str, Any]]:

@@ -18,6 +18,7 @@ from google.protobuf.message_factory import GetMessageClass
 from google.protobuf.struct_pb2 import NULL_VALUE, Struct, Value
 
 from ringward.api.rest.field_names import is_well_known, map_value_of, packed_type
+from ringward.api.rest.misspellings import misspelt_field
 
 _Fill: TypeAlias = Callable[[Any, Any, int], None]
 """Fills a message, list or map from a JSON value at a depth. Raises ValueError if the value is not plain."""
@@ -38,7 +39,7 @@ _JSON_TYPES: dict[int, tuple[type, ...]] = {
 def fill_plain(message: Message, value: object, *, is_strict: bool) -> bool:
     """Fill an empty message from parsed JSON. Return False, leaving it partly filled, if the JSON is not plain.
 
-    Unknown fields are dropped; if is_strict, JSON that has any is not plain.
+    Unknown fields are dropped. JSON is not plain if one of them looks misspelt, or if it has any and is_strict.
     """
     try:
         _fill_of(message.DESCRIPTOR, is_strict)(message, value, 0)
@@ -65,7 +66,7 @@ class _FillBuilder:
         if is_well_known(descriptor):
             return _refuse
         fields: _Fields = {}
-        fill_message = _message_fill(fields, _exclusive_names(descriptor), is_strict=self._is_strict)
+        fill_message = _message_fill(fields, descriptor, is_strict=self._is_strict)
         self._built[descriptor] = fill_message  # before its fields, since a type may contain itself
         for field in descriptor.fields:
             scalar_types = () if field.is_repeated else _JSON_TYPES.get(field.type, ())
@@ -128,7 +129,9 @@ class _FillBuilder:
         packed.value = content.SerializeToString()
 
 
-def _message_fill(fields: _Fields, exclusive: list[set[str]], *, is_strict: bool) -> _Fill:
+def _message_fill(fields: _Fields, descriptor: Descriptor, *, is_strict: bool) -> _Fill:
+    exclusive = _exclusive_names(descriptor)
+
     def fill_message(message: Message, members: Any, depth: int) -> None:
         if type(members) is not dict or depth > _MAX_DEPTH:
             raise ValueError
@@ -143,8 +146,8 @@ def _message_fill(fields: _Fields, exclusive: list[set[str]], *, is_strict: bool
                     setattr(message, name, value)
                 elif value is not None or (fill is _refuse and not scalar_types):  # null is a value of some types
                     fill(getattr(message, name), value, depth + 1)
-            elif is_strict or not key.isidentifier():  # such as "[extension]"
-                raise ValueError
+            elif is_strict or not key.isidentifier() or misspelt_field(key, members, descriptor):
+                raise ValueError  # "[extension]" is no identifier
 
     return fill_message
 

@@ -5,10 +5,12 @@ from __future__ import annotations
 import json
 import re
 from collections.abc import Iterable, Iterator, Mapping, Sequence
-from typing import Any, NamedTuple
+from typing import Any, NamedTuple, cast
 
 from google.protobuf import json_format
+from google.protobuf.descriptor import Descriptor
 
+from ringward.api.rest.json_form import check_shape
 from ringward.model.erasure import ERASED_RECORD
 from ringward.model.errors import InvalidRequest
 from ringward.proto.base.v1 import base_pb2
@@ -173,6 +175,8 @@ def _record(value: Any, default_tenant: str) -> LoggedCheck:
     is_failed_listing = missing == ["permission"] and value.get("method") == "SubjectPermission"
     if missing and not is_failed_listing:
         raise InvalidRequest(f"is no record: it has no {missing[0]!r}")
+    used = {name: item for name, item in value.items() if item and name not in ("caller", "cost")}
+    check_shape(used, cast("Descriptor", pb.Decision.DESCRIPTOR), "record", is_strict=False)
     try:
         return LoggedCheck(_decision(given, default_tenant), str(given.get("time", "")))
     except (TypeError, ValueError, OverflowError, json_format.ParseError) as error:

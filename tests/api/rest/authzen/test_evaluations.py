@@ -191,3 +191,10 @@ async def test_only_the_stored_attribute_makes_an_owner(pdp):
     await pdp.client.write(attributes=[f"user:u3$email|string:{address}", "user:u2$email|string:new@example.com"])
     assert await pdp.ok("evaluation", request) == {"decision": True}
     assert await pdp.found("subject", request) == ["u1", "u3"]
+
+
+async def test_a_misspelt_context_fails_its_item_or_the_batch(pdp):
+    misspelt = {"contxt": {"hour": 9}}
+    answer = await pdp.post("evaluations", {**READ, "evaluations": [{}, misspelt]})
+    assert [item["decision"] for item in answer.body["evaluations"]] == [True, False]
+    assert (await pdp.post("evaluations", {**READ, **misspelt, "evaluations": [{}]})).status == 400

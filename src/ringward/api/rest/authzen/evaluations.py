@@ -17,6 +17,7 @@ from ringward.api.rest.authzen.reader import (
     PARTS,
     JsonObject,
     check_of,
+    check_spelling,
     context_of,
     expect,
     fields_of,
@@ -133,6 +134,7 @@ def _stops_at(request: JsonObject) -> bool | None:
 
 def _read_items(request: JsonObject, items: Sequence[object]) -> Iterator[tuple[Question, Context] | AuthzError]:
     """Each item with the defaults filled in. Items that inherit all their data share one context."""
+    check_spelling(request)
     defaults = _members(request)
     for name, value in defaults.items():
         expect(value, dict, name)
@@ -140,13 +142,15 @@ def _read_items(request: JsonObject, items: Sequence[object]) -> Iterator[tuple[
     inherited_bytes = len(json.dumps(contexts[_sources(defaults)].data))
     copies = 0
     for number, item in enumerate(items):
-        whole = {**defaults, **_members(expect(item, dict, f"evaluations[{number}]"))}
+        own = expect(item, dict, f"evaluations[{number}]")
+        whole = {**defaults, **_members(own)}
         if copies * inherited_bytes > MAX_INHERITED_BYTES:
             raise InvalidRequest(
                 f"evaluations copies {inherited_bytes} bytes of default context and properties into too many items; "
                 f"at most {MAX_INHERITED_BYTES} bytes in all are accepted"
             )
         try:
+            check_spelling(own)
             question, sources = question_of(fields_of(whole)), _sources(whole)
             if sources not in contexts:
                 copies += 1

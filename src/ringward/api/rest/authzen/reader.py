@@ -2,7 +2,8 @@
 
 Properties and the request's context become context data, which only rules can read. They never become contextual
 attributes or relationships, so no request can replace what is stored. Unknown members are ignored, and null counts as
-absent. Functions raise InvalidRequest, naming the member, for one that is missing or has the wrong type.
+absent. Functions raise InvalidRequest, naming the member, for one that is missing or has the wrong type, and for a
+misspelt ``context`` or ``properties``.
 """
 
 from __future__ import annotations
@@ -13,6 +14,7 @@ from typing import Any, NamedTuple, TypeVar
 
 from ringward.api.rest.authzen.exchange import DENIED, Unanswerable
 from ringward.api.rest.json_form import load_json
+from ringward.api.rest.misspellings import Spelling, is_object
 from ringward.model.check import NO_CONTEXT, CheckRequest, Context, Question
 from ringward.model.errors import InvalidRequest
 from ringward.model.identifiers import id_fault, name_fault
@@ -29,6 +31,9 @@ MAX_NESTING = 24
 
 PARTS = ("subject", "action", "resource")
 
+_KNOWN = frozenset((*PARTS, "context", "evaluations", "options", "page", "type", "id", "name", "properties"))
+_CONTEXT = Spelling("context", is_object, "ctx")
+_PROPERTIES = Spelling("properties", is_object, "property|prop")
 _KINDS = {dict: "an object", list: "an array", str: "a string", int: "an integer"}
 
 
@@ -97,8 +102,18 @@ def fields_of(request: JsonObject, searched: str = "") -> Fields:
     )
 
 
+def check_spelling(request: JsonObject) -> None:
+    """Raise InvalidRequest for a misspelt ``context`` or ``properties``, which rules would take as absent."""
+    if not _KNOWN.issuperset(request):
+        _refuse_misspelt(request, _CONTEXT, "the request")
+    for part in PARTS:
+        if type(holder := request.get(part)) is dict and not _KNOWN.issuperset(holder):
+            _refuse_misspelt(holder, _PROPERTIES, part)
+
+
 def context_of(request: JsonObject) -> Context:
     """The members of ``context`` under their names, and properties as ``subject_NAME`` and so on, which win."""
+    check_spelling(request)
     data = {}
     if (given := request.get("context")) is not None:
         data = _plain(expect(given, dict, "context"), "context")
@@ -120,6 +135,12 @@ def check_of(request: JsonObject, tenant: str) -> CheckRequest:
     """The check for an evaluation, at the head and the latest schema. Also raises Unanswerable."""
     fields, context = fields_of(request), context_of(request)
     return CheckRequest(tenant, (question_of(fields),), DEPTH, context=context)
+
+
+def _refuse_misspelt(members: JsonObject, spelling: Spelling, place: str) -> None:
+    for name in members:
+        if spelling.is_meant(name, members):
+            raise spelling.error(name, place)
 
 
 def _plain(value: Any, place: str, depth: int = 0) -> Any:

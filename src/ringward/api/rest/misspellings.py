@@ -1,0 +1,102 @@
+"""Finds the unknown JSON fields of a question that were meant as a part of its context.
+
+Questions ignore unknown fields, but one that loses a ban or a lock allows too much. A field counts as misspelt if its
+name is a synonym of a known one or one typo away, its value has the right shape, and the known field has no value.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Callable, Mapping
+from functools import cache
+from typing import Any, NamedTuple
+
+from google.protobuf.descriptor import Descriptor
+
+from ringward.model.errors import InvalidRequest
+
+_EMPTY: tuple[object, ...] = (None, "", [], {})
+
+
+class Spelling(NamedTuple):
+    """How to recognize a field under another name. fits: tests the value. synonyms: a regular expression."""
+
+    field: str
+    fits: Callable[[Any], bool]
+    synonyms: str
+
+    def is_meant(self, name: str, members: Mapping[str, Any]) -> bool:
+        """Whether an unknown member of an object stands for this field."""
+        return (
+            members[name] not in _EMPTY
+            and members.get(self.field) in _EMPTY
+            and self.fits(members[name])
+            and bool(_pattern(self.field, self.synonyms).fullmatch(name))
+        )
+
+    def error(self, name: str, place: str) -> InvalidRequest:
+        """The refusal of a member that stands for this field."""
+        return InvalidRequest(f"{place} has no field {name!r}; did you mean {self.field!r}?")
+
+
+def misspelt_field(name: str, members: Mapping[str, Any], message: Descriptor) -> Spelling | None:
+    """The part of a context that an unknown member of a message stands for, if any."""
+    for spelling in _spellings(message):
+        if spelling.is_meant(name, members):
+            return spelling
+    return None
+
+
+def is_object(value: Any) -> bool:
+    """Whether a JSON value is an object."""
+    return isinstance(value, dict)
+
+
+def _is_text(value: Any) -> bool:
+    return isinstance(value, str)
+
+
+def _is_facts(value: Any) -> bool:
+    """Also true for a single fact, for text forms, and for OpenFGA's ``tuple_keys``."""
+    first = value[0] if isinstance(value, list) else value
+    if is_object(first):
+        return not first.keys().isdisjoint(("entity", "relation", "attribute", "tuple_keys"))
+    return _is_text(first) and bool(re.match(r"\w+:[^#$]+[#$]\w+[@|]", first))
+
+
+def _is_context(value: Any) -> bool:
+    return is_object(value) and any(value.get(part.field) and part.fits(value[part.field]) for part in _PARTS)
+
+
+@cache
+def _pattern(field: str, synonyms: str) -> re.Pattern[str]:
+    """Unlike difflib, this takes too little time for a body of many unknown names to matter."""
+    stem = field.removesuffix("s")
+    cuts = [(stem[:at], stem[at:]) for at in range(len(stem) + 1)]
+    typos = "|".join(f"{head}(?:.?{tail[1:]}|.{tail}|{tail[1::-1]}{tail[2:]})" for head, tail in cuts)
+    return re.compile(f"(?!contents?$)(?:context(?:ual)?[-_]?)?(?:{typos}|{synonyms})s?", re.IGNORECASE)
+
+
+@cache
+def _spellings(message: Descriptor) -> tuple[Spelling, ...]:
+    context = message.fields_by_name.get("context")
+    if context and context.message_type and context.message_type.full_name == "base.v1.Context":
+        misplaced = (part._replace(field=f"context.{part.field}") for part in _PARTS[:2])
+        return Spelling("context", _is_context, "ctx"), *misplaced
+    if re.fullmatch(r"base\.v1\.Permission(BulkCheckRequestItem|\w+RequestMetadata)", message.full_name):
+        return (Spelling("context of the request", _is_context, "context"),)
+    if re.fullmatch(r"base\.v1\.\w+Value", message.full_name):
+        return (Spelling("data", lambda _: True, r"\w{0,16}value|val|item"),)
+    return _BY_MESSAGE.get(message.full_name, ())
+
+
+_PARTS = (
+    Spelling("tuples", _is_facts, "tuple|tuple_?key|relation|relationship"),
+    Spelling("attributes", _is_facts, "attribute|attr"),
+    Spelling("data", is_object, "value"),
+)
+_BY_MESSAGE: Mapping[str, tuple[Spelling, ...]] = {
+    "base.v1.Context": _PARTS,
+    "base.v1.Attribute": (Spelling("attribute", _is_text, ".{1,64}"),),  # one without a name has no effect
+    "base.v1.Subject": (Spelling("relation", _is_text, "rel|relationship|(?:subject|optional)_?relation"),),
+}
