@@ -105,3 +105,24 @@ def test_deep_json_is_refused(command: str, text: str, address: str, tmp_path: P
     (tmp_path / "f").write_text(text)
 
     assert TOO_DEEP in refusal(f"{command} --address={address}", tmp_path)
+
+
+@pytest.mark.parametrize("depth", [34, 390])
+def test_context_data_that_fits_no_request_is_refused(depth: int, address: str, tmp_path: Path) -> None:
+    data = '{"a":' * depth + "[]" + "}" * depth
+    check = f"{{entity: 'user:1', subject: 'user:1', assertions: {{a: false}}, context: {{data: {data}}}}}"
+    (tmp_path / "f").write_text(
+        f"schema: entity user {{relation a @user}}\nscenarios: [{{name: x, checks: [{check}]}}]"
+    )
+
+    assert "about 30 levels" in refusal("validate f", tmp_path)
+    assert "about 30 levels" in refusal(f"check user:1#a@user:1 --data {data} --address={address}", tmp_path)
+
+
+def test_a_value_that_aliases_repeat_is_warned_about_once(tmp_path: Path) -> None:
+    check = "{entity: 'user:1', subject: 'user:1', assertions: {a: true}, context: {data: {x: [&a no, *a, *a]}}}"
+    (tmp_path / "f").write_text(
+        f"schema: entity user {{relation a @user}}\nscenarios: [{{name: x, checks: [{check}]}}]"
+    )
+
+    assert refusal("validate f", tmp_path).count("YAML reads no") == 1

@@ -250,7 +250,11 @@ def _parts(found: Sequence[Difference], size: int) -> Iterator[Sequence[Differen
 
 def _fact(row: Difference, value: str, writes_wildcards: bool) -> Any:
     if not row.subject_type:
-        if isinstance(parsed := json.loads(value), dict):
+        try:
+            parsed = json.loads(value)
+        except RecursionError as error:
+            raise ValueError("an attribute cannot hold nested JSON") from error
+        if isinstance(parsed, dict):
             raise TypeError("an attribute cannot hold a JSON object")
         return Attribute(row.entity, row.name, parsed)
     if writes_wildcards and row.subject_id == "*" and not row.subject_relation:

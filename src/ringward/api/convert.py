@@ -150,6 +150,16 @@ def context_to_proto(context: Context) -> pb.Context:
     )
 
 
+def checked_context_to_proto(context: Context) -> pb.Context:
+    """The message of a context from a file or an option. Raises InvalidRequest if protobuf cannot carry its data."""
+    try:
+        return context_to_proto(context)
+    except (RecursionError, DecodeError) as error:
+        raise InvalidRequest("the context data is nested too deep; a request holds about 30 levels") from error
+    except OverflowError as error:
+        raise InvalidRequest("the context data has a number that is too large for a double") from error
+
+
 def arguments_from_proto(arguments: Sequence[pb.Argument]) -> tuple[str, ...]:
     """The attribute names that arguments stand for. Raises InvalidRequest (INTERNAL) for an argument without one."""
     if not arguments:

@@ -256,7 +256,7 @@ class _ValidationFileReader:
         data = plain(field.node) if field is not None else {}
         if field is not None and not isinstance(data, dict):
             self._fields.complain(field, "expected keys with values")
-        for one in _surprising_values(field.node) if field is not None else ():
+        for one in dict.fromkeys(_surprising_values(field.node)) if field is not None else ():
             advice = f"YAML reads {one.text} as {json.dumps(one.value)}; put it in quotes if it is text"
             self._fields.warnings.append(f"{self._document.place}:{one.line}: {advice}")
         return data if isinstance(data, dict) else {}

@@ -11,7 +11,7 @@ from typing import assert_never
 
 from google.protobuf.message import Message
 
-from ringward.api.convert import attribute_to_proto, context_to_proto, tuple_to_proto
+from ringward.api.convert import attribute_to_proto, checked_context_to_proto, tuple_to_proto
 from ringward.model.check import NO_CONTEXT, Context
 from ringward.model.errors import AuthzError, FailedPrecondition
 from ringward.model.tuples import EntityRef, SubjectRef
@@ -305,4 +305,4 @@ def _subject(subject: SubjectRef) -> base_pb2.Subject:
 
 def _context(context: Context) -> base_pb2.Context | None:
     """The context, or nothing where the case has none, as most clients would leave it out."""
-    return None if context == NO_CONTEXT else context_to_proto(context)
+    return None if context == NO_CONTEXT else checked_context_to_proto(context)

@@ -12,7 +12,7 @@ import click
 import grpc
 from google.protobuf.json_format import MessageToDict
 
-from ringward.api.convert import context_to_proto
+from ringward.api.convert import checked_context_to_proto, context_to_proto
 from ringward.cli.arguments import TextForm, texts_to
 from ringward.cli.node_commands.command import ClientCommand
 from ringward.cli.node_commands.output import output_option, print_each
@@ -63,6 +63,7 @@ def json_object(text: str) -> dict[str, Any]:
         raise InvalidRequest(f"expected a JSON object, got {text[:200]!r}: {error}") from error
     if not isinstance(value, dict):
         raise InvalidRequest(f"expected a JSON object, got {text!r}")
+    checked_context_to_proto(Context(data=value))
     return value
 
 
