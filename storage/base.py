@@ -8,6 +8,7 @@
   error, nothing of it becomes visible.
 - The snapshot returned by a write includes that write. Reads at equal snapshots return equal results, however much is
   written in between, until the snapshot falls behind the horizon and is rejected.
+- Snapshots have their epoch. One that includes a write which a restore has lost is rejected with SnapshotExpired.
 - Every change is recorded in the tenant's history under its ``author``, in the same transaction.
 """
 

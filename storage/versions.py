@@ -7,7 +7,7 @@ from math import inf
 from typing import NamedTuple, Protocol
 
 from ringward.model.attributes import AttributeValue
-from ringward.model.snapshot import Snapshot
+from ringward.model.snapshot import Epochs, Snapshot
 from ringward.model.tuples import EntityRef
 from ringward.storage.reads import GraphReader, TimedPair, TypedRelation
 
@@ -49,6 +49,11 @@ class StoreHead(NamedTuple):
     snapshot: Snapshot
     horizon: Snapshot
     position: str
+    epochs: Epochs = Epochs()
+
+    def includes(self, snapshot: Snapshot) -> bool:
+        """Whether the head shows every write of a snapshot, which may be of another timeline."""
+        return self.snapshot.covers(snapshot) and self.epochs.has(snapshot)
 
 
 class TenantUpdate(NamedTuple):

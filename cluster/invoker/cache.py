@@ -38,7 +38,7 @@ def scope_of(tenant: str, at: ResolvedRequest, context_digest: str) -> str:
     """The beginning of the keys of a request. It names the snapshot only if that shows other data than the head."""
     snapshot = ""
     if at.step is None:
-        _, xmax, in_progress, time = at.snapshot
+        _, xmax, in_progress, time = at.snapshot[:4]
         hidden = blake2b(repr(sorted(in_progress)).encode(), digest_size=16).hexdigest() if in_progress else ""
         snapshot = f"{xmax}:{hidden}:{time}"
     return f"{tenant}\0{at.state.schema_version}\0{context_digest}\0{snapshot}"

@@ -77,7 +77,7 @@ class LookupCache:
         if not self._digest:
             request, version = self.request, self.at.state.schema_version
             asked = replace(request, beyond="", snap_token="", schema_version=version, context=NO_CONTEXT)
-            _, xmax, in_progress, time = self.at.snapshot
+            _, xmax, in_progress, time = self.at.snapshot[:4]
             text = repr((asked, request.context.digest, xmax, sorted(in_progress), time))
             self._digest = blake2b(text.encode(), digest_size=16).hexdigest()
         return f"{self._digest}\0{kind}"

@@ -15,7 +15,7 @@ from ringward.cluster.invoker.head_tracker import HeadReading, TenantHead
 from ringward.model.check import value_class
 from ringward.model.current_call import EXACT, StalenessBound
 from ringward.model.errors import AuthzError, ErrorCode, InvalidRequest, NotFound, SnapshotExpired, Unavailable
-from ringward.model.snapshot import DatabaseId, Snapshot, is_of_permify, is_of_store, parse_snap_token
+from ringward.model.snapshot import LOST, DatabaseId, Snapshot, is_of_permify, is_of_store, parse_snap_token
 
 
 class TokenUse(Enum):
@@ -34,6 +34,7 @@ class TokenKind(Enum):
 
     FOREIGN = auto()  # of another database
     UNCONFIRMED = auto()  # no head was read for the call, and the token may be of a later timeline
+    LOST = auto()  # includes a write that a restore or a failover has lost
     OUTDATED = auto()  # a relationship may have started or ended since
     EXPIRED = auto()  # some of its rows may have been collected or erased
     VALID = auto()
@@ -161,7 +162,7 @@ def has_reached(tenant: TenantHead, terms: PeerTerms, snap_token: str) -> bool:
     """Whether an owner knows a tenant at the snapshot that the called node has chosen, or at a later one."""
     if tenant.database != terms.database or not terms.schema_version:
         return False
-    return tenant.reading.head.snapshot.covers(terms.head or parse_snap_token(snap_token, terms.database.mark)[0])
+    return tenant.reading.head.includes(terms.head or parse_snap_token(snap_token, terms.database.mark)[0])
 
 
 def no_schema(tenant: str) -> NotFound:
@@ -200,7 +201,9 @@ def _for_token(wanted: StateRequest, known: Known, *, advances: bool) -> State |
         return _at_head(wanted, known, is_token_replaced=kind is not TokenKind.VALID)
     if kind is TokenKind.EXPIRED and tenant:
         raise SnapshotExpired(tenant.expiry_of(token))
-    error, cause = InvalidRequest, "was given by another database"
+    error, cause = (
+        (SnapshotExpired, LOST) if kind is TokenKind.LOST else (InvalidRequest, "was given by another database")
+    )
     if use is TokenUse.FURTHER_PAGE:
         raise error(f"the continuous token {cause}; begin the list anew", ErrorCode.INVALID_CONTINUOUS_TOKEN)
     raise error(f"the snap token {cause}; leave it out to read the newest state")
@@ -214,8 +217,9 @@ def _classify(wanted: StateRequest, known: Known, *, advances: bool) -> tuple[Sn
         return token, TokenKind.FOREIGN
     if tenant is None or not known.is_fresh:
         return token, TokenKind.UNCONFIRMED
-    if not tenant.reading.head.snapshot.covers(token):
-        return token, TokenKind.FOREIGN
+    head = tenant.reading.head
+    if not head.includes(token):  # the horizon may have passed its whole epoch
+        return token, TokenKind.LOST if token.covers(head.horizon) else TokenKind.EXPIRED
     if advances:
         return token, TokenKind.VALID
     if tenant.has_times and wanted.use not in _OF_PAST and (token.time or tenant.is_due or tenant.is_outdated(token)):
@@ -247,7 +251,7 @@ def _without_head(wanted: StateRequest, known: Known, token: Snapshot, *, advanc
     use, tenant, version, age_s = wanted.use, known.tenant, wanted.schema_version, None
     if use not in OF_ROWS:
         if known.is_writer_lost and tenant and tenant.is_within(wanted.bound.outage_s, known.now):
-            if advances and (known.replicated or tenant.reading).head.snapshot.covers(token):
+            if advances and (known.replicated or tenant.reading).head.includes(token):
                 return _at_head(wanted, known)
             version, age_s = version or tenant.schema_version, known.now - tenant.reading.read_at
         elif advances or not (version and known.head_error):

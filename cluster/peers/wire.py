@@ -59,7 +59,14 @@ def decode_terms(raw: bytes) -> PeerTerms:
 
 def snapshot_from_proto(snapshot: pb.Snapshot) -> Snapshot:
     """The snapshot."""
-    return Snapshot(snapshot.xmin, snapshot.xmax, frozenset(snapshot.in_progress), snapshot.time)
+    return Snapshot(
+        snapshot.xmin,
+        snapshot.xmax,
+        frozenset(snapshot.in_progress),
+        snapshot.time,
+        snapshot.epoch,
+        tuple(snapshot.late),
+    )
 
 
 def question_to_proto(question: Question) -> pb.Question:

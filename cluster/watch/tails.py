@@ -10,7 +10,7 @@ from typing import Generic, TypeVar
 
 from ringward.cluster.task_group import task_group
 from ringward.cluster.watch.tail import ChangeCursor, Tail
-from ringward.model.errors import Unavailable
+from ringward.model.errors import SnapshotExpired, Unavailable
 from ringward.model.snapshot import Snapshot
 from ringward.storage.base import Commit, Storage
 
@@ -86,6 +86,7 @@ class Tails(Generic[T]):
         head = (await self._storage.head(tenant)).snapshot
         if since is not None:
             await self._storage.feed.commits_since(tenant, since, 1)  # raises if the snapshot can't be used
+        await self._stop_if_lost(tenant, head)
         tail = self._tail_of(tenant, head)
         tail.followers += 1
         try:
@@ -95,6 +96,15 @@ class Tails(Generic[T]):
             if not tail.followers:
                 self._stop(tail)
                 self._divide_memory()
+
+    async def _stop_if_lost(self, tenant: str, head: Snapshot) -> None:
+        """A tail that has not yet noticed a restore keeps lost commits, which a new follower must not get."""
+        if tenant in self._tails and (tail := self._tails[tenant][0]).position != head:
+            try:
+                await self._storage.feed.commits_since(tenant, tail.position, 1)
+            except SnapshotExpired as error:
+                self._stop(tail)
+                tail.fail(error)
 
     def _tail_of(self, tenant: str, head: Snapshot) -> Tail[T]:
         if self._group is None:

@@ -24,6 +24,7 @@ import asyncpg
 
 from ringward.model.snapshot import Snapshot
 from ringward.storage.base import CollectionReport
+from ringward.storage.postgres.epochs import CONCURRENT
 from ringward.storage.postgres.horizon import HORIZON, SNAPSHOT_COLUMN
 from ringward.storage.postgres.snapshots import LIVE, snapshot_of, trimmed, wire_of
 from ringward.storage.postgres.writer import PostgresWriter
@@ -63,8 +64,12 @@ _REMOVE_TUPLES, _REMOVE_ATTRIBUTES, _REMOVE_SCHEDULE = (
     _REMOVE_ROWS.format(table=table, ended="expired", condition=f" AND expired < '{LIVE}'")  # as in the index
     for table in ("tuples", "attributes", "schedule")
 )
-# The newest stays on record, since heads are cut off behind the newest there is.
-_REMOVE_TRANSACTIONS = _REMOVE_ROWS.format(table="transactions", ended="id", condition=" AND id < $3")
+# The newest stays on record, since heads are cut off behind the newest there is. So do those that ran beside it and its
+# successors, which would otherwise count as lost.
+_KEPT = f""" AND id < $3 AND id NOT IN (
+    {CONCURRENT} FROM (SELECT * FROM ringward.transactions WHERE id >= $3 ORDER BY id LIMIT 1000) AS recorded
+)"""  # noqa: S608 - a constant
+_REMOVE_TRANSACTIONS = _REMOVE_ROWS.format(table="transactions", ended="id", condition=_KEPT)
 
 
 class Collector:

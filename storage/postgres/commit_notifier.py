@@ -28,8 +28,7 @@ from ringward.model.backoff import Backoff
 from ringward.model.errors import AuthzError, ErrorCode, Unavailable
 from ringward.model.snapshot import Snapshot
 from ringward.storage.postgres.errors import DRIVER_ERRORS, cause_of
-from ringward.storage.postgres.head_query import TIMELINE
-from ringward.storage.postgres.horizon import HORIZON
+from ringward.storage.postgres.horizon import HORIZON, TIMELINE
 from ringward.storage.postgres.pools import Pool
 from ringward.storage.postgres.snapshots import snapshot_of, wire_of
 

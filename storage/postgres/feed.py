@@ -31,15 +31,17 @@ from ringward.storage.base import ChangeKind, Commit
 from ringward.storage.changes import CommitChanges
 from ringward.storage.encoding import attribute_of
 from ringward.storage.postgres.commit_notifier import PostgresCommitNotifier
+from ringward.storage.postgres.epochs import with_origins
 from ringward.storage.postgres.heads import HeadReader
-from ringward.storage.postgres.horizon import HORIZON
+from ringward.storage.postgres.horizon import HORIZON, TIMELINE
 from ringward.storage.postgres.pools import Pool
+from ringward.storage.postgres.sequences import Fetch
 from ringward.storage.postgres.snapshots import LIVE, ensure_readable, raised, snapshot_of, wire_of
 from ringward.storage.schedule import ScheduleRow
 
 _AHEAD = f"""
 SELECT pg_current_snapshot() AS view, (SELECT snapshot FROM {HORIZON}) AS horizon,
-    (SELECT id_offset FROM {HORIZON}) AS id_offset,
+    (SELECT id_offset FROM {HORIZON}) AS id_offset, {TIMELINE} AS timeline,
     (SELECT id FROM ringward.deletions_of_tenants
         WHERE tenant = $1 AND NOT pg_visible_in_snapshot(id, $2::pg_snapshot) ORDER BY id DESC LIMIT 1) AS deletion,
     ARRAY(SELECT id FROM ringward.transactions
@@ -94,11 +96,9 @@ class PostgresChangeReader:
         deletes and writes again is both deleted and created. Raises what ``ensure_readable`` and ``Pool.fetch`` raise,
         and SnapshotExpired for a snapshot from before the tenant was deleted.
         """
-        offset = self._heads.id_offset
 
         async def read(connection: asyncpg.Connection) -> list[Commit]:
-            (row,) = await connection.fetch(_AHEAD, tenant, wire_of(raised(since, -offset)), most)
-            ahead = self._ahead_of(tenant, since, row, offset)
+            ahead = await self._ahead(connection.fetch, tenant, since, most)
             return await _read_commits(connection, tenant, since, ahead) if ahead.numbers else []
 
         async with self._refusals_checked():
@@ -110,16 +110,13 @@ class PostgresChangeReader:
         await self._notifier.wait(tenant, stored, partial(self._has_commit_since, tenant, since))
 
     async def _has_commit_since(self, tenant: str, since: Snapshot) -> bool:
-        offset = self._heads.id_offset
         async with self._refusals_checked():
-            (row,) = await self._writer.fetch(_AHEAD, tenant, wire_of(raised(since, -offset)), 1)
-            return bool(self._ahead_of(tenant, since, row, offset).numbers)
+            return bool((await self._ahead(self._writer.fetch, tenant, since, 1)).numbers)
 
-    def _ahead_of(self, tenant: str, since: Snapshot, row: asyncpg.Record, id_offset: int) -> _Ahead:
-        """Return what a row of _AHEAD says, which was queried with this id offset.
-
-        Raises if changes after the snapshot may have been removed by then.
-        """
+    async def _ahead(self, fetch: Fetch, tenant: str, since: Snapshot, most: int) -> _Ahead:
+        """Return the next transactions. Raises if the snapshot is lost, or changes after it may have been removed."""
+        id_offset = self._heads.id_offset
+        (row,) = await fetch(_AHEAD, tenant, wire_of(raised(since, -id_offset)), most)
         if row["id_offset"] != id_offset:
             self._heads.id_offset = row["id_offset"]
             raise Unavailable("a repair of the database has just changed its transaction ids", ErrorCode.EXECUTION)
@@ -129,7 +126,8 @@ class PostgresChangeReader:
                 f" transaction {row['deletion'] + id_offset}, or a subject of it was erased"
             )
         view = raised(snapshot_of(row["view"]), id_offset)
-        ensure_readable(since, view=view, horizon=raised(snapshot_of(row["horizon"]), id_offset))
+        is_lost = await self._heads.epochs.is_lost(fetch, row["timeline"], since)
+        ensure_readable(since, view=view, horizon=raised(snapshot_of(row["horizon"]), id_offset), is_lost=is_lost)
         return _Ahead(view, row["numbers"], id_offset)
 
     @asynccontextmanager
@@ -166,12 +164,10 @@ async def _read_commits(connection: asyncpg.Connection, tenant: str, since: Snap
         if rows >= _ENOUGH_ROWS and last > first:
             behind = last  # it may have more rows, those below it have not
             break
-    commits: list[Commit] = []
-    for number in ahead.numbers:
-        if number < behind:
-            since = _with_all_up_to(number + ahead.id_offset, since, ahead.view)
-            commits.append(changes[number].commit(since))
-    return commits
+    numbers = [number for number in ahead.numbers if number < behind]
+    snapshots = [since := _with_all_up_to(number + ahead.id_offset, since, ahead.view) for number in numbers]
+    snapshots = await with_origins(connection.fetch, snapshots, ahead.id_offset)
+    return [changes[number].commit(snapshot) for number, snapshot in zip(numbers, snapshots, strict=True)]
 
 
 def _with_all_up_to(number: int, since: Snapshot, view: Snapshot) -> Snapshot:

@@ -31,7 +31,8 @@ import asyncpg
 from ringward.model.errors import ErrorCode, StorageFailed
 from ringward.model.snapshot import Snapshot
 from ringward.storage.encoding import attribute_version_of
-from ringward.storage.postgres.horizon import HORIZON
+from ringward.storage.postgres.epochs import ORIGIN, with_origin
+from ringward.storage.postgres.horizon import HORIZON, TIMELINE
 from ringward.storage.postgres.readiness import ensure_counter
 from ringward.storage.postgres.snapshot_query import is_searchable
 from ringward.storage.postgres.snapshots import (
@@ -44,9 +45,6 @@ from ringward.storage.postgres.snapshots import (
     trimmed,
 )
 from ringward.storage.versions import MAX_CHANGED_ROWS, StoreHead, StoreUpdate, TenantUpdate, Versions
-
-TIMELINE = "concat(extract(epoch FROM pg_postmaster_start_time()), ' ', pg_relation_filepath('ringward.horizon'))"
-"""SQL: the timeline of the server that runs the statement."""
 
 WRITABLE_TIMELINE = f"CASE WHEN current_setting('transaction_read_only') = 'off' THEN {TIMELINE} END"
 """SQL: the same, but null if the server refuses writes. The setting is always on during recovery."""
@@ -96,9 +94,10 @@ WITH recorded AS MATERIALIZED (
     SELECT * FROM {_UNSEEN.format(where="true", since=_BEFORE, limit=_MAX_TRANSACTIONS_BETWEEN)}
 )"""  # noqa: S608 - names are constants
 _HEAD_ROW = f"""
-SELECT {WRITABLE_TIMELINE}, pg_current_snapshot()::text, snapshot::text, id_offset::text, {CLOCK}::text, NULL,
-    (SELECT id FROM ringward.transactions ORDER BY id DESC LIMIT 1), NULL::xid8, {_HEAD}, 0::bigint
+SELECT {WRITABLE_TIMELINE}, pg_current_snapshot()::text, snapshot::text, id_offset::text, {CLOCK}::text, {ORIGIN},
+    recorded.id, NULL::xid8, {_HEAD}, 0::bigint
 FROM {HORIZON}
+LEFT JOIN (SELECT id, epoch, concurrent FROM ringward.transactions ORDER BY id DESC LIMIT 1) AS recorded ON true
 """  # noqa: S608 - names are constants
 # A null stands for any tenant.
 _CHANGED_TENANTS = f"""
@@ -218,14 +217,14 @@ class HeadRows:
 
         Raises StorageFailed if the server counts transactions from a lower id than the data has.
         """
-        timeline, position, horizon, _, time, _, newest, *_ = self._head
+        timeline, position, horizon, _, time, origin, newest, *_ = self._head
         changed: Collection[str] | None = None
         if previous and (previous.timeline, previous.position) == (timeline, position):
             head, changed = previous, ()
         else:
             view = parse_snapshot(position)
             ensure_counter(next_id=view.xmax, newest_id=newest or 0)
-            snapshot = raised(trimmed(view, newest or 0), self.id_offset)
+            snapshot = with_origin(raised(trimmed(view, newest or 0), self.id_offset), origin, self.id_offset)
             head = StoreHead(timeline, snapshot, raised(parse_snapshot(horizon), self.id_offset), position)
             if previous and previous.timeline == timeline and previous.horizon == head.horizon:
                 changed = self._changed_tenants(parse_snapshot(previous.position), view)

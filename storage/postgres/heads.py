@@ -30,6 +30,7 @@ from time import perf_counter
 from ringward.model.errors import AuthzError, ErrorCode, InvalidRequest, LimitExceeded, StorageReadOnly
 from ringward.model.snapshot import Snapshot
 from ringward.storage.base import Head
+from ringward.storage.postgres.epochs import EpochReader
 from ringward.storage.postgres.head_query import CLOCK, WRITABLE_TIMELINE, HeadRows, head_query
 from ringward.storage.postgres.pools import Pool
 from ringward.storage.statement_batcher import StatementBatcher
@@ -56,6 +57,7 @@ class HeadReader:
     def __init__(self, writer: Pool) -> None:
         self.timeline = self.former_timeline = ""
         self.id_offset = 0
+        self.epochs = EpochReader()
         self.reads = 0
         self.reads_s = 0.0
         self._writer = writer
@@ -195,4 +197,7 @@ class HeadReader:
             self.former_timeline = self.timeline
             self._writer.replace_connections()
         self.timeline, self.id_offset = rows.timeline, rows.id_offset
-        return update
+        if (head := update.head) is previous or not head.snapshot.epoch:  # or nothing was ever written
+            return update
+        epochs = await self.epochs.at_head(self._writer.fetch, head.timeline, head.snapshot)
+        return update._replace(head=head._replace(epochs=epochs))

@@ -5,3 +5,6 @@ HORIZON = "ringward.horizon AS horizon (only_row, snapshot, writer_started, id_o
 
 SNAPSHOT_COLUMN = "SELECT attname FROM pg_attribute WHERE attrelid = 'ringward.horizon'::regclass AND attnum = 2"
 """SQL: the present name of the column ``snapshot``, which UPDATE needs."""
+
+TIMELINE = "concat(extract(epoch FROM pg_postmaster_start_time()), ' ', pg_relation_filepath('ringward.horizon'))"
+"""SQL: the timeline of the server that runs the statement."""

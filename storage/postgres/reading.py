@@ -17,8 +17,8 @@ import asyncpg
 from ringward.model.current_call import is_writer_lost
 from ringward.model.errors import ErrorCode, InvalidRequest, SnapshotExpired, Unavailable
 from ringward.model.snapshot import Snapshot
-from ringward.storage.postgres.head_query import TIMELINE
 from ringward.storage.postgres.heads import HeadReader
+from ringward.storage.postgres.horizon import TIMELINE
 from ringward.storage.postgres.pools import Pools
 from ringward.storage.postgres.replica import ReplicaReader, RetryPause
 from ringward.storage.postgres.snapshot_query import SnapshotQuery, SnapshotResult, ask
@@ -56,8 +56,8 @@ class SnapshotReads:
     async def fetch(self, snapshot: Snapshot, statement: str, *arguments: object) -> Sequence[asyncpg.Record]:
         """Return the rows of a statement at a snapshot. The statement is written as ``SnapshotQuery`` says.
 
-        Raises SnapshotExpired for a snapshot behind the horizon, InvalidRequest for one of another database, and as
-        ``Pool.fetch``.
+        Raises SnapshotExpired for a snapshot that is lost or behind the horizon, InvalidRequest for one of another
+        database, and as ``Pool.fetch``.
         """
         query = SnapshotQuery(snapshot, statement, arguments, _TIMELINE)
         if self.replica is not None:
@@ -85,8 +85,11 @@ class SnapshotReads:
         if result.id_offset != offset:
             self._heads.id_offset = result.id_offset
             return await self._ask_writer(query)
+        is_lost = await self._heads.epochs.is_lost(self._writer.fetch, result.more[0], query.snapshot)
+        if is_lost and result.is_standby:  # it may only lag
+            raise _writer_lost()
         try:
-            ensure_readable(query.snapshot, view=result.view, horizon=result.horizon)
+            ensure_readable(query.snapshot, view=result.view, horizon=result.horizon, is_lost=is_lost)
         except SnapshotExpired:
             raise
         except InvalidRequest as error:

@@ -34,7 +34,7 @@ from ringward.storage.postgres.snapshots import ensure_readable
 log = structlog.get_logger(__name__)
 
 _STANDBY, _WRITER, _PROMOTED = "standby", "writer", "promoted"
-# What the server is, and whose data it has, in the form of ``head_query.TIMELINE``.
+# What the server is, and whose data it has, in the form of ``horizon.TIMELINE``.
 _ORIGIN = f"""ARRAY[
     CASE WHEN pg_is_in_recovery() THEN '{_STANDBY}'
         WHEN writer_started = pg_postmaster_start_time() THEN '{_WRITER}' ELSE '{_PROMOTED}' END,
@@ -175,6 +175,8 @@ class ReplicaReader:
         counts.
         """
         if not result.is_complete or not result.view.covers(snapshot):
+            return False
+        if not self._heads.epochs.confirms(result.more[1], snapshot):
             return False
         is_promoted = result.more[0] == _PROMOTED
         return not is_promoted or (self.view is not None and self.view.covers(snapshot))

@@ -16,8 +16,8 @@ from ringward.model.errors import ErrorCode, StorageFailed
 
 log = structlog.get_logger(__name__)
 
-Fetch = Callable[[str], Awaitable[Sequence[Record]]]
-"""Runs one statement and gives its rows."""
+Fetch = Callable[..., Awaitable[Sequence[Record]]]
+"""Runs one statement with its arguments, and gives its rows."""
 
 _MARGIN = 1000  # so that a sequence is not set back if nodes take numbers from it meanwhile
 

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from ringward.model.errors import ErrorCode, InvalidRequest, SnapshotExpired, Unavailable
-from ringward.model.snapshot import Snapshot
+from ringward.model.snapshot import LOST, Snapshot
 from ringward.storage.versions import Versions
 
 Wire = tuple[int, int, tuple[int, ...]]
@@ -22,7 +22,7 @@ def wire_of(snapshot: Snapshot) -> Wire:
     2**32 + 3. The snapshot behind the last transaction of an epoch has such bounds, so the next number is sent instead,
     which means the same; ``snapshot_of`` undoes it.
     """
-    xmin, xmax, in_progress, _ = snapshot
+    xmin, xmax, in_progress = snapshot[:3]
     if not 0 < xmin <= xmax < LIVE:
         raise InvalidRequest(f"the snap token for {snapshot} was given by another kind of database")
     ids = sorted(in_progress)
@@ -33,7 +33,7 @@ def wire_of(snapshot: Snapshot) -> Wire:
 
 def is_possible(snapshot: Snapshot) -> bool:
     """Return whether PostgreSQL can have given the snapshot."""
-    xmin, xmax, in_progress, _ = snapshot
+    xmin, xmax, in_progress = snapshot[:3]
     return 0 < xmin <= xmax < LIVE and all(xmin <= xid < xmax for xid in in_progress)
 
 
@@ -108,12 +108,14 @@ def visible(at: str, row: str = "") -> str:
     return f"pg_visible_in_snapshot({row}created, {at}) AND NOT pg_visible_in_snapshot({row}expired, {at})"
 
 
-def ensure_readable(snapshot: Snapshot, *, view: Snapshot, horizon: Snapshot) -> None:
+def ensure_readable(snapshot: Snapshot, *, view: Snapshot, horizon: Snapshot, is_lost: bool = False) -> None:
     """Raise unless a statement that saw a view and a horizon returned everything there is at a snapshot.
 
     Raises InvalidRequest for a snapshot of another database, Unavailable for one that sees a running transaction, which
-    none given here does, SnapshotExpired for one behind the horizon.
+    none given here does, SnapshotExpired for one behind the horizon or lost.
     """
+    if is_lost and snapshot.covers(horizon):
+        raise SnapshotExpired(f"the snap token {LOST}")
     if snapshot.xmax > view.xmax:
         raise InvalidRequest(
             f"the snap token for transaction {snapshot.xmax - 1} was given by another database: the newest transaction"

@@ -14,6 +14,7 @@ from ringward.model.attributes import Attribute
 from ringward.model.snapshot import Snapshot
 from ringward.model.tuples import RelationTuple
 from ringward.storage.base import StoredSince, state_expired
+from ringward.storage.postgres.epochs import with_origins
 from ringward.storage.postgres.horizon import HORIZON
 from ringward.storage.postgres.pools import Pool
 from ringward.storage.postgres.reading import SnapshotReads
@@ -99,7 +100,7 @@ class PostgresTimeReader:
         found = Snapshot(min(hidden, default=newest + 1), newest + 1, hidden)
         if not (found.covers(horizon) and (row["base"] or horizon == _NOTHING)):
             raise state_expired(time, row["oldest"])
-        return raised(found, row["id_offset"])
+        return (await with_origins(self._writer.fetch, [raised(found, row["id_offset"])], row["id_offset"]))[0]
 
     async def time_of(self, snapshot: Snapshot) -> datetime | None:
         """See TimeReader. Raises as ``SnapshotReads.fetch``."""

@@ -25,9 +25,10 @@ WITH state AS (
         coalesce((SELECT id FROM ringward.transactions ORDER BY id DESC LIMIT 1), '0') AS newest
 ), recorded AS (
     INSERT INTO ringward.transactions (tenant)
-    SELECT $1::text FROM state WHERE newest < pg_snapshot_xmax(taken) AND {has_schema} RETURNING id, created_at
+    SELECT $1::text FROM state WHERE newest < pg_snapshot_xmax(taken) AND {has_schema}
+    RETURNING id, created_at, epoch
 ){change}
-SELECT id, created_at, taken, newest, (SELECT id_offset FROM {horizon}),
+SELECT id, created_at, epoch, taken, newest, (SELECT id_offset FROM {horizon}),
     (SELECT id FROM ringward.schedule WHERE tenant = $1 ORDER BY id DESC LIMIT 1) IS NOT NULL, ({deleted})
 FROM state LEFT JOIN recorded ON true
 """
@@ -68,13 +69,13 @@ async def record_transaction(
         has_schema = _IS_LATEST if schema.must_be_latest else _EXISTS
     statement = _statement(template, has_schema, 1 + len(arguments), COUNT_DELETED if is_counted else "0")
     (row,) = await connection.fetch(statement, tenant, *arguments)
-    xid, created_at, taken, newest, id_offset, has_times, deleted = row
+    xid, created_at, epoch, taken, newest, id_offset, has_times, deleted = row
     if xid is None:
         ensure_counter(next_id=snapshot_of(taken).xmax, newest_id=newest)
         assert schema is not None, "there is no other precondition"
         raise schema.not_found(tenant)
-    snapshot = trimmed(snapshot_with(snapshot_of(taken), xid), xid)
-    return TransactionRecord(tenant, xid, created_at, raised(snapshot, id_offset), has_times, deleted)
+    snapshot = raised(trimmed(snapshot_with(snapshot_of(taken), xid), xid), id_offset)._replace(epoch=epoch)
+    return TransactionRecord(tenant, xid, created_at, snapshot, has_times, deleted)
 
 
 @lru_cache(256)

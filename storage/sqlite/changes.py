@@ -6,6 +6,7 @@ Runs on the writer thread.
 from __future__ import annotations
 
 import json
+import secrets
 import sqlite3
 from collections.abc import Iterable, Iterator, Sequence
 from itertools import count
@@ -14,6 +15,7 @@ from typing import NamedTuple
 from ringward.model.attributes import Attribute, EntityAttribute
 from ringward.model.errors import ErrorCode, LimitExceeded
 from ringward.model.periods import Relationship
+from ringward.model.snapshot import Epochs, Snapshot
 from ringward.model.tuples import RelationTuple
 from ringward.storage.atomic import Deletion, deletions_of
 from ringward.storage.base import AtomicChange, Changeset
@@ -204,13 +206,16 @@ class _Commit:
 
 
 def load_commit_range(connection: sqlite3.Connection) -> CommitRange:
-    """Return the newest commit and the horizon of an open database."""
-    return CommitRange(head=_newest(connection), horizon=_horizon(connection))
+    """Return the newest commit and the horizon of an open database, in a new epoch: the file may be an old copy."""
+    ends = connection.execute("SELECT epoch, newest FROM epochs ORDER BY newest")
+    epochs = Epochs(secrets.randbits(61), {epoch: Snapshot.at_commit(newest, epoch) for epoch, newest in ends})
+    return CommitRange(head=_newest(connection), horizon=_horizon(connection), epochs=epochs)
 
 
-def record_commit(connection: sqlite3.Connection, *, number: int, tenant: str, now_us: int) -> None:
+def record_commit(connection: sqlite3.Connection, *, number: int, epoch: int, tenant: str, now_us: int) -> None:
     """Insert the record of a commit, as part of its transaction."""
     connection.execute("INSERT INTO commits VALUES (?, ?, ?)", (number, tenant, now_us))
+    connection.execute("REPLACE INTO epochs VALUES (?, ?)", (epoch, number))
 
 
 def raise_horizon(connection: sqlite3.Connection, *, until_us: int) -> int:

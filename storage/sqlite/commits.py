@@ -107,7 +107,13 @@ class SqliteCommitter:
 
         def numbered(connection: Connection) -> int:
             number = self._commit_range.head + 1  # only this thread moves the head
-            changes.record_commit(connection, number=number, tenant=tenant, now_us=microseconds(self.clock()))
+            changes.record_commit(
+                connection,
+                number=number,
+                epoch=self._commit_range.epochs.current,
+                tenant=tenant,
+                now_us=microseconds(self.clock()),
+            )
             work(connection, number)
             return number
 
@@ -115,7 +121,7 @@ class SqliteCommitter:
             self._commit_range.publish_head(number)
             self._notifier.announce(tenant)
 
-        return Snapshot.at_commit(await self.run(numbered, author, publish=publish))
+        return self._commit_range.snapshot_at(await self.run(numbered, author, publish=publish))
 
     async def run(
         self, work: Callable[[Connection], T], author: Author, *, publish: Callable[[T], object] | None = None

@@ -70,7 +70,7 @@ class SqliteChangeReader:
                 for rows in (_TUPLES, _ATTRIBUTES, _SCHEDULE):
                     for kind in (ChangeKind.DELETE, ChangeKind.CREATE):
                         yield from rows.read(execute, kind, number, partial(changes.add, kind))
-                commits.append(changes.commit(Snapshot.at_commit(number)))
+                commits.append(changes.commit(self._commit_range.snapshot_at(number)))
 
         if numbers:
             await run_in_turns(self._reader, self._commit_range, first, steps_of)

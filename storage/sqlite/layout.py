@@ -111,6 +111,8 @@ _LATER_ADDITIONS = (
     (hour INTEGER PRIMARY KEY, number INTEGER NOT NULL UNIQUE, created_at_us INTEGER NOT NULL)""",
     "CREATE TABLE IF NOT EXISTS mark_of_tokens (mark INTEGER NOT NULL)",
     "INSERT INTO mark_of_tokens SELECT abs(random() % (1 << 52)) WHERE NOT EXISTS (SELECT 1 FROM mark_of_tokens)",
+    # the last commit of each opening of the file
+    "CREATE TABLE IF NOT EXISTS epochs (epoch INTEGER PRIMARY KEY, newest INTEGER NOT NULL)",
     # Times are Unix seconds. due_at is the next start or end of a live row, and null for an expired one.
     f"""CREATE TABLE IF NOT EXISTS schedule (
         id INTEGER PRIMARY KEY, tenant TEXT NOT NULL,
@@ -127,6 +129,11 @@ _LATER_ADDITIONS = (
     "CREATE INDEX IF NOT EXISTS schedule_by_tenant_time ON schedule (tenant, due_at) WHERE due_at IS NOT NULL",
     f"CREATE INDEX IF NOT EXISTS schedule_by_expiry ON schedule (expired) WHERE expired < {LIVE}",
     f"CREATE INDEX IF NOT EXISTS schedule_by_tenant_expiry ON schedule (tenant, expired) WHERE expired < {LIVE}",
+    "DELETE FROM epochs WHERE newest < (SELECT number FROM horizon)",
+    # the commits of an earlier release get an epoch now
+    """INSERT INTO epochs SELECT abs(random() % (1 << 61)), newest
+    FROM (SELECT max(number, coalesce((SELECT max(number) FROM commits), 0)) AS newest FROM horizon)
+    WHERE newest > coalesce((SELECT max(newest) FROM epochs), 0)""",
 )
 """What files made by an earlier version lack; they get it when they are opened."""
 

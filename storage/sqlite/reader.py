@@ -4,13 +4,14 @@ from __future__ import annotations
 
 import re
 import sqlite3
+from bisect import bisect_right
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import suppress
 from threading import Lock
 from typing import Any, TypeVar
 
 from ringward.model.errors import AuthzError, ErrorCode, InvalidRequest, SnapshotExpired, Unavailable
-from ringward.model.snapshot import Snapshot
+from ringward.model.snapshot import LOST, Epochs, Snapshot
 from ringward.model.turns import give_way
 from ringward.storage.sqlite.connection import DRIVER_ERRORS, translated
 from ringward.storage.sqlite.layout import CREATED
@@ -29,9 +30,11 @@ class CommitRange:
     is replaced by one assignment, so no lock is needed.
     """
 
-    __slots__ = ("_deletion", "_head", "_horizon", "_schema_sequence")
+    __slots__ = ("_deletion", "_ends", "_head", "_horizon", "_schema_sequence", "epochs")
 
-    def __init__(self, *, head: int, horizon: int) -> None:
+    def __init__(self, *, head: int, horizon: int, epochs: Epochs) -> None:
+        self.epochs = epochs
+        self._ends = [Snapshot.at_commit(0), *epochs.survivors.values()]
         self._head = head
         self._horizon = horizon
         self._deletion = head  # what happened before the store was opened is not known
@@ -73,15 +76,22 @@ class CommitRange:
         """Reject snapshots older than a commit from now on. Must be called before anything they see is removed."""
         self._horizon = max(self._horizon, number)
 
+    def snapshot_at(self, number: int) -> Snapshot:
+        """Return the state after a commit, with the commit's epoch."""
+        place = bisect_right(self._ends, number, key=lambda end: end.xmax)
+        return Snapshot.at_commit(number, self._ends[place].epoch if place < len(self._ends) else self.epochs.current)
+
     def number_of(self, snapshot: Snapshot) -> int:
         """Return the commit whose state a snapshot shows.
 
-        Raises InvalidRequest for a snapshot of another store, SnapshotExpired for one behind the horizon.
+        Raises InvalidRequest for a snapshot of another store, SnapshotExpired for one that is lost or too old.
         """
-        xmin, xmax, in_progress, _ = snapshot
+        xmin, xmax, in_progress = snapshot[:3]
         number = xmax - 1
         if xmin != xmax or in_progress or number < 0:
             raise InvalidRequest(f"the snap token for {snapshot} was given by another kind of database")
+        if number >= self._horizon and not self.epochs.has(snapshot):
+            raise SnapshotExpired(f"the snap token {LOST}")
         if number > self._head:
             raise InvalidRequest(
                 f"the snap token for commit {number} was given by another database: the newest commit here is"

@@ -170,7 +170,7 @@ class SqliteStorage:
     async def head(self, tenant: str) -> Head:
         """See Storage."""
         self._reader.ensure_open()
-        return Head(Snapshot.at_commit(self._commit_range.head), self._schemas.latest_version(tenant))
+        return Head(self._commit_range.snapshot_at(self._commit_range.head), self._schemas.latest_version(tenant))
 
     async def collect_garbage(self, window_s: float) -> CollectionReport:
         """See Storage. Cancelled or failed half way it leaves expired rows for the next pass, nothing else."""

@@ -52,7 +52,7 @@ class SqliteTimeReader:
                 high = middle
         if low == self._commit_range.horizon:
             self._ensure_kept(low, time, time_us)
-        return Snapshot.at_commit(low)
+        return self._commit_range.snapshot_at(low)
 
     async def time_of(self, snapshot: Snapshot) -> datetime | None:
         """See TimeReader. Raises as ``CommitRange.number_of``."""

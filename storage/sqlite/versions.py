@@ -6,7 +6,6 @@ The head comes from the commit_range in memory. The file may be ahead of it, so 
 from __future__ import annotations
 
 import asyncio
-import os
 from collections.abc import AsyncGenerator, Callable, Collection, Iterator, Mapping, Sequence
 from contextlib import suppress
 from itertools import product
@@ -84,7 +83,7 @@ class SqliteVersionReader:
         self._reader = reader
         self._commit_range = commit_range
         self._feed = feed
-        self._timeline = os.urandom(8).hex()
+        self._timeline = f"{commit_range.epochs.current:x}"
 
     async def read_head(
         self,
@@ -157,7 +156,8 @@ class SqliteVersionReader:
         if previous and previous.position == position:
             head, changed = previous, ()
         else:
-            head = StoreHead(self._timeline, Snapshot.at_commit(number), Snapshot.at_commit(horizon), position)
+            snapshot, epochs = self._commit_range.snapshot_at(number), self._commit_range.epochs
+            head = StoreHead(self._timeline, snapshot, Snapshot.at_commit(horizon), position, epochs)
             changed = self._changed_tenants(previous, number, schema) if previous else None
         updates = {}
         for tenant, since in tenants.items():

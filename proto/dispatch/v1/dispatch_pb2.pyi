@@ -137,16 +137,20 @@ class Reason(_message.Message):
     def __init__(self, facts: _Optional[_Iterable[str]] = ..., is_cached: _Optional[bool] = ...) -> None: ...
 
 class Snapshot(_message.Message):
-    __slots__ = ("xmin", "xmax", "in_progress", "time")
+    __slots__ = ("xmin", "xmax", "in_progress", "time", "epoch", "late")
     XMIN_FIELD_NUMBER: _ClassVar[int]
     XMAX_FIELD_NUMBER: _ClassVar[int]
     IN_PROGRESS_FIELD_NUMBER: _ClassVar[int]
     TIME_FIELD_NUMBER: _ClassVar[int]
+    EPOCH_FIELD_NUMBER: _ClassVar[int]
+    LATE_FIELD_NUMBER: _ClassVar[int]
     xmin: int
     xmax: int
     in_progress: _containers.RepeatedScalarFieldContainer[int]
     time: int
-    def __init__(self, xmin: _Optional[int] = ..., xmax: _Optional[int] = ..., in_progress: _Optional[_Iterable[int]] = ..., time: _Optional[int] = ...) -> None: ...
+    epoch: int
+    late: _containers.RepeatedScalarFieldContainer[int]
+    def __init__(self, xmin: _Optional[int] = ..., xmax: _Optional[int] = ..., in_progress: _Optional[_Iterable[int]] = ..., time: _Optional[int] = ..., epoch: _Optional[int] = ..., late: _Optional[_Iterable[int]] = ...) -> None: ...
 
 class EntityStream(_message.Message):
     __slots__ = ("responses",)

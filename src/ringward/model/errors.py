@@ -5,7 +5,7 @@
     │   ├── InvalidSchema     … the schema text, at a line and column
     │   ├── DepthExhausted    … or allow a deeper walk
     │   ├── RuleFailed        … or the data a rule was evaluated over
-    │   └── SnapshotExpired   … the token: it is older than the horizon
+    │   └── SnapshotExpired   … the token: it is older than the horizon, or of a lost history
     ├── Unauthenticated       the caller must show who it is
     ├── NotFound              what the request names does not exist
     │   └── OutsideSchema     … in the schema: the type or permission of a query
@@ -133,7 +133,7 @@ class RuleFailed(InvalidRequest):
 
 
 class SnapshotExpired(InvalidRequest):
-    """The snapshot is older than the horizon: its rows may have been collected, so nothing is answered at it."""
+    """Rows of the snapshot may have been collected, or lost in a restore, so nothing is answered at it."""
 
 
 class Unauthenticated(AuthzError):

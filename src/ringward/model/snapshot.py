@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import base64
 import binascii
+from collections.abc import Mapping
 from functools import lru_cache
 from typing import NamedTuple
 
@@ -17,17 +18,21 @@ class Snapshot(NamedTuple):
     A store that numbers its commits uses ``Snapshot.at_commit``. Source: PostgreSQL, pg_snapshot.
 
     time: if not 0, a ``GraphReader`` shows the starts and ends up to this Unix time as if they had been applied.
+    epoch: that of the newest transaction, ``xmax - 1``; 0 if it is unknown. late: the visible transactions that were in
+    progress beside the newest. A backup that has the newest and the late ones has all.
     """
 
     xmin: int
     xmax: int
     in_progress: frozenset[int] = frozenset()
     time: int = 0
+    epoch: int = 0
+    late: tuple[int, ...] = ()
 
     @classmethod
-    def at_commit(cls, number: int) -> Snapshot:
+    def at_commit(cls, number: int, epoch: int = 0) -> Snapshot:
         """The snapshot that sees commits 1 to ``number`` of a store whose commits form one sequence; 0 sees none."""
-        return cls(number + 1, number + 1)
+        return cls(number + 1, number + 1, epoch=epoch)
 
     def sees(self, xid: int) -> bool:
         """True if the transaction had committed when the snapshot was taken."""
@@ -45,6 +50,27 @@ class Snapshot(NamedTuple):
         )
 
 
+class Epochs(NamedTuple):
+    """The history of a database. An epoch is the id of a timeline, below 2**61 (docs/adr/0029).
+
+    survivors: for each earlier epoch that is not yet collected, a snapshot that sees what is left of it.
+    """
+
+    current: int = 0
+    survivors: Mapping[int, Snapshot] = {}
+
+    def has(self, snapshot: Snapshot) -> bool:
+        """False if the snapshot sees a transaction that a restore or a failover has lost."""
+        if snapshot.epoch == self.current or not snapshot.epoch:
+            return True
+        left = self.survivors.get(snapshot.epoch)
+        return left is not None and left.sees(snapshot.xmax - 1) and all(map(left.sees, snapshot.late))
+
+
+LOST = "includes writes that were lost in a restore or a failover, or was given by another database"
+"""Why a token of a lost history is refused."""
+
+
 class DatabaseId(NamedTuple):
     """Which database a snapshot is of. mark: see ``Storage.mark``; a copy has the same. timeline: see ``StoreHead``."""
 
@@ -60,9 +86,12 @@ def encode_snap_token(snapshot: Snapshot, mark: int | None = None) -> str:
 
     The newest transaction below xmax must have committed, as it has in every snapshot a store gives: it takes the
     place of the token's own. mark: that of the store, below 2**62. It stands at the end of the list, as an id that no
-    transaction has, so that nodes of the first release read such tokens too. A time stands before it, likewise.
+    transaction has, so that nodes of the first release read such tokens too. Before it stand, likewise, the late ids
+    mirrored at xmax, the epoch and the time.
     """
     ids = sorted(snapshot.in_progress)
+    if snapshot.epoch:
+        ids += [*(2 * snapshot.xmax - xid for xid in snapshot.late), _EPOCHS.start + snapshot.epoch]
     if snapshot.time:
         ids.append(_TIMES.start + snapshot.time)
     if mark is not None:
@@ -139,14 +168,17 @@ def _parse_parts(text: str) -> Snapshot:
     started_since = range(xmax, own)  # ids between the snapshot and its own transaction: not known to have committed
     hidden = {xid for xid in in_progress if xmin <= xid < xmax}.union(started_since) - {own}
     time = next((xid - _TIMES.start for xid in in_progress[-2:] if xid >= xmax and xid in _TIMES), 0)
-    return Snapshot(xmin, max(xmax, own + 1), frozenset(hidden), time)
+    epoch = next((xid - _EPOCHS.start for xid in in_progress[-3:] if xid >= xmax and xid in _EPOCHS), 0)
+    late = tuple(2 * xmax - xid for xid in in_progress if xmax < xid < min(2 * xmax, _EPOCHS.start)) if epoch else ()
+    return Snapshot(xmin, max(xmax, own + 1), frozenset(hidden), time, epoch, late)
 
 
 MOST_IN_PROGRESS = 100_000
 """How many transactions in progress a token may name: ten times as many as PostgreSQL servers have connections."""
 
-_MAX_CACHED_TOKEN = 200  # characters
+_MAX_CACHED_TOKEN = 240  # characters
 _MOST_STARTED_SINCE = 10_000
 _MARKS_FROM = 2**63
+_EPOCHS = range(2**61, 2**62)
 _TIMES = range(2**62, 2**62 + 2**40)
 _FOUR_PARTS = frozenset(b"0123456789:,")  # what a token of the four-part form is made of

@@ -17,14 +17,19 @@ from ringward.cluster.invoker.head_tracker import HeadReading, TenantHead
 from ringward.cluster.invoker.state import Known, Missing, PeerTerms, StateRequest, TokenUse, choose_state
 from ringward.model.current_call import StalenessBound
 from ringward.model.errors import InvalidRequest, NotFound, SnapshotExpired, Unavailable
-from ringward.model.snapshot import DatabaseId, Snapshot, decode_snap_token, encode_snap_token
+from ringward.model.snapshot import DatabaseId, Epochs, Snapshot, decode_snap_token, encode_snap_token
 from ringward.storage.versions import StoreHead
 
 at = Snapshot.at_commit
-DATABASE, HEAD = DatabaseId(7, "a"), at(20)
+DATABASE, HEAD = DatabaseId(7, "a"), at(20, 2)
+EPOCHS = Epochs(2, {1: Snapshot(14, 17, frozenset({14}))})  # a restore has lost commit 14, and those after 16
 ERRORS = {SnapshotExpired: "expired", InvalidRequest: "invalid", Unavailable: "unavailable", NotFound: "no-schema"}
 TOKENS = {
-    "token": encode_snap_token(at(15), 7),
+    "token": encode_snap_token(at(15, 1), 7),
+    "lost": encode_snap_token(at(17, 1), 7),
+    "lost-late": encode_snap_token(at(15, 1)._replace(late=(14,)), 7),
+    "lost-epoch": encode_snap_token(at(15, 3), 7),
+    "collected-epoch": encode_snap_token(at(5, 4), 7),
     "unmarked": encode_snap_token(at(15)),
     "collected": encode_snap_token(at(5), 7),
     "ahead": encode_snap_token(at(25), 7),
@@ -74,7 +79,12 @@ fresh,token,ended         replaced  head      head      replaced     token     t
 fresh,token,due,waited    replaced  head      head      replaced     token     token    read:ALL_TRANSITIONS
 fresh,token,erased        replaced  head      head      expired      expired   expired  expired
 fresh,collected           replaced  head      head      expired      expired   expired  expired
-fresh,ahead               replaced  replaced  replaced  invalid      invalid   invalid  invalid
+fresh,collected-epoch     replaced  replaced  replaced  expired      expired   expired  expired
+fresh,ahead               replaced  replaced  replaced  expired      expired   expired  expired
+fresh,lost                replaced  replaced  replaced  expired      expired   expired  expired
+fresh,lost,ended          replaced  replaced  replaced  expired      expired   expired  expired
+fresh,lost-late           replaced  replaced  replaced  expired      expired   expired  expired
+fresh,lost-epoch          replaced  replaced  replaced  expired      expired   expired  expired
 fresh,foreign             replaced  replaced  replaced  invalid      invalid   invalid  invalid
 fresh,permify             replaced  replaced  replaced  invalid      invalid   replaced replaced
 fresh,malformed           invalid   invalid   invalid   invalid      invalid   invalid  invalid
@@ -102,6 +112,7 @@ outage,outage-bound,token           read:TIMES  stale       stale       unconfir
 outage,outage-bound,token,no-times  unconfirmed stale       stale       unconfirmed unconfirmed
 outage,outage-bound,token,times     unavailable stale       stale       unconfirmed read:HEAD
 outage,outage-bound,ahead,no-times  unconfirmed unconfirmed read:HEAD   unconfirmed unconfirmed
+outage,outage-bound,lost,no-times   unconfirmed unconfirmed read:HEAD   unconfirmed unconfirmed
 read-failed,token,no-times          unavailable unavailable unavailable unavailable unconfirmed
 read-failed,token,no-times,version  unconfirmed unavailable unavailable unconfirmed unconfirmed
 read-failed,token,times,version     unavailable unavailable unavailable unconfirmed unavailable
@@ -115,6 +126,7 @@ other-schema                  commit-15           commit-15
 at-token,token                token               token
 at-token,collected            expired             expired
 at-25                         read:HEAD_OR_OUTAGE read:HEAD_OR_OUTAGE
+at-token,lost,fresh           unavailable         unavailable
 at-25,fresh                   unavailable         unavailable
 at-15,outage                  unavailable         unavailable
 other-timeline                read:HEAD_OR_OUTAGE read:HEAD_OR_OUTAGE
@@ -137,7 +149,7 @@ def outcome_of(facts, use):
         return defaults | {name: value for each in facts for name, value in options.get(each, {}).items()}
 
     assert {*facts} <= {*OF_TENANT, *OF_REQUEST, *OF_NODE}
-    reading = HeadReading(StoreHead("a", HEAD, at(10), ""), read_at=100, time=1000)
+    reading = HeadReading(StoreHead("a", HEAD, at(10), "", EPOCHS), read_at=100, time=1000)
     tenant = TenantHead("t1", DATABASE, reading, HEAD, 0, **fields(OF_TENANT, schema_version="v1"))
     wanted = StateRequest("t1", use=TokenUse[use.replace("ADVANCING", "QUESTION")], **fields(OF_REQUEST))
     known = Known(DATABASE, now=103, **fields(OF_NODE, tenant=tenant, is_fresh=False))

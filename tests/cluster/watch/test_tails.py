@@ -75,7 +75,7 @@ async def take(cursor: ChangeCursor[int], many: int) -> list[int | None]:
 async def tail_at(tails: Tails[int], number: int) -> Tail[int]:
     """The one tail there is, once it has kept a commit."""
     ((tail, _),) = tails._tails.values()
-    while tail.position != Snapshot.at_commit(number):
+    while tail.position.xmax - 1 != number:
         await tail.news()
     return tail
 
@@ -99,7 +99,7 @@ async def test_a_commit_that_arrives_as_the_wait_times_out_is_not_skipped(
     async with tails.following("t1", None) as cursor:
         writing = asyncio.ensure_future(write(storage, times=20))
         found = []
-        while cursor.at != Snapshot.at_commit(20):
+        while cursor.at.xmax - 1 != 20:
             found.append(await cursor.next(0))  # so that a wait times out in every turn of the loop
         await writing
     assert [number for number in found if number is not None] == list(range(1, 21))
@@ -145,7 +145,7 @@ async def test_other_tenants_commits_are_ignored(storage: CountingStorage, tails
     async with tails.following("t1", None) as cursor:
         await write(storage, "other", times=3)
         async with tails.following("t1", None) as ahead:  # of where the tail stands
-            assert ahead.at == Snapshot.at_commit(3)
+            assert ahead.at.xmax - 1 == 3
             await write(storage)
             assert await take(cursor, 1) == await take(ahead, 1) == [4]
 
@@ -153,7 +153,7 @@ async def test_other_tenants_commits_are_ignored(storage: CountingStorage, tails
 async def test_a_tail_keeps_no_more_than_its_bound(storage: CountingStorage, tails: Tails[int]) -> None:
     async with tails.following("t1", None):
         tail = await tail_at(tails, await write(storage, times=3 * KEPT))
-        assert (tail.end - tail.first, tail.base) == (KEPT, Snapshot.at_commit(2 * KEPT))
+        assert (tail.end - tail.first, tail.base.xmax - 1) == (KEPT, 2 * KEPT)
 
 
 async def test_a_tail_keeps_few_commits_if_they_are_large_but_always_the_newest(
@@ -190,7 +190,7 @@ async def test_timeout_advances_an_idle_cursor(storage: CountingStorage) -> None
     tails = Tails(storage, number_of, kept_commits=KEPT, refresh_s=0.0)
     async with asyncio.timeout(PATIENCE_S), tails.running(), tails.following("t1", None) as cursor:
         await write(storage, "other", times=3)
-        while cursor.at != Snapshot.at_commit(3):
+        while cursor.at.xmax - 1 != 3:
             assert await cursor.next(0.0) is None
         await storage.collect_garbage(0)
         number = await write(storage)
@@ -202,7 +202,7 @@ async def test_a_cursor_never_moves_back(storage: CountingStorage, tails: Tails[
         await write(storage, "other", times=3)
         async with tails.following("t1", None) as ahead:
             assert await ahead.next(0.0) is None
-            assert ahead.at == Snapshot.at_commit(3)
+            assert ahead.at.xmax - 1 == 3
 
 
 @pytest.mark.parametrize("turns", range(8))
@@ -408,3 +408,15 @@ async def test_tails_share_one_budget_of_bytes(storage: CountingStorage) -> None
         async with tails.following("t2", None):
             assert tail.end - tail.first == 2
             assert await take(cursor, 6) == [1, 2, 3, 4, 5, 6]
+
+
+async def test_a_new_follower_does_not_join_a_tail_of_a_lost_history(storage, tails):
+    first = await storage.write("t1", [])
+    async with tails.following("t1", None) as old:
+        await storage.write("t1", [])
+        assert await old.next(PATIENCE_S) == 2
+        old._tail.position = old._tail.position._replace(epoch=1)
+        async with tails.following("t1", first) as new:
+            assert new._tail is not old._tail
+        with pytest.raises(SnapshotExpired, match="restore"):
+            await old.next(PATIENCE_S)

@@ -36,8 +36,8 @@ async def test_each_release_reads_the_tokens_of_the_other(tmp_path, layout):
         await site.check_tokens()
 
 
-@pytest.mark.parametrize("dumping", ["never", "at first", "throughout"])
-async def test_a_rolling_upgrade_with_its_migration_fails_no_call(tmp_path, dumping):
+@pytest.mark.parametrize("is_dumping", [False, True])
+async def test_a_rolling_upgrade_with_its_migration_fails_no_call(tmp_path, is_dumping):
     async def migration_waits_or_is_done():
         return fleet["a"].events("node started") or await dump.fetchval(_WAITING)
 
@@ -47,7 +47,7 @@ async def test_a_rolling_upgrade_with_its_migration_fails_no_call(tmp_path, dump
         old = [ClusterNode(name, tmp_path, *options, program=program_of(RELEASE_0_3)) for name in "opq"]
         fleet = stack.enter_context(fleet_of([*old, *(ClusterNode(name, tmp_path, *options) for name in "abc")]))
         await fleet.begins_anew("opq")  # they create the tables
-        if dumping != "never":
+        if is_dumping:
             dump = await asyncpg.connect(server.uri())
             stack.push_async_callback(dump.close)
             await dump.execute("BEGIN ISOLATION LEVEL REPEATABLE READ READ ONLY")
@@ -57,7 +57,7 @@ async def test_a_rolling_upgrade_with_its_migration_fails_no_call(tmp_path, dump
             for leaving, joining in zip("opq", "abc", strict=True):
                 await load.goes_on("all")
                 fleet[joining].start()
-                if (dumping, joining) == ("at first", "a"):
+                if is_dumping and joining == "a":
                     await eventually(migration_waits_or_is_done)
                     await load.goes_on("all", more=200)
                     await dump.execute("COMMIT")

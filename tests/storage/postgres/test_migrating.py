@@ -137,7 +137,7 @@ async def test_a_database_of_the_first_migration_keeps_its_data_and_its_snap_tok
                 taken.append(Snapshot.at_commit(number))
     assert numbers(await migrations(uri).up()) == list(ALL[1:])
     store = await PostgresStorage.open(PostgresSettings(uri))
-    assert await head_of(store) == taken[-1]
+    assert (await head_of(store))._replace(epoch=0) == taken[-1]
     ann, ben = "doc:1#viewer@user:ann", "doc:1#viewer@user:ben"
     assert [await tuples_at(store, one) for one in taken] == [[ann], [ann, ben]]
     later = await store.write("t1", [Changeset(tuples_deleted=tuples(ann))])

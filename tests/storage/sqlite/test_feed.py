@@ -46,7 +46,7 @@ async def test_unpublished_commit_is_not_reported(store: SqliteStorage) -> None:
     for i in range(2):
         await store.write("t1", [Changeset(tuples(f"doc:{i}#viewer@user:1"))])
     store._commit_range._head = 1  # the moment between COMMIT and its publication
-    assert [commit.snapshot for commit in await commits_of(store, Snapshot.at_commit(0))] == [Snapshot.at_commit(1)]
+    assert [commit.snapshot.xmax - 1 for commit in await commits_of(store, Snapshot.at_commit(0))] == [1]
     assert not store._feed.has_commit_since("t1", Snapshot.at_commit(1))
     store._commit_range.publish_head(2)
     assert store._feed.has_commit_since("t1", Snapshot.at_commit(1))

@@ -82,7 +82,10 @@ async def test_unpublished_commit_is_not_reported(store: SqliteStorage) -> None:
         await store.write("t1", [Changeset(tuples(f"doc:{i}#viewer@user:1"))])
     store._commit_range._head = 1  # the moment between COMMIT and its publication
     update = await store.read_head(None, {"t1": start})
-    assert (update.head.snapshot, changed_tuples(update)) == (Snapshot.at_commit(1), ["doc:0#viewer@user:1"])
+    assert (update.head.snapshot._replace(epoch=0), changed_tuples(update)) == (
+        Snapshot.at_commit(1),
+        ["doc:0#viewer@user:1"],
+    )
     store._commit_range.publish_head(2)
     assert changed_tuples(await store.read_head(None, {"t1": update.head.snapshot})) == ["doc:1#viewer@user:1"]
 
@@ -122,7 +125,7 @@ async def test_concurrently_deleted_tenant_has_no_changes(store: SqliteStorage) 
 
     store._connections.reading.set_trace_callback(delete)
     head, _, tenants, _ = await store.read_head(None, {"gone": Snapshot.at_commit(0)})
-    assert (head.snapshot, tenants["gone"][:3]) == (Snapshot.at_commit(2), ("", 2, None))
+    assert (head.snapshot._replace(epoch=0), tenants["gone"][:3]) == (Snapshot.at_commit(2), ("", 2, None))
 
 
 # --- timeline ---

@@ -43,15 +43,15 @@ async def test_a_snapshot_of_another_database_is_refused(store: SqliteStorage, f
 async def test_commits_are_numbered_one_by_one_across_tenants_and_openings(path: Path) -> None:
     store = await SqliteStorage.open(path)
     assert await head_of(store) == Snapshot.at_commit(0)
-    assert await store.write("a", []) == Snapshot.at_commit(1)
-    assert await store.write("b", []) == Snapshot.at_commit(2)
+    assert (await store.write("a", []))._replace(epoch=0) == Snapshot.at_commit(1)
+    assert (await store.write("b", []))._replace(epoch=0) == Snapshot.at_commit(2)
     await store.schemas.write("a", "")
-    assert await store.delete("a", None, None) == Snapshot.at_commit(3)
+    assert (await store.delete("a", None, None))._replace(epoch=0) == Snapshot.at_commit(3)
     await store.collect_garbage(0)
     await store.close()
     store = await SqliteStorage.open(path)
-    assert await head_of(store) == Snapshot.at_commit(3)
-    assert await store.write("a", []) == Snapshot.at_commit(4)
+    assert (await head_of(store))._replace(epoch=0) == Snapshot.at_commit(3)
+    assert (await store.write("a", []))._replace(epoch=0) == Snapshot.at_commit(4)
     await store.close()
 
 
