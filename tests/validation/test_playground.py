@@ -147,7 +147,9 @@ async def test_a_long_job_whose_caller_has_left_is_ended(service, processes, mon
 
 @pytest.mark.extended
 async def test_a_file_that_needs_too_much_time_or_memory_ends_only_its_process(service, monkeypatch):
-    anchors = "a0: &a0 x\n" + "".join(f"a{n + 1}: &a{n + 1} {{a: *a{n}, b: *a{n}}}\n" for n in range(30))
+    # Within the limits of YAML: its characters take four bytes each, and each row makes a copy.
+    text = "\N{KEY}" + "x" * 200_000
+    anchors = f"schema: entity user {{ attribute a string }}\nattributes: [&a 'user:1$a|string:{text}'{', *a' * 1200}]"
     with monkeypatch.context() as patch:
         patch.setattr(service_module, "TIME_LIMIT_S", 0.01)
         with pytest.raises(LimitExceeded, match=r"more than 0\.01 s"):
