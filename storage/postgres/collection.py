@@ -66,9 +66,10 @@ _REMOVE_TUPLES, _REMOVE_ATTRIBUTES, _REMOVE_SCHEDULE = (
 )
 # The newest stays on record, since heads are cut off behind the newest there is. So do those that ran beside it and its
 # successors, which would otherwise count as lost.
-_KEPT = f""" AND id < $3 AND id NOT IN (
-    {CONCURRENT} FROM (SELECT * FROM ringward.transactions WHERE id >= $3 ORDER BY id LIMIT 1000) AS recorded
-)"""  # noqa: S608 - a constant
+_KEPT = f""" AND id < $3 AND id <> ALL (ARRAY(
+    SELECT DISTINCT xid FROM (SELECT * FROM ringward.transactions WHERE id >= $3 ORDER BY id LIMIT 1000) AS recorded,
+        LATERAL ({CONCURRENT}) AS kept (xid) WHERE xid < $3
+))"""  # noqa: S608 - a constant
 _REMOVE_TRANSACTIONS = _REMOVE_ROWS.format(table="transactions", ended="id", condition=_KEPT)
 
 

@@ -16,8 +16,13 @@ from ringward.storage.postgres.horizon import HORIZON, TIMELINE
 from ringward.storage.postgres.sequences import Fetch
 from ringward.storage.postgres.snapshots import raised
 
-CONCURRENT = "SELECT greatest(recorded.id::text::bigint - unnest(recorded.concurrent), 0)::text::xid8"
-"""SQL: the ids that were in progress beside the row ``recorded``."""
+CONCURRENT = """
+SELECT greatest(xid - recorded.concurrent[1] + recorded.id::text::bigint, 0)::text::xid8 FROM (
+    SELECT unnest(recorded.concurrent[4:])
+    UNION ALL SELECT generate_series(recorded.concurrent[3], recorded.concurrent[1] - 1)
+) AS unseen (xid)
+"""
+"""SQL: the ids that were in progress beside the row ``recorded``, lowered as far as a repair has lowered its own."""
 
 ORIGIN = f"""concat_ws(',', recorded.epoch, (
     SELECT string_agg(found.id::text, ',' ORDER BY found.id) FROM ({CONCURRENT}) AS concurrent (id)

@@ -16,7 +16,7 @@ from __future__ import annotations
 import asyncio
 import time
 from collections.abc import AsyncIterator, Callable, Sequence
-from contextlib import asynccontextmanager
+from contextlib import asynccontextmanager, suppress
 from typing import NamedTuple
 
 import asyncpg
@@ -24,7 +24,7 @@ import asyncpg
 from ringward.model.errors import DeadlineExceeded, ErrorCode, StorageFailed, Unavailable
 from ringward.storage.postgres.connection import PooledConnection
 from ringward.storage.postgres.errors import DRIVER_ERRORS, translated
-from ringward.storage.postgres.horizon import HORIZON
+from ringward.storage.postgres.horizon import HORIZON, TIMELINE
 from ringward.storage.postgres.lowering import LOWEST, ensure_owner, lock_tables, lower_ids
 from ringward.storage.postgres.readiness import COUNTER, open_connection
 from ringward.storage.postgres.sequences import lagging_sequences, set_sequences
@@ -60,6 +60,8 @@ SELECT extract(epoch FROM clock_timestamp() - max(created_at))::float8 FROM (
     WHERE highest.inserted_by = newest.inserted_by AND highest.id <> newest.id
 )
 """
+_IS_OWN = "SELECT xmin = id::xid FROM ringward.transactions ORDER BY id DESC LIMIT 1"
+_REWRITE_HORIZON = "SET LOCAL lock_timeout = '1s'; CLUSTER ringward.horizon USING horizon_pkey"
 
 _FILLING = """
 SELECT subname FROM pg_subscription JOIN pg_database ON subdbid = pg_database.oid
@@ -174,6 +176,22 @@ class Repair:
             if not is_dry:
                 await set_sequences(connection.fetch, lagging)
         return [sequence.table for sequence in lagging]
+
+    async def begin_timeline(self) -> bool:
+        """Give restored rows a new timeline, which they lack if they went into the old tables; False if that fails.
+
+        It takes the owner of the tables, and no running dump. Raises as ``examine``.
+        """
+        async with self._connection() as connection:
+            if await connection.fetchval(_IS_OWN):
+                return True
+            before = await connection.fetchval(f"SELECT {TIMELINE}")
+            with suppress(
+                asyncpg.LockNotAvailableError, asyncpg.InsufficientPrivilegeError, asyncpg.ReadOnlySQLTransactionError
+            ):
+                async with connection.transaction():  # head reads queue behind the lock, so the wait is short
+                    await connection.execute(_REWRITE_HORIZON)
+            return bool(await connection.fetchval(f"SELECT {TIMELINE}") != before)
 
     async def filling_subscription(self) -> str | None:
         """Return the name of a subscription that still brings rows. Raises StorageFailed, Unavailable."""

@@ -6,6 +6,8 @@ import pytest
 from ringward.model.errors import SnapshotExpired, Unavailable
 from ringward.model.snapshot import decode_snap_token, encode_snap_token
 from ringward.storage.postgres.migrating import Migrations
+from ringward.storage.postgres.repair import Repair
+from ringward.storage.postgres.settings import PostgresSettings
 
 RECORD = "INSERT INTO ringward.transactions (tenant) VALUES ('t1') RETURNING id"
 NEW_TIMELINE = "VACUUM FULL ringward.horizon"
@@ -63,3 +65,25 @@ async def test_the_migration_gives_up_beside_a_long_dump_and_changes_nothing(dat
         with pytest.raises(Unavailable, match="holds its tables"):
             await migrations.up()
     assert [each.number for each in await Migrations(lambda: asyncpg.connect(database)).up(7)] == [7]
+
+
+async def test_a_repair_ends_the_epoch_only_if_rows_were_restored_into_the_same_tables(database, store, other):
+    kept, lost = [await store.write("t1", []) for _ in range(2)]
+    repair = Repair(PostgresSettings(database))
+    assert await repair.begin_timeline()
+    assert (await head_of(store)).epochs.current == lost.epoch
+    await other.execute("""
+        WITH dump AS (DELETE FROM ringward.transactions RETURNING *)
+        INSERT INTO ringward.transactions SELECT * FROM dump ORDER BY id LIMIT 1
+    """)
+    assert await repair.begin_timeline()
+    await store.write("t1", [])
+    assert [*map((await head_of(store)).includes, (kept, lost))] == [True, False]
+
+
+async def test_the_migration_adds_nothing_that_a_clean_restore_of_an_older_dump_would_not_drop(database, other):
+    objects = "SELECT count(*) FROM pg_depend WHERE refobjid = 'ringward'::regnamespace"
+    migrations, before = Migrations(lambda: asyncpg.connect(database)), await other.fetchval(objects)
+    await migrations.down(6)
+    assert await other.fetchval(objects) == before
+    await migrations.up()

@@ -10,23 +10,19 @@ from alembic import op
 revision = "0007"
 down_revision = "0006"
 
-# Distances, unlike ids, stay right when a repair lowers the ids.
-_FUNCTION = """
-CREATE OR REPLACE FUNCTION ringward.distances(taken pg_snapshot, own bigint) RETURNS integer[]
-LANGUAGE plpgsql IMMUTABLE AS $$ BEGIN RETURN ARRAY(
-    SELECT own - pg_snapshot_xip(taken)::text::bigint
-    UNION ALL SELECT generate_series(1, own - pg_snapshot_xmax(taken)::text::bigint)
-); END $$
-"""
+# ``concurrent`` has the transaction's id, followed by the numbers of its snapshot. It needs no function of ours, which
+# would make ``pg_restore --clean`` of an earlier dump fail.
 _ADD = """
 ALTER TABLE ringward.transactions
     ADD IF NOT EXISTS epoch bigint NOT NULL DEFAULT hashtextextended(concat(
         extract(epoch FROM pg_postmaster_start_time()), ' ', pg_relation_filepath(to_regclass('ringward.horizon'))
     ), 0) & 2305843009213693951,
-    ADD IF NOT EXISTS concurrent integer[];
+    ADD IF NOT EXISTS concurrent bigint[];
 ALTER TABLE ringward.transactions ALTER concurrent SET DEFAULT CASE
     WHEN pg_snapshot_xmin(pg_current_snapshot()) < pg_current_xact_id()
-    THEN ringward.distances(pg_current_snapshot(), pg_current_xact_id()::text::bigint)
+    THEN string_to_array(
+        concat(pg_current_xact_id(), ',', rtrim(translate(pg_current_snapshot()::text, ':', ','), ',')), ','
+    )::bigint[]
 END
 """
 # Head reads queue behind a waiting lock, so each attempt is short. A dump holds the table until it ends.
@@ -50,12 +46,9 @@ END $$
 
 def upgrade() -> None:
     """Add the columns; no row is rewritten."""
-    op.execute(_FUNCTION)
-    op.execute("GRANT EXECUTE ON FUNCTION ringward.distances TO PUBLIC")
     op.execute(_LOCKED.format(_ADD))
 
 
 def downgrade() -> None:
     """Remove the columns. After another upgrade, the snap tokens of earlier epochs count as lost."""
     op.execute(_LOCKED.format("ALTER TABLE ringward.transactions DROP epoch, DROP concurrent"))
-    op.execute("DROP FUNCTION ringward.distances")
