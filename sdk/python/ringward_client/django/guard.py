@@ -269,14 +269,11 @@ class Guard:
         with muted():
             if any(self._foreign_rows()):
                 return False
-            if route.is_list and not route.has_filter:
-                return (
-                    bool(checks.allowed) and checks.covers_lookup() and all(map(checks.selects_by_url, self._queries))
-                )
-            if route.names_object:
-                return self.loader.has_loaded or (
-                    checks.covers_lookup() and all(map(checks.selects_by_url, self._queries))
-                )
+            if route.names_object and self.loader.has_loaded:
+                return True
+            if route.names_object or (route.is_list and not route.has_filter):
+                is_asked = route.names_object or bool(checks.allowed)
+                return is_asked and checks.covers_lookup() and all(map(checks.selects_by_url, self._queries))
         if route.action == "create":
             return not route.is_mapped or any(checks.is_allowed(each) for each in checks.allowed if ":" in each)
         return self._has_check() or not (route.is_strict or (route.is_mapped and route.action != "list"))

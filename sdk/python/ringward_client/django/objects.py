@@ -106,7 +106,7 @@ class ObjectLoader:
         try:
             row.model._meta.pk.to_python(self._route.lookup)
         except exceptions.ValidationError:
-            return len(self._checks.arguments) == 1 and self.permits is None
+            return len(self._checks.arguments) == 1 and not (self._route.is_strict or self._route.has_queryset())
         return False
 
     async def _get_async(self, get: Any, /, *args: Any, **kwargs: Any) -> Any:

@@ -506,6 +506,12 @@ def checks_in_initial(view, request, pk):
     ensure(request.user.has_perm("view", Document(pk=pk)))
 
 
+@case(Set, "get pk=secret", BOTH, member="initial", act=has_no_row, lookup_field="title", lookup_url_kwarg="pk")
+def checks_another_row_in_initial(view, request, pk):
+    Plain.initial(view, request)
+    view.check_object_permissions(request, viewable(view).first())
+
+
 def function_view(request, pk):
     ensure(request.user.has_perm("view", row := DOCUMENTS.get(pk=pk)))
     return Response(row.title)
