@@ -55,7 +55,8 @@ The examples build on those of [schemas/write](#post-schemaswrite), [data/write]
 - **Authentication.** If the node [requires a key](../guides/secure-a-node.md) or an OIDC token, send it as above, or as
   gRPC metadata. Each call names the [role](security.md#roles) that it needs.
 - **Fields.** A field that is left out counts as empty. Writes and Explain refuse unknown fields; other calls ignore
-  them, except a misspelt or misplaced part of the context, such as `tupels`, or `value` for `data`.
+  them, except a misspelt part of the context, such as `tupels`, or `value` for `data`. Rules see only
+  `context.data`; a node logs a warning the first time that it ignores another field of a context.
   In gRPC, the parameters of the path are fields of the request. In JSON, an int64 or uint64 is a string, and a
   date-time reads `2030-01-31T12:00:00Z`. See also [valid ids](compatibility.md#ids-and-names) and
   [limits](security.md#limits).

@@ -3,7 +3,9 @@
 import json
 
 import pytest
+from structlog.testing import capture_logs
 
+from ringward.api.rest import misspellings
 from ringward.api.rest.authzen.reader import context_of
 from ringward.api.rest.json_form import from_json
 from ringward.insight.replay.record_reader import RecordReader
@@ -38,6 +40,7 @@ def read(body, kind=pb.PermissionCheckRequest):
         ({"context": {"tuples": [{"subject": {"relaton": "member"}}]}}, "relation"),
         *(({name: {"tuples": ROWS}}, "context") for name in ("contxt", "Context", "ctx")),
         ({"contextual_tuples": ROWS, "context": {"data": {"hour": 9}}}, "context.tuples"),
+        *(({name: {"hour": 9}}, "context.data") for name in ("context_data", "contextData", "context.data")),
     ],
 )
 def test_a_misspelt_field_is_refused(body, meant, tmp_path):
@@ -68,6 +71,15 @@ def test_an_item_of_a_bulk_check_cannot_have_a_context():
 )
 def test_omitted_values_and_other_unknown_fields_are_accepted(body):
     read(body)
+
+
+@pytest.mark.parametrize("body", [{"context": {"country": "kp"}}, {"data": {"country": "kp"}}])
+def test_data_that_no_rule_will_see_is_logged_once(body):
+    misspellings._warn_once.cache_clear()
+    with capture_logs() as logs:
+        read(body)
+        read(body)
+    assert ["rules see only context.data" in each["event"] for each in logs] == [True]
 
 
 def test_authzen_refuses_only_misspelt_contexts_and_properties():

@@ -11,9 +11,12 @@ from collections.abc import Callable, Mapping
 from functools import cache
 from typing import Any, NamedTuple
 
+import structlog
 from google.protobuf.descriptor import Descriptor
 
 from ringward.model.errors import InvalidRequest
+
+log = structlog.get_logger(__name__)
 
 _EMPTY: tuple[object, ...] = (None, "", [], {})
 
@@ -29,7 +32,7 @@ class Spelling(NamedTuple):
         """Whether an unknown member of an object stands for this field."""
         return (
             members[name] not in _EMPTY
-            and members.get(self.field) in _EMPTY
+            and (name == self.field or members.get(self.field) in _EMPTY)
             and self.fits(members[name])
             and bool(_pattern(self.field, self.synonyms).fullmatch(name))
         )
@@ -44,7 +47,17 @@ def misspelt_field(name: str, members: Mapping[str, Any], message: Descriptor) -
     for spelling in _spellings(message):
         if spelling.is_meant(name, members):
             return spelling
+    if members[name] not in _EMPTY and message.full_name == "base.v1.Context":
+        _warn_once("a field of its context other than tuples, attributes and data")
+    elif name == "data" and is_object(members[name]) and "context" in message.fields_by_name:
+        _warn_once("data outside of its context")
     return None
+
+
+@cache
+def _warn_once(problem: str) -> None:
+    """Such a field may be meant for a rule, but clients may also count on its being ignored."""
+    log.warning(f"a request has {problem}, which is ignored; rules see only context.data")
 
 
 def is_object(value: Any) -> bool:
@@ -82,7 +95,11 @@ def _spellings(message: Descriptor) -> tuple[Spelling, ...]:
     context = message.fields_by_name.get("context")
     if context and context.message_type and context.message_type.full_name == "base.v1.Context":
         misplaced = (part._replace(field=f"context.{part.field}") for part in _PARTS[:2])
-        return Spelling("context", _is_context, "ctx"), *misplaced
+        return (
+            Spelling("context", _is_context, "ctx|request_?context"),
+            *misplaced,
+            Spelling("context.data", is_object, "ctx_?data"),
+        )
     if re.fullmatch(r"base\.v1\.Permission(BulkCheckRequestItem|\w+RequestMetadata)", message.full_name):
         return (Spelling("context of the request", _is_context, "context"),)
     if re.fullmatch(r"base\.v1\.\w+Value", message.full_name):
