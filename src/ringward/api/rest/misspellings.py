@@ -57,7 +57,8 @@ def misspelt_field(name: str, members: Mapping[str, Any], message: Descriptor) -
 @cache
 def _warn_once(problem: str) -> None:
     """Such a field may be meant for a rule, but clients may also count on its being ignored."""
-    log.warning(f"a request has {problem}, which is ignored; rules see only context.data")
+    if structlog.is_configured():  # in a command, the log would go into its output
+        log.warning(f"a request has {problem}, which is ignored; rules see only context.data")
 
 
 def is_object(value: Any) -> bool:
