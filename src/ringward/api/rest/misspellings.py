@@ -32,7 +32,7 @@ class Spelling(NamedTuple):
         """Whether an unknown member of an object stands for this field."""
         return (
             members[name] not in _EMPTY
-            and (name == self.field or members.get(self.field) in _EMPTY)
+            and ("." in self.field or members.get(self.field) in _EMPTY)
             and self.fits(members[name])
             and bool(_pattern(self.field, self.synonyms).fullmatch(name))
         )
