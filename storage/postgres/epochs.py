@@ -24,9 +24,11 @@ SELECT greatest(xid - recorded.concurrent[1] + recorded.id::text::bigint, 0)::te
 """
 """SQL: the ids that were in progress beside the row ``recorded``, lowered as far as a repair has lowered its own."""
 
+# With "=" in the subquery, a plan that is made while the table is small would scan it.
 ORIGIN = f"""concat_ws(',', recorded.epoch, (
     SELECT string_agg(found.id::text, ',' ORDER BY found.id) FROM ({CONCURRENT}) AS concurrent (id)
-    CROSS JOIN LATERAL (SELECT id FROM ringward.transactions WHERE id = concurrent.id LIMIT 1) AS found
+    CROSS JOIN LATERAL (SELECT id FROM ringward.transactions WHERE id >= concurrent.id ORDER BY id LIMIT 1) AS found
+    WHERE found.id = concurrent.id
 ))"""
 """SQL: the epoch of the row ``recorded``, and those of its concurrent transactions that have committed."""
 

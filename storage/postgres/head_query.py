@@ -71,6 +71,7 @@ _HEAD, _CHANGED, _TENANT, _TUPLE, _ATTRIBUTE = range(5)
 _kind_and_place = itemgetter(8, 9)
 
 # Ids that were in progress are looked up one by one, so that a transaction of hours does not cause a scan over hours.
+# With "id = late", a plan that is made while the table is small would scan it.
 # The range has an upper end, since without one the planner expects a third of the table.
 # The subquery hides the limit from the planner, which would sort the range if it expected fewer rows than that.
 _UNSEEN = f"""(
@@ -79,7 +80,7 @@ _UNSEEN = f"""(
         WHERE {{where}} AND id >= pg_snapshot_xmax({{since}}) AND id < '{LIVE}' ORDER BY id LIMIT (SELECT {{limit}})
     ) UNION ALL
     SELECT found.* FROM pg_snapshot_xip({{since}}) AS late CROSS JOIN LATERAL (
-        SELECT tenant, id FROM ringward.transactions WHERE {{where}} AND id = late LIMIT 1
+        SELECT tenant, id FROM ringward.transactions WHERE {{where}} AND id BETWEEN late AND late ORDER BY id LIMIT 1
     ) AS found
 ) AS unseen"""  # noqa: S608 - names are constants
 _UNSEEN_OF_TENANT = _UNSEEN.format(

@@ -197,7 +197,7 @@ class HeadReader:
             self.former_timeline = self.timeline
             self._writer.replace_connections()
         self.timeline, self.id_offset = rows.timeline, rows.id_offset
-        if (head := update.head) is previous or not head.snapshot.epoch:  # or nothing was ever written
+        if (head := update.head) is previous:
             return update
         epochs = await self.epochs.at_head(self._writer.fetch, head.timeline, head.snapshot)
         return update._replace(head=head._replace(epochs=epochs))

@@ -173,7 +173,7 @@ class Histories(RuleBasedStateMachine):
         head = self.run(self.store.head("t1")).snapshot
         last, strangers = self.snapshots[-1], head.in_progress
         assert strangers <= last.in_progress, "nobody has begun anything; some may have ended since"
-        assert head == Snapshot(min(strangers, default=last.xmax), last.xmax, strangers)
+        assert head == Snapshot(min(strangers, default=last.xmax), last.xmax, strangers, epoch=last.epoch)
         assert all(head.covers(snapshot) for snapshot in self.snapshots)
 
     def teardown(self) -> None:

@@ -31,7 +31,9 @@ class SlowDatabase:
         self.timeline: str | None = "one"
         self.newest: int | None = None  # on record; the last commit unless given
 
-    async def fetch(self, statement: str, tenants: Sequence[str], _due: object) -> list[tuple[object, ...]]:
+    async def fetch(self, statement: str, tenants: Sequence[str] = (), _due: object = ()) -> list[object]:
+        if "RECURSIVE" in statement:  # the epochs
+            return [{"timeline": self.timeline, "current": 0, "low": None}]
         assert "pg_current_snapshot()" in statement
         seen, end = self.commits, asyncio.get_running_loop().create_future()
         self.readings.append((tenants, end))

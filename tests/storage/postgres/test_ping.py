@@ -44,6 +44,7 @@ async def test_a_full_queue_fails_a_ping_only_if_no_head_was_read_recently(datab
 
 
 async def test_a_ping_during_a_head_read_needs_no_connection(store):
+    await store.head("t1")  # the first one also reads the epochs
     before = store.counts.pools["writer"].uses
     await asyncio.gather(store.read_head(None, {}), store.ping())
     assert store.counts.pools["writer"].uses == before + 1
