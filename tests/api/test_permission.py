@@ -174,8 +174,14 @@ async def test_a_token_pins_the_snapshot_and_its_absence_means_head(client: Clie
     assert not await client.can("doc:a#view@user:ann")
 
 
-@pytest.mark.parametrize("token", ["noop", "!!", "OTk5OTk5OTk6MTpYOg==", "OTk5OTk5OTk6OTk5OTk5OTk6MTAwMDAwMDAwOg=="])
-async def test_foreign_token_is_refused(client: Client, token: str) -> None:
+async def test_a_token_beyond_the_head_gets_the_head(client: Client) -> None:
+    token = "OTk5OTk5OTk6OTk5OTk5OTk6MTAwMDAwMDAwOg=="
+    answers = [await client.can(f"doc:a#view@user:{each}", snap_token=token) for each in ("ann", "stranger")]
+    assert answers == [True, False]
+
+
+@pytest.mark.parametrize("token", ["noop", "!!", "OTk5OTk5OTk6MTpYOg=="])
+async def test_malformed_token_is_refused(client: Client, token: str) -> None:
     with pytest.raises(grpc.aio.AioRpcError) as refusal:
         await client.can("doc:a#view@user:ann", snap_token=token)
     assert refusal.value.code() is grpc.StatusCode.INVALID_ARGUMENT

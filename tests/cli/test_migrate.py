@@ -28,6 +28,7 @@ STEPS = (
     "0004_history.py",
     "0005_schedule.py",
     "0006_replication.py",
+    "0007_epochs.py",
 )
 FIRST, LAST = STEPS[0], STEPS[-1]
 
