@@ -31,7 +31,7 @@ proof AS MATERIALIZED (
     SELECT pg_current_snapshot() AS view, pg_is_in_recovery() AS is_standby, {horizon} AS horizon, id_offset,
         NOT pg_is_in_recovery() OR (
             pg_snapshot_xmin(pg_current_snapshot()) > {newest}::xid8
-            AND {newest}::xid8 IN (SELECT id FROM ringward.transactions WHERE id >= {newest}::xid8 ORDER BY id LIMIT 1)
+            AND EXISTS (SELECT FROM ringward.transactions WHERE id = {newest}::xid8)
         ) AS is_complete,
         {more} AS more
     FROM {horizon_table}

@@ -175,6 +175,7 @@ async def test_a_token_pins_the_snapshot_and_its_absence_means_head(client: Clie
 
 
 async def test_a_token_beyond_the_head_gets_the_head(client: Client) -> None:
+    await client.write("doc:a#owner@user:ann")
     token = "OTk5OTk5OTk6OTk5OTk5OTk6MTAwMDAwMDAwOg=="
     answers = [await client.can(f"doc:a#view@user:{each}", snap_token=token) for each in ("ann", "stranger")]
     assert answers == [True, False]

@@ -29,6 +29,7 @@ def fleet_named(names, folder, database_uri, *options):
 
 @pytest.mark.parametrize("forward", ["all", "costly"])
 @pytest.mark.parametrize("names", ["abc", "abcdef"])
+@pytest.mark.alone  # without the cores, owners take over a second, and nothing is forwarded
 async def test_answers_stay_exact_while_nodes_are_killed_paused_and_join(databases, tmp_path, names, forward):
     database = databases.new()
     options = (f"--distributed-forward={forward}", "--database-max-connections=6")
@@ -46,7 +47,7 @@ async def test_answers_stay_exact_while_nodes_are_killed_paused_and_join(databas
             await load.goes_on(*names)
         load.ensure_exact(may_fail="bc")
         routing = [(await fleet[name].report()).counts.routing for name in names]
-        assert sum(each.passed_on - each.unanswered if forward == "all" else each.near for each in routing) > 20
+        assert sum(each.passed_on - each.unanswered if forward == "all" else each.near for each in routing) > 20, routing
         assert not fleet.troubles()
     databases.remove(database)
 

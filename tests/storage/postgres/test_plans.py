@@ -166,6 +166,7 @@ async def watched(database: str) -> AsyncIterator[WatchedStore]:
     store = await PostgresStorage.open(PostgresSettings(database))
     connection = await asyncpg.connect(database, server_settings=SESSION_SETTINGS)
     try:
+        await store.head("t1")  # reads the epochs, as a node's first call does
         watched = WatchedStore(store, connection)
         await watched.mark()
         yield watched

@@ -93,7 +93,7 @@ async def test_a_write_with_the_last_id_of_an_epoch_is_seen_by_all_readers(
 
     for _ in range(2):  # the first pass notes the head, the second one moves the horizon to it
         report = await store.collect_garbage(0)
-    assert report.horizon == head
+    assert report.horizon == head._replace(epoch=0)
     assert await tuples_at(store, head) == ["doc:1#viewer@user:1"]
 
     after = await store.write("t1", _TWO)
