@@ -47,7 +47,7 @@ async def test_answers_stay_exact_while_nodes_are_killed_paused_and_join(databas
             await load.goes_on(*names)
         load.ensure_exact(may_fail="bc")
         routing = [(await fleet[name].report()).counts.routing for name in names]
-        assert sum(each.passed_on - each.unanswered if forward == "all" else each.near for each in routing) > 20, routing
+        assert sum(each.passed_on - each.unanswered if forward == "all" else each.near for each in routing) > 20
         assert not fleet.troubles()
     databases.remove(database)
 
