@@ -78,8 +78,9 @@ class EpochReader:
 
     async def is_lost(self, fetch: Fetch, timeline: str, snapshot: Snapshot) -> bool:
         """Whether a timeline lacks transactions of a snapshot, or has collected its whole epoch."""
-        if not self.confirms(timeline, snapshot):
-            await self._read(fetch, timeline)
+        if self.confirms(timeline, snapshot):
+            return False
+        await self._read(fetch, timeline)
         return not self.confirms(timeline, snapshot)
 
     async def _read(self, fetch: Fetch, timeline: str) -> None:

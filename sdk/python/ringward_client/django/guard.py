@@ -24,6 +24,7 @@ from django.db.models import Manager, QuerySet
 from django.db.models.sql import Query
 from django.http import Http404
 from rest_framework.exceptions import APIException, PermissionDenied
+from rest_framework.permissions import SAFE_METHODS
 
 from ..errors import CallFailed, Unavailable
 from ..listeners import listen, listeners, muted
@@ -325,7 +326,7 @@ class Guard:
 
     def _get_serializer(self, get_serializer: Any, /, *args: Any, **kwargs: Any) -> Any:
         serializer = get_serializer(*args, **kwargs)
-        if not Route(self.view.request, self.view).is_safe:  # the browsable API builds a form under the form's method
+        if self.view.request.method not in SAFE_METHODS:  # the browsable API builds a form under the form's method
             restrict_serializer(serializer, self.route.user)
         return serializer
 

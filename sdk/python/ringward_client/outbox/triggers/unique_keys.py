@@ -83,9 +83,8 @@ def _parse_index(definition: str) -> tuple[list[str], str]:
             terms[-1] += word
         elif terms:
             break
-    return [re.sub(r"(?i)(?<=\S)\s*\b(ASC|DESC)\s*$", "", each) for each in terms], "".join(tokens).strip()[
-        len("WHERE") :
-    ].strip()
+    predicate = "".join(tokens).strip()[len("WHERE") :].strip()
+    return [re.sub(r"(?i)(?<=\S)\s*\b(ASC|DESC)\s*$", "", each) for each in terms], predicate
 
 
 def _unquoted(token: str) -> str:
