@@ -27,7 +27,7 @@ from ringward.model.tuples import EntityRef, RelationTuple, SubjectRef
 from ringward.node.check_stack import CheckStack
 from ringward.node.settings import NodeSettings
 from ringward.schema.compiler import compile_schema
-from ringward.storage.base import Changeset, Storage
+from ringward.storage.base import AtomicChange, Changeset, Storage
 from ringward.storage.sqlite.store import SqliteStorage
 
 TENANT = "bench"
@@ -74,7 +74,7 @@ async def load(storage: Storage, rows: Iterable[RelationTuple]) -> None:
     """Write the rows in batches."""
     remaining = iter(rows)
     while batch := list(islice(remaining, BATCH)):
-        await storage.write(TENANT, [Changeset(batch)])
+        await storage.apply(TENANT, AtomicChange(writes=[Changeset(batch)]))
 
 
 async def _check_all(invoker: Invoker, questions: Sequence[Question]) -> None:

@@ -28,7 +28,7 @@ from ringward.model.periods import Period, Relationship
 from ringward.model.snapshot import Snapshot
 from ringward.model.tuples import RelationTuple
 from ringward.storage.atomic import Precondition
-from ringward.storage.reads import AttributeFilter, DataFilter, Page, PageRequest, SnapshotReader, TupleFilter
+from ringward.storage.reads import DataFilter, Page, PageRequest, SnapshotReader, TupleFilter
 from ringward.storage.versions import VersionReader
 
 # --- writes ---
@@ -55,14 +55,20 @@ class Changeset:
 
 @dataclass(frozen=True, slots=True)
 class AtomicChange:
-    """Preconditions on the state before the change, then deletes by filter, then writes.
+    """Preconditions on the state before the change, then deletes by filter, then the changesets in order.
 
-    A tuple that matches a delete and is also written stays as it is: the feed and the history show no change of it.
+    An empty filter matches all tuples or attributes. A tuple that matches a delete and is also written stays as it
+    is: the feed and the history show no change of it.
     """
 
     preconditions: Sequence[Precondition] = ()
     deletes: Sequence[DataFilter] = ()
-    writes: Changeset = field(default_factory=Changeset)
+    writes: Sequence[Changeset] = ()
+
+    @property
+    def tuples_written(self) -> Sequence[RelationTuple]:
+        """Those of all changesets."""
+        return [row for changes in self.writes for row in changes.tuples_written]
 
 
 class AppliedChange(NamedTuple):
@@ -87,32 +93,6 @@ class RequiredSchema(NamedTuple):
 class DataWriter(Protocol):
     """Changes tuples and attributes. A write without changes is a transaction too and returns a new snapshot."""
 
-    async def write(
-        self,
-        tenant: str,
-        changesets: Sequence[Changeset],
-        *,
-        schema: RequiredSchema | None = None,
-        author: Author = UNKNOWN_AUTHOR,
-    ) -> Snapshot:
-        """Apply the changesets in order, in one transaction; return the snapshot that includes it.
-
-        schema: verified inside the transaction. If it is not met, raises NotFound (SCHEMA_NOT_FOUND).
-        """
-
-    async def delete(
-        self,
-        tenant: str,
-        tuples: TupleFilter | None,
-        attributes: AttributeFilter | None,
-        *,
-        author: Author = UNKNOWN_AUTHOR,
-    ) -> Snapshot:
-        """Delete everything that matches, in one transaction.
-
-        An empty filter deletes all tuples or attributes, None deletes none.
-        """
-
     async def apply(
         self,
         tenant: str,
@@ -123,7 +103,8 @@ class DataWriter(Protocol):
     ) -> AppliedChange:
         """Apply a change in one transaction. No other write of the tenant comes between its preconditions and its end.
 
-        Raises FailedPrecondition for the first precondition that does not hold, and as ``write``.
+        Raises FailedPrecondition for the first precondition that does not hold, and NotFound (SCHEMA_NOT_FOUND) if the
+        tenant lacks ``schema`` inside the transaction.
         """
 
 

@@ -14,7 +14,7 @@ import asyncpg
 from ringward.model.attributes import Attribute, EntityAttribute
 from ringward.model.tuples import RelationTuple
 from ringward.storage.atomic import Deletion
-from ringward.storage.base import Changeset
+from ringward.storage.base import AtomicChange, Changeset
 from ringward.storage.changes import last_values
 from ringward.storage.encoding import encode_value
 from ringward.storage.postgres.snapshot_query import is_searchable
@@ -116,12 +116,14 @@ async def execute_changes(connection: asyncpg.Connection, tenant: str, changes: 
     return deleted
 
 
-def planner_settings(changesets: Sequence[Changeset]) -> str:
-    """Return SQL to run before the statements of these changesets, in their transaction; empty if none looks up rows.
+def planner_settings(change: AtomicChange) -> str:
+    """Return SQL to run before the statements of a change, in their transaction; empty if none looks up rows.
 
     Plans are cached. One made for a table that was analysed while nearly empty would keep scanning it as it grows.
     """
-    looks_up = any(each.attributes_written or each.attributes_deleted or each.tuples_deleted for each in changesets)
+    if change.preconditions or change.deletes:
+        return PLAN_FOR_FILTERS
+    looks_up = any(each.attributes_written or each.attributes_deleted or each.tuples_deleted for each in change.writes)
     return USE_INDEXES if looks_up else ""
 
 

@@ -67,7 +67,7 @@ def locks_on_change(tenant: str, change: AtomicChange) -> Locks:
     attributes = [
         EntityAttribute(where.entity_type, *key) for where in named for key in product(where.entity_ids, where.names)
     ]
-    return locks_on_keys(tenant, [change.writes, Changeset(tuples_deleted=tuples, attributes_deleted=attributes)])
+    return locks_on_keys(tenant, [*change.writes, Changeset(tuples_deleted=tuples, attributes_deleted=attributes)])
 
 
 def locks_on_tenant(tenant: str) -> Locks:

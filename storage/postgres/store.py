@@ -109,8 +109,7 @@ class PostgresStorage:
         self.read, self.list_ids = PostgresEntityReader(reads).read, PostgresListReader(reads).list_ids
         self.scan_timed = PostgresTimedScanner(reads).scan
         self.count_versions, self.scan_versions, self.read_versions = versions.count, versions.scan, versions.read
-        self.write, self.delete, self.apply = writer.write, writer.delete, writer.apply
-        self.apply_due, self.has_times = writer.apply_due, schedule.has_times
+        self.apply, self.apply_due, self.has_times = writer.apply, writer.apply_due, schedule.has_times
 
     @classmethod
     async def open(cls, settings: PostgresSettings, clock: Callable[[], float] = time.time) -> Self:

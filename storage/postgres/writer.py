@@ -41,7 +41,6 @@ from ringward.storage.atomic import Deletion, deletions_of
 from ringward.storage.base import AppliedChange, AtomicChange, Changeset, RequiredSchema
 from ringward.storage.changes import ensure_no_nul
 from ringward.storage.postgres.changes import (
-    PLAN_FOR_FILTERS,
     changeset_statements,
     deletion_statements,
     execute_changes,
@@ -57,7 +56,6 @@ from ringward.storage.postgres.locks import (
     Locks,
     lock_statement,
     locks_on_change,
-    locks_on_keys,
     locks_on_tenant,
 )
 from ringward.storage.postgres.pools import Pool
@@ -73,7 +71,6 @@ from ringward.storage.postgres.sessions import MONITORING, Opener
 from ringward.storage.postgres.settings import PostgresSettings
 from ringward.storage.postgres.stalled import StalledSessions
 from ringward.storage.postgres.transaction_record import TransactionRecord, record_transaction
-from ringward.storage.reads import AttributeFilter, TupleFilter
 from ringward.storage.schedule import (
     TRANSITIONS_PER_COMMIT,
     NothingDue,
@@ -134,40 +131,6 @@ class PostgresWriter:
         self._pause = pause
         self._chance = chance
 
-    async def write(
-        self,
-        tenant: str,
-        changesets: Sequence[Changeset],
-        *,
-        schema: RequiredSchema | None = None,
-        author: Author = UNKNOWN_AUTHOR,
-    ) -> Snapshot:
-        """See DataWriter. Raises as ``commit``, and InvalidRequest (VALIDATION) for names that cannot be stored."""
-        ensure_no_nul(changesets)
-        record = await self._commit_recorded(
-            locks_on_keys(tenant, changesets),
-            lambda connection: _apply(connection, tenant, changesets=changesets, schema=schema),
-            setup=author_statement(author) + planner_settings(changesets),
-        )
-        return record.snapshot
-
-    async def delete(
-        self,
-        tenant: str,
-        tuples: TupleFilter | None,
-        attributes: AttributeFilter | None,
-        *,
-        author: Author = UNKNOWN_AUTHOR,
-    ) -> Snapshot:
-        """See DataWriter. Raises as ``commit``."""
-        deletions = [Deletion(where) for where in (tuples, attributes) if where is not None]
-        record = await self._commit_recorded(
-            locks_on_tenant(tenant),
-            lambda connection: _apply(connection, tenant, deletions=deletions),
-            setup=author_statement(author),
-        )
-        return record.snapshot
-
     async def apply(
         self,
         tenant: str,
@@ -176,23 +139,21 @@ class PostgresWriter:
         schema: RequiredSchema | None = None,
         author: Author = UNKNOWN_AUTHOR,
     ) -> AppliedChange:
-        """See DataWriter. Raises as ``write``.
+        """See DataWriter. Raises as ``commit``, and InvalidRequest (VALIDATION) for names that cannot be stored.
 
         Preconditions are tested before the transaction gets its id, so a failure uses none.
         """
-        if not (change.preconditions or change.deletes):
-            return AppliedChange(await self.write(tenant, [change.writes], schema=schema, author=author), 0)
-        ensure_no_nul([change.writes])
+        ensure_no_nul(change.writes)
 
         async def work(connection: asyncpg.Connection) -> TransactionRecord:
             if change.preconditions:
                 await ensure_none_due(connection, tenant)
             for precondition in change.preconditions:
                 precondition.ensure(exists=await has_match(connection, tenant, precondition.where))
-            deletions = list(deletions_of(change.deletes, change.writes.tuples_written))
-            return await _apply(connection, tenant, deletions=deletions, changesets=[change.writes], schema=schema)
+            deletions = list(deletions_of(change.deletes, change.tuples_written))
+            return await _apply(connection, tenant, deletions=deletions, changesets=change.writes, schema=schema)
 
-        setup = author_statement(author) + PLAN_FOR_FILTERS
+        setup = author_statement(author) + planner_settings(change)
         while True:
             with suppress(TransitionsDue):
                 record = await self._commit_recorded(locks_on_change(tenant, change), work, setup=setup)

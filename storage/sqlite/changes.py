@@ -125,9 +125,9 @@ def apply_change(connection: sqlite3.Connection, *, tenant: str, number: int, ch
         raise TransitionsDue
     for precondition in change.preconditions:
         precondition.ensure(exists=_has_match(connection, tenant, precondition.where))
-    deletions = list(deletions_of(change.deletes, change.writes.tuples_written))
+    deletions = list(deletions_of(change.deletes, change.tuples_written))
     return apply_changesets(
-        connection, tenant=tenant, number=number, changesets=[change.writes], time=time, deletions=deletions
+        connection, tenant=tenant, number=number, changesets=change.writes, time=time, deletions=deletions
     )
 
 

@@ -2,16 +2,15 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
+from collections.abc import Callable
 from contextlib import suppress
 from sqlite3 import Connection
 from typing import TypeVar
 
 from ringward.model.history import SCHEDULE_AUTHOR, UNKNOWN_AUTHOR, Author
 from ringward.model.snapshot import Snapshot
-from ringward.storage.base import AppliedChange, AtomicChange, Changeset, RequiredSchema
+from ringward.storage.base import AppliedChange, AtomicChange, RequiredSchema
 from ringward.storage.history import stored_author
-from ringward.storage.reads import AttributeFilter, TupleFilter
 from ringward.storage.schedule import NothingDue, TransitionsDue
 from ringward.storage.sqlite import changes
 from ringward.storage.sqlite.feed import SqliteCommitNotifier
@@ -39,36 +38,6 @@ class SqliteCommitter:
         self._notifier = notifier
         self.clock = clock
 
-    async def write(
-        self,
-        tenant: str,
-        changesets: Sequence[Changeset],
-        *,
-        schema: RequiredSchema | None = None,
-        author: Author = UNKNOWN_AUTHOR,
-    ) -> Snapshot:
-        """See DataWriter. Raises InvalidRequest (VALIDATION) for names that cannot be stored."""
-        changes.ensure_storable(changesets)
-
-        def work(connection: Connection, number: int) -> None:
-            if schema is not None:
-                _ensure_schema(connection, tenant, schema)
-            changes.apply_changesets(connection, tenant=tenant, number=number, changesets=changesets, time=self.clock())
-
-        return await self.commit(tenant, work, author)
-
-    async def delete(
-        self,
-        tenant: str,
-        tuples: TupleFilter | None,
-        attributes: AttributeFilter | None,
-        *,
-        author: Author = UNKNOWN_AUTHOR,
-    ) -> Snapshot:
-        """See DataWriter."""
-        change = AtomicChange(deletes=[where for where in (tuples, attributes) if where is not None])
-        return (await self.apply(tenant, change, author=author)).snapshot
-
     async def apply(
         self,
         tenant: str,
@@ -77,8 +46,8 @@ class SqliteCommitter:
         schema: RequiredSchema | None = None,
         author: Author = UNKNOWN_AUTHOR,
     ) -> AppliedChange:
-        """See DataWriter. Raises as ``write``."""
-        changes.ensure_storable([change.writes])
+        """See DataWriter. Raises InvalidRequest (VALIDATION) for names that cannot be stored."""
+        changes.ensure_storable(change.writes)
         deleted = 0
 
         def work(connection: Connection, number: int) -> None:

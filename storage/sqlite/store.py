@@ -95,8 +95,7 @@ class SqliteStorage:
 
         self.read_head = versions.read_head
         self.count_versions, self.scan_versions, self.read_versions = versions.count, versions.scan, versions.read
-        self.write, self.delete, self.apply = committer.write, committer.delete, committer.apply
-        self.apply_due, self.has_times = committer.apply_due, schedule.has_times
+        self.apply, self.apply_due, self.has_times = committer.apply, committer.apply_due, schedule.has_times
         self.scan_timed = SqliteTimedScanner(reader, commit_range, feed).scan
 
     @classmethod

@@ -17,6 +17,7 @@ from ringward.storage.reads import AttributeFilter, TupleFilter
 from tests.support.seeds import seeded
 from tests.support.store_examples import ALL, attributes, attributes_at, head_of, tuples, tuples_at
 from tests.support.store_model import State
+from tests.support.writes import delete_from, write_to
 
 PARENT = TupleFilter("doc", ["1"], "parent")
 
@@ -26,7 +27,7 @@ def parent(folder: object) -> RelationTuple:
 
 
 def move(source: object, target: object) -> AtomicChange:
-    return AtomicChange([Precondition(parent(source), must_exist=True)], [PARENT], Changeset([parent(target)]))
+    return AtomicChange([Precondition(parent(source), must_exist=True)], [PARENT], [Changeset([parent(target)])])
 
 
 @pytest.mark.parametrize(
@@ -39,8 +40,8 @@ def move(source: object, target: object) -> AtomicChange:
 )
 async def test_tuple_written_again_is_not_in_feed_or_history(store: Storage, where: TupleFilter) -> None:
     admin, member, billing = tuples("org:1#admin@user:ann", "org:1#member@user:ann", "org:1#billing@user:ann")
-    before = await store.write("t1", [Changeset([admin, member])])
-    change = AtomicChange(deletes=[where, member], writes=Changeset([member, billing]))
+    before = await write_to(store, "t1", [Changeset([admin, member])])
+    change = AtomicChange(deletes=[where, member], writes=[Changeset([member, billing])])
     after, deleted = await store.apply("t1", change, author=Author("ops", "r1", "demoted"))
     assert deleted == 1
 
@@ -56,27 +57,27 @@ async def test_tuple_written_again_is_not_in_feed_or_history(store: Storage, whe
 
 
 async def test_failed_precondition_commits_nothing(store: Storage) -> None:
-    before = await store.write("t1", [Changeset([parent("a")], attributes("doc:1$locked|boolean:true"))])
+    before = await write_to(store, "t1", [Changeset([parent("a")], attributes("doc:1$locked|boolean:true"))])
     holds, fails = Precondition(PARENT, True), Precondition(AttributeFilter("doc", ["1"], ["locked"]), False)
     with pytest.raises(FailedPrecondition, match=r"doc:1\$locked must not exist"):
-        await store.apply("t1", AtomicChange([holds, fails], [PARENT], Changeset([parent("b")])))
+        await store.apply("t1", AtomicChange([holds, fails], [PARENT], [Changeset([parent("b")])]))
     assert await store.feed.commits_since("t1", before, 10) == []
     assert await tuples_at(store, await head_of(store)) == [str(parent("a"))]
 
 
 async def test_preconditions_see_neither_deleted_rows_nor_other_tenants(store: Storage) -> None:
-    await store.write("other", [Changeset([parent("a")])])
-    await store.write("t1", [Changeset([parent("a")])])
-    await store.delete("t1", PARENT, None)
+    await write_to(store, "other", [Changeset([parent("a")])])
+    await write_to(store, "t1", [Changeset([parent("a")])])
+    await delete_from(store, "t1", PARENT)
     with pytest.raises(FailedPrecondition, match="doc:1#parent@folder:a must exist"):
         await store.apply("t1", move("a", "b"))
 
 
 async def test_exact_tuple_does_not_match_a_userset(store: Storage) -> None:
     plain, userset = tuples("doc:1#viewer@group:a", "doc:1#viewer@group:a#member")
-    await store.write("t1", [Changeset([userset], attributes("doc:1$a|integer:1", "doc:1$b|integer:2"))])
+    await write_to(store, "t1", [Changeset([userset], attributes("doc:1$a|integer:1", "doc:1$b|integer:2"))])
     deletes = [plain, AttributeFilter("doc", ["1"])]
-    change = AtomicChange([Precondition(plain, False)], deletes, Changeset((), attributes("doc:1$b|integer:3")))
+    change = AtomicChange([Precondition(plain, False)], deletes, [Changeset((), attributes("doc:1$b|integer:3"))])
     after, deleted = await store.apply("t1", change)
     assert deleted == 2
     assert await tuples_at(store, after) == [str(userset)]
@@ -84,7 +85,7 @@ async def test_exact_tuple_does_not_match_a_userset(store: Storage) -> None:
 
 
 async def test_missing_schema_version_deletes_nothing(store: Storage) -> None:
-    await store.write("t1", [Changeset([parent("a")])])
+    await write_to(store, "t1", [Changeset([parent("a")])])
     with pytest.raises(NotFound):
         await store.apply("t1", move("a", "b"), schema=RequiredSchema("gone"))
     assert await tuples_at(store, await head_of(store)) == [str(parent("a"))]
@@ -93,10 +94,10 @@ async def test_missing_schema_version_deletes_nothing(store: Storage) -> None:
 @pytest.mark.parametrize("must_exist", [True, False])
 async def test_exactly_one_of_conflicting_callers_succeeds(store: Storage, must_exist: bool) -> None:
     if must_exist:
-        await store.write("t1", [Changeset([parent("start")])])
+        await write_to(store, "t1", [Changeset([parent("start")])])
     precondition = Precondition(parent("start") if must_exist else PARENT, must_exist)
     deletes = [PARENT] if must_exist else []
-    calls = [store.apply("t1", AtomicChange([precondition], deletes, Changeset([parent(n)]))) for n in range(12)]
+    calls = [store.apply("t1", AtomicChange([precondition], deletes, [Changeset([parent(n)])])) for n in range(12)]
     results = await asyncio.gather(*calls, return_exceptions=True)
     (winner,) = (n for n, result in enumerate(results) if not isinstance(result, FailedPrecondition))
     assert await tuples_at(store, await head_of(store)) == [str(parent(winner))]
@@ -107,7 +108,7 @@ async def test_concurrent_history_equals_the_model_in_commit_order(store: Storag
     chance = seeded(1)
     count = 150
     markers = [RelationTuple("doc", "1", "call", "folder", f"call{n}") for n in range(count)]
-    start = await store.write("t1", [Changeset(markers[::5])])
+    start = await write_to(store, "t1", [Changeset(markers[::5])])
     calls: dict[RelationTuple, AtomicChange] = {}
     failed = 0
 
@@ -117,13 +118,13 @@ async def test_concurrent_history_equals_the_model_in_commit_order(store: Storag
             case 0:
                 where = TupleFilter("doc", ["1"], subject_ids=[source.subject_id, marker.subject_id])
                 calls[marker] = AtomicChange(deletes=[where])
-                return await store.delete("t1", where, None)
+                return await delete_from(store, "t1", where)
             case 1 | 2:
                 plain = Changeset([marker, target]) if number % 5 == 1 else Changeset([marker], (), [source])
-                calls[marker] = AtomicChange(writes=plain)
-                return await store.write("t1", [plain])
+                calls[marker] = AtomicChange(writes=[plain])
+                return await write_to(store, "t1", [plain])
         precondition = Precondition(source, True) if number % 5 == 3 else Precondition(PARENT, False)
-        calls[marker] = AtomicChange([precondition], [PARENT], Changeset([marker, target]))
+        calls[marker] = AtomicChange([precondition], [PARENT], [Changeset([marker, target])])
         return (await store.apply("t1", calls[marker])).snapshot
 
     async def caller() -> None:
@@ -150,7 +151,7 @@ async def test_concurrent_history_equals_the_model_in_commit_order(store: Storag
 
 
 async def test_no_snapshot_shows_the_state_between(store: Storage) -> None:
-    await store.write("t1", [Changeset([parent(0)])])
+    await write_to(store, "t1", [Changeset([parent(0)])])
 
     async def mover() -> None:
         for step in range(20):

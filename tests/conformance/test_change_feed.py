@@ -19,6 +19,7 @@ from tests.support.eventually import wait_until
 from tests.support.patience import PATIENCE_S
 from tests.support.store_examples import attributes, head_of, tuples
 from tests.support.store_reads import changes_since, commits_of, texts
+from tests.support.writes import delete_from, write_to
 
 # --- what a commit tells ---
 
@@ -27,7 +28,7 @@ async def test_tuples_come_before_attributes_each_in_order_of_writing(store: Sto
     start = await head_of(store)
     first = Changeset(tuples("doc:2#viewer@user:1"), attributes("doc:2$size|integer:2"))
     second = Changeset(tuples("doc:1#viewer@user:1", "doc:0#viewer@user:1"), attributes("doc:1$size|integer:1"))
-    await store.write("t1", [first, second])
+    await write_to(store, "t1", [first, second])
     assert await changes_since(store, start) == [
         [
             "+doc:2#viewer@user:1",
@@ -40,8 +41,8 @@ async def test_tuples_come_before_attributes_each_in_order_of_writing(store: Sto
 
 
 async def test_replaced_value_is_deleted_right_before_its_successor_is_created(store: Storage) -> None:
-    start = await store.write("t1", [Changeset((), attributes("doc:1$size|integer:1", "doc:2$size|integer:1"))])
-    await store.write("t1", [Changeset((), attributes("doc:2$size|integer:2", "doc:1$size|integer:1"))])
+    start = await write_to(store, "t1", [Changeset((), attributes("doc:1$size|integer:1", "doc:2$size|integer:1"))])
+    await write_to(store, "t1", [Changeset((), attributes("doc:2$size|integer:2", "doc:1$size|integer:1"))])
     assert await changes_since(store, start) == [
         ["-doc:2$size|integer:1", "+doc:2$size|integer:2", "-doc:1$size|integer:1", "+doc:1$size|integer:1"]
     ]
@@ -50,9 +51,9 @@ async def test_replaced_value_is_deleted_right_before_its_successor_is_created(s
 async def test_deletions_by_key_and_by_filter_are_reported(store: Storage) -> None:
     written = tuples("doc:1#viewer@user:1", "doc:1#viewer@group:1#member", "doc:2#viewer@user:1")
     values = attributes("doc:1$size|integer:1", "doc:2$label|string:x")
-    start = await store.write("t1", [Changeset(written, values)])
-    await store.write("t1", [Changeset((), (), written[:1], [values[0].key])])
-    await store.delete("t1", TupleFilter(entity_type="doc"), AttributeFilter(names=["label"]))
+    start = await write_to(store, "t1", [Changeset(written, values)])
+    await write_to(store, "t1", [Changeset((), (), written[:1], [values[0].key])])
+    await delete_from(store, "t1", TupleFilter(entity_type="doc"), AttributeFilter(names=["label"]))
     assert await changes_since(store, start) == [
         ["-doc:1#viewer@user:1", "-doc:1$size|integer:1"],
         ["-doc:1#viewer@group:1#member", "-doc:2#viewer@user:1", "-doc:2$label|string:x"],
@@ -60,9 +61,9 @@ async def test_deletions_by_key_and_by_filter_are_reported(store: Storage) -> No
 
 
 async def test_empty_transaction_is_reported_without_changes(store: Storage) -> None:
-    start = await store.write("t1", [Changeset(tuples("doc:1#viewer@user:1"))])
-    again = await store.write("t1", [Changeset(tuples("doc:1#viewer@user:1"), (), tuples("doc:9#viewer@user:1"))])
-    nothing = await store.delete("t1", None, None)
+    start = await write_to(store, "t1", [Changeset(tuples("doc:1#viewer@user:1"))])
+    again = await write_to(store, "t1", [Changeset(tuples("doc:1#viewer@user:1"), (), tuples("doc:9#viewer@user:1"))])
+    nothing = await delete_from(store, "t1")
     commits = await commits_of(store, start)
     assert [commit.changes for commit in commits] == [[], []]
     assert all(commit.snapshot.covers(own) for commit, own in zip(commits, (again, nothing), strict=True))
@@ -71,8 +72,8 @@ async def test_empty_transaction_is_reported_without_changes(store: Storage) -> 
 async def test_item_written_and_deleted_in_one_transaction_is_not_reported(store: Storage) -> None:
     start = await head_of(store)
     row, value = tuples("doc:1#viewer@user:1"), attributes("doc:1$size|integer:1")
-    await store.write("t1", [Changeset(row, value, row, [value[0].key])])
-    await store.write("t1", [Changeset((), value), Changeset((), attributes("doc:1$size|integer:2"))])
+    await write_to(store, "t1", [Changeset(row, value, row, [value[0].key])])
+    await write_to(store, "t1", [Changeset((), value), Changeset((), attributes("doc:1$size|integer:2"))])
     assert await changes_since(store, start) == [[], ["+doc:1$size|integer:2"]]
 
 
@@ -87,8 +88,8 @@ async def test_schemas_bundles_and_tenants_are_not_in_the_feed(store: Storage) -
 async def test_large_transaction_is_reported_whole_and_in_order(store: Storage) -> None:
     written = [RelationTuple("doc", str(i), "viewer", "user", "1") for i in range(3000)]
     start = await head_of(store)
-    middle = await store.write("t1", [Changeset(written)])
-    end = await store.delete("t1", TupleFilter(), None)
+    middle = await write_to(store, "t1", [Changeset(written)])
+    end = await delete_from(store, "t1", TupleFilter())
     came, went = await commits_of(store, start)
     assert came.snapshot.covers(middle)
     assert came.changes == [Change(ChangeKind.CREATE, row) for row in written]
@@ -102,8 +103,8 @@ async def test_large_transaction_is_reported_whole_and_in_order(store: Storage) 
 async def test_feed_resumes_from_every_snapshot_with_any_page_size(store: Storage) -> None:
     snapshots = [await head_of(store)]
     for i in range(7):
-        snapshots.append(await store.write("t1", [Changeset(tuples(f"doc:{i}#viewer@user:1"))]))
-        snapshots.append(await store.delete("t1", TupleFilter(entity_ids=[str(i - 1)]), None))
+        snapshots.append(await write_to(store, "t1", [Changeset(tuples(f"doc:{i}#viewer@user:1"))]))
+        snapshots.append(await delete_from(store, "t1", TupleFilter(entity_ids=[str(i - 1)])))
     whole = await commits_of(store, snapshots[0])
     for commit, written in zip(whole, snapshots[1:], strict=True):
         assert commit.snapshot.covers(written)  # and perhaps what others finished since, of other tenants
@@ -118,19 +119,19 @@ async def test_feed_resumes_from_every_snapshot_with_any_page_size(store: Storag
 async def test_a_tenant_never_written_to_has_a_feed_like_any_other(store: Storage) -> None:
     start = await head_of(store, "new")
     assert await store.feed.commits_since("new", start, 10) == []
-    await store.write("other", [])
+    await write_to(store, "other", [])
     assert await store.feed.commits_since("new", start, 10) == []
-    written = await store.write("new", [Changeset(tuples("doc:1#viewer@user:1"))])
+    written = await write_to(store, "new", [Changeset(tuples("doc:1#viewer@user:1"))])
     (commit,) = await store.feed.commits_since("new", start, 10)
     assert (commit.snapshot.covers(written), texts(commit.changes)) == (True, ["+doc:1#viewer@user:1"])
 
 
 async def test_other_tenants_changes_are_hidden_but_their_snapshots_work(store: Storage) -> None:
     start = await head_of(store)
-    await store.write("t1", [Changeset(tuples("doc:1#viewer@user:1"))])
-    theirs = await store.write("other", [Changeset(tuples("doc:2#viewer@user:1"))])
-    await store.write("t1", [Changeset(tuples("doc:3#viewer@user:1"))])
-    await store.delete("other", TupleFilter(), None)
+    await write_to(store, "t1", [Changeset(tuples("doc:1#viewer@user:1"))])
+    theirs = await write_to(store, "other", [Changeset(tuples("doc:2#viewer@user:1"))])
+    await write_to(store, "t1", [Changeset(tuples("doc:3#viewer@user:1"))])
+    await delete_from(store, "other", TupleFilter())
     assert await changes_since(store, start) == [["+doc:1#viewer@user:1"], ["+doc:3#viewer@user:1"]]
     assert await changes_since(store, theirs) == [["+doc:3#viewer@user:1"]]
     assert await changes_since(store, theirs, "other") == [["-doc:2#viewer@user:1"]]
@@ -141,11 +142,11 @@ async def test_concurrent_transactions_are_reported_once_in_snapshot_order(store
     writers, each = 8, 25
 
     async def write(name: str) -> list[Snapshot]:
-        return [await store.write("t1", [Changeset(tuples(f"doc:{i}#viewer@user:{name}"))]) for i in range(each)]
+        return [await write_to(store, "t1", [Changeset(tuples(f"doc:{i}#viewer@user:{name}"))]) for i in range(each)]
 
     async def disturb() -> None:
         for _ in range(each):
-            await store.write("other", [Changeset(tuples("doc:1#viewer@user:1"))])
+            await write_to(store, "other", [Changeset(tuples("doc:1#viewer@user:1"))])
 
     async def follow() -> list[Commit]:
         found: list[Commit] = []
@@ -172,22 +173,22 @@ async def test_concurrent_transactions_are_reported_once_in_snapshot_order(store
 
 
 async def test_feed_starts_at_the_horizon(store: Storage) -> None:
-    old = await store.write("t1", [Changeset(tuples("doc:1#viewer@user:1"))])
-    new = await store.delete("t1", TupleFilter(), None)
+    old = await write_to(store, "t1", [Changeset(tuples("doc:1#viewer@user:1"))])
+    new = await delete_from(store, "t1", TupleFilter())
     await store.collect_garbage(0)
     with pytest.raises(SnapshotExpired):
         await store.feed.commits_since("t1", old, 10)
     with pytest.raises(SnapshotExpired):
         await store.feed.wait_for_commit("t1", old)
-    await store.write("t1", [Changeset(tuples("doc:2#viewer@user:1"))])
+    await write_to(store, "t1", [Changeset(tuples("doc:2#viewer@user:1"))])
     assert await changes_since(store, new) == [["+doc:2#viewer@user:1"]]
 
 
 @pytest.mark.extended
 async def test_read_overtaken_by_the_horizon_fails_instead_of_truncating(store: Storage) -> None:
     start = await head_of(store)
-    await store.write("t1", [Changeset([RelationTuple("doc", str(i), "viewer", "user", "1") for i in range(6000)])])
-    await store.delete("t1", TupleFilter(), None)
+    await write_to(store, "t1", [Changeset([RelationTuple("doc", str(i), "viewer", "user", "1") for i in range(6000)])])
+    await delete_from(store, "t1", TupleFilter())
 
     async def read() -> list[int] | None:
         try:
@@ -204,14 +205,14 @@ async def test_read_overtaken_by_the_horizon_fails_instead_of_truncating(store: 
 
 async def test_snapshot_from_before_a_tenants_deletion_is_refused(store: Storage) -> None:
     await store.tenants.create("gone", "")
-    before = await store.write("gone", [Changeset(tuples("doc:1#viewer@user:1"))])
-    elsewhere = await store.write("t1", [Changeset(tuples("doc:1#viewer@user:1"))])
+    before = await write_to(store, "gone", [Changeset(tuples("doc:1#viewer@user:1"))])
+    elsewhere = await write_to(store, "t1", [Changeset(tuples("doc:1#viewer@user:1"))])
     await store.tenants.delete("gone")
     after = await head_of(store, "gone")
     for since in (before, elsewhere):
         with pytest.raises(SnapshotExpired):
             await store.feed.commits_since("gone", since, 10)
-    await store.write("gone", [Changeset(tuples("doc:2#viewer@user:1"))])
+    await write_to(store, "gone", [Changeset(tuples("doc:2#viewer@user:1"))])
     assert await changes_since(store, after, "gone") == [["+doc:2#viewer@user:1"]]
     assert await changes_since(store, before) == [["+doc:1#viewer@user:1"]]
 
@@ -239,14 +240,14 @@ async def test_commit_wakes_all_waiters(store: Storage) -> None:
         waiting = [group.create_task(store.feed.wait_for_commit("t1", start)) for _ in range(10)]
         await until_waiting(store)
         assert not any(task.done() for task in waiting)
-        await store.write("t1", [])
+        await write_to(store, "t1", [])
     assert len(await store.feed.commits_since("t1", start, 10)) == 1
 
 
 @pytest.mark.usefixtures("no_polls")
 async def test_wait_for_a_past_commit_returns_at_once(store: Storage) -> None:
     start = await head_of(store)
-    await store.write("t1", [])
+    await write_to(store, "t1", [])
     async with asyncio.timeout(PATIENCE_S):
         await store.feed.wait_for_commit("t1", start)
 
@@ -276,7 +277,7 @@ async def test_cancelling_one_waiter_leaves_the_others(store: Storage) -> None:
         leaving.cancel()
         await asyncio.wait([leaving])
         assert leaving.cancelled()
-        await store.write("t1", [])
+        await write_to(store, "t1", [])
         await staying
 
 
@@ -298,10 +299,10 @@ async def test_closing_ends_waiting_and_reading(factory: StoreFactory) -> None:
 @pytest.mark.parametrize("factory", DURABLE_KINDS, indirect=True)
 async def test_feed_resumes_after_a_restart(factory: StoreFactory) -> None:
     store = await factory.open()
-    start = await store.write("t1", [Changeset(tuples("doc:1#viewer@user:1"))])
-    await store.delete("t1", TupleFilter(), None)
+    start = await write_to(store, "t1", [Changeset(tuples("doc:1#viewer@user:1"))])
+    await delete_from(store, "t1", TupleFilter())
     await store.close()
     store = await factory.open()
-    await store.write("t1", [Changeset(tuples("doc:2#viewer@user:1"))])
+    await write_to(store, "t1", [Changeset(tuples("doc:2#viewer@user:1"))])
     assert await changes_since(store, start) == [["-doc:1#viewer@user:1"], ["+doc:2#viewer@user:1"]]
     await store.close()

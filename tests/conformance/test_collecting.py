@@ -14,15 +14,18 @@ from ringward.storage.base import Changeset, Storage
 from ringward.storage.reads import AttributeFilter, PageRequest, TupleFilter
 from tests.conformance.factories import DURABLE_KINDS, StoreFactory
 from tests.support.store_examples import ALL, attributes, attributes_at, head_of, tuples, tuples_at
+from tests.support.writes import delete_from, write_to
 
 
 async def history(store: Storage) -> tuple[Snapshot, Snapshot]:
     """The snapshots before and after everything was deleted or replaced."""
-    old = await store.write(
-        "t1", [Changeset(tuples("doc:1#viewer@user:1", "doc:2#viewer@user:1"), attributes("doc:1$size|integer:1"))]
+    old = await write_to(
+        store,
+        "t1",
+        [Changeset(tuples("doc:1#viewer@user:1", "doc:2#viewer@user:1"), attributes("doc:1$size|integer:1"))],
     )
-    await store.write("t1", [Changeset((), attributes("doc:1$size|integer:2"))])
-    return old, await store.delete("t1", TupleFilter(entity_ids=["1"]), None)
+    await write_to(store, "t1", [Changeset((), attributes("doc:1$size|integer:2"))])
+    return old, await delete_from(store, "t1", TupleFilter(entity_ids=["1"]))
 
 
 async def test_history_younger_than_the_window_is_kept(store: Storage) -> None:
@@ -53,14 +56,14 @@ async def test_the_head_reads_the_same_before_and_after(store: Storage) -> None:
             assert await tuples_at(store, snapshot) == ["doc:2#viewer@user:1"]
             assert await attributes_at(store, snapshot) == ["doc:1$size|integer:2"]
         await store.collect_garbage(0)
-    after = await store.write("t1", [Changeset(tuples("doc:1#viewer@user:1"))])
+    after = await write_to(store, "t1", [Changeset(tuples("doc:1#viewer@user:1"))])
     assert await tuples_at(store, after) == ["doc:2#viewer@user:1", "doc:1#viewer@user:1"]
 
 
 async def test_the_horizon_never_moves_back(store: Storage) -> None:
     old, _ = await history(store)
     high = (await store.collect_garbage(0)).horizon
-    await store.write("t1", [])
+    await write_to(store, "t1", [])
     assert (await store.collect_garbage(3600)).horizon.covers(high)
     with pytest.raises(SnapshotExpired):
         await tuples_at(store, old)
@@ -87,16 +90,16 @@ async def test_collecting_an_empty_store_does_nothing(store: Storage) -> None:
 
 
 async def test_more_garbage_than_one_step_removes_goes_in_one_pass(store: Storage) -> None:
-    await store.write("t1", [Changeset([RelationTuple("doc", str(i), "viewer", "user", "1") for i in range(2500)])])
-    await store.delete("t1", TupleFilter(), None)
+    await write_to(store, "t1", [Changeset([RelationTuple("doc", str(i), "viewer", "user", "1") for i in range(2500)])])
+    await delete_from(store, "t1", TupleFilter())
     assert (await store.collect_garbage(0)).tuples_removed == 2500
 
 
 @pytest.mark.extended
 async def test_a_paged_read_overtaken_by_the_horizon_is_refused_not_cut_short(store: Storage) -> None:
     written = [RelationTuple("doc", str(i), "viewer", "user", "1") for i in range(6000)]
-    old = await store.write("t1", [Changeset(written)])
-    await store.delete("t1", TupleFilter(), None)
+    old = await write_to(store, "t1", [Changeset(written)])
+    await delete_from(store, "t1", TupleFilter())
 
     async def read() -> int | None:
         try:
@@ -120,8 +123,8 @@ async def test_collecting_beside_reads_and_writes_disturbs_neither(store: Storag
 
     async def write(name: str) -> None:
         for i in range(20):
-            snapshot = await store.write(name, [Changeset(tuples(f"doc:1#viewer@user:{i}"))])
-            await store.delete(name, TupleFilter(subject_ids=[str(i - 1)]), None)
+            snapshot = await write_to(store, name, [Changeset(tuples(f"doc:1#viewer@user:{i}"))])
+            await delete_from(store, name, TupleFilter(subject_ids=[str(i - 1)]))
             with suppress(SnapshotExpired):
                 assert f"doc:1#viewer@user:{i}" in await tuples_at(store, snapshot, tenant=name)
             assert await at_head(name) == [f"doc:1#viewer@user:{i}"]

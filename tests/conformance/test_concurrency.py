@@ -14,6 +14,7 @@ from ringward.storage.reads import AttributeFilter, EntityRead, PageRequest, Tup
 from tests.conformance.factories import StoreFactory
 from tests.support.patience import PATIENCE_S
 from tests.support.store_examples import attributes, head_of, tuples, tuples_at
+from tests.support.writes import write_to
 
 _VIEWER = Wanted(memberships=("viewer",))
 
@@ -23,7 +24,7 @@ async def test_concurrent_writers_each_read_their_own_writes(store: Storage) -> 
         snapshots = []
         for i in range(10):
             text = f"doc:{i}#viewer@user:{name}"
-            snapshot = await store.write("t1", [Changeset(tuples(text), attributes(f"doc:{i}$by|string:{name}"))])
+            snapshot = await write_to(store, "t1", [Changeset(tuples(text), attributes(f"doc:{i}$by|string:{name}"))])
             (facts,) = await store.read("t1", snapshot, [EntityRead("doc", str(i), SubjectRef("user", name), _VIEWER)])
             assert facts.memberships == {"viewer"}
             assert (await head_of(store)).covers(snapshot)
@@ -41,7 +42,7 @@ async def test_concurrent_writers_each_read_their_own_writes(store: Storage) -> 
 
 async def test_writers_of_one_key_leave_one_row(store: Storage) -> None:
     async def work(i: int) -> None:
-        await store.write("t1", [Changeset(tuples("doc:1#viewer@user:1"), attributes(f"doc:1$n|integer:{i}"))])
+        await write_to(store, "t1", [Changeset(tuples("doc:1#viewer@user:1"), attributes(f"doc:1$n|integer:{i}"))])
 
     async with asyncio.TaskGroup() as group:
         for i in range(30):
@@ -54,12 +55,12 @@ async def test_writers_of_one_key_leave_one_row(store: Storage) -> None:
 @pytest.mark.parametrize("turns", range(6))
 async def test_a_cancelled_write_is_whole_or_absent_and_the_store_goes_on(store: Storage, turns: int) -> None:
     pair = tuples("doc:1#viewer@user:1", "doc:1#viewer@user:2")
-    task = asyncio.create_task(store.write("t1", [Changeset(pair)]))
+    task = asyncio.create_task(write_to(store, "t1", [Changeset(pair)]))
     for _ in range(turns):
         await asyncio.sleep(0)
     task.cancel()
     await asyncio.wait([task])
-    after = await asyncio.wait_for(store.write("t1", []), PATIENCE_S)
+    after = await asyncio.wait_for(write_to(store, "t1", []), PATIENCE_S)
     assert len(await tuples_at(store, after)) in (0, 2)
     assert await tuples_at(store, after) == await tuples_at(store, await head_of(store))
     await store.ping()
@@ -72,7 +73,7 @@ async def test_a_store_that_works_answers_a_ping(store: Storage) -> None:
 async def test_close_waits_for_pending_writes(factory: StoreFactory) -> None:
     store = await factory.open()
     async with asyncio.TaskGroup() as group:
-        writes = [group.create_task(store.write("t1", [Changeset(tuples(f"doc:{i}#v@user:1"))])) for i in range(5)]
+        writes = [group.create_task(write_to(store, "t1", [Changeset(tuples(f"doc:{i}#v@user:1"))])) for i in range(5)]
         await asyncio.sleep(0)  # all writes have begun
         await store.close()
         assert all(task.result() for task in writes)
@@ -92,12 +93,12 @@ async def test_close_is_idempotent(factory: StoreFactory) -> None:
 
 async def test_a_closed_store_raises_unavailable(factory: StoreFactory) -> None:
     store = await factory.open()
-    snapshot = await store.write("t1", [])
+    snapshot = await write_to(store, "t1", [])
     await store.close()
     for call in (
         store.read("t1", snapshot, []),
         store.read_tuples("t1", snapshot, TupleFilter(), PageRequest(1)),
-        store.write("t1", []),
+        write_to(store, "t1", []),
         store.head("t1"),
         store.ping(),
         store.collect_garbage(0),

@@ -10,6 +10,7 @@ from ringward.model.tuples import EntityRef
 from ringward.storage.base import AtomicChange, Bundle, BundleOperation, Changeset
 from ringward.storage.reads import AttributeFilter, PageRequest, TupleFilter
 from tests.support.store_examples import attributes, tuples
+from tests.support.writes import write_to
 
 ZOE = SubjectMentions(EntityRef("user", "zoe"), owns_caller=True)
 DELETION = AtomicChange(
@@ -37,8 +38,10 @@ async def test_rows_and_entries_of_the_subject_go_and_those_of_others_stay(store
     others = tuples("doc:1#viewer@user:ann", "doc:1#viewer@user:zoey", "doc:2#viewer@user:ann")
     periods = {hers[1]: Period(2**33, None), others[2]: Period(None, 2**33)}
     for tenant in "tu":
-        await store.write(tenant, [Changeset([*hers, *others], attributes("user:zoe$age|integer:30"), periods=periods)])
-    await store.write("t", [Changeset((), attributes("user:zoe$age|integer:31"), hers[:1])])
+        await write_to(
+            store, tenant, [Changeset([*hers, *others], attributes("user:zoe$age|integer:30"), periods=periods)]
+        )
+    await write_to(store, "t", [Changeset((), attributes("user:zoe$age|integer:31"), hers[:1])])
     report = await erase(store, author=Author("dpo", "r1", "DSR-311"))
     assert (report.rows, report.history_entries, report.remaining) == (6, 12, [])
     erasure, *rest = await entries(store)
@@ -53,10 +56,10 @@ async def test_rows_and_entries_of_the_subject_go_and_those_of_others_stay(store
 
 
 async def test_only_snapshots_that_see_the_deletion_can_be_read(store):
-    await store.write("u", [Changeset(tuples("doc:1#blocked@user:zoe"))])
-    before = await store.write("t", [Changeset(tuples("doc:1#viewer@user:*", "doc:1#blocked@user:zoe"))])
+    await write_to(store, "u", [Changeset(tuples("doc:1#blocked@user:zoe"))])
+    before = await write_to(store, "t", [Changeset(tuples("doc:1#viewer@user:*", "doc:1#blocked@user:zoe"))])
     deletion = (await store.apply("t", DELETION)).snapshot
-    await store.write("t", [Changeset(tuples("doc:2#viewer@user:ann"))])
+    await write_to(store, "t", [Changeset(tuples("doc:2#viewer@user:ann"))])
     await erase(store, deletion)
     with pytest.raises(SnapshotExpired):
         await store.read_tuples("t", before, TupleFilter(), PAGE)
@@ -73,9 +76,11 @@ async def test_only_snapshots_that_see_the_deletion_can_be_read(store):
 async def test_the_id_is_redacted_in_entries_about_others(store, monkeypatch):
     monkeypatch.setattr(store._runner, "window_rows", 3)
     rows = tuples(*(f"doc:{number}#viewer@user:ann" for number in range(10)))
-    await store.write("t", [Changeset(rows[:8])], author=Author("zoe", "r1", "replaces user:zoe, not ZOE", "onboard"))
-    await store.write("t", [Changeset(rows[8:], attributes("doc:1$owner|string:zoe"))], author=Author("zoey"))
-    await store.write("t", [Changeset((), attributes("doc:1$owner|string:ann"))])
+    await write_to(
+        store, "t", [Changeset(rows[:8])], author=Author("zoe", "r1", "replaces user:zoe, not ZOE", "onboard")
+    )
+    await write_to(store, "t", [Changeset(rows[8:], attributes("doc:1$owner|string:zoe"))], author=Author("zoey"))
+    await write_to(store, "t", [Changeset((), attributes("doc:1$owner|string:ann"))])
     report = await erase(store)
     assert (report.rows, report.redacted, report.remaining) == (1, 10, [])
     found = await entries(store, entity_type="doc")
@@ -86,7 +91,7 @@ async def test_the_id_is_redacted_in_entries_about_others(store, monkeypatch):
 
 
 async def test_an_erasure_without_rows_is_recorded_but_sets_no_horizon(store):
-    before = await store.write("t", [Changeset(tuples("doc:1#viewer@user:ann"))], author=Author("zoe"))
+    before = await write_to(store, "t", [Changeset(tuples("doc:1#viewer@user:ann"))], author=Author("zoe"))
     assert (await erase(store)).redacted == 1
     assert not (await erase(store)).has_changes
     assert [entry.kind for entry in await entries(store)] == [ItemKind.ERASURE, ItemKind.RELATIONSHIP]
@@ -95,11 +100,11 @@ async def test_an_erasure_without_rows_is_recorded_but_sets_no_horizon(store):
 
 
 async def test_remaining_occurrences_of_the_id_are_reported(store):
-    await store.write("t", [Changeset(tuples("profile:zoe#viewer@user:ann"), attributes("doc:1$owner|string:zoe"))])
+    await write_to(store, "t", [Changeset(tuples("profile:zoe#viewer@user:ann"), attributes("doc:1$owner|string:zoe"))])
     version = await store.schemas.write("t", "rule r(owner string) { owner == 'zoe' }")
     await store.bundles.write("t", [Bundle("b", (), [BundleOperation(["doc:1#viewer@user:zoe"])])])
     deletion = (await store.apply("t", DELETION)).snapshot
-    late = await store.write("t", [Changeset(tuples("doc:1#viewer@user:zoe"))])
+    late = await write_to(store, "t", [Changeset(tuples("doc:1#viewer@user:zoe"))])
     report = await erase(store, deletion)
     assert [text.partition(";")[0] for text in report.remaining] == [
         "values of the attribute doc$owner contain the id",

@@ -23,6 +23,7 @@ from tests.support.store_examples import (
     tuples_at,
 )
 from tests.support.store_model import State
+from tests.support.writes import delete_from, write_to
 
 _TUPLES = (
     "doc:1#viewer@user:1",
@@ -57,10 +58,10 @@ _TUPLES = (
 async def test_a_tuple_filter_is_the_conjunction_of_its_parts(
     store: Storage, where: TupleFilter, matching: str
 ) -> None:
-    before = await store.write("t1", [Changeset(tuples(*_TUPLES))])
+    before = await write_to(store, "t1", [Changeset(tuples(*_TUPLES))])
     expected = [_TUPLES[int(digit)] for digit in matching]
     assert await tuples_at(store, before, where) == expected
-    after = await store.delete("t1", where, None)
+    after = await delete_from(store, "t1", where)
     assert await tuples_at(store, after) == [text for text in _TUPLES if text not in expected]
     assert await tuples_at(store, before, where) == expected
 
@@ -84,30 +85,30 @@ _ATTRIBUTES = ("doc:1$size|integer:1", "doc:2$size|integer:2", "doc:1$label|stri
 async def test_an_attribute_filter_is_the_conjunction_of_its_parts(
     store: Storage, where: AttributeFilter, matching: str
 ) -> None:
-    before = await store.write("t1", [Changeset((), attributes(*_ATTRIBUTES))])
+    before = await write_to(store, "t1", [Changeset((), attributes(*_ATTRIBUTES))])
     expected = [_ATTRIBUTES[int(digit)] for digit in matching]
     assert await attributes_at(store, before, where) == expected
-    after = await store.delete("t1", None, where)
+    after = await delete_from(store, "t1", where)
     assert await attributes_at(store, after) == [text for text in _ATTRIBUTES if text not in expected]
 
 
 @pytest.mark.parametrize("ids", [["1\0x"], ["1\0", "2\0"]])
 async def test_an_id_with_nul_matches_nothing(store: Storage, ids: list[str]) -> None:
-    snapshot = await store.write("t1", [Changeset(tuples(*_TUPLES))])
+    snapshot = await write_to(store, "t1", [Changeset(tuples(*_TUPLES))])
     assert await tuples_at(store, snapshot, TupleFilter(entity_ids=ids)) == []
     assert await tuples_at(store, snapshot, TupleFilter(entity_type="doc", entity_ids=ids)) == []
-    assert len(await tuples_at(store, await store.delete("t1", TupleFilter(entity_ids=ids), None))) == len(_TUPLES)
+    assert len(await tuples_at(store, await delete_from(store, "t1", TupleFilter(entity_ids=ids)))) == len(_TUPLES)
 
 
 @pytest.mark.parametrize("entity_type", ["", "doc"])
 @pytest.mark.extended
 async def test_id_lists_may_be_longer_than_any_limit_on_parameters(store: Storage, entity_type: str) -> None:
     written = [RelationTuple("doc", f"d{i}", "viewer", "user", "1") for i in range(0, 100_000, 1000)]
-    snapshot = await store.write("t1", [Changeset(written)])
+    snapshot = await write_to(store, "t1", [Changeset(written)])
     ids = [f"d{i}" for i in range(100_000)]
     found = await store.read_tuples("t1", snapshot, TupleFilter(entity_type=entity_type, entity_ids=ids), ALL)
     assert found.items == written
-    after = await store.delete("t1", TupleFilter(entity_type=entity_type, entity_ids=ids), None)
+    after = await delete_from(store, "t1", TupleFilter(entity_type=entity_type, entity_ids=ids))
     assert await tuples_at(store, after) == []
 
 
@@ -121,14 +122,14 @@ def test_filters_match_what_a_simple_model_matches(
         store, state = await factory.open(), State()
         for changes in history:
             state.apply(changes)
-        snapshot = await store.write("t1", history)
+        snapshot = await write_to(store, "t1", history)
         for _ in range(8):
             where, named = data.draw(tuple_filters), data.draw(attribute_filters)
             assert (await store.read_tuples("t1", snapshot, where, ALL)).items == state.matching_tuples(where)
             assert (await store.read_attributes("t1", snapshot, named, ALL)).items == state.matching_attributes(named)
         deleted, unset = data.draw(st.none() | tuple_filters), data.draw(st.none() | attribute_filters)
         state.delete(deleted, unset)
-        after = await store.delete("t1", deleted, unset)
+        after = await delete_from(store, "t1", *filter(None, (deleted, unset)))
         assert await tuples_at(store, after) == [str(item) for item in state.matching_tuples(TupleFilter())]
         assert await attributes_at(store, after) == [str(i) for i in state.matching_attributes(AttributeFilter())]
         await store.close()

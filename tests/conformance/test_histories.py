@@ -38,6 +38,7 @@ from tests.support.store_examples import (
     tuple_filters,
 )
 from tests.support.store_model import History
+from tests.support.writes import delete_from, write_to
 
 T = TypeVar("T")
 
@@ -76,12 +77,12 @@ class Histories(RuleBasedStateMachine):
     def write(self, tenant: str, changes: list[Changeset]) -> None:
         for one in changes:
             self.history.now(tenant).apply(one)
-        self.changed(self.run(self.store.write(tenant, changes)))
+        self.changed(self.run(write_to(self.store, tenant, changes)))
 
     @rule(tenant=tenants, where=st.none() | tuple_filters, named=st.none() | attribute_filters)
     def delete(self, tenant: str, where: TupleFilter | None, named: AttributeFilter | None) -> None:
         self.history.now(tenant).delete(where, named)
-        self.changed(self.run(self.store.delete(tenant, where, named)))
+        self.changed(self.run(delete_from(self.store, tenant, *filter(None, (where, named)))))
 
     @rule(data=st.data(), tenant=tenants, writes=changesets)
     def apply(self, data: st.DataObject, tenant: str, writes: Changeset) -> None:
@@ -91,7 +92,7 @@ class Histories(RuleBasedStateMachine):
         change = AtomicChange(
             data.draw(st.lists(st.builds(Precondition, filters, st.booleans()), max_size=2)),
             data.draw(st.lists(filters, max_size=3)),
-            replace(writes, tuples_written=[*writes.tuples_written, *data.draw(st.lists(known, max_size=3))]),
+            [replace(writes, tuples_written=[*writes.tuples_written, *data.draw(st.lists(known, max_size=3))])],
         )
         if failed := state.failed_precondition(change):
             with pytest.raises(FailedPrecondition, match=re.escape(str(failed))):

@@ -18,6 +18,7 @@ from ringward.storage.sqlite.history import SqliteHistory
 from ringward.storage.tokens import token_of
 from tests.support.store_examples import attributes, tuples
 from tests.support.store_reads import changes, entries
+from tests.support.writes import delete_from, write_to
 
 ANN = Author("ann", "request-1", 'Büro\'s "移転"; \\ 🙂\n$1 100%')
 BEN = Author("ben", "request-2")
@@ -34,9 +35,9 @@ async def test_every_kind_of_change_is_recorded_with_its_author_and_time(store):
     await store.bundles.write("t", [Bundle("b", (), ())], author=ANN)
     await store.bundles.write("t", [Bundle("b", ("x",), ())], author=BEN)
     await store.bundles.delete("t", "b", author=ANN)
-    await store.write("t", [Changeset([row], [public])], author=BEN)
-    await store.delete("t", TupleFilter(), None, author=ANN)
-    await store.write("t", [Changeset(attributes_deleted=[public.key])])
+    await write_to(store, "t", [Changeset([row], [public])], author=BEN)
+    await delete_from(store, "t", TupleFilter(), author=ANN)
+    await write_to(store, "t", [Changeset(attributes_deleted=[public.key])])
     found = (await entries(store))[::-1]
     assert [one[2:6] for one in found] == [
         (ItemKind.TENANT, False, "t", ANN),
@@ -59,15 +60,15 @@ async def test_every_kind_of_change_is_recorded_with_its_author_and_time(store):
 async def test_only_what_changed_is_recorded(store):
     kept, passing = tuples("doc:1#viewer@user:1"), tuples("doc:1#viewer@user:2")
     first, second, third = attributes(*(f"doc:1$n|integer:{number}" for number in (1, 2, 3)))
-    await store.write("t", [Changeset(kept, [first])])
-    await store.write("t", [Changeset([*kept, *passing], [second], passing), Changeset((), [third], passing)])
+    await write_to(store, "t", [Changeset(kept, [first])])
+    await write_to(store, "t", [Changeset([*kept, *passing], [second], passing), Changeset((), [third], passing)])
     await store.tenants.create("t", "name")
     with pytest.raises(NotFound):
-        await store.write("t", [Changeset(passing)], schema=RequiredSchema("missing"), author=ANN)
+        await write_to(store, "t", [Changeset(passing)], schema=RequiredSchema("missing"), author=ANN)
     with pytest.raises(Conflict):
         await store.schemas.restore("t", [SchemaRecord("v", text, LONG_AGO) for text in "ab"], author=ANN)
     assert not await store.bundles.delete("t", "missing")
-    await store.write("t", [Changeset(tuples_deleted=kept), Changeset(kept)])
+    await write_to(store, "t", [Changeset(tuples_deleted=kept), Changeset(kept)])
     assert await changes(store) == [
         f"+{kept[0]}",
         f"-{kept[0]}",
@@ -82,7 +83,7 @@ async def test_only_what_changed_is_recorded(store):
 
 async def test_concurrent_writes_keep_their_authors(store):
     rows = tuples(*(f"doc:1#viewer@user:{number}" for number in range(30)))
-    await asyncio.gather(*(store.write("t", [Changeset([row])], author=Author(row.subject_id)) for row in rows))
+    await asyncio.gather(*(write_to(store, "t", [Changeset([row])], author=Author(row.subject_id)) for row in rows))
     assert {one.item: one.author.caller for one in await entries(store)} == {row: row.subject_id for row in rows}
 
 
@@ -96,9 +97,9 @@ async def test_filters_select_the_same_whatever_the_pages_and_scan_limits(store,
         "doc:1#viewer@user:1", "doc:2#owner@team:x#member", "team:x#member@user:1", "team:x#member@team:x#admin"
     )
     (value,) = attributes("doc:1$owner|string:x")
-    await store.write("t", [Changeset(rows, [value])], author=ANN)
+    await write_to(store, "t", [Changeset(rows, [value])], author=ANN)
     await store.bundles.write("t", [Bundle("owner", (), ())], author=ANN)
-    await store.write("t", [Changeset(tuples_deleted=[a])], author=BEN)
+    await write_to(store, "t", [Changeset(tuples_deleted=[a])], author=BEN)
     everything = [f"-{a}", "+owner", f"+{value}", f"+{d}", f"+{c}", f"+{b}", f"+{a}"]
     middle = (await entries(store))[1].time
     for where, places in [
@@ -134,32 +135,34 @@ async def test_a_malformed_token_is_refused(store, token):
 
 async def test_history_outlives_garbage_collection_until_its_retention_ends(store):
     rows = tuples(*(f"doc:{number}#viewer@user:1" for number in range(600)))
-    await store.write("t", [Changeset(rows)])
-    await store.delete("t", TupleFilter(), None)
-    await store.write("u", [Changeset(rows[:1])])
+    await write_to(store, "t", [Changeset(rows)])
+    await delete_from(store, "t", TupleFilter())
+    await write_to(store, "u", [Changeset(rows[:1])])
     assert (await store.collect_garbage(0)).tuples_removed == 600
     assert await store.history.remove(3600) == 0
     assert (len(await entries(store)), len(await entries(store, "u"))) == (1200, 1)
-    await store.delete("u", TupleFilter(), None)
+    await delete_from(store, "u", TupleFilter())
     assert await store.history.remove(0) == 1202
     assert await entries(store) == await entries(store, "u") == []
 
 
 async def test_retention_keeps_the_writes_of_what_is_still_stored(store):
     held, pending, revoked = rows = tuples(*(f"doc:1#viewer@user:{name}" for name in ("held", "pending", "revoked")))
-    await store.write("t", [Changeset(rows, attributes("doc:1$n|integer:1"), periods={pending: Period(2**33, None)})])
-    await store.write("t", [Changeset((), attributes("doc:1$n|integer:2"), [revoked])])
-    await store.write("u", [Changeset([revoked])])
+    await write_to(
+        store, "t", [Changeset(rows, attributes("doc:1$n|integer:1"), periods={pending: Period(2**33, None)})]
+    )
+    await write_to(store, "t", [Changeset((), attributes("doc:1$n|integer:2"), [revoked])])
+    await write_to(store, "u", [Changeset([revoked])])
     assert await store.history.remove(0) == 4
     assert sorted(await changes(store)) == [f"+{held}", f"+{pending}", "+doc:1$n|integer:2"]
-    await store.write("t", [Changeset(tuples_deleted=[held])])
+    await write_to(store, "t", [Changeset(tuples_deleted=[held])])
     assert await store.history.remove(0) == 2
 
 
 async def test_retention_keeps_the_deletion_between_two_grants(store):
     (row,) = tuples("doc:1#viewer@user:1")
     for change in (Changeset([row]), Changeset(tuples_deleted=[row]), Changeset([row])):
-        await store.write("t", [change])
+        await write_to(store, "t", [change])
     assert await store.history.remove(0) == 0
     assert await changes(store) == [f"+{row}", f"-{row}", f"+{row}"]
 
@@ -168,7 +171,7 @@ async def test_retention_keeps_the_deletion_between_two_grants(store):
 @pytest.mark.parametrize("bundle", ["", "onboard"])
 async def test_an_entry_names_its_bundle_apart_from_the_reason(store, reason, bundle):
     author = Author("ann", "r1", reason, bundle)
-    await store.write("t", [Changeset(tuples("doc:1#viewer@user:1"))], author=author)
+    await write_to(store, "t", [Changeset(tuples("doc:1#viewer@user:1"))], author=author)
     assert [entry.author for entry in await entries(store)] == [author]
 
 
@@ -177,12 +180,12 @@ async def test_a_deleted_tenant_keeps_only_creation_and_deletion_entries(store):
     await store.schemas.write("t", "text")
     await store.bundles.write("t", [Bundle("b", (), ())])
     for tenant in "tu":
-        await store.write(tenant, [Changeset(tuples("doc:1#viewer@user:1"), attributes("doc:1$n|integer:1"))])
+        await write_to(store, tenant, [Changeset(tuples("doc:1#viewer@user:1"), attributes("doc:1$n|integer:1"))])
     await store.tenants.delete("t", author=BEN)
     await store.collect_garbage(0)
     assert [(one.is_deletion, one.author) for one in await entries(store)] == [(True, BEN), (False, ANN)]
     await store.tenants.create("t", "again")
-    await store.write("t", [Changeset(tuples("doc:2#viewer@user:1"))])
+    await write_to(store, "t", [Changeset(tuples("doc:2#viewer@user:1"))])
     assert await changes(store) == ["+doc:2#viewer@user:1", "+t", "-t", "+t"]
     assert len(await entries(store, "u")) == 2
 
@@ -197,10 +200,10 @@ async def test_the_deletion_of_a_tenant_outlasts_the_retention(store):
 
 
 async def test_later_passes_of_the_retention_skip_the_entries_that_were_kept(store, monkeypatch):
-    await store.write("t", [Changeset(tuples("doc:1#viewer@user:1"))])
+    await write_to(store, "t", [Changeset(tuples("doc:1#viewer@user:1"))])
     progress = store.history._progress
     assert await store.history.remove(0) == 0
-    await store.write("t", [Changeset(tuples_deleted=tuples("doc:1#viewer@user:1"))])
+    await write_to(store, "t", [Changeset(tuples_deleted=tuples("doc:1#viewer@user:1"))])
     with monkeypatch.context() as patch:  # as within a day of a full pass
         patch.setattr(progress, "start_of_pass", lambda end_us, _: type(progress).start_of_pass(progress, end_us, 1e9))
         assert await store.history.remove(0) == 1

@@ -24,6 +24,7 @@ from ringward.storage.reads import (
 from tests.conformance.factories import KINDS, Factories
 from tests.support.listings import listed
 from tests.support.store_examples import ALL, attributes, changesets, head_of, listings, tuples
+from tests.support.writes import write_to
 
 _TUPLES = (
     "doc:1#viewer@user:1",
@@ -87,13 +88,13 @@ async def whole(
     ],
 )
 async def test_each_listing_kind_returns_the_expected_ids(store: Storage, listing: Listing, ids: str) -> None:
-    snapshot = await store.write("t1", [Changeset(tuples(*_TUPLES), attributes(*_ATTRIBUTES))])
+    snapshot = await write_to(store, "t1", [Changeset(tuples(*_TUPLES), attributes(*_ATTRIBUTES))])
     assert await whole(store, snapshot, listing) == list(ids)
     assert await whole(store, snapshot, listing, about=1) == list(ids)
 
 
 async def test_listings_are_answered_together_and_aligned(store: Storage) -> None:
-    snapshot = await store.write("t1", [Changeset(tuples(*_TUPLES))])
+    snapshot = await write_to(store, "t1", [Changeset(tuples(*_TUPLES))])
     together: list[Listing] = [
         EntitiesHolding("doc", "owner", "user", "", ["1"]),
         KnownSubjects("user", ""),
@@ -105,17 +106,17 @@ async def test_listings_are_answered_together_and_aligned(store: Storage) -> Non
 
 
 async def test_other_tenants_are_not_listed(store: Storage) -> None:
-    await store.write("t1", [Changeset(tuples(*_TUPLES))])
+    await write_to(store, "t1", [Changeset(tuples(*_TUPLES))])
     assert await whole(store, await head_of(store, "t2"), KnownEntities("doc"), tenant="t2") == []
 
 
 async def test_a_list_shows_its_snapshot_whatever_is_written_since(store: Storage) -> None:
     listing = EntitiesHolding("doc", "viewer", "user", "", ["1"])
-    before = await store.write("t1", [Changeset(tuples("doc:1#viewer@user:1", "doc:2#viewer@user:1"))])
-    after = await store.write(
-        "t1", [Changeset(tuples("doc:3#viewer@user:1"), tuples_deleted=tuples("doc:1#viewer@user:1"))]
+    before = await write_to(store, "t1", [Changeset(tuples("doc:1#viewer@user:1", "doc:2#viewer@user:1"))])
+    after = await write_to(
+        store, "t1", [Changeset(tuples("doc:3#viewer@user:1"), tuples_deleted=tuples("doc:1#viewer@user:1"))]
     )
-    again = await store.write("t1", [Changeset(tuples("doc:1#viewer@user:1"))])
+    again = await write_to(store, "t1", [Changeset(tuples("doc:1#viewer@user:1"))])
     assert await whole(store, before, listing) == ["1", "2"]
     assert await whole(store, after, listing) == ["2", "3"]
     assert await whole(store, again, listing) == ["1", "2", "3"]
@@ -126,7 +127,7 @@ async def test_a_list_shows_its_snapshot_whatever_is_written_since(store: Storag
 async def test_ids_come_in_the_order_of_their_bytes(store: Storage) -> None:
     ids = ["A", "B", "a", "a-", "a.b", "b", "z", "é", "\uffff", "\U0001f600"]
     rows = [RelationTuple("doc", one, "viewer", "user", "1", "") for one in random.Random(1).sample(ids, len(ids))]
-    snapshot = await store.write("t1", [Changeset(rows)])
+    snapshot = await write_to(store, "t1", [Changeset(rows)])
     assert await whole(store, snapshot, EntitiesHolding("doc", "viewer", "user", "", ["1"]), about=3) == ids
     assert await whole(store, snapshot, KnownEntities("doc"), about=3) == ids
 
@@ -138,7 +139,7 @@ async def test_long_lists_join_up_whether_few_subjects_hold_much_or_many_hold_li
 ) -> None:
     chance = random.Random(subjects)
     rows = [RelationTuple("doc", f"{n:04}", "viewer", "user", f"{chance.randrange(subjects)}", "") for n in range(2000)]
-    snapshot = await store.write("t1", [Changeset(rows)])
+    snapshot = await write_to(store, "t1", [Changeset(rows)])
     listing = EntitiesHolding("doc", "viewer", "user", "", [str(n) for n in range(subjects)])
     for about in (7, 500, 5000):
         assert await whole(store, snapshot, listing, about=about) == [f"{n:04}" for n in range(2000)]
@@ -146,7 +147,7 @@ async def test_long_lists_join_up_whether_few_subjects_hold_much_or_many_hold_li
 
 async def test_a_range_has_about_as_many_ids_as_asked_for(store: Storage) -> None:
     rows = [RelationTuple("doc", f"{n:05}", "viewer", "user", f"{n // 100:03}", "") for n in range(10_000)]
-    snapshot = await store.write("t1", [Changeset(rows)])
+    snapshot = await write_to(store, "t1", [Changeset(rows)])
     listing = EntitiesHolding("doc", "viewer", "user", "", [f"{n:03}" for n in range(100)])
     (id_range,) = await store.list_ids("t1", snapshot, [listing], beyond="00499", about=1000)
     assert 500 <= len(id_range.ids) <= 2000
@@ -163,7 +164,7 @@ async def test_lists_equal_a_simple_model_at_every_snapshot(
     with factories.of(kind) as factory:
         store = await factory.open()
         try:
-            snapshots = [await store.write("t1", [changes]) for changes in history]
+            snapshots = [await write_to(store, "t1", [changes]) for changes in history]
             for snapshot in snapshots:
                 rows = (await store.read_tuples("t1", snapshot, TupleFilter(), ALL)).items
                 values = (await store.read_attributes("t1", snapshot, AttributeFilter(), ALL)).items

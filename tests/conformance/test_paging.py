@@ -13,6 +13,7 @@ from ringward.model.tuples import RelationTuple
 from ringward.storage.base import Changeset, Storage
 from ringward.storage.reads import AttributeFilter, PageRequest, TupleFilter
 from tests.support.extended import if_extended
+from tests.support.writes import delete_from, write_to
 
 _FILTERS = [
     TupleFilter(),
@@ -33,8 +34,8 @@ async def pages_of(store: Storage, snapshot: Snapshot, where: TupleFilter, size:
         pages.append(list(page.items))
         if not (token := page.next_token):
             return pages
-        await store.write("t1", [Changeset([RelationTuple("doc", "1", "viewer", "user", f"new{len(pages)}")])])
-        await store.delete("t1", TupleFilter(subject_ids=["7"]), None)
+        await write_to(store, "t1", [Changeset([RelationTuple("doc", "1", "viewer", "user", f"new{len(pages)}")])])
+        await delete_from(store, "t1", TupleFilter(subject_ids=["7"]))
 
 
 @pytest.mark.parametrize("where", _FILTERS)
@@ -43,8 +44,8 @@ async def test_pages_have_no_gaps_and_no_duplicates_while_writes_go_on(
     store: Storage, where: TupleFilter, size: int
 ) -> None:
     written = [RelationTuple("doc", str(1 + i % 2), "viewer", "user", str(i)) for i in range(30)]
-    await store.write("t1", [Changeset(written[:20])])
-    snapshot = await store.write("t1", [Changeset(written[20:])])
+    await write_to(store, "t1", [Changeset(written[:20])])
+    snapshot = await write_to(store, "t1", [Changeset(written[20:])])
     whole = (await store.read_tuples("t1", snapshot, where, PageRequest(1000))).items
     pages = await pages_of(store, snapshot, where, size)
     assert [item for page in pages for item in page] == whole
@@ -56,7 +57,7 @@ async def test_pages_have_no_gaps_and_no_duplicates_while_writes_go_on(
 @pytest.mark.extended
 async def test_wide_selections_page_like_narrow_ones(store: Storage, ids: list[str]) -> None:
     written = [RelationTuple("doc", str(i % 3), "viewer", "user", str(i)) for i in range(9000)]
-    snapshot = await store.write("t1", [Changeset(written)])
+    snapshot = await write_to(store, "t1", [Changeset(written)])
     where = TupleFilter(entity_type="doc", entity_ids=ids)
     expected = [item for item in written if item.entity_id in ids]
     found: list[RelationTuple] = []
@@ -72,9 +73,9 @@ async def test_wide_selections_page_like_narrow_ones(store: Storage, ids: list[s
 async def test_attributes_page_in_order_of_writing(store: Storage) -> None:
     values = [AttributeValue(AttributeKind.INTEGER, i) for i in range(5)]
     written = [Attribute("doc", str(9 - i), "size", value) for i, value in enumerate(values)]
-    snapshot = await store.write("t1", [Changeset((), written)])
+    snapshot = await write_to(store, "t1", [Changeset((), written)])
     first = await store.read_attributes("t1", snapshot, AttributeFilter(), PageRequest(3))
-    await store.write("t1", [Changeset((), written)])
+    await write_to(store, "t1", [Changeset((), written)])
     second = await store.read_attributes("t1", snapshot, AttributeFilter(), PageRequest(3, first.next_token))
     assert [*first.items, *second.items] == written
     assert second.next_token == ""
@@ -82,14 +83,14 @@ async def test_attributes_page_in_order_of_writing(store: Storage) -> None:
 
 async def test_a_page_that_holds_everything_has_no_next(store: Storage) -> None:
     written = [RelationTuple("doc", "1", "viewer", "user", str(i)) for i in range(3)]
-    snapshot = await store.write("t1", [Changeset(written)])
+    snapshot = await write_to(store, "t1", [Changeset(written)])
     page = await store.read_tuples("t1", snapshot, TupleFilter(), PageRequest(3))
     assert (page.items, page.next_token) == (written, "")
 
 
 async def test_tokens_are_base64_of_the_next_row_id(store: Storage) -> None:
     written = [RelationTuple("doc", "1", "viewer", "user", str(i)) for i in range(3)]
-    snapshot = await store.write("t1", [Changeset(written)])
+    snapshot = await write_to(store, "t1", [Changeset(written)])
     page = await store.read_tuples("t1", snapshot, TupleFilter(), PageRequest(1))
     assert base64.b64decode(page.next_token, validate=True).isdigit()
 

@@ -12,6 +12,7 @@ from ringward.model.tuples import RelationTuple, SubjectRef
 from ringward.storage.base import Changeset, Storage
 from ringward.storage.reads import FIRST_SUBJECTS, AttributeFilter, EntityRead, Facts, Wanted
 from tests.support.store_examples import ALL, attributes, head_of, tuples
+from tests.support.writes import write_to
 
 _USER_1 = SubjectRef("user", "1")
 _GROUP = SubjectRef("group", "1", "member")
@@ -24,7 +25,7 @@ async def facts_of(store: Storage, snapshot: Snapshot, wanted: Wanted, subject: 
 
 
 async def test_answers_are_aligned_with_the_reads_which_may_repeat(store: Storage) -> None:
-    snapshot = await store.write("t1", [Changeset(tuples("doc:1#viewer@user:1", "doc:2#owner@user:2"))])
+    snapshot = await write_to(store, "t1", [Changeset(tuples("doc:1#viewer@user:1", "doc:2#owner@user:2"))])
     wanted = Wanted(memberships=("owner", "viewer"))
     asked = [
         EntityRead("doc", "2", SubjectRef("user", "2"), wanted),
@@ -39,7 +40,7 @@ async def test_answers_are_aligned_with_the_reads_which_may_repeat(store: Storag
 
 async def test_a_partial_read_cuts_only_long_lists(store: Storage) -> None:
     groups = tuples(*(f"doc:1#viewer@group:{number:03}#member" for number in range(100)))
-    snapshot = await store.write("t1", [Changeset([*groups, *tuples("doc:1#viewer@user:1", "doc:1#zone@user:1")])])
+    snapshot = await write_to(store, "t1", [Changeset([*groups, *tuples("doc:1#viewer@user:1", "doc:1#zone@user:1")])])
     names, subjects = (("viewer",), ("viewer",), ("zone",)), [row.subject for row in groups]
     partial = Wanted(*names, is_partial=True)
     expected = Facts({"viewer"}, {"viewer": subjects[:FIRST_SUBJECTS]}, {"zone": [_USER_1]}, {})
@@ -52,7 +53,9 @@ async def test_a_partial_read_cuts_only_long_lists(store: Storage) -> None:
 
 async def test_facts_are_grouped_by_kind(store: Storage) -> None:
     written = tuples("doc:1#viewer@user:1", "doc:1#viewer@group:1#member", "doc:1#owner@user:2", "doc:1#parent@doc:2")
-    snapshot = await store.write("t1", [Changeset(written, attributes("doc:1$size|integer:7", "doc:1$owner|string:x"))])
+    snapshot = await write_to(
+        store, "t1", [Changeset(written, attributes("doc:1$size|integer:7", "doc:1$owner|string:x"))]
+    )
     names = ("owner", "parent", "size", "unknown", "viewer")
     assert await facts_of(store, snapshot, Wanted(names, names, names, names)) == Facts(
         memberships={"viewer"},
@@ -77,12 +80,12 @@ async def test_facts_are_grouped_by_kind(store: Storage) -> None:
 )
 async def test_only_requested_facts_are_returned(store: Storage, wanted: Wanted, expected: Facts) -> None:
     written = tuples("doc:1#viewer@user:1", "doc:1#viewer@group:1#member", "doc:1#owner@user:1")
-    snapshot = await store.write("t1", [Changeset(written, attributes("doc:1$size|integer:7"))])
+    snapshot = await write_to(store, "t1", [Changeset(written, attributes("doc:1$size|integer:7"))])
     assert await facts_of(store, snapshot, wanted) == expected
 
 
 async def test_a_membership_is_held_by_exactly_the_subject(store: Storage) -> None:
-    snapshot = await store.write("t1", [Changeset(tuples("doc:1#viewer@group:1#member", "doc:1#owner@group:1"))])
+    snapshot = await write_to(store, "t1", [Changeset(tuples("doc:1#viewer@group:1#member", "doc:1#owner@group:1"))])
     wanted = Wanted(memberships=("owner", "viewer"))
     assert (await facts_of(store, snapshot, wanted, _GROUP)).memberships == {"viewer"}
     assert (await facts_of(store, snapshot, wanted, SubjectRef("group", "1"))).memberships == {"owner"}
@@ -100,7 +103,7 @@ async def test_subjects_come_in_byte_order_of_relation_type_and_id(store: Storag
         SubjectRef("a", "1", "member"), SubjectRef("b", "0", "member"),
     ]  # fmt: skip
     written = [RelationTuple("doc", "1", "viewer", *subject) for subject in reversed(ordered)]
-    snapshot = await store.write("t1", [Changeset(written)])
+    snapshot = await write_to(store, "t1", [Changeset(written)])
     facts = await facts_of(store, snapshot, Wanted(usersets=("viewer",), subjects=("viewer",)))
     assert list(facts.subjects["viewer"]) == ordered
     assert list(facts.usersets["viewer"]) == ordered[7:]
@@ -110,7 +113,7 @@ async def test_subjects_come_in_byte_order_of_relation_type_and_id(store: Storag
 async def test_relations_of_any_width_are_read_whole(store: Storage, count: int) -> None:
     users = [RelationTuple("doc", "1", "viewer", "user", f"{i:05}") for i in range(count)]
     groups = [RelationTuple("doc", "1", "viewer", "group", f"{i:05}", "member") for i in range(count)]
-    snapshot = await store.write("t1", [Changeset(users + groups)])
+    snapshot = await write_to(store, "t1", [Changeset(users + groups)])
     facts = await facts_of(store, snapshot, Wanted((), ("editor", "viewer"), ("editor", "viewer")))
     assert facts.usersets == {"viewer": [item.subject for item in groups]}
     assert facts.subjects == {"viewer": [item.subject for item in users + groups]}
@@ -118,7 +121,7 @@ async def test_relations_of_any_width_are_read_whole(store: Storage, count: int)
 
 async def test_any_number_of_reads_is_answered_whole(store: Storage) -> None:
     written = [RelationTuple("doc", str(i), "viewer", "user", "1") for i in range(0, 2000, 2)]
-    snapshot = await store.write("t1", [Changeset(written)])
+    snapshot = await write_to(store, "t1", [Changeset(written)])
     wanted = Wanted(memberships=("viewer",))
     found = await store.read("t1", snapshot, [EntityRead("doc", str(i), _USER_1, wanted) for i in range(2000)])
     assert [facts.memberships for facts in found] == [{"viewer"}, set()] * 1000
@@ -128,17 +131,17 @@ async def test_any_number_of_reads_is_answered_whole(store: Storage) -> None:
 async def test_any_number_of_names_may_be_wanted(store: Storage, count: int) -> None:
     names = tuple(f"r{i:03}" for i in range(count))
     written = [RelationTuple("doc", "1", name, "user", "1") for name in names[::2]]
-    snapshot = await store.write("t1", [Changeset(written)])
+    snapshot = await write_to(store, "t1", [Changeset(written)])
     facts = await facts_of(store, snapshot, Wanted(memberships=names, usersets=names, subjects=names, attributes=names))
     assert facts == Facts(set(names[::2]), {}, {name: [_USER_1] for name in names[::2]}, {})
 
 
 async def test_a_read_at_an_old_snapshot_answers_as_it_did_then(store: Storage) -> None:
-    old = await store.write("t1", [Changeset(tuples("doc:1#viewer@user:1"), attributes("doc:1$size|integer:1"))])
+    old = await write_to(store, "t1", [Changeset(tuples("doc:1#viewer@user:1"), attributes("doc:1$size|integer:1"))])
     change = Changeset(
         tuples("doc:1#viewer@user:2"), attributes("doc:1$size|integer:2"), tuples_deleted=tuples("doc:1#viewer@user:1")
     )
-    new = await store.write("t1", [change])
+    new = await write_to(store, "t1", [change])
     wanted = Wanted(("viewer",), (), ("viewer",), ("size",))
     then, now = await facts_of(store, old, wanted), await facts_of(store, new, wanted)
     assert then == Facts({"viewer"}, {}, {"viewer": [_USER_1]}, {"size": AttributeValue(AttributeKind.INTEGER, 1)})
@@ -174,7 +177,7 @@ _VALUES: list[tuple[AttributeKind, PlainValue]] = [
 
 async def test_attributes_of_every_kind_come_back_exactly(store: Storage) -> None:
     written = [Attribute("doc", str(i), "value", AttributeValue(*value)) for i, value in enumerate(_VALUES)]
-    snapshot = await store.write("t1", [Changeset((), written)])
+    snapshot = await write_to(store, "t1", [Changeset((), written)])
     wanted = Wanted(attributes=("value",))
     found = await store.read("t1", snapshot, [EntityRead("doc", str(i), _USER_1, wanted) for i in range(len(_VALUES))])
     listed = await store.read_attributes("t1", snapshot, AttributeFilter(), ALL)

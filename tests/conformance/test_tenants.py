@@ -13,6 +13,7 @@ from ringward.model.tuples import RelationTuple, SubjectRef
 from ringward.storage.base import Bundle, Changeset, Storage, Tenant
 from ringward.storage.reads import AttributeFilter, EntityRead, KnownEntities, PageRequest, TupleFilter, Wanted
 from tests.support.store_examples import attributes, attributes_at, head_of, tuples, tuples_at
+from tests.support.writes import delete_from, write_to
 
 _VIEWERS = Wanted(memberships=("viewer",))
 _ALL = Wanted(subjects=("viewer",))
@@ -56,7 +57,7 @@ async def test_deleting_a_tenant_removes_everything_under_it(store: Storage) -> 
     changes = Changeset(tuples("doc:1#viewer@user:1"), attributes("doc:1$size|integer:1"))
     for tenant_id in ("gone", "kept"):
         await store.tenants.create(tenant_id, "")
-        await store.write(tenant_id, [changes])
+        await write_to(store, tenant_id, [changes])
         await store.schemas.write(tenant_id, "entity user {}")
         await store.bundles.write(tenant_id, [Bundle("b", (), ())])
     before = await head_of(store)
@@ -90,27 +91,27 @@ _READS: dict[str, Callable[[Storage, Snapshot], Awaitable[object]]] = {
 async def test_a_snapshot_from_before_a_deletion_is_refused_and_never_read_as_empty(store: Storage, what: str) -> None:
     """A rule with an exclusion would allow what it denied while the tenant had its tuples."""
     many = [RelationTuple("doc", "2", "viewer", "user", str(number)) for number in range(600)]
-    before = await store.write("t1", [Changeset([*tuples("doc:1#viewer@user:1"), *many])])
+    before = await write_to(store, "t1", [Changeset([*tuples("doc:1#viewer@user:1"), *many])])
     await _READS[what](store, before)
     await store.tenants.delete("t1")
     with pytest.raises(SnapshotExpired, match="too old"):
         await _READS[what](store, before)
     await _READS[what](store, await head_of(store))
-    again = await store.write("t1", [Changeset(tuples("doc:1#viewer@user:1"))])
-    await store.delete("t1", TupleFilter(), None)
+    again = await write_to(store, "t1", [Changeset(tuples("doc:1#viewer@user:1"))])
+    await delete_from(store, "t1", TupleFilter())
     assert await tuples_at(store, again) == ["doc:1#viewer@user:1"]
 
 
 async def test_a_deleted_tenant_can_be_registered_anew_and_starts_empty(store: Storage) -> None:
-    await store.write("t1", [Changeset(tuples("doc:1#viewer@user:1"))])
+    await write_to(store, "t1", [Changeset(tuples("doc:1#viewer@user:1"))])
     await store.tenants.delete("t1")
     await store.tenants.create("t1", "again")
-    snapshot = await store.write("t1", [Changeset(tuples("doc:1#viewer@user:1", "doc:2#viewer@user:1"))])
+    snapshot = await write_to(store, "t1", [Changeset(tuples("doc:1#viewer@user:1", "doc:2#viewer@user:1"))])
     assert await tuples_at(store, snapshot) == ["doc:1#viewer@user:1", "doc:2#viewer@user:1"]
 
 
 async def test_an_unregistered_tenant_can_be_deleted_unless_it_is_empty(store: Storage) -> None:
-    await store.write("wild", [Changeset(tuples("doc:1#viewer@user:1"))])
+    await write_to(store, "wild", [Changeset(tuples("doc:1#viewer@user:1"))])
     await store.tenants.delete("wild")
     assert await tuples_at(store, (await store.head("wild")).snapshot, tenant="wild") == []
     with pytest.raises(NotFound) as caught:

@@ -10,6 +10,7 @@ from ringward.model.errors import SnapshotExpired
 from ringward.storage.base import Changeset, Storage, StoredSince
 from ringward.storage.reads import TupleFilter
 from tests.support.store_examples import attributes, head_of, tuples, tuples_at
+from tests.support.writes import delete_from, write_to
 
 
 def now() -> datetime:
@@ -19,11 +20,11 @@ def now() -> datetime:
 async def test_the_state_at_a_time_is_what_was_written_until_then(store: Storage) -> None:
     times, states = [now()], [[]]
     for number in range(5):
-        await store.write("t1", [Changeset(tuples(f"doc:{number}#viewer@user:1"))])
-        await store.write("other", [Changeset(tuples("doc:1#viewer@user:1"))])
+        await write_to(store, "t1", [Changeset(tuples(f"doc:{number}#viewer@user:1"))])
+        await write_to(store, "other", [Changeset(tuples("doc:1#viewer@user:1"))])
         times.append(now())
         states.append([*states[-1], f"doc:{number}#viewer@user:1"])
-    await store.delete("t1", TupleFilter(), None)
+    await delete_from(store, "t1", TupleFilter())
     for time, state in zip(times, states, strict=True):
         assert await tuples_at(store, await store.times.snapshot_at(time)) == state
     for time in (now(), now() + timedelta(days=1)):
@@ -33,9 +34,9 @@ async def test_the_state_at_a_time_is_what_was_written_until_then(store: Storage
 async def test_a_snapshot_has_the_time_of_its_newest_commit(store: Storage) -> None:
     assert await store.times.time_of(await head_of(store)) is None
     before = now()
-    first = await store.write("t1", [Changeset(tuples("doc:1#viewer@user:1"))])
+    first = await write_to(store, "t1", [Changeset(tuples("doc:1#viewer@user:1"))])
     between = now()
-    second = await store.write("other", [])
+    second = await write_to(store, "other", [])
     for snapshot, since, until in ((first, before, between), (second, between, now())):
         time = await store.times.time_of(snapshot)
         assert time is not None
@@ -48,16 +49,16 @@ async def test_a_snapshot_has_the_time_of_its_newest_commit(store: Storage) -> N
 
 async def test_a_time_whose_state_was_collected_is_refused(store: Storage) -> None:
     before = now()
-    await store.write("t1", [Changeset(tuples("doc:1#viewer@user:1"))])
+    await write_to(store, "t1", [Changeset(tuples("doc:1#viewer@user:1"))])
     between = now()
-    await store.write("t1", [Changeset(tuples("doc:2#viewer@user:1"))])
+    await write_to(store, "t1", [Changeset(tuples("doc:2#viewer@user:1"))])
     await store.collect_garbage(0)
     for time in (before, between):
         with pytest.raises(
             SnapshotExpired, match=f"the state of {time:%Y-%m-%d}T.*Z has been collected; the oldest is"
         ):
             await store.times.snapshot_at(time)
-    await store.write("t1", [Changeset(tuples("doc:3#viewer@user:1"))])
+    await write_to(store, "t1", [Changeset(tuples("doc:3#viewer@user:1"))])
     assert len(await tuples_at(store, await store.times.snapshot_at(now()))) == 3
 
 
@@ -65,7 +66,7 @@ async def test_each_fact_has_the_time_it_was_written(store: Storage) -> None:
     written, bounds = [], [now()]
     for number in range(3):
         some = tuples(f"doc:{number}#viewer@user:1"), attributes(f"doc:{number}$size|integer:1")
-        await store.write("t1", [Changeset(*some)])
+        await write_to(store, "t1", [Changeset(*some)])
         written.append(some)
         bounds.append(now())
     snapshot = await head_of(store)
@@ -78,11 +79,11 @@ async def test_each_fact_has_the_time_it_was_written(store: Storage) -> None:
 
 async def test_a_fact_counts_from_its_last_writing(store: Storage) -> None:
     fact, size = tuples("doc:1#viewer@group:1#member"), attributes("doc:1$size|integer:1")
-    old = await store.write("t1", [Changeset(fact, size)])
-    await store.delete("t1", TupleFilter(), None)
+    old = await write_to(store, "t1", [Changeset(fact, size)])
+    await delete_from(store, "t1", TupleFilter())
     between = now()
-    await store.write("t1", [Changeset(fact, attributes("doc:1$size|integer:2"))])
-    await store.write("t1", [Changeset(fact, attributes("doc:1$size|integer:2"))])
+    await write_to(store, "t1", [Changeset(fact, attributes("doc:1$size|integer:2"))])
+    await write_to(store, "t1", [Changeset(fact, attributes("doc:1$size|integer:2"))])
     after = now()
     assert [found.time < between for found in await _since(store, old, [*fact, *size])] == [True, True]
     assert [between < found.time < after for found in await _since(store, await head_of(store), [*fact, *size])] == [
@@ -94,7 +95,7 @@ async def test_a_fact_counts_from_its_last_writing(store: Storage) -> None:
 async def test_a_missing_fact_has_no_time(store: Storage) -> None:
     fact = tuples("doc:1#viewer@user:1")
     empty = await head_of(store)
-    snapshot = await store.write("t1", [Changeset(fact)])
+    snapshot = await write_to(store, "t1", [Changeset(fact)])
     missing = [*tuples("doc:1#viewer@user:2", "doc:1#viewer@user:1#member"), *attributes("doc:1$size|integer:1")]
     assert await store.times.stored_since("t1", snapshot, missing) == [None, None, None]
     assert await store.times.stored_since("other", snapshot, fact) == [None]
@@ -104,12 +105,12 @@ async def test_a_missing_fact_has_no_time(store: Storage) -> None:
 
 async def test_a_fact_older_than_the_horizon_has_an_upper_bound_time(store: Storage) -> None:
     fact, size = tuples("doc:1#viewer@user:1"), attributes("doc:1$size|integer:1")
-    await store.write("t1", [Changeset(fact, size)])
+    await write_to(store, "t1", [Changeset(fact, size)])
     written = now()
     for _ in range(2):
-        await store.write("other", [])
+        await write_to(store, "other", [])
     await store.collect_garbage(0)
-    await store.write("t1", [])
+    await write_to(store, "t1", [])
     for _ in range(2):
         for found in await _since(store, await head_of(store), [*fact, *size]):
             assert found.is_at_latest
@@ -119,8 +120,8 @@ async def test_a_fact_older_than_the_horizon_has_an_upper_bound_time(store: Stor
 
 async def test_times_are_unavailable_at_a_collected_snapshot(store: Storage) -> None:
     fact = tuples("doc:1#viewer@user:1")
-    old = await store.write("t1", [Changeset(fact)])
-    await store.delete("t1", TupleFilter(), None)
+    old = await write_to(store, "t1", [Changeset(fact)])
+    await delete_from(store, "t1", TupleFilter())
     await store.collect_garbage(0)
     with pytest.raises(SnapshotExpired):
         await store.times.stored_since("t1", old, fact)
@@ -128,7 +129,7 @@ async def test_times_are_unavailable_at_a_collected_snapshot(store: Storage) -> 
 
 async def test_a_thousand_facts_have_their_times(store: Storage) -> None:
     facts = tuples(*(f"doc:{number}#viewer@user:1" for number in range(1000)))
-    snapshot = await store.write("t1", [Changeset(facts)])
+    snapshot = await write_to(store, "t1", [Changeset(facts)])
     assert len({found.time for found in await _since(store, snapshot, facts)}) == 1
 
 

@@ -14,6 +14,7 @@ from ringward.storage.versions import MAX_CHANGED_ROWS, MAX_ENTITY_ROWS, TenantU
 from tests.conformance.factories import DURABLE_KINDS, StoreFactory
 from tests.support.store_examples import EVERY_TUPLE, attributes, tuples
 from tests.support.store_reads import DOC, scanned, update_since, viewers, xid
+from tests.support.writes import delete_from, write_to
 
 ANN, BOB, TEAM = tuples("doc:1#viewer@user:ann", "doc:1#viewer@user:bob", "doc:1#viewer@group:a#member")
 SMALL, LARGE = attributes("doc:1$size|integer:1", "doc:1$size|integer:2")
@@ -22,7 +23,7 @@ SMALL, LARGE = attributes("doc:1$size|integer:1", "doc:1$size|integer:2")
 async def test_first_head_shows_all_writes_and_the_latest_schema(store: Storage) -> None:
     await store.schemas.write("t1", "first")
     version = await store.schemas.write("t1", "second")
-    written = await store.write("t1", [Changeset([ANN])])
+    written = await write_to(store, "t1", [Changeset([ANN])])
     head, changed, tenants, _ = await store.read_head(None, {"t1": None, "other": None})
     assert head.snapshot.covers(written)
     assert changed is None
@@ -35,7 +36,7 @@ async def test_repeated_head_reads_notice_schema_and_data_writes(store: Storage)
         for _ in range(3):
             head, _, tenants, _ = await store.read_head(head, {"t1": head.snapshot})
             assert tenants == {"t1": TenantUpdate(version, 0, Versions())}
-        await store.write("other", [Changeset([item])])
+        await write_to(store, "other", [Changeset([item])])
         head, changed, _, _ = await store.read_head(head, {})
         assert changed == {"other"}
         version = await store.schemas.write("t1", "text")
@@ -44,10 +45,10 @@ async def test_repeated_head_reads_notice_schema_and_data_writes(store: Storage)
 
 
 async def test_changes_have_each_version_once(store: Storage) -> None:
-    first = await store.write("t1", [Changeset([ANN, TEAM], [SMALL])])
-    second = await store.write("t1", [Changeset([BOB, TEAM], [LARGE], [ANN])])
-    await store.write("other", [Changeset([ANN], [SMALL])])
-    third = await store.write("t1", [Changeset([ANN], tuples_deleted=[BOB])])
+    first = await write_to(store, "t1", [Changeset([ANN, TEAM], [SMALL])])
+    second = await write_to(store, "t1", [Changeset([BOB, TEAM], [LARGE], [ANN])])
+    await write_to(store, "other", [Changeset([ANN], [SMALL])])
+    third = await write_to(store, "t1", [Changeset([ANN], tuples_deleted=[BOB])])
     changes = (await update_since(store, first)).changes
     assert changes is not None
     one, two, three = map(xid, (first, second, third))
@@ -57,10 +58,10 @@ async def test_changes_have_each_version_once(store: Storage) -> None:
 
 @pytest.mark.extended
 async def test_too_many_changes_affect_only_their_tenant(store: Storage) -> None:
-    start = await store.write("t1", [])
-    second = await store.write("t1", [Changeset(attributes_written=[SMALL])])
-    await store.write("t1", [Changeset(viewers(MAX_CHANGED_ROWS))])
-    written = await store.write("other", [Changeset([ANN])])
+    start = await write_to(store, "t1", [])
+    second = await write_to(store, "t1", [Changeset(attributes_written=[SMALL])])
+    await write_to(store, "t1", [Changeset(viewers(MAX_CHANGED_ROWS))])
+    written = await write_to(store, "other", [Changeset([ANN])])
     tenants = (await store.read_head(None, {"t1": start, "other": start})).tenants
     assert tenants["t1"].changes is None
     assert tenants["other"].changes == Versions(((*ANN, xid(written), 0),))
@@ -74,7 +75,7 @@ async def test_too_many_changes_affect_only_their_tenant(store: Storage) -> None
     [Snapshot(0, 0), Snapshot(2**40, 2**40), Snapshot(2**70, 2**70), Snapshot(5, 3), Snapshot(1, 2, frozenset({9}))],
 )
 async def test_foreign_snapshot_has_no_changes(store: Storage, since: Snapshot) -> None:
-    await store.write("t1", [Changeset([ANN])])
+    await write_to(store, "t1", [Changeset([ANN])])
     assert (await update_since(store, since)).changes is None
 
 
@@ -86,8 +87,8 @@ async def test_head_of_another_timeline_has_no_changes(store: Storage) -> None:
 
 @pytest.mark.parametrize("name", ["a\0b", "\ud800"], ids=["nul", "surrogate"])
 async def test_unstorable_name_finds_nothing_and_does_not_fail_others(store: Storage, name: str) -> None:
-    start = await store.write("t1", [])
-    written = await store.write("t1", [Changeset([ANN])])
+    start = await write_to(store, "t1", [])
+    written = await write_to(store, "t1", [Changeset([ANN])])
     tenants = (await store.read_head(None, {name: start, "t1": start})).tenants
     assert tenants[name] == TenantUpdate("", 0, Versions())
     assert tenants["t1"].changes == Versions(((*ANN, xid(written), 0),))
@@ -99,7 +100,7 @@ async def test_unstorable_name_finds_nothing_and_does_not_fail_others(store: Sto
 
 async def test_tenant_deletion_is_reported_until_the_horizon_passes_it(store: Storage) -> None:
     await store.schemas.write("t1", "text")
-    before = await store.write("t1", [Changeset([ANN])])
+    before = await write_to(store, "t1", [Changeset([ANN])])
     await store.tenants.delete("t1")
     head, _, tenants, _ = await store.read_head(None, {"t1": before})
     assert tenants["t1"] == TenantUpdate("", xid(head.snapshot), None)
@@ -113,10 +114,10 @@ async def test_tenant_deletion_is_reported_until_the_horizon_passes_it(store: St
 
 
 async def test_scan_is_sorted_and_hides_later_transactions(store: Storage) -> None:
-    one = xid(await store.write("t1", [Changeset([TEAM, BOB, ANN], [SMALL])]))
-    await store.write("t2", [Changeset([ANN], [SMALL])])
-    second = await store.write("t1", [Changeset([], [LARGE], [ANN])])
-    await store.write("t1", [Changeset([ANN], [SMALL], [BOB])])
+    one = xid(await write_to(store, "t1", [Changeset([TEAM, BOB, ANN], [SMALL])]))
+    await write_to(store, "t2", [Changeset([ANN], [SMALL])])
+    second = await write_to(store, "t1", [Changeset([], [LARGE], [ANN])])
+    await write_to(store, "t1", [Changeset([ANN], [SMALL], [BOB])])
     assert await scanned(store, second) == (
         [(*ANN, one, xid(second)), (*BOB, one, 0), (*TEAM, one, 0)],
         [(*SMALL, one, xid(second)), (*LARGE, xid(second), 0)],
@@ -126,12 +127,12 @@ async def test_scan_is_sorted_and_hides_later_transactions(store: Storage) -> No
 async def test_scan_yields_each_version_once_while_rows_expire(store: Storage) -> None:
     first, *items = viewers(2100)  # one version, then pairs: pages end between the versions of a tuple
     sizes = [SMALL._replace(entity_id=item.subject_id) for item in items]
-    one = xid(await store.write("t1", [Changeset([first, *items], sizes)]))
-    at = await store.write("t1", [Changeset(tuples_deleted=items), Changeset(items)])
+    one = xid(await write_to(store, "t1", [Changeset([first, *items], sizes)]))
+    at = await write_to(store, "t1", [Changeset(tuples_deleted=items), Changeset(items)])
     pages = []
     async for page in store.scan_versions("t1", at):
         pages.append(page)
-        await store.delete("t1", EVERY_TUPLE, None)
+        await delete_from(store, "t1", EVERY_TUPLE)
     pairs = [(*item, *span) for item in items for span in ((one, xid(at)), (xid(at), 0))]
     assert [row for page in pages for row in page.tuples] == [(*first, one, 0), *pairs]
     assert [row for page in pages for row in page.attributes] == [(*size, one, 0) for size in sizes]
@@ -139,25 +140,25 @@ async def test_scan_yields_each_version_once_while_rows_expire(store: Storage) -
 
 @pytest.mark.parametrize("cause", ["collection", "deletion"])
 async def test_scan_fails_if_its_rows_are_removed(store: Storage, cause: str) -> None:
-    pages = store.scan_versions("t1", await store.write("t1", [Changeset(viewers(2100))]))
+    pages = store.scan_versions("t1", await write_to(store, "t1", [Changeset(viewers(2100))]))
     await anext(pages)
-    await store.delete("t1", EVERY_TUPLE, None)
+    await delete_from(store, "t1", EVERY_TUPLE)
     await (store.collect_garbage(0) if cause == "collection" else store.tenants.delete("t1"))
     with pytest.raises(SnapshotExpired):
         await anext(pages)
 
 
 async def test_count_has_live_rows_up_to_the_limit(store: Storage) -> None:
-    await store.write("t1", [Changeset([ANN, *viewers(5100)], [SMALL])])
-    await store.write("t1", [Changeset([], [LARGE], [ANN])])
-    await store.write("t2", [Changeset([ANN])])
+    await write_to(store, "t1", [Changeset([ANN, *viewers(5100)], [SMALL])])
+    await write_to(store, "t1", [Changeset([], [LARGE], [ANN])])
+    await write_to(store, "t2", [Changeset([ANN])])
     assert [await store.count_versions("t1", limit) for limit in (0, 7, 2**40)] == [0, 7, 5101]
 
 
 async def test_read_returns_the_visible_versions_to_each_caller(store: Storage) -> None:
-    one = xid(await store.write("t1", [Changeset([TEAM, BOB, ANN], [SMALL])]))
-    at = await store.write("t1", [Changeset([], [LARGE], [ANN])])
-    await store.write("t1", [Changeset([ANN], [SMALL], [BOB])])
+    one = xid(await write_to(store, "t1", [Changeset([TEAM, BOB, ANN], [SMALL])]))
+    at = await write_to(store, "t1", [Changeset([], [LARGE], [ANN])])
+    await write_to(store, "t1", [Changeset([ANN], [SMALL], [BOB])])
     missing = [EntityRef("doc", f"x{number}") for number in range(600)]
     found = await asyncio.gather(
         *(store.read_versions("t1", at, some) for some in ([DOC], [DOC, DOC], [*missing, DOC]))
@@ -167,7 +168,7 @@ async def test_read_returns_the_visible_versions_to_each_caller(store: Storage) 
 
 
 async def test_read_returns_none_for_an_entity_with_too_many_rows(store: Storage) -> None:
-    at = await store.write("t1", [Changeset(viewers(MAX_ENTITY_ROWS) + viewers(MAX_ENTITY_ROWS, "2"), [SMALL])])
+    at = await write_to(store, "t1", [Changeset(viewers(MAX_ENTITY_ROWS) + viewers(MAX_ENTITY_ROWS, "2"), [SMALL])])
     wide, full = await store.read_versions("t1", at, [DOC, EntityRef("doc", "2")])
     assert wide is None
     assert full == Versions([(*item, xid(at), 0) for item in viewers(MAX_ENTITY_ROWS, "2")], [])
@@ -181,17 +182,17 @@ async def test_closed_store_reads_no_head(store: Storage) -> None:
 
 
 async def test_transactions_without_effect_have_no_changes(store: Storage) -> None:
-    start = await store.write("t1", [Changeset([ANN])])
-    await store.write("t1", [Changeset([ANN])])
-    await store.write("t1", [Changeset([BOB], [SMALL], [BOB], [SMALL.key])])
-    await store.delete("t1", None, None)
+    start = await write_to(store, "t1", [Changeset([ANN])])
+    await write_to(store, "t1", [Changeset([ANN])])
+    await write_to(store, "t1", [Changeset([BOB], [SMALL], [BOB], [SMALL.key])])
+    await delete_from(store, "t1")
     assert (await update_since(store, start)).changes == Versions()
 
 
 async def test_head_read_during_a_collection_has_all_changes_or_none(store: Storage) -> None:
-    start = await store.write("t1", [])
-    await store.write("t1", [Changeset(viewers(6000))])
-    await store.delete("t1", EVERY_TUPLE, None)
+    start = await write_to(store, "t1", [])
+    await write_to(store, "t1", [Changeset(viewers(6000))])
+    await delete_from(store, "t1", EVERY_TUPLE)
     collecting = asyncio.create_task(store.collect_garbage(0))
     while not collecting.done():
         changes = (await update_since(store, start)).changes
@@ -204,9 +205,9 @@ async def test_head_read_during_a_collection_has_all_changes_or_none(store: Stor
 @pytest.mark.parametrize("factory", DURABLE_KINDS, indirect=True)
 async def test_reopened_store_has_earlier_changes_and_schemas(factory: StoreFactory) -> None:
     store = await factory.open()
-    start = await store.write("t1", [])
+    start = await write_to(store, "t1", [])
     version = await store.schemas.write("t1", "text")
-    written = await store.write("t1", [Changeset([ANN])])
+    written = await write_to(store, "t1", [Changeset([ANN])])
     await store.close()
     store = await factory.open()
     assert await update_since(store, start) == TenantUpdate(version, 0, Versions(((*ANN, xid(written), 0),)))

@@ -15,6 +15,7 @@ from ringward.model.tuples import RelationTuple
 from ringward.node.settings import DatabaseEngine, DatabaseSettings
 from ringward.node.stores import opened_storage
 from ringward.storage.base import Changeset
+from tests.support.writes import write_to
 
 
 @pytest.fixture(autouse=True)
@@ -36,7 +37,7 @@ async def modes_in_use(settings: DatabaseSettings) -> dict[str, int]:
     """Of the database and the files beside it, while it is written."""
     async with opened_storage(settings) as storage:
         changes = Changeset(tuples_written=(RelationTuple("doc", "1", "viewer", "user", "ann"),))
-        await storage.write("t1", (changes,))
+        await write_to(storage, "t1", (changes,))
         return {file.name: mode_of(file) for file in settings.path.parent.iterdir() if file.suffix != ".lock"}
 
 

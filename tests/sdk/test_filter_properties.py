@@ -33,6 +33,7 @@ from tests.support.cases import PERMISSIONS, RELATIONS, TYPES, cases
 from tests.support.database_clock import START, DatabaseClock
 from tests.support.naive import NaiveEvaluator
 from tests.support.pipeline import Pipeline
+from tests.support.writes import write_to
 
 KEY = "0b9f6f0e-7c1d-4e55-9a3b-5d2f4c6e8a10"
 IDS = {  # for a and b, which a careless comparison confuses, and one that Ringward has never seen
@@ -132,8 +133,10 @@ async def filters_of(case, periods, requests):
     service, found = LookupService(Pipeline(store).invoker), []
     half = len(case.tuples) // 2
     for part in (case.tuples[:half], case.tuples[half:]):  # so that both the scan and the changes find exceptions
-        await store.write(
-            "t1", [Changeset(part, case.attributes, periods={row: periods[row] for row in part if row in periods})]
+        await write_to(
+            store,
+            "t1",
+            [Changeset(part, case.attributes, periods={row: periods[row] for row in part if row in periods})],
         )
         clock.set(10 * bool(found))
         await store.apply_due("t1")

@@ -15,6 +15,7 @@ from ringward.storage.reads import EntityRead, KnownEntities, Wanted
 from ringward.storage.sqlite import SqliteStorage
 from ringward.storage.traced import TracedReads
 from tests.support.traces import KeptTraces
+from tests.support.writes import write_to
 
 ROW = RelationTuple.parse("doc:1#viewer@user:ann")
 READ = EntityRead("doc", "1", SubjectRef("user", "ann"), Wanted(memberships=("viewer",)))
@@ -37,7 +38,7 @@ async def everything_of(reads: TracedReads | SqliteStorage, snapshot: Snapshot) 
 
 
 async def test_traced_reads_return_the_same_results_and_record_spans(store: SqliteStorage) -> None:
-    snapshot = await store.write("t1", [Changeset((ROW,))])
+    snapshot = await write_to(store, "t1", [Changeset((ROW,))])
     traces = KeptTraces()
     with traces.call():
         found = await everything_of(TracedReads(store), snapshot)
@@ -47,7 +48,7 @@ async def test_traced_reads_return_the_same_results_and_record_spans(store: Sqli
 
 
 async def test_untraced_reads_are_not_wrapped(store: SqliteStorage) -> None:
-    snapshot = await store.write("t1", [Changeset((ROW,))])
+    snapshot = await write_to(store, "t1", [Changeset((ROW,))])
     reads = TracedReads(store)
     assert await everything_of(reads, snapshot) == await everything_of(store, snapshot)
     reading = reads.read("t1", snapshot, [READ])

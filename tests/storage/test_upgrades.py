@@ -20,6 +20,7 @@ from tests.support.extended import if_extended
 from tests.support.releases import FIRST_RELEASE, PREVIOUS_RELEASE, node_running, program_of
 from tests.support.store_examples import attributes_at, head_of, tuples, tuples_at
 from tests.support.store_reads import changes, entries
+from tests.support.writes import write_to
 
 SCHEMA = "entity user {} entity doc { relation viewer @user  attribute public boolean }"
 OLD, NEW, LATE = (f"doc:{name}#viewer@user:ann" for name in ("old", "new", "late"))
@@ -44,9 +45,9 @@ async def verify_and_write(store, token):
     assert await store.bundles.read("t1", "kept")
     assert (await store.head("t1")).schema_version
     assert await changes(store, "t1") == []
-    await store.write("t1", [Changeset(tuples(NEW))], author=ANN)
+    await write_to(store, "t1", [Changeset(tuples(NEW))], author=ANN)
     await store.tenants.create("gone", "name")
-    await store.write("gone", [Changeset(tuples(NEW))], author=ANN)
+    await write_to(store, "gone", [Changeset(tuples(NEW))], author=ANN)
 
 
 async def change_everything(old):

@@ -20,6 +20,7 @@ from ringward.node.check_stack import CheckStack
 from ringward.node.settings import NodeSettings
 from ringward.storage.base import Changeset
 from ringward.storage.sqlite import SqliteStorage
+from tests.support.writes import write_to
 
 SCHEMA = """
 entity user {}
@@ -131,7 +132,7 @@ async def write(storage, *rows, deleted=(), tenant="t1"):
     tuples = [RelationTuple.parse(row) for row in rows if "$" not in row]
     attributes = [Attribute.parse(row) for row in rows if "$" in row]
     changes = Changeset(tuples, attributes, [RelationTuple.parse(row) for row in deleted])
-    return encode_snap_token(await storage.write(tenant, [changes]), storage.mark)
+    return encode_snap_token(await write_to(storage, tenant, [changes]), storage.mark)
 
 
 @pytest.fixture

@@ -62,9 +62,10 @@ class State:
             for item in self.matching(where):
                 if isinstance(item, Attribute):
                     del self.attributes[item.key]
-                elif item not in change.writes.tuples_written:
+                elif item not in change.tuples_written:
                     del self.tuples[item]
-        self.apply(change.writes)
+        for changes in change.writes:
+            self.apply(changes)
 
     def matching(self, where: DataFilter) -> list[RelationTuple] | list[Attribute]:
         if isinstance(where, RelationTuple):

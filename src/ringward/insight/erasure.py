@@ -115,7 +115,8 @@ class ErasureService:
                 tuples_deleted=[key for key in keys if isinstance(key, RelationTuple)],
                 attributes_deleted=[key for key in keys if isinstance(key, EntityAttribute)],
             )
-            return AppliedChange(await self._storage.write(erasure.tenant, [changes], author=author), len(keys))
+            applied = await self._storage.apply(erasure.tenant, AtomicChange(writes=[changes]), author=author)
+            return applied._replace(deleted=len(keys))
 
     async def _mentions_of(self, tenant: str, subject: EntityRef, plan: Plan | None) -> SubjectMentions:
         """Decide whether the id without its type means the subject, since an entity of another type may have it too.

@@ -18,6 +18,7 @@ from ringward.model.tuples import EntityRef, RelationTuple, SubjectRef
 from ringward.storage.base import Changeset
 from ringward.storage.sqlite import SqliteStorage
 from tests.support.pipeline import Pipeline, rows_snapshot
+from tests.support.writes import write_to
 
 OPEN = "entity user {} entity doc { relation viewer @user  relation owner @user  permission view = viewer or owner }"
 STRICT = "entity user {} entity doc { relation viewer @user  relation owner @user  permission view = owner }"
@@ -50,11 +51,11 @@ def invoker(storage: CountingStorage) -> Invoker:
 
 
 async def write(storage: CountingStorage, *rows: RelationTuple) -> Snapshot:
-    return await storage.write("t1", [Changeset(tuples_written=rows)])
+    return await write_to(storage, "t1", [Changeset(tuples_written=rows)])
 
 
 async def delete(storage: CountingStorage, *rows: RelationTuple) -> Snapshot:
-    return await storage.write("t1", [Changeset(tuples_deleted=rows)])
+    return await write_to(storage, "t1", [Changeset(tuples_deleted=rows)])
 
 
 async def may_view(invoker: Invoker, *users: str, snap_token: str = "", schema_version: str = "") -> list[bool]:

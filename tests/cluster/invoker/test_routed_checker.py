@@ -24,6 +24,7 @@ from ringward.storage.base import Changeset
 from ringward.storage.sqlite import SqliteStorage
 from tests.support.pipeline import rows_snapshot
 from tests.support.two_stacks import ME, PEER, TwoStacks
+from tests.support.writes import write_to
 
 SCHEMA = "entity user {} entity doc { relation viewer @user  permission view = viewer }"
 
@@ -51,11 +52,11 @@ async def node(storage: SqliteStorage) -> AsyncIterator[TwoStacks]:
 
 
 async def share(storage: SqliteStorage, user: str, doc: str = "plan") -> None:
-    await storage.write("t1", [Changeset([RelationTuple("doc", doc, "viewer", "user", user)])])
+    await write_to(storage, "t1", [Changeset([RelationTuple("doc", doc, "viewer", "user", user)])])
 
 
 async def unshare(storage: SqliteStorage, user: str, doc: str = "plan") -> None:
-    await storage.write("t1", [Changeset(tuples_deleted=[RelationTuple("doc", doc, "viewer", "user", user)])])
+    await write_to(storage, "t1", [Changeset(tuples_deleted=[RelationTuple("doc", doc, "viewer", "user", user)])])
 
 
 async def may_view(node: TwoStacks, *users: str, doc: str = "plan", version: str = "", token: str = "") -> list[bool]:
@@ -299,7 +300,7 @@ async def test_costly_mode_answers_cheap_in_memory_checks_locally(storage: Sqlit
     groups = [
         RelationTuple("doc", "wide", "viewer", "doc", str(n), "view") for n in range(2 * routed_checker.CHEAP_STEPS)
     ]
-    await storage.write("t1", [Changeset(groups)])
+    await write_to(storage, "t1", [Changeset(groups)])
     async with TwoStacks(storage, forwards_all=False).connected() as node:
         user = node.user_of(PEER)
         await share(storage, user, "7")

@@ -20,6 +20,7 @@ from ringward.storage.sqlite import SqliteStorage
 from tests.support.eventually import wait_until
 from tests.support.patience import PATIENCE_S
 from tests.support.seeds import seeded
+from tests.support.writes import write_to
 
 KEPT = 5
 
@@ -64,7 +65,7 @@ async def tails(storage: CountingStorage) -> AsyncIterator[Tails[int]]:
 async def write(storage: SqliteStorage, tenant: str = "t1", times: int = 1) -> int:
     """Commit so often; the number of the last."""
     for _ in range(times):
-        snapshot = await storage.write(tenant, [])
+        snapshot = await write_to(storage, tenant, [])
     return snapshot.xmax - 1
 
 
@@ -163,7 +164,7 @@ async def test_a_tail_keeps_few_commits_if_they_are_large_but_always_the_newest(
 
     async def write_rows(many: int) -> int:
         rows = [RelationTuple("doc", str(many), "viewer", "user", str(i)) for i in range(many)]
-        snapshot = await storage.write("t1", [Changeset(rows)])
+        snapshot = await write_to(storage, "t1", [Changeset(rows)])
         return snapshot.xmax - 1
 
     async with tails.following("t1", None) as cursor:
@@ -411,9 +412,9 @@ async def test_tails_share_one_budget_of_bytes(storage: CountingStorage) -> None
 
 
 async def test_a_new_follower_does_not_join_a_tail_of_a_lost_history(storage, tails):
-    first = await storage.write("t1", [])
+    first = await write_to(storage, "t1", [])
     async with tails.following("t1", None) as old:
-        await storage.write("t1", [])
+        await write_to(storage, "t1", [])
         assert await old.next(PATIENCE_S) == 2
         old._tail.position = old._tail.position._replace(epoch=1)
         async with tails.following("t1", first) as new:

@@ -21,6 +21,7 @@ from tests.insight.explain.explaining import SCHEMA
 from tests.support.cases import cases
 from tests.support.naive import NaiveEvaluator
 from tests.support.width import is_wide
+from tests.support.writes import write_to
 
 __all__ = ("is_wide",)
 
@@ -41,7 +42,7 @@ async def forecasts(schema, periods, verdicts, *, attributes=(), context=NO_CONT
     store = await SqliteStorage.open(None, clock=lambda: NOW)
     try:
         timed = {row: period for row, period in periods.items() if period != ALWAYS}
-        snapshot = await store.write("t1", [Changeset(tuple(periods), attributes, periods=timed)])
+        snapshot = await write_to(store, "t1", [Changeset(tuple(periods), attributes, periods=timed)])
         plan, found = Plan(schema), []
         for question, verdict in verdicts.items():
             request = ExplainRequest(CheckRequest("t1", (question,), 10_000, context=context))

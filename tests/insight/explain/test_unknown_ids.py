@@ -10,6 +10,7 @@ from ringward.model.check import CheckRequest, Context, Question
 from ringward.model.tuples import EntityRef, RelationTuple, SubjectRef
 from ringward.storage.base import Changeset
 from ringward.storage.sqlite import SqliteStorage
+from tests.support.writes import write_to
 
 UUID = "f47ac10b-58cc-4372-a567-0e02b2c3d479"
 EMAIL = "maria.lopez@example.com"
@@ -41,7 +42,7 @@ def test_numbers_and_short_ids_are_not_similar(given, stored):
 @pytest.mark.extended
 async def test_similar_ids_are_found_with_bounded_reads_among_many(store, monkeypatch):
     others = [viewer(str(uuid5(NAMESPACE_URL, str(n))), f"{chr(97 + n % 26)}{n}@example.com") for n in range(8000)]
-    snapshot = await store.write("t1", [Changeset([*others, viewer(UUID, EMAIL)])])
+    snapshot = await write_to(store, "t1", [Changeset([*others, viewer(UUID, EMAIL)])])
     list_ids, read = store.list_ids, []
 
     async def counted(*arguments, **options):
@@ -60,9 +61,9 @@ async def test_similar_ids_are_found_with_bounded_reads_among_many(store, monkey
 
 
 async def test_ids_of_the_history_the_context_and_wildcards_are_known(store):
-    await store.write("t1", [Changeset([viewer("old", "left")])])
-    await store.write("t2", [Changeset([viewer("other", "tenant")])])
-    snapshot = await store.write("t1", [Changeset(tuples_deleted=[viewer("old", "left")])])
+    await write_to(store, "t1", [Changeset([viewer("old", "left")])])
+    await write_to(store, "t2", [Changeset([viewer("other", "tenant")])])
+    snapshot = await write_to(store, "t1", [Changeset(tuples_deleted=[viewer("old", "left")])])
     assert not await unknown(store, snapshot, "left", "old")
     assert not await unknown(store, snapshot, "*", "new", context=[viewer("new", "x")])
     assert await unknown(store, snapshot, "tenant", "other") == {"tenant": [], "other": []}

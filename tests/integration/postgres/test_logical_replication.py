@@ -16,6 +16,7 @@ from tests.support.pipeline import Pipeline, write
 from tests.support.postgres import migrate, postgres_server
 from tests.support.programs import finished
 from tests.support.store_examples import head_of, tuples, tuples_at
+from tests.support.writes import write_to
 
 OPEN = "entity user {} entity doc { relation viewer @user relation banned @user permission view = viewer }"
 WITH_BANS = OPEN.replace("= viewer", "= viewer not banned")
@@ -69,12 +70,12 @@ async def test_a_switch_keeps_times_and_takes_new_schemas_and_writes(tmp_path):
                 await store.schemas.write("t1", OPEN)
             await write(store, ANN, "doc:1#banned@user:ann")
             with pytest.raises(FailedPrecondition, match="subscribers of the publication moving"):
-                await store.write("t1", [TIMED])
+                await write_to(store, "t1", [TIMED])
             await store.collect_garbage(0)
             for server in (blue, green):
                 await until_copied(blue, green)
                 server.execute("SELECT ringward.force_fence()")
-            await store.write("t1", [TIMED])
+            await write_to(store, "t1", [TIMED])
             await store.collect_garbage(0)
         await until_copied(blue, green)
         assert "the subscription moving still brings rows" in repair("--dry-run")
@@ -112,6 +113,6 @@ async def test_times_need_no_right_to_execute_functions(database, databases):
     ):
         await run(database, statement)
     async with opened(database.replace("postgres@", "timed@")) as store:
-        await store.write("t1", [TIMED])
+        await write_to(store, "t1", [TIMED])
         assert await tuples_at(store, await head_of(store)) == [BEN]
     assert await run(database, "SELECT version_num FROM ringward.alembic_version") == "0005"

@@ -8,6 +8,7 @@ from ringward.proto.ringward.v1 import changes_pb2
 from ringward.storage.base import Changeset
 from tests.support.client import tuple_message
 from tests.support.database_clock import START
+from tests.support.writes import write_to
 
 SCHEMA = """
 entity user {}
@@ -32,7 +33,7 @@ def changeset(*texts, start=None, end=None):
 
 async def grant(store, *texts, start=None, end=None, tenant="t1"):
     """Return the snap token."""
-    return encode_snap_token(await store.write(tenant, [changeset(*texts, start=start, end=end)]), store.mark)
+    return encode_snap_token(await write_to(store, tenant, [changeset(*texts, start=start, end=end)]), store.mark)
 
 
 def timed(text, start=None, end=None):

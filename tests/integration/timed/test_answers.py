@@ -38,6 +38,7 @@ from tests.support.naive import NaiveEvaluator
 from tests.support.patience import PATIENCE_S
 from tests.support.pipeline import Pipeline, question, request, rows_snapshot
 from tests.support.seeds import seeded
+from tests.support.writes import delete_from, write_to
 
 USERS = ("ann", "ben", "cy")
 
@@ -87,14 +88,14 @@ async def test_a_token_keeps_no_grant_alive(store, clock, node, version):
 
 async def test_a_token_keeps_no_grant_alive_that_was_deleted_before_its_end(store, clock, node):
     token = await grant(store, ANN, end=10)
-    await store.delete("t1", TupleFilter("doc"), None)
+    await delete_from(store, "t1", TupleFilter("doc"))
     clock.set(10)
     assert await node.can("ann", snap_token=token) == [False]
 
 
 async def test_tokens_of_other_tenants_keep_their_meaning(store, clock, node):
     token = await grant(store, ANN)
-    await store.delete("t1", TupleFilter("doc"), None)
+    await delete_from(store, "t1", TupleFilter("doc"))
     await grant(store, ANN, end=10, tenant="other")
     clock.set(10)
     await store.apply_due("other")
@@ -184,7 +185,7 @@ async def test_the_token_of_an_answer_before_its_transition_shows_that_answer_on
     stall_transitions(node)
     clock.set(11)
     token = encode_snap_token((await node.invoker.check(request("ann"))).state.snapshot, store.mark)
-    await store.delete("t1", TupleFilter("doc"), None)
+    await delete_from(store, "t1", TupleFilter("doc"))
     assert await node.can("ann", snap_token=token) == [False]
     await node.load()
     past = await node.resolve("t1", token)
@@ -229,7 +230,7 @@ async def test_a_long_foreign_transaction_replaces_no_token(store, clock, node):
     await grant(store, BEN, end=10)
     await grant(store, BEN, end=20)
     token = await grant(store, ANN)
-    await store.write("t1", [Changeset(tuples_deleted=[RelationTuple.parse(ANN)])])
+    await write_to(store, "t1", [Changeset(tuples_deleted=[RelationTuple.parse(ANN)])])
     assert await node.can("ann", snap_token=token) == [True]
     await foreign.close()
 
@@ -271,7 +272,7 @@ class History:
             work = store.apply_due("t1") if kind < 0.05 else asyncio.sleep(0)
         elif kind < 0.4:
             self._periods.pop(row, None)
-            work = store.write("t1", [Changeset(tuples_deleted=[row])])
+            work = write_to(store, "t1", [Changeset(tuples_deleted=[row])])
         else:
             start = chance.choice((None, now - 1, now + 1, now + 2))
             end = chance.choice((None, (now if start is None else start) + chance.randint(1, 5)))

@@ -20,6 +20,7 @@ from tests.support.patience import PATIENCE_S
 from tests.support.pipeline import Pipeline
 from tests.support.programs import RINGWARD, started
 from tests.support.releases import FIRST_RELEASE, LAST_RELEASE, PREVIOUS_RELEASE, node_running, program_of
+from tests.support.writes import delete_from
 
 VIEW = "doc:1#view@user:ann"
 
@@ -68,7 +69,7 @@ async def test_postgres_shuts_out_the_previous_release_until_the_times_are_gone(
         await store.collect_garbage(0)
         with pytest.raises(StorageFailed, match="1 in tenant 't1'"):
             await migrations.down(4)
-        await store.delete("t1", TupleFilter(relation="banned"), None)
+        await delete_from(store, "t1", TupleFilter(relation="banned"))
         await store.close()
         await migrations.down(4)
     async with node_running(previous, tmp_path, "postgres", database) as old:

@@ -20,6 +20,7 @@ from ringward.storage.sqlite import SqliteStorage
 from tests.integration.timed.grants import ANN, BAN, SCHEMA, apply, changeset, timed
 from tests.support.client import Client, tuple_message
 from tests.support.database_clock import START
+from tests.support.writes import write_to
 
 VIEW, MEMBER, GROUP = "doc:1#view@user:ann", "group:a#member@user:ann", "doc:1#viewer@group:a#member"
 
@@ -77,9 +78,9 @@ async def test_started_grant_names_its_writer_and_who_changed_its_times(because,
 
 
 async def test_earlier_grant_is_not_named_after_its_deletion_left_the_history(store, clock):
-    await store.write("t1", [changeset(ANN)], author=Author("first"))
+    await write_to(store, "t1", [changeset(ANN)], author=Author("first"))
     clock.set(1)
-    await store.write("t1", [changeset(ANN, start=10)], author=Author("second"))
+    await write_to(store, "t1", [changeset(ANN, start=10)], author=Author("second"))
     clock.set(20)
     await store.apply_due("t1")
 

@@ -30,6 +30,7 @@ from tests.support.database_clock import START
 from tests.support.seeds import seeded
 from tests.support.store_examples import head_of, tuples, tuples_at
 from tests.support.store_reads import entries
+from tests.support.writes import delete_from, write_to
 
 DOC = TupleFilter("doc", ["1"])
 
@@ -77,11 +78,11 @@ async def test_every_write_replaces_the_times(store, start):
         (lambda: grant(store, ANN, end=30), ({ANN: period(end=30)}, {})),
         (lambda: grant(store, ANN, start=5), ({}, {ANN: period(5)})),
         (lambda: grant(store, ANN, end=0), gone),
-        (lambda: store.write("t1", [Changeset(tuples_deleted=[row])]), gone),
-        (lambda: store.write("t1", [changeset(ANN, end=30), Changeset(tuples_deleted=[row])]), gone),
-        (lambda: store.delete("t1", TupleFilter(subject_type="user", subject_ids=["ann"]), None), gone),
+        (lambda: write_to(store, "t1", [Changeset(tuples_deleted=[row])]), gone),
+        (lambda: write_to(store, "t1", [changeset(ANN, end=30), Changeset(tuples_deleted=[row])]), gone),
+        (lambda: delete_from(store, "t1", TupleFilter(subject_type="user", subject_ids=["ann"])), gone),
         (lambda: store.apply("t1", AtomicChange(deletes=[row])), gone),
-        (lambda: store.apply("t1", AtomicChange(deletes=[DOC], writes=changeset(ANN))), permanent),
+        (lambda: store.apply("t1", AtomicChange(deletes=[DOC], writes=[changeset(ANN)])), permanent),
         (lambda: store.tenants.delete("t1"), gone),
     ):
         await grant(store, ANN, start=start, end=20)
@@ -109,7 +110,7 @@ async def test_the_history_has_the_times(store, clock):
         await store.apply_due("t1")
     for times in ({"end": 30}, {"end": 40}, {}, {"start": 50}):
         await grant(store, BEN, **times)
-    await store.delete("t1", DOC, None)
+    await delete_from(store, "t1", DOC)
     found = [
         (one.is_deletion, str(one.item), one.period, one.author == SCHEDULE_AUTHOR)
         for one in await entries(store, "t1")
@@ -164,14 +165,14 @@ def added(text, start=None, end=None):
 async def test_an_addition_never_shortens_a_relationship(store, clock, stored, given, expected):
     await grant(store, ANN, start=stored[0], end=stored[1])
     clock.set(2)
-    await store.write("t1", [added(ANN, *given)])
+    await write_to(store, "t1", [added(ANN, *given)])
     assert await state(store) == expected
 
 
 async def test_an_addition_with_a_gap_is_refused(store):
     await grant(store, ANN, end=10)
     with pytest.raises(FailedPrecondition, match="only one period"):
-        await store.write("t1", [added(ANN, 11, 20)])
+        await write_to(store, "t1", [added(ANN, 11, 20)])
     assert await state(store) == ({ANN: period(end=10)}, {})
 
 

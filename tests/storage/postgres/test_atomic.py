@@ -18,6 +18,7 @@ from ringward.storage.postgres.store import PostgresStorage
 from ringward.storage.postgres.transaction_record import record_transaction
 from ringward.storage.reads import AttributeFilter, TupleFilter
 from tests.storage.postgres.transactions import apply, connection
+from tests.support.writes import write_to
 
 __all__ = ("connection",)
 
@@ -61,7 +62,7 @@ async def test_filters_of_one_id_read_few_rows_with_and_without_statistics(conne
 
 async def test_deletions_that_name_their_rows_wait_for_no_other_writer(connection, store):
     row, other = (RelationTuple.parse(f"doc:{number}#owner@user:ann") for number in (1, 2))
-    await store.write("t1", [Changeset([row], [Attribute.parse("doc:1$public|boolean:true")])])
+    await write_to(store, "t1", [Changeset([row], [Attribute.parse("doc:1$public|boolean:true")])])
     async with connection.transaction():
         await connection.execute(lock_statement(locks_on_keys("t1", [Changeset([other])])))
         change = AtomicChange(deletes=[row, row, AttributeFilter("doc", ["1"], ["public", "absent"])])
@@ -70,7 +71,7 @@ async def test_deletions_that_name_their_rows_wait_for_no_other_writer(connectio
 
 async def test_deletions_of_single_attributes_share_a_statement(store):
     written = [Attribute.parse(f"doc:{number}${name}|boolean:true") for number in range(3) for name in "ab"]
-    await store.write("t1", [Changeset([], written)])
+    await write_to(store, "t1", [Changeset([], written)])
     filters = [AttributeFilter("doc", [id_], ["a"]) for id_ in ("0", "1", "1", "absent", "\0")]
     assert len([*changes.deletion_statements([Deletion(where) for where in filters])]) == 1
     assert (await store.apply("t1", AtomicChange(deletes=filters))).deleted == 2

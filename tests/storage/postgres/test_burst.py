@@ -18,6 +18,7 @@ from ringward.storage.postgres.settings import PostgresSettings
 from ringward.storage.postgres.store import PostgresStorage
 from ringward.storage.reads import EntityRead, Wanted
 from tests.support.store_examples import tuples
+from tests.support.writes import write_to
 
 _ROUNDS = 150
 _VIEWERS = Wanted(memberships=("viewer",))
@@ -37,11 +38,11 @@ async def test_after_every_burst_the_head_of_every_node_is_exact(database: str) 
             async with asyncio.TaskGroup() as group:
                 for user in grants:
                     group.create_task(
-                        chance.choice(nodes).write("t1", [Changeset(tuples(f"doc:1#viewer@user:{user}"))])
+                        write_to(chance.choice(nodes), "t1", [Changeset(tuples(f"doc:1#viewer@user:{user}"))])
                     )
                 for user in revokes:
                     changes = Changeset(tuples_deleted=tuples(f"doc:1#viewer@user:{user}"))
-                    group.create_task(chance.choice(nodes).write("t1", [changes]))
+                    group.create_task(write_to(chance.choice(nodes), "t1", [changes]))
             granted = (granted | grants) - revokes
             async with asyncio.TaskGroup() as group:
                 for node in nodes:
@@ -67,9 +68,9 @@ async def test_what_one_node_acknowledged_every_node_sees_while_others_write(dat
         async def alternate(name: str, first: int) -> None:
             for n in range(25):
                 here, there = nodes[(first + n) % 2], nodes[(first + n + 1) % 2]
-                await here.write("t1", [Changeset(tuples(f"doc:2#viewer@user:{name}"))])
+                await write_to(here, "t1", [Changeset(tuples(f"doc:2#viewer@user:{name}"))])
                 await _ensure_exact_of(there, name, is_granted=True)
-                await here.write("t1", [Changeset(tuples_deleted=tuples(f"doc:2#viewer@user:{name}"))])
+                await write_to(here, "t1", [Changeset(tuples_deleted=tuples(f"doc:2#viewer@user:{name}"))])
                 await _ensure_exact_of(there, name, is_granted=False)
 
         async with asyncio.TaskGroup() as group:

@@ -21,6 +21,7 @@ from ringward.storage.reads import AttributeFilter, TupleFilter
 from tests.storage.postgres.transactions import apply, connection
 from tests.support.patience import PATIENCE_S
 from tests.support.store_examples import attributes, tuples
+from tests.support.writes import write_to
 
 __all__ = ("connection",)
 
@@ -131,7 +132,7 @@ async def test_plans_made_for_small_tables_read_few_rows_of_grown_ones(
     store = await PostgresStorage.open(PostgresSettings(database))
     try:
         for changeset in (deletion, Changeset(_MANY[:300], values), deletion):
-            await store.write("t1", [changeset])
+            await write_to(store, "t1", [changeset])
     finally:
         await store.close()
     rows_read = "SELECT seq_tup_read + idx_tup_fetch FROM pg_stat_user_tables WHERE relname = $1 AND n_tup_upd = 10"

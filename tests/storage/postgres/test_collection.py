@@ -19,6 +19,7 @@ from ringward.storage.reads import TupleFilter
 from tests.support.patience import PATIENCE_S
 from tests.support.store_examples import head_of, tuples
 from tests.support.store_reads import changes_since, commits_of
+from tests.support.writes import delete_from, write_to
 
 _MINUTE_S = 60.0
 
@@ -39,8 +40,8 @@ async def grow_older(raw: asyncpg.Connection, seconds: float) -> None:
 async def flip(store: PostgresStorage, times: int = 1) -> Snapshot:
     """Write and delete a tuple; the snapshot behind."""
     for _ in range(times):
-        await store.write("t1", [Changeset(tuples("doc:1#viewer@user:1"))])
-        snapshot = await store.delete("t1", TupleFilter(), None)
+        await write_to(store, "t1", [Changeset(tuples("doc:1#viewer@user:1"))])
+        snapshot = await delete_from(store, "t1", TupleFilter())
     return snapshot
 
 

@@ -20,6 +20,7 @@ from tests.support.extended import if_extended
 from tests.support.patience import PATIENCE_S
 from tests.support.postgres import PostgresServer, migrate, postgres_server
 from tests.support.store_examples import tuples
+from tests.support.writes import delete_from, write_to
 
 _GRANT = [Changeset(tuples("doc:1#viewer@user:1"))]
 _WAITING = "FROM pg_stat_activity WHERE wait_event = 'SyncRep'"
@@ -92,8 +93,8 @@ async def stored(raw: asyncpg.Connection) -> list[str]:
 
 
 _WRITES: dict[str, Callable[[PostgresStorage], Awaitable[object]]] = {
-    "data": lambda store: store.write("t1", _GRANT),
-    "a deletion by filter": lambda store: store.delete("t1", TupleFilter(), None),
+    "data": lambda store: write_to(store, "t1", _GRANT),
+    "a deletion by filter": lambda store: delete_from(store, "t1", TupleFilter()),
     "a schema": lambda store: store.schemas.write("t1", "entity user {}"),
     "a new tenant": lambda store: store.tenants.create("t2", ""),
     "a tenant's deletion": lambda store: store.tenants.delete("t1"),
@@ -121,11 +122,11 @@ async def test_unacknowledged_commit_is_invisible_until_replicated(
 ) -> None:
     async with standby_away(server, raw):
         with pytest.raises(OutcomeUnknown):
-            await store.write("t1", _GRANT)
+            await write_to(store, "t1", _GRANT)
         assert await stored(raw) == []
     await commits_wait(raw, 0)
     assert await stored(raw) == ["1"]
-    await store.write("t1", [Changeset(tuples("doc:2#viewer@user:1"))])
+    await write_to(store, "t1", [Changeset(tuples("doc:2#viewer@user:1"))])
 
 
 @pytest.mark.parametrize("way", ["cancel", "terminate"])
@@ -135,7 +136,7 @@ async def test_a_commit_whose_wait_an_administrator_ends_is_no_success(
     """The server answers a cancelled wait with a warning and a successful COMMIT."""
     patient = await PostgresStorage.open(PostgresSettings(server.uri(), statement_timeout_s=5.0))
     async with standby_away(server, raw):
-        writing = asyncio.create_task(patient.write("t1", _GRANT))
+        writing = asyncio.create_task(write_to(patient, "t1", _GRANT))
         await commits_wait(raw, 1)
         await raw.execute(f"SELECT pg_{way}_backend(pid) {_WAITING}")
         async with asyncio.timeout(PATIENCE_S):
@@ -148,7 +149,7 @@ async def test_cancelled_caller_does_not_cancel_the_commit(
     server: PostgresServer, store: PostgresStorage, raw: asyncpg.Connection
 ) -> None:
     async with standby_away(server, raw):
-        writing = asyncio.create_task(store.write("t1", _GRANT))
+        writing = asyncio.create_task(write_to(store, "t1", _GRANT))
         await commits_wait(raw, 1)
         writing.cancel()
         await asyncio.wait([writing])
@@ -164,7 +165,7 @@ async def test_while_commits_wait_heads_are_read_and_further_writes_end_before_t
     async with standby_away(server, raw):
         async with asyncio.TaskGroup() as group:
             writes = [
-                group.create_task(_outcome(store.write(f"t{number}", _GRANT)))  # of tenants that share no lock
+                group.create_task(_outcome(write_to(store, f"t{number}", _GRANT)))  # of tenants that share no lock
                 for number in range(12)
             ]
         outcomes = [type(write.result()) for write in writes]
@@ -175,7 +176,7 @@ async def test_while_commits_wait_heads_are_read_and_further_writes_end_before_t
     await commits_wait(raw, 0)
 
     async def writes_go_on() -> bool:
-        return not isinstance(await _outcome(store.write("t1", _GRANT)), Exception)
+        return not isinstance(await _outcome(write_to(store, "t1", _GRANT)), Exception)
 
     await eventually(writes_go_on)
 
@@ -184,7 +185,7 @@ async def test_closing_a_store_does_not_wait_for_the_standby(server: PostgresSer
     store = await PostgresStorage.open(PostgresSettings(server.uri(), statement_timeout_s=2.0))
     async with standby_away(server, raw):
         with pytest.raises(OutcomeUnknown):
-            await store.write("t1", _GRANT)
+            await write_to(store, "t1", _GRANT)
         async with asyncio.timeout(PATIENCE_S):
             await store.close()
         await commits_wait(raw, 1)

@@ -10,6 +10,7 @@ from ringward.model.tuples import RelationTuple, SubjectRef
 from ringward.storage.base import Changeset
 from ringward.storage.postgres.store import PostgresStorage
 from ringward.storage.reads import EntityRead, Facts, Wanted
+from tests.support.writes import write_to
 
 _VIEWER = Wanted(memberships=("viewer",), subjects=("viewer",))
 
@@ -18,7 +19,7 @@ _VIEWER = Wanted(memberships=("viewer",), subjects=("viewer",))
 async def test_a_wide_read_does_not_affect_its_batch(store: PostgresStorage) -> None:
     rows = [RelationTuple("doc", "wide", "viewer", "user", f"{n:05}") for n in range(5000)]
     rows += [RelationTuple("doc", f"d{n}", "viewer", "user", str(n)) for n in range(20)]
-    snapshot = await store.write("t1", [Changeset(rows)])
+    snapshot = await write_to(store, "t1", [Changeset(rows)])
 
     async def read(entity_id: str, user: str) -> Facts:
         (facts,) = await store.read("t1", snapshot, [EntityRead("doc", entity_id, SubjectRef("user", user), _VIEWER)])
@@ -34,7 +35,7 @@ async def test_a_wide_read_does_not_affect_its_batch(store: PostgresStorage) -> 
 
 
 async def test_unstorable_text_finds_nothing_and_fails_no_other_read(store: PostgresStorage) -> None:
-    snapshot = await store.write("t1", [Changeset([RelationTuple("doc", "1", "viewer", "user", "1")])])
+    snapshot = await write_to(store, "t1", [Changeset([RelationTuple("doc", "1", "viewer", "user", "1")])])
     reads = [
         EntityRead("doc", "1\0", SubjectRef("user", "1"), _VIEWER),
         EntityRead("doc", "1", SubjectRef("user", "\ud800"), _VIEWER),

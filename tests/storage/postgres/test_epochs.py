@@ -8,6 +8,7 @@ from ringward.model.snapshot import decode_snap_token, encode_snap_token
 from ringward.storage.postgres.migrating import Migrations
 from ringward.storage.postgres.repair import Repair
 from ringward.storage.postgres.settings import PostgresSettings
+from tests.support.writes import write_to
 
 RECORD = "INSERT INTO ringward.transactions (tenant) VALUES ('t1') RETURNING id"
 NEW_TIMELINE = "VACUUM FULL ringward.horizon"
@@ -28,10 +29,10 @@ async def test_the_end_of_each_epoch_is_found(store, other):
     ends = {}
     for writes in (1, 2, 0, 37, 1, 1, 8):
         for _ in range(writes):
-            written = await store.write("t1", [])
+            written = await write_to(store, "t1", [])
             ends[written.epoch] = written.xmax
         await other.execute(NEW_TIMELINE)
-    current = (await store.write("t1", [])).epoch
+    current = (await write_to(store, "t1", [])).epoch
     epochs = (await head_of(store)).epochs
     assert (len(ends), epochs.current) == (6, current)
     assert {epoch: left.xmax for epoch, left in epochs.survivors.items()} == ends
@@ -41,7 +42,7 @@ async def test_the_end_of_each_epoch_is_found(store, other):
 async def test_a_snapshot_is_lost_only_with_a_write_that_it_saw(store, other, fate):
     await other.execute("BEGIN")
     slow = await other.fetchval(RECORD)
-    before = await store.write("t1", [])
+    before = await write_to(store, "t1", [])
     await other.execute("ROLLBACK" if fate == "aborts" else "COMMIT")
     watched = [each.snapshot for each in await store.feed.commits_since("t1", before, 9)]
     after = [decode_snap_token(encode_snap_token(each, 1)) for each in ((await head_of(store)).snapshot, *watched)]
@@ -68,7 +69,7 @@ async def test_the_migration_gives_up_beside_a_long_dump_and_changes_nothing(dat
 
 
 async def test_a_repair_ends_the_epoch_only_if_rows_were_restored_into_the_same_tables(database, store, other):
-    kept, lost = [await store.write("t1", []) for _ in range(2)]
+    kept, lost = [await write_to(store, "t1", []) for _ in range(2)]
     repair = Repair(PostgresSettings(database))
     assert await repair.begin_timeline()
     assert (await head_of(store)).epochs.current == lost.epoch
@@ -77,7 +78,7 @@ async def test_a_repair_ends_the_epoch_only_if_rows_were_restored_into_the_same_
         INSERT INTO ringward.transactions SELECT * FROM dump ORDER BY id LIMIT 1
     """)
     assert await repair.begin_timeline()
-    await store.write("t1", [])
+    await write_to(store, "t1", [])
     assert [*map((await head_of(store)).includes, (kept, lost))] == [True, False]
 
 

@@ -28,6 +28,7 @@ from tests.support.postgres import (
 )
 from tests.support.server_name import ServerName
 from tests.support.store_examples import head_of, tuples, tuples_at
+from tests.support.writes import write_to
 
 _ANN = "doc:1#viewer@user:ann"
 _BOB = "doc:1#viewer@user:bob"
@@ -55,7 +56,7 @@ async def name(primary: PostgresServer) -> AsyncIterator[ServerName]:
 
 async def _succeeds(store: PostgresStorage) -> bool:
     try:
-        await store.write("t1", [Changeset(tuples(_BOB))])
+        await write_to(store, "t1", [Changeset(tuples(_BOB))])
     except AuthzError:
         return False
     return True
@@ -80,13 +81,13 @@ async def test_a_store_leaves_the_demoted_server_as_soon_as_the_name_leads_elsew
     primary: PostgresServer, standby: PostgresServer, name: ServerName
 ) -> None:
     store = await PostgresStorage.open(PostgresSettings(_uri_of(name)))
-    written = await store.write("t1", [Changeset(tuples(_ANN))])
+    written = await write_to(store, "t1", [Changeset(tuples(_ANN))])
     await asyncio.to_thread(change_places, primary, standby)
     async with asyncio.TaskGroup() as group:  # these open connections to the old primary, which is a standby now
         reads = [group.create_task(tuples_at(store, written)) for _ in range(8)]
     assert [read.result() for read in reads] == [[_ANN]] * 8
     with pytest.raises(Unavailable, match="read-only"):
-        await store.write("t1", [])
+        await write_to(store, "t1", [])
     with pytest.raises(Unavailable, match="is a standby"):
         await store.head("t1")
 
@@ -108,7 +109,7 @@ async def test_a_write_that_a_failover_interrupts_is_applied_once_on_the_new_ser
         return bool(await raw.fetchval("SELECT count(*) FROM pg_stat_activity WHERE wait_event = 'advisory'"))
 
     store = await PostgresStorage.open(PostgresSettings(_uri_of(name)))
-    writing = asyncio.create_task(store.write("t1", [Changeset(tuples(_ANN))]))
+    writing = asyncio.create_task(write_to(store, "t1", [Changeset(tuples(_ANN))]))
     await eventually(it_commits)
     await asyncio.to_thread(primary.stop, "immediate")
     await asyncio.to_thread(standby.execute, "SELECT pg_promote()")
@@ -201,7 +202,7 @@ async def test_old_primary_is_not_read_at_a_snapshot_of_the_new_one(
     await asyncio.to_thread(switch_over, primary, standby)
     primary.execute("DO $$ BEGIN FOR _ IN 1..100 LOOP PERFORM pg_current_xact_id(); COMMIT; END LOOP; END $$")
     other = await PostgresStorage.open(PostgresSettings(standby.uri()))
-    await other.write("t1", [Changeset(tuples(_ANN))])
+    await write_to(other, "t1", [Changeset(tuples(_ANN))])
     await other.close()
     busy = await connections.take()
     name.server_port = standby.port

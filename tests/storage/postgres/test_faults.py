@@ -19,6 +19,7 @@ from tests.support.eventually import eventually, wait_until
 from tests.support.patience import NEVER_S
 from tests.support.postgres import PostgresServer
 from tests.support.store_examples import head_of, tuples, tuples_at
+from tests.support.writes import write_to
 
 ANN = "doc:1#viewer@user:ann"
 _KILL = "SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE application_name = 'ringward'"
@@ -35,7 +36,7 @@ async def opened(settings: PostgresSettings) -> AsyncIterator[PostgresStorage]:
 
 async def all_fail(store: PostgresStorage, error: type[AuthzError], text: str) -> None:
     """Every sort of call fails so, soon, and without a word of the driver's."""
-    for call in (store.head("t1"), store.write("t1", []), store.ping(), store.schemas.read("t1", "x")):
+    for call in (store.head("t1"), write_to(store, "t1", []), store.ping(), store.schemas.read("t1", "x")):
         async with asyncio.timeout(10):
             with pytest.raises(error, match=text) as caught:
                 await call
@@ -47,19 +48,19 @@ async def all_fail(store: PostgresStorage, error: type[AuthzError], text: str) -
 
 async def test_stopped_and_started_again_the_store_goes_on(own_server: PostgresServer) -> None:
     async with opened(PostgresSettings(own_server.uri())) as store:
-        written = await store.write("t1", [Changeset(tuples(ANN))])
+        written = await write_to(store, "t1", [Changeset(tuples(ANN))])
         own_server.stop()
         await all_fail(store, Unavailable, "cannot be reached|broke the connection|starting or stopping")
         own_server.start()
         await store.ping()
         assert await tuples_at(store, written) == [ANN]
         assert await tuples_at(store, await head_of(store)) == [ANN]
-        await store.write("t1", [Changeset(tuples("doc:2#viewer@user:ann"))])
+        await write_to(store, "t1", [Changeset(tuples("doc:2#viewer@user:ann"))])
 
 
 async def test_a_restart_while_idle_fails_no_read(own_server: PostgresServer) -> None:
     async with opened(PostgresSettings(own_server.uri(), least_connections=4)) as store:
-        written = await store.write("t1", [Changeset(tuples(ANN))])
+        written = await write_to(store, "t1", [Changeset(tuples(ANN))])
         own_server.stop()  # blocks the loop: the store hears of neither
         own_server.start()
         assert await tuples_at(store, written) == [ANN]
@@ -79,7 +80,7 @@ async def test_crashes_under_load_lose_nothing_acknowledged(own_server: Postgres
             while not is_over.is_set():
                 n += 1
                 with suppress(Unavailable):
-                    await store.write("t1", [Changeset(tuples(f"doc:{n}#viewer@user:{name}"))])
+                    await write_to(store, "t1", [Changeset(tuples(f"doc:{n}#viewer@user:{name}"))])
                     acknowledged.append(f"doc:{n}#viewer@user:{name}")
                 await asyncio.sleep(0.005)
 
@@ -111,13 +112,13 @@ async def test_calls_and_pings_share_one_connection_while_the_server_is_full(own
                 others.append(await asyncpg.connect(own_server.uri()))
         async with asyncio.TaskGroup() as group:
             for n in range(3):
-                for call in (store.head(f"t{n}"), store.write("t1", []), store.ping()):
+                for call in (store.head(f"t{n}"), write_to(store, "t1", []), store.ping()):
                     group.create_task(call)
         for connection in others:
             await connection.close()
         async with asyncio.TaskGroup() as group:
             for _ in range(5):
-                group.create_task(store.write("t1", []))
+                group.create_task(write_to(store, "t1", []))
 
 
 async def test_a_wrong_password_raises_storage_failed(own_server: PostgresServer) -> None:
@@ -136,7 +137,7 @@ async def test_a_wrong_password_raises_storage_failed(own_server: PostgresServer
     async with opened(PostgresSettings(uri.format("right"))) as store:
         await store.head("t1")
         with pytest.raises(StorageFailed, match="refuses its user"):
-            await store.write("t1", [])
+            await write_to(store, "t1", [])
 
 
 async def test_missing_tables_error_suggests_migrate_up(own_server: PostgresServer) -> None:
@@ -156,18 +157,18 @@ async def test_a_read_only_database_serves_snapshots_but_fails_heads_writes_and_
     own_server: PostgresServer,
 ) -> None:
     async with opened(PostgresSettings(own_server.uri(), lifetime_s=0, lifetime_jitter_s=0)) as store:
-        written = await store.write("t1", [Changeset(tuples(ANN))])
+        written = await write_to(store, "t1", [Changeset(tuples(ANN))])
         own_server.execute("ALTER DATABASE postgres SET default_transaction_read_only = on")
         with pytest.raises(Unavailable, match="read-only"):
             await store.head("t1")
         with pytest.raises(Unavailable, match="read-only"):
-            await store.write("t1", [])
+            await write_to(store, "t1", [])
         with pytest.raises(Unavailable, match="read-only"):
             await store.ping()
         assert await tuples_at(store, written) == [ANN]
         own_server.execute("ALTER DATABASE postgres RESET ALL", database="template1")
         await store.ping()
-        await store.write("t1", [])
+        await write_to(store, "t1", [])
 
 
 # --- killed ---
@@ -176,7 +177,7 @@ async def test_a_read_only_database_serves_snapshots_but_fails_heads_writes_and_
 async def test_killed_connections_are_replaced(own_server: PostgresServer) -> None:
     async with opened(PostgresSettings(own_server.uri())) as store:
         for _ in range(5):
-            written = await store.write("t1", [Changeset(tuples(ANN))])
+            written = await write_to(store, "t1", [Changeset(tuples(ANN))])
             own_server.execute(
                 "SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE application_name = 'ringward'"
             )
@@ -212,4 +213,4 @@ async def test_a_server_that_hangs_is_given_up_after_the_time_of_a_statement(own
                         await store.head("t1")
         async with asyncio.timeout(10):
             await store.head("t1")
-            await store.write("t1", [])
+            await write_to(store, "t1", [])

@@ -27,6 +27,7 @@ from tests.support.patience import NEVER_S, PATIENCE_S
 from tests.support.store_examples import attributes, head_of, tuples
 from tests.support.store_model import State
 from tests.support.store_reads import changes_since, commits_of, texts
+from tests.support.writes import delete_from, write_to
 
 
 async def _refuse() -> asyncpg.Connection:
@@ -67,13 +68,13 @@ async def test_late_commit_is_reported_once(store: PostgresStorage, database: st
     start = await head_of(store)
     old = await SlowWriter.begin(database, "t1", "old")
     undone = await SlowWriter.begin(database, "t1", "undone")
-    await store.write("t1", [Changeset(tuples("doc:young#viewer@user:1"))])
+    await write_to(store, "t1", [Changeset(tuples("doc:young#viewer@user:1"))])
     (young,) = await store.feed.commits_since("t1", start, 10)
     assert texts(young.changes) == ["+doc:young#viewer@user:1"]
     assert await store.feed.commits_since("t1", young.snapshot, 10) == []
     await old.end("COMMIT")
     await undone.end("ROLLBACK")
-    await store.write("t1", [Changeset(tuples("doc:younger#viewer@user:1"))])
+    await write_to(store, "t1", [Changeset(tuples("doc:younger#viewer@user:1"))])
     late, younger = await store.feed.commits_since("t1", young.snapshot, 10)
     assert texts(late.changes) == ["+doc:old#viewer@user:1"]
     assert texts(younger.changes) == ["+doc:younger#viewer@user:1"]
@@ -85,7 +86,7 @@ async def test_late_commit_is_reported_once(store: PostgresStorage, database: st
 
 async def test_late_commit_wakes_waiters(store: PostgresStorage, database: str) -> None:
     old = await SlowWriter.begin(database, "t1", "old")
-    since = await store.write("t1", [])
+    since = await write_to(store, "t1", [])
     async with asyncio.timeout(PATIENCE_S), asyncio.TaskGroup() as group:
         group.create_task(store.feed.wait_for_commit("t1", since))
         await asyncio.sleep(0.1)
@@ -105,10 +106,10 @@ async def test_replaying_the_feed_gives_the_state_whatever_is_written_at_once_on
         for i in range(12):
             rows = tuples(*(f"doc:{(name + i * k) % 5}#viewer@user:{k}" for k in range(4)))
             values = attributes(f"doc:{i % 3}$n|integer:{name}")
-            await node.write("t1", [Changeset(rows[:3], values, rows[2:]), Changeset(rows[3:])])
-            await node.write("t1", [Changeset((), (), rows[:1], [values[0].key])])
+            await write_to(node, "t1", [Changeset(rows[:3], values, rows[2:]), Changeset(rows[3:])])
+            await write_to(node, "t1", [Changeset((), (), rows[:1], [values[0].key])])
             if i % 4 == name % 4:
-                await node.delete("t1", TupleFilter(entity_ids=[str(i % 5)]), AttributeFilter(entity_ids=["0"]))
+                await delete_from(node, "t1", TupleFilter(entity_ids=[str(i % 5)]), AttributeFilter(entity_ids=["0"]))
 
     async def follow(node: PostgresStorage, most: int) -> list[Commit]:
         found: list[Commit] = []
@@ -141,20 +142,20 @@ async def test_replaying_the_feed_gives_the_state_whatever_is_written_at_once_on
 async def test_foreign_transactions_do_not_lengthen_snapshots(store: PostgresStorage) -> None:
     start = await head_of(store)
     for i in range(40):
-        await store.write("t1" if i % 20 == 10 else "other", [])
+        await write_to(store, "t1" if i % 20 == 10 else "other", [])
     snapshots = [commit.snapshot for commit in await commits_of(store, start)]
     assert [snapshot.in_progress for snapshot in snapshots] == [frozenset()] * 2
 
 
 async def test_snapshot_with_running_or_future_transactions_is_refused(store: PostgresStorage, database: str) -> None:
-    head = await store.write("t1", [])
+    head = await write_to(store, "t1", [])
     beyond = Snapshot.at_commit(head.xmax + 1000)
     with pytest.raises(InvalidRequest, match="another database"):
         await store.feed.commits_since("t1", beyond, 1)
     with pytest.raises(InvalidRequest, match="another database"):
         await store.feed.wait_for_commit("t1", beyond)
     slow = await SlowWriter.begin(database, "t1", "slow")
-    after = await store.write("t1", [])
+    after = await write_to(store, "t1", [])
     with pytest.raises(Unavailable, match="still runs"):
         await store.feed.commits_since("t1", Snapshot(after.xmax, after.xmax), 1)
     await slow.end("ROLLBACK")
@@ -171,7 +172,7 @@ async def test_a_reading_ends_with_the_commit_that_reaches_enough_rows(
     sizes = [700, 0, 700, 3000, 5, 0, 1300, 0]
     for number, size in enumerate(sizes):
         rows = [RelationTuple("doc", f"{number}-{i}", "viewer", "user", "1") for i in range(size)]
-        await store.write("t1", [Changeset(rows)])
+        await write_to(store, "t1", [Changeset(rows)])
     found, since = list[list[int]](), start
     while part := await store.feed.commits_since("t1", since, 100):
         found.append([len(commit.changes) for commit in part])
@@ -182,7 +183,9 @@ async def test_a_reading_ends_with_the_commit_that_reaches_enough_rows(
 async def test_feed_of_a_concurrently_deleted_tenant_is_complete_or_refused(store: PostgresStorage) -> None:
     await store.tenants.create("gone", "")
     start = await head_of(store, "gone")
-    await store.write("gone", [Changeset([RelationTuple("doc", str(i), "viewer", "user", "1") for i in range(3000)])])
+    await write_to(
+        store, "gone", [Changeset([RelationTuple("doc", str(i), "viewer", "user", "1") for i in range(3000)])]
+    )
 
     async def read() -> int | None:
         try:
@@ -227,12 +230,12 @@ async def test_commit_on_another_node_wakes_only_its_tenants_waiters(
     async with asyncio.timeout(PATIENCE_S), asyncio.TaskGroup() as group:
         waiting = [group.create_task(reader.wait_for_commit(f"t{i}", start)) for i in range(6)]
         await listening(database)
-        await other.write("elsewhere", [])
-        await other.write("t3", [])
+        await write_to(other, "elsewhere", [])
+        await write_to(other, "t3", [])
         await waiting[3]
         assert sum(task.done() for task in waiting) == 1
         for i in set(range(6)) - {3}:
-            await other.write(f"t{i}", [])
+            await write_to(other, f"t{i}", [])
     assert repr(notifier) == "PostgresCommitNotifier(0 tenants waited for)"
 
 
@@ -246,7 +249,7 @@ async def test_tenants_of_any_name_are_notified_of(
             PostgresChangeReader(HeadReader(pool), pool, notifier).wait_for_commit("x" + tenant[:100], start)
         )
         await listening(database)
-        await other.write("x" + tenant[:100], [])
+        await write_to(other, "x" + tenant[:100], [])
     notifier.announce(tenant)
 
 
@@ -270,10 +273,10 @@ async def test_polling_finds_commits_without_notifications(pool: Pool, other: Po
             for name in ("t1", "t2")
         )
         await asyncio.sleep(0.1)
-        await other.write("t1", [])
+        await write_to(other, "t1", [])
         await waiting
         assert not staying.done()
-        await other.write("t2", [])
+        await write_to(other, "t2", [])
     await notifier.close()
 
 
@@ -302,7 +305,7 @@ async def test_waiter_behind_the_horizon_is_refused(pool: Pool, other: PostgresS
         waiting = group.create_task(reader.wait_for_commit("t1", start))
         await asyncio.sleep(0.1)
         assert not waiting.done()
-        await other.write("t2", [])
+        await write_to(other, "t2", [])
         await other.collect_garbage(0)
     with pytest.raises(SnapshotExpired):
         await reader.wait_for_commit("t1", start)
@@ -321,7 +324,7 @@ async def test_a_lost_connection_for_notifications_is_opened_again_and_nothing_i
             waiting = asyncio.create_task(reader.wait_for_commit("t1", since))
             (pid,) = await listening(database)
             await admin.execute("SELECT pg_terminate_backend($1)", pid)
-            since = await other.write("t1", [])
+            since = await write_to(other, "t1", [])
             await waiting
             assert len(await reader.commits_since("t1", since, 1)) == 0
     await admin.close()

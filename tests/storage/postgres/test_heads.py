@@ -19,6 +19,7 @@ from ringward.storage.postgres.pools import Pool
 from ringward.storage.postgres.settings import PostgresSettings
 from ringward.storage.postgres.store import PostgresStorage
 from tests.support.store_examples import tuples
+from tests.support.writes import write_to
 
 
 class SlowDatabase:
@@ -274,7 +275,7 @@ async def test_a_tenant_with_nul_has_no_schema_and_fails_no_other_call(store: Po
 
 
 async def test_two_stores_agree_on_the_head_when_nothing_is_written(store: PostgresStorage) -> None:
-    written = await store.write("t1", [Changeset(tuples("doc:1#viewer@user:1"))])
+    written = await write_to(store, "t1", [Changeset(tuples("doc:1#viewer@user:1"))])
     second = await PostgresStorage.open(PostgresSettings(_uri(store)))
     assert (await store.head("t1")).snapshot == (await second.head("t1")).snapshot == written
     await second.close()

@@ -20,6 +20,7 @@ from ringward.storage.postgres.store import PostgresStorage
 from ringward.storage.reads import PageRequest
 from tests.support.store_examples import tuples
 from tests.support.store_reads import changes
+from tests.support.writes import write_to
 
 WRITE = """
 INSERT INTO ringward.transactions (tenant) VALUES ('t');
@@ -86,15 +87,15 @@ async def test_a_role_from_before_the_migration_needs_no_new_grant(database, con
     )
     await migrations.up()
     store = await PostgresStorage.open(PostgresSettings(database.replace("//postgres@", f"//{role}@")))
-    await store.write("t", [Changeset(tuples("doc:1#viewer@user:1"))], author=Author("ann"))
+    await write_to(store, "t", [Changeset(tuples("doc:1#viewer@user:1"))], author=Author("ann"))
     assert await changes(store, caller="ann") == ["+doc:1#viewer@user:1"]
-    await store.write("t", [Changeset(tuples_deleted=tuples("doc:1#viewer@user:1"))])
+    await write_to(store, "t", [Changeset(tuples_deleted=tuples("doc:1#viewer@user:1"))])
     assert await store.history.remove(0) == 2
     await store.close()
 
 
 async def test_the_step_is_redone_after_an_earlier_release_redid_the_one_before(database, connection, store):
-    await store.write("t", [Changeset(tuples("doc:1#viewer@user:1"))])
+    await write_to(store, "t", [Changeset(tuples("doc:1#viewer@user:1"))])
     await connection.execute(
         "DROP TRIGGER history ON ringward.transactions;"
         " UPDATE ringward.migrations SET applied_at = clock_timestamp() WHERE number = 3"
@@ -102,5 +103,5 @@ async def test_the_step_is_redone_after_an_earlier_release_redid_the_one_before(
     migrations = Migrations(partial(open_connection, PostgresSettings(database)))
     assert 4 in [step.number for step in await migrations.up()]
     assert not await migrations.up()
-    await store.write("t", [Changeset(tuples("doc:2#viewer@user:1"))])
+    await write_to(store, "t", [Changeset(tuples("doc:2#viewer@user:1"))])
     assert await changes(store) == ["+doc:2#viewer@user:1", "+doc:1#viewer@user:1"]

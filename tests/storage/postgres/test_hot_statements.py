@@ -14,6 +14,7 @@ from ringward.storage.reads import EntitiesHolding, EntityRead, SubjectsHeld, Wa
 from tests.support.pipeline import GRANT, MEMBERSHIP, SCHEMA, Pipeline, write
 from tests.support.postgres import migrate, postgres_server
 from tests.support.store_examples import head_of, tuples
+from tests.support.writes import write_to
 
 pytestmark = pytest.mark.extended
 
@@ -57,7 +58,7 @@ async def use(store, node, tenant, *, times):
             Changeset(rows, periods={row: Period(None, LATER + 500)} if tenant != "plain" else {}),
             Changeset(tuples_deleted=rows),
         ):
-            await store.write(tenant, [changes])
+            await write_to(store, tenant, [changes])
             assert await node.can("ann", tenant=tenant) == [True]
         await write(store, "doc:1$level|integer:1", tenant=tenant)
     await store.feed.commits_since(tenant, since, 1)

@@ -14,6 +14,7 @@ from ringward.storage.postgres.settings import PostgresSettings
 from ringward.storage.postgres.store import PostgresStorage
 from tests.support.eventually import eventually
 from tests.support.postgres import PostgresServer, migrate, postgres_server, replica_of
+from tests.support.writes import write_to
 
 
 @pytest.fixture(scope="module")
@@ -39,7 +40,7 @@ async def opened(primary: PostgresServer, reader_uri: str | None) -> AsyncIterat
 
 
 async def write(store: PostgresStorage, name: str) -> None:
-    await store.write("t1", [Changeset((RelationTuple("doc", name, "viewer", "user", "ann", ""),))])
+    await write_to(store, "t1", [Changeset((RelationTuple("doc", name, "viewer", "user", "ann", ""),))])
 
 
 async def lag_of(store: PostgresStorage) -> float:

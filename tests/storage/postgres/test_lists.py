@@ -14,6 +14,7 @@ from ringward.model.tuples import RelationTuple
 from ringward.storage.base import Changeset
 from ringward.storage.postgres.store import PostgresStorage
 from ringward.storage.reads import EntitiesHolding, IdRange, Listing
+from tests.support.writes import write_to
 
 
 @pytest.fixture
@@ -36,7 +37,7 @@ async def filled(store: PostgresStorage) -> Snapshot:
     """Each of 40 users views three documents of the 60, and owns one."""
     rows = [RelationTuple("doc", f"{n * k % 60:02}", "viewer", "user", f"{n}") for n in range(40) for k in (1, 3, 7)]
     rows += [RelationTuple("doc", f"{n:02}", "owner", "user", f"{n}") for n in range(40)]
-    return await store.write("t1", [Changeset(rows)])
+    return await write_to(store, "t1", [Changeset(rows)])
 
 
 def viewed_by(*users: int) -> Listing:
@@ -98,7 +99,7 @@ async def test_more_ids_than_a_statement_takes_are_listed_in_several(
     store: PostgresStorage, statements: list[str]
 ) -> None:
     rows = [RelationTuple("doc", f"{n:05}", "viewer", "user", f"{n % 400}") for n in range(6000)]
-    snapshot = await store.write("t1", [Changeset(rows)])
+    snapshot = await write_to(store, "t1", [Changeset(rows)])
     statements.clear()
     (id_range,) = await store.list_ids("t1", snapshot, [viewed_by(*range(400))], beyond="", about=10_000)
     assert id_range == IdRange([f"{n:05}" for n in range(6000)], None)

@@ -22,6 +22,7 @@ from tests.support.patience import PATIENCE_S
 from tests.support.postgres import PostgresServer, migrate, postgres_server, replica_of
 from tests.support.store_examples import head_of, tuples, tuples_at
 from tests.support.store_reads import DOC, update_since, xid
+from tests.support.writes import write_to
 
 ANN, BEN, EVE = (f"doc:1#viewer@user:{name}" for name in ("ann", "ben", "eve"))
 HISTORY_KEPT = 100  # transactions
@@ -63,10 +64,10 @@ async def snapshots(source: PostgresServer, target: PostgresServer) -> list[Snap
     source.execute("CREATE DATABASE app")
     migrate(source.uri("app"))
     async with opened(source.uri("app")) as store:
-        found = [await store.write("t1", [Changeset(tuples(ANN))])]
+        found = [await write_to(store, "t1", [Changeset(tuples(ANN))])]
         use_up(source, 3 * MARGIN)
-        found.append(await store.write("t1", [Changeset(tuples(BEN))]))
-        found.append(await store.write("t1", [Changeset(tuples(EVE), tuples_deleted=tuples(ANN))]))
+        found.append(await write_to(store, "t1", [Changeset(tuples(BEN))]))
+        found.append(await write_to(store, "t1", [Changeset(tuples(EVE), tuples_deleted=tuples(ANN))]))
     restore(source, target)
     return found
 
@@ -120,7 +121,7 @@ async def test_writes_feed_and_collection_work_after_the_repair(
 ) -> None:
     await repair_of(target).run(ignored)
     async with opened(target.uri("app")) as store:
-        written = await store.write("t1", [Changeset(tuples(ANN), tuples_deleted=tuples(BEN))])
+        written = await write_to(store, "t1", [Changeset(tuples(ANN), tuples_deleted=tuples(BEN))])
         assert written.covers(snapshots[2])
         assert written.xmax > snapshots[2].xmax + MARGIN, "tokens of what the dump lacks are not given again"
         assert await head_of(store) == written
@@ -184,8 +185,8 @@ async def test_after_a_switch_to_a_server_filled_by_logical_replication_nothing_
         subscription = f"CREATE SUBSCRIPTION upgrade CONNECTION '{blue.uri('app')}' PUBLICATION everything"
         green.execute(subscription, "app")
         async with opened(blue.uri("app")) as store:
-            before = await store.write("t1", [Changeset(tuples(ANN))])
-            last = await store.write("t1", [Changeset(tuples(BEN), tuples_deleted=tuples(ANN))])
+            before = await write_to(store, "t1", [Changeset(tuples(ANN))])
+            last = await write_to(store, "t1", [Changeset(tuples(BEN), tuples_deleted=tuples(ANN))])
             mark = store.mark
         await until_copied(green, last)
         with pytest.raises(StorageFailed, match="logical replication still fills the database, by the subscription up"):
@@ -195,7 +196,7 @@ async def test_after_a_switch_to_a_server_filled_by_logical_replication_nothing_
         await repair_of(green).fix_sequences()
         async with opened(green.uri("app")) as store:
             assert (await head_of(store), store.mark) == (last, mark)
-            later = await store.write("t1", [Changeset(tuples(EVE))])
+            later = await write_to(store, "t1", [Changeset(tuples(EVE))])
             assert [await tuples_at(store, one) for one in (before, last, later)] == [[ANN], [BEN], [BEN, EVE]]
 
 
@@ -262,7 +263,7 @@ async def test_a_replica_that_has_not_replayed_the_repair_is_not_read_from() -> 
             await repair_of(server).run(ignored)
             settings = PostgresSettings(server.uri("app"), replica.uri("app"))
             store = await PostgresStorage.open(settings)
-            snapshot = await store.write("t1", [Changeset(tuples(ANN))])
+            snapshot = await write_to(store, "t1", [Changeset(tuples(ANN))])
             assert await tuples_at(store, snapshot) == [ANN]
             assert store.counts.replica_reads["answered"] == 0
             replica.execute("SELECT pg_wal_replay_resume()")

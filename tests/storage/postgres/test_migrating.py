@@ -25,6 +25,7 @@ from tests.storage.postgres.documented import statements_with
 from tests.support.pgbouncer import pooled
 from tests.support.postgres import PostgresServer, postgres_server
 from tests.support.store_examples import head_of, tuples, tuples_at
+from tests.support.writes import write_to
 
 NAMES = itertools.count(1)
 ALL = tuple(readiness.step_files())
@@ -140,7 +141,7 @@ async def test_a_database_of_the_first_migration_keeps_its_data_and_its_snap_tok
     assert (await head_of(store))._replace(epoch=0) == taken[-1]
     ann, ben = "doc:1#viewer@user:ann", "doc:1#viewer@user:ben"
     assert [await tuples_at(store, one) for one in taken] == [[ann], [ann, ben]]
-    later = await store.write("t1", [Changeset(tuples_deleted=tuples(ann))])
+    later = await write_to(store, "t1", [Changeset(tuples_deleted=tuples(ann))])
     assert [await tuples_at(store, one) for one in (*taken, later)] == [[ann], [ann, ben], [ben]]
     await store.close()
 
@@ -269,8 +270,8 @@ async def test_the_grants_that_are_documented_are_enough_to_serve(server: Postgr
     store = await PostgresStorage.open(PostgresSettings(plain))
     row = RelationTuple("doc", "1", "viewer", "user", "ann")
     try:
-        await store.write("t1", [Changeset(tuples_written=[row])])
-        await store.write("t1", [Changeset(tuples_deleted=[row])])
+        await write_to(store, "t1", [Changeset(tuples_written=[row])])
+        await write_to(store, "t1", [Changeset(tuples_deleted=[row])])
         await store.schemas.write("t1", "entity user {}")
         await store.tenants.create("t2", "second")
         await store.tenants.delete("t2")

@@ -16,6 +16,7 @@ from ringward.storage.postgres.store import PostgresStorage
 from ringward.storage.reads import EntityRead, PageRequest, TupleFilter, Wanted
 from tests.storage.postgres.documented import statements_with
 from tests.support.patience import PATIENCE_S
+from tests.support.writes import write_to
 
 ANN = SubjectRef("user", "ann")
 TENANTS = tuple(f"tenant{number}" for number in range(5))
@@ -63,8 +64,8 @@ async def partitioned(database: str) -> PostgresSettings:
     """A database with data of some tenants, partitioned thereafter."""
     store = await PostgresStorage.open(PostgresSettings(database))
     for tenant in TENANTS:
-        await store.write(tenant, [Changeset(tuples_written=[row(number) for number in range(20)])])
-        await store.write(tenant, [Changeset(tuples_deleted=[row(0)])])
+        await write_to(store, tenant, [Changeset(tuples_written=[row(number) for number in range(20)])])
+        await write_to(store, tenant, [Changeset(tuples_deleted=[row(0)])])
     await store.close()
     connection = await asyncpg.connect(database)
     await connection.execute(f"CREATE ROLE {role_of(database)} LOGIN")
@@ -88,7 +89,7 @@ async def test_partitioning_keeps_data_and_privileges_and_accepts_writes(partiti
             head = (await store.head(tenant)).snapshot
             page = await store.read_tuples(tenant, head, TupleFilter(), PageRequest(100, ""))
             assert list(page.items) == [row(number) for number in range(1, 20)]
-            after = await store.write(tenant, [Changeset(tuples_written=[row(0), row(1)], tuples_deleted=[row(2)])])
+            after = await write_to(store, tenant, [Changeset(tuples_written=[row(0), row(1)], tuples_deleted=[row(2)])])
             page = await store.read_tuples(tenant, after, TupleFilter(), PageRequest(100, ""))
             assert list(page.items) == [row(1), *(row(number) for number in range(3, 20)), row(0)]
             page = await store.read_tuples(tenant, head, TupleFilter(), PageRequest(100, ""))

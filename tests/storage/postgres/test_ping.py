@@ -15,11 +15,12 @@ from ringward.storage.postgres.store import PostgresStorage
 from tests.support.eventually import eventually
 from tests.support.patience import NEVER_S
 from tests.support.store_examples import tuples
+from tests.support.writes import write_to
 
 
 async def test_a_node_is_not_ready_while_a_head_read_hangs(store, database):
     before = (await store.read_head(None, {"t1": None})).head
-    await store.write("t1", [Changeset(tuples("doc:1#viewer@user:ann"))])
+    await write_to(store, "t1", [Changeset(tuples("doc:1#viewer@user:ann"))])
     admin = await asyncpg.connect(database)
     await admin.execute("BEGIN; LOCK ringward.tuples")
     reading = asyncio.create_task(store.read_head(before, {"t1": before.snapshot}))

@@ -36,6 +36,7 @@ from ringward.storage.reads import (
 )
 from tests.support.store_examples import attributes, tuples
 from tests.support.store_reads import scanned
+from tests.support.writes import write_to
 
 pytestmark = pytest.mark.extended
 
@@ -119,7 +120,7 @@ class WatchedStore:
     async def mark(self) -> None:
         """Read at the state of now from here on."""
         written = Changeset(tuples(*_SMALL), attributes("doc:narrow$public|boolean:true"))
-        self.snapshot = await self.store.write("t1", [written])
+        self.snapshot = await write_to(self.store, "t1", [written])
 
     async def read(self, *reads: EntityRead) -> tuple[Sequence[Facts], Watch]:
         watch = self._watch()
@@ -390,7 +391,6 @@ async def test_tuples_of_named_subjects_are_found_by_subject_and_attributes_by_e
     "where",
     [
         TupleFilter(),
-        TupleFilter(entity_type="doc"),
         TupleFilter(entity_ids=_MANY),
         TupleFilter(relation="viewer", subject_ids=_ONE),
         TupleFilter(subject_relation="member"),
@@ -398,14 +398,14 @@ async def test_tuples_of_named_subjects_are_found_by_subject_and_attributes_by_e
         AttributeFilter(names=["public"]),
     ],
 )
-async def test_all_other_filters_walk_the_tenant_in_order_and_never_sort_it(
+async def test_filters_without_a_type_walk_the_tenant_in_order_and_never_sort_it(
     any_store: WatchedStore, where: TupleFilter | AttributeFilter
 ) -> None:
     watch = await any_store.page(where)
     for mode in MODES:
         looks = await watch.looks(mode)
         assert looks
-        assert all(look.index.endswith("_pkey") and "id >=" in look.condition for look in looks)
+        assert all(look.index.endswith("_pkey") and "id >" in look.condition for look in looks)
 
 
 async def test_a_page_of_everything_reads_little_more_than_itself(watched: WatchedStore) -> None:

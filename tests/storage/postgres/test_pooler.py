@@ -17,6 +17,7 @@ from tests.support.patience import PATIENCE_S
 from tests.support.pgbouncer import pooled
 from tests.support.postgres import Databases
 from tests.support.store_examples import head_of, tuples, tuples_at
+from tests.support.writes import write_to
 
 pytestmark = pytest.mark.extended  # needs pgbouncer
 
@@ -37,7 +38,7 @@ async def store(settings: PostgresSettings) -> AsyncIterator[PostgresStorage]:
 async def test_everything_works_with_more_callers_than_connections_of_the_server(store: PostgresStorage) -> None:
     async def work(name: str) -> None:
         for n in range(10):
-            snapshot = await store.write(name, [Changeset(tuples(f"doc:{n}#viewer@user:1"))])
+            snapshot = await write_to(store, name, [Changeset(tuples(f"doc:{n}#viewer@user:1"))])
             assert len(await tuples_at(store, snapshot, tenant=name)) == n + 1
             read = EntityRead("doc", str(n), SubjectRef("user", "1", ""), Wanted(memberships=("viewer",)))
             (facts,) = await store.read(name, await head_of(store, name), [read])
@@ -71,14 +72,15 @@ async def test_an_undeclared_pooler_is_detected(database: str, databases: Databa
 
 async def _write_and_read(store: PostgresStorage, tenant: str) -> None:
     for n in range(5):
-        snapshot = await store.write(tenant, [Changeset(tuples(f"doc:{n}#viewer@user:1"))])
+        snapshot = await write_to(store, tenant, [Changeset(tuples(f"doc:{n}#viewer@user:1"))])
         assert len(await tuples_at(store, snapshot, tenant=tenant)) == n + 1
 
 
 async def test_cancelled_callers_leave_no_transaction_open(store: PostgresStorage) -> None:
     for round_ in range(20):
         tasks = [
-            asyncio.create_task(store.write("t1", [Changeset(tuples(f"doc:{n}#v@user:{round_}"))])) for n in range(6)
+            asyncio.create_task(write_to(store, "t1", [Changeset(tuples(f"doc:{n}#v@user:{round_}"))]))
+            for n in range(6)
         ]
         await asyncio.sleep(0.002 * round_)
         for task in tasks:
@@ -88,7 +90,7 @@ async def test_cancelled_callers_leave_no_transaction_open(store: PostgresStorag
     async def none_is_open() -> bool:
         return bool((await store._pools.writer.fetch(_OPEN))[0][0] == 0)
 
-    await store.write("t1", [])
+    await write_to(store, "t1", [])
     await eventually(none_is_open)
 
 
@@ -102,7 +104,7 @@ async def test_watchers_hear_of_commits_by_polling(store: PostgresStorage) -> No
     since = await head_of(store)
     waiting = asyncio.create_task(store.feed.wait_for_commit("t1", since))
     await asyncio.sleep(0.05)
-    await store.write("t1", [Changeset(tuples("doc:1#viewer@user:1"))])
+    await write_to(store, "t1", [Changeset(tuples("doc:1#viewer@user:1"))])
     async with asyncio.timeout(PATIENCE_S):
         await waiting
     assert len(await store.feed.commits_since("t1", since, 10)) == 1

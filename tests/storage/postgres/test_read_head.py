@@ -26,6 +26,7 @@ from tests.support.pgbouncer import pooled
 from tests.support.postgres import Databases, PostgresServer, migrate, postgres_server, replica_of
 from tests.support.store_examples import attributes, head_of, tuples
 from tests.support.store_reads import DOC, changed_tuples, scanned, viewers
+from tests.support.writes import write_to
 
 
 class Watch:
@@ -65,7 +66,7 @@ async def connection(database: str) -> AsyncIterator[asyncpg.Connection]:
 
 
 async def one(store: PostgresStorage, text: str, tenant: str = "t1") -> Snapshot:
-    return await store.write(tenant, [Changeset(tuples(text))])
+    return await write_to(store, tenant, [Changeset(tuples(text))])
 
 
 # --- which transactions ---
@@ -175,7 +176,7 @@ async def test_transactions_have_the_same_limit_as_rows(store: PostgresStorage, 
     await one(store, "doc:1#viewer@user:1")
     update = await store.read_head(head, {"t1": head.snapshot})
     assert (update.changed, changed_tuples(update)) == (None, ["doc:1#viewer@user:1"])
-    await store.write("t1", [])
+    await write_to(store, "t1", [])
     assert (await store.read_head(head, {"t1": head.snapshot})).tenants["t1"].changes is None
 
 
@@ -183,7 +184,7 @@ async def test_transactions_have_the_same_limit_as_rows(store: PostgresStorage, 
 async def test_changes_of_all_tenants_together_are_limited(store: PostgresStorage) -> None:
     start = await head_of(store)
     for tenant in "abcd":
-        await store.write(tenant, [Changeset(viewers(16_000))])
+        await write_to(store, tenant, [Changeset(viewers(16_000))])
     await one(store, "doc:1#viewer@user:1")
     together = await store.read_head(None, dict.fromkeys(["t1", *"abcd", "quiet"], start))
     assert together.tenants["d"].changes is None
@@ -216,7 +217,7 @@ async def test_transactions_and_rows_are_found_by_index(
     if state == "analysed":
         await connection.execute("VACUUM ANALYZE")
     await connection.execute(_UNFILL)
-    await store.write("t1", [Changeset(tuples("doc:1#viewer@user:1"), attributes("doc:1$size|integer:1"))])
+    await write_to(store, "t1", [Changeset(tuples("doc:1#viewer@user:1"), attributes("doc:1$size|integer:1"))])
     await store.head("t1")
     watch = Watch(store)
     assert len(changed_tuples(await store.read_head(head, {"t1": head.snapshot}))) == 1

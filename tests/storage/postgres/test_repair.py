@@ -19,6 +19,7 @@ from ringward.storage.postgres.store import PostgresStorage
 from ringward.storage.reads import PageRequest, TupleFilter
 from tests.support.pgbouncer import pooled
 from tests.support.postgres import PostgresServer, postgres_server
+from tests.support.writes import write_to
 
 USED_BEFORE = 5000
 VISIBLE = "SELECT count(*) FROM ringward.tuples WHERE pg_visible_in_snapshot(created, pg_current_snapshot())"
@@ -118,7 +119,7 @@ async def test_a_database_that_needs_no_repair_is_left_alone(source: PostgresSer
 
 async def test_an_open_store_refuses_everything_as_soon_as_its_data_is_from_a_higher_id(database: str) -> None:
     store = await PostgresStorage.open(PostgresSettings(database))
-    written = await store.write("t1", [])
+    written = await write_to(store, "t1", [])
     connection = await asyncpg.connect(database)
     await connection.execute("INSERT INTO ringward.transactions (tenant, id) VALUES ('t1', '9000000000')")
     await connection.close()
@@ -130,8 +131,7 @@ async def test_an_open_store_refuses_everything_as_soon_as_its_data_is_from_a_hi
         partial(store.read_tuples, "t1", beyond, TupleFilter(), PageRequest(1)),
         partial(store.feed.commits_since, "t1", beyond, 1),
         partial(store.feed.wait_for_commit, "t1", beyond),
-        partial(store.write, "t1", []),
-        partial(store.delete, "t1", None, None),
+        partial(write_to, store, "t1", []),
         partial(store.schemas.write, "t1", "entity user {}"),
         partial(store.tenants.create, "t2", "two"),
         partial(store.tenants.delete, "t1"),

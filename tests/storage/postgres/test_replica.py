@@ -22,6 +22,7 @@ from tests.support.eventually import eventually
 from tests.support.postgres import PostgresServer, migrate, postgres_server, replica_of
 from tests.support.processes import free_port
 from tests.support.store_examples import head_of, tuples, tuples_at
+from tests.support.writes import delete_from, write_to
 
 ANN = "doc:1#viewer@user:ann"
 BEN = "doc:1#viewer@user:ben"
@@ -76,7 +77,7 @@ def pause_of(store: PostgresStorage) -> RetryPause:
 
 async def test_a_replica_that_has_replayed_enough_answers(primary: PostgresServer, replica: PostgresServer) -> None:
     async with opened(primary, replica.uri()) as store:
-        snapshot = await store.write("fresh", [Changeset(tuples(ANN))])
+        snapshot = await write_to(store, "fresh", [Changeset(tuples(ANN))])
         await replayed(primary, replica)
         with primary.frozen():  # so only the replica can answer
             assert await tuples_at(store, snapshot, tenant="fresh") == [ANN]
@@ -87,16 +88,16 @@ async def test_with_replay_paused_everything_is_answered_exactly(
     primary: PostgresServer, replica: PostgresServer
 ) -> None:
     async with opened(primary, replica.uri()) as store:
-        old = await store.write("paused", [Changeset(tuples(ANN))])
+        old = await write_to(store, "paused", [Changeset(tuples(ANN))])
         await replayed(primary, replica)
         replica.execute("SELECT pg_wal_replay_pause()")
         try:
             for _ in range(20):
-                new = await store.write("paused", [Changeset(tuples(BEN), tuples_deleted=tuples(ANN))])
+                new = await write_to(store, "paused", [Changeset(tuples(BEN), tuples_deleted=tuples(ANN))])
                 assert await tuples_at(store, new, tenant="paused") == [BEN]
                 assert await tuples_at(store, await head_of(store, "paused"), tenant="paused") == [BEN]
                 assert await tuples_at(store, old, tenant="paused") == [ANN]
-                again = await store.write("paused", [Changeset(tuples(ANN), tuples_deleted=tuples(BEN))])
+                again = await write_to(store, "paused", [Changeset(tuples(ANN), tuples_deleted=tuples(BEN))])
                 assert await tuples_at(store, again, tenant="paused") == [ANN]
         finally:
             replica.execute("SELECT pg_wal_replay_resume()")
@@ -110,9 +111,9 @@ async def test_reads_with_a_replica_see_their_own_concurrent_writes(
 
     async def change(store: PostgresStorage, name: str) -> None:
         for n in range(30):
-            granted = await store.write("lag", [Changeset(tuples(f"doc:1#viewer@user:{name}{n}"))])
+            granted = await write_to(store, "lag", [Changeset(tuples(f"doc:1#viewer@user:{name}{n}"))])
             assert f"doc:1#viewer@user:{name}{n}" in await tuples_at(store, granted, tenant="lag")
-            revoked = await store.delete("lag", TupleFilter(subject_ids=[f"{name}{n}"]), None)
+            revoked = await delete_from(store, "lag", TupleFilter(subject_ids=[f"{name}{n}"]))
             assert f"doc:1#viewer@user:{name}{n}" not in await tuples_at(store, revoked, tenant="lag")
             head = await head_of(store, "lag")
             assert f"doc:1#viewer@user:{name}{n}" not in await tuples_at(store, head, tenant="lag")
@@ -125,7 +126,7 @@ async def test_reads_with_a_replica_see_their_own_concurrent_writes(
 async def test_a_dead_replica_is_skipped_until_it_recovers(primary: PostgresServer) -> None:
     with replica_of(primary) as replica:
         async with opened(primary, replica.uri()) as store:
-            snapshot = await store.write("dead", [Changeset(tuples(ANN))])
+            snapshot = await write_to(store, "dead", [Changeset(tuples(ANN))])
             await replayed(primary, replica)
             assert await tuples_at(store, snapshot, tenant="dead") == [ANN]
             replica.stop("immediate")
@@ -144,7 +145,7 @@ async def test_a_replica_that_lagged_while_another_was_set_up_catches_up_and_ans
     with replica_of(primary) as lagging:
         async with opened(primary, lagging.uri()) as store:
             lagging.stop()
-            snapshot = await store.write("lagged", [Changeset(tuples(ANN))])
+            snapshot = await write_to(store, "lagged", [Changeset(tuples(ANN))])
             with replica_of(primary):
                 lagging.start()
             await replayed(primary, lagging)
@@ -161,7 +162,7 @@ async def test_a_hung_replica_delays_only_one_reader(primary: PostgresServer, mo
         uri = f"postgresql://postgres@127.0.0.1:{silent.getsockname()[1]}/postgres"
         settings = PostgresSettings(primary.uri(), uri, reader_timeout_s=2.0, connect_timeout_s=2.0)
         store = await PostgresStorage.open(settings)
-        snapshot = await store.write("hung", [Changeset(tuples(ANN))])
+        snapshot = await write_to(store, "hung", [Changeset(tuples(ANN))])
         assert await tuples_at(store, snapshot, tenant="hung") == [ANN]
         failed = store.counts.replica_reads["failed"]
         assert pause_of(store).is_on
@@ -172,7 +173,7 @@ async def test_a_hung_replica_delays_only_one_reader(primary: PostgresServer, mo
 
 async def test_the_store_starts_with_its_replica_down(primary: PostgresServer) -> None:
     async with opened(primary, f"postgresql://postgres@127.0.0.1:{free_port()}/postgres") as store:
-        snapshot = await store.write("none", [Changeset(tuples(ANN))])
+        snapshot = await write_to(store, "none", [Changeset(tuples(ANN))])
         assert await tuples_at(store, snapshot, tenant="none") == [ANN]
 
 
@@ -197,13 +198,13 @@ async def until_unused(store: PostgresStorage, snapshot: Snapshot) -> None:
 
 async def revoked(store: PostgresStorage) -> Snapshot:
     """The snapshot of a write that takes away what ANN says."""
-    return await store.write("t1", [Changeset(tuples_deleted=tuples(ANN))])
+    return await write_to(store, "t1", [Changeset(tuples_deleted=tuples(ANN))])
 
 
 async def test_a_revocation_holds_after_replica_promotion(primary: PostgresServer) -> None:
     with replica_of(primary) as replica:
         async with opened(primary, replica.uri()) as store:
-            granted = await store.write("t1", [Changeset(tuples(ANN))])
+            granted = await write_to(store, "t1", [Changeset(tuples(ANN))])
             await replayed(primary, replica)
             assert ANN in await tuples_at(store, granted)
             assert store.counts.replica_reads["answered"] == 1
@@ -219,7 +220,7 @@ async def test_an_independent_server_is_not_read_from(primary: PostgresServer) -
     with postgres_server() as stranger:
         migrate(stranger.uri())
         alone = await PostgresStorage.open(PostgresSettings(stranger.uri()))
-        await alone.write("t1", [Changeset(tuples(ANN))])
+        await write_to(alone, "t1", [Changeset(tuples(ANN))])
         await alone.close()
         use_up(stranger)
         async with opened(primary, stranger.uri()) as store:
@@ -239,7 +240,7 @@ async def test_a_server_filled_by_logical_replication_is_not_read_from() -> None
         use_up(subscriber)
         subscriber.execute(f"CREATE SUBSCRIPTION copy CONNECTION '{publisher.uri()}' PUBLICATION everything")
         async with opened(publisher, subscriber.uri()) as store:
-            await store.write("t1", [Changeset(tuples(ANN))])
+            await write_to(store, "t1", [Changeset(tuples(ANN))])
             await until_copied(subscriber)
             subscriber.execute("ALTER SUBSCRIPTION copy DISABLE")
             snapshot = await revoked(store)
@@ -264,7 +265,7 @@ async def test_a_standby_that_stays_with_the_old_writer_after_a_failover_is_not_
 ) -> None:
     with replica_of(primary) as successor, replica_of(primary) as left_behind:
         async with opened(primary, left_behind.uri()) as store:
-            await store.write("t1", [Changeset(tuples(ANN))])
+            await write_to(store, "t1", [Changeset(tuples(ANN))])
         await replayed(primary, successor)
         successor.execute("SELECT pg_promote()")
         async with opened(successor, left_behind.uri()) as store:
@@ -280,7 +281,7 @@ async def test_a_standby_of_a_promoted_server_is_not_read_from_for_the_writer(pr
     """Nodes have written nothing there, so it still names the writer; but it lacks the newest transactions."""
     with replica_of(primary) as promoted, replica_of(promoted) as follower:
         async with opened(primary, follower.uri()) as store:
-            granted = await store.write("t1", [Changeset(tuples(ANN))])
+            granted = await write_to(store, "t1", [Changeset(tuples(ANN))])
             await replayed(primary, follower)
             assert ANN in await tuples_at(store, granted)
             promoted.execute("SELECT pg_promote()")
@@ -296,7 +297,7 @@ async def test_after_a_failover_a_standby_that_follows_the_new_writer_is_read_fr
         await replayed(primary, follower)
         successor.execute("SELECT pg_promote()")
         async with opened(successor, follower.uri()) as store:
-            snapshot = await store.write("t1", [Changeset(tuples(BEN))])
+            snapshot = await write_to(store, "t1", [Changeset(tuples(BEN))])
             await replayed(successor, follower)
 
             async def is_answered() -> bool:
@@ -308,7 +309,7 @@ async def test_after_a_failover_a_standby_that_follows_the_new_writer_is_read_fr
 
 async def test_the_writer_may_be_named_as_its_own_replica(primary: PostgresServer) -> None:
     async with opened(primary, primary.uri()) as store:
-        snapshot = await store.write("t1", [Changeset(tuples(BEN))])
+        snapshot = await write_to(store, "t1", [Changeset(tuples(BEN))])
         assert BEN in await tuples_at(store, snapshot)
         assert store.counts.replica_reads["answered"] == 1
 
@@ -328,12 +329,12 @@ def without_writer() -> Iterator[None]:
 
 async def test_a_lost_writer_is_not_waited_for(primary: PostgresServer, replica: PostgresServer) -> None:
     async with opened(primary, replica.uri()) as store:
-        old = await store.write("lost", [Changeset(tuples(ANN))])
+        old = await write_to(store, "lost", [Changeset(tuples(ANN))])
         version = await store.schemas.write("lost", "entity user {}")
         await replayed(primary, replica)
         replica.execute("SELECT pg_wal_replay_pause()")
         try:
-            new = await store.write("lost", [Changeset(tuples(BEN))])
+            new = await write_to(store, "lost", [Changeset(tuples(BEN))])
             with primary.frozen(), without_writer():
                 assert await tuples_at(store, old, tenant="lost") == [ANN]
                 for cause in (TimeoutError, type(None)):  # the first read times out, the second is not sent
@@ -365,12 +366,12 @@ async def test_a_promoted_replica_is_asked_only_for_what_it_showed_before(primar
     """It gives again the ids of what it never received, so a snapshot that sees these would show something else."""
     with replica_of(primary) as replica:
         async with opened(primary, replica.uri()) as store:
-            shown = await store.write("promoted", [Changeset(tuples(ANN))])
+            shown = await write_to(store, "promoted", [Changeset(tuples(ANN))])
             await replayed(primary, replica)
             assert await tuples_at(store, shown, tenant="promoted") == [ANN]
             replica.stop()
             replica.configure(primary_conninfo="")
-            lost = await store.write("promoted", [Changeset(tuples(BEN))])
+            lost = await write_to(store, "promoted", [Changeset(tuples(BEN))])
             replica.start()
             replica.execute("SELECT pg_promote()")
             for _ in range(20):
@@ -387,7 +388,7 @@ async def test_a_standby_given_as_the_writer_gives_no_heads_and_takes_no_writes(
     with pytest.raises(Unavailable, match="standby"):
         await store.head("t1")
     with pytest.raises(Unavailable, match="read-only"):
-        await store.write("t1", [Changeset(tuples(ANN))])
+        await write_to(store, "t1", [Changeset(tuples(ANN))])
     with pytest.raises(Unavailable, match="read-only"):
         await store.ping()
     await store.close()

@@ -24,6 +24,7 @@ from tests.support.patience import NEVER_S
 from tests.support.pgbouncer import pooled
 from tests.support.postgres import migrate, postgres_server, replica_of
 from tests.support.store_examples import tuples, tuples_at
+from tests.support.writes import write_to
 
 ANN = "doc:1#viewer@user:ann"
 GRANT = [Changeset(tuples(ANN))]
@@ -88,7 +89,7 @@ async def test_an_unconfirmed_commit_is_no_success_where_warnings_are_hidden(sta
     server.execute("ALTER ROLE postgres SET synchronous_commit = on")
     store = await opened(stack, PostgresSettings(await route(server), statement_timeout_s=NEVER_S))
     admin = await connected(stack, server.uri())
-    writing = asyncio.create_task(store.write("t1", GRANT))
+    writing = asyncio.create_task(write_to(store, "t1", GRANT))
     cancel = "SELECT pg_cancel_backend(pid) FROM pg_stat_activity WHERE wait_event = 'SyncRep'"
     await eventually(partial(admin.fetchval, cancel))
     with pytest.raises(OutcomeUnknown, match="without its standby"):
@@ -106,7 +107,7 @@ async def test_a_stalled_lock_holder_is_ended(stack, with_defaults, admin, monke
     )
     store = await opened(stack, await with_defaults(**{default: role if default == "role" else "1ms"}))
     await admin.execute("BEGIN; " + lock_statement(locks_on_tenant("t1")))
-    assert await tuples_at(store, await store.write("t1", GRANT)) == [ANN]
+    assert await tuples_at(store, await write_to(store, "t1", GRANT)) == [ANN]
 
 
 @pytest.mark.extended
@@ -116,7 +117,7 @@ async def test_a_replica_answers_where_transactions_are_serializable(stack, rout
     primary.execute("ALTER ROLE postgres SET default_transaction_isolation = serializable")
     replica = stack.enter_context(replica_of(primary))
     store = await opened(stack, PostgresSettings(primary.uri(), await route(replica), reader_timeout_s=NEVER_S))
-    written = await store.write("t1", GRANT)
+    written = await write_to(store, "t1", GRANT)
 
     async def has_answered():
         assert await tuples_at(store, written) == [ANN]
@@ -158,8 +159,8 @@ async def test_a_new_schema_is_noticed_where_arrays_have_no_nulls(stack, with_de
 async def test_a_day_of_retention_has_24_hours_when_daylight_saving_time_begins(stack, with_defaults, admin):
     began = datetime.fromtimestamp(datetime.now(UTC).timestamp() - 2 * 86_400, UTC).timetuple().tm_yday - 1
     store = await opened(stack, await with_defaults(timezone=f"AAA0BBB,{began},{(began + 100) % 365}"))
-    written = await store.write("t1", GRANT)
-    await store.write("t1", [Changeset(tuples_deleted=tuples(ANN))])
+    written = await write_to(store, "t1", GRANT)
+    await write_to(store, "t1", [Changeset(tuples_deleted=tuples(ANN))])
     await store.collect_garbage(NEVER_S)
     await admin.execute("UPDATE ringward.moments SET seen_at = now() - interval '119.5 hours'")
     await admin.execute("UPDATE ringward.history SET changed_at = changed_at - interval '119.5 hours'")
@@ -187,7 +188,7 @@ async def test_other_defaults_change_nothing(stack, with_defaults):
     await migrations.up()
     store = await opened(stack, settings)
     before = (await store.head("t1")).snapshot
-    assert await tuples_at(store, await store.write("t1", GRANT)) == [ANN]
+    assert await tuples_at(store, await write_to(store, "t1", GRANT)) == [ANN]
     version = await store.schemas.write("t1", "// 字 \\")
     assert "// 字 \\" in (await store.schemas.read("t1", version)).text
     assert len(await store.feed.commits_since("t1", before, 10)) == 1

@@ -27,6 +27,7 @@ from ringward.storage.postgres.store import PostgresStorage
 from tests.support.postgres import PostgresServer, migrate, plain_user, postgres_server
 from tests.support.store_examples import head_of, tuples, tuples_at
 from tests.support.store_reads import changed_tuples, changes_since
+from tests.support.writes import write_to
 
 LAST = 2**32 - 1
 """The last transaction id of the first epoch. The next one is 2**32 + 3."""
@@ -81,7 +82,7 @@ async def test_a_write_with_the_last_id_of_an_epoch_is_seen_by_all_readers(
     await raw.execute("INSERT INTO ringward.transactions (tenant) VALUES ('t1')")  # a write would notify, with an id
     before = await head_of(store)
     await use_up_ids(raw, until=LAST)
-    written = await store.write("t1", _ONE)
+    written = await write_to(store, "t1", _ONE)
     assert written.xmax - 1 == LAST
 
     head = await head_of(store)
@@ -96,7 +97,7 @@ async def test_a_write_with_the_last_id_of_an_epoch_is_seen_by_all_readers(
     assert report.horizon == head._replace(epoch=0)
     assert await tuples_at(store, head) == ["doc:1#viewer@user:1"]
 
-    after = await store.write("t1", _TWO)
+    after = await write_to(store, "t1", _TWO)
     assert after.xmax - 1 > 2**32
     assert await tuples_at(store, head) == ["doc:1#viewer@user:1"]
     assert await tuples_at(store, await head_of(store)) == ["doc:1#viewer@user:1", "doc:1#viewer@user:2"]

@@ -14,6 +14,7 @@ from ringward.storage.postgres.settings import PostgresSettings
 from ringward.storage.postgres.store import PostgresStorage
 from tests.support.eventually import eventually
 from tests.support.store_examples import tuples, tuples_at
+from tests.support.writes import write_to
 
 ANN = "doc:1#viewer@user:ann"
 _WAITS_FOR = "SELECT wait_event FROM pg_stat_activity WHERE pid = $1 AND state = 'active'"
@@ -64,7 +65,7 @@ async def test_a_stalled_holder_is_ended_with_the_other_sessions_of_its_node(dat
     await until_waiting(observer, holder, event)
 
     store = await PostgresStorage.open(PostgresSettings(database, most_connections=1))
-    assert await tuples_at(store, await store.write("t1", [Changeset(tuples(ANN))])) == [ANN]
+    assert await tuples_at(store, await write_to(store, "t1", [Changeset(tuples(ANN))])) == [ANN]
     await store.close()
 
     paused.cancel()
@@ -81,7 +82,7 @@ async def test_a_holder_that_runs_a_long_statement_is_left_alone(database, conne
     store = await PostgresStorage.open(PostgresSettings(database))
     store._pools.writer._begin += "; SET LOCAL statement_timeout = 300"
     with pytest.raises(Unavailable, match="ended the statement"):
-        await store.write("t1", [Changeset(tuples(ANN))])
+        await write_to(store, "t1", [Changeset(tuples(ANN))])
     await store.close()
     assert not working.done()
     working.cancel()

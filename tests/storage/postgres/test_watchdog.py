@@ -17,6 +17,7 @@ from tests.support.patience import NEVER_S, PATIENCE_S
 from tests.support.pgbouncer import pooled
 from tests.support.postgres import HOLD_COMMITS
 from tests.support.store_examples import head_of, tuples, tuples_at
+from tests.support.writes import write_to
 
 ANN = "doc:1#viewer@user:ann"
 GRANT = [Changeset(tuples(ANN))]
@@ -76,7 +77,7 @@ CALLS = {
     "ping": lambda store, _: store.ping(),
     "index": load,
     "feed": lambda store, at: store.feed.commits_since("t1", at, 10),
-    "write": lambda store, _: store.write("t1", GRANT),
+    "write": lambda store, _: write_to(store, "t1", GRANT),
 }
 
 
@@ -102,7 +103,7 @@ async def test_a_pool_recovers_although_every_caller_gives_up(store, proxy):
 
 async def test_a_silent_connection_to_the_replica_is_replaced(stack, database, proxy):
     store = await opened(stack, database, proxy.uri)
-    written = await store.write("t1", GRANT)
+    written = await write_to(store, "t1", GRANT)
     proxy.silence()
     assert await tuples_at(store, written) == [ANN]
     assert (store.replica.counts["answered"], store.replica.counts["failed"]) == (1, 0)
@@ -111,7 +112,7 @@ async def test_a_silent_connection_to_the_replica_is_replaced(stack, database, p
 @pytest.mark.extended
 async def test_a_write_is_applied_once_if_its_commit_and_the_watchdog_go_silent(store, proxy, admin):
     await admin.execute(HOLD_COMMITS)
-    writing = asyncio.create_task(store.write("t1", GRANT))
+    writing = asyncio.create_task(write_to(store, "t1", GRANT))
     await eventually(partial(admin.fetchval, "SELECT true FROM pg_locks WHERE NOT granted"))
     await wait_until(lambda: store._pools.writer._watchdog._monitors.idle)
     proxy.silence()
@@ -150,5 +151,5 @@ async def test_a_silent_connection_for_notifications_is_replaced(stack, database
     await eventually(partial(admin.fetchval, listeners, 1))
     proxy.silence()
     await eventually(partial(admin.fetchval, listeners, 2))
-    await (await opened(stack, database)).write("t1", GRANT)
+    await write_to(await opened(stack, database), "t1", GRANT)
     await waiting

@@ -26,6 +26,7 @@ from tests.support.eventually import eventually
 from tests.support.patience import PATIENCE_S
 from tests.support.postgres import HOLD_COMMITS
 from tests.support.store_examples import head_of, tuples, tuples_at
+from tests.support.writes import delete_from, write_to
 
 _ONE = [Changeset(tuples("doc:1#viewer@user:1"))]
 
@@ -86,10 +87,10 @@ async def test_writer_gets_its_id_after_conflicting_writers_commit(
     await transaction.start()
     await holding.execute(lock_statement(locks_on_keys("t1", _ONE)))
     async with asyncio.TaskGroup() as group:
-        same = group.create_task(store.write("t1", _ONE))
-        filtered = group.create_task(store.delete("t1", TupleFilter(), None))
+        same = group.create_task(write_to(store, "t1", _ONE))
+        filtered = group.create_task(delete_from(store, "t1", TupleFilter()))
         await waiting_for_locks(raw, 2)
-        elsewhere = await store.write("other", _ONE)  # nobody waits for the writers of another tenant
+        elsewhere = await write_to(store, "other", _ONE)  # nobody waits for the writers of another tenant
         await transaction.rollback()
     await holding.close()
     assert min(same.result().xmax, filtered.result().xmax) > elsewhere.xmax
@@ -100,7 +101,7 @@ async def test_a_snapshot_sees_all_that_its_transaction_waited_for(store: Postgr
 
     async def write(name: int) -> list[Snapshot]:
         changes = Changeset(tuples("doc:1#viewer@user:1"), (), tuples("doc:1#viewer@user:1") if name % 2 else ())
-        return [await store.write("t1", [changes]) for _ in range(10)]
+        return [await write_to(store, "t1", [changes]) for _ in range(10)]
 
     async with asyncio.TaskGroup() as group:
         tasks = [group.create_task(write(name)) for name in range(8)]
@@ -119,12 +120,12 @@ async def test_many_writers_of_many_keys_at_once_neither_deadlock_nor_lose_anyth
     async def write(name: int) -> None:
         for i in range(6):
             part = rows[i * 3 :] if name % 2 else rows[::-1][i * 3 :]
-            await store.write("t1", [Changeset(part, (), part[:5]), Changeset(part[:3])])
+            await write_to(store, "t1", [Changeset(part, (), part[:5]), Changeset(part[:3])])
 
     async with asyncio.timeout(PATIENCE_S), asyncio.TaskGroup() as group:
         for name in range(8):
             group.create_task(write(name))
-    await store.write("t1", [Changeset(rows)])
+    await write_to(store, "t1", [Changeset(rows)])
     assert len(await tuples_at(store, await head_of(store))) == 40
     assert await raw.fetchval("SELECT deadlocks FROM pg_stat_database WHERE datname = current_database()") == 0
 
@@ -135,7 +136,7 @@ async def test_blocked_writers_leave_connections_for_head_reads(database: str, r
     await transaction.start()
     await raw.execute(lock_statement(locks_on_keys("t1", _ONE)))
     async with asyncio.timeout(PATIENCE_S), asyncio.TaskGroup() as group:
-        writes = [group.create_task(store.write("t1", _ONE)) for _ in range(20)]
+        writes = [group.create_task(write_to(store, "t1", _ONE)) for _ in range(20)]
         for _ in range(20):
             await store.head("t1")
         assert not any(write.done() for write in writes)
@@ -150,12 +151,12 @@ async def test_waiting_writes_are_limited(pool: Pool, raw: asyncpg.Connection) -
     await raw.execute(lock_statement(locks_on_keys("t1", _ONE)))
     async with asyncio.TaskGroup() as group:
         for _ in range(4):
-            group.create_task(writer.write("t1", _ONE))
+            group.create_task(write_to(writer, "t1", _ONE))
         await asyncio.sleep(0)
         with pytest.raises(LimitExceeded):
-            await writer.write("t1", _ONE)
+            await write_to(writer, "t1", _ONE)
         await transaction.rollback()
-    await writer.write("t1", _ONE)
+    await write_to(writer, "t1", _ONE)
 
 
 async def test_locks_are_taken_in_ascending_order(pool: Pool, raw: asyncpg.Connection) -> None:
@@ -195,7 +196,7 @@ async def test_a_write_that_waited_for_the_deletion_of_its_tenant_is_refused(
     await raw.execute("SELECT pg_advisory_lock($1)", tenant_lock)
     deleting = asyncio.create_task(store.tenants.delete("t2"))
     await waiting_for_locks(raw, 1)
-    writing = asyncio.create_task(store.write("t2", _ONE, schema=RequiredSchema(version)))
+    writing = asyncio.create_task(write_to(store, "t2", _ONE, schema=RequiredSchema(version)))
     await waiting_for_locks(raw, 2)
     await raw.execute("SELECT pg_advisory_unlock($1)", tenant_lock)
     await deleting
@@ -209,7 +210,7 @@ async def test_a_write_notices_a_low_counter_without_a_head_read(
 ) -> None:
     await raw.execute("INSERT INTO ringward.transactions (tenant, id) VALUES ('other', '9000000000')")
     with pytest.raises(StorageFailed, match="repair datastore"):
-        await store.write("t1", _ONE)
+        await write_to(store, "t1", _ONE)
     assert (await stored(raw), store.counts.head_reads) == ([], 0)
 
 
@@ -224,7 +225,7 @@ async def test_the_snapshot_of_a_write_has_the_current_id_offset(
     store: PostgresStorage, raw: asyncpg.Connection
 ) -> None:
     await raw.execute("UPDATE ringward.horizon SET id_offset = 1000000")
-    snapshot = await store.write("t1", _ONE)
+    snapshot = await write_to(store, "t1", _ONE)
     assert snapshot.xmax - 1 == 1000000 + await raw.fetchval("SELECT id FROM ringward.transactions")
     assert await tuples_at(store, snapshot) == ["doc:1#viewer@user:1"]
 
@@ -236,9 +237,9 @@ async def test_writing_or_deleting_tuples_takes_three_round_trips(pool: Pool, st
     async with pool.transaction() as connection:  # the pool's only one
         pass
     with connection.query_logger(lambda logged: sent.append(logged.query.split()[0])):
-        await writer.write("t1", _ONE, schema=schema)
-        await writer.write("t1", [Changeset(many)], schema=schema)
-        await writer.delete("t1", TupleFilter(), None)
+        await write_to(writer, "t1", _ONE, schema=schema)
+        await write_to(writer, "t1", [Changeset(many)], schema=schema)
+        await delete_from(writer, "t1", TupleFilter())
     assert sent == ["BEGIN", "WITH", "COMMIT"] * 3
 
 
@@ -265,7 +266,7 @@ async def test_conflicting_write_is_retried_with_backoff(
 ) -> None:
     await fail_writes(raw, times=3, state=state, when=when)
     pauses, told = Pauses(), list[str]()
-    snapshot = await writer_of(pool, pauses, told=told).write("t1", _ONE)
+    snapshot = await write_to(writer_of(pool, pauses, told=told), "t1", _ONE)
     assert pauses == [0.04, 0.08, 0.16]
     assert told == ["t1"]
     assert [row[0] for row in await raw.fetch("SELECT id FROM ringward.transactions")] == [snapshot.xmax - 1]
@@ -276,7 +277,7 @@ async def test_exhausted_retries_are_reported(pool: Pool, raw: asyncpg.Connectio
     await fail_writes(raw, times=100, state="40001")
     pauses, told = Pauses(), list[str]()
     with pytest.raises(Unavailable, match="8 times") as caught:
-        await writer_of(pool, pauses, told=told, max_retries=7).write("t1", _ONE)
+        await write_to(writer_of(pool, pauses, told=told, max_retries=7), "t1", _ONE)
     assert caught.value.code == ErrorCode.ERROR_MAX_RETRIES
     assert pauses == [0.04, 0.08, 0.16, 0.32, 0.64, 0.64, 0.64]
     assert (await stored(raw), told) == ([], [])
@@ -286,7 +287,7 @@ async def test_other_errors_are_not_tried_again(pool: Pool, raw: asyncpg.Connect
     await fail_writes(raw, times=100, state="53200")
     pauses = Pauses()
     with pytest.raises(Unavailable, match="memory"):
-        await writer_of(pool, pauses).write("t1", _ONE)
+        await write_to(writer_of(pool, pauses), "t1", _ONE)
     assert pauses == []
     assert await stored(raw) == []
 
@@ -294,12 +295,12 @@ async def test_other_errors_are_not_tried_again(pool: Pool, raw: asyncpg.Connect
 async def test_connections_that_died_while_idle_are_replaced_without_an_error(
     store: PostgresStorage, raw: asyncpg.Connection
 ) -> None:
-    await store.write("t1", _ONE)
+    await write_to(store, "t1", _ONE)
     await raw.execute(
         "SELECT pg_terminate_backend(pid) FROM pg_stat_activity"
         " WHERE datname = current_database() AND pid <> pg_backend_pid() AND backend_type = 'client backend'"
     )
-    await store.write("t1", [Changeset(tuples("doc:1#viewer@user:2"))])
+    await write_to(store, "t1", [Changeset(tuples("doc:1#viewer@user:2"))])
     assert await stored(raw) == ["1", "2"]
 
 
@@ -369,7 +370,7 @@ async def test_a_write_whose_connection_is_lost_while_it_commits_is_applied_once
     async with behind_wire(database) as (wire, pool):
         writer = writer_of(pool, Pauses())
         wire.loses = loses
-        snapshot = await writer.write("t1", _ONE)
+        snapshot = await write_to(writer, "t1", _ONE)
     records = [row[0] for row in await raw.fetch("SELECT id FROM ringward.transactions")]
     assert records == [snapshot.xmax - 1]
     assert await stored(raw) == ["1"]
@@ -388,7 +389,7 @@ async def test_unknown_outcome_is_reported(database: str, raw: asyncpg.Connectio
     async with behind_wire(database) as (wire, pool):
         wire.loses = "answer"
         with pytest.raises(OutcomeUnknown, match="may or may not"):
-            await writer_of(pool, pauses, told=told, patience_s=0.2).write("t1", _ONE)
+            await write_to(writer_of(pool, pauses, told=told, patience_s=0.2), "t1", _ONE)
     assert told == []
     assert await stored(raw) == ["1"]
 
@@ -404,7 +405,7 @@ async def test_a_write_that_still_commits_after_its_connection_was_lost_is_waite
 
     async with behind_wire(database) as (wire, pool):
         wire.loses = "nothing"
-        writing = asyncio.create_task(writer_of(pool, pauses).write("t1", _ONE))
+        writing = asyncio.create_task(write_to(writer_of(pool, pauses), "t1", _ONE))
         await eventually(it_was_asked_after)
         await raw.execute("SELECT pg_advisory_unlock(1, 1)")
         snapshot = await writing
@@ -437,12 +438,12 @@ async def test_a_write_cancelled_anywhere_is_whole_or_absent_and_leaves_no_trans
     outcomes: set[int] = set()
     for turns in (*range(0, 40, 2), 60, 100):
         pair = [RelationTuple("doc", str(turns), "viewer", "user", name) for name in "ab"]
-        task = asyncio.create_task(store.write("t1", [Changeset(pair)]))
+        task = asyncio.create_task(write_to(store, "t1", [Changeset(pair)]))
         for _ in range(turns):
             await asyncio.sleep(0)
         task.cancel()
         await asyncio.wait([task])
-        await store.write("t1", [])
+        await write_to(store, "t1", [])
         await comes_to_nothing(raw, open_ones)
         outcomes.add(await raw.fetchval("SELECT count(*) FROM ringward.tuples WHERE entity_id = $1", str(turns)))
     assert outcomes <= {0, 2}
@@ -453,11 +454,11 @@ async def test_cancelled_waiting_writer_releases_its_resources(store: PostgresSt
     transaction = raw.transaction()
     await transaction.start()
     await raw.execute(lock_statement(locks_on_keys("t1", _ONE)))
-    task = asyncio.create_task(store.delete("t1", TupleFilter(), None))
+    task = asyncio.create_task(delete_from(store, "t1", TupleFilter()))
     await waiting_for_locks(raw, 1)
     task.cancel()
     await asyncio.wait([task])
     locks = "SELECT count(*) FROM pg_locks WHERE locktype = 'advisory' AND pid <> pg_backend_pid()"
     await comes_to_nothing(raw, locks)
     await transaction.rollback()
-    await store.write("t1", _ONE)
+    await write_to(store, "t1", _ONE)

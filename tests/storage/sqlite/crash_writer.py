@@ -17,6 +17,7 @@ from ringward.model.tuples import RelationTuple
 from ringward.storage.base import Changeset
 from ringward.storage.reads import TupleFilter
 from ringward.storage.sqlite import SqliteStorage
+from tests.support.writes import delete_from, write_to
 
 GROUP = 5
 
@@ -27,11 +28,11 @@ async def write_groups(path: Path, first: int) -> None:
     for number in count(first):
         group = [RelationTuple("doc", str(number), "viewer", "user", str(i)) for i in range(GROUP)]
         counter = Attribute("counter", "1", "last", AttributeValue(AttributeKind.INTEGER, number))
-        snapshot = await store.write("t1", [Changeset(group, [counter])])
+        snapshot = await write_to(store, "t1", [Changeset(group, [counter])])
         sys.stdout.write(f"{number} {encode_snap_token(snapshot)}\n")
         sys.stdout.flush()
         if number % 7 == 0:
-            await store.delete("scratch", TupleFilter(), None)
+            await delete_from(store, "scratch", TupleFilter())
             await store.collect_garbage(3600)
 
 

@@ -21,17 +21,18 @@ from ringward.storage.sqlite.changes import apply_changesets
 from tests.storage.sqlite.probes import cancelled_after
 from tests.support.patience import PATIENCE_S
 from tests.support.store_examples import head_of, tuples, tuples_at
+from tests.support.writes import delete_from, write_to
 
 _PAIR = tuples("doc:1#viewer@user:1", "doc:1#viewer@user:2")
 
 
 async def test_a_write_cancelled_before_it_began_never_happens(store: SqliteStorage) -> None:
     with store._connections.writing_gate:  # the thread waits before BEGIN
-        first = asyncio.create_task(store.write("t1", []))
+        first = asyncio.create_task(write_to(store, "t1", []))
         await asyncio.sleep(0)
-        assert await cancelled_after(2, store.write("t1", [Changeset(_PAIR)]))
+        assert await cancelled_after(2, write_to(store, "t1", [Changeset(_PAIR)]))
     before = await first
-    after = await store.write("t1", [])
+    after = await write_to(store, "t1", [])
     assert await tuples_at(store, after) == []
     assert after.xmax == before.xmax + 1
 
@@ -59,9 +60,9 @@ async def test_a_write_cancelled_after_it_began_happens_whole_and_is_published(s
 
 @pytest.mark.extended
 async def test_a_wide_read_can_be_cancelled_at_every_await(store: SqliteStorage) -> None:
-    await store.write("t1", [Changeset([RelationTuple("doc", str(i), "viewer", "user", "1") for i in range(5000)])])
+    await write_to(store, "t1", [Changeset([RelationTuple("doc", str(i), "viewer", "user", "1") for i in range(5000)])])
     wide = [RelationTuple("doc", "wide", "viewer", "user", str(i)) for i in range(5000)]
-    snapshot = await store.write("t1", [Changeset(wide)])
+    snapshot = await write_to(store, "t1", [Changeset(wide)])
     readings: list[Callable[[], Coroutine[Any, Any, object]]] = [
         lambda: store.read_tuples("t1", snapshot, TupleFilter(relation="viewer"), PageRequest(10_000)),
         lambda: store.read_tuples(
@@ -73,7 +74,7 @@ async def test_a_wide_read_can_be_cancelled_at_every_await(store: SqliteStorage)
         turns = 0
         while await cancelled_after(turns, reading()):
             assert not store._connections.reading.in_transaction
-            later = await store.write("t1", [Changeset(tuples(f"doc:new#viewer@user:{turns}"))])
+            later = await write_to(store, "t1", [Changeset(tuples(f"doc:new#viewer@user:{turns}"))])
             assert f"doc:new#viewer@user:{turns}" in await tuples_at(store, later, TupleFilter("doc", ["new"]))
             turns += 1
         assert turns > 2
@@ -82,7 +83,7 @@ async def test_a_wide_read_can_be_cancelled_at_every_await(store: SqliteStorage)
 async def test_cancelled_close_still_closes(path: Path) -> None:
     store = await SqliteStorage.open(path)
     with store._connections.writing_gate:
-        write = asyncio.create_task(store.write("t1", [Changeset(_PAIR)]))
+        write = asyncio.create_task(write_to(store, "t1", [Changeset(_PAIR)]))
         await asyncio.sleep(0)
         assert await cancelled_after(2, store.close())
     await store.close()
@@ -94,8 +95,8 @@ async def test_cancelled_close_still_closes(path: Path) -> None:
 
 @pytest.mark.parametrize("turns", range(4))
 async def test_a_cancelled_collection_leaves_the_rest_for_the_next(store: SqliteStorage, turns: int) -> None:
-    await store.write("t1", [Changeset([RelationTuple("doc", str(i), "viewer", "user", "1") for i in range(3000)])])
-    head = await store.delete("t1", TupleFilter(), None)
+    await write_to(store, "t1", [Changeset([RelationTuple("doc", str(i), "viewer", "user", "1") for i in range(3000)])])
+    head = await delete_from(store, "t1", TupleFilter())
     await cancelled_after(turns, store.collect_garbage(0))
     await store.collect_garbage(0)
     assert store._connections.reading.execute("SELECT count(*) FROM tuples").fetchall() == [(0,)]

@@ -18,6 +18,7 @@ from ringward.storage.reads import AttributeFilter, EntityRead, PageRequest, Tup
 from ringward.storage.sqlite import SqliteSettings, SqliteStorage
 from ringward.storage.sqlite.layout import LAYOUT_VERSION, TIMED_LAYOUT_VERSION
 from tests.support.store_examples import ALL, head_of, tuples, tuples_at
+from tests.support.writes import write_to
 
 _IMPATIENT = SqliteSettings(busy_timeout_s=0.05)
 
@@ -85,7 +86,7 @@ async def test_another_layout_is_refused_saying_what_to_do(path: Path, version: 
 async def test_an_empty_file_becomes_a_store(path: Path) -> None:
     path.touch()
     store = await SqliteStorage.open(path)
-    await store.write("t1", [])
+    await write_to(store, "t1", [])
     await store.close()
 
 
@@ -104,7 +105,7 @@ async def test_a_file_locked_by_another_program_may_be_opened_later(path: Path) 
 async def test_a_write_waits_for_a_lock_then_gives_up_and_works_later(store: SqliteStorage, path: Path) -> None:
     other = sqlite3.connect(path, isolation_level=None)
     other.execute("BEGIN IMMEDIATE")
-    for attempt in (store.write("t1", []), store.schemas.write("t1", ""), store.ping(), store.collect_garbage(0)):
+    for attempt in (write_to(store, "t1", []), store.schemas.write("t1", ""), store.ping(), store.collect_garbage(0)):
         with pytest.raises(Unavailable, match="locked by another process") as caught:
             await attempt
         assert caught.value.code == ErrorCode.DATASTORE
@@ -113,25 +114,25 @@ async def test_a_write_waits_for_a_lock_then_gives_up_and_works_later(store: Sql
     other.execute("ROLLBACK")
     other.close()
     await store.ping()
-    snapshot = await store.write("t1", [Changeset(tuples("doc:1#viewer@user:1"))])
+    snapshot = await write_to(store, "t1", [Changeset(tuples("doc:1#viewer@user:1"))])
     assert await tuples_at(store, snapshot) == ["doc:1#viewer@user:1"]
 
 
 async def test_a_store_that_may_not_grow_reads_on_and_recovers(store: SqliteStorage, path: Path) -> None:
-    before = await store.write("t1", [Changeset(tuples("doc:1#viewer@user:1"))])
+    before = await write_to(store, "t1", [Changeset(tuples("doc:1#viewer@user:1"))])
     writing = store._connections.writing
     ((pages,),) = writing.execute("PRAGMA page_count").fetchall()
     writing.execute(f"PRAGMA max_page_count = {pages + 3}").fetchall()
     with pytest.raises(StorageFailed, match="no space left") as caught:
-        await store.write("t1", [Changeset(some_tuples(1000))])
+        await write_to(store, "t1", [Changeset(some_tuples(1000))])
     assert caught.value.code == ErrorCode.DATASTORE
     assert_says_in_our_words(caught.value, path)
     assert await head_of(store) == before
     assert await tuples_at(store, before) == ["doc:1#viewer@user:1"]
-    small = await store.write("t1", [Changeset(tuples("doc:2#viewer@user:1"))])
+    small = await write_to(store, "t1", [Changeset(tuples("doc:2#viewer@user:1"))])
     assert len(await tuples_at(store, small)) == 2
     writing.execute("PRAGMA max_page_count = 1000000").fetchall()
-    assert len(await tuples_at(store, await store.write("t1", [Changeset(some_tuples(1000))]))) == 1002
+    assert len(await tuples_at(store, await write_to(store, "t1", [Changeset(some_tuples(1000))]))) == 1002
 
 
 @pytest.fixture
@@ -149,7 +150,7 @@ def small_disk(tmp_path: Path) -> Iterator[Path]:
 async def write_until_full(store: SqliteStorage, acknowledged: list[RelationTuple]) -> None:
     for start in range(1000):
         batch = [RelationTuple("doc", f"{start}", "viewer", "user", f"{i}") for i in range(100)]
-        await store.write("t1", [Changeset(batch)])
+        await write_to(store, "t1", [Changeset(batch)])
         acknowledged += batch
 
 
@@ -163,7 +164,7 @@ async def test_on_a_full_disk_writes_fail_reads_go_on_and_space_helps(small_disk
     assert acknowledged
     assert (await store.read_tuples("t1", await head_of(store), TupleFilter(), ALL)).items == acknowledged
     subprocess.run(["mount", "-o", "remount,size=16m", str(small_disk)], check=True)
-    snapshot = await store.write("t1", [Changeset(tuples("doc:last#viewer@user:1"))])
+    snapshot = await write_to(store, "t1", [Changeset(tuples("doc:last#viewer@user:1"))])
     assert len(await tuples_at(store, snapshot)) == len(acknowledged) + 1
     await store.close()
     store = await SqliteStorage.open(path)
@@ -184,7 +185,7 @@ async def test_a_damaged_file_is_reported_by_reads_and_writes(path: Path) -> Non
     await (await SqliteStorage.open(path)).close()
     healthy_bytes = path.stat().st_size
     store = await SqliteStorage.open(path)
-    await store.write("t1", [Changeset(some_tuples(2000))])
+    await write_to(store, "t1", [Changeset(some_tuples(2000))])
     await store.close()
     size = path.stat().st_size
     with path.open("r+b") as file:
@@ -197,7 +198,7 @@ async def test_a_damaged_file_is_reported_by_reads_and_writes(path: Path) -> Non
     assert caught.value.code == ErrorCode.EXECUTION
     assert_says_in_our_words(caught.value, path)
     with pytest.raises(StorageFailed, match="is damaged") as caught:
-        await store.write("t1", [Changeset(some_tuples(2100))])
+        await write_to(store, "t1", [Changeset(some_tuples(2100))])
     assert caught.value.code == ErrorCode.DATASTORE
     assert_says_in_our_words(caught.value, path)
     assert await head_of(store) == head

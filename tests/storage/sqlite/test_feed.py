@@ -19,6 +19,7 @@ from tests.storage.sqlite.probes import Clock, cancelled_after, plan_of, turns_d
 from tests.support.patience import PATIENCE_S
 from tests.support.store_examples import attributes, head_of, tuples
 from tests.support.store_reads import changes_since, commits_of
+from tests.support.writes import delete_from, write_to
 
 _MANY = [RelationTuple("doc", str(i), "viewer", "user", "1") for i in range(5000)]
 
@@ -28,8 +29,10 @@ async def test_commits_after_the_horizon_are_complete() -> None:
     clock = Clock()
     store = await SqliteStorage.open(None, clock=clock)
     for i in range(6):
-        await store.write("t1", [Changeset(tuples(f"doc:{i}#viewer@user:1"), attributes(f"doc:1$size|integer:{i}"))])
-        await store.delete("t1", TupleFilter(entity_ids=[str(i - 1)]), None)
+        await write_to(
+            store, "t1", [Changeset(tuples(f"doc:{i}#viewer@user:1"), attributes(f"doc:1$size|integer:{i}"))]
+        )
+        await delete_from(store, "t1", TupleFilter(entity_ids=[str(i - 1)]))
         clock.now_s += 10
     whole = await commits_of(store, Snapshot.at_commit(0))
     for horizon, window_s in ((2, 55), (4, 45), (10, 15), (12, 5)):
@@ -44,7 +47,7 @@ async def test_commits_after_the_horizon_are_complete() -> None:
 
 async def test_unpublished_commit_is_not_reported(store: SqliteStorage) -> None:
     for i in range(2):
-        await store.write("t1", [Changeset(tuples(f"doc:{i}#viewer@user:1"))])
+        await write_to(store, "t1", [Changeset(tuples(f"doc:{i}#viewer@user:1"))])
     store._commit_range._head = 1  # the moment between COMMIT and its publication
     assert [commit.snapshot.xmax - 1 for commit in await commits_of(store, Snapshot.at_commit(0))] == [1]
     assert not store._feed.has_commit_since("t1", Snapshot.at_commit(1))
@@ -63,8 +66,8 @@ async def test_a_snapshot_of_another_database_is_refused(store: SqliteStorage) -
 
 async def test_tuple_rewritten_in_one_commit_is_deleted_and_created(store: SqliteStorage) -> None:
     row = tuples("doc:1#viewer@user:1")
-    start = await store.write("t1", [Changeset(row)])
-    await store.write("t1", [Changeset((), (), row), Changeset([*tuples("doc:0#viewer@user:1"), *row])])
+    start = await write_to(store, "t1", [Changeset(row)])
+    await write_to(store, "t1", [Changeset((), (), row), Changeset([*tuples("doc:0#viewer@user:1"), *row])])
     assert await changes_since(store, start) == [
         ["-doc:1#viewer@user:1", "+doc:0#viewer@user:1", "+doc:1#viewer@user:1"]
     ]
@@ -72,8 +75,8 @@ async def test_tuple_rewritten_in_one_commit_is_deleted_and_created(store: Sqlit
 
 async def test_deleted_attributes_precede_replaced_ones(store: SqliteStorage) -> None:
     first, second = attributes("doc:1$size|integer:1", "doc:2$size|integer:1")
-    start = await store.write("t1", [Changeset((), [first, second])])
-    await store.write("t1", [Changeset((), attributes("doc:1$size|integer:2"), (), [second.key])])
+    start = await write_to(store, "t1", [Changeset((), [first, second])])
+    await write_to(store, "t1", [Changeset((), attributes("doc:1$size|integer:2"), (), [second.key])])
     assert await changes_since(store, start) == [
         ["-doc:2$size|integer:1", "-doc:1$size|integer:1", "+doc:1$size|integer:2"]
     ]
@@ -84,7 +87,7 @@ async def test_deleted_attributes_precede_replaced_ones(store: SqliteStorage) ->
 
 async def test_commits_and_their_rows_are_found_by_indexes_without_sorting(store: SqliteStorage) -> None:
     start = await head_of(store)
-    await store.write("t1", [Changeset(tuples("doc:1#viewer@user:1"), attributes("doc:1$size|integer:1"))])
+    await write_to(store, "t1", [Changeset(tuples("doc:1#viewer@user:1"), attributes("doc:1$size|integer:1"))])
     with watching(store) as watch:
         await store.feed.commits_since("t1", start, 10)
     writing = store._connections.writing
@@ -114,20 +117,20 @@ async def test_commits_of_other_tenants_add_no_read_cost(store: SqliteStorage) -
 
     alone = await steps()
     for _ in range(300):
-        await store.write("other", [Changeset(tuples("doc:1#viewer@user:1"))])
+        await write_to(store, "other", [Changeset(tuples("doc:1#viewer@user:1"))])
     assert await steps() <= alone + 2
 
 
 async def test_huge_commit_yields_to_the_event_loop(store: SqliteStorage) -> None:
     start = await head_of(store)
-    await store.write("t1", [Changeset(_MANY)])
-    await store.delete("t1", TupleFilter(), None)
+    await write_to(store, "t1", [Changeset(_MANY)])
+    await delete_from(store, "t1", TupleFilter())
     assert await turns_during(store.feed.commits_since("t1", start, 10)) >= 6
 
 
 async def test_a_reading_can_be_cancelled_at_every_await(store: SqliteStorage) -> None:
     start = await head_of(store)
-    await store.write("t1", [Changeset(_MANY)])
+    await write_to(store, "t1", [Changeset(_MANY)])
     turns = 0
     while await cancelled_after(turns, store.feed.commits_since("t1", start, 10)):
         assert not store._connections.reading.in_transaction
@@ -140,7 +143,7 @@ async def test_a_reading_can_be_cancelled_at_every_await(store: SqliteStorage) -
 
 @pytest.mark.parametrize("turns", range(1, 3))
 async def test_a_reading_the_horizon_passes_between_two_turns_is_refused(store: SqliteStorage, turns: int) -> None:
-    await store.write("t1", [Changeset(_MANY)])
+    await write_to(store, "t1", [Changeset(_MANY)])
     reading = asyncio.create_task(store.feed.commits_since("t1", Snapshot.at_commit(0), 10))
     for _ in range(turns):
         await asyncio.sleep(0)
@@ -150,7 +153,7 @@ async def test_a_reading_the_horizon_passes_between_two_turns_is_refused(store: 
 
 
 async def test_a_reading_is_refused_if_its_tenant_is_deleted_meanwhile(store: SqliteStorage) -> None:
-    await store.write("gone", [Changeset(_MANY)])
+    await write_to(store, "gone", [Changeset(_MANY)])
 
     def delete(statement: str) -> None:
         if "INDEXED BY attributes_by_expiry" in statement:  # all tuples have been read
@@ -166,7 +169,7 @@ async def test_a_reading_is_refused_if_its_tenant_is_deleted_meanwhile(store: Sq
 
 
 async def test_a_deletion_collected_during_a_read_raises_snapshot_expired(store: SqliteStorage) -> None:
-    await store.write("gone", [Changeset(_MANY)])
+    await write_to(store, "gone", [Changeset(_MANY)])
     looks = 0
 
     def collect(statement: str) -> None:
@@ -184,7 +187,7 @@ async def test_deletions_behind_the_horizon_are_forgotten(store: SqliteStorage) 
     await store.tenants.create("gone", "")
     await store.tenants.delete("gone")
     await store.tenants.create("gone", "")
-    await store.write("gone", [Changeset(tuples("doc:1#viewer@user:1"))])
+    await write_to(store, "gone", [Changeset(tuples("doc:1#viewer@user:1"))])
     await store.tenants.delete("gone")
     count = "SELECT count(*) FROM deletions_of_tenants"
     assert store._connections.reading.execute(count).fetchall() == [(2,)]
@@ -214,13 +217,13 @@ async def test_a_commit_of_another_tenant_does_not_reach_the_loop(
         waiting = [group.create_task(store.feed.wait_for_commit(f"t{i}", start)) for i in range(100)]
         await asyncio.sleep(0)
         for _ in range(20):
-            await store.write("other", [])
+            await write_to(store, "other", [])
         assert (woken, sum(task.done() for task in waiting)) == ([], 0)
-        await store.write("t7", [])
+        await write_to(store, "t7", [])
         await waiting[7]
         assert (woken, sum(task.done() for task in waiting)) == (["t7"], 1)
         for i in set(range(100)) - {7}:
-            await store.write(f"t{i}", [])
+            await write_to(store, f"t{i}", [])
     assert repr(store._notifier) == "SqliteCommitNotifier(0 tenants waited for)"
 
 
@@ -241,8 +244,8 @@ async def test_a_commit_is_announced_once_it_is_the_head(store: SqliteStorage, m
     """Else one who is woken might look too early, find nothing and wait for the next."""
     heads: list[int] = []
     monkeypatch.setattr(store._notifier, "announce", lambda _: heads.append(store._commit_range.head))
-    await store.write("t1", [])
-    await store.delete("t1", None, None)
+    await write_to(store, "t1", [])
+    await delete_from(store, "t1")
     assert heads == [1, 2]
 
 
@@ -256,7 +259,7 @@ async def test_a_wait_that_is_cancelled_is_forgotten(store: SqliteStorage) -> No
 
 async def test_file_without_feed_tables_is_upgraded_on_open(path: Path) -> None:
     store = await SqliteStorage.open(path)
-    await store.write("t1", [Changeset(tuples("doc:1#viewer@user:1"))])
+    await write_to(store, "t1", [Changeset(tuples("doc:1#viewer@user:1"))])
     await store.close()
     connection = sqlite3.connect(path)
     connection.execute("DROP INDEX commits_by_tenant")

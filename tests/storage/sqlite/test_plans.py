@@ -11,13 +11,14 @@ from ringward.storage.reads import AttributeFilter, EntityRead, PageRequest, Tup
 from ringward.storage.sqlite import SqliteStorage
 from tests.storage.sqlite.probes import plan_of, watching
 from tests.support.store_examples import attributes, tuples
+from tests.support.writes import write_to
 
 _USER = SubjectRef("user", "1")
 
 
 @pytest.fixture
 async def snapshot(store: SqliteStorage) -> Snapshot:
-    return await store.write("t1", [Changeset(tuples("doc:1#viewer@user:1"), attributes("doc:1$size|integer:1"))])
+    return await write_to(store, "t1", [Changeset(tuples("doc:1#viewer@user:1"), attributes("doc:1$size|integer:1"))])
 
 
 _ENTITY = (
@@ -87,24 +88,21 @@ async def test_entities_are_found_by_entity_and_subjects_by_subject(
     "where",
     [
         TupleFilter(),
-        TupleFilter(entity_type="doc"),
         TupleFilter(entity_ids=_MANY),
         TupleFilter(relation="viewer"),
-        TupleFilter(entity_type="doc", relation="viewer"),
-        TupleFilter(subject_type="user"),
         TupleFilter(subject_ids=_ONE),
         TupleFilter(subject_relation="member"),
         TupleFilter(entity_ids=_ONE, subject_ids=_MANY, relation="viewer"),
     ],
 )
-async def test_all_other_filters_walk_the_tenant_in_order_and_never_sort(
+async def test_filters_without_a_type_walk_the_tenant_in_order_and_never_sort(
     store: SqliteStorage, snapshot: Snapshot, where: TupleFilter
 ) -> None:
     with watching(store) as watch:
         await store.read_tuples("t1", snapshot, where, PageRequest(10))
     plan = plan_of(store, watch.statements)
     assert plan
-    assert all(f"{_BY_TENANT}=? AND rowid>? AND rowid<?)" in step for step in plan)
+    assert all(f"{_BY_TENANT}=? AND rowid>?" in step for step in plan)
 
 
 @pytest.mark.parametrize(
@@ -113,7 +111,7 @@ async def test_all_other_filters_walk_the_tenant_in_order_and_never_sort(
         (AttributeFilter("doc", _ONE), "attributes_by_entity"),
         (AttributeFilter("doc", _MANY, ["size"]), "attributes_by_entity"),
         (AttributeFilter(), "attributes_by_tenant"),
-        (AttributeFilter("doc"), "attributes_by_tenant"),
+        (AttributeFilter("doc"), "attributes_by_entity"),
         (AttributeFilter(entity_ids=_ONE), "attributes_by_tenant"),
         (AttributeFilter(names=["size"]), "attributes_by_tenant"),
     ],
@@ -158,10 +156,10 @@ async def test_memberships_and_usersets_of_a_wide_relation_cost_what_those_of_a_
 ) -> None:
     groups = tuples("doc:{0}#viewer@group:1#member", "doc:{0}#viewer@group:2#member", "doc:{0}#viewer@user:1")
     for doc in ("narrow", "wide"):
-        await store.write("t1", [Changeset([item._replace(entity_id=doc) for item in groups])])
+        await write_to(store, "t1", [Changeset([item._replace(entity_id=doc) for item in groups])])
     for start in range(0, 100_000, 10_000):
         users = [RelationTuple("doc", "wide", "viewer", "user", f"u{i}") for i in range(start, start + 10_000)]
-        snapshot = await store.write("t1", [Changeset(users)])
+        snapshot = await write_to(store, "t1", [Changeset(users)])
 
     async def steps_of(doc: str, wanted: Wanted) -> int:
         with watching(store) as watch:

@@ -16,12 +16,13 @@ from ringward.storage.sqlite import SqliteStorage
 from tests.storage.sqlite.probes import cancelled_after, turns_during, watching
 from tests.support.store_examples import attributes, head_of, tuples
 from tests.support.store_reads import DOC, changed_tuples, scanned
+from tests.support.writes import write_to
 
 _MANY = [RelationTuple("doc", str(i), "viewer", "user", "1") for i in range(5000)]
 
 
 async def test_at_an_unchanged_head_nothing_is_read(store: SqliteStorage) -> None:
-    await store.write("t1", [Changeset(tuples("doc:1#viewer@user:1"))])
+    await write_to(store, "t1", [Changeset(tuples("doc:1#viewer@user:1"))])
     head = (await store.read_head(None, {})).head
     with watching(store) as watch:
         assert (await store.read_head(head, {})).head is head
@@ -30,7 +31,7 @@ async def test_at_an_unchanged_head_nothing_is_read(store: SqliteStorage) -> Non
 
 async def test_commits_and_their_rows_are_found_by_indexes_without_sorting(store: SqliteStorage) -> None:
     start = await head_of(store)
-    await store.write("t1", [Changeset(tuples("doc:1#viewer@user:1"), attributes("doc:1$size|integer:1"))])
+    await write_to(store, "t1", [Changeset(tuples("doc:1#viewer@user:1"), attributes("doc:1$size|integer:1"))])
     await store.head("t1")
     with watching(store) as watch:
         head = (await store.read_head(None, {"t1": start})).head
@@ -48,15 +49,15 @@ async def test_commits_and_their_rows_are_found_by_indexes_without_sorting(store
 
 async def test_huge_commit_yields_to_the_event_loop(store: SqliteStorage) -> None:
     start = await head_of(store)
-    await store.write("t1", [Changeset(_MANY)])
-    await store.write("t1", [Changeset(tuples_deleted=_MANY), Changeset(_MANY)])
+    await write_to(store, "t1", [Changeset(_MANY)])
+    await write_to(store, "t1", [Changeset(tuples_deleted=_MANY), Changeset(_MANY)])
     assert await turns_during(store.read_head(None, {"t1": start})) >= 6
 
 
 @pytest.mark.extended
 async def test_oversized_commit_is_read_only_up_to_the_limit(store: SqliteStorage) -> None:
     start = await head_of(store)
-    await store.write("t1", [Changeset([RelationTuple("doc", str(i), "v", "user", "1") for i in range(60_000)])])
+    await write_to(store, "t1", [Changeset([RelationTuple("doc", str(i), "v", "user", "1") for i in range(60_000)])])
     await store.head("t1")
     with watching(store) as watch:
         assert (await store.read_head(None, {"t1": start})).tenants["t1"].changes is None
@@ -65,7 +66,7 @@ async def test_oversized_commit_is_read_only_up_to_the_limit(store: SqliteStorag
 
 async def test_a_reading_can_be_cancelled_at_every_await(store: SqliteStorage) -> None:
     start = await head_of(store)
-    await store.write("t1", [Changeset(_MANY)])
+    await write_to(store, "t1", [Changeset(_MANY)])
     turns = 0
     while await cancelled_after(turns, store.read_head(None, {"t1": start})):
         assert not store._connections.reading.in_transaction
@@ -79,7 +80,7 @@ async def test_a_reading_can_be_cancelled_at_every_await(store: SqliteStorage) -
 async def test_unpublished_commit_is_not_reported(store: SqliteStorage) -> None:
     start = await head_of(store)
     for i in range(2):
-        await store.write("t1", [Changeset(tuples(f"doc:{i}#viewer@user:1"))])
+        await write_to(store, "t1", [Changeset(tuples(f"doc:{i}#viewer@user:1"))])
     store._commit_range._head = 1  # the moment between COMMIT and its publication
     update = await store.read_head(None, {"t1": start})
     assert (update.head.snapshot._replace(epoch=0), changed_tuples(update)) == (
@@ -92,10 +93,10 @@ async def test_unpublished_commit_is_not_reported(store: SqliteStorage) -> None:
 
 async def test_a_commit_published_while_the_head_is_read_comes_with_the_next_head(store: SqliteStorage) -> None:
     start = await head_of(store)
-    await store.write("t1", [Changeset(_MANY)])
+    await write_to(store, "t1", [Changeset(_MANY)])
     reading = asyncio.create_task(store.read_head(None, {"t1": start}))
     await asyncio.sleep(0)  # the first turn is over
-    await store.write("t1", [Changeset(tuples("doc:late#viewer@user:1"))])
+    await write_to(store, "t1", [Changeset(tuples("doc:late#viewer@user:1"))])
     update = await reading
     assert len(changed_tuples(update)) == len(_MANY)
     assert changed_tuples(await store.read_head(None, {"t1": update.head.snapshot})) == ["doc:late#viewer@user:1"]
@@ -103,7 +104,7 @@ async def test_a_commit_published_while_the_head_is_read_comes_with_the_next_hea
 
 @pytest.mark.parametrize("turns", range(1, 3))
 async def test_changes_overtaken_by_the_horizon_are_not_reported(store: SqliteStorage, turns: int) -> None:
-    await store.write("t1", [Changeset(_MANY)])
+    await write_to(store, "t1", [Changeset(_MANY)])
     reading = asyncio.create_task(store.read_head(None, {"t1": Snapshot.at_commit(0)}))
     for _ in range(turns):
         await asyncio.sleep(0)
@@ -112,7 +113,7 @@ async def test_changes_overtaken_by_the_horizon_are_not_reported(store: SqliteSt
 
 
 async def test_concurrently_deleted_tenant_has_no_changes(store: SqliteStorage) -> None:
-    await store.write("gone", [Changeset(_MANY)])
+    await write_to(store, "gone", [Changeset(_MANY)])
 
     def delete(statement: str) -> None:
         if "INDEXED BY attributes_by_expiry" in statement:  # the rows have been read
@@ -138,11 +139,11 @@ async def test_every_opening_begins_a_timeline(tmp_path: Path) -> None:
     for _ in range(3):
         store = await SqliteStorage.open(path)
         if not timelines:
-            await store.write("t1", [])
+            await write_to(store, "t1", [])
             await store.close()
             copy(path, kept)
             store = await SqliteStorage.open(path)
-        await store.write("t1", [])
+        await write_to(store, "t1", [])
         timelines |= {(await store.read_head(None, {tenant: None})).head.timeline for tenant in ("t1", "t2")}
         await store.close()
         copy(kept, path)

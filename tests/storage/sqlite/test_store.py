@@ -19,6 +19,7 @@ from ringward.storage.sqlite import SqliteSettings, SqliteStorage
 from ringward.storage.sqlite.writer import SqliteWriter
 from tests.storage.sqlite.probes import Clock, turns_during
 from tests.support.store_examples import head_of, tuples, tuples_at
+from tests.support.writes import delete_from, write_to
 
 
 @pytest.mark.parametrize(
@@ -32,7 +33,7 @@ from tests.support.store_examples import head_of, tuples, tuples_at
     ],
 )
 async def test_a_snapshot_of_another_database_is_refused(store: SqliteStorage, foreign: Snapshot) -> None:
-    await store.write("t1", [])
+    await write_to(store, "t1", [])
     with pytest.raises(InvalidRequest, match="another") as caught:
         await store.read("t1", foreign, [])
     assert not isinstance(caught.value, SnapshotExpired)
@@ -43,15 +44,15 @@ async def test_a_snapshot_of_another_database_is_refused(store: SqliteStorage, f
 async def test_commits_are_numbered_one_by_one_across_tenants_and_openings(path: Path) -> None:
     store = await SqliteStorage.open(path)
     assert await head_of(store) == Snapshot.at_commit(0)
-    assert (await store.write("a", []))._replace(epoch=0) == Snapshot.at_commit(1)
-    assert (await store.write("b", []))._replace(epoch=0) == Snapshot.at_commit(2)
+    assert (await write_to(store, "a", []))._replace(epoch=0) == Snapshot.at_commit(1)
+    assert (await write_to(store, "b", []))._replace(epoch=0) == Snapshot.at_commit(2)
     await store.schemas.write("a", "")
-    assert (await store.delete("a", None, None))._replace(epoch=0) == Snapshot.at_commit(3)
+    assert (await delete_from(store, "a"))._replace(epoch=0) == Snapshot.at_commit(3)
     await store.collect_garbage(0)
     await store.close()
     store = await SqliteStorage.open(path)
     assert (await head_of(store))._replace(epoch=0) == Snapshot.at_commit(3)
-    assert (await store.write("a", []))._replace(epoch=0) == Snapshot.at_commit(4)
+    assert (await write_to(store, "a", []))._replace(epoch=0) == Snapshot.at_commit(4)
     await store.close()
 
 
@@ -60,8 +61,8 @@ async def test_the_horizon_is_the_newest_commit_older_than_the_window() -> None:
     store = await SqliteStorage.open(None, clock=clock)
     snapshots = []
     for i in range(5):
-        snapshots.append(await store.write("t1", [Changeset(tuples(f"doc:{i}#viewer@user:1"))]))
-        await store.delete("t1", TupleFilter(entity_ids=[str(i)]), None)
+        snapshots.append(await write_to(store, "t1", [Changeset(tuples(f"doc:{i}#viewer@user:1"))]))
+        await delete_from(store, "t1", TupleFilter(entity_ids=[str(i)]))
         clock.now_s += 10
     report = await store.collect_garbage(25)  # commits were made 50, 40, 30, 20 and 10 seconds ago, in pairs
     assert report.horizon == Snapshot.at_commit(6)
@@ -78,9 +79,9 @@ async def test_the_horizon_is_the_newest_commit_older_than_the_window() -> None:
 async def test_clock_set_back_expires_no_recent_snapshot() -> None:
     clock = Clock()
     store = await SqliteStorage.open(None, clock=clock)
-    young = await store.write("t1", [])
+    young = await write_to(store, "t1", [])
     clock.now_s -= 3600
-    await store.write("t1", [])
+    await write_to(store, "t1", [])
     clock.now_s += 3600 + 10
     assert (await store.collect_garbage(60)).horizon == Snapshot.at_commit(0)
     assert await tuples_at(store, young) == []
@@ -89,7 +90,7 @@ async def test_clock_set_back_expires_no_recent_snapshot() -> None:
 
 async def test_commits_behind_the_horizon_are_forgotten(store: SqliteStorage) -> None:
     for _ in range(10):
-        await store.write("t1", [])
+        await write_to(store, "t1", [])
     await store.collect_garbage(0)
     assert store._connections.reading.execute("SELECT number FROM commits").fetchall() == [(10,)]
 
@@ -97,12 +98,12 @@ async def test_commits_behind_the_horizon_are_forgotten(store: SqliteStorage) ->
 async def test_writes_beyond_the_bound_are_refused_at_once(path: Path) -> None:
     store = await SqliteStorage.open(path, SqliteSettings(most_waiting_writes=3))
     with store._connections.writing_gate:
-        waiting = [asyncio.create_task(store.write("t1", [])) for _ in range(3)]
+        waiting = [asyncio.create_task(write_to(store, "t1", [])) for _ in range(3)]
         await asyncio.sleep(0)
         with pytest.raises(Unavailable, match="3 writes are waiting"):
-            await store.write("t1", [])
+            await write_to(store, "t1", [])
     await asyncio.wait(waiting)
-    await store.write("t1", [])
+    await write_to(store, "t1", [])
     await store.close()
 
 
@@ -145,8 +146,8 @@ async def test_long_reads_yield_to_the_event_loop(path: Path, path_given: bool) 
     store = await SqliteStorage.open(path if path_given else None)
     wide = [RelationTuple("doc", "wide", "viewer", "user", str(i)) for i in range(10_000)]
     many = [RelationTuple("doc", str(i), "viewer", "user", "1") for i in range(10_000)]
-    await store.write("t1", [Changeset(many)])
-    snapshot = await store.write("t1", [Changeset(wide)])
+    await write_to(store, "t1", [Changeset(many)])
+    snapshot = await write_to(store, "t1", [Changeset(wide)])
     user, viewers = SubjectRef("user", "1"), Wanted(("viewer",), (), ("viewer",))
     all_of_them = PageRequest(50_000)
     for reading in (
@@ -162,8 +163,8 @@ async def test_long_reads_yield_to_the_event_loop(path: Path, path_given: bool) 
 
 async def test_a_read_the_horizon_passes_between_two_turns_is_refused(store: SqliteStorage) -> None:
     wide = [RelationTuple("doc", "wide", "viewer", "user", str(i)) for i in range(5000)]
-    old = await store.write("t1", [Changeset(wide)])
-    await store.write("t1", [])
+    old = await write_to(store, "t1", [Changeset(wide)])
+    await write_to(store, "t1", [])
     asked = EntityRead("doc", "wide", SubjectRef("user", "1"), Wanted(subjects=("viewer",)))
     for where in (TupleFilter(), TupleFilter("doc", [*map(str, range(200)), "wide"])):
         for reading in (store.read("t1", old, [asked]), store.read_tuples("t1", old, where, PageRequest(9000))):
@@ -177,8 +178,8 @@ async def test_a_read_the_horizon_passes_between_two_turns_is_refused(store: Sql
 
 
 async def test_a_read_the_horizon_passes_while_its_statement_runs_is_refused(store: SqliteStorage) -> None:
-    old = await store.write("t1", [Changeset(tuples("doc:1#viewer@user:1"))])
-    await store.write("t1", [])
+    old = await write_to(store, "t1", [Changeset(tuples("doc:1#viewer@user:1"))])
+    await write_to(store, "t1", [])
     asked = EntityRead("doc", "1", SubjectRef("user", "1"), Wanted(memberships=("viewer",)))
     page = PageRequest(10)
     for reading in (
@@ -195,6 +196,6 @@ async def test_a_read_the_horizon_passes_while_its_statement_runs_is_refused(sto
 
 async def test_a_store_shows_its_state_in_one_line(path: Path) -> None:
     store = await SqliteStorage.open(path)
-    await store.write("t1", [])
+    await write_to(store, "t1", [])
     assert repr(store) == f"SqliteStorage({path}, CommitRange(horizon=0, head=1))"
     await store.close()

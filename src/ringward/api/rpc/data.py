@@ -3,12 +3,11 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Awaitable, Callable, Iterable, Sequence
+from collections.abc import Awaitable, Callable, Iterable
 from contextlib import suppress
 from dataclasses import replace
 from datetime import UTC, datetime
 from functools import partial
-from typing import TypeVar
 
 from cachetools import FIFOCache
 
@@ -65,8 +64,6 @@ from ringward.schema.compiled import CompiledSchema
 from ringward.storage.base import AtomicChange, Changeset, RequiredSchema, Storage
 from ringward.storage.reads import AttributeFilter, TupleFilter
 
-T = TypeVar("T")
-
 _MAX_FILTERS = 10_000
 _MAX_REMEMBERED_VERSIONS = 10_000  # one for each tenant, about 300 bytes
 
@@ -119,13 +116,13 @@ class DataService:
         """Delete what either filter matches; an empty one matches nothing here, and both may not be empty."""
         tuples = tuple_filter_from_proto(request.tuple_filter)
         attributes = attribute_filter_from_proto(request.attribute_filter)
-        return DataDeleteResponse(snap_token=await self._delete(request.tenant_id, tuples, attributes))
+        applied = await self._apply(request.tenant_id, _deletion_by(tuples, attributes))
+        return DataDeleteResponse(snap_token=applied.snap_token)
 
     async def delete_relationships(self, request: RelationshipDeleteRequest) -> RelationshipDeleteResponse:
         """Delete the tuples the filter matches; it may not be empty."""
-        tuples = tuple_filter_from_proto(request.filter)
-        token = await self._delete(request.tenant_id, tuples, AttributeFilter())
-        return RelationshipDeleteResponse(snap_token=token)
+        applied = await self._apply(request.tenant_id, _deletion_by(tuple_filter_from_proto(request.filter)))
+        return RelationshipDeleteResponse(snap_token=applied.snap_token)
 
     async def run_bundle(self, request: BundleRunRequest) -> BundleRunResponse:
         """Make the changes of a bundle in one transaction, operation after operation, as a Changeset orders each.
@@ -140,12 +137,14 @@ class DataService:
         changesets = changes_of(bundle, request.arguments)
         warn_of_lists(tenant, bundle.name, mistyped_results(changesets))
 
-        async def commit(schema: CompiledSchema, required: RequiredSchema) -> str:
-            return await self._commit(tenant, _admitted(schema, changesets), required, bundle=bundle.name)
+        change = AtomicChange(writes=changesets)
+
+        def commit(schema: CompiledSchema, required: RequiredSchema) -> Awaitable[ApplyResponse]:
+            return self._apply(tenant, _admitted(schema, change), schema=required, bundle=bundle.name)
 
         if any(changes.tuples_written or changes.attributes_written for changes in changesets):
-            return BundleRunResponse(snap_token=await self._under_schema(tenant, "", commit))
-        return BundleRunResponse(snap_token=await self._commit(tenant, changesets, None, bundle=bundle.name))
+            return BundleRunResponse(snap_token=(await self._under_schema(tenant, "", commit)).snap_token)
+        return BundleRunResponse(snap_token=(await self._apply(tenant, change, bundle=bundle.name)).snap_token)
 
     async def apply(self, request: ApplyRequest) -> ApplyResponse:
         """Test preconditions, delete by filter and write, in one transaction.
@@ -154,24 +153,20 @@ class DataService:
         ``write``. Filters count against max_data_per_write, too.
         """
         tenant = request.tenant_id
-        change = AtomicChange(
-            preconditions=[precondition_from_proto(message) for message in request.preconditions],
-            deletes=[filter_from_proto(message) for message in request.deletes],
-            writes=replace(
-                self._changeset((write.tuple for write in request.relationships), request.attributes),
-                periods=periods_from_proto(request.relationships),
-            ),
-        )
+        preconditions = [precondition_from_proto(message) for message in request.preconditions]
+        deletes = [filter_from_proto(message) for message in request.deletes]
+        writes = self._changeset((write.tuple for write in request.relationships), request.attributes)
+        writes = replace(writes, periods=periods_from_proto(request.relationships))
+        change = AtomicChange(preconditions, deletes, [writes])
         filters = [*(precondition.where for precondition in change.preconditions), *change.deletes]
-        written = len(change.writes.tuples_written) + len(change.writes.attributes_written)
+        written = len(writes.tuples_written) + len(writes.attributes_written)
         self._bound(written + sum(map(size_of, filters)), "tuples, attributes and ids of filters")
 
         async def commit(schema: CompiledSchema, required: RequiredSchema) -> ApplyResponse:
             for where in filters:
                 admit_filter(schema, where)
             await ensure_can_match(self._storage.schemas, tenant, schema, change.deletes)
-            _admitted(schema, [change.writes])
-            return await self._apply(tenant, change, required)
+            return await self._apply(tenant, _admitted(schema, change), schema=required)
 
         if not request.HasField("not_after"):
             return await self._under_schema(tenant, request.schema_version, commit)
@@ -196,12 +191,10 @@ class DataService:
             changes = replace(changes, additions=())
         self._bound(len(request.relationships) + len(changes.attributes_written))
 
-        def commit(schema: CompiledSchema, required: RequiredSchema) -> Awaitable[str]:
-            return self._commit(request.tenant_id, _admitted(schema, [changes]), required)
+        def commit(schema: CompiledSchema, required: RequiredSchema) -> Awaitable[ApplyResponse]:
+            return self._apply(request.tenant_id, _admitted(schema, AtomicChange(writes=[changes])), schema=required)
 
-        return ApplyResponse(
-            snap_token=await self._under_schema(request.tenant_id, request.schema_version, commit), deleted=0
-        )
+        return await self._under_schema(request.tenant_id, request.schema_version, commit)
 
     async def delete_matching(self, request: DeleteRequest) -> ApplyResponse:
         """Delete by filters of any breadth, in one transaction. Raises NotFound for one that cannot match."""
@@ -211,21 +204,25 @@ class DataService:
         tenant = request.tenant_id
         filters = [filter_from_proto(message, needs_id=False) for message in request.filters]
         await ensure_can_match(self._storage.schemas, tenant, (await self._invoker.plan(tenant, "")).schema, filters)
-        return await self._apply(tenant, AtomicChange(deletes=filters), None)
-
-    async def _apply(self, tenant: str, change: AtomicChange, schema: RequiredSchema | None) -> ApplyResponse:
-        async with self._invoker.writing(tenant):
-            snapshot, deleted = await self._storage.apply(tenant, change, schema=schema, author=current_author())
-        return ApplyResponse(snap_token=self._token_of(snapshot), deleted=deleted)
+        return await self._apply(tenant, AtomicChange(deletes=filters))
 
     async def _write(
         self, tenant: str, version: str, tuple_messages: Iterable[pb.Tuple], attribute_messages: Iterable[pb.Attribute]
     ) -> str:
-        def commit(schema: CompiledSchema, required: RequiredSchema) -> Awaitable[str]:
+        def commit(schema: CompiledSchema, required: RequiredSchema) -> Awaitable[ApplyResponse]:
             changes = self._changeset(tuple_messages, attribute_messages)  # a missing schema is reported before this
-            return self._commit(tenant, _admitted(schema, [changes]), required)
+            return self._apply(tenant, _admitted(schema, AtomicChange(writes=[changes])), schema=required)
 
-        return await self._under_schema(tenant, version, commit)
+        return (await self._under_schema(tenant, version, commit)).snap_token
+
+    async def _apply(
+        self, tenant: str, change: AtomicChange, *, schema: RequiredSchema | None = None, bundle: str = ""
+    ) -> ApplyResponse:
+        """Hand a change to the store. Every RPC that changes data ends here."""
+        author = current_author()._replace(bundle=bundle)
+        async with self._invoker.writing(tenant):
+            snapshot, deleted = await self._storage.apply(tenant, change, schema=schema, author=author)
+        return ApplyResponse(snap_token=encode_snap_token(snapshot, self._storage.mark), deleted=deleted)
 
     def _changeset(self, tuple_messages: Iterable[pb.Tuple], attribute_messages: Iterable[pb.Attribute]) -> Changeset:
         tuples = tuple(dict.fromkeys(tuple_from_proto(row) for row in tuple_messages))
@@ -238,8 +235,8 @@ class DataService:
         return Changeset(tuples, attributes)
 
     async def _under_schema(
-        self, tenant: str, version: str, commit: Callable[[CompiledSchema, RequiredSchema], Awaitable[T]]
-    ) -> T:
+        self, tenant: str, version: str, commit: Callable[[CompiledSchema, RequiredSchema], Awaitable[ApplyResponse]]
+    ) -> ApplyResponse:
         """Call ``commit`` to admit and write changes under a schema version, by default the latest; return its result.
 
         The first attempt reads no head: it assumes that the schema is unchanged, and the transaction verifies that. A
@@ -262,44 +259,27 @@ class DataService:
         version = self._latest_versions[tenant] = latest_version(tenant, head)
         return version
 
-    async def _commit(
-        self, tenant: str, changesets: Sequence[Changeset], schema: RequiredSchema | None, *, bundle: str = ""
-    ) -> str:
-        author = current_author()._replace(bundle=bundle)
-        async with self._invoker.writing(tenant):
-            snapshot = await self._storage.write(tenant, changesets, schema=schema, author=author)
-        return self._token_of(snapshot)
-
-    def _token_of(self, snapshot: Snapshot) -> str:
-        return encode_snap_token(snapshot, self._storage.mark)
-
     def _bound(self, items: int, kinds: str = "tuples and attributes") -> None:
         if items > self._max_data_per_write:
             message = f"{items} {kinds} in one write; at most {self._max_data_per_write} are accepted"
             raise InvalidRequest(message, ErrorCode.MAX_DATA_PER_WRITE_EXCEEDED)
 
-    async def _delete(self, tenant: str, tuples: TupleFilter, attributes: AttributeFilter) -> str:
-        if tuples.is_empty and attributes.is_empty:
-            raise InvalidRequest("a delete needs a filter that restricts something", ErrorCode.VALIDATION)
-        async with self._invoker.writing(tenant):
-            snapshot = await self._storage.delete(
-                tenant,
-                None if tuples.is_empty else tuples,
-                None if attributes.is_empty else attributes,
-                author=current_author(),
-            )
-        return self._token_of(snapshot)
+
+def _deletion_by(*filters: TupleFilter | AttributeFilter) -> AtomicChange:
+    """Return the change that deletes by the filters that are not empty. Raises InvalidRequest if all are."""
+    if not (deletes := [where for where in filters if not where.is_empty]):
+        raise InvalidRequest("a delete needs a filter that restricts something", ErrorCode.VALIDATION)
+    return AtomicChange(deletes=deletes)
 
 
-def _admitted(schema: CompiledSchema, changesets: Sequence[Changeset]) -> Sequence[Changeset]:
-    """Return the changesets. Raises for the first tuple, or else attribute, that the schema does not admit."""
-    for changes in changesets:
-        for row in changes.tuples_written:
-            admit_tuple(schema, row)
-    for changes in changesets:
+def _admitted(schema: CompiledSchema, change: AtomicChange) -> AtomicChange:
+    """Return the change. Raises for the first tuple, or else attribute, that the schema does not admit."""
+    for row in change.tuples_written:
+        admit_tuple(schema, row)
+    for changes in change.writes:
         for attribute in changes.attributes_written:
             admit_attribute(schema, attribute)
-    return changesets
+    return change
 
 
 class ChangesService:

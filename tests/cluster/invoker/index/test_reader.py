@@ -18,6 +18,7 @@ from ringward.storage.reads import EntitiesHolding, EntityRead, KnownEntities, S
 from ringward.storage.sqlite import SqliteStorage
 from tests.support.pipeline import SCHEMA, Pipeline, write
 from tests.support.seeds import seeded
+from tests.support.writes import write_to
 
 IDS = ("a", "a:b", "a-", "B", "10", "9")
 TARGETS = (("user", ""), ("group", "member"))
@@ -77,7 +78,7 @@ async def test_reads_and_paged_listings_equal_those_of_the_store(storage, monkey
         chance, tenant, pipeline, heads = seeded(seed), f"tenant{seed}", Pipeline(storage), []
         await storage.schemas.write(tenant, SCHEMA)
         for number in range(10):
-            await storage.write(tenant, [changeset(chance) for _ in range(chance.randint(1, 4))])
+            await write_to(storage, tenant, [changeset(chance) for _ in range(chance.randint(1, 4))])
             if number >= seed and number % 2:
                 assert await pipeline.load(tenant)
                 heads.append(await pipeline.resolve(tenant))  # a request that the index overtakes
@@ -103,7 +104,7 @@ async def test_a_request_older_than_an_erasure_does_not_read_an_index_loaded_aft
     await write(storage, grant)
     pipeline = Pipeline(storage)
     at = await pipeline.resolve("t1")
-    deletion = await storage.write("t1", [Changeset((), (), [RelationTuple.parse(grant)])])
+    deletion = await write_to(storage, "t1", [Changeset((), (), [RelationTuple.parse(grant)])])
     await pipeline.resolve("t1")
     await storage.erase(Erasure("t1", SubjectMentions(EntityRef("user", "a"))), deletion)
     assert await pipeline.load()
