@@ -23,7 +23,7 @@ from __future__ import annotations
 import json
 import re
 from collections.abc import Callable, Iterator, Mapping, Sequence
-from functools import cache
+from functools import cache, lru_cache
 from keyword import iskeyword
 from typing import TYPE_CHECKING, TypeAlias, cast
 
@@ -43,6 +43,8 @@ _Validator: TypeAlias = Callable[[Message], str | None]
 """Returns None for a valid message, else the first failure in the words clients read."""
 
 _CAUSED_BY = ": embedded message failed validation | caused by: "
+_CACHED_NAMES = 1024
+_MAX_CACHED_BYTES = 128
 _ID_FIELDS = frozenset({"base.v1.Entity.id", "base.v1.Subject.id"})
 _RULES = cast("_ExtensionFieldDescriptor[FieldOptions, FieldRules]", validate_pb2.rules)
 _REQUIRED = cast("_ExtensionFieldDescriptor[OneofOptions, bool]", validate_pb2.required)
@@ -167,9 +169,17 @@ def _string_violations(rules: StringRules, namespace: dict[str, object], *, is_i
         yield too_long, f"value length must be at most {limit} bytes"
     if rules.pattern and not is_id:
         search = f"search_{len(namespace)}"
-        namespace[search] = _re2(rules.pattern).search
+        matches = _re2(rules.pattern).search
+        is_short = 0 < rules.max_bytes <= _MAX_CACHED_BYTES  # tested first, which bounds the cache's memory
+        namespace[search] = _cached(matches) if is_short else matches
         mismatch = f"value and not {search}(value)" if rules.ignore_empty else f"not {search}(value)"
         yield mismatch, f"value does not match regex pattern {json.dumps(rules.pattern)}"
+
+
+@cache
+def _cached(search: Callable[[str], object]) -> Callable[[str], object]:
+    """Return a search with a cache, shared by all fields with its pattern: requests repeat a few names."""
+    return lru_cache(_CACHED_NAMES)(search)
 
 
 def _re2(pattern: str) -> re.Pattern[str]:

@@ -32,7 +32,8 @@ _REFUSED = "".join(
 _refused_in = re.compile(f"[{_REFUSED}]").search
 _MAX_QUOTED = 100
 
-has_id_characters = re.compile(rf"[^{_REFUSED}]+|\*").fullmatch
+# The first alternative is a subset of the second, which tests each character against all its ranges in turn.
+has_id_characters = re.compile(rf"[a-zA-Z0-9{re.escape(_ID_SIGNS)}]++|[^{_REFUSED}]+|\*").fullmatch
 """Matches a text that is a valid id, if it is not too long."""
 
 is_name = re.compile(rf"[a-zA-Z_][a-zA-Z0-9_]{{0,{MAX_NAME_LENGTH - 1}}}").fullmatch

@@ -19,19 +19,19 @@ def admit_tuple(schema: CompiledSchema, relation_tuple: RelationTuple) -> None:
     entity's relation holds itself; NotFound for a name that is no relation, and for a subject the relation does not
     take.
     """
-    definition = _definition(schema, relation_tuple.entity_type)
-    relation = relation_tuple.relation
-    if relation_tuple.entity == relation_tuple.subject[:2] and relation == relation_tuple.subject_relation:
+    entity_type, entity_id, relation, subject_type, subject_id, subject_relation = relation_tuple
+    definition = _definition(schema, entity_type)
+    if relation == subject_relation and entity_id == subject_id and entity_type == subject_type:
         message = f"entity and subject cannot be equal: {relation_tuple}"
         raise InvalidRequest(message, ErrorCode.ENTITY_AND_SUBJECT_CANNOT_BE_EQUAL)
     targets = definition.relations.get(relation)
     if targets is None:
         message = f"{definition.name!r} has no relation {relation!r}"
         raise _unknown(message, _why_no_relation(definition, relation), ErrorCode.RELATION_DEFINITION_NOT_FOUND)
-    subject = RelationTarget(relation_tuple.subject_type, relation_tuple.subject_relation)
+    subject = (subject_type, subject_relation)
     if subject not in targets and not definition.is_wildcard(relation, relation_tuple.subject):
         taken = ", ".join(map(_spelt, definition.targets_with_wildcards(relation)))
-        message = f"relation {definition.name}#{relation} takes {taken}, not {_spelt(subject)}"
+        message = f"relation {definition.name}#{relation} takes {taken}, not {_spelt(RelationTarget(*subject))}"
         raise NotFound(message, ErrorCode.SUBJECT_TYPE_NOT_FOUND)
 
 
