@@ -14,6 +14,7 @@ from click.core import ParameterSource
 from ringward.api.convert_schema import schema_to_proto
 from ringward.cli.arguments import DOCUMENT_PATH, TextForm
 from ringward.cli.import_report import rejected_path, report_rows
+from ringward.cli.memory import collect_garbage_rarely
 from ringward.cli.node_commands.command import FAILED, ClientCommand
 from ringward.cli.progress import progress_shown
 from ringward.cli.terminal import give_up, say, warn
@@ -133,6 +134,7 @@ def import_file(
 
     From Permify's database come all tenants, or the one that --tenant names, with schemas and bundles.
     """
+    collect_garbage_rarely()
     if is_postgres_address(place) or _NEARLY_AN_ADDRESS.match(place):
         from ringward.cli.import_permify import MirrorOptions, import_permify  # noqa: PLC0415 - takes long
 

@@ -2,17 +2,16 @@
 
 from __future__ import annotations
 
-import gc
 import sqlite3
 from collections.abc import Sequence
 from contextlib import closing
 from dataclasses import replace
-from functools import partial
 from typing import Any
 
 import click
 
 from ringward.cli.arguments import DOCUMENT_PATH
+from ringward.cli.memory import collect_garbage_rarely
 from ringward.cli.node_commands.command import FAILED, ClientCommand, read_duration
 from ringward.cli.terminal import give_up, say
 from ringward.model.errors import AuthzError
@@ -38,8 +37,6 @@ from ringward.transfer.reconcile.reconciling import (
 from ringward.transfer.reconcile.sides import ApplicationSide
 
 DIFFERENT = 1
-
-_YOUNG_OBJECTS = 200_000  # batches are many tuples without cycles; by default a fifth of the time goes into collections
 
 _EPILOG = """\b
 Examples:
@@ -98,8 +95,7 @@ def reconcile(node: NodeClient, places: Sequence[str], repair: bool, **given: An
     )
     stored = StoredRows(Scope(node.address, node.tenant, DEPTH, node.access.timeout_s), node.run, writes_wildcards=True)
     report = ReconcileReport()
-    click.get_current_context().call_on_close(partial(gc.set_threshold, *gc.get_threshold()))
-    gc.set_threshold(_YOUNG_OBJECTS)
+    collect_garbage_rarely()
     try:
         queries = _queries(**given)
         schema = _schema(node)

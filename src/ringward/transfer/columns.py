@@ -14,7 +14,7 @@ from operator import itemgetter
 
 from ringward.model.attributes import Attribute, AttributeKind, AttributeValue
 from ringward.model.errors import InvalidRequest
-from ringward.model.periods import Relationship
+from ringward.model.periods import ALWAYS, Relationship
 from ringward.model.suggestions import closest_name
 from ringward.model.tuples import ELLIPSIS_RELATION, EntityRef, RelationTuple, SubjectRef
 from ringward.node_access.data_text import DataItem, parse_item
@@ -36,6 +36,8 @@ _WHOLE = ("relationship", "tuple")
 
 _DECIMAL_COMMA = re.compile(r"[+-]?(?![1-9]\d{0,2},\d{3}$)\d+,\d+")  # not 1,234, which may be a thousand
 _ARRAY_ITEM = re.compile(r'\s*+(?:"((?:[^"\\]|\\.)*+)"\s*|([^",{}]++)),', re.DOTALL)
+
+_new_tuple = tuple.__new__  # creates a named tuple in half the time of its constructor
 
 
 @dataclass(frozen=True, slots=True)
@@ -140,7 +142,12 @@ def _maker(marked: str, text: str, kind_of: KindOf) -> Callable[[Cells], DataIte
     if not (owner and at_sign and relation_text and subject_text):
         raise InvalidRequest(f"expected {SHAPE}, got {text!r}")
     entity, relation, subject = _entity(owner), _part(relation_text), _subject(subject_text)
-    return lambda cells: Relationship(RelationTuple(*entity(cells), relation(cells), *subject(cells)))
+
+    def make(cells: Cells) -> Relationship:
+        key = _new_tuple(RelationTuple, (*entity(cells), relation(cells), *subject(cells)))
+        return _new_tuple(Relationship, (key, ALWAYS))
+
+    return make
 
 
 def _attribute_maker(marked: str, text: str, kind_of: KindOf) -> Callable[[Cells], DataItem]:
@@ -201,8 +208,10 @@ def _part(marked: str) -> Callable[[Cells], str]:
         return itemgetter(places[0])
     if not any(place is not None for place in places):
         return lambda _: marked
-    pieces = list(zip(marked, places, strict=True))
-    return lambda cells: "".join(character if place is None else cells[place] for character, place in pieces)
+    pieces = zip(marked, places, strict=True)
+    form = "".join(character.replace("%", "%%") if place is None else "%s" for character, place in pieces)
+    pick = itemgetter(*(place for place in places if place is not None))
+    return lambda cells: form % pick(cells)
 
 
 def _entity(marked: str) -> Callable[[Cells], tuple[str, str]]:

@@ -119,36 +119,41 @@ def _write_batch(writer: Writer, batch: _Batch, after: Future[Mapping[Writable, 
         after.exception()
     refused: dict[Writable, str] = {}
     now = time.time()  # of two periods with a gap, the earlier is written and the later refused
-    items = sorted(batch.items, key=lambda item: max(now, _start_of(item)))
+    items = sorted(batch.items, key=lambda item: _start_of(item, now))
     while items:
         latest = {item.key if isinstance(item, Attribute) else item: item for item in items}
         newly_refused = writer.write(list(latest.values()))
+        if not newly_refused:
+            break
         refused |= newly_refused
         unset = {item.key for item in newly_refused if isinstance(item, Attribute)}  # these get their previous value
         items = [item for item in items if isinstance(item, Attribute) and item.key in unset and item not in refused]
     return refused
 
 
-def _start_of(item: Writable) -> int:
-    return (item.period.starts_at or 0) if isinstance(item, Relationship) else 0
+def _start_of(item: Writable, now: float) -> float:
+    start = item.period.starts_at if isinstance(item, Relationship) else None
+    return max(start, now) if start else now
 
 
 def _batches(source: Source, rules: RowRules, after: int) -> Iterator[_Batch]:
     batch = _Batch()
     fault_of = rules.fault_of
     for row in source.rows(after):
+        items = row.items
         batch.read += 1
-        if any(map(fault_of, row.items)):  # all or nothing: the faulty item may restrict the others
-            batch.rejected += [(row, fault) for fault in map(fault_of, row.items) if fault]
-        elif all(map(has_ended, row.items)):
+        if any(map(fault_of, items)):  # all or nothing: the faulty item may restrict the others
+            batch.rejected += [(row, fault) for fault in map(fault_of, items) if fault]
+        elif all(map(has_ended, items)):
             batch.skipped += 1
         else:
-            for item in row.items:
+            for item in items:
                 batch.items.append(item)  # type: ignore[arg-type]  # what is Rejected has a fault
                 batch.rows.append(row)
                 batch.has_attributes = batch.has_attributes or isinstance(item, Attribute)
         batch.end = row.position
-        if max(len(batch.items), len(batch.rejected)) > BATCH_SIZE - max(len(row.items), 1):
+        limit = BATCH_SIZE - (len(items) or 1)  # leaves room for another row like this one
+        if len(batch.items) > limit or len(batch.rejected) > limit:
             yield batch
             batch = _Batch()
     if batch.read:

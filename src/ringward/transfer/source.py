@@ -8,7 +8,7 @@ from typing import NamedTuple, Protocol
 
 from ringward.model.errors import AuthzError
 from ringward.model.identifiers import id_fault, name_fault
-from ringward.model.periods import Relationship
+from ringward.model.periods import ALWAYS, Relationship
 from ringward.model.tuples import WILDCARD, RelationTuple
 from ringward.node_access.change_request import PatternChange
 from ringward.node_access.data_text import DataItem
@@ -138,7 +138,7 @@ class RowRules:
 
 def has_ended(item: RowItem) -> bool:
     """Whether an item is a relationship that has ended, by this machine's clock."""
-    return isinstance(item, Relationship) and item.period.has_ended(time.time())
+    return isinstance(item, Relationship) and item.period is not ALWAYS and item.period.has_ended(time.time())
 
 
 def shape_of(item: RelationTuple) -> RelationTuple:

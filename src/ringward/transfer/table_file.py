@@ -66,8 +66,11 @@ class _Layout:
 
     def is_other_header(self, cells: Cells) -> bool:
         """Whether a row is a header whose columns, or their order, differ from the first."""
-        if not (self.mapped_names and self.mapped_names.issubset(map(str.lower, cells))):
+        if not self.mapped_names:
             return False
+        for name in self.mapped_names:  # data fails at the first; ``issubset`` would hash every cell
+            if name not in map(str.lower, cells):
+                return False
         names, first = [*map(column_name, cells)], [*map(column_name, self.columns)]
         return len({*names} & {*first} - {""}) > 1 and names[: len(first)] != first
 
@@ -162,7 +165,7 @@ class TableFile(FileReader):
 
     def _record(self, line: int, cells: list[str], layout: _Layout) -> _Record | None:
         """Return the record for some cells; None for a blank row or a title."""
-        cells = [cell.strip() for cell in cells]
+        cells = [*map(str.strip, cells)]
         if not any(cells):
             return None
         del cells[: layout.first_cell]
