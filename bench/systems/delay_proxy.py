@@ -2,6 +2,9 @@
 
 With it, a server on this machine responds like one with a longer round trip. Replies are not delayed, which is the same
 to both sides. As on a network, requests that follow each other are under way at the same time.
+
+Its CPU time is lost to the measured system, most of all to one with many round trips. It therefore uses protocols
+instead of streams, and one timer for all connections.
 """
 
 from __future__ import annotations
@@ -9,65 +12,81 @@ from __future__ import annotations
 import asyncio
 import sys
 import time
-from asyncio import StreamReader, StreamWriter
-from contextlib import suppress
+from collections.abc import AsyncIterator, Callable
+from contextlib import asynccontextmanager, suppress
 from functools import partial
+from typing import cast
 
 import uvloop
 
 from ringward.bench.timer import PreciseTimer
 
 _HOST = "127.0.0.1"
-_CHUNK_BYTES = 256 * 1024
 
 
-async def start_proxy(port: int, target: int, delay_s: float) -> asyncio.Server:
-    """Forward connections from one port of the loopback interface to another."""
-    return await asyncio.start_server(partial(_serve, target, delay_s), _HOST, port, limit=_CHUNK_BYTES)
+@asynccontextmanager
+async def run_proxy(port: int, target: int, delay_s: float) -> AsyncIterator[asyncio.Server]:
+    """Forward connections from one port of the loopback interface to another while the context lasts."""
+    loop = asyncio.get_running_loop()
+    delayed: asyncio.Queue[tuple[float, _Side, bytes | None]] = asyncio.Queue()
+    servers: dict[_Side, _Side] = {}  # by client
 
+    def delay(client: _Side, data: bytes | None) -> None:
+        delayed.put_nowait((time.monotonic() + delay_s, client, data))
 
-async def _serve(target: int, delay_s: float, client_reader: StreamReader, client_writer: StreamWriter) -> None:
-    with suppress(OSError, asyncio.CancelledError):
-        try:
-            server_reader, server_writer = await asyncio.open_connection(_HOST, target, limit=_CHUNK_BYTES)
-            try:
-                await asyncio.gather(
-                    _forward(client_reader, server_writer, delay_s), _forward(server_reader, client_writer, 0)
-                )
-            finally:
-                server_writer.close()
-        finally:
-            client_writer.close()
+    def reply(client: _Side, _: _Side, data: bytes | None) -> None:
+        client.send(data)
 
-
-async def _forward(reader: StreamReader, writer: StreamWriter, delay_s: float) -> None:
-    """Write what is read, each part after the delay, until the end of the stream."""
-    parts: asyncio.Queue[tuple[float, bytes]] = asyncio.Queue()
-
-    async def read() -> None:
+    async def deliver(timer: PreciseTimer) -> None:
         while True:
-            data = await reader.read(_CHUNK_BYTES)
-            parts.put_nowait((time.monotonic() + delay_s, data))
-            if not data:
-                return
-
-    reading = asyncio.create_task(read())
-    try:
-        with PreciseTimer.open() as timer:
-            while True:
-                due_s, data = await parts.get()
+            due_s, client, data = await delayed.get()
+            if data == b"":
+                try:
+                    _, servers[client] = await loop.create_connection(
+                        partial(_Side, partial(reply, client)), _HOST, target
+                    )
+                except OSError:
+                    client.send(None)
+            elif client in servers:
                 await timer.wait_until(due_s)
-                if not data:
-                    writer.write_eof()
-                    return
-                writer.write(data)
-                await writer.drain()
-    finally:
-        reading.cancel()
+                (servers[client] if data else servers.pop(client)).send(data)
+
+    with PreciseTimer.open() as timer:
+        async with await loop.create_server(partial(_Side, delay), _HOST, port) as proxy, asyncio.TaskGroup() as group:
+            delivering = group.create_task(deliver(timer))
+            try:
+                yield proxy
+            finally:
+                delivering.cancel()
+                for side in (*servers, *servers.values()):
+                    side.send(None)
+
+
+class _Side(asyncio.Protocol):
+    """One socket. receive: gets empty bytes when it opens, then its data, and None when it closes."""
+
+    def __init__(self, receive: Callable[[_Side, bytes | None], None]) -> None:
+        self._receive = receive
+
+    def send(self, data: bytes | None) -> None:
+        if data is None:
+            self._transport.close()
+        elif not self._transport.is_closing():
+            self._transport.write(data)
+
+    def connection_made(self, transport: asyncio.BaseTransport) -> None:
+        self._transport = cast("asyncio.Transport", transport)
+        self._receive(self, b"")
+
+    def data_received(self, data: bytes) -> None:
+        self._receive(self, data)
+
+    def connection_lost(self, error: Exception | None) -> None:  # noqa: ARG002
+        self._receive(self, None)
 
 
 async def _run(port: int, target: int, delay_s: float) -> None:
-    async with await start_proxy(port, target, delay_s) as server:
+    async with run_proxy(port, target, delay_s) as server:
         await server.serve_forever()
 
 

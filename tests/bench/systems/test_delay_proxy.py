@@ -9,7 +9,7 @@ from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import asynccontextmanager
 
 from ringward.bench.processes import free_port
-from ringward.bench.systems.delay_proxy import start_proxy
+from ringward.bench.systems.delay_proxy import run_proxy
 
 DELAY_S = 0.05
 
@@ -20,7 +20,7 @@ async def serving_late(
 ) -> AsyncIterator[int]:
     """The port of a proxy before a server."""
     server = await asyncio.start_server(handle, "127.0.0.1", 0)
-    async with server, await start_proxy(0, server.sockets[0].getsockname()[1], delay_s) as proxy:
+    async with server, run_proxy(0, server.sockets[0].getsockname()[1], delay_s) as proxy:
         yield proxy.sockets[0].getsockname()[1]
 
 
@@ -87,7 +87,7 @@ async def test_client_close_reaches_the_server_after_pending_data() -> None:
 
 
 async def test_connection_closes_if_the_server_is_unreachable() -> None:
-    async with await start_proxy(0, free_port(), DELAY_S) as proxy:
+    async with run_proxy(0, free_port(), DELAY_S) as proxy:
         reader, writer = await asyncio.open_connection(*proxy.sockets[0].getsockname())
         assert await reader.read() == b""
         writer.close()
