@@ -37,6 +37,7 @@ FIGURES: Mapping[str, Figure] = {
     "p99_9_ms": Figure("p99.9, ms", 2),
     "max_ms": Figure("slowest, ms", 1),
     "per_s": Figure("completed a second", 0, more_is_better=True),
+    "items_per_s": Figure("items a second", 0, more_is_better=True),
     "cpu_us": Figure("CPU of server and database, µs", 0),
     "server_cpu_us": Figure("CPU of server, µs", 0),
     "database_cpu_us": Figure("CPU of database, µs", 0),
@@ -46,6 +47,9 @@ FIGURES: Mapping[str, Figure] = {
     "database_mb": Figure("memory of database, MB", 0),
     "cpu_used": Figure("share of the CPU limit used", 2),
     "idle_cores": Figure("idle cores of the machine", 2, more_is_better=True),
+    "proxy_cores": Figure("cores used by the delay proxy", 2),
+    "standby_cores": Figure("cores used by the standby", 2),
+    "standby_proxy_cores": Figure("cores used by the standby's delay proxy", 2),
     "carried": Figure("single nodes carried", 2, more_is_better=True),
     "capacity_per_s": Figure("capacity, checks a second", 0, more_is_better=True),
     "goodput": Figure("share of the capacity answered in time", 2, more_is_better=True),
@@ -106,7 +110,7 @@ def system_text(row: ResultRow) -> str:
 def row_text(row: ResultRow) -> str:
     """The most important figures of a row, on one line."""
     medians = medians_of(row)
-    shown = [name for name in ("goodput", "p50_ms", "p99_ms", "per_s", "cpu_us") if name in medians]
+    shown = [name for name in ("goodput", "p50_ms", "p99_ms", "per_s", "items_per_s", "cpu_us") if name in medians]
     figures = [f"{FIGURES[name].title} {FIGURES[name].text(medians[name])}" for name in shown]
     if ratio := failure_ratio(row):
         figures.append(f"{ratio:.2%} failed or dropped")
@@ -134,6 +138,8 @@ def sample_figures(sample: Sample, items: int = 1) -> Mapping[str, float]:
     if not figures["max_ms"] and "goodput" in sample.figures:  # no answer during an overload
         figures.clear()
     figures["per_s"] = sample.completed / sample.elapsed_s
+    if items > 1:
+        figures["items_per_s"] = figures["per_s"] * items
     for name, uses in (("server", servers), ("database", databases)):
         if uses:
             figures[f"{name}_cpu_us"] = _cpu_us(uses) / sample.completed / items

@@ -19,7 +19,7 @@ from ringward.model.tuples import EntityRef, RelationTuple, SubjectRef
 BATCH = 500
 """Tuples in each write of a dataset."""
 
-Feature: TypeAlias = Literal["permify-api", "rest", "authzen", "restart", "index", "times"]
+Feature: TypeAlias = Literal["permify-api", "rest", "authzen", "restart", "index", "times", "changes"]
 """What only some systems offer. Without Permify's API, they get plain checks, entity lookups and writes of tuples."""
 
 
@@ -97,7 +97,8 @@ class Write:
 
     in_background: the write accompanies the measured requests and is not measured itself. creates: an entity with
     which the application stores the snap token of this write. lasts_s: for each tuple, in how many seconds it ends.
-    deletes: a tuple to delete instead, which needs Permify's API.
+    deletes: a tuple to delete instead. deletes_type: an entity type whose tuples are deleted instead, which needs
+    Permify's API. is_conditional: it fails if the entity of the first tuple already has a subject in that relation.
     """
 
     tuples: tuple[RelationTuple, ...]
@@ -107,6 +108,8 @@ class Write:
     creates: EntityRef | None = None
     lasts_s: tuple[int, ...] = ()
     deletes: RelationTuple | None = None
+    deletes_type: str = ""
+    is_conditional: bool = False
 
 
 Operation: TypeAlias = Check | BulkCheck | SubjectPermission | LookupEntities | LookupSubjects | Write

@@ -40,10 +40,16 @@ class BenchOptions:
     scale_out: bool = False
     overload: bool = False
     company: bool = False
+    writes: bool = False
     cpu_limit: float = 0.0
 
     @property
     def benchmark(self) -> str | None:
         """The option that selects other workloads and targets than the usual ones."""
-        chosen = {"scale-out": self.scale_out, "overload": self.overload, "company": self.company}
+        chosen = {
+            "scale-out": self.scale_out,
+            "overload": self.overload,
+            "company": self.company,
+            "writes": self.writes,
+        }
         return next((name for name, is_chosen in chosen.items() if is_chosen), None)

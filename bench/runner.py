@@ -31,6 +31,7 @@ from ringward.bench.postgres_server import PostgresMissing, PostgresServer
 from ringward.bench.processes import CpuMeter, idle_s
 from ringward.bench.results import BenchRun, ResultRow, Sample, SystemRecord
 from ringward.bench.scale_out import add_carried
+from ringward.bench.systems.distant_database import STANDBY_DELAY_MS, distant_database
 from ringward.bench.systems.permify import PermifyEndpoint
 from ringward.bench.systems.system import BenchSystem, NotStarted, RunningSystem, durable_server
 from ringward.bench.tenant_index import (
@@ -41,12 +42,14 @@ from ringward.bench.tenant_index import (
     warm_up_tenants,
 )
 from ringward.bench.workloads.workload import Workload
+from ringward.bench.write_loads import ImportLoad, NeighbourLoad
 from ringward.cluster.task_group import all_results
 
 _MOST_DIFFERENCES = 5  # shown for each workload
 _CALLERS_BESIDE = 4
 _Endpoints: TypeAlias = Mapping[BenchSystem, BenchEndpoint]
 _Lane: TypeAlias = tuple[BenchSystem, int]  # with the position of a workload in its series
+_Generator: TypeAlias = LoadGenerator | H2load | NeighbourLoad | ImportLoad
 _FAILURES = (RequestFailed, GeneratorFailed, H2loadFailed, MetricsUnavailable, IndexNotLoaded, CpuLimitUnavailable)
 
 T = TypeVar("T")
@@ -84,6 +87,7 @@ class Runner:
         self._folder = folder
         self._running: dict[BenchSystem, RunningSystem] = {}
         self._generators: dict[_Lane, LoadGenerator] = {}
+        self._overhead: Mapping[str, int] = {}  # processes whose CPU time counts for no system
         self._stack = AsyncExitStack()  # systems and load generators
 
     async def run(self, workloads: Sequence[Workload], systems: Sequence[BenchSystem]) -> None:
@@ -98,9 +102,10 @@ class Runner:
 
             try:
                 async with self._stack as stack:
+                    distant = await self._start_distant_database() if self._options.writes else None
                     for system in systems:
                         self._say(f"starting {_text(system)}")
-                        started = system.start(self._new_folder(_text(system)), start_postgres)
+                        started = system.start(self._new_folder(_text(system)), lambda: distant or start_postgres())
                         self._add_system(system, await stack.enter_async_context(started))
                     rows = sum(len(self._systems_for(each)) for each in workloads if not each.measures_loading)
                     self._progress.set_total(self._options.runs * rows)
@@ -109,6 +114,15 @@ class Runner:
                     self._results.complete = True
             except (NotStarted, PostgresMissing) as error:
                 self._problems.append(str(error))
+
+    async def _start_distant_database(self) -> PostgresServer:
+        delay_ms = self._options.database_delay
+        server, self._overhead = await self._stack.enter_async_context(distant_database(self._folder, delay_ms))
+        self._results.conditions["database"] = (
+            f"PostgreSQL {server.version} with fsync, {delay_ms:g} ms away, "
+            f"and a synchronous standby {STANDBY_DELAY_MS:g} ms from it"
+        )
+        return server
 
     def _add_system(self, system: BenchSystem, running: RunningSystem) -> None:
         """Of a cluster in several sizes, the first is described."""
@@ -186,7 +200,12 @@ class Runner:
 
     async def _measure(self, series: Sequence[Workload], endpoints: _Endpoints) -> None:
         """Take all samples of a series. Systems and workloads take turns, and each time another one is first."""
-        lanes = {(system, place): workload for system in endpoints for place, workload in enumerate(series)}
+        lanes = {
+            (system, place): workload
+            for system in endpoints
+            for place, workload in enumerate(series)
+            if system in self._systems_for(workload)
+        }
         generators = {lane: await self._generator(lane, each, endpoints[lane[0]]) for lane, each in lanes.items()}
         rows = {lane: self._row(workload, lane[0]) for lane, workload in lanes.items()}
         for turn in range(self._options.runs):
@@ -207,20 +226,23 @@ class Runner:
                     self._add_sample(rows[lane], sample)
             add_carried(list(rows.values()), turn)
 
-    async def _generator(self, lane: _Lane, workload: Workload, endpoint: BenchEndpoint) -> LoadGenerator | H2load:
+    async def _generator(self, lane: _Lane, workload: Workload, endpoint: BenchEndpoint) -> _Generator:
         endpoint = styled_endpoint(endpoint, workload)
         if workload.uses_h2load:
             return H2load(endpoint, next(workload.source.warm_up()), self._new_folder(f"{workload} {_text(lane[0])}"))
+        running = self._running[lane[0]]
+        if workload.is_import:
+            return ImportLoad(workload, running=running, folder=self._new_folder(f"{workload} {_text(lane[0])}"))
         if lane in self._generators:
             self._generators[lane].assign(workload.source, endpoint)
         else:
             started = LoadGenerator.start(workload.source, endpoint, self._options.generators)
             self._generators[lane] = await self._stack.enter_async_context(started)
+        if workload.neighbour:
+            return NeighbourLoad(workload, running=running, endpoint=endpoint, flood=self._generators[lane])
         return self._generators[lane]
 
-    async def _sample(
-        self, system: BenchSystem, generator: LoadGenerator | H2load, *, workload: Workload, turn: int
-    ) -> Sample:
+    async def _sample(self, system: BenchSystem, generator: _Generator, *, workload: Workload, turn: int) -> Sample:
         options = self._options
         schedule = schedule_of(workload, options, turn, nodes=_nodes(system))
         if workload.offered:  # the capacity comes first, each time, because the speed of a machine drifts
@@ -238,9 +260,7 @@ class Runner:
         sample, calls = await self._send_load(self._running[system], generator)
         return overload_sample(sample, calls, schedule=schedule, capacity_per_s=capacity_per_s)
 
-    async def _send_load(
-        self, running: RunningSystem, generator: LoadGenerator | H2load
-    ) -> tuple[Sample, Sequence[CallRecord]]:
+    async def _send_load(self, running: RunningSystem, generator: _Generator) -> tuple[Sample, Sequence[CallRecord]]:
         """Measure the load that the generator has prepared. The CPU limit applies only meanwhile."""
         servers = [pid for name, pid in running.processes.items() if name != "database"]
         cpu_limit = self._options.cpu_limit if servers else 0.0
@@ -248,9 +268,12 @@ class Runner:
         before = await running.check_counts()
         ring_before = await read_ring_counts(running.metrics) if cpu_limit else {}
         with limited_cpu(servers, cpu_limit):
-            meter, idle_before_s, began_s = CpuMeter(running.processes), idle_s(), time.monotonic()
+            meter, overhead = CpuMeter(running.processes), CpuMeter(self._overhead)
+            idle_before_s, began_s = idle_s(), time.monotonic()
             result = await generator.measure()
-            processes, idle_cores = meter.read(), (idle_s() - idle_before_s) / (time.monotonic() - began_s)
+            processes, took_s = meter.read(), time.monotonic() - began_s
+            cores = {"idle_cores": (idle_s() - idle_before_s) / took_s}
+            cores |= {f"{use.name}_cores": use.cpu_s / took_s for use in overhead.read()}
         ring = await read_ring_counts(running.metrics) if cpu_limit else {}
         after = await running.check_counts()
         sample = Sample(
@@ -264,7 +287,7 @@ class Runner:
             processes=processes,
             checks=after.since(before) if before and after else None,
             cpu_limit=cpu_limit,
-            figures={"idle_cores": idle_cores} if cpu_limit else {},
+            figures=cores if cpu_limit or self._overhead else {},
             ring={name: count - ring_before[name] for name, count in ring.items()},
         )
         return sample, result.calls

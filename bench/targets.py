@@ -40,13 +40,17 @@ class InvalidTargets(ValueError):
 
 @dataclass(frozen=True, slots=True)
 class RelativeLimit:
-    """A limit relative to another system, or to the same workload with other parameters."""
+    """A limit relative to another system, or to the same workload with other parameters.
+
+    It has ``at_least`` for a figure of which more is better, else ``at_most``.
+    """
 
     system: str
     figure: str
-    at_most: float
+    at_most: float = 0.0
     otherwise: float | None = None
     parameters: Mapping[str, Parameter] = field(default_factory=dict)
+    at_least: float = 0.0
 
 
 @dataclass(frozen=True, slots=True)
@@ -65,7 +69,7 @@ class PerformanceTarget:
     against: Sequence[RelativeLimit] = ()
     is_optional: bool = False
     in_every_sample: bool = False
-    benchmark: Literal["scale-out", "overload", "company"] | None = None
+    benchmark: Literal["scale-out", "overload", "company", "writes"] | None = None
 
     def applies_to(self, row: ResultRow) -> bool:
         """Whether the row is limited."""
@@ -189,8 +193,11 @@ def _target(entry: object, place: str) -> PerformanceTarget:
         _check_figure(name, f"{place}.at_least.{name}", more_is_better=True)
         _check_limit(limit, f"{place}.at_least.{name}")
     for number, relative in enumerate(target.against):
-        _check_figure(relative.figure, f"{place}.against[{number}].figure")
-        _check_limit(relative.at_most, f"{place}.against[{number}].at_most")
+        if relative.at_most and relative.at_least:
+            raise UnexpectedValue(f"{place}.against[{number}]: give at_most or at_least, not both")
+        key = "at_least" if relative.at_least else "at_most"
+        _check_limit(relative.at_least or relative.at_most, f"{place}.against[{number}].{key}")
+        _check_figure(relative.figure, f"{place}.against[{number}].figure", more_is_better=bool(relative.at_least))
         if relative.otherwise is not None:
             _check_limit(relative.otherwise, f"{place}.against[{number}].otherwise")
     return target
@@ -254,14 +261,13 @@ def _absolute(
 
 
 def _relative(run: BenchRun, row: ResultRow, relative: RelativeLimit) -> Iterator[TargetResult]:
-    name, wanted = (
-        relative.figure,
-        f"at most {relative.at_most:.3g} times {load_text(relative.system, relative.parameters, None)}",
-    )
+    name, is_maximum, factor = relative.figure, not relative.at_least, relative.at_least or relative.at_most
+    compared = load_text(relative.system, relative.parameters, None)
+    wanted = f"at {'most' if is_maximum else 'least'} {factor:.3g} times {compared}"
     if not _has_system(run, relative.system):
         yield _result(row, name, wanted, Outcome.NOT_COMPARED, note=f"{relative.system} was not in the run")
         if relative.otherwise is not None:
-            yield _absolute(row, name, relative.otherwise, is_maximum=True)
+            yield _absolute(row, name, relative.otherwise, is_maximum=is_maximum)
         return
     load = replace(row, parameters={**row.parameters, **relative.parameters})
     others = [other for other in run.rows if other.system == relative.system and is_same_load(load, other)]
@@ -273,7 +279,8 @@ def _relative(run: BenchRun, row: ResultRow, relative: RelativeLimit) -> Iterato
         return
     reference, text = medians_of(other)[name], FIGURES[name].text
     note = _failures(row) or _failures(other)
-    outcome = Outcome.MISSED if note else _outcome(value <= relative.at_most * reference)
+    is_met = value <= factor * reference if is_maximum else value >= factor * reference
+    outcome = Outcome.MISSED if note else _outcome(is_met)
     yield _result(
         row, name, wanted, outcome, f"{value / reference:.3g} times ({text(value)} against {text(reference)})", note
     )

@@ -39,7 +39,7 @@ def choose_systems(options: BenchOptions) -> Sequence[BenchSystem]:
     peers = [name for name in PEERS if getattr(options, name)]
     names = list(dict.fromkeys((*(options.systems or RINGWARD[:2]), *peers)))
     if options.baseline is not None and not any(name.endswith("-baseline") for name in names):
-        paired = RINGWARD if options.overload else _SINGLE_NODES
+        paired = RINGWARD if options.overload or options.writes else _SINGLE_NODES
         names = [each for name in names for each in ((name, f"{name}-baseline") if name in paired else (name,))]
     return [system for name in names for system in _systems(name, options)]
 
@@ -52,6 +52,8 @@ def _systems(name: str, options: BenchOptions) -> Sequence[BenchSystem]:
         raise ValueError(f"there is no system {name!r}; there are {', '.join((*RINGWARD, *PEERS, _STALE_SPICEDB))}")
     if kind != name and options.baseline is None:
         raise ValueError(f"{name} needs the program of another build: --baseline")
+    if options.writes and kind.endswith("-away"):
+        raise ValueError(f"with --writes the database of every system is away; use {name.replace('-away', '')}")
     transport = (f"--grpc-transport={options.transport}",) if options.transport else ()
     return [
         RingwardSystem(

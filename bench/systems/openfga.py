@@ -32,6 +32,7 @@ from ringward.bench.operations import (
 from ringward.bench.processes import free_port
 from ringward.bench.systems.connections import connect_http
 from ringward.bench.systems.system import BenchDatabase, Load, PeerProgram, store
+from ringward.model.tuples import RelationTuple
 from ringward.schema.compiled import Arrow, ComputedUserset, EntityDefinition, Operator, Rewrite, SetOperation
 from ringward.schema.compiler import compile_schema
 
@@ -153,11 +154,16 @@ def _body(operation: Operation) -> tuple[str, dict[str, Any]]:
             return "check", {"tuple_key": key}
         case LookupEntities(entity_type, permission, subject):
             return "list-objects", {"type": entity_type, "relation": permission, "user": str(subject)}
+        case Write(deletes=RelationTuple() as row):
+            return "write", {"deletes": {"tuple_keys": [_key(row)]}}
         case Write(tuples):
-            keys = [{"object": str(row.entity), "relation": row.relation, "user": str(row.subject)} for row in tuples]
-            return "write", {"writes": {"tuple_keys": keys, "on_duplicate": "ignore"}}
+            return "write", {"writes": {"tuple_keys": list(map(_key, tuples)), "on_duplicate": "ignore"}}
         case _:
             raise ValueError(f"{type(operation).__name__} is not measured on OpenFGA")
+
+
+def _key(row: RelationTuple) -> dict[str, str]:
+    return {"object": str(row.entity), "relation": row.relation, "user": str(row.subject)}
 
 
 def openfga_model(schema: str) -> dict[str, Any]:

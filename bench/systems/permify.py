@@ -180,6 +180,8 @@ class PermifyEndpoint:
             return Request(f"/{self.tenant_id(operation.tenant)}/access/v1/evaluation", _evaluation(operation))
         if isinstance(operation, Write) and operation.lasts_s:
             return self._timed_write(operation)
+        if isinstance(operation, Write) and operation.is_conditional:
+            return self._conditional_write(operation)
         method, message = self._message(operation)
         if self.transport == "grpc":
             return Request(f"/base.v1.{method}", message.SerializeToString())
@@ -217,6 +219,16 @@ class PermifyEndpoint:
             for row, lasts_s in zip(write.tuples, write.lasts_s, strict=True)
         )
         request = ApplyRequest(tenant_id=self.tenant_id(write.tenant), relationships=timed)
+        return Request("/ringward.v1.Changes/Apply", request.SerializeToString())
+
+    def _conditional_write(self, write: Write) -> Request:
+        existing = _filter(write.tuples[0])
+        existing.ClearField("subject")
+        request = ApplyRequest(
+            tenant_id=self.tenant_id(write.tenant),
+            preconditions=[{"must_not_exist": {"tuple_filter": existing}}],
+            relationships=(RelationshipWrite(tuple=tuple_to_proto(row)) for row in write.tuples),
+        )
         return Request("/ringward.v1.Changes/Apply", request.SerializeToString())
 
     def _decode(self, kind: type[M], reply: Reply) -> M:
@@ -266,10 +278,9 @@ class PermifyEndpoint:
                     subject_reference={"type": subject_type},
                     page_size=self.style.page_size or _PAGE,
                 )
-            case Write(deletes=RelationTuple() as row):
-                return "Data/Delete", pb.DataDeleteRequest(
-                    tenant_id=tenant, tuple_filter=_filter(row), attribute_filter={}
-                )
+            case Write(deletes=row, deletes_type=entity_type) if row or entity_type:
+                matching = _filter(row) if row else base.TupleFilter(entity={"type": entity_type})
+                return "Data/Delete", pb.DataDeleteRequest(tenant_id=tenant, tuple_filter=matching, attribute_filter={})
             case Write(tuples):
                 return "Data/Write", pb.DataWriteRequest(
                     tenant_id=tenant,

@@ -14,7 +14,7 @@ from typing import Literal
 
 from ringward.bench.node_metrics import MetricsUnavailable, read_metric
 from ringward.bench.operations import Dataset, Feature
-from ringward.bench.processes import family, free_port, free_ports, resident_bytes
+from ringward.bench.processes import family, free_ports, resident_bytes
 from ringward.bench.results import Parameter
 from ringward.bench.systems.permify import CACHE_OPTIONS, PermifyEndpoint, load_tenant
 from ringward.bench.systems.system import (
@@ -23,6 +23,7 @@ from ringward.bench.systems.system import (
     NotStarted,
     RunningSystem,
     StartPostgres,
+    delayed_server,
     new_database,
     run_program,
     run_server,
@@ -77,7 +78,10 @@ class RingwardSystem:
                 database = stack.enter_context(new_database(server, "-".join(map(str, (self.name, self.cluster_size)))))
                 command = (self._program, "migrate", "up", f"--database-uri={database.uri}")
                 await run_program(command, log=folder / "migrate.log")
-                store = f"--database-uri={await stack.enter_async_context(self._delayed(database, folder))}"
+                if self.database_delay_ms:
+                    delayed = delayed_server(server, self.database_delay_ms, folder=folder)
+                    server, _ = await stack.enter_async_context(delayed)
+                store = f"--database-uri={server.uri(database.name)}"
                 processes["database"] = server.pid
             yield await stack.enter_async_context(self._nodes(folder, store, database, processes))
 
@@ -124,17 +128,27 @@ class RingwardSystem:
                 measures["start to ready, s"] = time.monotonic() - began_s
                 measures["memory when idle, MB"] = resident_bytes(family(processes["server"])) / 1e6
             yield RunningSystem(
-                installed_version(), self._note(), load, processes, measures, metrics, features, restart
+                installed_version(),
+                self._note(),
+                load,
+                processes,
+                measures,
+                metrics,
+                features,
+                restart,
+                program=self._program,
             )
 
     async def _features(self, folder: Path) -> frozenset[Feature]:
         """A build without the option of the index, which it would refuse, lacks the later features too."""
         await run_program((self._program, "serve", "--help"), log=folder / "help.log")
-        features: frozenset[Feature] = frozenset({"permify-api", "rest", "authzen", "restart", "index", "times"})
+        features: frozenset[Feature] = frozenset(
+            {"permify-api", "rest", "authzen", "restart", "index", "times", "changes"}
+        )
         return (
             features
             if _INDEX_SIZE in (folder / "help.log").read_text(encoding="utf-8")
-            else features - {"authzen", "index", "times"}
+            else features - {"authzen", "index", "times", "changes"}
         )
 
     @property
@@ -151,18 +165,6 @@ class RingwardSystem:
         )
         async with run_server(command, port=port, log=folder / f"ringward-{port}.log") as pid:
             yield pid
-
-    @asynccontextmanager
-    async def _delayed(self, database: BenchDatabase, folder: Path) -> AsyncIterator[str]:
-        """The address of the database, through a proxy if it shall be further away."""
-        if not self.database_delay_ms:
-            yield database.uri
-            return
-        port, target = free_port(), database.server.port
-        module = "ringward.bench.systems.delay_proxy"
-        command = (sys.executable, "-m", module, str(port), str(target), str(self.database_delay_ms))
-        async with run_server(command, port=port, log=folder / "delay-proxy.log"):
-            yield database.uri.replace(f":{target}/", f":{port}/")
 
     def _peer_options(self, peers: list[str], number: int) -> tuple[str, ...]:
         if not self.cluster_size or self.ring == "none":

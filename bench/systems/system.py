@@ -8,6 +8,7 @@ import os
 import re
 import shutil
 import signal
+import sys
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import (
     AbstractAsyncContextManager,
@@ -16,7 +17,7 @@ from contextlib import (
     contextmanager,
     suppress,
 )
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from functools import partial
 from itertools import islice
 from pathlib import Path
@@ -70,7 +71,7 @@ class RunningSystem:
     the one before; raises CallFailed. processes: ids of server and database, empty if they run elsewhere. measures:
     figures of its start. metrics: addresses of Ringward's metrics. restart: starts the nodes again at the same
     addresses, with limits for their index and their cache if given, and updates ``processes``. peer_counts: reads the
-    counters of a peer.
+    counters of a peer. program: the ``ringward`` command of its build.
     """
 
     version: str
@@ -82,6 +83,7 @@ class RunningSystem:
     features: frozenset[Feature] = frozenset()
     restart: Restart | None = None
     peer_counts: Callable[[], Awaitable[CheckCounts]] | None = None
+    program: Path | None = None
 
     async def check_counts(self) -> CheckCounts | None:
         """Its counters now; None if it has none. Raises MetricsUnavailable."""
@@ -131,6 +133,17 @@ def durable_server() -> AbstractContextManager[PostgresServer]:
         full_page_writes="on",
         track_commit_timestamp="on",  # for SpiceDB's schema cache
     )
+
+
+@asynccontextmanager
+async def delayed_server(
+    server: PostgresServer, delay_ms: float, *, folder: Path
+) -> AsyncIterator[tuple[PostgresServer, int]]:
+    """The server behind a proxy that delays each round trip, and the proxy's process id. Raises NotStarted."""
+    port = free_port()
+    command = (sys.executable, "-m", "ringward.bench.systems.delay_proxy", *map(str, (port, server.port, delay_ms)))
+    async with run_server(command, port=port, log=folder / f"delay-proxy-{port}.log") as pid:
+        yield replace(server, port=port), pid
 
 
 @contextmanager
@@ -207,14 +220,16 @@ async def run_server(
         await _stop(process)
 
 
-async def run_program(command: Command, *, log: Path, environment: Mapping[str, str] | None = None) -> None:
+async def run_program(
+    command: Command, *, log: Path, environment: Mapping[str, str] | None = None, within_s: float = _START_S
+) -> None:
     """Run a program to its end. Raises NotStarted if it fails."""
     process = await _start(command, log, environment)
     try:
-        async with asyncio.timeout(_START_S):
+        async with asyncio.timeout(within_s):
             code = await process.wait()
     except TimeoutError:
-        raise NotStarted(f"{command[0]} did not end within {_START_S:g} s: {_last_output(log)}") from None
+        raise NotStarted(f"{command[0]} did not end within {within_s:g} s: {_last_output(log)}") from None
     finally:
         await _stop(process)
     if code:

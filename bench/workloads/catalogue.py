@@ -25,7 +25,14 @@ from ringward.bench.workloads.company import (
     TenfoldCompanyData,
 )
 from ringward.bench.workloads.drive import DriveData
-from ringward.bench.workloads.drive_operations import PARTS, DriveChecks, DriveLookups, DriveWrites
+from ringward.bench.workloads.drive_operations import (
+    PARTS,
+    DriveChecks,
+    DriveCreations,
+    DriveDeletes,
+    DriveLookups,
+    DriveWrites,
+)
 from ringward.bench.workloads.expiring import ExpiringData
 from ringward.bench.workloads.long_lists import LongListData, LongLookups, root_changes
 from ringward.bench.workloads.requests import LookupRequests, NewRequests, RepeatedChecks, SingleWrites, UnevenChecks
@@ -66,6 +73,9 @@ def all_workloads(options: BenchOptions) -> Iterator[Workload]:
         return
     if options.overload:
         yield from _overload_workloads(min(options.tuples))
+        return
+    if options.writes:
+        yield from _write_workloads(min(options.tuples))
         return
     if options.company:
         yield from _company_workloads()
@@ -132,6 +142,24 @@ def _scale_out_workloads(size: int, callers: int) -> Iterator[Workload]:
     expensive = Repeats(ShapeChecks(wide, "fan-out", _WIDTH), questions, "uniform", questions)
     workload = scaled("expensive", wide, expensive, nodes=3, cached_answers=size // 10)
     yield replace(workload, parameters={"width": _WIDTH, "questions": questions})
+
+
+def _write_workloads(size: int) -> Iterator[Workload]:
+    data, tuples = DriveData(size), {"tuples": size}
+    yield Workload("single-write", tuples, data, DriveWrites(data, 1))
+    yield Workload("single-write-one-caller", tuples, data, DriveWrites(data, 1, "alone"), callers=1)
+    yield Workload("conditional-write", tuples, data, DriveCreations(data), has_preconditions=True)
+    for name, relation, callers in (("single-delete", "owner", 32), ("single-delete-one-caller", "parent", 1)):
+        yield Workload(
+            name, tuples, data, DriveDeletes(data, relation=relation), callers=callers, supply=data.documents
+        )
+    yield Workload("bulk-write", {**tuples, "batch": 50}, data, DriveWrites(data, 50), items=50)
+    other = Workload("other-tenant", tuples, data, DriveWrites(data, 1), rate_per_s=20.0, alternates=True)
+    for activity in ("quiet", "flood", "delete"):
+        source = DriveWrites(data, 1, activity)
+        yield replace(other, parameters={**tuples, "neighbour": activity}, source=source, neighbour=activity)
+    rows = 10 * size
+    yield Workload("import", {"rows": rows}, data, DriveWrites(data, 1), items=rows, callers=1, nodes=1, is_import=True)
 
 
 def _company_workloads() -> Iterator[Workload]:

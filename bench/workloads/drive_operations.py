@@ -5,7 +5,7 @@ from __future__ import annotations
 import random
 from collections.abc import Iterator
 from dataclasses import dataclass, replace
-from itertools import cycle, islice
+from itertools import count, cycle, islice
 
 from ringward.bench.operations import Check, LookupEntities, Operation, Write
 from ringward.bench.workloads.drive import DriveData
@@ -76,7 +76,7 @@ class DriveChecks:
         Like the tuples stored, one in ten is about a group and one in ten about a folder. They therefore invalidate
         cached answers as often as real writes do.
         """
-        kind, relation, count = chance.choices(
+        kind, relation, entities = chance.choices(
             (
                 ("group", "member", self.data.groups),
                 ("folder", "viewer", self.data.folders),
@@ -85,7 +85,7 @@ class DriveChecks:
             (1, 1, 8),
         )[0]
         user = f"granted{chance.getrandbits(60)}"
-        return Write((RelationTuple(kind, f"{kind[0]}{chance.randrange(count)}", relation, "user", user),), True)
+        return Write((RelationTuple(kind, f"{kind[0]}{chance.randrange(entities)}", relation, "user", user),), True)
 
 
 @dataclass(frozen=True, slots=True)
@@ -113,10 +113,14 @@ class DriveLookups:
 
 @dataclass(frozen=True, slots=True)
 class DriveWrites:
-    """Writes of new tuples like those stored. batch: the number of tuples in each."""
+    """Writes of new tuples like those stored.
+
+    batch: the number of tuples in each. prefix: of their ids; workloads on one dataset differ in it or in the batch.
+    """
 
     data: DriveData
     batch: int
+    prefix: str = "n"
 
     def warm_up(self) -> Iterator[Operation]:
         """Nothing."""
@@ -136,6 +140,32 @@ class DriveWrites:
         seed = 1_000 + process
         while True:
             for row in replace(self.data, size=_WRITTEN_PART, seed=seed).tuples():
-                new = f"n{self.batch}-{seed}-"  # workloads on one dataset differ in their batch size
+                new = f"{self.prefix}{self.batch}-{seed}-"
                 yield row._replace(entity_id=new + row.entity_id, subject_id=new + row.subject_id)
             seed += processes
+
+
+@dataclass(frozen=True, slots=True)
+class DriveCreations(DriveWrites):
+    """Writes that give a new document its owner, on condition that it has none."""
+
+    batch: int = 1
+
+    def operations(self, process: int, processes: int) -> Iterator[Operation]:
+        """Endless."""
+        for number in count(process, processes):
+            owner = RelationTuple("document", f"created{number}", "owner", "user", f"u{number % self.data.users}")
+            yield Write((owner,), is_conditional=True)
+
+
+@dataclass(frozen=True, slots=True)
+class DriveDeletes(DriveWrites):
+    """Deletes of one stored tuple each. relation: ``owner`` or ``parent``, of which each document has one."""
+
+    batch: int = 1
+    relation: str = "owner"
+
+    def operations(self, process: int, processes: int) -> Iterator[Operation]:
+        """Ends after the last document."""
+        rows = [row for row in self.data.tuples() if (row.entity_type, row.relation) == ("document", self.relation)]
+        return (Write((), deletes=row) for row in rows[process::processes])

@@ -41,6 +41,8 @@ class Workload:
     callers_per_node: there are so many callers for each node instead. nodes: only systems of this size run it.
     cached_answers: how many fit into a node's cache. beside: what four more callers send meanwhile, unmeasured.
     alternates: it takes turns with its neighbours of the same name and dataset, whose nodes have the same limits.
+    neighbour: what another tenant does meanwhile. is_import: ``ringward import`` writes the first ``items`` tuples.
+    has_preconditions: its writes are conditional.
     """
 
     name: str
@@ -62,6 +64,9 @@ class Workload:
     cached_answers: int | None = None
     beside: OperationSource | None = None
     alternates: bool = False
+    neighbour: Literal["quiet", "flood", "delete"] | None = None
+    is_import: bool = False
+    has_preconditions: bool = False
 
     @property
     def offered(self) -> float:
@@ -72,12 +77,15 @@ class Workload:
     def needs(self) -> frozenset[Feature]:
         """The workload is skipped on systems that lack one of these."""
         needed: dict[Feature, bool] = {
-            "permify-api": self.style is not None or isinstance(self.dataset, TenantDataset),
+            "permify-api": self.style is not None
+            or isinstance(self.dataset, TenantDataset)
+            or self.neighbour == "delete",
             "rest": self.style is not None and self.style.transport == "http",
             "authzen": self.style is not None and self.style.is_authzen,
             "restart": self.index_share is not None or self.measures_loading or self.cached_answers is not None,
             "index": self.measures_loading or self.beside is not None,
             "times": self.has_times,
+            "changes": self.has_preconditions or self.is_import,
         }
         return frozenset(feature for feature, is_needed in needed.items() if is_needed)
 

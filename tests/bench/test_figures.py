@@ -87,7 +87,7 @@ def test_a_sample_without_completed_requests_is_skipped() -> None:
 
 
 def test_figures_come_in_the_order_of_the_list() -> None:
-    assert list(figures_of(row(samples=[sample(checks=CheckCounts(10, 1, 2))]))) == list(FIGURES)[:13]
+    assert list(figures_of(row(samples=[sample(checks=CheckCounts(10, 1, 2))], items=2))) == list(FIGURES)[:14]
 
 
 def test_round_trips_and_hits_are_reported_per_check() -> None:

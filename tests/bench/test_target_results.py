@@ -55,6 +55,13 @@ def test_a_limit_is_met_or_missed(limits: Mapping[str, Any], outcome: Outcome) -
     assert outcomes(bench_run(row()), target(**limits)) == [outcome]
 
 
+@pytest.mark.parametrize(("factor", "outcome"), [(1.9, Outcome.MET), (2.1, Outcome.MISSED)])
+def test_a_rate_has_a_relative_minimum(factor: float, outcome: Outcome) -> None:
+    run = bench_run(row(), row(system="permify", samples=[sample(per_s=500)]))
+    found = only(run, target(against=[RelativeLimit("permify", "per_s", at_least=factor)]))
+    assert (found.outcome, found.limit) == (outcome, f"at least {factor} times permify")
+
+
 def test_the_median_of_the_samples_decides() -> None:
     one_was_slow = row(samples=[sample(p50_ms=1), sample(p50_ms=1), sample(p50_ms=900)])
     assert outcomes(bench_run(one_was_slow), target(at_most={"p50_ms": 2.0})) == [Outcome.MET]

@@ -72,6 +72,9 @@ def test_an_empty_target_list_is_valid(tmp_path: Path) -> None:
         ("at_most = 0.5 }", "at_most = -1 }", "target 1 (mixed, ringward).against[0].at_most: expected more than 0"),
         ("at_most = 0.5 }", "at_most = 0.5, otherwise = 0 }", "against[0].otherwise: expected more than 0"),
         ("at_most = 0.5 }", "atmost = 0.5 }", "target 1 (mixed, ringward).against[0]: unknown 'atmost'"),
+        ("at_most = 0.5 }", "at_least = 2 }", "against[0].figure: expected one of per_s"),
+        ("at_most = 0.5 }", "at_most = 3, at_least = 2 }", "against[0]: give at_most or at_least, not both"),
+        (", at_most = 0.5 }", " }", "against[0].at_most: expected more than 0"),
         ("at_most = 1.5", "at_most = 0", "measure 1 (ringward: start to ready, s).at_most: expected more than 0"),
         ("at_most = 1.5", "", "measure 1 (ringward: start to ready, s): missing 'at_most'"),
         ("[[measure]]", "[[measures]]", "unknown 'measures'; there are [[target]] and [[measure]]"),
@@ -128,7 +131,7 @@ def test_shipped_targets_are_valid_and_name_known_systems() -> None:
     assert others <= {*RINGWARD, *(f"{name}-baseline" for name in RINGWARD), *PEERS}
 
 
-@pytest.mark.parametrize("name", [None, "scale-out", "overload", "company"])
+@pytest.mark.parametrize("name", [None, "scale-out", "overload", "company", "writes"])
 def test_each_of_our_targets_selects_something_a_run_measures(name: str | None) -> None:
     options = BenchOptions(tuples=(100_000, 10_000_000), **({name.replace("-", "_"): True} if name else {}))
     rows = [

@@ -165,7 +165,9 @@ def test_overload_has_a_baseline_for_each_system() -> None:
     assert line.endswith("ringward-cluster-costly nodes=2, ringward-cluster-costly-baseline nodes=2")
 
 
-@pytest.mark.parametrize("option", ["--scale-out", "--company", "--rate=5", "--cpu-limit=0.001", "--cpu-limit=nan"])
+@pytest.mark.parametrize(
+    "option", ["--scale-out", "--company", "--writes", "--rate=5", "--cpu-limit=0.001", "--cpu-limit=nan"]
+)
 def test_overload_rejects_options_that_cannot_apply(option: str) -> None:
     assert invoke("--list", "--overload", option).exit_code == 2
 

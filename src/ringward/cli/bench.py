@@ -29,6 +29,7 @@ Examples:
   ringward bench --scale-out                              three and six nodes, with and without a ring
   ringward bench --overload --check                       up to three times the capacity, with deadlines
   ringward bench --company --check                        folders shared with 20 000 people, and lists in pages
+  ringward bench --writes --permify ~/go/bin/permify      writes to a distant database with a standby
   ringward bench compare before/ after/
   ringward bench load --address node1:3478 --rate 2000    load a running cluster
 
@@ -47,6 +48,7 @@ _RUN = "run"
 _DEFAULT_RATE = 1_000.0
 _LEAST_CPU_LIMIT = 0.01  # the smallest quota of Linux, 1 ms
 _COMPANY_DEFAULTS = {"systems": ("ringward-postgres",), "runs": 7, "duration": 1.0, "warm_up": 0.2, "generators": 1}
+_WRITES_DEFAULTS = {"systems": ("ringward-postgres", "ringward-cluster"), "nodes": (3,), "generators": 1}
 
 
 class _RunByDefault(click.Group):
@@ -102,6 +104,9 @@ def bench() -> None:
     help="Compare wide groups with one team, and small pages with a large one; by default 7 runs of 1 s.",
 )
 @click.option(
+    "--writes", is_flag=True, help="Measure writes of one node and 3 to a distant database with a synchronous standby."
+)
+@click.option(
     "--cpu-limit",
     type=click.FloatRange(0, 1_024),
     default=0.0,
@@ -120,7 +125,7 @@ def bench() -> None:
     default=1.0,
     show_default=True,
     metavar="MS",
-    help="Delay of each round trip to the database of systems named …-away.",
+    help="Delay of each round trip to the database of systems named …-away, or of all with --writes.",
 )
 @click.option("--openfga", default="", metavar="WHERE", help="OpenFGA: its program, or host:port of a running server.")
 @click.option("--spicedb", default="", metavar="WHERE", help="SpiceDB, likewise.")
@@ -186,6 +191,8 @@ def run(*, output: Path, targets: Path | None, check: bool, is_list: bool, **giv
         raise click.UsageError("--overload excludes --scale-out and --rate")
     if given["company"] and (given["overload"] or given["scale_out"]):
         raise click.UsageError("--company excludes --overload and --scale-out")
+    if given["writes"] and (given["company"] or given["overload"] or given["scale_out"]):
+        raise click.UsageError("--writes excludes --company, --overload and --scale-out")
     if given["cpu_limit"] and not given["cpu_limit"] >= _LEAST_CPU_LIMIT:
         raise click.UsageError(f"--cpu-limit must be 0 or at least {_LEAST_CPU_LIMIT}, got {given['cpu_limit']}")
     try:
@@ -194,7 +201,12 @@ def run(*, output: Path, targets: Path | None, check: bool, is_list: bool, **giv
         from ringward.cli.bench_run import run_bench  # noqa: PLC0415 - see above
     except ModuleNotFoundError as error:
         _give_up_without(error)
-    benchmarks = {"scale_out": scale_out.DEFAULTS, "overload": overload.DEFAULTS, "company": _COMPANY_DEFAULTS}
+    benchmarks = {
+        "scale_out": scale_out.DEFAULTS,
+        "overload": overload.DEFAULTS,
+        "company": _COMPANY_DEFAULTS,
+        "writes": _WRITES_DEFAULTS,
+    }
     defaults = next((each for name, each in benchmarks.items() if given[name]), {})
     source_of = click.get_current_context().get_parameter_source
     given |= {name: value for name, value in defaults.items() if source_of(name) is ParameterSource.DEFAULT}

@@ -1,0 +1,43 @@
+"""Runs PostgreSQL as across availability zones: some way from its clients, with a synchronous standby further away."""
+
+from __future__ import annotations
+
+from collections.abc import AsyncIterator, Mapping
+from contextlib import AsyncExitStack, asynccontextmanager
+from pathlib import Path
+
+from ringward.bench.postgres_server import PostgresServer, server_folder
+from ringward.bench.processes import free_port
+from ringward.bench.systems.system import delayed_server, durable_server
+
+STANDBY_DELAY_MS = 2.0
+
+_AWAIT_STANDBY = """
+SET statement_timeout = '60s';
+DO $$ BEGIN
+  WHILE NOT EXISTS (SELECT FROM pg_stat_replication WHERE sync_state = 'sync' AND state = 'streaming') LOOP
+    PERFORM pg_sleep(0.05), pg_stat_clear_snapshot();
+  END LOOP;
+END $$"""
+
+
+@asynccontextmanager
+async def distant_database(folder: Path, delay_ms: float) -> AsyncIterator[tuple[PostgresServer, Mapping[str, int]]]:
+    """The primary at its delayed address, and the ids of the other processes. Raises NotStarted and PostgresMissing.
+
+    A commit returns when both servers have flushed it. folder: for logs. delay_ms: of a client's round trip.
+    """
+    async with AsyncExitStack() as stack:
+        primary = stack.enter_context(durable_server())
+        for_clients, proxy = await stack.enter_async_context(delayed_server(primary, delay_ms, folder=folder))
+        for_standby, link = await stack.enter_async_context(delayed_server(primary, STANDBY_DELAY_MS, folder=folder))
+        standby = PostgresServer(stack.enter_context(server_folder()), free_port())
+        backup = ("--write-recovery-conf", "--create-slot", "--slot=standby", "--checkpoint=fast", "--no-sync")
+        primary.run("pg_basebackup", "-D", standby.folder / "data", "-d", for_standby.uri(), *backup)
+        standby.configure(port=str(standby.port))
+        standby.start()
+        stack.callback(standby.stop, "immediate")
+        primary.configure(synchronous_standby_names="*")
+        primary.execute("SELECT pg_reload_conf()")
+        primary.execute(_AWAIT_STANDBY)
+        yield for_clients, {"proxy": proxy, "standby": standby.pid, "standby_proxy": link}

@@ -1,0 +1,112 @@
+"""Generates the loads of ``--writes`` that need a new tenant for each sample: a busy neighbour, and an import.
+
+Both have the interface of ``LoadGenerator``: ``warm_up`` prepares a sample, and only ``measure`` is timed.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import time
+from array import array
+from dataclasses import replace
+from itertools import islice, takewhile
+from pathlib import Path
+
+from ringward.bench.generator import GeneratorFailed, LoadGenerator
+from ringward.bench.load import LoadResult, Schedule, generate_load
+from ringward.bench.operations import BenchEndpoint, Write
+from ringward.bench.systems.permify import PermifyEndpoint
+from ringward.bench.systems.system import NotStarted, RunningSystem, run_program
+from ringward.bench.workloads.drive import DriveData
+from ringward.bench.workloads.drive_operations import DriveWrites
+from ringward.bench.workloads.workload import Workload
+from ringward.cluster.task_group import all_results
+
+_FLOOD_CALLERS = 32
+_LONGEST_S = 1_800.0  # of an import or a delete
+_NEW_TENANT = DriveData(100)
+
+
+class NeighbourLoad:
+    """Sends a workload while another tenant is quiet, floods the system with writes, or also deletes all documents.
+
+    The sample beside a delete lasts as long as the delete, so that no quiet time dilutes it. The flood goes on
+    meanwhile, because writes that wait for the delete can hold what other tenants need.
+    """
+
+    def __init__(
+        self, workload: Workload, *, running: RunningSystem, endpoint: BenchEndpoint, flood: LoadGenerator
+    ) -> None:
+        self._workload = workload
+        self._running = running
+        self._endpoint = endpoint
+        self._flood = flood
+        self._calls = ((each, endpoint.request(each)) for each in workload.source.operations(0, 1))
+
+    async def warm_up(self, schedule: Schedule, warm_up_s: float) -> None:
+        """Load the other tenant, and warm up both. Raises RequestFailed and GeneratorFailed."""
+        self._schedule = schedule
+        if (activity := self._workload.neighbour) != "quiet":
+            self._neighbour = await self._running.load(self._workload.dataset if activity == "delete" else _NEW_TENANT)
+            self._flood.assign(DriveWrites(_NEW_TENANT, 1), self._neighbour)
+            await self._flood.warm_up(Schedule(schedule.duration_s, callers=_FLOOD_CALLERS), warm_up_s)
+        await self._send(warm_up_s)
+
+    async def measure(self) -> LoadResult:
+        """The result of the workload alone. Raises RequestFailed and GeneratorFailed if the neighbour fails."""
+        if self._workload.neighbour == "quiet":
+            return await self._send(self._schedule.duration_s)
+        is_delete = self._workload.neighbour == "delete"
+        sending = self._send_during_delete() if is_delete else self._send(self._schedule.duration_s)
+        result, flood = await all_results((sending, self._flood.measure()))
+        if flood.errors and not is_delete:  # behind a delete, writes may time out
+            raise GeneratorFailed(f"writes of the flood failed: {', '.join(flood.errors)}")
+        return result
+
+    async def _send_during_delete(self) -> LoadResult:
+        async def delete() -> None:
+            async with self._neighbour.connect(1) as connection:
+                await connection.call(self._neighbour.request(Write((), deletes_type="document")))
+
+        deleting = asyncio.create_task(delete())
+        try:
+            result = await self._send(_LONGEST_S, until=deleting)
+            await deleting
+        finally:
+            deleting.cancel()
+        return result
+
+    async def _send(self, duration_s: float, until: asyncio.Task[None] | None = None) -> LoadResult:
+        calls = takewhile(lambda _: not (until and until.done()), self._calls)
+        schedule = replace(self._schedule, duration_s=duration_s)
+        async with self._endpoint.connect(1) as connection:
+            return await generate_load(self._endpoint, connection, calls, schedule)
+
+
+class ImportLoad:
+    """Runs the system's own ``ringward import`` on a CSV file of the workload's tuples. It counts as one request."""
+
+    def __init__(self, workload: Workload, *, running: RunningSystem, folder: Path) -> None:
+        self._running = running
+        self._file = folder / "relationships.csv"
+        rows = (row for each in workload.source.operations(0, 1) if isinstance(each, Write) for row in each.tuples)
+        with self._file.open("w", encoding="utf-8") as file:
+            file.write("entity,relation,subject\n")
+            file.writelines(f"{row.entity},{row.relation},{row.subject}\n" for row in islice(rows, workload.items))
+
+    async def warm_up(self, schedule: Schedule, warm_up_s: float) -> None:  # noqa: ARG002
+        """Create a tenant that has none of the tuples. Raises RequestFailed."""
+        endpoint = await self._running.load(_NEW_TENANT)
+        assert isinstance(endpoint, PermifyEndpoint)
+        self._options = (f"--address={endpoint.addresses[0]}", f"--tenant={endpoint.tenant}")
+
+    async def measure(self) -> LoadResult:
+        """Raises GeneratorFailed unless all rows are imported."""
+        assert self._running.program is not None
+        command, began_s = (self._running.program, "import", self._file, *self._options), time.monotonic()
+        try:
+            await run_program(command, log=self._file.with_suffix(".log"), within_s=_LONGEST_S)
+        except NotStarted as error:
+            raise GeneratorFailed(str(error)) from error
+        ended_s = time.monotonic()
+        return LoadResult(began_s, ended_s, sent=1, latencies_s=array("d", [ended_s - began_s]))
