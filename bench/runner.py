@@ -239,6 +239,9 @@ class Runner:
             started = LoadGenerator.start(workload.source, endpoint, self._options.generators)
             self._generators[lane] = await self._stack.enter_async_context(started)
         if workload.neighbour:
+            # An empty load waits for the processes, whose start would otherwise slow down the first quiet sample.
+            await self._generators[lane].warm_up(Schedule(0.0, callers=1), 0.0)
+            await self._generators[lane].measure()
             return NeighbourLoad(workload, running=running, endpoint=endpoint, flood=self._generators[lane])
         return self._generators[lane]
 
