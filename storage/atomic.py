@@ -43,7 +43,7 @@ def deletions_of(filters: Sequence[DataFilter], written: Sequence[RelationTuple]
     tuples.
     """
     by_id: dict[str, list[RelationTuple]] = defaultdict(list)
-    for row in written:
+    for row in written if filters else ():
         for name in {row.entity_id, row.subject_id}:
             by_id[name].append(row)
     for where in filters:
@@ -56,6 +56,20 @@ def deletions_of(filters: Sequence[DataFilter], written: Sequence[RelationTuple]
             yield Deletion(where, [row for name in set(ids) for row in by_id[name]])
         else:
             yield Deletion(where, written)
+
+
+def size_of(where: DataFilter) -> int:
+    """Return how many items a filter counts as in the limit of a write: the length of its longest list."""
+    if isinstance(where, RelationTuple):
+        return 1
+    return max(len(where.entity_ids), len(where.subject_ids if isinstance(where, TupleFilter) else where.names))
+
+
+def is_broad(where: DataFilter) -> bool:
+    """Return whether a filter names neither entities nor subjects by type and id."""
+    if isinstance(where, RelationTuple) or (where.entity_type and where.entity_ids):
+        return False
+    return not (isinstance(where, TupleFilter) and where.subject_type and where.subject_ids)
 
 
 def filter_text(where: DataFilter) -> str:

@@ -3,9 +3,9 @@
 - Errors are those of ``model/errors.py``; exceptions and messages of the database driver never leave a store.
 - Data is separate for each tenant. A tenant does not have to be created before it is used.
 - Names and ids are any text without NUL. A store may reject text with NUL, or invalid Unicode, with InvalidRequest.
-- A write is one transaction: once it returns, it is durable and visible in every later head. If it raises
+- A write is atomic: once it returns, it is durable and visible in every later head. If it raises
   OutcomeUnknown or is cancelled, it may have been applied or may still be applied, but never in part. After any other
-  error, nothing of it becomes visible.
+  error, nothing of it becomes visible. Concurrent writes of different keys may share a transaction and its snapshot.
 - The snapshot returned by a write includes that write. Reads at equal snapshots return equal results, however much is
   written in between, until the snapshot falls behind the horizon and is rejected.
 - Snapshots have their epoch. One that includes a write which a restore has lost is rejected with SnapshotExpired.
@@ -14,10 +14,11 @@
 
 from __future__ import annotations
 
-from collections.abc import AsyncIterator, Mapping, Sequence
+from collections.abc import AsyncIterator, Collection, Mapping, Sequence
 from dataclasses import dataclass, field
 from datetime import UTC, datetime
 from enum import Enum
+from math import inf
 from typing import NamedTuple, Protocol
 
 from ringward.model.attributes import Attribute, EntityAttribute
@@ -41,7 +42,7 @@ class Changeset:
     Writing an existing tuple and deleting a missing item change nothing. Writing an attribute replaces its value; if
     one attribute is written twice, the last value wins. periods: the times of some of the written tuples. Writing or
     deleting a tuple replaces the times it had; one that does not hold at the time of the transaction is deleted.
-    additions: if given, all of ``tuples_written`` with times that are joined with the stored ones, in place of
+    additions: some of ``tuples_written``, with times that are joined with the stored ones, in place of
     ``periods``; see ``schedule.with_additions``.
     """
 
@@ -51,6 +52,20 @@ class Changeset:
     attributes_deleted: Sequence[EntityAttribute] = ()
     periods: Mapping[RelationTuple, Period] = field(default_factory=dict)
     additions: Sequence[Relationship] = ()
+
+    @classmethod
+    def deleting(cls, keys: Collection[RelationTuple | EntityAttribute]) -> Changeset:
+        """Return the changeset that deletes tuples and attributes."""
+        return cls(
+            tuples_deleted=[key for key in keys if isinstance(key, RelationTuple)],
+            attributes_deleted=[key for key in keys if isinstance(key, EntityAttribute)],
+        )
+
+    @property
+    def keys(self) -> Sequence[RelationTuple | EntityAttribute]:
+        """What it writes or deletes."""
+        attributes = [attribute.key for attribute in self.attributes_written]
+        return [*self.tuples_written, *attributes, *self.tuples_deleted, *self.attributes_deleted]
 
 
 @dataclass(frozen=True, slots=True)
@@ -100,11 +115,13 @@ class DataWriter(Protocol):
         *,
         schema: RequiredSchema | None = None,
         author: Author = UNKNOWN_AUTHOR,
+        not_after: float = inf,
     ) -> AppliedChange:
         """Apply a change in one transaction. No other write of the tenant comes between its preconditions and its end.
 
         Raises FailedPrecondition for the first precondition that does not hold, and NotFound (SCHEMA_NOT_FOUND) if the
-        tenant lacks ``schema`` inside the transaction.
+        tenant lacks ``schema`` inside the transaction. Raises DeadlineExceeded if the commit has not begun by the Unix
+        time ``not_after``, and LimitExceeded if too many writes of the tenant are waiting.
         """
 
 

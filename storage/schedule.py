@@ -24,6 +24,7 @@ SCHEDULE = Table(
     name="schedule",
     columns=(*TUPLES.columns, "starts_at", "ends_at", "state"),
     indexes=(Index("schedule_by_entity", TUPLES.indexes[0].columns),),
+    scan_indexes=(Index("schedule_by_subject", TUPLES.indexes[1].columns),),
 )
 
 TRANSITIONS_PER_COMMIT = 1000  # more would keep checks waiting for the event loop
@@ -86,8 +87,10 @@ def with_additions(changes: Changeset, stored: Iterable[Relationship], time: flo
         if joined is None:
             raise FailedPrecondition(f"{key} cannot hold both {periods[key]} and {period}: it has only one period")
         periods[key] = joined
-    written = tuple(dict.fromkeys(key for key, _ in added))
-    return replace(changes, tuples_written=written, periods={key: periods[key] for key in written}, additions=())
+    additions = {key for key, _ in changes.additions}
+    joint = {key: periods[key] for key, _ in added}
+    written = [*(key for key in changes.tuples_written if key not in additions), *joint]
+    return replace(changes, tuples_written=written, periods={**changes.periods, **joint}, additions=())
 
 
 def transitions_of(due: Iterable[ScheduleRow]) -> Sequence[Changeset]:

@@ -17,6 +17,7 @@ from ringward.storage.atomic import Deletion
 from ringward.storage.base import AtomicChange, Changeset
 from ringward.storage.changes import last_values
 from ringward.storage.encoding import encode_value
+from ringward.storage.postgres.filters import live_matching
 from ringward.storage.postgres.snapshot_query import is_searchable
 from ringward.storage.postgres.snapshots import LIVE
 from ringward.storage.reads import AttributeFilter, DataFilter
@@ -159,7 +160,7 @@ def expiry_statement(
     """
     is_item = f"state = '{PENDING}'" if of_times else "true"
     table, more = (SCHEDULE, ", due_at = NULL") if of_times else (table_of(where), "")
-    condition, arguments = _matching(where)
+    condition, arguments = live_matching(restriction_of(where))
     if kept:
         lists = ", ".join(f"${len(arguments) + 2 + place}::text[]" for place in range(len(TUPLES.columns)))
         condition += f" AND ({', '.join(TUPLES.columns)}) NOT IN (SELECT * FROM unnest({lists}))"  # noqa: S608 - constants
@@ -172,33 +173,11 @@ def expiry_statement(
     )
 
 
-async def has_match(connection: asyncpg.Connection, tenant: str, where: DataFilter) -> bool:
-    """Return whether a live row matches a filter."""
-    condition, arguments = _matching(where)
-    statement = f"SELECT EXISTS (SELECT FROM ringward.{table_of(where).name} WHERE {condition})"  # noqa: S608 - constants
-    return bool(await connection.fetchval(statement, tenant, *arguments))
-
-
 def _single_key(where: DataFilter) -> RelationTuple | EntityAttribute | None:
     """Return the key of the one row that a filter names; None if it may match several."""
     if isinstance(where, AttributeFilter) and where.entity_type and len(where.entity_ids) == len(where.names) == 1:
         return EntityAttribute(where.entity_type, where.entity_ids[0], where.names[0])
     return where if isinstance(where, RelationTuple) else None
-
-
-def _matching(where: DataFilter) -> tuple[str, list[Sequence[str]]]:
-    """Return the condition for live rows of the tenant ``$1`` that match a filter, and its arguments from ``$2``.
-
-    A single value is compared with ``=``: for ``= ANY``, a planner without statistics scans the tenant.
-    """
-    condition = f"tenant = $1 AND expired = '{LIVE}'"
-    arguments: list[Sequence[str]] = []
-    for number, (column, values) in enumerate(restriction_of(where).items(), start=2):
-        storable = [value for value in values if "\0" not in value]  # no stored name has NUL
-        is_single = len(storable) == 1
-        condition += f" AND {column} = ${number}" if is_single else f" AND {column} = ANY (${number}::text[])"
-        arguments.append(storable[0] if is_single else storable)
-    return condition, arguments
 
 
 class _StatementBuilder:

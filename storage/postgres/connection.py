@@ -41,7 +41,8 @@ class PooledConnection(asyncpg.Connection):
     warning: the last one the server sent. refuses_writes: known from the start for a standby, otherwise once a write
     was refused. is_direct: no pooler is in between. begin: SQL that begins a transaction with the settings that the
     session lacks; empty if it has them (``sessions.py``). pending: the statement that awaits its answer, and since
-    when, by ``time.monotonic``. is_watched: the watchdog may close it.
+    when, by ``time.monotonic``. is_watched: the watchdog may close it. is_time_limited: the driver ends statements
+    after ``statement_timeout_s``.
     """
 
     __slots__ = (
@@ -49,6 +50,7 @@ class PooledConnection(asyncpg.Connection):
         "commit",
         "idle_since",
         "is_direct",
+        "is_time_limited",
         "is_watched",
         "opened_at",
         "pending",
@@ -64,7 +66,7 @@ class PooledConnection(asyncpg.Connection):
         self.warning = self.begin = ""
         self.refuses_writes = self.is_direct = False
         self.pending: tuple[str, float] | None = None
-        self.is_watched = True
+        self.is_watched = self.is_time_limited = True
         self.add_log_listener(_note_warning)
 
     @property
@@ -107,17 +109,18 @@ class PooledConnection(asyncpg.Connection):
         """As the driver's, and sets ``pending``."""
         self.pending = query, monotonic()
         try:
-            return await super().execute(query, *args, timeout=timeout)
+            return await super().execute(query, *args, timeout=timeout if self.is_time_limited else _NO_LIMIT_S)
         finally:
             self.pending = None
 
-    async def _do_execute(self, query: str, *arguments: Any, **options: Any) -> Any:
+    async def _do_execute(self, query: str, executor: Any, timeout_s: float | None, **options: Any) -> Any:
         """The driver runs every statement with rows or parameters through this. After an error, roll back or close."""
         if is_wrapped := self.begin and not self.is_in_transaction():
             await self.execute(self.begin)
         outer, self.pending = self.pending, (query, monotonic())  # the driver looks up types within a statement
         try:
-            result = await super()._do_execute(query, *arguments, **options)  # type: ignore[misc]  # private
+            timeout_s = timeout_s if self.is_time_limited else _NO_LIMIT_S
+            result = await super()._do_execute(query, executor, timeout_s, **options)  # type: ignore[misc]  # private
         finally:
             self.pending = outer
         if is_wrapped:

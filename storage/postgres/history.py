@@ -6,7 +6,9 @@ import json
 from collections.abc import Sequence
 from typing import Any
 
+from ringward.model.errors import Conflict
 from ringward.model.history import UNKNOWN_AUTHOR, Author, HistoryEntry, HistoryFilter
+from ringward.storage.base import Changeset
 from ringward.storage.history import (
     IS_REMOVABLE,
     RetentionProgress,
@@ -20,6 +22,7 @@ from ringward.storage.postgres.changes import USE_INDEXES
 from ringward.storage.postgres.pools import Pool
 from ringward.storage.reads import Page, PageRequest
 from ringward.storage.scans import SqlRunner
+from ringward.storage.tables import TUPLES
 
 # Steps from each tenant's oldest row to the next tenant's, so that no index by time alone is needed.
 _TENANTS_WITH_OLD_ROWS = """
@@ -50,6 +53,22 @@ def author_statement(author: Author) -> str:
         return ""
     text = json.dumps(stored_author(author), ensure_ascii=False)
     return f"SET LOCAL ringward.author = '{text.encode(errors='replace').hex()}';"
+
+
+def authors_setting(members: Sequence[tuple[Author, Sequence[Changeset]]]) -> str:
+    """Return the setting that names the author of each changed key (migration 8). A single author needs no keys.
+
+    Raises Conflict, which splits the group, if keys with spaces make it ambiguous.
+    """
+    places: dict[str, int] = {}
+    for place, (_, changesets) in enumerate(members):
+        for changes in changesets:
+            for key in changes.keys:
+                if places.setdefault(" ".join(key) + " " * (len(TUPLES.columns) - len(key)), place) != place:
+                    raise Conflict(f"{key} cannot be told from the key of another write")
+    authors = [stored_author(author) for author, _ in members]
+    text = json.dumps([authors, places] if len(authors) > 1 else [authors], ensure_ascii=False)
+    return text.encode(errors="replace").decode()
 
 
 class PostgresHistory:

@@ -12,10 +12,10 @@ that may match others, locks the tenant.
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Sequence
 from functools import lru_cache
 from hashlib import blake2b
-from itertools import chain, product
+from itertools import product
 from typing import NamedTuple
 from zlib import crc32
 
@@ -44,10 +44,10 @@ NO_LOCKS = Locks((), ())
 
 def locks_on_keys(tenant: str, changesets: Sequence[Changeset]) -> Locks:
     """Return the locks for a write of these changesets."""
-    keys = sum(map(_size_of, changesets))
-    if keys > MOST_SLOTS:
+    keys = [key for changes in changesets for key in changes.keys]
+    if len(keys) > MOST_SLOTS:
         return locks_on_tenant(tenant)
-    slots = sorted({_slot_of(key) for changes in changesets for key in _keys_of(changes)})
+    slots = sorted(set(map(_slot_of, keys)))
     first = _first_number(tenant)
     return Locks([first, *(first + slot for slot in slots)], [True, *(False for _ in slots)])
 
@@ -90,24 +90,6 @@ def lock_statement(locks: Locks, *first: str) -> str:
         for key, is_shared in zip(*locks, strict=True)
     ]
     return f"SELECT {', '.join([*first, *calls])}" if calls else ""
-
-
-def _size_of(changes: Changeset) -> int:
-    return (
-        len(changes.tuples_written)
-        + len(changes.attributes_written)
-        + len(changes.tuples_deleted)
-        + len(changes.attributes_deleted)
-    )
-
-
-def _keys_of(changes: Changeset) -> Iterable[Sequence[str]]:
-    return chain(
-        changes.tuples_written,
-        changes.tuples_deleted,
-        (attribute.key for attribute in changes.attributes_written),
-        changes.attributes_deleted,
-    )
 
 
 def _slot_of(key: Sequence[str]) -> int:

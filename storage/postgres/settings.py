@@ -26,7 +26,7 @@ class PostgresSettings:
     what hangs, callers bring deadlines of their own. reader_timeout_s: the same on a replica, after which the writer is
     asked instead; keep it below the deadlines of callers, else a replica that hangs uses them up.
 
-    max_retries: further attempts of a write that met another one.
+    max_retries: further attempts of a write that met another one. group_commit: concurrent writes share transactions.
     is_behind_pooler: True for pgbouncer in transaction mode and the like: statements are not kept prepared, which costs
     planning each anew, and no session settings are sent. None finds out. False keeps statements prepared in any case,
     as pgbouncer 1.21 and newer can. application_name: of the sessions, if not the usual one.
@@ -46,6 +46,7 @@ class PostgresSettings:
     reader_timeout_s: float = 2.0
     most_waiting: int = 1000
     max_retries: int = 10
+    group_commit: bool = True
     is_behind_pooler: bool | None = None
     application_name: str = ""
 

@@ -85,20 +85,20 @@ class StalledSessions:
             self._search = asyncio.get_running_loop().create_task(self._search_while_waiting())
 
     async def _search_while_waiting(self) -> None:
-        while keys := set().union(*self._waiting.values()):
+        while self._waiting:
             with suppress(*DRIVER_ERRORS):  # no connection: the write fails too, or the next attempt gets one
-                await self._end_stalled(list(keys))
+                await self._search_on(await self._connect())
             await asyncio.sleep(_PAUSE_S)
 
-    async def _end_stalled(self, keys: Sequence[int]) -> None:
-        connection = await self._connect()
+    async def _search_on(self, connection: asyncpg.Connection) -> None:
         try:
-            async with asyncio.timeout(_SEARCH_S):
-                ended = await connection.fetch(_END_STALLED, keys, STALLED_S)
+            while keys := set().union(*self._waiting.values()):
+                async with asyncio.timeout(_SEARCH_S):
+                    ended = await connection.fetch(_END_STALLED, list(keys), STALLED_S)
+                if ended:
+                    log.warning("ended the database sessions of a stalled node", pids=[row["pid"] for row in ended])
+                await asyncio.sleep(_PAUSE_S)
         except DRIVER_ERRORS as error:
             log.warning("searching for stalled database sessions failed", error=cause_of(error))
-        else:
-            if ended:
-                log.warning("ended the database sessions of a stalled node", pids=[row["pid"] for row in ended])
         finally:
             connection.terminate()

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import time
 from collections.abc import Callable, Mapping
-from contextlib import suppress
+from contextlib import AsyncExitStack, suppress
 from dataclasses import dataclass, replace
 from functools import partial
 from typing import Self
@@ -35,6 +35,7 @@ from ringward.storage.postgres.connection import PooledConnection
 from ringward.storage.postgres.decisions import PostgresDecisions
 from ringward.storage.postgres.entities import PostgresEntityReader
 from ringward.storage.postgres.feed import PostgresChangeReader
+from ringward.storage.postgres.groups import GroupCommitter
 from ringward.storage.postgres.heads import HeadReader
 from ringward.storage.postgres.history import PostgresHistory
 from ringward.storage.postgres.horizon import HORIZON
@@ -90,6 +91,8 @@ class PostgresStorage:
         self._heads = heads = HeadReader(pools.writer)
         self._notifier = PostgresCommitNotifier(pools.writer, connect=partial(open_connection, settings))
         self._writer = writer = PostgresWriter(pools.writer, settings, announce=self._notifier.announce)
+        committer = GroupCommitter(writer, settings)
+        self.write_queue = committer.queue
         self._runner = PostgresRunner(pools.writer, writer)
         self._collector = Collector(writer)
         self._reads = reads = SnapshotReads(pools, heads)
@@ -109,7 +112,7 @@ class PostgresStorage:
         self.read, self.list_ids = PostgresEntityReader(reads).read, PostgresListReader(reads).list_ids
         self.scan_timed = PostgresTimedScanner(reads).scan
         self.count_versions, self.scan_versions, self.read_versions = versions.count, versions.scan, versions.read
-        self.apply, self.apply_due, self.has_times = writer.apply, writer.apply_due, schedule.has_times
+        self.apply, self.apply_due, self.has_times = committer.queue.apply, committer.apply_due, schedule.has_times
 
     @classmethod
     async def open(cls, settings: PostgresSettings, clock: Callable[[], float] = time.time) -> Self:
@@ -196,13 +199,9 @@ class PostgresStorage:
 
     async def close(self) -> None:
         """See Storage."""
-        try:
-            await self._notifier.close()
-        finally:
-            try:
-                await self._pools.close()
-            finally:
-                await self._writer.stalled.close()
+        async with AsyncExitStack() as stack:  # closes in reverse order, also after an error
+            for close in (self._writer.turns.close, self._pools.close, self._notifier.close, self.write_queue.close):
+                stack.push_async_callback(close)
 
     def __repr__(self) -> str:
         return f"PostgresStorage({self._pools!r}, {self._heads!r})"

@@ -29,7 +29,8 @@ WITH state AS (
     RETURNING id, created_at, epoch
 ){change}
 SELECT id, created_at, epoch, taken, newest, (SELECT id_offset FROM {horizon}),
-    (SELECT id FROM ringward.schedule WHERE tenant = $1 ORDER BY id DESC LIMIT 1) IS NOT NULL, ({deleted})
+    (SELECT id FROM ringward.schedule WHERE tenant = $1 ORDER BY id DESC LIMIT 1) IS NOT NULL, ({deleted}),
+    set_config('ringward.authors', ${authors}, true) IS NULL
 FROM state LEFT JOIN recorded ON true
 """
 _IS_LATEST = "${} = (SELECT version FROM ringward.schemas WHERE tenant = $1 ORDER BY sequence DESC LIMIT 1)"
@@ -57,8 +58,9 @@ async def record_transaction(
     *,
     change: ChangeStatement | None = None,
     schema: RequiredSchema | None = None,
+    authors: str = "",
 ) -> TransactionRecord:
-    """Give the transaction its id and its row, and make a change.
+    """Give the transaction its id and its row, and make a change. authors: see ``authors_setting``.
 
     Raises as ``ensure_counter``, and NotFound (SCHEMA_NOT_FOUND) if the tenant lacks the required schema.
     """
@@ -68,8 +70,8 @@ async def record_transaction(
         arguments = (*arguments, schema.version)
         has_schema = _IS_LATEST if schema.must_be_latest else _EXISTS
     statement = _statement(template, has_schema, 1 + len(arguments), COUNT_DELETED if is_counted else "0")
-    (row,) = await connection.fetch(statement, tenant, *arguments)
-    xid, created_at, epoch, taken, newest, id_offset, has_times, deleted = row
+    (row,) = await connection.fetch(statement, tenant, *arguments, authors)
+    xid, created_at, epoch, taken, newest, id_offset, has_times, deleted, _ = row
     if xid is None:
         ensure_counter(next_id=snapshot_of(taken).xmax, newest_id=newest)
         assert schema is not None, "there is no other precondition"
@@ -84,6 +86,7 @@ def _statement(template: str, has_schema: str, last_parameter: int, deleted: str
     return _RECORD.format(
         horizon=HORIZON,
         deleted=deleted,
+        authors=last_parameter + 1,
         has_schema=has_schema.format(last_parameter),
         change=change and f", changed AS ({change})",
     )

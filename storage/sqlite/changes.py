@@ -17,9 +17,9 @@ from ringward.model.errors import ErrorCode, LimitExceeded
 from ringward.model.periods import Relationship
 from ringward.model.snapshot import Epochs, Snapshot
 from ringward.model.tuples import RelationTuple
-from ringward.storage.atomic import Deletion, deletions_of
+from ringward.storage.atomic import Deletion
 from ringward.storage.base import AtomicChange, Changeset
-from ringward.storage.changes import ensure_no_nul, last_values
+from ringward.storage.changes import last_values
 from ringward.storage.encoding import encode_value
 from ringward.storage.reads import AttributeFilter, DataFilter
 from ringward.storage.schedule import (
@@ -59,17 +59,6 @@ _FORGET_TUPLE = f"DELETE FROM tuples {_LIVE_TUPLE} AND {CREATED} = ?8"  # noqa: 
 _EXPIRE_TUPLE = f"UPDATE OR FAIL tuples SET expired = ?8 {_LIVE_TUPLE}"  # noqa: S608 - names are constants
 _FORGET_ATTRIBUTE = f"DELETE FROM attributes {_LIVE_ATTRIBUTE} AND {CREATED} = ?5"  # noqa: S608 - names are constants
 _EXPIRE_ATTRIBUTE = f"UPDATE OR FAIL attributes SET expired = ?5 {_LIVE_ATTRIBUTE}"  # noqa: S608 - names are constants
-
-
-def ensure_storable(changesets: Sequence[Changeset]) -> None:
-    """Raise InvalidRequest (VALIDATION) if a name or an id contains NUL, which no store can hold and filter by.
-
-    Raises LimitExceeded for 2^24 rows or more, which one commit cannot number.
-    """
-    ensure_no_nul(changesets)
-    rows = sum(len(changes.tuples_written) + len(changes.attributes_written) for changes in changesets)
-    if rows >= ROWS_PER_COMMIT:
-        raise LimitExceeded(f"{rows} rows in one write", ErrorCode.MAX_DATA_PER_WRITE_EXCEEDED)
 
 
 def apply_changesets(
@@ -119,16 +108,15 @@ def apply_transitions(connection: sqlite3.Connection, *, tenant: str, number: in
     apply_changesets(connection, tenant=tenant, number=number, changesets=transitions_of(due), time=time)
 
 
-def apply_change(connection: sqlite3.Connection, *, tenant: str, number: int, change: AtomicChange, time: float) -> int:
-    """Apply an atomic change, as ``apply_changesets`` does. Raises FailedPrecondition, TransitionsDue."""
+def ensure_applicable(connection: sqlite3.Connection, tenant: str, *, change: AtomicChange, time: float) -> None:
+    """Raise FailedPrecondition, TransitionsDue, or LimitExceeded for more rows than one commit can number."""
+    rows = sum(len(changes.tuples_written) + len(changes.attributes_written) for changes in change.writes)
+    if rows >= ROWS_PER_COMMIT:
+        raise LimitExceeded(f"{rows} rows in one write", ErrorCode.MAX_DATA_PER_WRITE_EXCEEDED)
     if change.preconditions and (due_at := schedule.next_due(connection, tenant)) is not None and due_at <= time:
         raise TransitionsDue
     for precondition in change.preconditions:
         precondition.ensure(exists=_has_match(connection, tenant, precondition.where))
-    deletions = list(deletions_of(change.deletes, change.tuples_written))
-    return apply_changesets(
-        connection, tenant=tenant, number=number, changesets=change.writes, time=time, deletions=deletions
-    )
 
 
 def _stored(connection: sqlite3.Connection, tenant: str, keys: Iterable[RelationTuple]) -> Iterator[Relationship]:

@@ -2,14 +2,17 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
-from contextlib import suppress
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import contextmanager, suppress
+from functools import partial
 from sqlite3 import Connection
 from typing import TypeVar
 
-from ringward.model.history import SCHEDULE_AUTHOR, UNKNOWN_AUTHOR, Author
+from ringward.model.errors import AuthzError
+from ringward.model.history import SCHEDULE_AUTHOR, Author
 from ringward.model.snapshot import Snapshot
-from ringward.storage.base import AppliedChange, AtomicChange, RequiredSchema
+from ringward.storage.atomic import deletions_of
+from ringward.storage.base import AppliedChange, RequiredSchema
 from ringward.storage.history import stored_author
 from ringward.storage.schedule import NothingDue, TransitionsDue
 from ringward.storage.sqlite import changes
@@ -17,6 +20,7 @@ from ringward.storage.sqlite.feed import SqliteCommitNotifier
 from ringward.storage.sqlite.layout import microseconds
 from ringward.storage.sqlite.reader import CommitRange
 from ringward.storage.sqlite.writer import SqliteWriter
+from ringward.storage.write_queue import QueuedWrite, WriteGroup
 
 T = TypeVar("T")
 
@@ -24,7 +28,7 @@ LATEST_SCHEMA = "SELECT version FROM schemas WHERE tenant = ? ORDER BY sequence 
 
 
 class SqliteCommitter:
-    """Implements ``DataWriter``. Raises as ``SqliteWriter.run``. clock: Unix seconds."""
+    """Makes the commits of a store. Raises as ``SqliteWriter.run``. clock: Unix seconds."""
 
     def __init__(
         self,
@@ -37,29 +41,6 @@ class SqliteCommitter:
         self._commit_range = commit_range
         self._notifier = notifier
         self.clock = clock
-
-    async def apply(
-        self,
-        tenant: str,
-        change: AtomicChange,
-        *,
-        schema: RequiredSchema | None = None,
-        author: Author = UNKNOWN_AUTHOR,
-    ) -> AppliedChange:
-        """See DataWriter. Raises InvalidRequest (VALIDATION) for names that cannot be stored."""
-        changes.ensure_storable(change.writes)
-        deleted = 0
-
-        def work(connection: Connection, number: int) -> None:
-            nonlocal deleted
-            if schema is not None:
-                _ensure_schema(connection, tenant, schema)
-            deleted = changes.apply_change(connection, tenant=tenant, number=number, change=change, time=self.clock())
-
-        while True:
-            with suppress(TransitionsDue):
-                return AppliedChange(await self.commit(tenant, work, author), deleted)
-            await self.apply_due(tenant)
 
     async def apply_due(self, tenant: str) -> None:
         """See VersionReader."""
@@ -76,21 +57,11 @@ class SqliteCommitter:
 
         def numbered(connection: Connection) -> int:
             number = self._commit_range.head + 1  # only this thread moves the head
-            changes.record_commit(
-                connection,
-                number=number,
-                epoch=self._commit_range.epochs.current,
-                tenant=tenant,
-                now_us=microseconds(self.clock()),
-            )
+            self._record(connection, tenant, number)
             work(connection, number)
             return number
 
-        def publish(number: int) -> None:
-            self._commit_range.publish_head(number)
-            self._notifier.announce(tenant)
-
-        return self._commit_range.snapshot_at(await self.run(numbered, author, publish=publish))
+        return self._commit_range.snapshot_at(await self.run(numbered, author, publish=partial(self._publish, tenant)))
 
     async def run(
         self, work: Callable[[Connection], T], author: Author, *, publish: Callable[[T], object] | None = None
@@ -98,13 +69,59 @@ class SqliteCommitter:
         """As ``SqliteWriter.run``; the history's triggers record the changes under the author."""
 
         def as_author(connection: Connection) -> T:
-            row = (microseconds(self.clock()), *stored_author(author))
-            connection.execute("INSERT INTO author VALUES (?, ?, ?, ?)", row)
-            result = work(connection)
-            connection.execute("DELETE FROM author")
-            return result
+            with self._authored(connection, author):
+                return work(connection)
 
         return await self._writer.run(as_author, publish=publish)
+
+    async def commit_group(self, group: WriteGroup) -> Sequence[AppliedChange]:
+        """See CommitGroup. The members share the wait for the disk, but each is a commit with its own number."""
+        tenant = group.tenant
+
+        def publish(results: Sequence[AppliedChange]) -> None:
+            self._publish(tenant, self._commit_range.head + len(results))
+
+        while True:
+            with suppress(TransitionsDue):
+                return await self._writer.run(partial(self._apply_group, group), publish=publish)
+            await self.apply_due(tenant)
+
+    def _apply_group(self, group: WriteGroup, connection: Connection) -> Sequence[AppliedChange]:
+        tenant = group.tenant
+        results: dict[QueuedWrite, AppliedChange] = {}
+        for write in group.begin():
+            change, number, time = write.change, self._commit_range.head + len(results) + 1, self.clock()
+            try:
+                if write.schema is not None:
+                    _ensure_schema(connection, tenant, write.schema)
+                changes.ensure_applicable(connection, tenant, change=change, time=time)
+            except AuthzError as error:
+                write.refusal = error
+                continue
+            self._record(connection, tenant, number)
+            deletions = list(deletions_of(change.deletes, change.tuples_written))
+            with self._authored(connection, write.author):
+                deleted = changes.apply_changesets(
+                    connection, tenant=tenant, number=number, changesets=change.writes, time=time, deletions=deletions
+                )
+            results[write] = AppliedChange(self._commit_range.snapshot_at(number), deleted)
+        group.seal(list(results))
+        return list(results.values())
+
+    @contextmanager
+    def _authored(self, connection: Connection, author: Author) -> Iterator[None]:
+        row = (microseconds(self.clock()), *stored_author(author))
+        connection.execute("INSERT INTO author VALUES (?, ?, ?, ?)", row)
+        yield  # after an error, the rollback removes the row
+        connection.execute("DELETE FROM author")
+
+    def _record(self, connection: Connection, tenant: str, number: int) -> None:
+        epoch, now_us = self._commit_range.epochs.current, microseconds(self.clock())
+        changes.record_commit(connection, number=number, epoch=epoch, tenant=tenant, now_us=now_us)
+
+    def _publish(self, tenant: str, number: int) -> None:
+        self._commit_range.publish_head(number)
+        self._notifier.announce(tenant)
 
 
 def _ensure_schema(connection: Connection, tenant: str, schema: RequiredSchema) -> None:

@@ -18,8 +18,8 @@ class SqliteSettings:
     cache_bytes: page cache of each of the two connections; about a third of the file keeps the upper levels of every
     index in memory, more helps only where the operating system's own cache is small.
 
-    most_waiting_writes: writes queued for the writer thread before further ones are refused as Unavailable; each holds
-    its request in memory.
+    most_waiting_writes: writes queued for one tenant, and transactions for the writer thread, before further ones are
+    refused; each holds its request in memory.
 
     collected_rows: rows removed in one transaction of garbage collection. A write may wait for one such transaction,
     about 20 µs per row.

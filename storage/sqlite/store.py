@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import time
 from collections.abc import Callable, Sequence
 from functools import partial
@@ -46,6 +47,7 @@ from ringward.storage.sqlite.times import SqliteTimeReader
 from ringward.storage.sqlite.versions import SqliteVersionReader
 from ringward.storage.sqlite.writer import SqliteWriter
 from ringward.storage.tables import ATTRIBUTES, TUPLES, restriction_of
+from ringward.storage.write_queue import QueueLimits, WriteQueue
 
 
 class SqliteStorage:
@@ -65,6 +67,7 @@ class SqliteStorage:
         self._place = place
         self._settings = settings
         self._clock = clock
+        self._closing: asyncio.Task[None] | None = None
         self._commit_range = commit_range = changes.load_commit_range(connections.writing)
         (self.mark,) = connections.writing.execute("SELECT mark FROM mark_of_tokens").fetchone()
         self._reader = reader = Reader(connections.reading, gate=connections.reading_gate, place=place)
@@ -80,6 +83,7 @@ class SqliteStorage:
         self._notifier = SqliteCommitNotifier()
         self._feed = feed = SqliteChangeReader(reader, commit_range, self._notifier)
         committer = SqliteCommitter(self._writer, commit_range, self._notifier, clock)
+        self.write_queue = WriteQueue(committer.commit_group, QueueLimits(settings.most_waiting_writes))
         self._runner = SqliteRunner(reader, self._writer, committer)
         self._schemas = SqliteSchemas(reader, commit_range, committer)
         versions = SqliteVersionReader(reader, commit_range, feed, clock)
@@ -95,7 +99,7 @@ class SqliteStorage:
 
         self.read_head = versions.read_head
         self.count_versions, self.scan_versions, self.read_versions = versions.count, versions.scan, versions.read
-        self.apply, self.apply_due, self.has_times = committer.apply, committer.apply_due, schedule.has_times
+        self.apply, self.apply_due, self.has_times = self.write_queue.apply, committer.apply_due, schedule.has_times
         self.scan_timed = SqliteTimedScanner(reader, commit_range, feed).scan
 
     @classmethod
@@ -207,7 +211,8 @@ class SqliteStorage:
         """See Storage."""
         self._reader.close()
         self._notifier.close()
-        await self._writer.stop(self._release)
+        self._closing = self._closing or asyncio.create_task(self._finish_writes())
+        await asyncio.shield(self._closing)
 
     def __repr__(self) -> str:
         return f"SqliteStorage({self._place}, {self._commit_range})"
@@ -216,6 +221,12 @@ class SqliteStorage:
         return await self._writer.run(
             partial(changes.remove_expired, horizon=horizon, limit=self._settings.collected_rows)
         )
+
+    async def _finish_writes(self) -> None:
+        try:
+            await self.write_queue.close()
+        finally:
+            await self._writer.stop(self._release)
 
     def _release(self) -> None:
         try:

@@ -13,6 +13,7 @@ from typing import TypeVar
 from ringward.model.current_call import waiting_for
 from ringward.model.errors import ErrorCode, Unavailable
 from ringward.storage.sqlite.connection import DRIVER_ERRORS, translated
+from ringward.storage.write_queue import queue_full
 
 T = TypeVar("T")
 
@@ -47,11 +48,11 @@ class SqliteWriter:
 
         If work raises, all of it is undone. publish gets the result right after COMMIT, on the writer thread, even if
         the caller has gone. Raises Unavailable or StorageFailed (DATASTORE), also if the file has been removed, and
-        Unavailable at once if too many writes are waiting.
+        LimitExceeded at once if too many writes are waiting.
         """
         self.ensure_open()
         if not self._places.acquire(blocking=False):
-            raise Unavailable(f"{self._most_waiting} writes are waiting already", ErrorCode.DATASTORE)
+            raise queue_full(self._most_waiting)
         job = self._thread.submit(self._transact, work, publish)
         job.add_done_callback(lambda _: self._places.release())
         with waiting_for("store"):

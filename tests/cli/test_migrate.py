@@ -29,6 +29,7 @@ STEPS = (
     "0005_schedule.py",
     "0006_replication.py",
     "0007_epochs.py",
+    "0008_authors.py",
 )
 FIRST, LAST = STEPS[0], STEPS[-1]
 

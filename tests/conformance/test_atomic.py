@@ -141,11 +141,12 @@ async def test_concurrent_history_equals_the_model_in_commit_order(store: Storag
     model, since, committed = State(dict.fromkeys(markers[::5])), start, 0
     while commits := await store.feed.commits_since("t1", since, count):
         for since, changes, _ in commits:
-            (change,) = (calls[item] for _, item in changes if item in calls)
-            assert model.failed_precondition(change) is None
-            model.apply_atomic(change)
+            members = [calls[item] for _, item in changes if item in calls]
+            for change in members:
+                assert model.failed_precondition(change) is None
+                model.apply_atomic(change)
             assert set(await tuples_at(store, since)) == set(map(str, model.tuples))
-            committed += 1
+            committed += len(members)
     assert committed + failed == count
     assert 0 < failed < count * 2 // 5
 

@@ -150,7 +150,7 @@ async def test_concurrent_transactions_are_reported_once_in_snapshot_order(store
 
     async def follow() -> list[Commit]:
         found: list[Commit] = []
-        while len(found) < writers * each:
+        while sum(len(commit.changes) for commit in found) < writers * each:
             since = found[-1].snapshot if found else start
             await store.feed.wait_for_commit("t1", since)
             found += await store.feed.commits_since("t1", since, 7)

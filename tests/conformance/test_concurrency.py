@@ -33,8 +33,8 @@ async def test_concurrent_writers_each_read_their_own_writes(store: Storage) -> 
 
     async with asyncio.TaskGroup() as group:
         tasks = [group.create_task(work(str(name))) for name in range(20)]
-    snapshots = [snapshot for task in tasks for snapshot in task.result()]
-    assert len(set(snapshots)) == 200
+    for of_one_attribute in zip(*(task.result() for task in tasks), strict=True):
+        assert len(set(of_one_attribute)) == 20
     head = await head_of(store)
     assert len(await tuples_at(store, head)) == 200
     assert len((await store.read_attributes("t1", head, where=AttributeFilter(), page=PageRequest(100))).items) == 10

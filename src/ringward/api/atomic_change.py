@@ -21,7 +21,7 @@ from ringward.proto.ringward.v1 import changes_pb2 as pb
 from ringward.schema.compiled import CompiledSchema
 from ringward.schema.compiler import compile_schema
 from ringward.schema.source import did_you_mean
-from ringward.storage.atomic import Precondition, filter_text
+from ringward.storage.atomic import Precondition, filter_text, is_broad
 from ringward.storage.base import SchemaStore, schema_versions
 from ringward.storage.reads import AttributeFilter, DataFilter, TupleFilter
 
@@ -43,15 +43,15 @@ def filter_from_proto(message: pb.DataFilter, *, needs_id: bool = True) -> DataF
     where: TupleFilter | AttributeFilter
     if message.HasField("tuple_filter"):
         where = tuple_filter_from_proto(message.tuple_filter)
-        sides = [(where.entity_type, where.entity_ids), (where.subject_type, where.subject_ids)]
+        ids = [*where.entity_ids, *where.subject_ids]
     else:
         where = attribute_filter_from_proto(message.attribute_filter)
-        sides = [(where.entity_type, where.entity_ids)]
-    if any("" in ids for _, ids in sides):
+        ids = [*where.entity_ids]
+    if "" in ids:
         raise InvalidRequest(f"filter {filter_text(where)!r} has an empty id", ErrorCode.VALIDATION)
     if not needs_id and where.is_empty:
         raise InvalidRequest("a delete needs a filter that restricts something", ErrorCode.VALIDATION)
-    if needs_id and not any(kind and ids for kind, ids in sides):
+    if needs_id and is_broad(where):
         raise InvalidRequest(
             f"filter {filter_text(where)!r} is too broad: give the type and id of an entity or of a subject",
             ErrorCode.VALIDATION,
@@ -69,13 +69,6 @@ def periods_from_proto(writes: Iterable[pb.RelationshipWrite]) -> Mapping[Relati
         if periods.setdefault(row, period) != period:
             raise InvalidRequest(f"relationship {row} is given twice, with different times", ErrorCode.VALIDATION)
     return {row: period for row, period in periods.items() if period != ALWAYS}
-
-
-def size_of(where: DataFilter) -> int:
-    """Return how many items a filter counts as in the limit of a write: the length of its longest list."""
-    if isinstance(where, RelationTuple):
-        return 1
-    return max(len(where.entity_ids), len(where.subject_ids if isinstance(where, TupleFilter) else where.names))
 
 
 def admit_filter(schema: CompiledSchema, where: DataFilter) -> None:

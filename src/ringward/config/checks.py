@@ -37,6 +37,7 @@ _FOR_POSTGRES = (
     "database.max_connection_lifetime_jitter",
     "database.connect_timeout",
     "database.max_retries",
+    "database.group_commit",
 )
 
 _SENT = {"tracer": Signal.TRACES, "meter": Signal.METRICS, "logger": Signal.LOGS}

@@ -333,6 +333,7 @@ def _postgres_settings(configuration: Configuration) -> PostgresSettings:
         health_check_period_s=configuration.seconds("database.health_check_period") or _USUAL_PROBE_PERIOD_S,
         connect_timeout_s=configuration.seconds("database.connect_timeout") or _USUAL_CONNECT_TIMEOUT_S,
         max_retries=configuration.integer("database.max_retries"),
+        group_commit=configuration.is_on("database.group_commit"),
         is_behind_pooler=_is_behind_pooler(uri.keeps_statements for uri in (writer, reader) if uri),
     )
 

@@ -531,6 +531,12 @@ SETTINGS: tuple[Setting, ...] = (
         least=0,
     ),
     Setting(
+        "database.group_commit",
+        "Concurrent writes of a tenant share transactions, and so snap tokens and Watch messages.",
+        ValueKind.SWITCH,
+        "true",
+    ),
+    Setting(
         "database.watch_buffer_size",
         "How many recent transactions of each watched tenant are kept in memory.",
         ValueKind.INTEGER,

@@ -111,11 +111,8 @@ class ErasureService:
                 change = AtomicChange(deletes=filters_of(erasure.mentions.subject))
                 return await self._storage.apply(erasure.tenant, change, author=author)
             keys = [key for key in map(_key_of, facts) if key not in erasure.kept]
-            changes = Changeset(
-                tuples_deleted=[key for key in keys if isinstance(key, RelationTuple)],
-                attributes_deleted=[key for key in keys if isinstance(key, EntityAttribute)],
-            )
-            applied = await self._storage.apply(erasure.tenant, AtomicChange(writes=[changes]), author=author)
+            change = AtomicChange(writes=[Changeset.deleting(keys)])
+            applied = await self._storage.apply(erasure.tenant, change, author=author)
             return applied._replace(deleted=len(keys))
 
     async def _mentions_of(self, tenant: str, subject: EntityRef, plan: Plan | None) -> SubjectMentions:

@@ -12,6 +12,7 @@ from ringward.model.tuples import RelationTuple
 from ringward.storage.atomic import Deletion, Precondition
 from ringward.storage.base import AtomicChange, Changeset
 from ringward.storage.postgres import changes
+from ringward.storage.postgres.filters import have_matches, read_matches
 from ringward.storage.postgres.locks import lock_statement, locks_on_keys
 from ringward.storage.postgres.settings import PostgresSettings
 from ringward.storage.postgres.store import PostgresStorage
@@ -50,12 +51,15 @@ async def test_filters_of_one_id_read_few_rows_with_and_without_statistics(conne
     await apply(connection, Changeset(rows))
     rows_read = "SELECT seq_tup_read + idx_tup_fetch FROM pg_stat_xact_user_tables WHERE relname = 'tuples'"
     filters = [rows[7], TupleFilter("doc", ["8"]), TupleFilter(subject_type="user", subject_ids=["9"])]
+    filters += [rows[1], TupleFilter("doc", ["2"]), TupleFilter(subject_type="user", subject_ids=["3"])]
     for statistics in ("", "ANALYZE ringward.tuples;"):
         async with connection.transaction():
             await connection.execute(statistics + changes.PLAN_FOR_FILTERS)
             before = await connection.fetchval(rows_read)
+            assert all(await have_matches(connection, "t1", filters))
+            assert len(await read_matches(connection, "t1", filters, limit=1000)) == len(filters)
             for where in filters:
-                assert await changes.has_match(connection, "t1", where)
+                assert await have_matches(connection, "t1", [where]) == [True]
                 await changes.execute_changes(connection, "t1", [changes.expiry_statement(where, rows[:10])])
             assert await connection.fetchval(rows_read) - before < 50
 

@@ -65,7 +65,7 @@ async def test_the_migration_gives_up_beside_a_long_dump_and_changes_nothing(dat
         await other.execute("TABLE ringward.transactions")
         with pytest.raises(Unavailable, match="holds its tables"):
             await migrations.up()
-    assert [each.number for each in await Migrations(lambda: asyncpg.connect(database)).up(7)] == [7]
+    assert (await Migrations(lambda: asyncpg.connect(database)).up())[0].number == 7
 
 
 async def test_a_repair_ends_the_epoch_only_if_rows_were_restored_into_the_same_tables(database, store, other):

@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
+from types import SimpleNamespace
 
 import asyncpg
 import pytest
@@ -14,6 +15,7 @@ from ringward.model.snapshot import Snapshot
 from ringward.model.tuples import RelationTuple
 from ringward.storage.base import Changeset, RequiredSchema
 from ringward.storage.postgres.changes import changeset_statements
+from ringward.storage.postgres.groups import GroupCommitter
 from ringward.storage.postgres.idle_connections import IdleConnections
 from ringward.storage.postgres.locks import Locks, lock_statement, locks_on_keys
 from ringward.storage.postgres.pools import Pool
@@ -48,12 +50,13 @@ class Pauses(list[float]):
 
 def writer_of(
     pool: Pool, pauses: Pauses, *, told: list[str] | None = None, max_retries: int = 4, patience_s: float = PATIENCE_S
-) -> PostgresWriter:
+) -> SimpleNamespace:
     settings = PostgresSettings(
         "", most_connections=4, most_waiting=2, max_retries=max_retries, statement_timeout_s=patience_s
     )
     announced = told if told is not None else []
-    return PostgresWriter(pool, settings, announce=announced.append, pause=pauses, chance=lambda: 0.5)
+    writer = PostgresWriter(pool, settings, announce=announced.append, pause=pauses, chance=lambda: 0.5)
+    return SimpleNamespace(run=writer.run, apply=GroupCommitter(writer, settings).queue.apply)
 
 
 async def stored(raw: asyncpg.Connection) -> list[str]:
@@ -89,7 +92,7 @@ async def test_writer_gets_its_id_after_conflicting_writers_commit(
     async with asyncio.TaskGroup() as group:
         same = group.create_task(write_to(store, "t1", _ONE))
         filtered = group.create_task(delete_from(store, "t1", TupleFilter()))
-        await waiting_for_locks(raw, 2)
+        await waiting_for_locks(raw, 1)  # the other waits in the queue
         elsewhere = await write_to(store, "other", _ONE)  # nobody waits for the writers of another tenant
         await transaction.rollback()
     await holding.close()
@@ -152,7 +155,8 @@ async def test_waiting_writes_are_limited(pool: Pool, raw: asyncpg.Connection) -
     async with asyncio.TaskGroup() as group:
         for _ in range(4):
             group.create_task(write_to(writer, "t1", _ONE))
-        await asyncio.sleep(0)
+            await asyncio.sleep(0.001)
+            await asyncio.sleep(0)
         with pytest.raises(LimitExceeded):
             await write_to(writer, "t1", _ONE)
         await transaction.rollback()
@@ -232,7 +236,7 @@ async def test_the_snapshot_of_a_write_has_the_current_id_offset(
 
 async def test_writing_or_deleting_tuples_takes_three_round_trips(pool: Pool, store: PostgresStorage) -> None:
     schema = RequiredSchema(await store.schemas.write("t1", "entity user {}"), must_be_latest=True)
-    many = [RelationTuple("doc", str(i), "viewer", "user", "1") for i in range(1000)]
+    many = [RelationTuple("doc", str(i), "viewer", "user", "1") for i in range(999)]
     writer, sent = writer_of(pool, Pauses()), list[str]()
     async with pool.transaction() as connection:  # the pool's only one
         pass
@@ -240,7 +244,8 @@ async def test_writing_or_deleting_tuples_takes_three_round_trips(pool: Pool, st
         await write_to(writer, "t1", _ONE, schema=schema)
         await write_to(writer, "t1", [Changeset(many)], schema=schema)
         await delete_from(writer, "t1", TupleFilter())
-    assert sent == ["BEGIN", "WITH", "COMMIT"] * 3
+        await asyncio.gather(*(write_to(writer, "t1", [Changeset([row])], schema=schema) for row in many[:2]))
+    assert sent == ["BEGIN", "WITH", "COMMIT"] * 4
 
 
 # --- what is tried again ---
@@ -364,16 +369,17 @@ async def behind_wire(uri: str) -> AsyncIterator[tuple[Wire, Pool]]:
 
 
 @pytest.mark.parametrize("loses", ["answer", "commit"])
-async def test_a_write_whose_connection_is_lost_while_it_commits_is_applied_once(
+async def test_a_group_whose_connection_is_lost_while_it_commits_is_applied_once(
     database: str, raw: asyncpg.Connection, loses: str
 ) -> None:
     async with behind_wire(database) as (wire, pool):
         writer = writer_of(pool, Pauses())
         wire.loses = loses
-        snapshot = await write_to(writer, "t1", _ONE)
+        group = [write_to(writer, "t1", [Changeset(tuples(f"doc:1#viewer@user:{name}"))]) for name in "12"]
+        (snapshot,) = set(await asyncio.gather(*group))
     records = [row[0] for row in await raw.fetch("SELECT id FROM ringward.transactions")]
     assert records == [snapshot.xmax - 1]
-    assert await stored(raw) == ["1"]
+    assert await stored(raw) == ["1", "2"]
 
 
 async def test_unknown_outcome_is_reported(database: str, raw: asyncpg.Connection) -> None:

@@ -10,7 +10,7 @@ from typing import Any
 
 import pytest
 
-from ringward.model.errors import ErrorCode, InvalidRequest, SnapshotExpired, StorageFailed, Unavailable
+from ringward.model.errors import ErrorCode, InvalidRequest, LimitExceeded, SnapshotExpired, StorageFailed
 from ringward.model.snapshot import Snapshot
 from ringward.model.tuples import RelationTuple, SubjectRef
 from ringward.storage.base import Changeset
@@ -100,7 +100,7 @@ async def test_writes_beyond_the_bound_are_refused_at_once(path: Path) -> None:
     with store._connections.writing_gate:
         waiting = [asyncio.create_task(write_to(store, "t1", [])) for _ in range(3)]
         await asyncio.sleep(0)
-        with pytest.raises(Unavailable, match="3 writes are waiting"):
+        with pytest.raises(LimitExceeded, match="3 writes are waiting"):
             await write_to(store, "t1", [])
     await asyncio.wait(waiting)
     await write_to(store, "t1", [])

@@ -3,11 +3,13 @@
 from __future__ import annotations
 
 import asyncio
+import time
 from collections.abc import Awaitable, Callable, Iterable
 from contextlib import suppress
 from dataclasses import replace
 from datetime import UTC, datetime
 from functools import partial
+from math import inf
 
 from cachetools import FIFOCache
 
@@ -17,7 +19,6 @@ from ringward.api.atomic_change import (
     filter_from_proto,
     periods_from_proto,
     precondition_from_proto,
-    size_of,
 )
 from ringward.api.bundle_changes import changes_of, count_changes, mistyped_results
 from ringward.api.convert import (
@@ -61,6 +62,7 @@ from ringward.proto.base.v1.service_pb2 import (
 from ringward.proto.ringward.v1.changes_pb2 import AddRequest, ApplyRequest, ApplyResponse, DeleteRequest
 from ringward.schema.admission import admit_attribute, admit_tuple
 from ringward.schema.compiled import CompiledSchema
+from ringward.storage.atomic import size_of
 from ringward.storage.base import AtomicChange, Changeset, RequiredSchema, Storage
 from ringward.storage.reads import AttributeFilter, TupleFilter
 
@@ -161,25 +163,20 @@ class DataService:
         filters = [*(precondition.where for precondition in change.preconditions), *change.deletes]
         written = len(writes.tuples_written) + len(writes.attributes_written)
         self._bound(written + sum(map(size_of, filters)), "tuples, attributes and ids of filters")
+        not_after = _not_after_of(request)
 
         async def commit(schema: CompiledSchema, required: RequiredSchema) -> ApplyResponse:
             for where in filters:
                 admit_filter(schema, where)
             await ensure_can_match(self._storage.schemas, tenant, schema, change.deletes)
-            return await self._apply(tenant, _admitted(schema, change), schema=required)
+            limit.reschedule(None)  # only the store knows whether the commit has begun
+            return await self._apply(tenant, _admitted(schema, change), schema=required, not_after=not_after)
 
-        if not request.HasField("not_after"):
-            return await self._under_schema(tenant, request.schema_version, commit)
-        not_after, now = time_from_proto(request.not_after), datetime.now(UTC)
-        if not_after <= now:
-            raise DeadlineExceeded(f"not_after is {not_after:%FT%TZ}, and the node's clock shows {now:%FT%TZ}")
         try:
-            async with asyncio.timeout((not_after - now).total_seconds()):
+            async with asyncio.timeout(not_after - time.time() if not_after < inf else None) as limit:
                 return await self._under_schema(tenant, request.schema_version, commit)
         except TimeoutError as error:
-            raise DeadlineExceeded(
-                "not_after has passed; the change is applied only if its commit had begun"
-            ) from error
+            raise DeadlineExceeded("not_after has passed; nothing was written") from error
 
     async def add(self, request: AddRequest) -> ApplyResponse:
         """Write without shortening any relationship. Raises as ``write`` and ``schedule.with_additions``."""
@@ -216,12 +213,20 @@ class DataService:
         return (await self._under_schema(tenant, version, commit)).snap_token
 
     async def _apply(
-        self, tenant: str, change: AtomicChange, *, schema: RequiredSchema | None = None, bundle: str = ""
+        self,
+        tenant: str,
+        change: AtomicChange,
+        *,
+        schema: RequiredSchema | None = None,
+        bundle: str = "",
+        not_after: float = inf,
     ) -> ApplyResponse:
         """Hand a change to the store. Every RPC that changes data ends here."""
         author = current_author()._replace(bundle=bundle)
         async with self._invoker.writing(tenant):
-            snapshot, deleted = await self._storage.apply(tenant, change, schema=schema, author=author)
+            snapshot, deleted = await self._storage.apply(
+                tenant, change, schema=schema, author=author, not_after=not_after
+            )
         return ApplyResponse(snap_token=encode_snap_token(snapshot, self._storage.mark), deleted=deleted)
 
     def _changeset(self, tuple_messages: Iterable[pb.Tuple], attribute_messages: Iterable[pb.Attribute]) -> Changeset:
@@ -263,6 +268,16 @@ class DataService:
         if items > self._max_data_per_write:
             message = f"{items} {kinds} in one write; at most {self._max_data_per_write} are accepted"
             raise InvalidRequest(message, ErrorCode.MAX_DATA_PER_WRITE_EXCEEDED)
+
+
+def _not_after_of(request: ApplyRequest) -> float:
+    """Return it as a Unix time. Raises DeadlineExceeded if it has passed."""
+    if not request.HasField("not_after"):
+        return inf
+    not_after, now = time_from_proto(request.not_after), datetime.now(UTC)
+    if not_after <= now:
+        raise DeadlineExceeded(f"not_after is {not_after:%FT%TZ}, and the node's clock shows {now:%FT%TZ}")
+    return not_after.timestamp()
 
 
 def _deletion_by(*filters: TupleFilter | AttributeFilter) -> AtomicChange:

@@ -59,6 +59,10 @@ def declare_postgres(metrics: Metrics, store: PostgresStorage, lag_s: ReadLatest
     metrics.counter(
         "ringward_head_read_seconds_total", "Time spent reading the newest snapshot.", lambda: store.counts.head_reads_s
     )
+    queue = store.write_queue
+    metrics.gauge("ringward_writes_waiting", "Writes in the queues of their tenants.", lambda: queue.waiting)
+    metrics.counter("ringward_writes_total", "Writes of data that were committed.", lambda: queue.writes)
+    metrics.counter("ringward_write_groups_total", "Transactions in which they were committed.", lambda: queue.commits)
     _declare_pools(metrics, store)
     if "reader" in store.counts.pools:
         _declare_replica(metrics, store, lag_s)

@@ -67,6 +67,10 @@ CREATE FUNCTION ringward.fence_schedule() RETURNS trigger LANGUAGE plpgsql
 SECURITY DEFINER SET search_path = pg_catalog, pg_temp AS $$ BEGIN PERFORM ringward.fence(); RETURN NULL; END $$
 """
 _DROP_TRIGGER = "DROP FUNCTION IF EXISTS ringward.fence_schedule CASCADE"
+RECORD = _schedule.RECORD.replace(
+    "tenant = NEW.tenant AND due_at IS NOT NULL ORDER BY due_at",
+    "tenant BETWEEN NEW.tenant AND NEW.tenant AND due_at IS NOT NULL ORDER BY tenant, due_at",
+)
 
 
 def upgrade() -> None:
@@ -82,12 +86,7 @@ def upgrade() -> None:
         "GRANT SELECT ON ALL SEQUENCES IN SCHEMA ringward TO PUBLIC",
     ):
         op.execute(statement)
-    _schedule.replace_trigger_body(
-        _schedule.RECORD.replace(
-            "tenant = NEW.tenant AND due_at IS NOT NULL ORDER BY due_at",
-            "tenant BETWEEN NEW.tenant AND NEW.tenant AND due_at IS NOT NULL ORDER BY tenant, due_at",
-        )
-    )
+    _schedule.replace_trigger_body(RECORD)
 
 
 def downgrade() -> None:

@@ -1,0 +1,94 @@
+"""Finds the live rows that match filters, inside a write transaction. Filters of one form share a statement."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+from typing import NamedTuple
+
+import asyncpg
+
+from ringward.model.attributes import EntityAttribute
+from ringward.model.tuples import RelationTuple
+from ringward.storage.postgres.snapshots import LIVE
+from ringward.storage.reads import DataFilter
+from ringward.storage.schedule import PENDING
+from ringward.storage.tables import TUPLES, Restriction, Table, restriction_of, table_of
+
+_KEY = ", ".join(TUPLES.columns)
+_TUPLE_KEYS = f"""
+SELECT {_KEY} FROM ringward.tuples WHERE {{0}}
+UNION ALL SELECT {_KEY} FROM ringward.schedule WHERE {{0}} AND state = '{PENDING}'
+"""  # noqa: S608 - names are constants
+_ATTRIBUTE_KEYS = "SELECT entity_type, entity_id, name FROM ringward.attributes WHERE {0}"
+
+
+async def have_matches(connection: asyncpg.Connection, tenant: str, filters: Sequence[DataFilter]) -> Sequence[bool]:
+    """Return for each filter whether a live row matches it."""
+    found: set[int] = set()
+    for table, given, condition, arguments in _batches(filters):
+        rows = f"SELECT FROM ringward.{table.name} WHERE {condition} LIMIT 1"
+        statement = f"SELECT place FROM {given} CROSS JOIN LATERAL ({rows}) AS found"  # noqa: S608 - the same
+        found.update(place for (place,) in await connection.fetch(statement, tenant, *arguments))
+    return [place in found for place in range(len(filters))]
+
+
+async def read_matches(
+    connection: asyncpg.Connection, tenant: str, filters: Sequence[DataFilter], *, limit: int
+) -> Sequence[tuple[int, RelationTuple | EntityAttribute]]:
+    """Return up to ``limit`` keys that match, pending relationships included, each with the place of its filter."""
+    found: list[tuple[int, RelationTuple | EntityAttribute]] = []
+    for table, given, condition, arguments in _batches(filters):
+        rows = (_TUPLE_KEYS if table is TUPLES else _ATTRIBUTE_KEYS).format(condition)
+        statement = f"SELECT place, found.* FROM {given} CROSS JOIN LATERAL ({rows} OFFSET 0) AS found"  # noqa: S608 - constants
+        statement += f" LIMIT ${len(arguments) + 2}"
+        for place, *key in await connection.fetch(statement, tenant, *arguments, limit - len(found)):
+            found.append((place, RelationTuple(*key) if table is TUPLES else EntityAttribute(*key)))
+    return found
+
+
+def live_matching(restriction: Restriction) -> tuple[str, list[object]]:
+    """Return the condition for live rows of the tenant ``$1`` within a restriction, and its arguments from ``$2``.
+
+    A single value is compared with ``=``: for ``= ANY``, a planner without statistics scans the tenant.
+    """
+    condition = f"tenant = $1 AND expired = '{LIVE}'"
+    arguments: list[object] = []
+    for number, (column, values) in enumerate(_storable(restriction).items(), start=2):
+        is_single = len(values) == 1
+        condition += f" AND {column} = ${number}" if is_single else f" AND {column} = ANY (${number}::text[])"
+        arguments.append(values[0] if is_single else values)
+    return condition, arguments
+
+
+class _FilterBatch(NamedTuple):
+    """given: SQL for a row of each filter, with its ``place``. condition: for the rows that match that filter."""
+
+    table: Table
+    given: str
+    condition: str
+    arguments: Sequence[object]
+
+
+def _batches(filters: Sequence[DataFilter]) -> Iterator[_FilterBatch]:
+    """Yield a batch for the filters that differ only in single values. The planner sees the values that they share."""
+    by_form: dict[tuple[Table, object], dict[int, Restriction]] = {}
+    for place, where in enumerate(filters):
+        restriction = _storable(restriction_of(where))
+        form = tuple((column, None if len(values) == 1 else values) for column, values in restriction.items())
+        by_form.setdefault((table_of(where), form), {})[place] = restriction
+    for (table, _), by_place in by_form.items():
+        first, *others = by_place.values()
+        varying = [column for column in first if any(other[column] != first[column] for other in others)]
+        condition, arguments = live_matching({column: first[column] for column in first if column not in varying})
+        arguments.append(list(by_place))
+        lists = f"${len(arguments) + 1}::integer[]"
+        for column in varying:
+            arguments.append([restriction[column][0] for restriction in by_place.values()])
+            lists += f", ${len(arguments) + 1}::text[]"
+            condition += f" AND {column} = given.{column}"
+        yield _FilterBatch(table, f"unnest({lists}) AS given ({', '.join(['place', *varying])})", condition, arguments)
+
+
+def _storable(restriction: Restriction) -> Restriction:
+    """Leave out values with NUL, which no stored name has. A list that becomes empty matches nothing."""
+    return {column: tuple(value for value in values if "\0" not in value) for column, values in restriction.items()}

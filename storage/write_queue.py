@@ -1,0 +1,336 @@
+"""Queues the writes of each tenant, and commits those that are waiting in one transaction (docs/adr/0030).
+
+A write that finds its tenant idle starts at once. Those that arrive meanwhile form the next *group*. No member reads or
+writes what an earlier member writes, so a store can test all preconditions first and then make all changes together.
+
+    the transaction                          its members
+    commits                                  get their results, except those whose preconditions failed
+    finds that a member has left             are queued again, after a rollback
+    fails before any statement of a member   all get the error
+    fails later                              are queued again in smaller groups, until one fails alone
+    has an unknown outcome                   all get OutcomeUnknown
+
+A member leaves when it is cancelled, or its deadline or ``not_after`` passes. Once the commit has begun, ``not_after``
+no longer counts: the caller waits for the outcome.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import time
+from collections.abc import Callable, Coroutine, Sequence
+from contextvars import Context
+from dataclasses import dataclass, field
+from functools import partial
+from math import inf
+from typing import NamedTuple
+
+from ringward.model.current_call import CurrentCall, Phase, current_call, set_call, time_left_s, waiting_for
+from ringward.model.errors import AuthzError, DeadlineExceeded, ErrorCode, LimitExceeded, OutcomeUnknown, Unavailable
+from ringward.model.history import UNKNOWN_AUTHOR, Author
+from ringward.model.tuples import RelationTuple
+from ringward.storage.atomic import is_broad, size_of
+from ringward.storage.base import AppliedChange, AtomicChange, RequiredSchema
+from ringward.storage.changes import ensure_no_nul
+from ringward.storage.write_set import WriteSet
+
+MAX_GROUP_ROWS = 1000
+"""Cached answers do not survive a larger transaction. One write may still be larger."""
+
+MAX_GROUP_WRITES = 100
+
+
+class QueueLimits(NamedTuple):
+    """The limits of each tenant's queue.
+
+    max_waiting, patience_s: how many writes may wait, and for how long. max_members: of a group. max_running: how many
+    groups run at a time, if each has at most ``parallel_rows`` rows and neither filters nor preconditions.
+    """
+
+    max_waiting: int
+    patience_s: float = inf
+    max_members: int = MAX_GROUP_WRITES
+    max_running: int = 1
+    parallel_rows: int = 0
+
+
+class Regroup(Exception):
+    """Rolls back a group that has lost a member, or has none left. Never leaves a store."""
+
+
+@dataclass(eq=False, slots=True)
+class QueuedWrite:
+    """A write and its caller.
+
+    not_after: a Unix time. arrived_s, deadline_s: by ``time.monotonic``. rows: how many it changes, as far as the
+    request tells. max_members: of a group that has it. outcome: None once the caller has left. refusal: set by a store
+    that skips this write before it has changed anything.
+    """
+
+    change: AtomicChange
+    schema: RequiredSchema | None
+    author: Author
+    not_after: float
+    arrived_s: float
+    deadline_s: float
+    rows: int
+    max_members: int
+    call: CurrentCall | None
+    outcome: asyncio.Future[AppliedChange] | None
+    group: WriteGroup | None = None
+    refusal: AuthzError | None = None
+
+    @property
+    def is_awaited(self) -> bool:
+        """Whether the caller still waits."""
+        return (outcome := self.outcome) is not None and not outcome.done()
+
+    @property
+    def is_wanted(self) -> bool:
+        """Whether a commit of it may begin now. The clocks decide, since timers are late after a pause of the node."""
+        return self.is_awaited and time.time() < self.not_after and time.monotonic() < self.deadline_s
+
+    def end(self, outcome: AppliedChange | BaseException) -> None:
+        """Give the caller its result or error, if it still waits."""
+        if self.outcome is None or self.outcome.done():
+            return
+        if isinstance(outcome, BaseException):
+            self.outcome.set_exception(outcome)
+        else:
+            self.outcome.set_result(outcome)
+
+
+class WriteGroup:
+    """Writes of one tenant for one transaction. Those that require a schema require the same.
+
+    In each attempt a store calls ``begin`` once it holds its locks, and ``seal`` right before COMMIT, on any thread.
+    committing: the members that were sealed.
+    """
+
+    def __init__(self, tenant: str, writes: Sequence[QueuedWrite]) -> None:
+        self.tenant = tenant
+        self.writes = writes
+        self.has_begun = False
+        self.committing: Sequence[QueuedWrite] = ()
+
+    def begin(self) -> Sequence[QueuedWrite]:
+        """Return the members that are still wanted and not refused. Raises Regroup if there are none."""
+        self.has_begun, self.committing = True, ()
+        if not (members := [write for write in self.writes if write.is_wanted and write.refusal is None]):
+            raise Regroup
+        return members
+
+    def seal(self, members: Sequence[QueuedWrite]) -> None:
+        """Begin the commit of these members. Raises Regroup if there are none, or one is no longer wanted."""
+        self.committing = members  # before the test, so that either this or ``_expire`` sees the other
+        if not (members and all(write.is_wanted for write in members)):
+            raise Regroup
+
+
+CommitGroup = Callable[[WriteGroup], Coroutine[object, None, Sequence[AppliedChange]]]
+"""Runs the transaction of a group, and returns a result for each sealed member."""
+
+
+@dataclass(slots=True)
+class _TenantQueue:
+    waiting: list[QueuedWrite] = field(default_factory=list)
+    running: dict[WriteGroup, asyncio.Task[Sequence[AppliedChange]]] = field(default_factory=dict)
+
+
+class WriteQueue:
+    """Implements ``DataWriter``, and owns the tasks of the groups. Used from one event loop.
+
+    writes, commits: how many writes were committed, and in how many transactions.
+    """
+
+    def __init__(self, commit: CommitGroup, limits: QueueLimits) -> None:
+        self._commit = commit
+        self._limits = limits
+        self._queues: dict[str, _TenantQueue] = {}
+        self._is_closed = False
+        self._drained = asyncio.Event()
+        self.writes = self.commits = 0
+
+    @property
+    def waiting(self) -> int:
+        """How many writes of all tenants wait for a group."""
+        return sum(len(queue.waiting) for queue in self._queues.values())
+
+    async def apply(
+        self,
+        tenant: str,
+        change: AtomicChange,
+        *,
+        schema: RequiredSchema | None = None,
+        author: Author = UNKNOWN_AUTHOR,
+        not_after: float = inf,
+    ) -> AppliedChange:
+        """See DataWriter."""
+        ensure_no_nul(change.writes)
+        loop, now_s, left_s = asyncio.get_running_loop(), time.monotonic(), time_left_s()
+        write = QueuedWrite(
+            change,
+            schema,
+            author,
+            not_after=not_after,
+            arrived_s=now_s,
+            deadline_s=inf if left_s is None else now_s + left_s,
+            rows=_rows_of(change),
+            max_members=1 if any(map(is_broad, change.deletes)) else self._limits.max_members,
+            call=current_call(),
+            outcome=None,
+        )
+        queue = self._enter(tenant, write)
+        write.outcome = loop.create_future()
+        limits = (not_after - time.time(), _expire), (self._limits.patience_s, self._time_out)
+        timers = [loop.call_later(delay_s, end, write) for delay_s, end in limits if delay_s < inf]
+        loop.call_soon(self._dispatch, tenant)  # after the other calls that have arrived with this one
+        try:
+            with waiting_for("queue"):
+                return await write.outcome
+        finally:
+            for timer in timers:
+                timer.cancel()
+            write.outcome = None  # its error would refer to this frame, in a cycle
+            if write.group is None and write in queue.waiting:
+                queue.waiting.remove(write)
+            elif write.group and not any(member.is_awaited for member in write.group.writes):
+                queue.running[write.group].cancel()
+
+    async def close(self) -> None:
+        """Refuse new writes, and wait for the queued ones. Idempotent."""
+        self._is_closed = True
+        if self._queues:
+            await self._drained.wait()
+
+    def _enter(self, tenant: str, write: QueuedWrite) -> _TenantQueue:
+        if self._is_closed:
+            raise Unavailable("the store is closed", ErrorCode.DATASTORE)
+        queue = self._queues.get(tenant) or self._queues.setdefault(tenant, _TenantQueue())
+        if len(queue.waiting) >= self._limits.max_waiting:
+            raise queue_full(len(queue.waiting))
+        queue.waiting.append(write)
+        return queue
+
+    def _time_out(self, write: QueuedWrite) -> None:
+        if write.group is None:
+            write.end(not_begun(self._limits.patience_s))
+
+    def _dispatch(self, tenant: str) -> None:
+        """Start the groups that may run now, and forget a tenant without writes."""
+        if (queue := self._queues.get(tenant)) is None:
+            return
+        while queue.waiting and self._has_room(queue):
+            group, context = WriteGroup(tenant, _next_group(queue.waiting)), Context()
+            for write in group.writes:
+                write.group = group
+            queue.waiting = [write for write in queue.waiting if write.group is None]
+            context.run(set_call, _GroupCall(group.writes))
+            task = queue.running[group] = asyncio.get_running_loop().create_task(self._commit(group), context=context)
+            task.add_done_callback(partial(self._finish, group), context=context)
+        if not queue.running:
+            del self._queues[tenant]
+            if self._is_closed and not self._queues:
+                self._drained.set()
+
+    def _has_room(self, queue: _TenantQueue) -> bool:
+        """Whether another group can start without waiting in the database for those that run."""
+        limits = self._limits
+        if not 0 < len(queue.running) < limits.max_running:
+            return not queue.running
+        return all(
+            sum(write.rows for write in writes) <= limits.parallel_rows and all(map(_names_its_rows, writes))
+            for writes in (*(group.writes for group in queue.running), queue.waiting[: limits.max_members])
+        )
+
+    def _finish(self, group: WriteGroup, task: asyncio.Task[Sequence[AppliedChange]]) -> None:
+        """End the members of a group, or queue them again, as the table at the top says."""
+        queue = self._queues[group.tenant]
+        del queue.running[group]
+        error = OutcomeUnknown("the write was interrupted") if task.cancelled() else task.exception()
+        if error is None:
+            self.writes, self.commits = self.writes + len(group.committing), self.commits + 1
+            for write, result in zip(group.committing, task.result(), strict=True):
+                write.end(result)
+        is_final = len(group.writes) == 1 or not group.has_begun or isinstance(error, OutcomeUnknown)
+        failure = None if isinstance(error, Regroup) else error
+        for write in group.writes:
+            if outcome := write.refusal or (failure if is_final else None):
+                write.end(outcome)
+            elif write.is_awaited and not write.is_wanted:
+                write.end(_too_late(write))
+            elif failure:
+                write.max_members = len(group.writes) // 2
+            write.group = write.refusal = None
+        queue.waiting[:0] = [write for write in group.writes if write.is_awaited]
+        self._dispatch(group.tenant)
+
+
+def queue_full(waiting: int) -> LimitExceeded:
+    """Return the error for a write that finds too many waiting."""
+    return LimitExceeded(f"{waiting} writes are waiting already", retry_after_s=1.0)
+
+
+def not_begun(patience_s: float) -> Unavailable:
+    """Return the error for a write that has waited for too long."""
+    reason = f"the write was not begun: those before it took longer than {patience_s:g} s"
+    return Unavailable(reason, ErrorCode.DATASTORE)
+
+
+class _GroupCall(CurrentCall):
+    """Counts what a group waits for in the call of each member."""
+
+    def __init__(self, writes: Sequence[QueuedWrite]) -> None:
+        super().__init__(None, None)
+        self._writes = writes
+
+    def wait_for(self, phase: Phase | None) -> Phase | None:
+        for write in self._writes:
+            if write.call is not None and write.outcome is not None:
+                write.call.wait_for(phase or "queue")
+        before, self.phase = self.phase, phase
+        return before
+
+
+def _next_group(waiting: Sequence[QueuedWrite]) -> Sequence[QueuedWrite]:
+    """Return the oldest write, and those that can share its transaction.
+
+    Writes that have used four fifths of their time come last. Otherwise each group of an overloaded tenant would lose a
+    member before its commit, and none would succeed.
+    """
+    now_s = time.monotonic()
+    first, *others = sorted(waiting, key=lambda write: now_s - write.arrived_s > 4 * (write.deadline_s - now_s))
+    members, rows, schema, written = [first], first.rows, first.schema, None
+    for write in others[: first.max_members - 1]:
+        if (rows := rows + write.rows) > MAX_GROUP_ROWS:  # skipped writes count too, which bounds the work here
+            break
+        if write.max_members < first.max_members or (schema and write.schema and schema != write.schema):
+            continue
+        if written is None:
+            written = WriteSet()
+            written.try_add(first.change)
+        if written.try_add(write.change):
+            members.append(write)
+            schema = schema or write.schema
+    return members
+
+
+def _rows_of(change: AtomicChange) -> int:
+    filters = [*change.deletes, *(precondition.where for precondition in change.preconditions)]
+    # A written attribute also expires the row of its old value.
+    return sum(map(size_of, filters)) + sum(len(each.keys) + len(each.attributes_written) for each in change.writes)
+
+
+def _names_its_rows(write: QueuedWrite) -> bool:
+    return not write.change.preconditions and all(isinstance(where, RelationTuple) for where in write.change.deletes)
+
+
+def _expire(write: QueuedWrite) -> None:
+    write.not_after = -inf
+    if write.group is None or write not in write.group.committing:
+        write.end(_too_late(write))
+
+
+def _too_late(write: QueuedWrite) -> DeadlineExceeded:
+    limit = "not_after" if time.monotonic() < write.deadline_s else "the deadline"
+    return DeadlineExceeded(f"{limit} has passed; nothing was written")

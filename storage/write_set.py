@@ -1,0 +1,71 @@
+"""Finds out whether a change reads or writes anything that earlier changes may write."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+
+from ringward.model.attributes import EntityAttribute
+from ringward.storage.base import AtomicChange
+from ringward.storage.reads import AttributeFilter, DataFilter, TupleFilter
+from ringward.storage.tables import ATTRIBUTES, TUPLES, restriction_of, table_of
+
+_Pattern = Sequence[Sequence[str]]
+"""The allowed values of the table's name, and of each column of the key; none stands for any."""
+
+_WIDTH = 1 + len(TUPLES.columns)
+
+
+class WriteSet:
+    """The keys and filters that some changes write or delete.
+
+    This is a bitmap index with one bit for each key or filter, so a test does not visit them one by one.
+    """
+
+    def __init__(self) -> None:
+        self._by_value: list[dict[str, int]] = [{} for _ in range(_WIDTH)]
+        self._unrestricted = [0] * _WIDTH
+        self._next_bit = 1
+
+    def try_add(self, change: AtomicChange) -> bool:
+        """Add a change and return True, unless its keys, deletes or preconditions may match a row that is here."""
+        written = [*map(_pattern_of, _written_by(change))]
+        read = [_pattern_of(precondition.where) for precondition in change.preconditions]
+        if any(map(self._overlaps, read + written)):
+            return False
+        for pattern in written:
+            self._add(pattern)
+        return True
+
+    def _overlaps(self, pattern: _Pattern) -> bool:
+        candidates = self._next_bit - 1
+        for column, values in enumerate(pattern):
+            if values:
+                matching = self._unrestricted[column]
+                for value in values:
+                    matching |= self._by_value[column].get(value, 0)
+                if not (candidates := candidates & matching):
+                    return False
+        return True
+
+    def _add(self, pattern: _Pattern) -> None:
+        bit = self._next_bit
+        self._next_bit <<= 1
+        for column, values in enumerate(pattern):
+            if not values:
+                self._unrestricted[column] |= bit
+            by_value = self._by_value[column]
+            for value in values:
+                by_value[value] = by_value.get(value, 0) | bit
+
+
+def _written_by(change: AtomicChange) -> Iterator[DataFilter | EntityAttribute]:
+    yield from change.deletes
+    for changes in change.writes:
+        yield from changes.keys
+
+
+def _pattern_of(where: DataFilter | EntityAttribute) -> _Pattern:
+    if isinstance(where, (TupleFilter, AttributeFilter)):
+        table, restriction = table_of(where), restriction_of(where)
+        return [(table.name,), *(restriction.get(column, ()) for column in table.columns)]
+    return [((ATTRIBUTES if isinstance(where, EntityAttribute) else TUPLES).name,), *zip(where)]
