@@ -13,24 +13,25 @@ Restriction = Mapping[str, Sequence[str]]
 
 
 class Index(NamedTuple):
-    """An index that starts with the tenant and then these columns. It narrows a search only by the first two together.
-
-    The second column is the one for which filters give lists.
-    """
+    """An index that starts with the tenant and then these columns. Filters give lists for the second one."""
 
     name: str
     columns: tuple[str, ...]
 
 
 class Table(NamedTuple):
-    """A table with a row for each version of an item. columns: those that the item is made of, in order."""
+    """A table with a row for each version of an item. columns: those that the item is made of, in order.
+
+    scan_indexes: further indexes, which only ``paging.py`` chooses from.
+    """
 
     name: str
     columns: tuple[str, ...]
     indexes: tuple[Index, ...]
+    scan_indexes: tuple[Index, ...] = ()
 
     def indexes_for(self, restriction: Restriction) -> Sequence[Index]:
-        """Return the indexes that narrow a search by this restriction."""
+        """Return the indexes that narrow a search by their first two columns: a type and ids."""
         return [index for index in self.indexes if all(column in restriction for column in index.columns[:2])]
 
 
@@ -52,6 +53,7 @@ ATTRIBUTES = Table(
     name="attributes",
     columns=("entity_type", "entity_id", "name", "kind", "value"),
     indexes=(Index("attributes_by_entity", ("entity_type", "entity_id", "name")),),
+    scan_indexes=(Index("attributes_by_name", ("entity_type", "name", "entity_id")),),
 )
 
 

@@ -1,8 +1,7 @@
 """Reads pages of tuples and attributes in the order they were written, which is the order of row ids.
 
 A filter that names a type and ids of entities or subjects uses an index and sorts the result, as long as the index
-finds few rows. Otherwise the tenant's rows are scanned in order of id from the token on. So reading a wide selection
-page by page scans the tenant once, and does not sort it again for each page. Either way each statement reads a limited
+finds few rows. All other pages come from the scans of ``storage/paging.py``. Either way each statement reads a limited
 number of rows.
 """
 
@@ -13,11 +12,12 @@ from dataclasses import dataclass
 from functools import lru_cache
 from heapq import nsmallest
 from operator import itemgetter
-from typing import Any, TypeVar
+from typing import TypeVar
 
 import asyncpg
 
 from ringward.model.snapshot import Snapshot
+from ringward.storage.paging import PageRow, Scan, ScanStep, scan_page
 from ringward.storage.postgres.reading import SnapshotReads
 from ringward.storage.postgres.snapshot_query import NO_ROWS, is_searchable
 from ringward.storage.postgres.snapshots import visible
@@ -27,11 +27,10 @@ from ringward.storage.tokens import page_of, row_id_of
 
 T = TypeVar("T")
 
-_LED_ROWS = 5000  # index entries looked at by one statement, some 10 ms; more are walked in order of id
+_LED_ROWS = 5000  # index entries looked at by one statement, some 10 ms; more are scanned in steps
 _IDS_PER_STATEMENT = 1000
-_WALKED_ROWS = 10_000  # of a selection, which may hold few of them
-_ALL_ROWS = 2_500  # of everything, where most rows are in the page
 _MOST_ROWS = 2000  # what the driver decodes in two or three milliseconds, all at once
+_MAX_STEP = 8000  # by id; a step of an index has a quarter, so it returns at most _MOST_ROWS
 
 
 @dataclass(frozen=True, slots=True)
@@ -68,23 +67,21 @@ WITH led AS MATERIALIZED (
   ) AS found
   LIMIT {most}
 )
-SELECT looked.looked_at, NULL::bigint AS through, found.* FROM (SELECT count(*) AS looked_at FROM led) AS looked
+SELECT looked.looked_at, NULL::text[] AS last_key, found.* FROM (SELECT count(*) AS looked_at FROM led) AS looked
 LEFT JOIN (
   SELECT id, {columns} FROM led WHERE id >= $3 {rest} AND {visible} ORDER BY id LIMIT $4
 ) AS found ON true
 """
-_WALKED = """
-WITH walked AS MATERIALIZED (
-  SELECT id, {columns}, created, expired FROM {table} WHERE tenant = $2 AND id >= $3 ORDER BY id LIMIT {most}
+# The size of the step and the previous key follow the other parameters. The subquery hides the size from the planner,
+# which would sort the tenant if it expected fewer rows than that.
+_STEP = """
+WITH scanned AS MATERIALIZED (
+  SELECT id, {columns}, created, expired FROM {table} WHERE tenant = $2 {fixed} AND ({key}) > ({after})
+  ORDER BY {key} FETCH FIRST (SELECT {size}::int) ROWS WITH TIES
 )
-SELECT looked.looked_at, looked.through, found.*
-FROM (SELECT count(*) AS looked_at, max(id) AS through FROM walked) AS looked
-LEFT JOIN (SELECT id, {columns} FROM walked WHERE {visible} {rest} ORDER BY id LIMIT $4) AS found ON true
+SELECT looked.*, found.* FROM (SELECT count(*) AS looked_at, {last_key} AS last_key FROM scanned) AS looked
+LEFT JOIN (SELECT id, {columns} FROM scanned WHERE id >= $3 {rest} AND {visible} ORDER BY id LIMIT $4) AS found ON true
 """
-
-
-_Row = tuple[Any, ...]
-"""The id of a row and its values; the driver types them as Any."""
 
 
 class _PostgresPager:
@@ -98,7 +95,7 @@ class _PostgresPager:
             for column, values in selection.restriction.items()
         }
 
-    async def rows(self, *, first: int, limit: int) -> Sequence[_Row]:
+    async def rows(self, *, first: int, limit: int) -> Sequence[PageRow]:
         """Return the ``limit`` rows with the lowest ids from ``first`` on; fewer if there are no more."""
         if not all(self._restriction.values()):
             await self._reads.fetch(self._selection.snapshot, NO_ROWS)
@@ -107,14 +104,17 @@ class _PostgresPager:
             found = await self._sorted(index, first=first, limit=limit)
             if found is not None:
                 return found
-        return await self._walked(first=first, limit=limit)
+        table, max_step = self._selection.table, _MAX_STEP if self._restriction else _MOST_ROWS
+        return await scan_page(
+            self._step, table=table, restriction=self._restriction, first=first, limit=limit, max_step=max_step
+        )
 
-    async def _sorted(self, index: Index, *, first: int, limit: int) -> Sequence[_Row] | None:
+    async def _sorted(self, index: Index, *, first: int, limit: int) -> Sequence[PageRow] | None:
         """Return the rows found through an index, or None if there are too many to sort."""
         statement = _led_statement(self._selection.table, index, tuple(self._restriction))
         column = index.columns[1]
         listed = self._restriction[column]
-        found: list[_Row] = []
+        found: list[PageRow] = []
         for start in range(0, len(listed), _IDS_PER_STATEMENT):
             part = {**self._restriction, column: listed[start : start + _IDS_PER_STATEMENT]}
             rows = await self._fetch(statement, first, limit, part)
@@ -123,33 +123,24 @@ class _PostgresPager:
             found = nsmallest(limit, [*found, *self._rows_in(rows)])
         return found
 
-    async def _walked(self, *, first: int, limit: int) -> Sequence[_Row]:
-        statement = _walking_statement(self._selection.table, tuple(self._restriction))
-        walked = _WALKED_ROWS if self._restriction else _ALL_ROWS
-        found: list[_Row] = []
-        while True:
-            most = min(limit - len(found), _MOST_ROWS)
-            rows = await self._fetch(statement, first, most, self._restriction)
-            part = list(self._rows_in(rows))
-            found += part
-            if len(found) == limit:
-                return found
-            if len(part) == most:
-                first = part[-1][0] + 1
-            elif rows[0]["looked_at"] == walked:
-                first = rows[0]["through"] + 1
-            else:
-                return found
+    async def _step(self, step: ScanStep) -> tuple[Sequence[PageRow], tuple[object, ...] | None]:
+        statement = _step_statement(self._selection.table, step.scan, tuple(self._restriction))
+        limit = min(step.limit, _MOST_ROWS)
+        rows = await self._fetch(statement, step.first, limit, self._restriction, step.size, *step.after)
+        found = list(self._rows_in(rows))
+        if not step.scan.fixed and len(found) == limit:
+            return found, (found[-1][0],)
+        return found, tuple(rows[0]["last_key"]) if rows[0]["looked_at"] >= step.size else None
 
     async def _fetch(
-        self, statement: str, first: int, limit: int, restriction: Restriction
+        self, statement: str, first: int, limit: int, restriction: Restriction, *more: object
     ) -> Sequence[asyncpg.Record]:
         values = (allowed if column in _LISTED else allowed[0] for column, allowed in restriction.items())
         return await self._reads.fetch(
-            self._selection.snapshot, statement, self._selection.tenant, first, limit, *values
+            self._selection.snapshot, statement, self._selection.tenant, first, limit, *values, *more
         )
 
-    def _rows_in(self, rows: Sequence[asyncpg.Record]) -> Iterator[_Row]:
+    def _rows_in(self, rows: Sequence[asyncpg.Record]) -> Iterator[PageRow]:
         """Return the rows of a result. A single row may only say how many were looked at."""
         behind = 3 + len(self._selection.table.columns)
         return (row[2:behind] for row in rows if row[2] is not None)
@@ -178,10 +169,21 @@ def _led_statement(table: Table, index: Index, restricted: tuple[str, ...]) -> s
 
 
 @lru_cache(maxsize=256)
-def _walking_statement(table: Table, restricted: tuple[str, ...]) -> str:
-    """Return the statement that scans the next rows of the tenant."""
-    places = ((column, f"${place}") for place, column in enumerate(restricted, _FIRST_VALUE))
-    return _filled(_WALKED, table, rest=_condition(places), most=str(_WALKED_ROWS if restricted else _ALL_ROWS))
+def _step_statement(table: Table, scan: Scan, restricted: tuple[str, ...]) -> str:
+    """Return the statement for a step of a scan."""
+    places = {column: f"${place}" for place, column in enumerate(restricted, _FIRST_VALUE)}
+    single = {column: f"({place}::text[])[1]" if column in _LISTED else place for column, place in places.items()}
+    size, key = _FIRST_VALUE + len(restricted), ", ".join(scan.key)
+    return _filled(
+        _STEP,
+        table,
+        fixed="".join(f" AND {column} = {single[column]}" for column in scan.fixed),
+        key=key,
+        size=f"${size}",
+        after=", ".join(f"${place}" for place, _ in enumerate(scan.key, size + 1)),
+        last_key=f"max(ARRAY[{key}])" if scan.fixed else "ARRAY[max(id)]",
+        rest=_condition(item for item in places.items() if item[0] not in scan.fixed),
+    )
 
 
 def _condition(places: Iterable[tuple[str, str]]) -> str:

@@ -1,20 +1,21 @@
 """Reads pages of tuples and attributes in the order they were written, which is the order of row ids.
 
 A filter that names entities or subjects uses an index and sorts the result, as long as the index finds few rows.
-Otherwise the tenant's rows are scanned in order of id from the token on. So reading a wide selection page by page scans
-the tenant once, and does not sort it again for each page. Both ways let the event loop run after about a millisecond.
+All other pages come from the scans of ``storage/paging.py``. Both ways let the event loop run about every millisecond.
 """
 
 from __future__ import annotations
 
 import json
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from heapq import nsmallest
+from itertools import chain
 from operator import itemgetter
 from typing import TypeVar
 
 from ringward.model.turns import give_way
+from ringward.storage.paging import ScanStep, scan_page
 from ringward.storage.reads import Page, PageRequest
 from ringward.storage.sqlite.layout import ROWS_PER_COMMIT
 from ringward.storage.sqlite.reader import CommitRange, Reader, Row
@@ -23,9 +24,9 @@ from ringward.storage.tokens import page_of, row_id_of
 
 T = TypeVar("T")
 
-_NARROW_ROWS = 2000  # index entries looked at in one turn; more are walked in order of id
+_NARROW_ROWS = 2000  # index entries looked at in one turn; more are scanned in steps
 _IDS_PER_TURN = 50
-_WINDOW_ROWS = 1000
+_MAX_STEP = 1000
 _ROWS_PER_TURN = 200
 
 
@@ -84,11 +85,15 @@ class _SqlitePager:
 
     async def rows(self, *, first: int, limit: int) -> Sequence[Row]:
         """Return the ``limit`` rows with the lowest ids from ``first`` on; fewer if there are no more."""
-        for index in self._selection.table.indexes_for(self._selection.restriction):
+        table, restriction = self._selection.table, self._selection.restriction
+        for index in table.indexes_for(restriction):
             found = await self._sorted(index, first=first, limit=limit)
             if found is not None:
                 return found
-        return await self._walked(first=first, limit=limit)
+        max_step = max([_MAX_STEP, *map(len, restriction.values())])  # each step parses the lists again
+        return await scan_page(
+            self._step, table=table, restriction=restriction, first=first, limit=limit, max_step=max_step
+        )
 
     async def _sorted(self, index: Index, *, first: int, limit: int) -> Sequence[Row] | None:
         """Return the rows found through an index, or None if there are too many to sort."""
@@ -100,21 +105,27 @@ class _SqlitePager:
             part = {**whole, listed: values[start : start + step]}
             if self._is_wide(index, part):
                 return None
-            found = nsmallest(limit, [*found, *self._index_rows(index, part, first=first, limit=limit)])
+            found = nsmallest(limit, [*found, *self._fetch(index.name, part, first=first, limit=limit, bounds={})])
             await self._pause()
         return found
 
-    async def _walked(self, *, first: int, limit: int) -> Sequence[Row]:
-        window = max([_WINDOW_ROWS, *(len(values) for values in self._selection.restriction.values())])
-        found: list[Row] = []
-        while True:
-            behind = self._window_end(first, window)
-            found += self._window_rows(first, behind, limit - len(found))
-            if behind == self._end or len(found) == limit:
-                self._commit_range.ensure_readable(self._selection.number)
-                return found
-            first = behind
-            await self._pause()
+    async def _step(self, step: ScanStep) -> tuple[Sequence[Row], Row | None]:
+        scan, restriction = step.scan, self._selection.restriction
+        fixed = {column: restriction[column] for column in scan.fixed}
+        key, places = ", ".join(scan.key), ", ".join("?" * len(scan.key))
+        bounds = {f"({key}) > ({places})": step.after}
+        statement = (
+            f"SELECT {key} FROM {self._selection.table.name} INDEXED BY {scan.index_name}"  # noqa: S608 - names are constants
+            f" WHERE tenant = ?{condition_of(fixed)} AND ({key}) > ({places}) ORDER BY {key} LIMIT 1 OFFSET ?"
+        )
+        values = (self._selection.tenant, *parameters_of(fixed), *step.after, step.size - 1)
+        if last := next(iter(self._reader.rows(statement, values)), None):
+            bounds[f"({key}) <= ({places})"] = last
+        # A unary plus keeps the planner from searching by that column instead of the bounds.
+        rest = {f"+{column}": allowed for column, allowed in restriction.items() if column not in fixed}
+        rows = self._fetch(scan.index_name, fixed | rest, first=step.first, limit=step.limit, bounds=bounds)
+        await self._pause()
+        return rows, None if last and not scan.fixed and last[0] >= self._end else last
 
     async def _pause(self) -> None:
         self._commit_range.ensure_readable(self._selection.number)
@@ -129,31 +140,18 @@ class _SqlitePager:
         ((entries,),) = self._reader.rows(statement, (self._selection.tenant, *parameters_of(led), _NARROW_ROWS + 1))
         return int(entries) > _NARROW_ROWS
 
-    def _index_rows(self, index: Index, part: Restriction, *, first: int, limit: int) -> list[Row]:
-        return self._fetch(index.name, part, between=(first, self._end), limit=limit)
-
-    def _window_end(self, first: int, window: int) -> int:
-        statement = (
-            f"SELECT id FROM {self._selection.table.name} INDEXED BY {self._selection.table.name}_by_tenant"  # noqa: S608 - names are constants
-            " WHERE tenant = ? AND id >= ? AND id < ? ORDER BY id LIMIT 1 OFFSET ?"
-        )
-        rows = self._reader.rows(statement, (self._selection.tenant, first, self._end, window))
-        return int(rows[0][0]) if rows else self._end
-
-    def _window_rows(self, first: int, behind: int, limit: int) -> list[Row]:
-        return self._fetch(
-            f"{self._selection.table.name}_by_tenant", self._selection.restriction, between=(first, behind), limit=limit
-        )
-
-    def _fetch(self, index: str, restriction: Restriction, *, between: tuple[int, int], limit: int) -> list[Row]:
+    def _fetch(
+        self, index: str, restriction: Restriction, *, first: int, limit: int, bounds: Mapping[str, Row]
+    ) -> list[Row]:
+        """Return the matches of lowest id from ``first`` on. bounds: further conditions, with their parameters."""
         table = self._selection.table
+        conditions = {**bounds, "+id >= ? AND +id < ? AND expired > ?": (first, self._end, self._selection.number)}
         statement = (
             f"SELECT id, {', '.join(table.columns)} FROM {table.name} INDEXED BY {index}"  # noqa: S608 - names are constants
-            f" WHERE tenant = ?{condition_of(restriction)} AND id >= ? AND id < ? AND expired > ?"
-            " ORDER BY id LIMIT ?"
+            f" WHERE tenant = ?{condition_of(restriction)} AND {' AND '.join(conditions)} ORDER BY id LIMIT ?"
         )
-        scope = (*between, self._selection.number, limit)
-        return self._reader.rows(statement, (self._selection.tenant, *parameters_of(restriction), *scope))
+        values = (*parameters_of(restriction), *chain(*conditions.values()))
+        return self._reader.rows(statement, (self._selection.tenant, *values, limit))
 
 
 def _leading(index: Index, restriction: Restriction) -> Restriction:
