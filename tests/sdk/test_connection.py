@@ -175,3 +175,10 @@ def test_parent_and_children_use_the_same_clients(ringward_address, ringward_ten
     command = [sys.executable, "-c", FORKING, ringward_address, ringward_tenant]
     done = subprocess.run(command, cwd=ROOT / "sdk" / "python", capture_output=True, text=True, check=False)
     assert done.returncode == 0, done.stderr
+
+
+async def test_a_deletion_may_wait_without_a_limit(connect, new_relay):
+    relay = new_relay()
+    relay.refusals = 1
+    patient = Awaited(connect(relay.address, token=lambda: "key").client.using(timeout=float("inf")))
+    assert (await patient.delete("document:plan#owner@user:ann")).deleted == 0

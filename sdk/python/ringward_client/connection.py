@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import gc
+import math
 import os
 import re
 import sys
@@ -184,7 +185,8 @@ class _Caller:
         return self.access.timeout_s if call.timeout_s is None else call.timeout_s
 
     def _start(self, call: Call, loop: asyncio.AbstractEventLoop | None, token: str, spent_s: float) -> Any:
-        timeout_s = self._timeout_of(call) - spent_s
+        left_s = self._timeout_of(call) - spent_s
+        timeout_s = None if left_s == math.inf else left_s
         return self.channels.stub(call, loop)(call.request, timeout=timeout_s, metadata=self._metadata_of(call, token))
 
     def _open(self, call: Call, loop: asyncio.AbstractEventLoop | None, token: str) -> Any:

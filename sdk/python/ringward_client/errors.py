@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import math
 import re
 from contextlib import suppress
 from typing import Any
@@ -98,7 +99,7 @@ def failure_of(error: grpc.RpcError, *, address: str, timeout_s: float) -> CallF
         case grpc.StatusCode.UNAVAILABLE:
             text = f"{address} cannot be reached: {text}"
         case grpc.StatusCode.DEADLINE_EXCEEDED:
-            text = f"{address} gave no answer within {timeout_s:g} s"
+            text = f"{address} gave no answer " + (f"within {timeout_s:g} s" if timeout_s < math.inf else "in time")
         case grpc.StatusCode.UNIMPLEMENTED:
             text = f"{address} does not have this call: {text or 'it runs another release'}"
     is_reason = text.startswith("ERROR_CODE_") and text.isidentifier()  # Permify sends the name alone

@@ -5,10 +5,15 @@ from __future__ import annotations
 import time
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
+from datetime import timedelta
+from threading import Event, Thread
 
 from ringward.cli.terminal import console, say
 
 _UPDATE_EVERY_S = 0.2
+_SPINNER_AFTER_S = 1.0
+_FIRST_LINE_AFTER_S = 10.0
+_LINE_EVERY_S = 30.0
 
 
 @contextmanager
@@ -58,3 +63,32 @@ def progress_bar(text: Callable[[], str], *, share: Callable[[], float | None]) 
                 bar.update(task, description=text(), completed=known or 0, total=None if known is None else 1)
 
         yield tell
+
+
+@contextmanager
+def elapsed_shown(activity: str) -> Iterator[None]:
+    """Show on the error stream how long slow work has run: a spinner on a terminal, else a line now and then."""
+    begun_s, done, out = time.monotonic(), Event(), console(is_error=True)
+
+    def text() -> str:
+        return f"still {activity}, {timedelta(seconds=int(time.monotonic() - begun_s))} elapsed"
+
+    def spin() -> None:
+        if not done.wait(_SPINNER_AFTER_S):
+            with out.status(text(), spinner="line") as status:
+                while not done.wait(_UPDATE_EVERY_S):
+                    status.update(text())
+
+    def print_lines() -> None:
+        pause_s = _FIRST_LINE_AFTER_S
+        while not done.wait(pause_s):
+            out.print(text())
+            pause_s = _LINE_EVERY_S
+
+    thread = Thread(target=spin if out.is_interactive else print_lines, daemon=True)
+    thread.start()
+    try:
+        yield
+    finally:
+        done.set()
+        thread.join()

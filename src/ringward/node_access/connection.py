@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import math
 import time
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
@@ -38,6 +39,14 @@ __all__ = [
 ]
 
 _BACKOFF = Backoff(0.05, 2.0, jitter=(0.5, 1.0))  # on top of the node's hint
+
+# A short stall must not cancel minutes of work. Permify disconnects clients after a few pings.
+_PATIENT_PINGS = {
+    "grpc.keepalive_time_ms": 10_000,
+    "grpc.keepalive_timeout_ms": 20_000,
+    "grpc.http2.ping_timeout_ms": 20_000,
+    "grpc.http2.max_pings_without_data": 0,
+}
 
 _M = TypeVar("_M", bound=Message)
 
@@ -83,6 +92,12 @@ class NodeClient(_WaitingConnection):
         return NodeClient(
             self.channels, replace(self.access, token=token, tenant=tenant), busy_wait_s=self._busy_wait_s
         )
+
+    def without_timeout(self) -> NodeClient:
+        """A client whose calls wait as long as the node answers pings. It has its own connection, so close it."""
+        channels = Channels(self.access, list(_PATIENT_PINGS.items()))
+        access = replace(self.access, tenant=self.tenant, timeout_s=math.inf)
+        return NodeClient(channels, access, busy_wait_s=self._busy_wait_s)
 
     def call(self, method: str, request: Message, response: type[_M]) -> _M:
         """The answer of a method such as ``/base.v1.Permission/Check``. Raises CallFailed."""

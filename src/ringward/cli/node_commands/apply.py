@@ -3,12 +3,13 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
+from contextlib import nullcontext
 
 import click
 import grpc
 
 from ringward.cli.arguments import TextForm, texts_to
-from ringward.cli.node_commands.command import ClientCommand
+from ringward.cli.node_commands.command import ALL_OR_NOTHING, ClientCommand, long_running
 from ringward.cli.node_commands.output import output_option, print_one
 from ringward.cli.node_commands.warnings import written_warnings
 from ringward.cli.terminal import give_up, warn
@@ -56,7 +57,12 @@ def apply(
     if change.is_empty:
         raise click.UsageError("nothing to apply; give --require, --forbid, --delete or --write")
     try:
-        response = node.call(APPLY, apply_request(node.tenant, change), ApplyResponse)
+        with (
+            long_running(node, "applying", if_cancelled=f"the change {ALL_OR_NOTHING}")
+            if delete
+            else nullcontext(node) as client
+        ):
+            response = client.call(APPLY, apply_request(node.tenant, change), ApplyResponse)
     except InvalidRequest as error:
         raise click.UsageError(str(error)) from error
     except CallFailed as error:

@@ -3,15 +3,17 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
-from contextlib import contextmanager
+from contextlib import closing, contextmanager, nullcontext
 from pathlib import Path
 from typing import Any
 
 import click
+import grpc
 from click.core import ParameterSource
 
 from ringward.cli.node_commands.contexts import load_contexts
-from ringward.cli.terminal import give_up, print_library_logs
+from ringward.cli.progress import elapsed_shown
+from ringward.cli.terminal import give_up, print_library_logs, warn
 from ringward.model.errors import InvalidRequest
 from ringward.model.history import encode_reason
 from ringward.node_access.connection import (
@@ -26,6 +28,8 @@ from ringward.text.value_forms import parse_duration
 
 FAILED = 2
 """The exit code of a command that got no answer; 1 may be an answer, such as "denied"."""
+
+ALL_OR_NOTHING = "is either complete or has not happened"
 
 TOKEN_VARIABLE = "RINGWARD_TOKEN"  # noqa: S105 - a name; a token on the command line shows in the list of processes
 _FILE = click.Path(path_type=Path, dir_okay=False)
@@ -71,6 +75,22 @@ def connected_to(name: str, *, reason: str = "") -> Iterator[NodeClient]:
     given = click.Command(name, params=options).make_context(name, words).params
     with connected(_access_of({**given, "reason": reason})) as node:
         yield node
+
+
+@contextmanager
+def long_running(node: NodeClient, activity: str, *, if_cancelled: str) -> Iterator[NodeClient]:
+    """Yield a client for calls that may take minutes, and show the elapsed time. Only an explicit --timeout applies.
+
+    if_cancelled: the warning after Ctrl-C or a timeout; empty for none.
+    """
+    is_default = click.get_current_context().get_parameter_source("timeout") is ParameterSource.DEFAULT
+    try:
+        with elapsed_shown(activity), closing(node.without_timeout()) if is_default else nullcontext(node) as client:
+            yield client
+    except (KeyboardInterrupt, CallFailed) as error:
+        if if_cancelled and (isinstance(error, KeyboardInterrupt) or error.code is grpc.StatusCode.DEADLINE_EXCEEDED):
+            warn(f"cancelled; {if_cancelled}")
+        raise
 
 
 def read_file(_context: click.Context, _option: click.Parameter, file: Path | None) -> bytes | None:
@@ -139,7 +159,7 @@ def _options() -> list[click.Parameter]:
         text_option("--tls-name", "Whom its certificate is made out to, if not to HOST.", metavar="NAME"),
         text_option(
             "--timeout",
-            "For each call, and for waiting while the node is busy.",
+            "For each call, and for waiting while the node is busy. Deletions have a limit only if this is given.",
             default="30s",
             callback=read_duration,
             show_default=True,

@@ -15,7 +15,7 @@ from ringward.api.convert import attribute_to_proto, tuple_to_proto
 from ringward.api.rest.json_form import to_object
 from ringward.cli.arguments import DURATION, MOMENT, TextForm, texts_to
 from ringward.cli.node_commands.apply import apply
-from ringward.cli.node_commands.command import FAILED, ClientCommand, connected_to
+from ringward.cli.node_commands.command import ALL_OR_NOTHING, FAILED, ClientCommand, connected_to, long_running
 from ringward.cli.node_commands.output import output_option, print_each, print_one
 from ringward.cli.node_commands.warnings import written_warnings
 from ringward.cli.terminal import confirm, give_up, say_line, warn
@@ -123,9 +123,11 @@ def delete(node: NodeClient, patterns: Sequence[DataPattern], dry_run: bool, yes
             _require_no_userset(node, pattern)
     if wide := [str(pattern) for pattern in patterns if not (pattern.is_relationship or pattern.is_attribute)]:
         confirm(f"Everything that matches {', '.join(wide)} is deleted; --dry-run shows it.", is_confirmed=yes)
+    parts = [patterns[start : start + _PATTERNS_PER_CALL] for start in range(0, len(patterns), _PATTERNS_PER_CALL)]
+    unit = "the deletion" if len(parts) == 1 else f"the deletion of each batch of {_PATTERNS_PER_CALL} patterns"
     try:
-        parts = (patterns[start : start + _PATTERNS_PER_CALL] for start in range(0, len(patterns), _PATTERNS_PER_CALL))
-        responses = [node.call(DELETE, delete_request(node.tenant, part), ApplyResponse) for part in parts]
+        with long_running(node, "deleting", if_cancelled=f"{unit} {ALL_OR_NOTHING}") as client:
+            responses = [client.call(DELETE, delete_request(node.tenant, part), ApplyResponse) for part in parts]
     except CallFailed as error:
         if error.code is not grpc.StatusCode.UNIMPLEMENTED:
             raise

@@ -10,7 +10,7 @@ import click
 import grpc
 
 from ringward.api.rest.json_form import to_object
-from ringward.cli.node_commands.command import FAILED, ClientCommand
+from ringward.cli.node_commands.command import FAILED, ClientCommand, long_running
 from ringward.cli.node_commands.output import output_option, print_one
 from ringward.cli.terminal import confirm, give_up
 from ringward.model.erasure import OTHER_NODES, REDACTED
@@ -102,8 +102,12 @@ def _erase_at(node: NodeClient, addresses: Sequence[str], request: pb.EraseSubje
 
 
 def _call(node: NodeClient, address: str, request: pb.EraseSubjectRequest) -> pb.EraseSubjectResponse:
+    activity, warning = ("searching", "") if request.dry_run else ("erasing", "the erasure may be partial; repeat it")
     try:
-        with connected(replace(node.access, address=address)) as client:
+        with (
+            connected(replace(node.access, address=address)) as other,
+            long_running(other, activity, if_cancelled=warning) as client,
+        ):
             return client.call("/ringward.v1.Erasure/Erase", request, pb.EraseSubjectResponse)
     except CallFailed as error:
         if error.code is not grpc.StatusCode.UNIMPLEMENTED:

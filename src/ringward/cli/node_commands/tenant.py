@@ -5,7 +5,7 @@ from __future__ import annotations
 import click
 
 from ringward.api.rest.json_form import to_object
-from ringward.cli.node_commands.command import ClientCommand
+from ringward.cli.node_commands.command import ALL_OR_NOTHING, ClientCommand, long_running
 from ringward.cli.node_commands.output import output_option, print_each, print_one
 from ringward.cli.terminal import confirm
 from ringward.node_access.connection import NodeClient
@@ -46,7 +46,8 @@ def delete(node: NodeClient, tenant_id: str, yes: bool, output: str) -> None:
     """Delete a tenant with its schemas, relationships, attributes and bundles."""
     confirm(f"All schemas and data of {tenant_id!r} at {node.address} are deleted.", is_confirmed=yes)
     request = pb.TenantDeleteRequest(id=tenant_id)
-    node.call("/base.v1.Tenancy/Delete", request, pb.TenantDeleteResponse)
+    with long_running(node, "deleting", if_cancelled=f"the deletion {ALL_OR_NOTHING}") as client:
+        client.call("/base.v1.Tenancy/Delete", request, pb.TenantDeleteResponse)
     print_one({"id": tenant_id}, f"deleted {tenant_id}", output)
 
 
