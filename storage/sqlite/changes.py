@@ -150,7 +150,7 @@ def _expire_matching(
 def _matching(table: Table, tenant: str, where: DataFilter) -> tuple[str, str, list[str]]:
     """Return the table with its index, the condition and the parameters for the live rows that match a filter."""
     restriction = restriction_of(where)
-    indexes = table.indexes_for(restriction)
+    indexes = table.indexes_for(restriction) or [index for index in table.indexes if index.columns[0] in restriction]
     index = indexes[0].name if indexes else f"{table.name}_by_tenant"
     condition = f"tenant = ?{condition_of(restriction)} AND expired = {LIVE}"
     return f"{table.name} INDEXED BY {index}", condition, [tenant, *parameters_of(restriction)]
