@@ -123,6 +123,10 @@ class Indexes:
                 self._queue.put_nowait(tenant)
         return None
 
+    def is_loading(self, name: str) -> bool:
+        """Whether a tenant is being loaded, or waits for that."""
+        return self._heads.known(name) in self._wanted
+
     def shrink_hot(self) -> None:
         """Evict the hot entities that exceed the budget."""
         self.hot.shrink(self.max_bytes - self._complete_bytes)
