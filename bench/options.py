@@ -41,6 +41,8 @@ class BenchOptions:
     overload: bool = False
     company: bool = False
     writes: bool = False
+    large: bool = False
+    keep: Path | None = None
     cpu_limit: float = 0.0
 
     @property
@@ -51,5 +53,6 @@ class BenchOptions:
             "overload": self.overload,
             "company": self.company,
             "writes": self.writes,
+            "large": self.large,
         }
         return next((name for name, is_chosen in chosen.items() if is_chosen), None)

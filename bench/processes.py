@@ -114,6 +114,11 @@ def peak_bytes(pids: Iterable[int]) -> int:
     return (own_kb + shared_kb) * 1024
 
 
+def reset_peak(pid: int) -> None:
+    """Lower the highest memory of a process to what it holds now."""
+    Path(f"/proc/{pid}/clear_refs").write_text("5")
+
+
 def is_port_free(port: int) -> bool:
     """Whether a server could bind this loopback port now, for both TCP and UDP."""
     with socket.socket() as stream, socket.socket(type=socket.SOCK_DGRAM) as datagram, suppress(OSError):

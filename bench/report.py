@@ -101,7 +101,7 @@ def _tables(run: BenchRun, results: Sequence[TargetResult]) -> Iterator[ReportTa
     yield ReportTable("Systems", ("system", "version", "settings"), systems)
     if run.measures:
         measures = [(name, f"{value:.4g}") for name, value in run.measures.items()]
-        yield ReportTable("Starting and idling", ("what", "figure"), measures)
+        yield ReportTable("Starting and idling" if run.rows else "Measures", ("what", "figure"), measures)
 
 
 def _row_cells(row: ResultRow, names: Sequence[str]) -> Iterator[str]:

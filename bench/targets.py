@@ -88,6 +88,7 @@ class MeasureTarget:
     measure: str
     at_most: float
     source: str
+    benchmark: Literal["large"] | None = None
 
 
 @dataclass(frozen=True, slots=True)
@@ -99,9 +100,9 @@ class Targets:
 
     def of_benchmark(self, name: str | None) -> Targets:
         """The targets that name this benchmark; if there are none, those that name no benchmark."""
-        if name and (named := [each for each in self.target if each.benchmark == name]):
-            return Targets(named)
-        return replace(self, target=[each for each in self.target if each.benchmark is None])
+        target = [each for each in self.target if each.benchmark == name]
+        measure = [each for each in self.measure if each.benchmark == name]
+        return Targets(target, measure) if target or measure or name is None else self.of_benchmark(None)
 
 
 class Outcome(Enum):

@@ -62,7 +62,7 @@ async def limited_index(running: RunningSystem, endpoint: BenchEndpoint, workloa
     if "index" in running.features:
         await running.restart(None)  # the index shall hold no other dataset
         await warm_up_tenants(running, endpoint, workload)
-        await _require_complete(running)
+        await require_complete(running)
         sizes = [await read_metric(address, "ringward_index_bytes") for address in running.metrics]
         budget = round(max(sizes) * workload.index_share)
     await running.restart(budget)
@@ -98,7 +98,7 @@ async def measure_loading(running: RunningSystem, endpoint: BenchEndpoint, workl
             loaded.cancel()
     if result.errors:
         raise RequestFailed(", ".join(result.errors), "checks failed while the tenant was loading")
-    await _require_complete(running)
+    await require_complete(running)
     relationships = await _total(running, "ringward_index_relationships")
     return {
         "time to load, s": result.ended_s - began_s,
@@ -108,7 +108,8 @@ async def measure_loading(running: RunningSystem, endpoint: BenchEndpoint, workl
     }
 
 
-async def _require_complete(running: RunningSystem) -> None:
+async def require_complete(running: RunningSystem) -> None:
+    """Raise IndexNotLoaded unless a node holds a whole tenant."""
     if not await _total(running, "ringward_index_tenants", state="complete"):
         raise IndexNotLoaded("no tenant was loaded completely; raise --service-permission-index-max-size")
 

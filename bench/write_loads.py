@@ -8,6 +8,7 @@ from __future__ import annotations
 import asyncio
 import time
 from array import array
+from collections.abc import Iterable
 from dataclasses import replace
 from itertools import islice, takewhile
 from pathlib import Path
@@ -21,9 +22,11 @@ from ringward.bench.workloads.drive import DriveData
 from ringward.bench.workloads.drive_operations import DriveWrites
 from ringward.bench.workloads.workload import Workload
 from ringward.cluster.task_group import all_results
+from ringward.model.tuples import RelationTuple
+
+LONGEST_S = 1_800.0  # of an import or a delete
 
 _FLOOD_CALLERS = 32
-_LONGEST_S = 1_800.0  # of an import or a delete
 _NEW_TENANT = DriveData(100)
 
 
@@ -70,7 +73,7 @@ class NeighbourLoad:
 
         deleting = asyncio.create_task(delete())
         try:
-            result = await self._send(_LONGEST_S, until=deleting)
+            result = await self._send(LONGEST_S, until=deleting)
             await deleting
         finally:
             deleting.cancel()
@@ -90,9 +93,7 @@ class ImportLoad:
         self._running = running
         self._file = folder / "relationships.csv"
         rows = (row for each in workload.source.operations(0, 1) if isinstance(each, Write) for row in each.tuples)
-        with self._file.open("w", encoding="utf-8") as file:
-            file.write("entity,relation,subject\n")
-            file.writelines(f"{row.entity},{row.relation},{row.subject}\n" for row in islice(rows, workload.items))
+        write_csv(self._file, islice(rows, workload.items))
 
     async def warm_up(self, schedule: Schedule, warm_up_s: float) -> None:  # noqa: ARG002
         """Create a tenant that has none of the tuples. Raises RequestFailed."""
@@ -105,8 +106,15 @@ class ImportLoad:
         assert self._running.program is not None
         command, began_s = (self._running.program, "import", self._file, *self._options), time.monotonic()
         try:
-            await run_program(command, log=self._file.with_suffix(".log"), within_s=_LONGEST_S)
+            await run_program(command, log=self._file.with_suffix(".log"), within_s=LONGEST_S)
         except NotStarted as error:
             raise GeneratorFailed(str(error)) from error
         ended_s = time.monotonic()
         return LoadResult(began_s, ended_s, sent=1, latencies_s=array("d", [ended_s - began_s]))
+
+
+def write_csv(path: Path, rows: Iterable[RelationTuple]) -> None:
+    """Write a file for ``ringward import``."""
+    with path.open("w", encoding="utf-8") as file:
+        file.write("entity,relation,subject\n")
+        file.writelines(f"{row.entity},{row.relation},{row.subject}\n" for row in rows)

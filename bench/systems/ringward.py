@@ -7,13 +7,14 @@ import math
 import sys
 import time
 from collections.abc import AsyncIterator, Mapping
-from contextlib import AsyncExitStack, asynccontextmanager
+from contextlib import AbstractAsyncContextManager, AsyncExitStack, asynccontextmanager
 from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Literal
 
 from ringward.bench.node_metrics import MetricsUnavailable, read_metric
 from ringward.bench.operations import Dataset, Feature
+from ringward.bench.postgres_server import PostgresServer
 from ringward.bench.processes import family, free_ports, resident_bytes
 from ringward.bench.results import Parameter
 from ringward.bench.systems.permify import CACHE_OPTIONS, PermifyEndpoint, load_tenant
@@ -85,6 +86,10 @@ class RingwardSystem:
                 processes["database"] = server.pid
             yield await stack.enter_async_context(self._nodes(folder, store, database, processes))
 
+    def start_on(self, server: PostgresServer, folder: Path) -> AbstractAsyncContextManager[RunningSystem]:
+        """Run the nodes over the existing tables of a server. Raises NotStarted."""
+        return self._nodes(folder, f"--database-uri={server.uri()}", None, {"database": server.pid})
+
     @asynccontextmanager
     async def _nodes(
         self, folder: Path, store: str, database: BenchDatabase | None, processes: dict[str, int]
@@ -137,6 +142,7 @@ class RingwardSystem:
                 features,
                 restart,
                 program=self._program,
+                addresses=grpc,
             )
 
     async def _features(self, folder: Path) -> frozenset[Feature]:

@@ -71,7 +71,7 @@ class RunningSystem:
     the one before; raises CallFailed. processes: ids of server and database, empty if they run elsewhere. measures:
     figures of its start. metrics: addresses of Ringward's metrics. restart: starts the nodes again at the same
     addresses, with limits for their index and their cache if given, and updates ``processes``. peer_counts: reads the
-    counters of a peer. program: the ``ringward`` command of its build.
+    counters of a peer. program: the ``ringward`` command of its build. addresses: of Ringward's gRPC ports.
     """
 
     version: str
@@ -84,6 +84,7 @@ class RunningSystem:
     restart: Restart | None = None
     peer_counts: Callable[[], Awaitable[CheckCounts]] | None = None
     program: Path | None = None
+    addresses: Sequence[str] = ()
 
     async def check_counts(self) -> CheckCounts | None:
         """Its counters now; None if it has none. Raises MetricsUnavailable."""

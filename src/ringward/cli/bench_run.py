@@ -21,6 +21,7 @@ from ringward.bench.cache_memory import MEASURE, bytes_per_answer
 from ringward.bench.cpu_limit import CpuLimitUnavailable, try_cpu_limit
 from ringward.bench.figures import FIGURES, medians_of
 from ringward.bench.key_cost import KEY_COST, scoped_key_cost_us
+from ringward.bench.large_tenant import LargeTenantRunner
 from ringward.bench.options import BenchOptions
 from ringward.bench.overload import overload_table
 from ringward.bench.postgres_server import PostgresMissing
@@ -48,7 +49,8 @@ def run_bench(options: BenchOptions, *, output: Path, targets_file: Path | None,
         options = _with_possible_limit(options)
     try:
         targets = read_targets(targets_file or TARGETS).of_benchmark(options.benchmark)
-        workloads, systems = choose_workloads(options), choose_systems(options)
+        large = LargeTenantRunner(options) if options.large else None
+        workloads, systems = () if large else choose_workloads(options), choose_systems(options)
     except (OSError, ValueError) as error:
         give_up(str(error))
     if is_list:
@@ -62,7 +64,8 @@ def run_bench(options: BenchOptions, *, output: Path, targets_file: Path | None,
         )
     finally:
         compared = compare_with_targets(results, targets)
-        _write_report(results, compared, output)
+        if results.rows or (large and results.measures):  # an empty report must not replace an older one
+            _write_report(results, compared, output)
     for table in share_tables(results, targets):
         say(f"\n{table.title}")
         TextTable(table.columns, table.rows, numbers=frozenset(range(2, len(table.columns) - 1))).print()
@@ -94,7 +97,7 @@ def load_cluster(options: BenchOptions, cluster: RunningCluster, *, output: Path
             failures += Counter({**sample.errors, "not sent": sample.dropped})
         if counts := ", ".join(f"{count} {status}" for status, count in failures.items()):
             problems.append(f"{row.workload}: requests failed: {counts}")
-    if output is not None:
+    if output is not None and results.rows:
         _write_report(results, (), output)
     return _exit_code(problems, is_complete=is_complete)
 
@@ -125,6 +128,8 @@ def _new_run(options: BenchOptions) -> BenchRun:
     }
     if options.cpu_limit or options.scale_out or options.overload:
         conditions["CPU limit"] = f"{options.cpu_limit:g} cores for each server" if options.cpu_limit else "none"
+    if options.large:
+        conditions |= {"samples": str(options.runs), "load generators": "1 on this machine"}
     began = datetime.now(UTC).isoformat(timespec="seconds")
     return BenchRun(machine(), began, shlex.join(words), conditions=conditions)
 
@@ -186,6 +191,9 @@ def _measure(
         nonlocal is_stopped
         try:
             async with broken_off_by(stop):
+                if options.large:
+                    await LargeTenantRunner(options).run(results, problems, ProgressBar(progress), Path(folder))
+                    return
                 if is_check:  # two targets are measured in this process
                     results.measures[f"ringward: {MEASURE}"] = await bytes_per_answer()
                     results.measures[f"ringward: {KEY_COST}"] = scoped_key_cost_us()
@@ -203,6 +211,10 @@ def _measure(
 
 
 def _print_list(workloads: Sequence[Workload], systems: Sequence[BenchSystem], options: BenchOptions) -> None:
+    if options.large:
+        large = LargeTenantRunner(options)
+        say("\n".join(f"{part} tuples={size}" for size, parts in large.parts.items() for part in parts))
+        return
     names = ", ".join(" ".join((each.name, *(f"{k}={v}" for k, v in each.parameters.items()))) for each in systems)
 
     def load(workload: Workload) -> str:
@@ -215,9 +227,6 @@ def _print_list(workloads: Sequence[Workload], systems: Sequence[BenchSystem], o
 
 
 def _write_report(results: BenchRun, compared: Sequence[TargetResult], folder: Path) -> None:
-    """Write the report, unless nothing was measured: there may be an older one."""
-    if not results.rows:
-        return
     logging.getLogger("matplotlib.font_manager").setLevel(logging.ERROR)  # it warns that its first start takes long
     from ringward.bench.report import write_report  # noqa: PLC0415 - plots would take memory during the run
 

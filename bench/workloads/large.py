@@ -1,0 +1,79 @@
+"""Generates a tenant of any size from copies of one drive, and requests that are spread over all copies.
+
+Each copy has its own UUIDs, so a request does the same logical work at every size.
+"""
+
+from __future__ import annotations
+
+import hashlib
+import random
+from collections.abc import Iterator
+from dataclasses import dataclass
+from itertools import count
+from uuid import UUID
+
+from ringward.bench.operations import Check, LookupEntities
+from ringward.bench.workloads.drive import DriveData
+from ringward.model.check import Question
+from ringward.model.tuples import EntityRef, RelationTuple, SubjectRef
+
+COPY_SIZE = 100_000
+
+UUID_SQL = "md5(copy || {})::uuid::text"
+"""``uuid_of`` in SQL, to be formatted with the column of the name."""
+
+
+def uuid_of(copy: int, name: str) -> str:
+    """The id in one copy of an entity such as ``d17``."""
+    return str(UUID(bytes=hashlib.md5(f"{copy}{name}".encode(), usedforsecurity=False).digest()))
+
+
+@dataclass(frozen=True, slots=True)
+class LargeData:
+    """About ``size`` tuples, rounded to whole copies."""
+
+    size: int
+
+    @property
+    def drive(self) -> DriveData:
+        """The data that is copied."""
+        return _SparseDrive(min(self.size, COPY_SIZE))
+
+    @property
+    def copies(self) -> int:
+        """The number of copies."""
+        return round(self.size / self.drive.size)
+
+    def new_tuples(self) -> Iterator[RelationTuple]:
+        """The tuples of further copies, without end."""
+        for copy in count(self.copies):
+            for row in self.drive.tuples():
+                yield row._replace(entity_id=uuid_of(copy, row.entity_id), subject_id=uuid_of(copy, row.subject_id))
+
+    def checks(self) -> Iterator[Check]:
+        """The drive's questions with their answers, each in a random copy. None is repeated."""
+        chance, drive = random.Random(1), self.drive
+        for question in drive.questions():
+            copy = chance.randrange(self.copies)
+            document = EntityRef("document", uuid_of(copy, question.entity.id))
+            user = SubjectRef("user", uuid_of(copy, question.subject.id))
+            yield Check(Question(document, question.permission, user), drive.is_allowed(question))
+
+    def lookups(self) -> Iterator[LookupEntities]:
+        """The documents of each user of the drive, in a random copy."""
+        chance = random.Random(2)
+        for number in range(self.drive.users):
+            user = SubjectRef("user", uuid_of(chance.randrange(self.copies), f"u{number}"))
+            yield LookupEntities("document", "view", user)
+
+
+class _SparseDrive(DriveData):
+    """Has more users and documents: 0.46 distinct ids for each tuple."""
+
+    @property
+    def users(self) -> int:
+        return self.size * 108 // 1_000
+
+    @property
+    def documents(self) -> int:
+        return self.size * 31 // 100
