@@ -3,6 +3,9 @@
 That interval is extended lazily, when a later step is asked for and the log shows no relevant change in between. So a
 write costs nothing here, however many entries it invalidates (docs/adr/0010-the-exact-cache.md).
 
+Most questions are never repeated, so a cheap entry starts on *probation*, a short FIFO queue as in S3-FIFO. At the end
+of the queue it is dropped, unless it was used again or the ghost filter shows that its key was dropped before.
+
 Answers and sub-checks may each fill the whole cache while the others need no room. Otherwise each has half of it, so
 that the many sub-checks never push out what callers ask for. The windows of lookups (``lookup_cache.py``) may use free
 room too, and up to a quarter of a full cache; the halves are of the rest.
@@ -10,10 +13,12 @@ room too, and up to a quarter of a full cache; the halves are of the rest.
 
 from __future__ import annotations
 
-from collections import OrderedDict
+from array import array
+from collections import OrderedDict, deque
 from collections.abc import Sequence
 from dataclasses import dataclass, replace
 from hashlib import blake2b
+from itertools import combinations
 from math import inf
 from typing import NamedTuple
 
@@ -32,6 +37,12 @@ CacheKey = str
 _ENTRY_BYTES = 440  # an entry and its decision, its place in a table, and its key and tuple when empty
 _ENTITY_BYTES = 8  # the keys themselves mostly belong to the index
 _TEXT_BYTES = 57
+
+_PROBATION_ANSWERS = 10_000
+_PROBATION_SUB_CHECKS = 5_000  # both together take about 10 MB
+_COSTLY_COUNT = 100  # visited members; a check of a document in nested folders and groups visits up to 50
+_MAX_GHOSTS = 4_000_000
+_GHOST_MASKS = [1 << a | 1 << b | 1 << c for a, b, c in combinations(range(30), 3)]
 
 
 def scope_of(tenant: str, at: ResolvedRequest, context_digest: str) -> str:
@@ -90,7 +101,7 @@ class CacheCounts:
 
 
 class CacheEntry:
-    """A decision that holds from step ``since`` to step ``until`` of a tenant's log. hits: by callers."""
+    """A decision that holds from step ``since`` to step ``until`` of a tenant's log. hits: how often it was reused."""
 
     __slots__ = ("decision", "hits", "log", "since", "size_bytes", "until")
 
@@ -106,19 +117,54 @@ class CacheEntry:
             self.size_bytes += sum(map(len, decision.reason)) + _TEXT_BYTES * len(decision.reason)
 
 
+class GhostFilter:
+    """A blocked Bloom filter of keys, at 4 bytes each, that is cleared when full. Under 1 % of new keys seem known."""
+
+    def __init__(self, capacity: int) -> None:
+        self._capacity = capacity
+        self._words = array("I")
+        self._room = 0
+
+    def test_and_add(self, key: CacheKey) -> bool:
+        """Add a key, and return whether it was there already."""
+        if not self._room:
+            self._words, self._room = array("I", [0]) * self._capacity, self._capacity
+        rest, place = divmod(hash(key), self._capacity)
+        word, mask = self._words[place], _GHOST_MASKS[rest % len(_GHOST_MASKS)]
+        if word & mask == mask:
+            return True
+        self._words[place] = word | mask
+        self._room -= 1
+        return False
+
+
 class CacheTable(OrderedDict[CacheKey, CacheEntry]):
-    """Entries from the least to the most recently used. For the counters see ``CacheCounts``."""
+    """Entries from the least to the most recently used. For the counters see ``CacheCounts``.
 
-    __slots__ = ("asked", "closed", "evicted", "given", "size_bytes")
+    probation: the keys of the newest cheap entries, oldest first. Some may have been evicted.
+    """
 
-    def __init__(self) -> None:
+    __slots__ = ("asked", "closed", "evicted", "given", "max_probation", "probation", "size_bytes")
+
+    def __init__(self, max_probation: int) -> None:
         super().__init__()
+        self.max_probation = max_probation
+        self.probation: deque[CacheKey] = deque()
         self.size_bytes = self.asked = self.given = self.closed = self.evicted = 0
 
     def evict(self) -> None:
         """Remove the least recently used entry."""
         self.size_bytes -= self.popitem(last=False)[1].size_bytes
         self.evicted += 1
+        if len(self.probation) > len(self):
+            self.probation.popleft()
+
+    def drop_unused(self, ghosts: GhostFilter) -> None:
+        """End the oldest hundredth of the probations. One at a time would cost more, in misses of the CPU's cache."""
+        keys = [self.probation.popleft() for _ in range(self.max_probation // 100 + 1)]
+        for key, entry in zip(keys, list(map(self.get, keys)), strict=True):
+            if entry and not entry.hits and not ghosts.test_and_add(key) and self.pop(key, None):
+                self.size_bytes -= entry.size_bytes
 
 
 class WindowsEntry(NamedTuple):
@@ -138,10 +184,11 @@ class AnswerCache:
     def __init__(self, *, max_bytes: int, max_entries: int) -> None:
         self.max_bytes = max_bytes
         self.max_entries = max_entries
-        self.answers = CacheTable()
-        self.sub_checks = CacheTable()
+        self.answers = CacheTable(_PROBATION_ANSWERS)
+        self.sub_checks = CacheTable(_PROBATION_SUB_CHECKS)
         self.windows: OrderedDict[CacheKey, WindowsEntry] = OrderedDict()
         self.window_bytes = 0
+        self._ghosts = GhostFilter(min(max_bytes // _ENTRY_BYTES, _MAX_GHOSTS))
 
     def __repr__(self) -> str:
         return f"AnswerCache({len(self.answers)} answers and {len(self.sub_checks)} sub-checks)"
@@ -197,8 +244,12 @@ class AnswerCache:
         if (known := table.get(key)) is not None:
             if known.log is entry.log and known.until > entry.until:
                 return
-            entry.hits = known.hits
+            entry.hits = known.hits + 1
             table.size_bytes -= table.pop(key).size_bytes
+        elif decision.count < _COSTLY_COUNT and not at.has_read:
+            if len(table.probation) >= table.max_probation:
+                table.drop_unused(self._ghosts)
+            table.probation.append(key)
         table[key] = entry
         table.size_bytes += entry.size_bytes
         if len(self.answers) > self.max_entries:

@@ -35,12 +35,13 @@ class ResolvedRequest:
     tenant: None if only the store can answer. step: of the tenant's invalidation log, whose data the snapshot shows;
     None if it is older or has a time. scope: of its cache keys, if computed. owns_keys: its decisions may hold entity
     keys that no index shares, which then count as memory of the cache. max_steps: see ``CheckRun.start``.
+    has_read: its evaluation has waited for facts, so its decisions are costly.
     """
 
-    __slots__ = ("max_steps", "owns_keys", "plan", "scope", "snapshot", "state", "step", "tenant")
+    __slots__ = ("has_read", "max_steps", "owns_keys", "plan", "scope", "snapshot", "state", "step", "tenant")
 
     def __init__(self, state: State, plan: Plan, tenant: TenantHead | None = None) -> None:
-        self.state, self.plan, self.scope, self.owns_keys = state, plan, "", False
+        self.state, self.plan, self.scope, self.owns_keys, self.has_read = state, plan, "", False, False
         self.snapshot = snapshot = state.snapshot
         self.tenant = tenant = tenant if state.database else None
         self.step = tenant.log.step if tenant and not snapshot.time and snapshot.covers(tenant.changed_at) else None

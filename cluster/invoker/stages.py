@@ -18,7 +18,9 @@ from ringward.engine.records import EntityKey
 from ringward.model.check import NO_CONTEXT, CheckRequest
 from ringward.model.current_call import wants_reasons
 from ringward.model.errors import AuthzError
+from ringward.model.snapshot import Snapshot
 from ringward.model.tuples import SubjectRef
+from ringward.storage.reads import EntityRead, Facts
 from ringward.storage.versions import IndexedStore
 from ringward.telemetry.histogram import Histogram
 from ringward.telemetry.spans import current_span, set_attribute
@@ -154,6 +156,11 @@ class RequestMemory(IndexReader):
         IndexReader.__init__(self, store, indexes, at)
         self._cache = cache
         self._scope = scope
+
+    async def read(self, tenant: str, snapshot: Snapshot, reads: Sequence[EntityRead]) -> Sequence[Facts]:
+        """See ``GraphReader``."""
+        self._at.has_read = True
+        return await super().read(tenant, snapshot, reads)
 
     def find(self, subject: SubjectRef, entity: EntityKey, name: str) -> Decision | None:
         """See ``CheckMemory``."""

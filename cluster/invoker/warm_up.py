@@ -65,6 +65,7 @@ class WarmUp:
         """Evaluate and cache the questions of another node. Raises the errors of the store."""
         for start in range(0, len(requests), _CHECKS_AT_ONCE):
             await all_results(map(self._evaluate, requests[start : start + _CHECKS_AT_ONCE]))
+            self._cache.answers.probation.clear()  # their hits were on the other node
 
     async def _evaluate(self, request: CheckRequest) -> None:
         with suppress(*OF_THE_REQUEST):  # its schema version may be gone

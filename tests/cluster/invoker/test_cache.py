@@ -154,8 +154,9 @@ async def test_the_size_covers_the_memory_of_entries(storage, index_bytes):
         await pipeline.can(*range(20))
         gc.collect()
         estimate, before = pipeline.cache.counts.size_bytes, tracemalloc.get_traced_memory()[0]
-        pipeline.cache.answers.clear()
-        pipeline.cache.sub_checks.clear()
+        for table in (pipeline.cache.answers, pipeline.cache.sub_checks):
+            table.clear()
+            table.probation.clear()
         freed = before - tracemalloc.get_traced_memory()[0]
     finally:
         tracemalloc.stop()
