@@ -3,6 +3,7 @@
 Each question has an owner (``placement.py``), whose cache has the answer if anybody asked before. If the owner gives no
 answer, this node does. So owners that are gone, or about which nodes disagree, cost cache hits and never an answer.
 A node that cannot read the head still forwards checks, since their owners may reach the database.
+While an owner loads a tenant, a node that holds it answers instead (``handover.py``).
 """
 
 from __future__ import annotations
@@ -11,6 +12,7 @@ from collections.abc import Callable
 from dataclasses import dataclass
 from functools import partial
 
+from ringward.cluster.invoker.handover import Handover
 from ringward.cluster.invoker.head_tracker import HeadTracker
 from ringward.cluster.invoker.index.indexes import Indexes
 from ringward.cluster.invoker.placement import Placement, RingSource
@@ -45,8 +47,8 @@ _MAX_FORWARDED_CONTEXT = 1_000  # tuples and attributes
 class RoutingCounts:
     """What became of checks since the node started; each is in one of the first three.
 
-    owned: this node is the owner. near: another one is, but the question is hot or cheap, or the owner is avoided.
-    passed_on: another one was asked.
+    owned: this node is the owner. near: another one is, but the question is hot or cheap, or the owner is avoided
+    or loading. passed_on: another one was asked.
     unanswered: how many of these it gave no answer to, so that this node did; bad requests aside.
     """
 
@@ -77,6 +79,7 @@ class RoutedChecker:
         forwards_all: bool = True,
     ) -> None:
         self.placement = Placement(rings)
+        self.handover = Handover(rings, me, heads=heads, indexes=indexes)
         self.counts = RoutingCounts()
         self.is_avoided: Callable[[str], bool] = lambda _: False
         self._local = local
@@ -89,14 +92,17 @@ class RoutedChecker:
 
     def check(self, request: CheckRequest, wanted: StateRequest, at: ResolvedRequest) -> Checked:
         """As ``Checker.check``."""
-        owner = self._owner_of(request)
-        if owner == self._me:
-            self.counts.owned += 1
+        owner, node = self._route(request)
+        if node == self._me:
+            if owner == node:
+                self.counts.owned += 1
+            else:
+                self.counts.near += 1
             return self._local.check(request, at)
         results: Checked | None = None if self._forwards_all else self._cheap_results(request, at)
         if results is None:
-            if not self._avoids(owner) and (len(request.questions) > 1 or not self._is_hot(request)):
-                return self.forward(owner, request, wanted, at.state, partial(self._local.check, request, at))
+            if not self._avoids(node) and (len(request.questions) > 1 or not self._is_hot(request)):
+                return self.forward(node, request, wanted, at.state, partial(self._local.check, request, at))
             results = self._local.check(request, at)
         self.counts.near += 1
         set_attribute(CACHE, "near")
@@ -104,7 +110,8 @@ class RoutedChecker:
 
     def check_without_head(self, request: CheckRequest, wanted: StateRequest, here: Pending[CheckResults]) -> Checked:
         """As ``check``, for a request that this node cannot resolve now."""
-        if (owner := self._owner_of(request)) != self._me:
+        owner, _ = self._route(request)
+        if owner != self._me:
             return self.forward(owner, request, wanted, None, lambda: here)
         self.counts.owned += 1
         return here
@@ -121,8 +128,8 @@ class RoutedChecker:
         known = self._heads.known(tenant)
         if _is_large(context) or (known is not None and self._indexes.find(known) is not None):
             return None
-        holder = self.placement.holder(tenant, about, me=self._me)
-        return None if holder and self._avoids(holder) else holder
+        holder = self.handover.node_for(self.placement.holder(tenant, about, me=self._me) or self._me, tenant, about)
+        return None if holder == self._me or self._avoids(holder) else holder
 
     def count_replayed(self, request: CheckRequest) -> None:
         """Count a request whose response was sent again without ``check``."""
@@ -150,10 +157,13 @@ class RoutedChecker:
         """Without the database a slow owner is better than none."""
         return self.is_avoided(owner) and not self._heads.outage.is_lost
 
-    def _owner_of(self, request: CheckRequest) -> str:
+    def _route(self, request: CheckRequest) -> tuple[str, str]:
+        """The owner of a request, and the node that answers for it now."""
         if request.context is not NO_CONTEXT and _is_large(request.context):
-            return self._me
-        return self.placement.place(request.tenant, request.questions[0])
+            return self._me, self._me
+        question = request.questions[0]
+        owner = self.placement.place(request.tenant, question)
+        return owner, self.handover.node_for(owner, request.tenant, question.subject)
 
     def _is_hot(self, request: CheckRequest) -> bool:
         """Count a single question that is passed on. Two that share a hash count as one, and may be kept needlessly."""

@@ -4,17 +4,18 @@ from __future__ import annotations
 
 import asyncio
 import secrets
-from collections.abc import AsyncIterator, Mapping
+from collections.abc import AsyncIterator, Collection, Mapping
 from contextlib import asynccontextmanager
 
 from google.protobuf.message import DecodeError
 from grpc import StatusCode
 
+from ringward.cluster.invoker.handover import Holdings
 from ringward.cluster.invoker.results import NoAnswer
 from ringward.cluster.invoker.warm_up import HotEntries
 from ringward.cluster.member import Member
 from ringward.cluster.peers.handshake import Handshake, HandshakeResult
-from ringward.cluster.peers.node_info import CARD, FORWARD, WARM, NodeInfo, PeerRefused, node_info_from_proto
+from ringward.cluster.peers.node_info import CARD, FORWARD, HOLDINGS, WARM, NodeInfo, PeerRefused, node_info_from_proto
 from ringward.cluster.peers.settings import PeerSettings
 from ringward.cluster.peers.wire import hot_question_from_proto
 from ringward.proto.dispatch.v1 import dispatch_pb2 as pb
@@ -73,6 +74,15 @@ class PeerClient:
                 except (DecodeError, ValueError) as error:
                     raise NoAnswer(f"{address} has sent answers that cannot be read") from error
         return found
+
+    async def fetch_holdings(self, address: str, tenants: Collection[str]) -> Holdings:
+        """Which of these tenants a peer holds or is loading."""
+        raw = await self.request(address, HOLDINGS, pb.HoldingsRequest(tenants=tenants).SerializeToString())
+        try:
+            response = pb.HoldingsResponse.FromString(raw)
+        except DecodeError as error:
+            raise NoAnswer(f"{address} has sent holdings that cannot be read") from error
+        return Holdings(set(response.held), set(response.loading))
 
     @asynccontextmanager
     async def _call(

@@ -61,6 +61,7 @@ SERVICE = pb.DESCRIPTOR.services_by_name["Peer"].full_name
 FORWARD = f"/{SERVICE}/Answer"
 CARD = f"/{SERVICE}/Card"
 WARM = f"/{SERVICE}/Warm"
+HOLDINGS = f"/{SERVICE}/Holdings"
 LEAVE = f"/{SERVICE}/Leave"
 DESCRIBE = f"/{SERVICE}/Describe"
 OWNER = f"/{SERVICE}/Owner"

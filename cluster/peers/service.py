@@ -14,6 +14,7 @@ from cachetools import TTLCache
 from google.protobuf.message import DecodeError
 from grpc import StatusCode
 
+from ringward.cluster.invoker.handover import Holdings
 from ringward.cluster.invoker.warm_up import HotEntries
 from ringward.cluster.member import Member
 from ringward.cluster.peers.admin import ClusterAdmin, admin_methods
@@ -21,6 +22,7 @@ from ringward.cluster.peers.handshake import Handshake, HandshakeResult, UsedPro
 from ringward.cluster.peers.node_info import (
     CARD,
     FORWARD,
+    HOLDINGS,
     LEAVE,
     SERVICE,
     WARM,
@@ -40,7 +42,7 @@ from ringward.transport.health import CHECK_HEALTH, WATCH_HEALTH, HealthService
 
 log = structlog.get_logger(__name__)
 
-_BY_OWN_ADDRESS = frozenset({FORWARD, WARM, LEAVE})  # by the other methods nodes and people learn the address
+_BY_OWN_ADDRESS = frozenset({FORWARD, WARM, HOLDINGS, LEAVE})  # by the others nodes and people learn the address
 _QUESTIONS_PER_MESSAGE = 100  # to a node that joins; some 10 kB
 _REMEMBERED_S = 60.0
 _MOST_REFUSED = 64  # callers with ever new addresses fill no log
@@ -57,9 +59,10 @@ class PeerService:
 
     info: what the node says of itself now. on_leave: called with the address of a peer that is about to leave.
     hot_entries: for a node that joins, up to a number of questions. admin: for ``ringward cluster``, if it is served.
+    holdings: see ``Handover.holdings``.
     """
 
-    def __init__(
+    def __init__(  # noqa: PLR0913 - one callback for each method
         self,
         new_call: NewCall,
         handshake: Handshake,
@@ -68,6 +71,7 @@ class PeerService:
         info: Callable[[], NodeInfo],
         on_leave: Callable[[str], None],
         hot_entries: Callable[[Member, int], Awaitable[HotEntries]],
+        holdings: Callable[[Sequence[str]], Holdings] = lambda _: Holdings((), ()),
         admin: ClusterAdmin | None = None,
     ) -> None:
         self._new_call = new_call
@@ -76,6 +80,7 @@ class PeerService:
         self._info = info
         self._on_leave = on_leave
         self._hot_entries = hot_entries
+        self._holdings = holdings
         self._admin = admin
         self._answered_on_closed = 0
         self._open: set[PeerRequestHandler] = set()
@@ -96,6 +101,7 @@ class PeerService:
             _method(FORWARD, self._answer_stream, MethodKind.BIDI_STREAMING),
             _method(CARD, self._send_info),
             _method(WARM, self._send_hot_entries),
+            _method(HOLDINGS, self._send_holdings),
             _method(LEAVE, self._note_leave),
             *(_method(name, partial(self._answer_unary, name, answer)) for name, answer in unary.items()),
             _method(CHECK_HEALTH, self._health.check, MethodKind.UNARY, max_message_bytes=SMALL_MESSAGE_BYTES),
@@ -147,6 +153,11 @@ class PeerService:
             part = map(hot_question_to_proto, entries[start : start + _QUESTIONS_PER_MESSAGE])
             await call.send(pb.WarmAnswers(answers=part).SerializeToString())
         log.info("gave answers to a node that joins", peer=joining.address, answers=len(entries))
+
+    async def _send_holdings(self, call: Call) -> None:
+        await self._verify(call, HOLDINGS)
+        held, loading = self._holdings(pb.HoldingsRequest.FromString(call.take_message() or b"").tenants)
+        await call.send(pb.HoldingsResponse(held=held, loading=loading).SerializeToString())
 
     async def _note_leave(self, call: Call) -> None:
         self._peer_leaves((await self._verify(call, LEAVE)).address)

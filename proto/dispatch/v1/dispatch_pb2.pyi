@@ -99,7 +99,7 @@ class Answers(_message.Message):
     def __init__(self, ids: _Optional[_Iterable[int]] = ..., responses: _Optional[_Iterable[bytes]] = ..., details: _Optional[_Iterable[_Union[AnswerDetails, _Mapping[str, object]]]] = ..., farewell: _Optional[bool] = ...) -> None: ...
 
 class AnswerDetails(_message.Message):
-    __slots__ = ("id", "refusal", "cause", "staleness_s", "is_token_replaced", "snapshot", "schema_version", "reasons")
+    __slots__ = ("id", "refusal", "cause", "staleness_s", "is_token_replaced", "snapshot", "schema_version", "reasons", "is_loading")
     class Cause(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
         __slots__ = ()
         CAUSE_UNSPECIFIED: _ClassVar[AnswerDetails.Cause]
@@ -118,6 +118,7 @@ class AnswerDetails(_message.Message):
     SNAPSHOT_FIELD_NUMBER: _ClassVar[int]
     SCHEMA_VERSION_FIELD_NUMBER: _ClassVar[int]
     REASONS_FIELD_NUMBER: _ClassVar[int]
+    IS_LOADING_FIELD_NUMBER: _ClassVar[int]
     id: int
     refusal: str
     cause: AnswerDetails.Cause
@@ -126,7 +127,8 @@ class AnswerDetails(_message.Message):
     snapshot: Snapshot
     schema_version: str
     reasons: _containers.RepeatedCompositeFieldContainer[Reason]
-    def __init__(self, id: _Optional[int] = ..., refusal: _Optional[str] = ..., cause: _Optional[_Union[AnswerDetails.Cause, str]] = ..., staleness_s: _Optional[float] = ..., is_token_replaced: _Optional[bool] = ..., snapshot: _Optional[_Union[Snapshot, _Mapping[str, object]]] = ..., schema_version: _Optional[str] = ..., reasons: _Optional[_Iterable[_Union[Reason, _Mapping[str, object]]]] = ...) -> None: ...
+    is_loading: bool
+    def __init__(self, id: _Optional[int] = ..., refusal: _Optional[str] = ..., cause: _Optional[_Union[AnswerDetails.Cause, str]] = ..., staleness_s: _Optional[float] = ..., is_token_replaced: _Optional[bool] = ..., snapshot: _Optional[_Union[Snapshot, _Mapping[str, object]]] = ..., schema_version: _Optional[str] = ..., reasons: _Optional[_Iterable[_Union[Reason, _Mapping[str, object]]]] = ..., is_loading: _Optional[bool] = ...) -> None: ...
 
 class Reason(_message.Message):
     __slots__ = ("facts", "is_cached")
@@ -251,6 +253,20 @@ class KeptAnswer(_message.Message):
     depth: int
     outcome: bytes
     def __init__(self, key: _Optional[_Iterable[str]] = ..., depth: _Optional[int] = ..., outcome: _Optional[bytes] = ...) -> None: ...
+
+class HoldingsRequest(_message.Message):
+    __slots__ = ("tenants",)
+    TENANTS_FIELD_NUMBER: _ClassVar[int]
+    tenants: _containers.RepeatedScalarFieldContainer[str]
+    def __init__(self, tenants: _Optional[_Iterable[str]] = ...) -> None: ...
+
+class HoldingsResponse(_message.Message):
+    __slots__ = ("held", "loading")
+    HELD_FIELD_NUMBER: _ClassVar[int]
+    LOADING_FIELD_NUMBER: _ClassVar[int]
+    held: _containers.RepeatedScalarFieldContainer[str]
+    loading: _containers.RepeatedScalarFieldContainer[str]
+    def __init__(self, held: _Optional[_Iterable[str]] = ..., loading: _Optional[_Iterable[str]] = ...) -> None: ...
 
 class DescribeRequest(_message.Message):
     __slots__ = ("with_others", "tenants")

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import socket
-from collections.abc import AsyncIterator, Callable
+from collections.abc import AsyncIterator, Callable, Sequence
 from contextlib import asynccontextmanager, suppress
 from dataclasses import replace
 from functools import partial
@@ -18,6 +18,7 @@ from ringward.api.rpc.forwarding import Forwarder
 from ringward.api.rpc.peer_calls import PeerCalls
 from ringward.api.tls import ListenerTls
 from ringward.cluster.hashring.ring import Ring
+from ringward.cluster.invoker.handover import Holdings
 from ringward.cluster.invoker.results import NoAnswer
 from ringward.cluster.invoker.routed_checker import RoutedChecker
 from ringward.cluster.invoker.warm_up import HotEntries, WarmUp
@@ -109,11 +110,14 @@ class Cluster:
             forwards_all=settings.forwards_all,
         )
         self.checks.is_avoided = self.peers.is_avoided
+        self.forwarder.on_loading = self.checks.handover.watch
         self._indexes = answering.indexes
         self._indexes.is_placed_here = partial(self.checks.placement.is_placed_here, me=me.address)
         self._indexes.fills_room = not settings.forwards_all
         local, count_received = answering.invoker(), self.checks.placement.count_received
-        calls = PeerCalls(local, me=me.address, count_received=count_received, tracer=tracer)
+        calls = PeerCalls(
+            local, me=me.address, count_received=count_received, is_loading=self._indexes.is_loading, tracer=tracer
+        )
         self.admin = NodeClusterAdmin(
             info=self._current_info,
             counts=self.counts,
@@ -134,6 +138,7 @@ class Cluster:
             info=self._current_info,
             on_leave=self.member_tracker.member_left,
             hot_entries=self._give,
+            holdings=self._holdings,
             admin=self.admin,
         )
         self.warm_up = WarmUp(answering.cache, answering.indexes, local)
@@ -158,7 +163,11 @@ class Cluster:
                 self._transport.client.running(),
                 self.peers.running(),
                 kept_running(
-                    self.member_tracker.run, self._forget_who_has_gone, self._weigh_own_share, self._poll_database
+                    self.member_tracker.run,
+                    self._forget_who_has_gone,
+                    self._weigh_own_share,
+                    self._poll_database,
+                    partial(self.checks.handover.run, self._peer_client.fetch_holdings),
                 ),
             ):
                 await self._join()
@@ -218,6 +227,7 @@ class Cluster:
                 tenants |= dict.fromkeys(request.tenant for each in found for request in each.questions)
                 for name in tenants:
                     self.checks.placement.count_received(name)
+                    self.checks.handover.watch(name)  # to know its holders if the load outlasts the warm-up
                 await self.warm_up.load(tenants)
                 log.info("tenants were loaded", wanted=len(tenants), complete=self._indexes.tenants["complete"])
                 for address, (_, questions) in zip(others, found, strict=True):
@@ -248,6 +258,12 @@ class Cluster:
         busy = self._indexes.busy[:_MOST_TENANTS]
         tenants = [name for name in busy if placement.is_placed_on(name, newcomer.address, after)]
         return HotEntries(tenants, await self.warm_up.hottest(is_needed, min(most, _MOST_TAKEN_OVER)))
+
+    def _holdings(self, tenants: Sequence[str]) -> Holdings:
+        holdings = self.checks.handover.holdings(tenants)
+        for name in holdings.loading:
+            self.checks.placement.count_received(name)  # it stays placed here while peers withhold its checks
+        return holdings
 
     async def _poll_database(self) -> None:
         while True:

@@ -51,11 +51,15 @@ Read = FilterRequest | ExpandRequest | PageOf[EntitiesRequest] | PageOf[Subjects
 
 
 class Forwarder:
-    """Makes the calls for peers. A state is None if this node cannot read the head."""
+    """Makes the calls for peers. A state is None if this node cannot read the head.
+
+    on_loading: called with the tenant of an answer whose sender is still loading it.
+    """
 
     def __init__(self, peers: Peers, resolver: SnapshotResolver) -> None:
         self.peers = peers
         self.resolver = resolver
+        self.on_loading: Callable[[str], None] = lambda _: None
 
     def check(
         self, address: str, request: CheckRequest, wanted: StateRequest, state: State | None
@@ -150,6 +154,8 @@ class _ForwardedCall(Ask, Generic[T]):
         result, self.on_end, self._refusal = None, _nothing, None  # both refer to this call
         if (call := current_call()) is not None:
             call.wait_for(None)
+        if self.details is not None and self.details.is_loading:
+            self._forwarder.on_loading(self._wanted.tenant)
         if not self.failure:
             try:
                 result = self._parse(self, self._answered_at())

@@ -55,7 +55,7 @@ MAX_BACKLOG_S = 0.25
 class PeerCalls:
     """What the calls of peers share. invoker: answers on this node. me: its address.
 
-    count_received: see ``Placement``. tracer: continues the traces of peers.
+    count_received: see ``Placement``. is_loading: see ``Indexes``. tracer: continues the traces of peers.
     """
 
     def __init__(
@@ -64,6 +64,7 @@ class PeerCalls:
         *,
         me: str,
         count_received: Callable[[str], None],
+        is_loading: Callable[[str], bool] = lambda _: False,
         tracer: Tracer | None = None,
     ) -> None:
         permission, lookup = PermissionService(invoker), LookupService(invoker)
@@ -80,6 +81,7 @@ class PeerCalls:
         }
         self.known = invoker.resolver.heads.known
         self.count_received = count_received
+        self.is_loading = is_loading
         self.new_call = partial(_PeerCall, self)
         self._me = me
         self._tracer = tracer
@@ -107,7 +109,7 @@ class PeerCalls:
 class _PeerCall(BatchedCall):
     """Fulfils ``ForwardedCall``."""
 
-    __slots__ = ("_calls", "_id", "_send", "_span")
+    __slots__ = ("_calls", "_id", "_send", "_span", "_tenant")
 
     def __init__(self, calls: PeerCalls, call_id: int, send: Reply) -> None:
         self._calls, self._id, self._send = calls, call_id, send
@@ -137,7 +139,7 @@ class _PeerCall(BatchedCall):
         except Exception:  # a method of a later release, or a context that is nested too deeply for a message
             self._end(b"", pb.AnswerDetails(refusal="it cannot read the request"))
             return
-        tenant = (request.of if isinstance(request, PageOf) else request).tenant
+        self._tenant = tenant = (request.of if isinstance(request, PageOf) else request).tenant
         calls.count_received(tenant)
         if not isinstance(handler, CheckHandler):
             note_origin(tenant, "")
@@ -181,14 +183,16 @@ class _PeerCall(BatchedCall):
         self._end(self._handler.encode(results), details)
 
     def _details_of(self, state: State, *, has_reasons: bool = False) -> pb.AnswerDetails | None:
-        """The state, if this node has chosen it or the called node logs it."""
-        if self._terms and self._terms.schema_version and not has_reasons:
+        """The state, if this node has chosen it or is loading the tenant, or the called node logs it."""
+        is_loading = self._calls.is_loading(self._tenant)
+        if self._terms and self._terms.schema_version and not (has_reasons or is_loading):
             return None
         return pb.AnswerDetails(
             staleness_s=state.age_s,
             is_token_replaced=state.is_token_replaced,
             snapshot=state.snapshot._asdict(),
             schema_version=state.schema_version,
+            is_loading=is_loading,
         )
 
     def _fail(self, error: Exception) -> None:
