@@ -2,13 +2,15 @@
 
 from __future__ import annotations
 
-from collections.abc import AsyncGenerator, Collection, Mapping, Sequence
+import struct
+from collections.abc import AsyncGenerator, Callable, Collection, Iterator, Mapping, Sequence
 from math import inf
-from typing import NamedTuple, Protocol
+from typing import Any, NamedTuple, Protocol
 
 from ringward.model.attributes import AttributeValue
 from ringward.model.snapshot import Epochs, Snapshot
 from ringward.model.tuples import EntityRef
+from ringward.storage.encoding import decode_value, encode_value
 from ringward.storage.reads import GraphReader, TimedPair, TypedRelation
 
 TupleVersion = tuple[str, str, str, str, str, str, int, int]
@@ -36,13 +38,92 @@ class Versions(NamedTuple):
     tuples: Sequence[TupleVersion] = ()
     attributes: Sequence[AttributeVersion] = ()
 
+    def parts(self, size: int) -> Iterator[Versions]:
+        """Yield up to ``size`` of them at a time."""
+        for start in range(0, len(self.tuples), size):
+            yield Versions(tuples=self.tuples[start : start + size])
+        for start in range(0, len(self.attributes), size):
+            yield Versions(attributes=self.attributes[start : start + size])
+
+
+class VersionPage(NamedTuple):
+    """One or more row versions, column by column, so that many can be moved and kept without an object for each.
+
+    Each text is UTF-8 and ends with NUL; each transaction id has 8 bytes, big-endian. An attribute has its name as the
+    relation, no subject type, and its ``value_text`` as the subject id.
+    """
+
+    entity_types: bytes
+    entity_ids: bytes
+    relations: bytes
+    subject_types: bytes
+    subject_ids: bytes
+    subject_relations: bytes
+    created: bytes
+    expired: bytes
+
+    @classmethod
+    def split(cls, versions: Versions, size: int) -> Iterator[VersionPage]:
+        """Yield the versions in pages of up to ``size`` rows."""
+        rows = [*versions.tuples, *((*row[:3], "", value_text(row[3]), "", *row[4:]) for row in versions.attributes)]
+        for start in range(0, len(rows), size):
+            *texts, created, expired = zip(*rows[start : start + size], strict=True)
+            yield cls._make([*("\0".join((*each, "")).encode() for each in texts), *map(_pack_ids, (created, expired))])
+
+    @property
+    def size_bytes(self) -> int:
+        """Its memory."""
+        return 400 + sum(map(len, self))
+
+    def texts(self, column: int) -> Sequence[str]:
+        """Return one of the first six columns."""
+        return self[column][:-1].decode().split("\0")
+
+    def versions(self) -> Versions:
+        """Return the rows."""
+        rows: list[Any] = [*zip(*map(self.texts, range(6)), *map(_unpack_ids, self[6:]), strict=True)]
+        attributes = [(*row[:3], value_of_text(row[4]), *row[6:]) for row in rows if not row[3]]
+        return Versions([row for row in rows if row[3]] if attributes else rows, attributes)
+
+    def raised(self, by: int) -> VersionPage:
+        """Return the page with every transaction id raised by a number."""
+        if not by:
+            return self
+        created, expired = (_pack_ids([xid and xid + by for xid in _unpack_ids(column)]) for column in self[6:])
+        return self._replace(created=created, expired=expired)
+
+
+def value_text(value: AttributeValue) -> str:
+    """Return the two columns that store a value, joined by a colon."""
+    return "{}:{}".format(*encode_value(value))
+
+
+def value_of_text(text: str) -> AttributeValue:
+    """Return what ``value_text`` was given."""
+    kind, _, encoded = text.partition(":")
+    return decode_value(int(kind), encoded)
+
+
+def attribute_version_of(row: Sequence[Any]) -> AttributeVersion:
+    """Return the version in a row that starts with the table's columns, the creation and the expiry."""
+    return row[0], row[1], row[2], decode_value(int(row[3]), row[4]), row[5], row[6]
+
+
+def _pack_ids(ids: Sequence[int]) -> bytes:
+    return struct.pack(f">{len(ids)}Q", *ids)
+
+
+def _unpack_ids(column: bytes) -> Sequence[int]:
+    return struct.unpack(f">{len(column) // 8}Q", column)
+
 
 class StoreHead(NamedTuple):
     """The newest state of a store.
 
     timeline: identifies the sequence of transaction ids. It changes after a failover, restore or restart, and snapshots
     of different timelines can't be compared. horizon: snapshots that don't cover it have expired. position: opaque; two
-    heads with equal timeline and position, from any node, show the same data, schemas and horizon.
+    heads with equal timeline and position, from any node, show the same data, schemas and horizon. lineage: stays
+    the same through restarts and failovers, and changes when a repair or a dump may have rewritten rows.
     """
 
     timeline: str
@@ -50,6 +131,7 @@ class StoreHead(NamedTuple):
     horizon: Snapshot
     position: str
     epochs: Epochs = Epochs()
+    lineage: str = ""
 
     def includes(self, snapshot: Snapshot) -> bool:
         """Whether the head shows every write of a snapshot, which may be of another timeline."""
@@ -120,6 +202,15 @@ class VersionReader(IndexedStore, Protocol):
         since another server may.
         """
 
+    async def read_changes(
+        self, tenant: str, since: Snapshot, until: StoreHead, *, take: Callable[[Versions], bool]
+    ) -> bool:
+        """Pass what ``TenantUpdate.changes`` would have without its limit to ``take``, some hundred rows at a time.
+
+        Returns whether that was all: False once ``take`` does, or if rows may have been removed or the timeline has
+        ended. After False or an error, what was passed must not be used.
+        """
+
     async def apply_due(self, tenant: str) -> None:
         """Apply the tenant's starts and ends that are due, earliest first, in transactions of limited size.
 
@@ -132,8 +223,8 @@ class VersionReader(IndexedStore, Protocol):
     async def count_versions(self, tenant: str, limit: int) -> int:
         """Count the live tuples and attributes of a tenant, up to a limit."""
 
-    def scan_versions(self, tenant: str, snapshot: Snapshot) -> AsyncGenerator[Versions]:
-        """Yield all versions whose creation a snapshot sees, expired ones included, in pages of up to 2000.
+    def scan_versions(self, tenant: str, snapshot: Snapshot, size: int = 2000) -> AsyncGenerator[VersionPage]:
+        """Yield all versions whose creation a snapshot sees, expired ones included, in pages of up to ``size``.
 
         Tuples are sorted by entity type, entity id, relation, subject relation, subject type and subject id; attributes
         by entity type and entity id. Versions that expired behind the horizon may be missing.

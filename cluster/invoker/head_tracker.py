@@ -74,7 +74,7 @@ class TenantHead:
     changed_at: every snapshot between this one and the head shows the same data. revision: replaced whenever an answer
     may change. written_at: when this node last acknowledged a write. serves_stale: a call has accepted an older head.
     busy_until: it changed recently, so until then each read asks for its changes right away. due_at, timed_by: see
-    ``TenantUpdate``.
+    ``TenantUpdate``. lineage: that of the ``StoreHead``, and how often a timeline was seen to go back.
     """
 
     name: str
@@ -92,6 +92,7 @@ class TenantHead:
     due_at: float = inf
     timed_by: int = 0
     columns: ColumnTracker = field(default_factory=ColumnTracker)
+    lineage: tuple[str, int] = ("", 0)
 
     @property
     def is_due(self) -> bool:
@@ -135,8 +136,8 @@ class HeadTracker:
     """The heads of all tenants this node is asked about. Used from one event loop.
 
     replica: where data is read, if not from the writer. clock: seconds that never go back; also ``now``. on_change:
-    called with the changes of each step, and with None when a tenant is dropped. database: that of the last read.
-    has_peers: other nodes can answer, so no batch waits for a lost writer.
+    called with the changes of each step, and with None for a head that is new or dropped. database: that of the last
+    read. has_peers: other nodes can answer, so no batch waits for a lost writer.
     """
 
     def __init__(
@@ -153,6 +154,7 @@ class HeadTracker:
         self._reading: HeadReading | None = None
         self._past: deque[HeadReading] = deque(maxlen=_MAX_PAST_READINGS if replica else 0)
         self._tenants: dict[str, TenantHead] = {}
+        self._setbacks = 0
         self._written_at = -inf  # for tenants that were not known when they were written
         self._applying: WeakValueDictionary[str, asyncio.Lock] = WeakValueDictionary()
         self._batcher = StatementBatcher(self._read_for_all, at_once=1, most=MAX_TENANTS // 10)
@@ -288,6 +290,7 @@ class HeadTracker:
             if head.timeline != before.head.timeline or not head.snapshot.covers(before.head.snapshot):
                 self._drop(list(self._tenants.values()))
                 self._past.clear()
+                self._setbacks += head.timeline == before.head.timeline
                 shared = None
             elif update.changed is None or head.horizon != before.head.horizon:
                 shared = None
@@ -303,11 +306,13 @@ class HeadTracker:
 
     def _update(self, name: str, update: TenantUpdate, reading: HeadReading) -> None:
         tenant, changes, head = self._tenants.get(name), update.changes, reading.head
+        is_new = tenant is None or changes is None
         if tenant is None or changes is None:
             serves_stale = tenant is not None and tenant.serves_stale
             self._drop([tenant] if tenant else [])
             tenant = TenantHead(name, self.database, reading, head.snapshot, reading.read_at)
             tenant.written_at, tenant.serves_stale = self._written_at, serves_stale
+            tenant.lineage = head.lineage, self._setbacks
             self._tenants[name], changes = tenant, Versions()
         has_changed = bool(changes.tuples or changes.attributes)
         known = tenant.schema_version, tenant.reading.head.horizon, tenant.timed_by, tenant.deleted_by
@@ -320,6 +325,8 @@ class HeadTracker:
             tenant.changed_at, tenant.busy_until = head.snapshot, reading.read_at + _BUSY_S
             tenant.log.advance(changes, len(self._tenants))
             self.on_change(tenant, changes)
+        elif is_new:
+            self.on_change(tenant, None)
 
     def _drop(self, tenants: Collection[TenantHead]) -> None:
         for tenant in tenants:

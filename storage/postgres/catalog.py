@@ -18,7 +18,7 @@ from ringward.model.errors import Conflict, ErrorCode, NotFound, Unavailable
 from ringward.model.history import UNKNOWN_AUTHOR, Author
 from ringward.model.xid import new_xids, time_of_xid
 from ringward.storage.base import Bundle, SchemaRecord, Tenant
-from ringward.storage.encoding import decode_bundle, encode_bundle
+from ringward.storage.bundles import decode_bundle, encode_bundle
 from ringward.storage.postgres.heads import HeadReader
 from ringward.storage.postgres.locks import locks_on_schemas, locks_on_tenant
 from ringward.storage.postgres.pools import Pools

@@ -30,7 +30,6 @@ import asyncpg
 
 from ringward.model.errors import ErrorCode, StorageFailed
 from ringward.model.snapshot import Snapshot
-from ringward.storage.encoding import attribute_version_of
 from ringward.storage.postgres.epochs import ORIGIN, with_origin
 from ringward.storage.postgres.horizon import HORIZON, TIMELINE
 from ringward.storage.postgres.readiness import ensure_counter
@@ -44,7 +43,14 @@ from ringward.storage.postgres.snapshots import (
     text_of,
     trimmed,
 )
-from ringward.storage.versions import MAX_CHANGED_ROWS, StoreHead, StoreUpdate, TenantUpdate, Versions
+from ringward.storage.versions import (
+    MAX_CHANGED_ROWS,
+    StoreHead,
+    StoreUpdate,
+    TenantUpdate,
+    Versions,
+    attribute_version_of,
+)
 
 WRITABLE_TIMELINE = f"CASE WHEN current_setting('transaction_read_only') = 'off' THEN {TIMELINE} END"
 """SQL: the same, but null if the server refuses writes. The setting is always on during recovery."""
@@ -144,7 +150,7 @@ FROM {{asked}}
 _ROWS_OF_XID = " UNION ALL ".join(
     f"""(
         SELECT entity_type, entity_id, {columns}, created,
-            CASE WHEN expired < '{LIVE}' THEN expired ELSE '0' END, {kind}
+            CASE WHEN {{is_expired}} THEN expired ELSE '0' END, {kind}
         FROM ringward.{table} WHERE tenant = asked.tenant AND {condition} OFFSET 0
     )"""  # noqa: S608 - names are constants
     for kind, table, columns in (
@@ -159,9 +165,10 @@ _ROWS_OF_XID = " UNION ALL ".join(
         ),
     )
 )
+_ROWS_AT_HEAD = _ROWS_OF_XID.format(is_expired=f"expired < '{LIVE}'")
 _CHANGED_ROWS = f"""(
     SELECT changed.*, place FROM asked CROSS JOIN LATERAL (
-        SELECT found.* FROM unnest(asked.xids) AS xid CROSS JOIN LATERAL ({_ROWS_OF_XID}) AS found
+        SELECT found.* FROM unnest(asked.xids) AS xid CROSS JOIN LATERAL ({_ROWS_AT_HEAD}) AS found
         LIMIT {MAX_CHANGED_ROWS + 1}
     ) AS changed
     WHERE cardinality(asked.xids) <= {MAX_CHANGED_ROWS}
@@ -178,6 +185,21 @@ _WITHOUT_CHANGES = f"{_HEAD_ROW} UNION ALL " + _TENANT_ROWS.format(
 _WITH_CHANGES = f"""{_RECORDED}, {_ASKED} {_HEAD_ROW} UNION ALL {_CHANGED_TENANTS} UNION ALL
 {_TENANT_ROWS.format(transactions="cardinality(xids)", next_due=_NEXT_DUE_SINCE, asked="asked")}
 UNION ALL {_CHANGED_ROWS}"""
+
+_ALL_UNSEEN = _UNSEEN.format(where="tenant = asked.tenant", since="asked.since", limit="NULL::bigint")
+ALL_CHANGES = f"""
+SELECT found.* FROM (SELECT $1::text AS tenant, $2::pg_snapshot AS since) AS asked
+CROSS JOIN LATERAL unnest(ARRAY(SELECT id FROM {_ALL_UNSEEN} WHERE pg_visible_in_snapshot(id, $3))) AS xid
+CROSS JOIN LATERAL ({_ROWS_OF_XID.format(is_expired="pg_visible_in_snapshot(expired, $3)")}) AS found
+"""  # noqa: S608 - names are constants
+"""SQL: the changes of the tenant $1 between the snapshots $2 and $3, as rows for ``versions_of``."""
+
+
+def versions_of(rows: Sequence[Any], id_offset: int) -> Versions:
+    """Return the versions in rows of changes."""
+    tuples = [row[:8] for row in rows if row[8] == _TUPLE]
+    attributes = [attribute_version_of(row[:5] + row[6:8]) for row in rows if row[8] == _ATTRIBUTE]
+    return raised_versions(Versions(tuple(tuples), tuple(attributes)), id_offset)
 
 
 def head_query(
@@ -227,6 +249,7 @@ class HeadRows:
             ensure_counter(next_id=view.xmax, newest_id=newest or 0)
             snapshot = with_origin(raised(trimmed(view, newest or 0), self.id_offset), origin, self.id_offset)
             head = StoreHead(timeline, snapshot, raised(parse_snapshot(horizon), self.id_offset), position)
+            head = head._replace(lineage=f"{timeline.partition(' ')[2]} {self.id_offset}")  # without the start time
             if previous and previous.timeline == timeline and previous.horizon == head.horizon:
                 changed = self._changed_tenants(parse_snapshot(previous.position), view)
         if previous and previous.timeline != timeline:
@@ -263,10 +286,5 @@ class HeadRows:
         )
 
     def _changes(self, place: int) -> Versions | None:
-        tuples, attributes = self._rows.get((_TUPLE, place), ()), self._rows.get((_ATTRIBUTE, place), ())
-        if len(tuples) + len(attributes) > MAX_CHANGED_ROWS:
-            return None
-        changes = Versions(
-            tuple([row[:8] for row in tuples]), tuple([attribute_version_of(row[:5] + row[6:8]) for row in attributes])
-        )
-        return raised_versions(changes, self.id_offset)
+        rows = [*self._rows.get((_TUPLE, place), ()), *self._rows.get((_ATTRIBUTE, place), ())]
+        return versions_of(rows, self.id_offset) if len(rows) <= MAX_CHANGED_ROWS else None

@@ -7,23 +7,42 @@ item have increasing ids, so its live version stays its last when it expires.
 
 from __future__ import annotations
 
-from collections.abc import AsyncGenerator, Sequence
+from collections.abc import AsyncGenerator, Callable, Sequence
+
+import asyncpg
 
 from ringward.model.snapshot import Snapshot
 from ringward.model.tuples import EntityRef
-from ringward.storage.encoding import attribute_version_of, decode_value
+from ringward.storage.encoding import decode_value
+from ringward.storage.postgres.head_query import ALL_CHANGES, versions_of
 from ringward.storage.postgres.heads import HeadReader
+from ringward.storage.postgres.horizon import HORIZON, TIMELINE
 from ringward.storage.postgres.pools import Pool
 from ringward.storage.postgres.reading import SnapshotReads
 from ringward.storage.postgres.snapshot_query import is_searchable
-from ringward.storage.postgres.snapshots import LIVE, raised_versions, visible
+from ringward.storage.postgres.snapshots import LIVE, raised, snapshot_of, visible, wire_of
 from ringward.storage.statement_batcher import KeyedStatementBatcher
 from ringward.storage.tables import ATTRIBUTES, TUPLES, Table
-from ringward.storage.versions import MAX_ENTITY_ROWS, AttributeVersion, TupleVersion, Versions
+from ringward.storage.versions import (
+    MAX_ENTITY_ROWS,
+    AttributeVersion,
+    StoreHead,
+    TupleVersion,
+    VersionPage,
+    Versions,
+)
 
-_TUPLES_PER_PAGE = 2000  # the event loop decodes a page in about two milliseconds
-_ATTRIBUTES_PER_PAGE = 1000
+_ATTRIBUTES_PER_PAGE = 1000  # values may be long
 _ENTITIES_PER_STATEMENT = 500
+
+_NUL = "decode('00', 'hex')"
+_PROOF_OF_CHANGES = f"""
+SELECT snapshot, {TIMELINE}, id_offset,
+    EXISTS (SELECT FROM ringward.deletions_of_tenants WHERE tenant = $1 AND NOT pg_visible_in_snapshot(id, $2))
+FROM {HORIZON}
+"""  # noqa: S608 - names are constants
+_DECLARE_CHANGES = f"DECLARE versions NO SCROLL CURSOR FOR {ALL_CHANGES}"
+_FETCH_CHANGES = "FETCH 1000 FROM versions"
 
 _COUNT = f"""
 SELECT count(*) FROM (
@@ -61,20 +80,39 @@ class PostgresVersionReader:
         ((count,),) = await self._writer.fetch(_COUNT, _or_null(tenant), limit)
         return int(count)
 
-    async def scan(self, tenant: str, snapshot: Snapshot) -> AsyncGenerator[Versions]:
+    async def scan(self, tenant: str, snapshot: Snapshot, size: int = 2000) -> AsyncGenerator[VersionPage]:
         """See ``VersionReader.scan_versions``."""
-        for table, size in ((TUPLES, _TUPLES_PER_PAGE), (ATTRIBUTES, _ATTRIBUTES_PER_PAGE)):
-            statement, key = _page_statement(table), table.indexes[0].columns
+        for table, limit in ((TUPLES, size), (ATTRIBUTES, min(size, _ATTRIBUTES_PER_PAGE))):
+            statement, key = _page_statement(table), [*map(table.columns.index, table.indexes[0].columns)]
             after: list[object] = [*("" for _ in key), 0]
-            while rows := await self._reads.fetch(snapshot, statement, _or_null(tenant), size, *after):
-                if table is TUPLES:
-                    page = Versions(tuples=[row[:8] for row in rows])
-                else:
-                    page = Versions(attributes=[attribute_version_of(row[:7]) for row in rows])
-                yield raised_versions(page, self._heads.id_offset)
-                if len(rows) < size:
+            while rows := await self._reads.fetch(snapshot, statement, _or_null(tenant), limit, *after):
+                page, (count, last_expiry) = VersionPage(*rows[0][:8]), rows[0][8:10]
+                yield page.raised(self._heads.id_offset)
+                if count < limit:
                     break
-                after = [rows[-1][column] for column in (*key, "expired")]
+                after = [*(page[each][page[each].rfind(0, 0, -1) + 1 : -1].decode() for each in key), last_expiry]
+
+    async def read_changes(
+        self, tenant: str, since: Snapshot, until: StoreHead, *, take: Callable[[Versions], bool]
+    ) -> bool:
+        """See ``VersionReader.read_changes``. No index orders the rows of a transaction, so it needs a cursor."""
+        offset, has_begun = self._heads.id_offset, False
+        first, last = (wire_of(raised(snapshot, -offset)) for snapshot in (since, until.snapshot))
+
+        async def read(connection: asyncpg.Connection) -> bool:
+            nonlocal has_begun
+            ((horizon, *found),) = await connection.fetch(_PROOF_OF_CHANGES, _or_null(tenant), first)
+            is_kept = since.covers(raised(snapshot_of(horizon), offset)) and found == [until.timeline, offset, False]
+            if has_begun or not is_kept:  # a retry would repeat rows
+                return False
+            await connection.execute(_DECLARE_CHANGES, _or_null(tenant), first, last)
+            while rows := await connection.fetch(_FETCH_CHANGES):
+                has_begun = True
+                if not take(versions_of(rows, offset)):
+                    return False
+            return True
+
+        return await self._writer.read_in_transaction(read)
 
     async def read(self, tenant: str, snapshot: Snapshot, entities: Sequence[EntityRef]) -> Sequence[Versions | None]:
         """See ``VersionReader.read_versions``."""
@@ -114,13 +152,18 @@ def _page_statement(table: Table) -> str:
     The subquery hides the size from the planner, which would sort the tenant if it expected fewer rows than that.
     """
     key = (*table.indexes[0].columns, "expired")
+    texts = table.columns if table is TUPLES else (*key[:3], "''", "kind || ':' || value", "''")
+    columns = (f"string_agg(textsend({text}), {_NUL}) || {_NUL} AS texts_{place}" for place, text in enumerate(texts))
     return f"""
-    SELECT {", ".join(table.columns)}, created,
-        CASE WHEN pg_visible_in_snapshot(expired, {{at}}) THEN expired ELSE '0' END AS seen_expired, expired
-    FROM ringward.{table.name}
-    WHERE tenant = $2 AND ({", ".join(key)}) > ({", ".join(f"${4 + place}" for place in range(len(key)))})
-        AND pg_visible_in_snapshot(created, {{at}})
-    ORDER BY {", ".join(key)} LIMIT (SELECT $3::int)
+    SELECT {", ".join(columns)}, string_agg(xid8send(created), '') AS created,
+        string_agg(xid8send(CASE WHEN pg_visible_in_snapshot(expired, {{at}}) THEN expired ELSE '0' END), '') AS seen,
+        count(*) AS count, (array_agg(expired))[count(*)] AS last_expiry
+    FROM (
+        SELECT {", ".join(table.columns)}, created, expired FROM ringward.{table.name}
+        WHERE tenant = $2 AND ({", ".join(key)}) > ({", ".join(f"${4 + place}" for place in range(len(key)))})
+            AND pg_visible_in_snapshot(created, {{at}})
+        ORDER BY {", ".join(key)} LIMIT (SELECT $3::int)
+    ) AS page HAVING count(*) > 0
     """  # noqa: S608 - names are constants
 
 

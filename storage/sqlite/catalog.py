@@ -15,7 +15,7 @@ from ringward.model.errors import Conflict, ErrorCode, NotFound
 from ringward.model.history import UNKNOWN_AUTHOR, Author
 from ringward.model.xid import new_xids, time_of_xid
 from ringward.storage.base import Bundle, SchemaRecord, Tenant
-from ringward.storage.encoding import decode_bundle, encode_bundle
+from ringward.storage.bundles import decode_bundle, encode_bundle
 from ringward.storage.reads import Page, PageRequest
 from ringward.storage.sqlite.commits import LATEST_SCHEMA, SqliteCommitter
 from ringward.storage.sqlite.layout import LIVE, microseconds

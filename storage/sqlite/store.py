@@ -99,6 +99,7 @@ class SqliteStorage:
 
         self.read_head = versions.read_head
         self.count_versions, self.scan_versions, self.read_versions = versions.count, versions.scan, versions.read
+        self.read_changes = versions.read_changes
         self.apply, self.apply_due, self.has_times = self.write_queue.apply, committer.apply_due, schedule.has_times
         self.scan_timed = SqliteTimedScanner(reader, commit_range, feed).scan
 

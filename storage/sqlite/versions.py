@@ -15,7 +15,6 @@ from ringward.model.errors import InvalidRequest, SnapshotExpired
 from ringward.model.snapshot import Snapshot
 from ringward.model.tuples import EntityRef
 from ringward.model.turns import give_way
-from ringward.storage.encoding import attribute_version_of
 from ringward.storage.sqlite.feed import SqliteChangeReader
 from ringward.storage.sqlite.layout import CREATED, LIVE, ROWS_PER_COMMIT
 from ringward.storage.sqlite.reader import STATEMENT_COST, CommitRange, Execute, Reader, Row, run_in_turns
@@ -28,7 +27,9 @@ from ringward.storage.versions import (
     StoreHead,
     StoreUpdate,
     TenantUpdate,
+    VersionPage,
     Versions,
+    attribute_version_of,
 )
 
 _ROWS_PER_STATEMENT = 500  # about a millisecond
@@ -110,7 +111,7 @@ class SqliteVersionReader:
                 await give_way()
         return min(count, limit)
 
-    async def scan(self, tenant: str, snapshot: Snapshot) -> AsyncGenerator[Versions]:
+    async def scan(self, tenant: str, snapshot: Snapshot, size: int = 2000) -> AsyncGenerator[VersionPage]:
         """See ``VersionReader.scan_versions``."""
         number = self._commit_range.number_of(snapshot)
         for table in _TABLES:
@@ -118,12 +119,27 @@ class SqliteVersionReader:
             while True:
                 rows = self._reader.rows(table.page, (_or_null(tenant), number, *after))
                 await self._ensure_complete(tenant, snapshot)
-                if seen := [row[:-1] for row in rows if row[-3] <= number]:
-                    yield _versions(seen, ()) if table is _TUPLES else _versions((), seen)
+                for page in VersionPage.split(_versions_in(table, [row for row in rows if row[-3] <= number]), size):
+                    yield page
                 if len(rows) < _ROWS_PER_STATEMENT:
                     break
                 after = [rows[-1][place] for place in (*table.key_places, -1)]
                 await give_way()
+
+    async def read_changes(
+        self, tenant: str, since: Snapshot, until: StoreHead, *, take: Callable[[Versions], bool]
+    ) -> bool:
+        """See VersionReader."""
+        with suppress(SnapshotExpired):
+            done = first = self._commit_range.number_of(since)
+            last = self._commit_range.number_of(until.snapshot)
+            while numbers := self._feed.numbers_between(tenant, done, last, _ROWS_PER_STATEMENT):
+                if not await self._pass_changes(tenant, numbers, first=first, last=last, take=take):
+                    return False
+                done = numbers[-1]
+            await self._ensure_complete(tenant, since)
+            return True
+        return False
 
     async def read(self, tenant: str, snapshot: Snapshot, entities: Sequence[EntityRef]) -> Sequence[Versions | None]:
         """See ``VersionReader.read_versions``."""
@@ -192,24 +208,47 @@ class SqliteVersionReader:
         numbers = self._feed.numbers_between(tenant, first, last, MAX_CHANGED_ROWS + 1) if first < last else ()
         if not numbers or len(numbers) > MAX_CHANGED_ROWS:
             return None if numbers else Versions()
-        found: tuple[list[Row], list[Row]] = [], []
+        found: list[Versions] = []
+        rows = 0
+
+        def take(versions: Versions) -> bool:
+            nonlocal rows
+            found.append(versions)
+            return (rows := rows + sum(map(len, versions))) <= MAX_CHANGED_ROWS
+
+        if not await self._pass_changes(tenant, numbers, first=first, last=last, take=take):
+            return None
+        tuples = [row for each in found for row in each.tuples]
+        return Versions(tuple(tuples), tuple([row for each in found for row in each.attributes]))
+
+    async def _pass_changes(
+        self, tenant: str, numbers: Sequence[int], *, first: int, last: int, take: Callable[[Versions], bool]
+    ) -> bool:
+        """Pass on the changes of some commits between two others; False as soon as ``take`` returns that."""
+        is_complete = False
 
         def steps_of(execute: Execute) -> Iterator[int]:
-            for number, (table, versions) in product(numbers, zip(_TABLES, found, strict=True)):
+            nonlocal is_complete
+            for number, table in product(numbers, _TABLES):
                 for statement, start, end in ((table.created, number, number + 1), (table.expired, 0, first + 1)):
                     after = start * ROWS_PER_COMMIT - 1
                     while True:
                         rows = execute(statement, (tenant, last, number, after, end * ROWS_PER_COMMIT)).fetchall()
-                        versions.extend([row[:-1] if table is _TUPLES else attribute_version_of(row) for row in rows])
-                        if sum(map(len, found)) > MAX_CHANGED_ROWS:
+                        if rows and not take(_versions_in(table, rows)):
                             return
                         yield STATEMENT_COST + len(rows)
                         if len(rows) < _ROWS_PER_STATEMENT:
                             break
                         after = rows[-1][-1]
+            is_complete = True
 
         await run_in_turns(self._reader, self._commit_range, first, steps_of)
-        return Versions(tuple(found[0]), tuple(found[1])) if sum(map(len, found)) <= MAX_CHANGED_ROWS else None
+        return is_complete
+
+
+def _versions_in(table: _Statements, rows: Sequence[Row]) -> Versions:
+    """Return the versions in rows whose last column is for paging."""
+    return _versions([row[:-1] for row in rows], ()) if table is _TUPLES else _versions((), rows)
 
 
 def _versions(tuples: Sequence[Row], attributes: Sequence[Row]) -> Versions:

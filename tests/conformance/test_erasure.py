@@ -51,7 +51,7 @@ async def test_rows_and_entries_of_the_subject_go_and_those_of_others_stay(store
     assert await entries(store, kinds=frozenset({ItemKind.TENANT})) == []
     assert len(await entries(store, "u")) == 8
     head = (await store.head("t")).snapshot
-    scanned = [row[:6] async for page in store.scan_versions("t", head) for row in (*page.tuples, *page.attributes)]
+    scanned = [row[:6] async for page in store.scan_versions("t", head) for rows in page.versions() for row in rows]
     assert sorted(map(tuple, scanned)) == sorted(others)
 
 

@@ -131,7 +131,7 @@ async def test_scan_yields_each_version_once_while_rows_expire(store: Storage) -
     at = await write_to(store, "t1", [Changeset(tuples_deleted=items), Changeset(items)])
     pages = []
     async for page in store.scan_versions("t1", at):
-        pages.append(page)
+        pages.append(page.versions())
         await delete_from(store, "t1", EVERY_TUPLE)
     pairs = [(*item, *span) for item in items for span in ((one, xid(at)), (xid(at), 0))]
     assert [row for page in pages for row in page.tuples] == [(*first, one, 0), *pairs]
@@ -212,3 +212,28 @@ async def test_reopened_store_has_earlier_changes_and_schemas(factory: StoreFact
     store = await factory.open()
     assert await update_since(store, start) == TenantUpdate(version, 0, Versions(((*ANN, xid(written), 0),)))
     await store.close()
+
+
+async def test_changes_are_read_in_parts_up_to_an_earlier_head(store: Storage) -> None:
+    since = await write_to(store, "t1", [Changeset([ANN, BOB], [SMALL])])
+    await write_to(store, "t1", [Changeset([TEAM, *viewers(1100)], [LARGE], [ANN])])
+    await write_to(store, "t2", [Changeset([ANN])])
+    await write_to(store, "t1", [Changeset(tuples_deleted=[TEAM])])
+    head, _, tenants, _ = await store.read_head(None, {"t1": since})
+    await delete_from(store, "t1", EVERY_TUPLE)
+    await write_to(store, "t1", [Changeset([ANN], [SMALL])])
+    parts = []
+    assert await store.read_changes("t1", since, head, take=lambda part: not parts.append(part))
+    assert len(parts) > 1
+    for place, expected in enumerate(tenants["t1"].changes):
+        assert sorted(row for part in parts for row in part[place]) == sorted(expected)
+    assert not await store.read_changes("t1", since, head, take=lambda _: False)
+
+
+@pytest.mark.parametrize("cause", ["collection", "deletion"])
+async def test_changes_that_may_be_removed_are_incomplete(store: Storage, cause: str) -> None:
+    since = await write_to(store, "t1", [Changeset([ANN])])
+    await delete_from(store, "t1", EVERY_TUPLE)
+    head = (await store.read_head(None, {})).head
+    await (store.collect_garbage(0) if cause == "collection" else store.tenants.delete("t1"))
+    assert not await store.read_changes("t1", since, head, take=lambda _: True)

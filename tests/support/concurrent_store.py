@@ -17,7 +17,7 @@ from ringward.model.errors import SnapshotExpired
 from ringward.model.snapshot import Snapshot
 from ringward.model.tuples import RelationTuple
 from ringward.storage.base import SchemaRecord
-from ringward.storage.versions import StoreHead, StoreUpdate, TenantUpdate, Versions
+from ringward.storage.versions import StoreHead, StoreUpdate, TenantUpdate, VersionPage, Versions
 from tests.support.memory_reader import MemoryReader
 
 Item = RelationTuple | Attribute
@@ -152,12 +152,23 @@ class ConcurrentStore:
         await self._pause()
         return min(limit, sum(row.expired is None for row in self._rows))
 
-    async def scan_versions(self, _tenant, snapshot):
+    async def scan_versions(self, _tenant, snapshot, size=2000):
         for entity in sorted({row.item[:2] for row in self._rows}):
             await self._pause()
             self._ensure_readable(snapshot)
             rows = [row for row in self._kept() if row.item[:2] == entity and snapshot.sees(row.created)]
-            yield _versions(rows, snapshot)
+            for page in VersionPage.split(_versions(rows, snapshot), size):
+                yield page
+
+    async def read_changes(self, _tenant, since, until, *, take):
+        await self._pause()
+        if self.has_expired(since) or until.timeline != str(self.timelines):
+            return False
+        for part in self.changes_between(since, until.snapshot).parts(2):
+            if not take(part):
+                return False
+            await self._pause()
+        return True
 
     async def read_versions(self, _tenant, snapshot, entities):
         """Entities with more than four rows have too many."""
@@ -198,10 +209,14 @@ class ConcurrentStore:
         head = self.snapshot()
         if since is None or self.has_expired(since) or not head.covers(since):
             return None
+        changes = self.changes_between(since, head)
+        return changes if sum(map(len, changes)) <= self._max_changes else None
+
+    def changes_between(self, since, head):
         new = {xid for xid in range(since.xmin, head.xmax) if head.sees(xid) and not since.sees(xid)}
         rows = [row for row in self._kept() if row.created in new or row.expired in new]
         self._chance.shuffle(rows)
-        return _versions(rows, head) if len(rows) <= self._max_changes else None
+        return _versions(rows, head)
 
     async def _pause(self) -> None:
         for _ in range(self._chance.choice((0, 0, 1, 2, 5))):

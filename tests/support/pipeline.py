@@ -57,8 +57,8 @@ class RecordingStore:
 
         return recorded
 
-    async def scan_versions(self, tenant, snapshot):
-        for page in [page async for page in self._store.scan_versions(tenant, snapshot)]:
+    async def scan_versions(self, *arguments):
+        for page in [page async for page in self._store.scan_versions(*arguments)]:
             await self._record("scan_versions")
             yield page
 

@@ -56,7 +56,7 @@ def xid(written: Snapshot) -> int:
 
 
 async def scanned(store: Storage, snapshot: Snapshot, tenant: str = "t1") -> Versions:
-    pages = [page async for page in store.scan_versions(tenant, snapshot)]
+    pages = [page.versions() async for page in store.scan_versions(tenant, snapshot)]
     return Versions([row for page in pages for row in page.tuples], [row for page in pages for row in page.attributes])
 
 

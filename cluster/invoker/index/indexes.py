@@ -1,29 +1,35 @@
 """Decides which tenants are in memory, loads them in the background, and keeps them at the newest head.
 
-A tenant is loaded after its first use, at the head of that moment. Changes that arrive meanwhile, and large ones later,
-wait in a backlog, and the index is not used until that is empty. Tenants are loaded one at a time, with one statement
-at a time, so that a rollout doesn't overload the database. A tenant in use is never evicted to load another one.
+A tenant is loaded after its first use, at the head of that moment; changes that arrive meanwhile wait in its journal.
+Background work runs in four lanes, each with one job and one statement at a time, so that a rollout doesn't overload
+the database, and minutes of packing delay no small tenant:
+
+    loading    counts a tenant's rows, and loads a small one
+    packing    loads a large tenant, packs one that has grown, or merges changes; the old index answers meanwhile
+    gaps       reads the changes that a head read did not bring (``loaded_tenant.py``)
+    chores     applies pending changes, and frees indexes
 """
 
 from __future__ import annotations
 
 import asyncio
-from collections import deque
-from collections.abc import Callable, Iterator
+from collections.abc import Awaitable, Callable, Hashable
 from contextlib import aclosing, suppress
-from dataclasses import dataclass, field
+from functools import partial
 from math import ceil, inf
 
 import structlog
 from cachetools import LRUCache
 
 from ringward.cluster.invoker.head_tracker import MAX_TENANTS, HeadTracker, TenantHead
-from ringward.cluster.invoker.index.hot_entities import HotEntities
+from ringward.cluster.invoker.index import building, loaded_tenant
+from ringward.cluster.invoker.index.budget import IndexBudget
+from ringward.cluster.invoker.index.loaded_tenant import Gap, LoadedTenant
+from ringward.cluster.invoker.index.packed_index import PackedIndex
 from ringward.cluster.invoker.index.tenant_index import TenantIndex
-from ringward.model.errors import AuthzError
-from ringward.model.snapshot import Snapshot
+from ringward.model.errors import AuthzError, Unavailable
 from ringward.model.turns import give_way
-from ringward.storage.versions import VersionReader, Versions
+from ringward.storage.versions import VersionPage, VersionReader, Versions
 from ringward.text.value_forms import print_size
 
 log = structlog.get_logger(__name__)
@@ -31,29 +37,19 @@ log = structlog.get_logger(__name__)
 IDLE_S = 60.0
 """How long a tenant must have been unused before it is evicted for another one."""
 
-ROWS_PER_TURN = 100  # applied in less than a millisecond
+MIN_RESUMED_ROWS = 1_000
+"""A smaller tenant is dropped with its head, since loading it costs no more than reading a gap."""
 
-_COMPLETE_SHARE = 0.9  # of the budget; the rest is left for hot entities of other tenants
-_SPARE_SHARE = 0.8  # of that; a fuller index takes no tenant that is placed elsewhere
-_MIN_ROW_BYTES = 150  # a tenant that does not fit at this size is not tried
-_USUAL_ROW_BYTES = 300  # with UUIDs; for the warning about a tenant that is not tried
+_MIN_ROW_BYTES, _MIN_PACKING_BYTES = 150, 50  # a tenant that does not fit at this size is not tried
+_USUAL_ROW_BYTES, _USUAL_PACKING_BYTES = 300, 130  # with UUIDs; for the warning about a tenant that is not tried
 _HEADROOM = 1.1  # of the size that the warning names
-_MAX_COUNTED_ROWS = 25_000_000  # some seconds of work for the database
+_MAX_COUNTED_ROWS, _MAX_REPORTED_ROWS = 10_000_000, 100_000_000  # seconds of work for the database
+_ROWS_PER_PACKED_PAGE = 20_000
+_PAGES_PER_CHORE = 20
 _WARNING_INTERVAL_S = 3_600.0
 _RETRY_S = 1.0
 _NO_ROOM_PAUSE = 100  # times the duration of an attempt that found no room, so that attempts take 1 % of the time
 _RELOAD_S = 3_600.0  # for an index that is full of expired rows, once garbage collection has removed some
-
-
-@dataclass(slots=True, eq=False)
-class LoadedTenant:
-    """An index and its state. horizon: versions that expired behind it may be missing; None while loading."""
-
-    index: TenantIndex
-    loaded_at: float
-    horizon: Snapshot | None = None
-    backlog: deque[Versions] = field(default_factory=deque)
-    backlog_rows: int = 0
 
 
 class Indexes:
@@ -65,26 +61,33 @@ class Indexes:
 
     def __init__(self, store: VersionReader, heads: HeadTracker, max_bytes: int) -> None:
         self.max_bytes = max_bytes
-        self.hot = HotEntities()
         self.is_placed_here: Callable[[str], bool] = lambda _: True
         self.fills_room = False
-        self.loads = self.evictions = 0
+        self.loads = self.merges = 0
         self._store = store
         self._heads = heads
-        self._max_complete_bytes = int(max_bytes * _COMPLETE_SHARE)
-        self._complete_bytes = 0
-        self._loaded: dict[TenantHead, LoadedTenant] = {}
-        self._wanted: set[TenantHead] = set()
-        self._queue: asyncio.Queue[TenantHead] = asyncio.Queue()
-        self._chores: asyncio.Queue[Iterator[None]] = asyncio.Queue()
+        self._budget = budget = IndexBudget(
+            max_bytes,
+            is_placed_here=lambda name: self.is_placed_here(name),  # noqa: PLW0108 - looked up when called
+            is_idle=self._is_idle,
+            on_drop=lambda loaded: self._free_later(loaded.index),
+        )
+        self.hot, self.shrink_hot, self._loaded = budget.hot, budget.shrink_hot, budget.tenants
+        self._wanted: set[str] = set()
+        self._lanes = self._loading, self._packing, self._gaps, self._chores = _Lane(), _Lane(), _Lane(), _Lane()
         self._retry_at: LRUCache[str, float] = LRUCache(MAX_TENANTS)
         self._next_warning_at = -inf
         heads.on_change = self._follow
 
     @property
     def size_bytes(self) -> int:
-        """About how much memory is used."""
-        return self._complete_bytes + self.hot.size_bytes
+        """About how much memory is used, or reserved for packing."""
+        return self._budget.complete_bytes + self.hot.size_bytes
+
+    @property
+    def evictions(self) -> int:
+        """How many tenants were dropped for lack of room."""
+        return self._budget.evictions
 
     @property
     def relationships(self) -> int:
@@ -94,185 +97,258 @@ class Indexes:
     @property
     def tenants(self) -> dict[str, int]:
         """The number of tenants that are loading, complete, and held entity by entity."""
-        whole = {tenant.log for tenant in (*self._loaded, *self._wanted)}
-        partial = sum(not (one.is_closed or one in whole) for one in self.hot.tenants)
-        return {"loading": len(self._wanted), "complete": len(whole) - len(self._wanted), "partial": partial}
+        whole = self._wanted.union(self._loaded)
+        logs = {head.log for head in map(self._heads.known, whole) if head}
+        in_parts = sum(not (one.is_closed or one in logs) for one in self.hot.tenants)
+        return {"loading": len(self._wanted), "complete": len(whole) - len(self._wanted), "partial": in_parts}
 
     @property
     def loaded(self) -> list[tuple[str, LoadedTenant]]:
         """The tenants that are loaded or loading, with their ids."""
-        return [(tenant.name, loaded) for tenant, loaded in self._loaded.items()]
+        return list(self._loaded.items())
 
     @property
     def busy(self) -> list[str]:
         """The loaded tenants that are not idle, the most recently used first."""
-        idle_since = self._heads.now() - IDLE_S
-        return [one.name for one in sorted(self._loaded, key=lambda one: -one.used_at) if one.used_at > idle_since]
+        heads = [loaded.head for loaded in self._loaded.values() if not self._is_idle(loaded)]
+        return [head.name for head in sorted(heads, key=lambda head: -head.used_at)]
 
     def find(self, tenant: TenantHead) -> LoadedTenant | None:
-        """The index of a tenant if it is at the tenant's head. Starts loading one that is missing."""
-        loaded = self._loaded.get(tenant)
+        """The tenant, if its index and journal together are at its head. Starts loading one that is missing."""
+        loaded = self._loaded.get(name := tenant.name)
         if loaded is not None:
-            return loaded if loaded.horizon is not None and not loaded.backlog else None
-        if self.max_bytes and tenant not in self._wanted and self._retry_at.get(tenant.name, 0) <= self._heads.now():
-            self._retry_at[tenant.name] = self._heads.now() + _RETRY_S
-            if self.is_placed_here(tenant.name) or (
-                self.fills_room and self._complete_bytes < self._max_complete_bytes * _SPARE_SHARE
-            ):
-                self._wanted.add(tenant)
-                self._queue.put_nowait(tenant)
+            return loaded if loaded.head is tenant and loaded.horizon is not None and not loaded.unread else None
+        if self.max_bytes and name not in self._wanted and self._retry_at.get(name, 0) <= self._heads.now():
+            self._retry_at[name] = self._heads.now() + _RETRY_S
+            if self.is_placed_here(name) or (self.fills_room and self._budget.has_spare_room):
+                self._wanted.add(name)
+                self._loading.add(name, partial(self._try_to_load, name))
         return None
 
     def is_loading(self, name: str) -> bool:
         """Whether a tenant is being loaded, or waits for that."""
-        return self._heads.known(name) in self._wanted
-
-    def shrink_hot(self) -> None:
-        """Evict the hot entities that exceed the budget."""
-        self.hot.shrink(self.max_bytes - self._complete_bytes)
+        return name in self._wanted
 
     async def settled(self) -> None:
-        """Wait until no tenant is loading or catching up."""
-        await self._queue.join()
-        await self._chores.join()
+        """Wait until the background work that is queued now, and what follows from it, is done."""
+        for lane in (*self._lanes, self._packing, self._chores):
+            await lane.jobs.join()
 
     async def run(self) -> None:
-        """Load tenants, apply backlogs and free dropped indexes. Never ends."""
+        """Do the background work. Never ends."""
         async with asyncio.TaskGroup() as group:
-            group.create_task(self._do_chores())
-            while True:
-                tenant = await self._queue.get()
-                await self._try_to_load(tenant)
-                self._wanted.discard(tenant)
-                self._queue.task_done()
+            for lane in self._lanes:
+                group.create_task(lane.run())
 
-    async def _do_chores(self) -> None:
-        while True:
-            for _ in await self._chores.get():
-                await give_way()
-            self._chores.task_done()
+    def _is_idle(self, loaded: LoadedTenant) -> bool:
+        """A long load counts as use, since other nodes may answer the tenant's calls meanwhile."""
+        return loaded.horizon is not None and loaded.head.used_at <= self._heads.now() - IDLE_S
 
-    async def _try_to_load(self, tenant: TenantHead) -> None:
+    # --- loading ---
+
+    async def _try_to_load(self, name: str, rows: int | None = None) -> None:
         began_at, fits = self._heads.now(), True
         try:
-            fits = tenant.log.is_closed or await self._load(tenant) or tenant.log.is_closed
+            if rows is None:
+                limit = min(self.max_bytes // _MIN_PACKING_BYTES + 1, _MAX_COUNTED_ROWS)
+                if (rows := await self._store.count_versions(name, limit)) >= loaded_tenant.MIN_PACKED_ROWS:
+                    self._packing.add(name, partial(self._try_to_load, name, rows))
+                    return
+            fits = await self._load(name, rows)
         except AuthzError as error:
-            self._drop(tenant)
-            log.warning("a tenant could not be loaded into memory", tenant=tenant.name, reason=str(error))
+            if name in self._loaded:
+                self._budget.drop(self._loaded[name])
+            log.warning("a tenant could not be loaded into memory", tenant=name, reason=str(error))
         taken_s = self._heads.now() - began_at
         pause_s = max(_RETRY_S, 2 * taken_s) if fits else max(IDLE_S, _NO_ROOM_PAUSE * taken_s)
-        self._retry_at[tenant.name] = began_at + pause_s
+        self._retry_at[name] = began_at + pause_s
+        self._wanted.discard(name)
 
-    async def _load(self, tenant: TenantHead) -> bool:
-        """Load a tenant; False if there is no room, or it was dropped meanwhile."""
-        rows = await self._store.count_versions(tenant.name, self.max_bytes // _MIN_ROW_BYTES + 1)
-        if tenant.log.is_closed or not self._make_room(rows * _MIN_ROW_BYTES, tenant):
-            await self._warn_of_size(tenant, rows, _USUAL_ROW_BYTES)
+    async def _load(self, name: str, rows: int) -> bool:
+        """Load a tenant, unless it is dropped meanwhile; False if there is no room."""
+        is_packed = rows >= loaded_tenant.MIN_PACKED_ROWS
+        if (head := self._heads.known(name)) is None:
+            return True
+        if not self._budget.make_room(rows * (_MIN_PACKING_BYTES if is_packed else _MIN_ROW_BYTES), name):
+            await self._warn_of_size(name)
             return False
-        loaded = self._loaded[tenant] = LoadedTenant(TenantIndex(rows), self._heads.now())
-        live_rows = 0
-        async with aclosing(self._store.scan_versions(tenant.name, tenant.reading.head.snapshot)) as pages:
-            async for page in pages:
-                for part in _parts(page):
-                    live_rows += sum(not row[-1] for row in part.tuples or part.attributes)
-                    if not self._apply(tenant, loaded, part):
-                        await self._warn_of_size(tenant, rows, loaded.index.size_bytes / max(1, live_rows))
-                        return False
-                    await give_way()
-        await self._heads.read([tenant.name])  # drops the tenant if the pages may be of another timeline
-        for _ in self._catch_up(tenant, loaded):
-            await give_way()
-        loaded.horizon = tenant.reading.head.horizon
-        self.loads += tenant in self._loaded
-        return tenant in self._loaded
+        loaded = LoadedTenant(head, TenantIndex(0 if is_packed else rows), rows, self._heads.now())
+        self._budget.add(loaded)
+        row_bytes = await (self._pack(loaded) if is_packed else self._fill(loaded))
+        if loaded.horizon is None or loaded not in self._budget:
+            self._budget.drop(loaded)
+            if not loaded.head.log.is_closed:
+                await self._warn_of_size(name, row_bytes)
+            return loaded.head.log.is_closed
+        self.loads += 1
+        return True
 
-    async def _warn_of_size(self, tenant: TenantHead, rows: int, row_bytes: float) -> None:
+    async def _fill(self, loaded: LoadedTenant) -> float:
+        """Scan a tenant into its records, as far as there is room. Returns the memory for each row."""
+        name, index = loaded.head.name, loaded.index
+        async with aclosing(self._store.scan_versions(name, loaded.head.reading.head.snapshot)) as pages:
+            async for page in pages:
+                for part in page.versions().parts(loaded_tenant.ROWS_PER_TURN):
+                    if loaded not in self._budget:
+                        return index.size_bytes / max(1, index.relationships + index.attributes)
+                    index.apply(part)
+                    self._budget.update(loaded)
+                    await give_way()
+        await self._heads.read([name])  # drops the tenant if the pages may be of another timeline
+        loaded.horizon = loaded.head.reading.head.horizon
+        self._update(loaded)
+        return index.size_bytes / max(1, loaded.rows)
+
+    async def _pack(self, loaded: LoadedTenant) -> float:
+        """Give a tenant a new packed index, if there is room for building it. Returns that room for each row."""
+        name, head, journal, old = loaded.head.name, loaded.head.reading.head, loaded.journal, loaded.index
+        row_bytes = 0.0
+
+        def reserve(size_bytes: int, rows: int) -> bool:
+            nonlocal row_bytes
+            row_bytes = (size_bytes + journal.size_bytes) / max(1, rows)
+            if loaded not in self._budget or not self._budget.make_room(size_bytes - (loaded.build_bytes or 0), name):
+                return False
+            loaded.build_bytes = size_bytes
+            return self._budget.update(loaded)
+
+        journal.make_room(loaded.rows)
+        journal.keeps_applied, loaded.build_bytes, changes, new = True, 0, journal.pages, None
+        try:
+            if isinstance(old, TenantIndex):
+                async with aclosing(self._store.scan_versions(name, head.snapshot, _ROWS_PER_PACKED_PAGE)) as pages:
+                    new = await building.pack_scan(pages, expected_rows=loaded.rows, reserve=reserve)
+                if (await self._heads.read([name]))[0].database.timeline != head.timeline:
+                    raise Unavailable("the database was restarted or replaced meanwhile")
+            elif reserve(building.merge_bytes(old, journal.page_bytes), loaded.rows):
+                new = await building.merged(old, changes, horizon=head.horizon.xmin)
+            if new is not None and loaded in self._budget:
+                loaded.index, loaded.horizon = new, loaded.head.reading.head.horizon
+                journal.rebase(len(changes))
+                self._free_later(old)
+        finally:
+            loaded.build_bytes = None
+            if isinstance(loaded.index, TenantIndex):
+                journal.forget_applied()
+            if loaded.index is old:
+                loaded.next_packing_at = self._heads.now() + IDLE_S
+            self._update(loaded)
+        return row_bytes
+
+    async def _warn_of_size(self, name: str, row_bytes: float = 0.0) -> None:
         """Log the budget that a tenant needs beside the others in use, unless a warning was logged recently."""
-        if tenant.log.is_closed or not self.is_placed_here(tenant.name) or self._heads.now() < self._next_warning_at:
+        if not self.is_placed_here(name) or self._heads.now() < self._next_warning_at:
             return
-        if rows * _MIN_ROW_BYTES > self.max_bytes:  # the count stopped at its limit
-            with suppress(AuthzError):
-                rows = await self._store.count_versions(tenant.name, max(rows, _MAX_COUNTED_ROWS))
-        in_use = self._complete_bytes - sum(self._loaded[one].index.size_bytes for one in self._evictable())
-        needed = (in_use + rows * row_bytes) / _COMPLETE_SHARE
+        rows = _MAX_COUNTED_ROWS
+        with suppress(AuthzError):
+            rows = await self._store.count_versions(name, _MAX_REPORTED_ROWS)
+        is_packed = rows >= loaded_tenant.MIN_PACKED_ROWS
+        needed = self._budget.needed_for(
+            rows * (row_bytes or (_USUAL_PACKING_BYTES if is_packed else _USUAL_ROW_BYTES))
+        )
         if needed > self.max_bytes:
             self._next_warning_at = self._heads.now() + _WARNING_INTERVAL_S
             log.warning(
                 "a tenant does not fit into the index, so its checks read the database;"
                 " raise service.permission.index.max_size or the memory limit",
-                tenant=tenant.name,
+                tenant=name,
                 rows=rows,
                 needed=f"{ceil(needed * _HEADROOM / 2**20)}MiB",
                 max_size=print_size(self.max_bytes),
             )
 
+    # --- following ---
+
     def _follow(self, tenant: TenantHead, changes: Versions | None) -> None:
-        loaded = self._loaded.get(tenant)
-        if loaded is None:
+        if (loaded := self._loaded.get(tenant.name)) is None:
             return
-        is_collected = loaded.index.dropped and loaded.horizon not in (None, tenant.reading.head.horizon)
-        if changes is None or (is_collected and self._heads.now() - loaded.loaded_at > _RELOAD_S):
-            self._drop(tenant)
+        if changes is None:
+            is_kept = loaded.rows >= MIN_RESUMED_ROWS if tenant.log.is_closed else loaded.resume(tenant)
+        else:
+            is_full = isinstance(loaded.index, TenantIndex) and loaded.index.dropped
+            is_collected = is_full and loaded.horizon not in (None, tenant.reading.head.horizon)
+            is_kept = not (is_collected and self._heads.now() - loaded.loaded_at > _RELOAD_S)
+            loaded.follow(changes)
+        if is_kept:
+            self._update(loaded)
+        else:
+            self._budget.drop(loaded)
+
+    def _update(self, loaded: LoadedTenant) -> None:
+        """Count a tenant's memory, and queue the work that it needs."""
+        if not self._budget.update(loaded):
             return
-        is_current = loaded.horizon is not None and not loaded.backlog
-        if is_current and len(changes.tuples) + len(changes.attributes) <= ROWS_PER_TURN:
-            self._apply(tenant, loaded, changes)
-            return
-        loaded.backlog += _parts(changes)
-        loaded.backlog_rows += len(changes.tuples) + len(changes.attributes)
-        if loaded.backlog_rows * _MIN_ROW_BYTES > self.max_bytes:  # writes outrun a slow load
-            self.evictions += 1
-            self._drop(tenant)
-            loaded.backlog.clear()
-        elif is_current:
-            self._chores.put_nowait(self._catch_up(tenant, loaded))
+        if loaded.unread:
+            self._gaps.add(loaded, partial(self._read_gaps, loaded))
+        if loaded.needs_packing and loaded.next_packing_at <= self._heads.now():
+            self._packing.add(loaded, partial(self._repack, loaded))
+        if loaded.can_catch_up:
+            self._chores.add(loaded, partial(self._catch_up, loaded))
 
-    def _catch_up(self, tenant: TenantHead, loaded: LoadedTenant) -> Iterator[None]:
-        while loaded.backlog and self._apply(tenant, loaded, part := loaded.backlog.popleft()):
-            loaded.backlog_rows -= len(part.tuples) + len(part.attributes)
-            yield
+    async def _read_gaps(self, loaded: LoadedTenant) -> None:
+        def take(versions: Versions) -> bool:
+            for page in VersionPage.split(versions, loaded_tenant.ROWS_PER_TURN):
+                loaded.add(page)
+            return self._budget.update(loaded)
 
-    def _apply(self, tenant: TenantHead, loaded: LoadedTenant, versions: Versions) -> bool:
-        """Apply versions within the budget; False if the index is dropped."""
-        if self._loaded.get(tenant) is not loaded:
-            return False
-        before = loaded.index.size_bytes
-        loaded.index.apply(versions)
-        self._complete_bytes += loaded.index.size_bytes - before
-        if not self._make_room(0, tenant):
-            self.evictions += 1
-            self._drop(tenant)
-        self.shrink_hot()
-        return tenant in self._loaded
+        try:
+            while loaded.unread and loaded in self._budget:
+                if not isinstance(first := loaded.unread[0], Gap):
+                    loaded.add(first)
+                    loaded.unread_bytes -= first.size_bytes
+                elif not await self._store.read_changes(loaded.head.name, *first, take=take):
+                    self._budget.drop(loaded)
+                loaded.unread.popleft()
+                await give_way()
+        except AuthzError as error:
+            self._budget.drop(loaded)
+            log.warning("a large change could not be read into memory", tenant=loaded.head.name, reason=str(error))
+        self._update(loaded)
 
-    def _make_room(self, size_bytes: int, wanted: TenantHead) -> bool:
-        """Evict idle tenants, least recently used first, if that makes enough room for one that is placed here."""
-        missing = self._complete_bytes + size_bytes - self._max_complete_bytes
-        if missing <= 0:
-            return True
-        if not self.is_placed_here(wanted.name):
-            return False
-        idle = self._evictable()
-        if sum(self._loaded[one].index.size_bytes for one in idle) < missing:
-            return False
-        for tenant in sorted(idle, key=lambda one: one.used_at):
-            if self._complete_bytes + size_bytes > self._max_complete_bytes:
-                self.evictions += 1
-                self._drop(tenant)
-        return True
+    async def _catch_up(self, loaded: LoadedTenant) -> None:
+        for _ in range(_PAGES_PER_CHORE):
+            if loaded in self._budget and loaded.can_catch_up:
+                loaded.index.apply(loaded.journal.take().versions())
+                self._update(loaded)
+                await give_way()
 
-    def _evictable(self) -> list[TenantHead]:
-        idle_since = self._heads.now() - IDLE_S
-        return [one for one in self._loaded if one.used_at <= idle_since or not self.is_placed_here(one.name)]
+    async def _repack(self, loaded: LoadedTenant) -> None:
+        """If this fails, the changes stay in records for as long as they fit."""
+        old = loaded.index
+        try:
+            if loaded in self._budget and loaded.needs_packing:
+                await self._pack(loaded)
+        except AuthzError as error:
+            log.warning("the changes of a tenant could not be merged", tenant=loaded.head.name, reason=str(error))
+        self.merges += loaded.index is not old
 
-    def _drop(self, tenant: TenantHead) -> None:
-        if (loaded := self._loaded.pop(tenant, None)) is not None:
-            self._complete_bytes -= loaded.index.size_bytes
-            self._chores.put_nowait(loaded.index.clear())
+    def _free_later(self, index: TenantIndex | PackedIndex) -> None:
+        async def free() -> None:
+            for _ in index.clear():
+                await give_way()
+            if isinstance(index, PackedIndex):  # returning a gigabyte to the system takes a tenth of a second
+                await building.on_thread(partial(delattr, index, "rows"))
+
+        self._chores.add(index, free)
 
 
-def _parts(versions: Versions) -> Iterator[Versions]:
-    for start in range(0, len(versions.tuples), ROWS_PER_TURN):
-        yield Versions(tuples=versions.tuples[start : start + ROWS_PER_TURN])
-    for start in range(0, len(versions.attributes), ROWS_PER_TURN):
-        yield Versions(attributes=versions.attributes[start : start + ROWS_PER_TURN])
+class _Lane:
+    """Runs jobs one at a time. A job is not added while another with its key waits."""
+
+    def __init__(self) -> None:
+        self.jobs: asyncio.Queue[Callable[[], Awaitable[None]]] = asyncio.Queue()
+        self._keys: set[Hashable] = set()
+
+    def add(self, key: Hashable, job: Callable[[], Awaitable[None]]) -> None:
+        def start() -> Awaitable[None]:
+            self._keys.remove(key)
+            return job()
+
+        if key not in self._keys:
+            self._keys.add(key)
+            self.jobs.put_nowait(start)
+
+    async def run(self) -> None:
+        while True:
+            await (await self.jobs.get())()
+            self.jobs.task_done()

@@ -6,18 +6,21 @@ request's snapshot.
 
 from __future__ import annotations
 
-from bisect import bisect_right
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
 from functools import partial
 
-from ringward.cluster.invoker.index.indexes import Indexes, LoadedTenant
-from ringward.cluster.invoker.index.tenant_index import IndexedListing, TenantIndex
+from ringward.cluster.invoker.head_tracker import TenantHead
+from ringward.cluster.invoker.index.indexes import Indexes
+from ringward.cluster.invoker.index.journal import AS_SUBJECT, Journal
+from ringward.cluster.invoker.index.loaded_tenant import LoadedTenant
+from ringward.cluster.invoker.index.packed_index import PackedIndex
+from ringward.cluster.invoker.index.tenant_index import IndexedListing, Smallest
 from ringward.cluster.invoker.snapshot_resolver import ResolvedRequest
-from ringward.engine.records import EntityKey, Peek, PeekHolders, facts_from_record
+from ringward.engine.records import EntityKey, Peek, PeekHolders, Record, facts_from_record
 from ringward.model.snapshot import Snapshot
 from ringward.model.tuples import EntityRef
 from ringward.model.turns import give_way
-from ringward.storage.reads import EntityRead, Facts, IdRange, Listing, SubjectsHeld
+from ringward.storage.reads import EntitiesHolding, EntityRead, Facts, IdRange, Listing, SubjectsHeld
 from ringward.storage.versions import IndexedStore
 
 _WORK_PER_TURN = 300  # in units of about a microsecond
@@ -42,11 +45,14 @@ class IndexReader:
             return _not_in_memory
         loaded = self._indexes.find(at.tenant)
         if loaded is None:
+            return self._hot_records(at.tenant)
+        peek: Peek = loaded.index.record
+        if at.step != at.tenant.log.step:
+            peek = partial(loaded.index.record_at, at.snapshot) if self._has_versions(loaded) else _not_in_memory
+        if type(loaded.index) is PackedIndex:  # its records are decoded, with new keys
             at.owns_keys = True
-            return _not_in_memory if at.step is None else partial(self._indexes.hot.record, at.tenant.log, at.step)
-        if at.step == at.tenant.log.step:
-            return loaded.index.record
-        return partial(loaded.index.record_at, at.snapshot) if self._has_versions(loaded) else _not_in_memory
+        journal = loaded.journal
+        return partial(_untouched_record, journal, peek, self._hot_records(at.tenant)) if journal.pending else peek
 
     def holders(self) -> PeekHolders | None:
         """See ``CheckMemory``."""
@@ -57,9 +63,12 @@ class IndexReader:
         loaded = self._indexes.find(at.tenant)
         if loaded is None:
             return None if at.step is None else _not_in_memory
-        if at.step == at.tenant.log.step:
-            return loaded.index.holders
-        return partial(loaded.index.holders_since, at.snapshot) if self._has_versions(loaded) else None
+        holders: PeekHolders = loaded.index.holders
+        if at.step != at.tenant.log.step:
+            if not self._has_versions(loaded):
+                return None
+            holders = partial(loaded.index.holders_since, at.snapshot)
+        return partial(_untouched_holders, loaded.journal, holders) if loaded.journal.pending else holders
 
     async def read(self, tenant: str, snapshot: Snapshot, reads: Sequence[EntityRead]) -> Sequence[Facts]:
         """See ``GraphReader``."""
@@ -112,38 +121,54 @@ class IndexReader:
 
     async def _list(self, listing: IndexedListing, beyond: str, about: int) -> IdRange | None:
         """Merge the runs of a listing, keeping about the smallest keys; None if the index can't answer."""
-        index = self._current_index()
-        if index is None:
+        loaded = self._current()
+        if loaded is None or (loaded.journal.pending and any(map(loaded.journal.touches, _keys_read_by(listing)))):
             return None
         prefix = f"{listing.subject_type if isinstance(listing, SubjectsHeld) else listing.entity_type}:"
-        keys: set[EntityKey] = set()
-        last: EntityKey | None = None  # greater keys are left for the next call
-        for run, first in index.runs(listing):
-            start = bisect_right(run, prefix + beyond, first)
-            part = run[start : start + about + 1]
-            keys.update(part if last is None else part[: bisect_right(part, last)])
-            if len(keys) > (about if last is None else 2 * about) or (len(part) > about and last and part[-1] < last):
-                smallest = sorted(keys)[: max(1, about)]
-                keys, last = set(smallest), smallest[-1]
-            if self._is_turn_over(2 + len(part) // 8):
+        index, about = loaded.index, max(1, about)
+        smallest: Smallest[str] = Smallest(about + 1)
+        for run in index.runs(listing, prefix + beyond, about + 1):
+            if run:
+                smallest.add(run)
+            if self._is_turn_over(3 + len(run) // 4):
                 await give_way()
-                if self._current_index() is not index:
+                if self._current() is not loaded or loaded.index is not index:
                     return None
-        return IdRange([key[len(prefix) :] for key in sorted(keys)], last and last[len(prefix) :])
+        ids = [key[len(prefix) :] for key in smallest.sorted()]
+        return IdRange(ids[:about], ids[about - 1]) if len(ids) > about else IdRange(ids, None)
+
+    def _hot_records(self, tenant: TenantHead) -> Peek:
+        self._at.owns_keys = True
+        return _not_in_memory if self._at.step is None else partial(self._indexes.hot.record, tenant.log, self._at.step)
 
     def _has_versions(self, loaded: LoadedTenant) -> bool:
         """An index that was loaded while the request waited may lack the rows of an erased subject."""
         snapshot, tenant = self._at.snapshot, self._at.tenant
         return bool(tenant and loaded.horizon and snapshot.covers(loaded.horizon) and snapshot.sees(tenant.deleted_by))
 
-    def _current_index(self) -> TenantIndex | None:
+    def _current(self) -> LoadedTenant | None:
         tenant = self._at.tenant
-        loaded = self._indexes.find(tenant) if tenant and self._at.step == tenant.log.step else None
-        return loaded.index if loaded else None
+        return self._indexes.find(tenant) if tenant and self._at.step == tenant.log.step else None
 
     def _is_turn_over(self, work: int) -> bool:
         turns, self._work = divmod(self._work + work, _WORK_PER_TURN)
         return turns > 0
+
+
+def _untouched_record(journal: Journal, peek: Peek, otherwise: Peek, entity: EntityKey) -> Record | None:
+    return (otherwise if journal.touches(entity) else peek)(entity)
+
+
+def _untouched_holders(
+    journal: Journal, holders: PeekHolders, entity_type: str, slot: str, subject: EntityKey, limit: int
+) -> Sequence[EntityKey] | None:
+    return None if journal.touches(AS_SUBJECT + subject) else holders(entity_type, slot, subject, limit)
+
+
+def _keys_read_by(listing: IndexedListing) -> Iterable[str]:
+    if isinstance(listing, EntitiesHolding):
+        return map(f"{AS_SUBJECT}{listing.subject_type}:".__add__, listing.subject_ids)
+    return [f"{listing.entity_type}:{listing.entity_id}" if isinstance(listing, SubjectsHeld) else f"{AS_SUBJECT}:"]
 
 
 def _not_in_memory(*_: object) -> None:

@@ -6,13 +6,13 @@ dict of a million entries blocks the event loop for 50 ms when it grows.
 
 from __future__ import annotations
 
-from bisect import bisect_left, insort
+from bisect import bisect_left, bisect_right, insort
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from functools import lru_cache
 from itertools import groupby
 from operator import itemgetter
 from sys import intern
-from typing import Any
+from typing import Any, Generic, TypeVar
 
 from ringward.cluster.invoker.index.former_holders import FormerHolders
 from ringward.cluster.invoker.index.versioned_records import RecordEditor, WideSlot, record_at, record_bytes, untrack
@@ -21,6 +21,8 @@ from ringward.engine.records import EMPTY_RECORD, EntityKey, Record, slot_of
 from ringward.model.snapshot import Snapshot
 from ringward.storage.reads import EntitiesHolding, SubjectsHeld, WithAttribute
 from ringward.storage.versions import AttributeVersion, TupleVersion, Versions
+
+T = TypeVar("T", int, str)
 
 IndexedListing = EntitiesHolding | SubjectsHeld | WithAttribute
 """The listings that the index answers."""
@@ -41,6 +43,26 @@ _Holders = dict[str, EntityKey | list[str]]
 """By subject: the one entity that holds it, or a list of the subject, whose key records share, and sorted entities."""
 
 
+class Smallest(Generic[T]):
+    """Merges sorted runs, and keeps their ``limit`` smallest items. bound: no item from this one on is needed."""
+
+    def __init__(self, limit: int) -> None:
+        self.bound: T | None = None
+        self._limit = limit
+        self._items: set[T] = set()
+
+    def add(self, run: Sequence[T]) -> None:
+        """Add a run."""
+        self._items.update(run if self.bound is None else run[: bisect_left(run, self.bound)])
+        if len(self._items) > 2 * self._limit:
+            kept = self.sorted()
+            self._items, self.bound = set(kept), kept[-1]
+
+    def sorted(self) -> list[T]:
+        """Return the smallest so far."""
+        return sorted(self._items)[: self._limit]
+
+
 class TenantIndex:
     """The rows of a tenant. expected_rows: about how many live ones there will be.
 
@@ -49,7 +71,7 @@ class TenantIndex:
 
     def __init__(self, expected_rows: int) -> None:
         self.size_bytes = 0
-        self.relationships = 0
+        self.relationships = self.attributes = 0
         self.dropped = 0
         self._expected_rows = expected_rows
         self._expired_rows = 0
@@ -80,8 +102,8 @@ class TenantIndex:
         former = self._former[hash(subject) % self._shards].since(snapshot, holders_key(entity_type, slot, subject))
         return None if former is None else [*former, *self.holders(entity_type, slot, subject, limit)]
 
-    def runs(self, listing: IndexedListing) -> Iterator[tuple[Sequence[EntityKey], int]]:
-        """Sorted sequences of keys that together make up a listing, each with the position at which it starts."""
+    def runs(self, listing: IndexedListing, beyond: EntityKey, limit: int) -> Iterator[Sequence[EntityKey]]:
+        """Yield sorted keys of a listing that are greater than ``beyond``, among them the ``limit`` smallest."""
         subjects: Iterable[str]
         if isinstance(listing, WithAttribute):
             slot, subjects = listing.name, (_IS_TRUE if listing.is_true else _HAS_VALUE,)
@@ -89,11 +111,13 @@ class TenantIndex:
             slot = slot_of(listing.relation, listing.subject_type, listing.subject_relation)
             if isinstance(listing, SubjectsHeld):
                 held = self.record(f"{listing.entity_type}:{listing.entity_id}").get(slot, ())
-                yield held.ordered if isinstance(held, WideSlot) else sorted(held), 0
+                ordered = held.ordered if isinstance(held, WideSlot) else sorted(held)
+                yield ordered[(start := bisect_right(ordered, beyond)) : start + limit]
                 return
             subjects = map(f"{listing.subject_type}:".__add__, listing.subject_ids)
         for subject in subjects:
-            yield self._run_of_holders(listing.entity_type, slot, subject)
+            run, first = self._run_of_holders(listing.entity_type, slot, subject)
+            yield run[(start := bisect_right(run, beyond, first)) : start + limit]
 
     def apply(self, versions: Versions) -> None:
         """Apply row versions. Those of one scan or one update may come in any order and in any number of calls."""
@@ -160,6 +184,7 @@ class TenantIndex:
         held = editor.live.setdefault(intern(name), {})
         if held and (not expired or created in held.values()):
             self._unlink(entity_type, name, _HAS_VALUE, entity)
+            self.attributes -= 1
             if held.popitem()[0].value is True:
                 self._unlink(entity_type, name, _IS_TRUE, entity)
         if expired:
@@ -168,6 +193,7 @@ class TenantIndex:
         held[value] = created = _shared(created)
         editor.changed = max(editor.changed, created)
         self._link(entity_type, name, _HAS_VALUE, entity)
+        self.attributes += 1
         if value.value is True:
             self._link(entity_type, name, _IS_TRUE, entity)
 

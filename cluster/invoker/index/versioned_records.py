@@ -153,14 +153,15 @@ def record_bytes(record: Record) -> int:
         elif isinstance(held, WideSlot):
             size += getsizeof(held) + getsizeof(held.ordered)
         elif isinstance(held, AttributeValue):
-            size += _value_bytes(held)
+            size += value_bytes(held)
     versions = record.get(_VERSIONS, 0)
     if not isinstance(versions, int):
-        size += sum([_EXPIRED_ROW_BYTES + (0 if "@" in row[0] else _value_bytes(row[1])) for row in versions[2]])
+        size += sum([_EXPIRED_ROW_BYTES + (0 if "@" in row[0] else value_bytes(row[1])) for row in versions[2]])
     return size
 
 
-def _value_bytes(value: AttributeValue) -> int:
+def value_bytes(value: AttributeValue) -> int:
+    """The memory of an attribute's value."""
     items: Iterable[object] = value.value if isinstance(value.value, tuple) else ()
     return 64 + getsizeof(value.value) + sum(map(getsizeof, items))
 

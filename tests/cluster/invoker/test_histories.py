@@ -1,8 +1,8 @@
 """Runs random concurrent histories through the real pipeline, and compares every answer with the naive evaluator.
 
 Writes, bulk writes, schema writes, garbage collection, tenant deletion and failover overlap at random points with
-checks and lookups, at head and at old tokens. Nodes have different memory budgets, load and evict their index, join and
-leave the ring, and place questions by different rules, as during an upgrade.
+checks and lookups, at head and at old tokens. Nodes have different memory budgets, load, pack, merge and evict their
+index, join and leave the ring, and place questions by different rules, as during an upgrade.
 """
 
 from __future__ import annotations
@@ -25,7 +25,15 @@ from hypothesis import strategies as st
 from ringward.api.rpc.reads import state_request
 from ringward.cluster.hashring.ring import Ring
 from ringward.cluster.invoker import cache, invalidation_log, placement
-from ringward.cluster.invoker.index import former_holders, indexes, reader, tenant_index, versioned_records
+from ringward.cluster.invoker.index import (
+    former_holders,
+    indexes,
+    loaded_tenant,
+    packer,
+    reader,
+    tenant_index,
+    versioned_records,
+)
 from ringward.cluster.invoker.placement import Placement
 from ringward.cluster.invoker.results import CheckResults, NoAnswer, Pending, completed
 from ringward.cluster.invoker.routed_checker import RoutedChecker
@@ -55,6 +63,7 @@ from tests.support.cases import IDS, TYPES, Case, cases
 from tests.support.concurrent_store import ConcurrentStore, Item
 from tests.support.memory_reader import MemoryReader
 from tests.support.naive import NaiveEvaluator, outcome_of
+from tests.support.packing import force_packing
 from tests.support.seeds import seeded
 from tests.support.width import is_wide
 
@@ -89,7 +98,8 @@ def thresholds_for_small_data() -> Iterator[None]:
         patch.setattr("ringward.engine.overlay._TURN_S", inf)  # time must not decide the course of a history
         patch.setattr("ringward.cluster.invoker.routed_checker.CHEAP_STEPS", 3)
         patch.setattr(engine, "MIN_CACHED_COST", 1)
-        patch.setattr(indexes, "ROWS_PER_TURN", 3)
+        patch.setattr(loaded_tenant, "ROWS_PER_TURN", 3)
+        patch.setattr(indexes, "MIN_RESUMED_ROWS", 0)
         patch.setattr(versioned_records, "MAX_NARROW", 1)
         patch.setattr(tenant_index, "_ROWS_PER_SHARD", 5)
         yield
@@ -171,6 +181,12 @@ class History:
         self.nodes = [Node(self, f"node-{number}:5000") for number in range(3 if seed % 4 < 2 else 6)]
 
     async def run(self) -> None:
+        with pytest.MonkeyPatch.context() as patch:
+            if self.chance.random() < 0.5:
+                force_packing(patch, rows=self.chance.choice((0, 0, 9)))
+            await self._run()
+
+    async def _run(self) -> None:
         self._write_schema()
         self._write(self._some_of(self.items, 14))
         self._change_rings()
@@ -186,6 +202,7 @@ class History:
                 held = node.stack.indexes
                 assert held.size_bytes <= held.max_bytes
                 self.seen.update(loads=held.loads, evictions=held.evictions, hits=node.stack.cache.counts.given)
+                self.seen.update(merges=held.merges)
 
     # --- what nodes do when a question is somebody else's ---
 
@@ -452,6 +469,7 @@ def test_answers_are_exact_while_grants_change(runner: asyncio.Runner) -> None:
         seen += history.seen
     for event in (
         "loads",
+        "merges",
         "evictions",
         "hits",
         "forwarded",
@@ -460,6 +478,15 @@ def test_answers_are_exact_while_grants_change(runner: asyncio.Runner) -> None:
         "replaced tokens",
     ):
         assert seen[event] > 20, seen
+
+
+@pytest.mark.extended
+def test_histories_notice_a_merge_that_keeps_deleted_rows(runner: asyncio.Runner, monkeypatch) -> None:
+    keep_live = packer._keep_live
+    monkeypatch.setattr(packer, "_keep_live", lambda live, expired: keep_live(live, {"item": expired["item"][:0]}))
+    with pytest.raises((AssertionError, ExceptionGroup)) as caught:
+        [runner.run(FolderHistory(seed).run()) for seed in range(200)]
+    assert caught.type is AssertionError or caught.group_contains(AssertionError)
 
 
 class GroupHistory(FolderHistory):

@@ -124,6 +124,7 @@ def _declare_index(metrics: Metrics, answering: CheckStack) -> None:
         lambda: {(state,): count for state, count in indexes.tenants.items()},
     )
     metrics.counter("ringward_index_loads_total", "Tenants loaded completely.", lambda: indexes.loads)
+    metrics.counter("ringward_index_merges_total", "Merges of changes into packed tenants.", lambda: indexes.merges)
     metrics.counter("ringward_index_evictions_total", "Tenants dropped for lack of memory.", lambda: indexes.evictions)
 
 

@@ -6,7 +6,8 @@ import pytest
 from structlog.testing import capture_logs
 
 from ringward.api.headers import CallStaleness
-from ringward.cluster.invoker.index.indexes import IDLE_S, ROWS_PER_TURN
+from ringward.cluster.invoker.index.indexes import IDLE_S
+from ringward.cluster.invoker.index.loaded_tenant import ROWS_PER_TURN
 from ringward.cluster.task_group import kept_running
 from ringward.model.current_call import StalenessBound
 from ringward.model.errors import Unavailable
@@ -48,11 +49,11 @@ async def test_the_first_check_starts_loading_and_writes_meanwhile_are_applied(s
     assert (indexes.loads, indexes.relationships) == (1, 2)
 
 
-async def test_an_index_with_a_backlog_is_not_used_and_catches_up_in_order(storage, pipeline):
+async def test_pending_changes_are_applied_in_order(storage, pipeline):
     await pipeline.load()
     await write(storage, *viewers(ROWS_PER_TURN), "doc:1#viewer@user:bob")
     assert await pipeline.can("bob") == [True]
-    assert pipeline.indexes.find(pipeline.heads.known("t1")) is None
+    assert pipeline.indexes.find(pipeline.heads.known("t1")).journal.pending
     await write(storage, deleted=["doc:1#viewer@user:bob"])
     assert await pipeline.load()
     assert await pipeline.can("bob") == [False]
@@ -65,7 +66,7 @@ async def test_a_load_is_abandoned_if_its_backlog_exceeds_the_budget(storage):
         async with pipeline.store.locks["scan_versions"]:
             await pipeline.can("ann")
             await pipeline.store.called("scan_versions")
-            for prefix in "abc":
+            for prefix in "abcdefgh":
                 await write(storage, *viewers(100, prefix))
                 assert await pipeline.can("ann") == [True]
             assert pipeline.indexes.evictions == 1

@@ -1,0 +1,95 @@
+"""Builds packed indexes on a thread: from a scan of the store, or by merging changes into packed rows."""
+
+from __future__ import annotations
+
+import asyncio
+import os
+from collections.abc import AsyncIterator, Callable, Sequence
+from concurrent.futures import Future
+from functools import partial
+from threading import Thread
+from typing import TYPE_CHECKING, TypeVar
+
+from ringward.cluster.invoker.index.packed_index import PackedIndex
+from ringward.model.errors import LimitExceeded
+from ringward.storage.versions import VersionPage
+
+if TYPE_CHECKING:  # NumPy is loaded with the first large tenant
+    from ringward.cluster.invoker.index.packer import Packer
+
+T = TypeVar("T")
+
+_MIN_BATCH_BYTES, _MAX_BATCH_BYTES = 2**21, 2**24
+_BATCH_COPIES = 5  # the memory for parsing a batch while the next one is read
+_PAGES_PER_BATCH = 2_000  # of a journal
+
+
+async def pack_scan(
+    pages: AsyncIterator[VersionPage], *, expected_rows: int, reserve: Callable[[int, int], bool]
+) -> PackedIndex | None:
+    """Pack the pages of a scan, which goes on while they are parsed. Raises as the scan and ``on_thread``.
+
+    reserve: gets the memory that is needed and the live rows so far. If it returns False, the result is None.
+    """
+    packer = await on_thread(partial(_new_packer, expected_rows))
+    batch = await _next_batch(pages, _MIN_BATCH_BYTES)
+    while batch:
+        batch_bytes = min(max(packer.peak_bytes // 64, _MIN_BATCH_BYTES), _MAX_BATCH_BYTES)
+        parsing = on_thread(partial(packer.add_pages, batch))
+        try:
+            batch = await _next_batch(pages, batch_bytes)
+            await parsing
+        finally:
+            parsing.cancel()
+        if not reserve(packer.peak_bytes + _BATCH_COPIES * sum(page.size_bytes for page in batch), packer.live_rows):
+            return None
+    return await on_thread(lambda: PackedIndex(packer.finish()))
+
+
+def merge_bytes(index: PackedIndex, page_bytes: int) -> int:
+    """Return about how much further memory a merge takes."""
+    return 3 * index.packed_bytes // 2 + page_bytes
+
+
+def merged(index: PackedIndex, pages: Sequence[VersionPage], *, horizon: int) -> asyncio.Future[PackedIndex]:
+    """Pack an index's rows with all changes since. Packed rows that expired below the id ``horizon`` are left out."""
+    arrays = index.rows.arrays
+
+    def merge() -> PackedIndex:
+        packer = _new_packer(None)
+        packer.add_arrays(arrays, horizon)
+        for start in range(0, len(pages), _PAGES_PER_BATCH):
+            packer.add_pages(pages[start : start + _PAGES_PER_BATCH])
+        return PackedIndex(packer.finish())
+
+    return on_thread(merge)
+
+
+def on_thread(work: Callable[[], T]) -> asyncio.Future[T]:
+    """Start work on a thread that does not delay the end of the process. Any failure becomes LimitExceeded."""
+    result: Future[T] = Future()
+
+    def run() -> None:
+        if result.set_running_or_notify_cancel():
+            try:
+                result.set_result(work())
+            except Exception as error:  # no memory, or no NumPy for this processor; the database can still answer
+                result.set_exception(LimitExceeded(f"packing failed: {error!r}"))
+
+    Thread(target=run, name="index-packer", daemon=True).start()
+    return asyncio.wrap_future(result)
+
+
+async def _next_batch(pages: AsyncIterator[VersionPage], size_bytes: int) -> Sequence[VersionPage]:
+    batch = []
+    while size_bytes > 0 and (page := await anext(pages, None)):
+        batch.append(page)
+        size_bytes -= page.size_bytes
+    return batch
+
+
+def _new_packer(expected_rows: int | None) -> Packer:
+    os.environ.setdefault("OPENBLAS_NUM_THREADS", "1")  # or it starts a thread for each core of the host
+    from ringward.cluster.invoker.index.packer import Packer  # noqa: PLC0415
+
+    return Packer(expected_rows)

@@ -1,0 +1,85 @@
+"""Keeps the changes of a tenant that its index has not applied yet, and those that the next merge needs.
+
+While changes are pending, the index still answers for the entities and subjects that they don't touch. A table records
+for each key, at two places chosen by its hash, the number of the last page that touched it. So nothing has to be
+removed from it, and keys that collide only cost a read of the store.
+"""
+
+from __future__ import annotations
+
+from collections import deque
+from collections.abc import Sequence
+
+from ringward.cluster.invoker.index.packed_keys import zeroed
+from ringward.storage.versions import VersionPage
+
+AS_SUBJECT = "@"
+"""Precedes the key of a subject. Alone with a colon, it stands for the value of any attribute."""
+
+_ROWS_PER_MARK = 3
+_MIN_MARKS = 64
+
+
+class Journal:
+    """Pages of row versions in order of arrival. keeps_applied: applied pages stay until the next ``rebase``."""
+
+    def __init__(self) -> None:
+        self.pending: deque[VersionPage] = deque()
+        self.keeps_applied = False
+        self.page_bytes = 0
+        self._kept: list[VersionPage] = []
+        self._applied = 0  # pages are numbered from 1
+        self._marks = memoryview(b"").cast("Q")
+
+    @property
+    def size_bytes(self) -> int:
+        """About how much memory is used."""
+        return self.page_bytes + self._marks.nbytes
+
+    @property
+    def pages(self) -> Sequence[VersionPage]:
+        """The kept pages, then the pending ones."""
+        return [*self._kept, *self.pending]
+
+    def make_room(self, rows: int) -> None:
+        """Size the table for a tenant. Call it before the first ``add``, and never between ``pages`` and ``rebase``."""
+        marks = max(_MIN_MARKS, rows // _ROWS_PER_MARK)
+        if not self.pending and marks > 2 * len(self._marks):
+            self._marks = memoryview(zeroed(8 * marks)).cast("Q")
+
+    def add(self, page: VersionPage) -> None:
+        """Append a pending page."""
+        self.pending.append(page)
+        self.page_bytes += page.size_bytes
+        marks, count, number = self._marks, len(self._marks), self._applied + len(self.pending)
+        keys = {f"{kind}:{name}" for kind, name in zip(page.texts(0), page.texts(1), strict=True)}
+        subjects = zip(page.texts(3), page.texts(4), strict=True)
+        keys.update([f"{AS_SUBJECT}{kind}:{kind and name}" for kind, name in subjects])
+        for hashed in map(hash, keys):
+            marks[hashed % count] = marks[hashed // count % count] = number
+
+    def touches(self, key: str) -> bool:
+        """Whether pending pages, of which there must be some, may change an entity or a subject."""
+        marks, hashed, count = self._marks, hash(key), len(self._marks)
+        return marks[hashed % count] > self._applied and marks[hashed // count % count] > self._applied
+
+    def take(self) -> VersionPage:
+        """Return the oldest pending page, which the caller applies before its next await."""
+        page = self.pending.popleft()
+        self._applied += 1
+        if self.keeps_applied:
+            self._kept.append(page)
+        else:
+            self.page_bytes -= page.size_bytes
+        return page
+
+    def rebase(self, packed: int) -> None:
+        """Go on with a new index, which has the first ``packed`` of the pages. All others are pending for it."""
+        self._applied += packed - len(self._kept)
+        self.pending, self._kept = deque(self.pages[packed:]), []
+        self.page_bytes = sum(page.size_bytes for page in self.pending)
+
+    def forget_applied(self) -> None:
+        """Stop keeping applied pages."""
+        self.keeps_applied = False
+        self.rebase(len(self._kept))

@@ -1,0 +1,81 @@
+"""Numbers the keys of a packed tenant, and stores the text of each once.
+
+Keys of one type and similar length form a *run*. Its ids are sorted and padded with NUL to one width, so they need no
+offsets. The runs of a type follow each other. The value of an attribute is a key with the empty type.
+"""
+
+from __future__ import annotations
+
+import mmap
+from bisect import bisect_right
+from collections.abc import Sequence
+from typing import NamedTuple
+
+from ringward.engine.records import EntityKey
+
+KEYS_PER_BLOCK = 32
+MISSING = -1
+
+_FENCE_BYTES = 48  # a bytes object without its text, and its place in a list
+
+
+class KeyRun(NamedTuple):
+    """The ids with the numbers from ``first`` to below ``end``. fences: the first id of each block."""
+
+    prefix: str
+    width: int
+    first: int
+    end: int
+    text: mmap.mmap
+    fences: Sequence[bytes]
+
+
+class PackedKeys:
+    """Translates between keys and their numbers. by_type: the runs of each type."""
+
+    def __init__(self, runs: Sequence[KeyRun]) -> None:
+        self.runs = runs
+        self.count = runs[-1].end
+        self.size_bytes = sum((run.end - run.first) * run.width for run in runs)
+        self.size_bytes += sum(len(run.fences) * (_FENCE_BYTES + run.width) for run in runs)
+        self.by_type: dict[str, list[KeyRun]] = {}
+        for run in runs:
+            self.by_type.setdefault(run.prefix[:-1], []).append(run)
+        self._by_width = {(run.prefix[:-1], run.width): run for run in runs}
+        self._ends = [run.end for run in runs]
+
+    def key(self, number: int) -> EntityKey:
+        """Return the key that has a number."""
+        prefix, width, first, _, text, _ = self.runs[bisect_right(self._ends, number)]
+        start = (number - first) * width
+        return prefix + text[start : start + width].rstrip(b"\0").decode()
+
+    def number(self, key: EntityKey) -> int:
+        """Return the number of a key, or MISSING."""
+        kind, _, name = key.partition(":")
+        wanted = name.encode("utf-8", "surrogatepass")
+        run = self._by_width.get((kind, width_of(len(wanted))))
+        if run is None or "\0" in name:
+            return MISSING
+        _, width, first, last, text, fences = run
+        end = bisect_right(fences, wanted) * KEYS_PER_BLOCK * width
+        wanted = wanted.ljust(width, b"\0")
+        place = text.find(wanted, end - KEYS_PER_BLOCK * width, end) if end else -1
+        while place > 0 and place % width:  # the end of one id and the beginning of the next
+            place = text.find(wanted, place + 1, end)
+        return number if first <= (number := first + place // width) < last else MISSING
+
+    def beyond(self, key: EntityKey) -> Sequence[range]:
+        """Return the numbers of the greater keys of the same type: a range for each run."""
+        ranges = (range(run.first, run.end) for run in self.by_type.get(key.partition(":")[0], ()))
+        return [numbers[bisect_right(numbers, key, key=self.key) :] for numbers in ranges]
+
+
+def width_of(length: int) -> int:
+    """Return the width to which an id of so many bytes is padded: by up to three bytes, or an eighth of a long one."""
+    return length + -length % (4 if length < 64 else 1 << length.bit_length() - 4) or 4
+
+
+def zeroed(size_bytes: int) -> mmap.mmap:
+    """Return memory that is resident only where it is written, and goes back to the system when it is freed."""
+    return mmap.mmap(-1, max(8, size_bytes), access=mmap.ACCESS_COPY)

@@ -1,0 +1,152 @@
+"""Tenants are packed and merged in the background, and follow large changes and restarts without being loaded again."""
+
+import asyncio
+from contextlib import AsyncExitStack
+
+import pytest
+from structlog.testing import capture_logs
+
+from ringward.cluster.invoker.index import journal, packer
+from ringward.cluster.invoker.index.indexes import IDLE_S
+from ringward.cluster.invoker.index.packed_index import PackedIndex
+from ringward.cluster.task_group import kept_running
+from ringward.storage.postgres.settings import PostgresSettings
+from ringward.storage.postgres.store import PostgresStorage
+from tests.support.packing import force_packing
+from tests.support.pipeline import GRANT, MEMBERSHIP, SCHEMA, Pipeline, write
+from tests.support.postgres import migrate, postgres_server
+
+
+def viewers(count, prefix="d"):
+    return [f"doc:{prefix}{number}#viewer@user:{number}" for number in range(count)]
+
+
+@pytest.fixture(autouse=True)
+def small_limits(monkeypatch):
+    force_packing(monkeypatch, rows=50, merged_bytes=50_000, on_thread=True)
+    monkeypatch.setattr("ringward.storage.sqlite.versions.MAX_CHANGED_ROWS", 150)
+    monkeypatch.setattr(journal, "_MIN_MARKS", 2**20)  # no keys collide
+
+
+async def test_a_tenant_that_grows_is_packed_and_then_merged_without_the_store(storage, pipeline):
+    await pipeline.load()
+    token = await write(storage, *viewers(60))
+    assert isinstance((await pipeline.load()).index, PackedIndex)
+    pipeline.store.calls.clear()
+    await write(storage, *viewers(140, "new"), deleted=[MEMBERSHIP])
+    assert (await pipeline.load()).index.changes.size_bytes == 0
+    assert await pipeline.can("ann") + await pipeline.can("ann", snap_token=token) == [False, True]
+    assert await pipeline.can(139, 1, member="doc:new139#view") == [True, False]
+    assert (pipeline.indexes.loads, pipeline.indexes.merges, pipeline.indexes.relationships) == (1, 2, 201)
+    assert set(pipeline.store.calls) == {"read_head"}
+
+
+@pytest.mark.parametrize("rows", [10, 300], ids=["records", "packed"])
+async def test_a_large_change_is_read_and_not_served_before_that(storage, pipeline, rows):
+    await write(storage, *viewers(rows))
+    await pipeline.load()
+    await write(storage, *viewers(200, "new"), deleted=[MEMBERSHIP])
+    await write(storage, deleted=viewers(200, "new"))
+    assert await pipeline.can("ann") == [False]
+    await write(storage, "group:g#member@user:bob")
+    pipeline.store.calls.clear()
+    assert await pipeline.load()
+    assert await pipeline.can("ann", "bob", "eve") == [False, True, False]
+    assert set(pipeline.store.calls) == {"read_head", "read_changes"}
+    assert (pipeline.indexes.loads, pipeline.indexes.relationships) == (1, rows + 2)
+
+
+async def test_only_what_pending_changes_touch_is_read_from_the_store(storage, pipeline):
+    await write(storage, *viewers(300))
+    await pipeline.load()
+    await write(storage, deleted=viewers(120))
+    for number, calls in ((120, set()), (119, {"read_versions"})):
+        pipeline.store.calls.clear()
+        assert await pipeline.can(number, member=f"doc:d{number}#view") == [number == 120]
+        assert set(pipeline.store.calls) == {"read_head", *calls}
+
+
+async def test_a_load_survives_a_large_change(storage, pipeline):
+    await write(storage, *viewers(300))
+    async with kept_running(pipeline.indexes.run):
+        async with pipeline.store.locks["scan_versions"]:
+            await pipeline.can("ann")
+            await pipeline.store.called("scan_versions")
+            await write(storage, deleted=[MEMBERSHIP, *viewers(200)])
+            assert await pipeline.can("ann") == [False]
+        await pipeline.indexes.settled()
+    assert "member@user" not in (await pipeline.load()).index.record("group:g")
+    assert (pipeline.indexes.loads, pipeline.indexes.relationships) == (1, 101)
+
+
+@pytest.mark.parametrize("is_noticed_first", [False, True])
+async def test_a_change_that_was_collected_drops_the_index(storage, pipeline, is_noticed_first):
+    await write(storage, *viewers(300))
+    await pipeline.load()
+    await write(storage, deleted=[MEMBERSHIP, *viewers(200)])
+    if is_noticed_first:
+        await pipeline.resolve()
+    await storage.collect_garbage(0)
+    await pipeline.load()
+    pipeline.skipped_s += IDLE_S
+    assert await pipeline.load()
+    assert (await pipeline.can("ann"), pipeline.indexes.loads) == ([False], 2)
+
+
+async def test_a_failed_merge_leaves_the_index_in_use(storage, pipeline, monkeypatch):
+    await write(storage, *viewers(300))
+    await pipeline.load()
+    await write(storage, *viewers(140, "new"), deleted=[MEMBERSHIP])
+    with monkeypatch.context() as patch, capture_logs() as logs:
+        patch.setattr(packer.Packer, "finish", lambda _: bytearray(2**60))
+        assert not (await pipeline.load()).journal.pending
+    assert [entry["reason"] for entry in logs] == ["packing failed: MemoryError()"]
+    pipeline.skipped_s += IDLE_S
+    await write(storage, "group:g#member@user:bob")
+    await pipeline.load()
+    assert (await pipeline.can("ann", "bob"), pipeline.indexes.merges) == ([False, True], 1)
+
+
+async def test_packing_needs_room_for_its_peak(storage, monkeypatch):
+    monkeypatch.setattr(journal, "_MIN_MARKS", 1)
+    await write(storage, *viewers(300, "x" * 100))
+    pipeline = Pipeline(storage, index_bytes=(await Pipeline(storage).load()).size_bytes * 5 // 4)
+    with capture_logs() as logs:
+        assert await pipeline.load() is None
+    assert ([entry["rows"] for entry in logs], pipeline.indexes.size_bytes) == ([302], 0)
+
+
+@pytest.mark.parametrize(
+    ("meanwhile", "loads", "verdicts"),
+    [
+        ("SELECT", 1, [False, True]),
+        ("VACUUM FULL ringward.horizon", 2, [False, True]),  # as a repair does
+        (
+            (
+                "WITH lost AS (DELETE FROM ringward.tuples WHERE subject_id = 'bob' RETURNING created)"
+                " DELETE FROM ringward.transactions WHERE id IN (TABLE lost)"
+            ),
+            2,
+            [False, False],
+        ),
+    ],
+    ids=["nothing lost", "rewritten", "a write lost"],
+)
+async def test_an_index_outlasts_a_restart_only_if_nothing_was_lost(meanwhile, loads, verdicts):
+    async with AsyncExitStack() as stack:
+        server = stack.enter_context(postgres_server())
+        await asyncio.to_thread(migrate, server.uri())
+        store = await PostgresStorage.open(PostgresSettings(server.uri()))
+        stack.push_async_callback(store.close)
+        await store.schemas.write("t1", SCHEMA)
+        await write(store, GRANT, MEMBERSHIP, *viewers(100))
+        await write(store, "group:g#member@user:bob")
+        pipeline = Pipeline(store)
+        assert await pipeline.load()
+        server.execute(meanwhile)
+        server.stop()
+        server.start()
+        await write(store, deleted=[MEMBERSHIP])
+        pipeline.skipped_s += IDLE_S
+        assert await pipeline.load()
+        assert (pipeline.indexes.loads, await pipeline.can("ann", "bob")) == (loads, verdicts)

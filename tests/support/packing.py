@@ -1,0 +1,23 @@
+"""Makes tenants of any size packed, and merges them after a few changes."""
+
+import asyncio
+
+from ringward.cluster.invoker.index import building, indexes, loaded_tenant, packed_keys, packer_columns
+
+
+def force_packing(patch, *, rows=0, merged_bytes=1_500, on_thread=False):
+    """Without a thread, the course of a history does not depend on time."""
+    patch.setattr(loaded_tenant, "MIN_PACKED_ROWS", rows)
+    patch.setattr(loaded_tenant, "MIN_MERGED_BYTES", merged_bytes)
+    patch.setattr(indexes, "MIN_RESUMED_ROWS", 0)
+    patch.setattr(packed_keys, "KEYS_PER_BLOCK", 3)
+    patch.setattr(packer_columns, "KEYS_PER_BLOCK", 3)
+    patch.setattr(packer_columns, "_BLOCK_BYTES", 128)
+    if not on_thread:
+        patch.setattr(building, "on_thread", lambda work: asyncio.ensure_future(_after_some_turns(work)))
+
+
+async def _after_some_turns(work):
+    for _ in range(8):
+        await asyncio.sleep(0)
+    return work()
