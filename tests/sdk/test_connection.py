@@ -4,13 +4,14 @@ import asyncio
 import pickle
 import subprocess
 import sys
+from contextlib import aclosing, closing
 from threading import Event
 
 import grpc
 import pytest
 import trustme
 
-from ringward_client import Attribute, Client, Commit, Relationship, Tls, Unavailable, steps
+from ringward_client import Attribute, Client, Commit, Relationship, Tls, Unavailable, encoding, steps
 from ringward_client.clients import stored_rows
 from tests.sdk.awaited import Awaited
 from tests.support.patience import PATIENCE_S
@@ -138,6 +139,26 @@ async def test_watch_resumes_without_gaps_or_repeats(new_relay, connect, ringwar
         seen = [await anext(commits) for _ in range(3)]
         await commits.aclose()
     assert seen == [Commit(tokens[0], (owner,), ()), Commit(tokens[1], (level,), ()), Commit(tokens[2], (), (owner,))]
+
+
+async def test_other_tasks_run_while_watch_decodes_a_large_commit(new_relay, connect, ringward_client, monkeypatch):
+    token, decode, decoded, seen = ringward_client.write(), encoding.changed_fact_of, [], set()
+    ringward_client.write(*(f"document:{number}#owner@user:ann" for number in range(900)))
+    loop = asyncio.get_running_loop()
+
+    def decode_and_note(change):
+        decoded.append(change)
+        loop.call_soon(lambda: seen.add(len(decoded)))
+        return decode(change)
+
+    monkeypatch.setattr(encoding, "changed_fact_of", decode_and_note)
+    client = connect(new_relay().address).client
+    if isinstance(client, Client):
+        with closing(client.watch(token)) as commits:
+            assert len(next(commits).written) == 900
+    else:
+        async with aclosing(client.watch(token)) as commits:
+            assert len((await anext(commits)).written) == 900 > min(seen)
 
 
 FORKING = """

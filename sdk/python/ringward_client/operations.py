@@ -37,6 +37,7 @@ log = logging.getLogger("ringward_client")
 T = TypeVar("T")
 
 _ALLOWED = 1  # CHECK_RESULT_ALLOWED
+_CHANGES_PER_TURN = 500
 _OPERATIONS = (1, 2, 3)  # of FeedChange: create, delete, schedule
 _FEED, _WATCH = "/ringward.v1.Feed/Watch", "/base.v1.Watch/Watch"  # the messages of the first extend the second's
 _BULK_ITEMS = 100  # the contract's limit
@@ -369,7 +370,7 @@ def watch(scope: Scope, snap_token: str = "") -> Items[Commit]:
                 changes += response.changes.data_changes
                 if not response.changes.incomplete:
                     if changes:
-                        yield [_commit_of(snap_token, changes)]
+                        yield [(yield from _commit_of(snap_token, changes))]
                     changes, failures = [], 0
             raise Unavailable(f"{scope.address} ended the stream", grpc.StatusCode.UNAVAILABLE)
         except CallFailed as error:
@@ -396,12 +397,14 @@ def _can_resume(scope: Scope, error: CallFailed) -> bool:
     return isinstance(error, Unavailable)
 
 
-def _commit_of(snap_token: str, changes: list[Any]) -> Commit:
-    written, deleted, pending = (
-        tuple(encoding.changed_fact_of(each) for each in changes if each.operation == operation)
-        for operation in _OPERATIONS
-    )
-    return Commit(snap_token, written, deleted, pending)
+def _commit_of(snap_token: str, changes: list[Any]) -> Steps[Commit]:
+    facts: dict[int, list[Any]] = {operation: [] for operation in _OPERATIONS}
+    for number, change in enumerate(changes, 1):
+        if change.operation in facts:
+            facts[change.operation].append(encoding.changed_fact_of(change))
+        if number % _CHANGES_PER_TURN == 0:
+            yield Pause(0)  # a million deletions would block the application's event loop for seconds
+    return Commit(snap_token, *map(tuple, facts.values()))
 
 
 def _subject_pages(scope: Scope, call: Call) -> Steps[list[Any]]:
