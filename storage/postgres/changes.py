@@ -30,8 +30,8 @@ T = TypeVar("T")
 _WRITE_TUPLES = """
 INSERT INTO ringward.tuples (tenant, entity_type, entity_id, relation, subject_type, subject_id, subject_relation)
 SELECT $1, entity_type, entity_id, relation, subject_type, subject_id, subject_relation
-FROM unnest($2::text[], $3::text[], $4::text[], $5::text[], $6::text[], $7::text[]) WITH ORDINALITY
-    AS written (entity_type, entity_id, relation, subject_type, subject_id, subject_relation, place)
+FROM unnest($2::text::text[], $3::text::text[], $4::text::text[], $5::text::text[], $6::text::text[], $7::text::text[])
+    WITH ORDINALITY AS written (entity_type, entity_id, relation, subject_type, subject_id, subject_relation, place)
 WHERE {guard} ORDER BY place
 ON CONFLICT (tenant, entity_type, entity_id, relation, subject_relation, subject_type, subject_id, expired) DO NOTHING
 """
@@ -43,6 +43,7 @@ FROM unnest($2::text[], $3::text[], $4::text[], $5::smallint[], $6::text[]) WITH
 WHERE {guard} ORDER BY place
 """
 # LIMIT makes each key one descent into an index; without it a planner without statistics reads the whole table.
+# Only the index by entity has that order, and sorting is disabled: by old statistics, others may seem as cheap.
 _LIVE_TUPLES = f"""
 SELECT live.*
 FROM unnest($2::text[], $3::text[], $4::text[], $5::text[], $6::text[], $7::text[])
@@ -51,8 +52,8 @@ CROSS JOIN LATERAL (
     SELECT * FROM ringward.tuples
     WHERE tenant = $1 AND entity_type = gone.entity_type AND entity_id = gone.entity_id AND relation = gone.relation
         AND subject_relation = gone.subject_relation AND subject_type = gone.subject_type
-        AND subject_id = gone.subject_id AND expired = '{LIVE}'
-    LIMIT 1
+        AND subject_id = gone.subject_id AND expired >= '{LIVE}'
+    ORDER BY expired LIMIT 1
 ) AS live
 """  # noqa: S608 - names are constants
 _LIVE_ATTRIBUTES = f"""
@@ -61,8 +62,8 @@ FROM unnest($2::text[], $3::text[], $4::text[]) AS gone (entity_type, entity_id,
 CROSS JOIN LATERAL (
     SELECT * FROM ringward.attributes
     WHERE tenant = $1 AND entity_type = gone.entity_type AND entity_id = gone.entity_id AND name = gone.name
-        AND expired = '{LIVE}'
-    LIMIT 1
+        AND expired >= '{LIVE}'
+    ORDER BY expired LIMIT 1
 ) AS live
 """  # noqa: S608 - names are constants
 
@@ -90,6 +91,7 @@ PLAN_FOR_FILTERS = f"{USE_INDEXES} SET LOCAL plan_cache_mode = force_custom_plan
 COUNT_DELETED = "SELECT count(*) FROM changed WHERE is_item"
 """SQL for how many items the statement ``changed`` has deleted by filter."""
 
+_NO_SORT = "SET LOCAL enable_sort = off;"
 _ROWS_PER_STATEMENT = 1000  # what the event loop encodes in about a millisecond
 
 
@@ -123,9 +125,9 @@ def planner_settings(change: AtomicChange) -> str:
     Plans are cached. One made for a table that was analysed while nearly empty would keep scanning it as it grows.
     """
     if change.preconditions or change.deletes:
-        return PLAN_FOR_FILTERS
+        return PLAN_FOR_FILTERS + _NO_SORT
     looks_up = any(each.attributes_written or each.attributes_deleted or each.tuples_deleted for each in change.writes)
-    return USE_INDEXES if looks_up else ""
+    return USE_INDEXES + _NO_SORT if looks_up else ""
 
 
 def changeset_statements(changesets: Sequence[Changeset]) -> Iterator[ChangeStatement]:
@@ -189,7 +191,7 @@ class _StatementBuilder:
 
     def write_tuples(self, tuples: Sequence[RelationTuple]) -> Iterator[ChangeStatement]:
         for part in _parts(tuples):
-            yield _over_rows(_WRITE_TUPLES, part)
+            yield ChangeStatement(_WRITE_TUPLES, [*map(_array_literal, zip(*part, strict=True))])
             self._has_tuples = True
 
     def write_attributes(self, attributes: Iterable[Attribute]) -> Iterator[ChangeStatement]:
@@ -215,6 +217,11 @@ class _StatementBuilder:
 def _over_rows(template: str, rows: Sequence[Sequence[object]]) -> ChangeStatement:
     """Return a statement that takes rows column by column."""
     return ChangeStatement(template, tuple(zip(*rows, strict=True)))
+
+
+def _array_literal(texts: Sequence[str]) -> str:
+    """Return texts without NUL as an array. The driver's own encoding takes ten times as long, while locks are held."""
+    return '{"' + "\0".join(texts).replace("\\", "\\\\").replace('"', '\\"').replace("\0", '","') + '"}'
 
 
 def _parts(rows: Sequence[T]) -> Iterator[Sequence[T]]:

@@ -11,7 +11,7 @@ import pytest
 
 from ringward.model.errors import InvalidRequest
 from ringward.model.tuples import RelationTuple
-from ringward.storage.base import Changeset
+from ringward.storage.base import AtomicChange, Changeset
 from ringward.storage.changes import ensure_no_nul
 from ringward.storage.postgres import changes, transaction_record
 from ringward.storage.postgres.settings import PostgresSettings
@@ -113,26 +113,30 @@ async def test_deleted_keys_are_found_by_index(connection: asyncpg.Connection, i
     alone = [template.format(guard="true") for template in (changes._EXPIRE_TUPLES, changes._FORGET_TUPLES)]
     for statement in (*alone, transaction_record._statement(changes._EXPIRE_TUPLES, "true", 7, "0")):
         async with connection.transaction():
-            await connection.execute(changes.planner_settings([Changeset((), (), _MANY)]))
-            plan = "\n".join(row[0] for row in await connection.fetch(f"EXPLAIN {statement}", "t1", *columns))
+            await connection.execute(changes.planner_settings(AtomicChange(writes=[Changeset((), (), _MANY)])))
+            arguments = ("t1", *columns) if statement in alone else ("t1", *columns, "")
+            plan = "\n".join(row[0] for row in await connection.fetch(f"EXPLAIN {statement}", *arguments))
         assert "Seq Scan" not in plan.replace("Seq Scan on horizon", "")  # a table of one row
         assert "Hash Join" not in plan
         assert "subject_id = gone.subject_id) AND (subject_relation" in plan or "entity_id = gone.entity_id" in plan
 
 
+@pytest.mark.parametrize("plans_again", [False, True])
 @pytest.mark.parametrize("analysed_rows", [None, 0, 1])
 async def test_plans_made_for_small_tables_read_few_rows_of_grown_ones(
-    connection: asyncpg.Connection, database: str, analysed_rows: int | None
+    connection: asyncpg.Connection, database: str, analysed_rows: int | None, plans_again: bool
 ) -> None:
     values = attributes(*(f"doc:{number}$n|integer:1" for number in range(300)))
     if analysed_rows is not None:
         await apply(connection, Changeset(_MANY[:analysed_rows], attributes("doc:a$n|integer:1")[:analysed_rows]))
         await connection.execute("ANALYZE ringward.tuples, ringward.attributes")
     deletion = Changeset((), (), _MANY[290:300], [value.key for value in values[290:]])
-    store = await PostgresStorage.open(PostgresSettings(database))
+    store = await PostgresStorage.open(PostgresSettings(database, most_connections=1))
     try:
         for changeset in (deletion, Changeset(_MANY[:300], values), deletion):
             await write_to(store, "t1", [changeset])
+            if plans_again:  # for the grown table, with the statistics of the small one
+                store._pools.writer.replace_connections()
     finally:
         await store.close()
     rows_read = "SELECT seq_tup_read + idx_tup_fetch FROM pg_stat_user_tables WHERE relname = $1 AND n_tup_upd = 10"
@@ -140,7 +144,7 @@ async def test_plans_made_for_small_tables_read_few_rows_of_grown_ones(
         async with asyncio.timeout(PATIENCE_S):
             while (read := await connection.fetchval(rows_read, table)) is None:  # noqa: ASYNC110 - statistics lag
                 await asyncio.sleep(0.02)
-        assert read < 100 + 310  # the history copies each changed row once
+        assert read < 100 + 310, table  # the history copies each changed row once
 
 
 async def test_a_key_may_be_deleted_twice_in_one_changeset(connection: asyncpg.Connection) -> None:

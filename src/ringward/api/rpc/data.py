@@ -276,7 +276,7 @@ def _not_after_of(request: ApplyRequest) -> float:
         return inf
     not_after, now = time_from_proto(request.not_after), datetime.now(UTC)
     if not_after <= now:
-        raise DeadlineExceeded(f"not_after is {not_after:%FT%TZ}, and the node's clock shows {now:%FT%TZ}")
+        raise DeadlineExceeded(f"not_after is {not_after:%FT%TZ}, and the node's clock shows {now:%FT%T.%fZ}")
     return not_after.timestamp()
 
 
