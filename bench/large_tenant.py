@@ -13,6 +13,7 @@ from itertools import islice, takewhile
 from pathlib import Path
 from statistics import median
 
+from ringward.bench.large_database import TENANT, LargeDatabase, large_database
 from ringward.bench.load import WRONG, Call, LoadResult, Schedule, generate_load
 from ringward.bench.node_metrics import MetricsUnavailable, read_metric
 from ringward.bench.operations import Operation, RequestFailed
@@ -22,7 +23,6 @@ from ringward.bench.processes import CpuMeter, peak_bytes, reset_peak, resident_
 from ringward.bench.results import BenchRun
 from ringward.bench.runner import RunProgress
 from ringward.bench.systems.choice import choose_systems
-from ringward.bench.systems.large_database import TENANT, LargeDatabase, large_database
 from ringward.bench.systems.permify import PermifyEndpoint
 from ringward.bench.systems.ringward import RingwardSystem
 from ringward.bench.systems.system import NotStarted, RunningSystem, run_program

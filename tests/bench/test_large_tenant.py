@@ -8,9 +8,9 @@ from pathlib import Path
 import pytest
 from click.testing import CliRunner
 
+from ringward.bench.large_database import LargeDatabase, large_database
 from ringward.bench.postgres_server import server_folder
 from ringward.bench.results import from_json
-from ringward.bench.systems.large_database import LargeDatabase, large_database
 from ringward.bench.systems.system import NotStarted
 from ringward.bench.targets import read_targets
 from ringward.bench.workloads.large import LargeData
