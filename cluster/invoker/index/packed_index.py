@@ -11,7 +11,7 @@ from typing import Any
 
 from ringward.cluster.invoker.index.packed_rows import OTHER_VALUE, TRUE, PackedArrays, PackedRows
 from ringward.cluster.invoker.index.tenant_index import IndexedListing, TenantIndex
-from ringward.cluster.invoker.index.versioned_records import untrack, value_bytes
+from ringward.cluster.invoker.index.versioned_records import untrack
 from ringward.engine.records import EntityKey, Record, merge_records, slot_of
 from ringward.model.snapshot import Snapshot
 from ringward.storage.reads import SubjectsHeld, WithAttribute
@@ -19,7 +19,7 @@ from ringward.storage.versions import Versions
 
 _DECODED_SHARE = 8  # the packed rows take so many times the memory of the decoded records
 _USUAL_RECORD_BYTES = 900
-_ENTRY_BYTES, _SLOT_BYTES, _KEY_BYTES = 400, 100, 64  # without the characters of keys
+_ENTRY_BYTES = 450  # without its rows and the characters of its key
 _FREED_PER_STEP = 500
 
 _Decoded = list[Any]
@@ -126,13 +126,8 @@ class PackedIndex:
             yield
 
     def _decode(self, entity: EntityKey) -> _Decoded:
-        record: Record = self.rows.record(number := self.rows.keys.number(entity))
-        size = _ENTRY_BYTES + len(entity) + _SLOT_BYTES * len(record)
-        for slot, held in record.items():
-            if type(held) is tuple:
-                size += len(held) * (_KEY_BYTES + len(held[-1]))
-            elif "@" not in slot:
-                size += value_bytes(held)
+        record, size = self.rows.record(number := self.rows.keys.number(entity))
+        size += _ENTRY_BYTES + len(entity)
         if changed := self.changes.record(entity):
             record = merge_records(record, changed)
         entry, place = [entity, record, number, size, None], self._evict(entity)

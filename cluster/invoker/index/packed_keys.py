@@ -9,17 +9,21 @@ from __future__ import annotations
 import mmap
 from bisect import bisect_right
 from collections.abc import Sequence
-from typing import NamedTuple
+from contextlib import suppress
+from dataclasses import dataclass
+from functools import lru_cache
 
 from ringward.engine.records import EntityKey
 
-KEYS_PER_BLOCK = 32
+KEYS_PER_BLOCK = 16
 MISSING = -1
 
+_MIN_HUGE_BYTES = 2**22
 _FENCE_BYTES = 48  # a bytes object without its text, and its place in a list
 
 
-class KeyRun(NamedTuple):
+@dataclass(frozen=True, slots=True)
+class KeyRun:
     """The ids with the numbers from ``first`` to below ``end``. fences: the first id of each block."""
 
     prefix: str
@@ -46,24 +50,29 @@ class PackedKeys:
 
     def key(self, number: int) -> EntityKey:
         """Return the key that has a number."""
-        prefix, width, first, _, text, _ = self.runs[bisect_right(self._ends, number)]
-        start = (number - first) * width
-        return prefix + text[start : start + width].rstrip(b"\0").decode()
+        run = self.runs[bisect_right(self._ends, number)]
+        start = (number - run.first) * run.width
+        return run.prefix + run.text[start : start + run.width].rstrip(b"\0").decode()
+
+    def keys(self, edges: Sequence[int], first_edge: int) -> list[EntityKey]:
+        """Return the keys of one run whose numbers are these integers less ``first_edge``."""
+        run = self.runs[bisect_right(self._ends, edges[0] - first_edge)]
+        text, width, base = run.text, run.width, (first_edge + run.first) * run.width
+        ids = b"\0".join([text[(start := edge * width - base) : start + width].rstrip(b"\0") for edge in edges])
+        return (run.prefix + ids.decode().replace("\0", "\0" + run.prefix)).split("\0")
 
     def number(self, key: EntityKey) -> int:
         """Return the number of a key, or MISSING."""
         kind, _, name = key.partition(":")
         wanted = name.encode("utf-8", "surrogatepass")
-        run = self._by_width.get((kind, width_of(len(wanted))))
-        if run is None or "\0" in name:
+        run = self._by_width.get((kind, width := width_of(len(wanted))))
+        if run is None or "\0" in name or not (end := bisect_right(run.fences, wanted) * KEYS_PER_BLOCK):
             return MISSING
-        _, width, first, last, text, fences = run
-        end = bisect_right(fences, wanted) * KEYS_PER_BLOCK * width
-        wanted = wanted.ljust(width, b"\0")
-        place = text.find(wanted, end - KEYS_PER_BLOCK * width, end) if end else -1
+        block, wanted = run.text[(end - KEYS_PER_BLOCK) * width : end * width], wanted.ljust(width, b"\0")
+        place = block.find(wanted)
         while place > 0 and place % width:  # the end of one id and the beginning of the next
-            place = text.find(wanted, place + 1, end)
-        return number if first <= (number := first + place // width) < last else MISSING
+            place = block.find(wanted, place + 1)
+        return MISSING if place < 0 else run.first + end - KEYS_PER_BLOCK + place // width
 
     def beyond(self, key: EntityKey) -> Sequence[range]:
         """Return the numbers of the greater keys of the same type: a range for each run."""
@@ -71,6 +80,7 @@ class PackedKeys:
         return [numbers[bisect_right(numbers, key, key=self.key) :] for numbers in ranges]
 
 
+@lru_cache(1024)
 def width_of(length: int) -> int:
     """Return the width to which an id of so many bytes is padded: by up to three bytes, or an eighth of a long one."""
     return length + -length % (4 if length < 64 else 1 << length.bit_length() - 4) or 4
@@ -78,4 +88,8 @@ def width_of(length: int) -> int:
 
 def zeroed(size_bytes: int) -> mmap.mmap:
     """Return memory that is resident only where it is written, and goes back to the system when it is freed."""
-    return mmap.mmap(-1, max(8, size_bytes), access=mmap.ACCESS_COPY)
+    memory = mmap.mmap(-1, max(8, size_bytes), access=mmap.ACCESS_COPY)
+    if size_bytes >= _MIN_HUGE_BYTES:
+        with suppress(AttributeError, OSError):  # on Linux, huge pages spare random reads the misses of the TLB
+            memory.madvise(mmap.MADV_HUGEPAGE)
+    return memory

@@ -27,6 +27,7 @@ from ringward.storage.versions import value_of_text, value_text
 TRUE, OTHER_VALUE = f":{value_text(AttributeValue(AttributeKind.BOOLEAN, True))}", ":"
 
 _ROWS_AT_ONCE = 256
+_KEY_BYTES = 90  # without its characters, with its share of a slot
 
 
 class LiveRows:
@@ -53,6 +54,8 @@ class LiveRows:
     def first_edges(self, key: int, low: int, high: int, limit: int) -> list[int]:
         """Return up to ``limit`` edges of what ``find`` finds, without the removed ones."""
         start, end = self.find(key, low, high)
+        if start == end:
+            return []
         if self.removed.find(b"\1", start, stop := min(end, start + limit)) < 0:
             return self.edges[start:stop].tolist()
         found: list[int] = []
@@ -104,37 +107,40 @@ class PackedArrays(NamedTuple):
 
 
 class PackedRows:
-    """Answers by key from the arrays. subject_number: ``keys.number``, cached, since a check repeats its subject."""
+    """Answers by key from the arrays. subject_number: ``keys.number``, cached, since requests repeat subjects."""
 
     def __init__(self, arrays: PackedArrays) -> None:
         self.arrays = arrays
         self.keys = keys = arrays.keys
-        self.subject_number = lru_cache(256)(keys.number)
+        self.subject_number = lru_cache(2048)(keys.number)
         self._beyond = lru_cache(64)(keys.beyond)
         self._first_edges = {slot: number * keys.count for number, slot in enumerate(arrays.slots)}
 
-    def record(self, entity: int, snapshot: Snapshot | None = None) -> dict[str, Any]:
-        """Return the rows of an entity that are not removed; with a snapshot, those whose creation it sees."""
+    def record(self, entity: int, snapshot: Snapshot | None = None) -> tuple[Record, int]:
+        """Return the rows of an entity that are not removed, and their size in bytes. snapshot: must see them."""
         record: dict[str, Any] = {}
         if entity == MISSING:
-            return record
-        keys, slots, rows, created = self.arrays[:4]
-        edges, removed, key, count = rows.edges, rows.removed, keys.key, keys.count
-        start, last = rows.offsets[entity], rows.offsets[entity + 1]
-        while start < last:
-            slot = slots[number := edges[start] // count]
-            first = number * count
-            end = bisect_left(edges, first + count, start, last)
-            if end - start > versioned_records.MAX_NARROW:
-                record[slot] = _PackedSlot(self, range(start, end), first, snapshot)
-            elif held := [
-                key(edges[place] - first)
-                for place in range(start, end)
-                if not removed[place] and (snapshot is None or snapshot.sees(created[place]))
-            ]:
-                record[slot] = tuple(held) if "@" in slot else value_of_text(held[0][1:])
-            start = end
-        return record
+            return record, 0
+        arrays, keys, narrow, size = self.arrays, self.keys, versioned_records.MAX_NARROW, 0
+        rows, slots = arrays.by_entity, arrays.slots
+        edges, place, last = rows.edges, rows.offsets[entity], rows.offsets[entity + 1]
+        while place < last:
+            number, subject = divmod(edges[place], keys.count)
+            slot = slots[number]
+            if place + narrow < last and edges[place + narrow] // keys.count == number:
+                end = bisect_left(edges, (number + 1) * keys.count, place, last)
+                record[slot], place = _PackedSlot(self, range(place, end), number * keys.count, snapshot), end
+                continue
+            if not rows.removed[place] and (snapshot is None or snapshot.sees(arrays.created[place])):
+                key = keys.key(subject)
+                if "@" in slot:
+                    record[slot] = (*record[slot], key) if slot in record else (key,)
+                    size += _KEY_BYTES + len(key)
+                else:
+                    record[slot] = value_of_text(key[1:])
+                    size += versioned_records.value_bytes(record[slot])
+            place += 1
+        return record, size
 
     def record_at(self, entity: int, snapshot: Snapshot) -> Record | None:
         """As ``record``, with the expired rows that the snapshot sees; None if those are many."""
@@ -148,7 +154,7 @@ class PackedRows:
                     former.setdefault(slot, []).append(self.keys.key(subject))
                 else:
                     former[slot] = value_of_text(self.keys.key(subject)[1:])
-        return merge_records(self.record(entity, snapshot), former)
+        return merge_records(self.record(entity, snapshot)[0], former)
 
     def last_change(self, entity: int) -> int:
         """Return a transaction id at or above all that created or expired rows of an entity."""
@@ -187,16 +193,17 @@ class PackedRows:
         """
         if (first := self._first_edges.get(slot)) is None:
             return
-        found = [(first + each.start, first + each.stop, Smallest[int](limit)) for each in self._beyond(beyond)]
-        for number in map(self.keys.number, keys):
+        found: list[tuple[int, int, Smallest[int]]]
+        found = [(first + each.start, first + each.stop, Smallest(limit)) for each in self._beyond(beyond)]
+        for number in map(self.subject_number, keys):
             for low, high, smallest in found if number != MISSING else ():
                 if edges := rows.first_edges(number, low, smallest.bound or high, limit):
                     smallest.add(edges)
             yield ()
         for _, _, smallest in found:
             edges = smallest.sorted()
-            for start in range(0, len(edges), _ROWS_AT_ONCE // 4):
-                yield [self.keys.key(edge - first) for edge in edges[start : start + _ROWS_AT_ONCE // 4]]
+            for start in range(0, len(edges), _ROWS_AT_ONCE):
+                yield self.keys.keys(edges[start : start + _ROWS_AT_ONCE], first)
 
     def remove(self, entity: EntityKey, slot: str, subject: EntityKey | None, created: int) -> bool:
         """Flag the row that a transaction created; False if it is not here. subject: None for an attribute."""
