@@ -24,7 +24,7 @@ MIN_PACKED_ROWS = 200_000
 """Smaller tenants keep a record for each entity, which is faster to read and needs no NumPy."""
 
 MIN_MERGED_BYTES = 2**23
-MERGED_SHARE = 1 / 3
+MERGED_SHARE = 1 / 4
 """Changes are merged once they take this share of the memory of the packed rows, and at least MIN_MERGED_BYTES."""
 
 
@@ -71,13 +71,13 @@ class LoadedTenant:
             return False
         if isinstance(self.index, TenantIndex):
             return self.rows >= MIN_PACKED_ROWS
-        return self.index.changes.size_bytes + self.journal.page_bytes > _merged_bytes(self.index)
+        return self.index.changed_bytes + self.journal.page_bytes > _merged_bytes(self.index)
 
     @property
     def can_catch_up(self) -> bool:
         """Whether there is a page to apply. Records that a running merge would soon free are limited."""
         index = self.index
-        is_full = isinstance(index, PackedIndex) and index.changes.size_bytes > _merged_bytes(index)
+        is_full = isinstance(index, PackedIndex) and index.changed_bytes > _merged_bytes(index)
         return bool(self.journal.pending and self.horizon) and not (is_full and self.build_bytes is not None)
 
     def follow(self, changes: Versions) -> None:

@@ -1,11 +1,12 @@
 """Holds a large tenant as packed rows, and a ``TenantIndex`` of the changes since they were packed.
 
-Each live row is in exactly one of the two. A packed row that expires is flagged there, and its version goes to the
-changes, so that older snapshots still see it. A read joins both parts.
+Each row version is in exactly one of the two, and a read joins both. A decoded record is cached at its second read, in
+the one place that its hash selects.
 """
 
 from __future__ import annotations
 
+from array import array
 from collections.abc import Iterator, Sequence
 from typing import Any
 
@@ -15,11 +16,12 @@ from ringward.cluster.invoker.index.versioned_records import untrack
 from ringward.engine.records import EntityKey, Record, merge_records, slot_of
 from ringward.model.snapshot import Snapshot
 from ringward.storage.reads import SubjectsHeld, WithAttribute
-from ringward.storage.versions import Versions
+from ringward.storage.versions import AttributeVersion, TupleVersion, Versions
 
 _DECODED_SHARE = 8  # the packed rows take so many times the memory of the decoded records
 _USUAL_RECORD_BYTES = 900
 _ENTRY_BYTES = 450  # without its rows and the characters of its key
+_EXPIRY_BYTES = 120
 _FREED_PER_STEP = 500
 
 _Decoded = list[Any]
@@ -27,7 +29,7 @@ _Decoded = list[Any]
 
 
 class PackedIndex:
-    """Has the interface of ``TenantIndex``. Decoded records are cached, each in the one place that its hash selects."""
+    """Has the interface of ``TenantIndex``."""
 
     def __init__(self, arrays: PackedArrays) -> None:
         self.rows = PackedRows(arrays)
@@ -38,12 +40,18 @@ class PackedIndex:
         self._room_bytes = self.packed_bytes // _DECODED_SHARE + _USUAL_RECORD_BYTES
         self._fixed_bytes = self.packed_bytes + self._room_bytes
         self._decoded: list[_Decoded | None] = [None] * (self._room_bytes // _USUAL_RECORD_BYTES)
+        self._missed = array("q", [0]) * len(self._decoded)
         untrack(self._decoded)
 
     @property
     def size_bytes(self) -> int:
         """An estimate, with a full cache."""
-        return self._fixed_bytes + self.changes.size_bytes
+        return self._fixed_bytes + self.changed_bytes
+
+    @property
+    def changed_bytes(self) -> int:
+        """The memory that a merge would free."""
+        return self.changes.size_bytes + _EXPIRY_BYTES * self.rows.removed
 
     @property
     def relationships(self) -> int:
@@ -84,11 +92,11 @@ class PackedIndex:
         self, snapshot: Snapshot, entity_type: str, slot: str, subject: EntityKey, limit: int
     ) -> Sequence[EntityKey] | None:
         """See ``TenantIndex``."""
-        former = self.rows.former_holders(snapshot, entity_type, slot, subject)
+        packed = self.rows.holders_since(snapshot, entity_type, slot, subject, limit)
         changed = self.changes.holders_since(snapshot, entity_type, slot, subject, limit)
-        if former is None or changed is None or self.rows.arrays.dropped >= snapshot.xmin:
+        if packed is None or changed is None or self.rows.arrays.dropped >= snapshot.xmin:
             return None
-        return [*former, *changed, *self.rows.holders(entity_type, slot, subject, limit)]
+        return [*packed, *changed]
 
     def runs(self, listing: IndexedListing, beyond: EntityKey, limit: int) -> Iterator[Sequence[EntityKey]]:
         """See ``TenantIndex``."""
@@ -107,16 +115,11 @@ class PackedIndex:
 
     def apply(self, versions: Versions) -> None:
         """See ``TenantIndex``."""
-        for kind, name, relation, subject_type, subject_id, subject_relation, created, expired in versions.tuples:
-            self._evict(entity := f"{kind}:{name}")
-            if expired and expired != created:
-                slot = slot_of(relation, subject_type, subject_relation)
-                self._relationships -= self.rows.remove(entity, slot, f"{subject_type}:{subject_id}", created)
-        for kind, name, attribute, _, created, expired in versions.attributes:
-            self._evict(entity := f"{kind}:{name}")
-            if expired and expired != created:
-                self._attributes -= self.rows.remove(entity, attribute, None, created)
-        self.changes.apply(versions)
+        tuples = [row for row in versions.tuples if not self._remove_tuple(row)]
+        attributes = [row for row in versions.attributes if not self._remove_attribute(row)]
+        self._relationships -= len(versions.tuples) - len(tuples)
+        self._attributes -= len(versions.attributes) - len(attributes)
+        self.changes.apply(Versions(tuples, attributes))
 
     def clear(self) -> Iterator[None]:
         """Free all but the packed rows, in steps of about a millisecond."""
@@ -125,21 +128,32 @@ class PackedIndex:
             del self._decoded[-_FREED_PER_STEP:]
             yield
 
+    def _remove_tuple(self, row: TupleVersion) -> bool:
+        """Evict the row's entity. Returns whether the version was the expiry of a packed row."""
+        self._evict(entity := f"{row[0]}:{row[1]}")
+        return row[7] > 0 and self.rows.remove(entity, slot_of(row[2], row[3], row[5]), f"{row[3]}:{row[4]}", *row[6:])
+
+    def _remove_attribute(self, row: AttributeVersion) -> bool:
+        self._evict(entity := f"{row[0]}:{row[1]}")
+        return row[5] > 0 and self.rows.remove(entity, row[2], None, *row[4:])
+
     def _decode(self, entity: EntityKey) -> _Decoded:
         record, size = self.rows.record(number := self.rows.keys.number(entity))
         size += _ENTRY_BYTES + len(entity)
         if changed := self.changes.record(entity):
             record = merge_records(record, changed)
-        entry, place = [entity, record, number, size, None], self._evict(entity)
+        entry, hashed = [entity, record, number, size, None], hash(entity)
+        if self._missed[place := hashed % len(self._decoded)] != hashed:
+            self._missed[place] = hashed
+            return entry
+        self._evict(entity)
         if size <= self._room_bytes:
             self._decoded[place] = entry
             self._room_bytes -= size
         return entry
 
-    def _evict(self, entity: EntityKey) -> int:
-        """Empty the place of an entity in the cache, and return it."""
+    def _evict(self, entity: EntityKey) -> None:
         place = hash(entity) % len(self._decoded)
         if entry := self._decoded[place]:
             self._decoded[place] = None
             self._room_bytes += entry[3]
-        return place

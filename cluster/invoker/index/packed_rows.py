@@ -3,7 +3,7 @@
 Rows are stored twice in compressed sparse row form: by entity and by subject. The rows of the key ``k`` are at
 ``offsets[k]:offsets[k + 1]``. Each is one integer, an *edge*: ``slot * number of keys + the key at its other end``.
 Live rows are sorted by edge, so a slot is a range and a membership is a binary search. Expired rows are sorted by their
-expiry. The arrays never change; a row that expires later is only flagged as removed.
+expiry. The arrays never change; a row that expires later is flagged as removed, and its expiry is kept beside them.
 
 An attribute is a row whose subject is its value. By subject it is listed under TRUE or under OTHER_VALUE.
 """
@@ -11,6 +11,7 @@ An attribute is a row whose subject is its value. By subject it is listed under 
 from __future__ import annotations
 
 from bisect import bisect_left
+from collections import defaultdict
 from collections.abc import Iterable, Iterator, Sequence
 from functools import lru_cache
 from itertools import chain
@@ -27,6 +28,7 @@ from ringward.storage.versions import value_of_text, value_text
 TRUE, OTHER_VALUE = f":{value_text(AttributeValue(AttributeKind.BOOLEAN, True))}", ":"
 
 _ROWS_AT_ONCE = 256
+_ROWS_PER_SHARD = 2**16  # a larger dict would block the event loop when it grows
 _KEY_BYTES = 90  # without its characters, with its share of a slot
 
 
@@ -107,17 +109,22 @@ class PackedArrays(NamedTuple):
 
 
 class PackedRows:
-    """Answers by key from the arrays. subject_number: ``keys.number``, cached, since requests repeat subjects."""
+    """Answers by key from the arrays. subject_number: ``keys.number``, cached, since requests repeat subjects.
+
+    removed: how many rows are flagged. last_removal: the highest transaction id that expired one of them.
+    """
 
     def __init__(self, arrays: PackedArrays) -> None:
         self.arrays = arrays
         self.keys = keys = arrays.keys
         self.subject_number = lru_cache(2048)(keys.number)
         self._beyond = lru_cache(64)(keys.beyond)
+        self.removed = self.last_removal = 0
+        self._expiries: defaultdict[int, dict[int, int]] = defaultdict(dict)  # by shard and place
         self._first_edges = {slot: number * keys.count for number, slot in enumerate(arrays.slots)}
 
     def record(self, entity: int, snapshot: Snapshot | None = None) -> tuple[Record, int]:
-        """Return the rows of an entity that are not removed, and their size in bytes. snapshot: must see them."""
+        """Return the live rows of an entity, now or at a snapshot, and their size in bytes."""
         record: dict[str, Any] = {}
         if entity == MISSING:
             return record, 0
@@ -131,7 +138,7 @@ class PackedRows:
                 end = bisect_left(edges, (number + 1) * keys.count, place, last)
                 record[slot], place = _PackedSlot(self, range(place, end), number * keys.count, snapshot), end
                 continue
-            if not rows.removed[place] and (snapshot is None or snapshot.sees(arrays.created[place])):
+            if self.is_visible(place, snapshot) if snapshot else not rows.removed[place]:
                 key = keys.key(subject)
                 if "@" in slot:
                     record[slot] = (*record[slot], key) if slot in record else (key,)
@@ -156,13 +163,18 @@ class PackedRows:
                     former[slot] = value_of_text(self.keys.key(subject)[1:])
         return merge_records(self.record(entity, snapshot)[0], former)
 
+    def is_visible(self, place: int, snapshot: Snapshot) -> bool:
+        """Whether a snapshot sees a row by entity."""
+        expired = self.arrays.by_entity.removed[place] and self._expiries[place // _ROWS_PER_SHARD][place]
+        return snapshot.sees(self.arrays.created[place]) and not (expired and snapshot.sees(expired))
+
     def last_change(self, entity: int) -> int:
         """Return a transaction id at or above all that created or expired rows of an entity."""
         if entity == MISSING:
             return 0
         (start, end), former = self.arrays.by_entity.offsets[entity : entity + 2], self.arrays.expired_by_entity
-        if end - start > _ROWS_AT_ONCE:
-            return self.arrays.newest
+        if end - start > _ROWS_AT_ONCE or 1 in self.arrays.by_entity.removed[start:end]:
+            return max(self.arrays.newest, self.last_removal)
         expired = former.expired[former.offsets[entity] : former.offsets[entity + 1]]
         return max((0, *self.arrays.created[start:end], *expired[-1:]))
 
@@ -174,15 +186,19 @@ class PackedRows:
         edges = self.arrays.by_subject.first_edges(number, first + runs[0].first, first + runs[-1].end, limit)
         return [self.keys.key(edge - first) for edge in edges]
 
-    def former_holders(self, snapshot: Snapshot, entity_type: str, slot: str, subject: EntityKey) -> list[str] | None:
-        """Return the entities whose loss of a subject a snapshot may not see; None if the subject has lost many."""
+    def holders_since(
+        self, snapshot: Snapshot, entity_type: str, slot: str, subject: EntityKey, limit: int
+    ) -> list[EntityKey] | None:
+        """As ``holders``, with those whose loss of the subject a snapshot may not see; None if these are many."""
         runs, first = self.keys.by_type.get(entity_type), self._first_edges.get(slot)
         if not runs or first is None or (number := self.subject_number(subject)) == MISSING:
             return []
-        if (places := self.arrays.expired_by_subject.since(number, snapshot)) is None:
+        live, former = self.arrays.by_subject, self.arrays.expired_by_subject
+        if (places := former.since(number, snapshot)) is None:
             return None
-        entities = (self.arrays.expired_by_subject.edges[place] - first for place in places)
-        return [self.keys.key(entity) for entity in entities if runs[0].first <= entity < runs[-1].end]
+        start, end = live.find(number, low := first + runs[0].first, high := first + runs[-1].end)
+        edges = chain(live.edges[start:end][:limit], former.edges[places.start : places.stop])  # removed ones too
+        return [self.keys.key(edge - first) for edge in edges if low <= edge < high]
 
     def runs(
         self, rows: LiveRows, slot: str, keys: Iterable[EntityKey], *, beyond: EntityKey, limit: int
@@ -205,11 +221,11 @@ class PackedRows:
             for start in range(0, len(edges), _ROWS_AT_ONCE):
                 yield self.keys.keys(edges[start : start + _ROWS_AT_ONCE], first)
 
-    def remove(self, entity: EntityKey, slot: str, subject: EntityKey | None, created: int) -> bool:
+    def remove(self, entity: EntityKey, slot: str, subject: EntityKey | None, created: int, expired: int) -> bool:
         """Flag the row that a transaction created; False if it is not here. subject: None for an attribute."""
         by_entity, by_subject, first = self.arrays.by_entity, self.arrays.by_subject, self._first_edges.get(slot)
         number, other = self.keys.number(entity), 0 if subject is None else self.subject_number(subject)
-        if first is None or MISSING in (number, other):
+        if first is None or created == expired or MISSING in (number, other):
             return False
         place, end = by_entity.find(number, first + other, first + (self.keys.count if subject is None else other + 1))
         if place == end or by_entity.removed[place] or self.arrays.created[place] != created:
@@ -217,6 +233,8 @@ class PackedRows:
         if subject is None and (other := by_entity.edges[place] - first) != self.subject_number(TRUE):
             other = self.subject_number(OTHER_VALUE)
         by_entity.removed[place] = by_subject.removed[by_subject.find(other, first + number, first + number)[0]] = 1
+        self._expiries[place // _ROWS_PER_SHARD][place] = expired
+        self.removed, self.last_removal = self.removed + 1, max(self.last_removal, expired)
         return True
 
 
@@ -233,15 +251,18 @@ class _PackedSlot:
             return False
         rows, places, edge = self._rows.arrays.by_entity, self._places, self._first + number
         place = bisect_left(rows.edges, edge, places.start, places.stop - 1)
-        return rows.edges[place] == edge and not rows.removed[place] and self._is_seen(place)
+        return rows.edges[place] == edge and self._is_seen(place)
 
     def __iter__(self) -> Iterator[EntityKey]:
         rows, key = self._rows.arrays.by_entity, self._rows.keys.key
-        places = chain.from_iterable(rows.present(self._places.start, self._places.stop))
+        places: Iterable[int] = self._places
+        if self._snapshot is None or self._rows.last_removal < self._snapshot.xmin:
+            places = chain.from_iterable(rows.present(self._places.start, self._places.stop))
         return (key(rows.edges[place] - self._first) for place in places if self._is_seen(place))
 
     def __len__(self) -> int:
         return len(self._places)
 
     def _is_seen(self, place: int) -> bool:
-        return self._snapshot is None or self._snapshot.sees(self._rows.arrays.created[place])
+        rows = self._rows
+        return rows.is_visible(place, self._snapshot) if self._snapshot else not rows.arrays.by_entity.removed[place]

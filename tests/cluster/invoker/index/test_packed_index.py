@@ -56,6 +56,7 @@ def compare_at(index, store, snapshot, seen):
     tuples, attributes = store.state_at(snapshot)
     expected = contextual_records(Context(tuples=tuple(tuples), attributes=tuple(attributes)))
     for entity in map(":".join, product(["doc", "user", "none"], IDS)):
+        index.record(entity)  # the second read caches it
         record = index.record(entity) if snapshot == store.snapshot() else index.record_at(snapshot, entity)
         assert record is None or plain(record) == plain(expected.get(entity, {}))
         holding = {str(row.entity) for row in tuples if (row[0], str(row.subject)) == ("doc", entity)}
