@@ -13,7 +13,10 @@ _TRIM_EVERY_S = 5.0
 
 _YOUNG_OBJECTS = 3_000  # scanned in under a millisecond; Python's default of 700 is reached by a single walk
 
-_LOOK_EVERY_S = 5.0
+_LOOK_EVERY_S = 0.1
+"""A full cache frees an object for each new one, so Python's count of new objects stands still while they pile up."""
+
+_LOOKS_PER_COUNT = 50
 
 _LEAST_GROWTH = 500_000  # objects; garbage among fewer, at most some 50 MB, is not worth a pause
 
@@ -81,13 +84,17 @@ class ShortCollections:
         ``gc.get_objects()`` would be exact, but its list refers to tuples that other threads are still building, and
         Python then fails to resize them with SystemError.
         """
-        if phase == "stop":
-            self._survivors += max(0, _YOUNG_OBJECTS - result["collected"])
+        if phase == "start":
+            self._survivors += gc.get_count()[0]
+        else:
+            self._survivors -= result["collected"]
             gc.freeze()
 
     async def _watch(self) -> None:
         while True:
-            await asyncio.sleep(_LOOK_EVERY_S)
+            for _ in range(_LOOKS_PER_COUNT):
+                await asyncio.sleep(_LOOK_EVERY_S)
+                gc.collect(0)
             if self.is_due:  # many may have been freed or untracked since; counting takes a tenth of collecting
                 self._survivors = gc.get_freeze_count() - self._kept
             if self.is_due:

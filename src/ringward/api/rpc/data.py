@@ -42,6 +42,8 @@ from ringward.model.attributes import Attribute, EntityAttribute
 from ringward.model.errors import DeadlineExceeded, ErrorCode, InvalidRequest, NotFound
 from ringward.model.periods import ALWAYS
 from ringward.model.snapshot import Snapshot, encode_snap_token
+from ringward.model.tuples import RelationTuple
+from ringward.model.turns import give_way
 from ringward.proto.base.v1 import base_pb2 as pb
 from ringward.proto.base.v1.service_pb2 import (
     AttributeReadRequest,
@@ -66,6 +68,7 @@ from ringward.storage.atomic import size_of
 from ringward.storage.base import AtomicChange, Changeset, RequiredSchema, Storage
 from ringward.storage.reads import AttributeFilter, TupleFilter
 
+_TUPLES_PER_TURN = 250
 _MAX_FILTERS = 10_000
 _MAX_REMEMBERED_VERSIONS = 10_000  # one for each tenant, about 300 bytes
 
@@ -157,7 +160,7 @@ class DataService:
         tenant = request.tenant_id
         preconditions = [precondition_from_proto(message) for message in request.preconditions]
         deletes = [filter_from_proto(message) for message in request.deletes]
-        writes = self._changeset((write.tuple for write in request.relationships), request.attributes)
+        writes = await self._changeset((write.tuple for write in request.relationships), request.attributes)
         writes = replace(writes, periods=periods_from_proto(request.relationships))
         change = AtomicChange(preconditions, deletes, [writes])
         filters = [*(precondition.where for precondition in change.preconditions), *change.deletes]
@@ -181,7 +184,7 @@ class DataService:
     async def add(self, request: AddRequest) -> ApplyResponse:
         """Write without shortening any relationship. Raises as ``write`` and ``schedule.with_additions``."""
         changes = replace(
-            self._changeset((write.tuple for write in request.relationships), request.attributes),
+            await self._changeset((write.tuple for write in request.relationships), request.attributes),
             additions=[*map(relationship_from_proto, request.relationships)],
         )
         if all(each.period == ALWAYS for each in changes.additions):  # a plain write shuts out no earlier release
@@ -206,9 +209,9 @@ class DataService:
     async def _write(
         self, tenant: str, version: str, tuple_messages: Iterable[pb.Tuple], attribute_messages: Iterable[pb.Attribute]
     ) -> str:
-        def commit(schema: CompiledSchema, required: RequiredSchema) -> Awaitable[ApplyResponse]:
-            changes = self._changeset(tuple_messages, attribute_messages)  # a missing schema is reported before this
-            return self._apply(tenant, _admitted(schema, AtomicChange(writes=[changes])), schema=required)
+        async def commit(schema: CompiledSchema, required: RequiredSchema) -> ApplyResponse:
+            changes = await self._changeset(tuple_messages, attribute_messages)  # a missing schema is reported first
+            return await self._apply(tenant, _admitted(schema, AtomicChange(writes=[changes])), schema=required)
 
         return (await self._under_schema(tenant, version, commit)).snap_token
 
@@ -229,15 +232,21 @@ class DataService:
             )
         return ApplyResponse(snap_token=encode_snap_token(snapshot, self._storage.mark), deleted=deleted)
 
-    def _changeset(self, tuple_messages: Iterable[pb.Tuple], attribute_messages: Iterable[pb.Attribute]) -> Changeset:
-        tuples = tuple(dict.fromkeys(tuple_from_proto(row) for row in tuple_messages))
+    async def _changeset(
+        self, tuple_messages: Iterable[pb.Tuple], attribute_messages: Iterable[pb.Attribute]
+    ) -> Changeset:
+        tuples: dict[RelationTuple, None] = {}
+        for number, row in enumerate(tuple_messages, 1):
+            tuples[tuple_from_proto(row)] = None
+            if number % _TUPLES_PER_TURN == 0:
+                await give_way()
         first_values: dict[EntityAttribute, Attribute] = {}
         for message in attribute_messages:
             attribute = attribute_from_proto(message)
             first_values.setdefault(attribute.key, attribute)
         attributes = tuple(first_values.values())
         self._bound(len(tuples) + len(attributes))
-        return Changeset(tuples, attributes)
+        return Changeset(tuple(tuples), attributes)
 
     async def _under_schema(
         self, tenant: str, version: str, commit: Callable[[CompiledSchema, RequiredSchema], Awaitable[ApplyResponse]]
