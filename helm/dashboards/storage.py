@@ -115,10 +115,11 @@ _INDEX = PanelRow(
         ),
         Panel(
             "Loads and evictions of tenants",
-            "Loads after a start, a failover or a large import; few evictions.",
-            "Both all the time: raise service.permission.index.max_size, or add nodes.",
+            "Loads after a start, merges after many changes; few evictions.",
+            "Loads and evictions all the time: raise service.permission.index.max_size, or add nodes.",
             (
                 Query(_rate("ringward_index_loads_total"), "loads"),
+                Query(_rate("ringward_index_merges_total"), "merges"),
                 Query(_rate("ringward_index_evictions_total"), "evictions"),
             ),
             Unit.PER_SECOND,
@@ -204,6 +205,30 @@ _CACHE = PanelRow(
                     "compiled: {{instance}}",
                 ),
             ),
+        ),
+    ),
+)
+
+_WRITES = PanelRow(
+    "Writes",
+    (
+        Panel(
+            "Writes and their transactions",
+            "Concurrent writes of a tenant share transactions.",
+            "As many transactions as writes, while writes wait: they change the same items, or are large.",
+            (
+                Query(_rate("ringward_writes_total"), "writes"),
+                Query(_rate("ringward_write_groups_total"), "transactions"),
+            ),
+            Unit.PER_SECOND,
+            width=12,
+        ),
+        Panel(
+            "Waiting writes",
+            "Fewer than there are callers.",
+            "Rising: a long deletion holds a tenant, or commits wait for a standby.",
+            (Query("ringward_writes_waiting{<nodes>}", "{{instance}}"),),
+            width=12,
         ),
     ),
 )
@@ -424,5 +449,5 @@ STORAGE = Dashboard(
     "storage",
     "Ringward: storage",
     "What checks cost, what the cache spares, and how the database bears it.",
-    (_CHECKS, _INDEX, _CACHE, _DATABASE, _REPLICA, _WATCHING, _GARBAGE),
+    (_CHECKS, _INDEX, _CACHE, _WRITES, _DATABASE, _REPLICA, _WATCHING, _GARBAGE),
 )
