@@ -13,7 +13,7 @@ from ringward.storage.postgres.settings import PostgresSettings
 from ringward.storage.postgres.store import PostgresStorage
 from ringward.storage.reads import AttributeFilter, PageRequest, TupleFilter
 from ringward.storage.sqlite import SqliteSettings, SqliteStorage
-from tests.storage.postgres.test_plans import MODES, WatchedStore, _nodes
+from tests.storage.postgres.plans import MODES, WatchedStore, plan_nodes
 from tests.storage.sqlite.probes import watching
 from tests.support.store_examples import attributes
 from tests.support.writes import delete_from, write_to
@@ -55,7 +55,7 @@ class MeasuredStore:
 def _rows_read(plan):
     return sum(
         (node["Actual Rows"] + node.get("Rows Removed by Filter", 0)) * node["Actual Loops"]
-        for node in _nodes(plan)
+        for node in plan_nodes(plan)
         if node.get("Relation Name") in ("tuples", "attributes", "schedule")
     )
 

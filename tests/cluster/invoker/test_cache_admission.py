@@ -4,7 +4,7 @@ import pytest
 
 from ringward.cluster.invoker.cache import GhostFilter
 from ringward.cluster.invoker.warm_up import WarmUp
-from tests.cluster.invoker.test_cache import Cache
+from tests.cluster.invoker.small_cache import Cache
 from tests.support.pipeline import Pipeline, request, write
 
 PROBATION = 60

@@ -228,12 +228,13 @@ async def test_followers_are_woken_in_batches(storage: CountingStorage, tails: T
         cursors = [await stack.enter_async_context(tails.following("t1", None)) for _ in range(300)]
         waiting = [asyncio.ensure_future(cursor.next(PATIENCE_S)) for cursor in cursors]
         await asyncio.sleep(0)
-        await write(storage)
+        writing = asyncio.create_task(write(storage))  # the first are woken before it returns
         steps, done = list[int](), 0
         while done < len(waiting):
             await asyncio.wait([task for task in waiting if not task.done()], return_when=asyncio.FIRST_COMPLETED)
             steps.append(sum(task.done() for task in waiting) - done)
             done += steps[-1]
+        await writing
         assert max(steps) <= 50
         assert {task.result() for task in waiting} == {1}
 
