@@ -10,7 +10,7 @@ from concurrent.futures import ThreadPoolExecutor
 import pytest
 
 from ringward.node.memory import ShortCollections
-from tests.support.eventually import eventually
+from tests.support.eventually import eventually, wait_until
 
 
 class Ring:
@@ -69,6 +69,14 @@ async def test_old_garbage_is_freed_after_enough_growth(monkeypatch) -> None:
         assert Ring.ended == ended
         await eventually(lambda: is_over(ended))
         assert not collections.is_due
+
+
+@pytest.mark.extended
+async def test_objects_that_replace_others_do_not_pile_up_for_one_long_collection() -> None:
+    async with ShortCollections():
+        gc.set_threshold(10**9)  # as if each new object freed an old one
+        entry = [[]]
+        await wait_until(lambda: not is_looked_at(entry))
 
 
 async def is_over(ended: int) -> bool:

@@ -1,14 +1,24 @@
 """A CheckMemory for tests of the engine: a real tenant index, and a dictionary of sub-checks."""
 
+from ringward.cluster.invoker.index.packed_index import PackedIndex
+from ringward.cluster.invoker.index.packer import Packer
 from ringward.cluster.invoker.index.tenant_index import TenantIndex
-from ringward.storage.versions import Versions
+from ringward.storage.versions import VersionPage, Versions
 
 
 class DictMemory:
-    def __init__(self, tuples=(), attributes=()):
+    """is_packed: the attributes and every other tuple are packed, and the rest are changes."""
+
+    def __init__(self, tuples=(), attributes=(), *, is_packed=False):
         self.kept = {}
         self._index = TenantIndex(0)
-        self._index.apply(Versions([(*row, 1, 0) for row in tuples], [(*row, 1, 0) for row in attributes]))
+        rows = Versions([(*row, 1, 0) for row in dict.fromkeys(tuples)], [(*row, 1, 0) for row in attributes])
+        if is_packed:
+            packer = Packer()
+            for page in VersionPage.split(Versions(rows.tuples[::2], rows.attributes), 1000):
+                packer.add_pages([page])
+            self._index, rows = PackedIndex(packer.finish()), Versions(rows.tuples[1::2])
+        self._index.apply(rows)
 
     def records(self):
         return self._index.record

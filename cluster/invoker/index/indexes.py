@@ -40,6 +40,9 @@ IDLE_S = 60.0
 MIN_RESUMED_ROWS = 1_000
 """A smaller tenant is dropped with its head, since loading it costs no more than reading a gap."""
 
+MIN_GAP_ROWS = 200_000
+"""After a gap with more rows than this and than the tenant had, loading it again costs less."""
+
 _MIN_ROW_BYTES, _MIN_PACKING_BYTES = 150, 50  # a tenant that does not fit at this size is not tried
 _USUAL_ROW_BYTES, _USUAL_PACKING_BYTES = 300, 130  # with UUIDs; for the warning about a tenant that is not tried
 _HEADROOM = 1.1  # of the size that the warning names
@@ -286,10 +289,14 @@ class Indexes:
             self._chores.add(loaded, partial(self._catch_up, loaded))
 
     async def _read_gaps(self, loaded: LoadedTenant) -> None:
+        rows_left = max(loaded.rows, MIN_GAP_ROWS)
+
         def take(versions: Versions) -> bool:
+            nonlocal rows_left
+            rows_left -= len(versions.tuples) + len(versions.attributes)
             for page in VersionPage.split(versions, loaded_tenant.ROWS_PER_TURN):
                 loaded.add(page)
-            return self._budget.update(loaded)
+            return self._budget.update(loaded) and rows_left >= 0
 
         try:
             while loaded.unread and loaded in self._budget:

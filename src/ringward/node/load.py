@@ -37,10 +37,10 @@ class LoadReporter:
             cache_hits=cache.given,
             tenant_count=len(held),
         )
-        for name, loaded in heapq.nlargest(_MAX_TENANTS, held, key=lambda each: each[1].index.size_bytes):
+        for name, loaded in heapq.nlargest(_MAX_TENANTS, held, key=lambda each: each[1].size_bytes):
             index, is_loading = loaded.index, loaded.horizon is None
             load.tenants.add(
-                tenant_id=name, relationships=index.relationships, size_bytes=index.size_bytes, loading=is_loading
+                tenant_id=name, relationships=index.relationships, size_bytes=loaded.size_bytes, loading=is_loading
             )
         if self._calls is not None:
             seen = self._calls.seen.items()

@@ -105,7 +105,8 @@ def test_the_reported_failure_does_not_depend_on_read_batching(runner: asyncio.R
 @settings(max_examples=150, deadline=None)
 @given(case=cases())
 def test_search_and_walk_agree_at_every_depth_whatever_is_cached(runner: asyncio.Runner, case: Case) -> None:
-    plan, memory = Plan(_compiled(case.schema)), DictMemory(case.tuples, case.attributes)
+    plan = Plan(_compiled(case.schema))
+    memory = DictMemory(case.tuples, case.attributes, is_packed=len(case.tuples) % 2 == 1)
     reader, snapshot = MemoryReader(case.tuples, case.attributes), Snapshot.at_commit(1)
 
     walks = []

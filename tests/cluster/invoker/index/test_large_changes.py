@@ -56,6 +56,15 @@ async def test_a_large_change_is_read_and_not_served_before_that(storage, pipeli
     assert (pipeline.indexes.loads, pipeline.indexes.relationships) == (1, rows + 2)
 
 
+async def test_a_change_that_is_larger_than_its_tenant_is_loaded_instead(storage, pipeline, monkeypatch):
+    monkeypatch.setattr("ringward.cluster.invoker.index.indexes.MIN_GAP_ROWS", 199)
+    await pipeline.load()
+    await write(storage, *viewers(200))
+    pipeline.skipped_s += IDLE_S
+    assert await pipeline.load() is None
+    assert ((await pipeline.load()).index.relationships, pipeline.indexes.loads) == (202, 2)
+
+
 async def test_only_what_pending_changes_touch_is_read_from_the_store(storage, pipeline):
     await write(storage, *viewers(300))
     await pipeline.load()
