@@ -11,7 +11,6 @@ from tests.support.patience import PATIENCE_S
 from tests.support.permify import PermifyStore
 from tests.support.processes import free_port
 from tests.support.programs import ROOT, finished, node, read_until, started
-from tests.support.writes import write_to
 
 PAGE = (ROOT / "docs/guides/moving-from-permify.md").read_text("utf-8")
 DEFINITIONS = {"user": "entity user {}", "document": "entity document { relation owner @user }"}
@@ -26,7 +25,7 @@ def database_of_permify(databases):
         store.create_tables()
         store.create_tenant("acme")
         store.write_schema("acme", **DEFINITIONS)
-        write_to(store, "acme", ANN)
+        store.write("acme", ANN)
         yield store, uri
     databases.remove("permify_of_the_guide")
 
@@ -76,7 +75,7 @@ def test_import_compare_swap_and_go_back(database_of_permify, tmp_path):
         first = start(compare, "passed on")
         ask(proxy, "check", ANN)
         ask(proxy, "data", "write", BEN)
-        write_to(store, "acme", BEN)
+        store.write("acme", BEN)
         assert "acme: equal" in interrupt(following)
         assert ask(ringward, "data", "read") == [ANN, BEN]
 

@@ -20,7 +20,6 @@ from tests.support.permify import DEFINITIONS, PermifyStore
 from tests.support.postgres import postgres_server, replica_of
 from tests.support.programs import read_until, started
 from tests.support.seeds import seeded
-from tests.support.writes import write_to
 
 BREAK = "SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE application_name = 'ringward import'"
 RELEASE = "SELECT pg_advisory_unlock(1)"
@@ -195,7 +194,7 @@ def test_on_a_replica_a_transaction_that_commits_late_is_not_lost_either(address
         store.write_schema("replicated", **DEFINITIONS)
         with late.transaction("replicated"):
             late.write_one("replicated", parse_stored("document:late#owner@user:a"))
-            write_to(store, "replicated", "document:1#owner@user:a")
+            store.write("replicated", "document:1#owner@user:a")
             until_replayed(store, reader)
             process = stack.enter_context(importing(replica.uri(), address, tmp_path, "--follow"))
             until(process, "following")
