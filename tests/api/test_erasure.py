@@ -19,6 +19,7 @@ from ringward.api.settings import (
     PresharedSettings,
     WatchSettings,
 )
+from ringward.cluster.invoker.index.budget import IndexBudget
 from ringward.insight import erasure
 from ringward.insight.replay.record_reader import RecordReader
 from ringward.model.errors import Unavailable
@@ -29,6 +30,7 @@ from ringward.proto.base.v1 import service_pb2 as pb
 from ringward.proto.ringward.v1 import changes_pb2, erasure_pb2, insight_pb2
 from ringward.storage.postgres.settings import PostgresSettings
 from tests.support.client import TENANT, Client, check_request, context, explanation, tuple_message
+from tests.support.eventually import wait_until
 from tests.support.patience import PATIENCE_S
 from tests.support.processes import free_ports
 from tests.support.releases import node_running, program_of
@@ -390,3 +392,17 @@ async def test_a_member_that_is_only_excluded_is_a_ban_without_links(client):
     await client.write(*(f"{row}@user:eve" for row in (*bans, "group:staff#member")), "org:o#banned@group:out#member")
     kept = await erase(client, "eve", keep_bans=True)
     assert ([ban.fact for ban in kept.bans], kept.deleted) == ([f"{row}@user:(erased)" for row in bans], 1)
+
+
+async def test_the_erasing_node_keeps_its_index(database, monkeypatch):
+    added, add = [], IndexBudget.add
+    monkeypatch.setattr(IndexBudget, "add", lambda self, loaded: (added.append((self, loaded)), add(self, loaded)))
+    async with node_with(on_postgres(database)) as (client, _):
+        await client.write_schema(SCHEMA)
+        token = await client.write(grant := f"doc:1#viewer@user:{ZOE}")
+        assert await client.can(grant)
+        await wait_until(lambda: added and added[0][1].horizon)
+        await erase(client)
+        assert [await client.can(grant), await client.can(grant, snap_token=token)] == [False, False]
+        ((budget, loaded),) = added
+        assert loaded in budget

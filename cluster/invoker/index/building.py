@@ -7,6 +7,7 @@ import os
 from collections.abc import AsyncIterator, Callable, Sequence
 from concurrent.futures import Future
 from functools import partial
+from itertools import accumulate, groupby
 from threading import Thread
 from typing import TYPE_CHECKING, TypeVar
 
@@ -19,9 +20,8 @@ if TYPE_CHECKING:  # NumPy is loaded with the first large tenant
 
 T = TypeVar("T")
 
-_MIN_BATCH_BYTES, _MAX_BATCH_BYTES = 2**21, 2**24
+_MIN_BATCH_BYTES, _MAX_BATCH_BYTES = 2**19, 2**24
 _BATCH_COPIES = 5  # the memory for parsing a batch while the next one is read
-_PAGES_PER_BATCH = 2_000  # of a journal
 
 
 async def pack_scan(
@@ -58,8 +58,9 @@ def merged(index: PackedIndex, pages: Sequence[VersionPage], *, horizon: int) ->
     def merge() -> PackedIndex:
         packer = _new_packer(None)
         packer.add_arrays(arrays, horizon)
-        for start in range(0, len(pages), _PAGES_PER_BATCH):
-            packer.add_pages(pages[start : start + _PAGES_PER_BATCH])
+        ends = accumulate(page.size_bytes for page in pages)
+        for _, batch in groupby(pages, lambda _: next(ends) // _MIN_BATCH_BYTES):
+            packer.add_pages(list(batch))
         return PackedIndex(packer.finish())
 
     return on_thread(merge)

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections import Counter, OrderedDict
+from collections.abc import Iterator
 from sys import intern
 from typing import Any, NamedTuple
 
@@ -12,6 +13,7 @@ from ringward.engine.records import EntityKey, Record, slot_of
 from ringward.storage.versions import Versions
 
 _ENTRY_BYTES = 300  # the entry, its key, and its place in the table
+_KEYS_PER_STEP = 200
 _SUBJECT_BYTES = 56  # a key without its characters
 
 
@@ -61,11 +63,26 @@ class HotEntities:
     def shrink(self, max_bytes: int) -> None:
         """Evict entities until the rest fits."""
         while self._entries and self.size_bytes > max_bytes:
-            (log, _), entry = self._entries.popitem(last=False)
-            self.size_bytes -= entry.size_bytes
-            self.tenants[log] -= 1
-            if not self.tenants[log]:
-                del self.tenants[log]
+            self._remove(next(iter(self._entries)))
+
+    def has_many_of(self, log: InvalidationLog) -> bool:
+        """Whether a tenant has enough entities here to be worth ``forget``, which visits all."""
+        return self.tenants.get(log, 0) >= max(_KEYS_PER_STEP, len(self._entries) // 10)
+
+    def forget(self, log: InvalidationLog) -> Iterator[None]:
+        """Evict the entities of a tenant, in short steps."""
+        keys = list(dict.keys(self._entries))  # much faster than in order of use
+        while keys:
+            if (key := keys.pop())[0] is log and key in self._entries:
+                self._remove(key)
+            if len(keys) % _KEYS_PER_STEP == 0:
+                yield
+
+    def _remove(self, key: tuple[InvalidationLog, EntityKey]) -> None:
+        self.size_bytes -= self._entries.pop(key).size_bytes
+        self.tenants[log := key[0]] -= 1
+        if not self.tenants[log]:
+            del self.tenants[log]
 
 
 def _record_of(versions: Versions) -> Record:

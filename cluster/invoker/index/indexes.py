@@ -13,7 +13,7 @@ the database, and minutes of packing delay no small tenant:
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Awaitable, Callable, Hashable
+from collections.abc import Awaitable, Callable, Hashable, Iterator
 from contextlib import aclosing, suppress
 from functools import partial
 from math import ceil, inf
@@ -47,7 +47,7 @@ _MIN_ROW_BYTES, _MIN_PACKING_BYTES = 150, 50  # a tenant that does not fit at th
 _USUAL_ROW_BYTES, _USUAL_PACKING_BYTES = 300, 130  # with UUIDs; for the warning about a tenant that is not tried
 _HEADROOM = 1.1  # of the size that the warning names
 _MAX_COUNTED_ROWS, _MAX_REPORTED_ROWS = 10_000_000, 100_000_000  # seconds of work for the database
-_ROWS_PER_PACKED_PAGE = 20_000
+_MIN_PAGE_ROWS, _MAX_PAGE_ROWS, _PAGES_PER_SCAN = 1_000, 20_000, 250  # a page takes a small share of the memory
 _PAGES_PER_CHORE = 20
 _WARNING_INTERVAL_S = 3_600.0
 _RETRY_S = 1.0
@@ -219,7 +219,8 @@ class Indexes:
         journal.keeps_applied, loaded.build_bytes, changes, new = True, 0, journal.pages, None
         try:
             if isinstance(old, TenantIndex):
-                async with aclosing(self._store.scan_versions(name, head.snapshot, _ROWS_PER_PACKED_PAGE)) as pages:
+                size = min(max(loaded.rows // _PAGES_PER_SCAN, _MIN_PAGE_ROWS), _MAX_PAGE_ROWS)
+                async with aclosing(self._store.scan_versions(name, head.snapshot, size)) as pages:
                     new = await building.pack_scan(pages, expected_rows=loaded.rows, reserve=reserve)
                 if (await self._heads.read([name]))[0].database.timeline != head.timeline:
                     raise Unavailable("the database was restarted or replaced meanwhile")
@@ -263,6 +264,8 @@ class Indexes:
     # --- following ---
 
     def _follow(self, tenant: TenantHead, changes: Versions | None) -> None:
+        if tenant.log.is_closed:
+            self._release_hot(tenant)
         if (loaded := self._loaded.get(tenant.name)) is None:
             return
         if changes is None:
@@ -287,6 +290,12 @@ class Indexes:
             self._packing.add(loaded, partial(self._repack, loaded))
         if loaded.can_catch_up:
             self._chores.add(loaded, partial(self._catch_up, loaded))
+        elif loaded.horizon and not (loaded.unread or loaded.journal.pending):
+            self._release_hot(loaded.head)
+
+    def _release_hot(self, tenant: TenantHead) -> None:
+        if self.hot.has_many_of(tenant.log):
+            self._chores.add(tenant.log, partial(_in_turns, self.hot.forget(tenant.log)))
 
     async def _read_gaps(self, loaded: LoadedTenant) -> None:
         rows_left = max(loaded.rows, MIN_GAP_ROWS)
@@ -331,12 +340,16 @@ class Indexes:
 
     def _free_later(self, index: TenantIndex | PackedIndex) -> None:
         async def free() -> None:
-            for _ in index.clear():
-                await give_way()
+            await _in_turns(index.clear())
             if isinstance(index, PackedIndex):  # returning a gigabyte to the system takes a tenth of a second
                 await building.on_thread(partial(delattr, index, "rows"))
 
         self._chores.add(index, free)
+
+
+async def _in_turns(steps: Iterator[None]) -> None:
+    for _ in steps:
+        await give_way()
 
 
 class _Lane:

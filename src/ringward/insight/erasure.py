@@ -96,6 +96,7 @@ class ErasureService:
         else:
             author = _author_of(erasure)
             deletion, response.deleted = await self._delete(erasure, facts, author)
+            await self._invoker.resolver.heads.read([tenant])  # an index that misses the deletion is loaded again
             await _settle()
             await erase_logs()
             async with self._invoker.writing(tenant):

@@ -116,6 +116,33 @@ async def test_a_failed_merge_leaves_the_index_in_use(storage, pipeline, monkeyp
     assert (await pipeline.can("ann", "bob"), pipeline.indexes.merges) == ([False, True], 1)
 
 
+async def test_a_merge_parses_long_ids_in_small_batches(storage, pipeline, monkeypatch):
+    members, add_pages, sizes = (
+        [f"group:{'g' * 1000}#member@user:{n}" for n in range(2000)],
+        packer.Packer.add_pages,
+        [],
+    )
+    await write(storage, *members)
+    await pipeline.load()
+
+    def add_and_note(self, pages):
+        sizes.append(sum(page.size_bytes for page in pages))
+        add_pages(self, pages)
+
+    monkeypatch.setattr(packer.Packer, "add_pages", add_and_note)
+    await write(storage, deleted=members)
+    assert (await pipeline.load()).index.relationships == 2
+    assert max(sizes) < 10**6 < sum(sizes)
+
+
+async def test_entities_that_were_read_during_a_load_are_freed_after_it(storage, pipeline):
+    await write(storage, *viewers(250))
+    for number in range(250):
+        await pipeline.can("ann", member=f"doc:d{number}#view")
+    assert pipeline.indexes.hot.size_bytes > 0
+    assert (await pipeline.load()).size_bytes == pipeline.indexes.size_bytes
+
+
 async def test_packing_needs_room_for_its_peak(storage, monkeypatch):
     monkeypatch.setattr(journal, "_MIN_MARKS", 1)
     await write(storage, *viewers(300, "x" * 100))
