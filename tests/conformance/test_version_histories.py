@@ -15,7 +15,7 @@ from hypothesis import strategies as st
 
 from ringward.model.errors import Conflict, NotFound, SnapshotExpired
 from ringward.model.snapshot import Snapshot
-from ringward.storage.base import Storage
+from ringward.storage.base import AtomicChange, Storage
 from ringward.storage.postgres.store import PostgresStorage
 from ringward.storage.versions import StoreHead, Versions
 from tests.conformance.factories import DURABLE_KINDS, Factories
@@ -105,9 +105,13 @@ async def _write_schema(tenant: str, store: Storage) -> None:
     await store.schemas.write(tenant, "text")
 
 
-_writes = st.builds(methodcaller, st.just("write"), tenants, st.lists(changesets, min_size=1, max_size=2))
+def _applying(**parts):
+    return st.builds(methodcaller, st.just("apply"), tenants, st.builds(AtomicChange, **parts))
+
+
+_writes = _applying(writes=st.lists(changesets, min_size=1, max_size=2))
 _others = st.one_of(
-    st.builds(methodcaller, st.just("delete"), tenants, tuple_filters, attribute_filters),
+    _applying(deletes=st.tuples(tuple_filters, attribute_filters)),
     st.builds(partial, st.just(_write_schema), tenants),
     st.builds(partial, st.just(_delete_tenant), tenants),
     st.just(methodcaller("collect_garbage", 0)),

@@ -136,7 +136,8 @@ async def test_replaying_the_feed_gives_the_state_whatever_is_written_at_once_on
     assert {str(item) for item in states[0].tuples} == await state_of(database, "t1")
     assert all({*state.tuples} == {*states[0].tuples} for state in states)
     assert all(state.attributes == states[0].attributes for state in states)
-    assert all(len(task.result()) == 8 * 12 * 2 + 8 * 3 for task in following)
+    assert store.write_queue.writes + other.write_queue.writes == 8 * 12 * 2 + 8 * 3
+    assert all(len(task.result()) == store.write_queue.commits + other.write_queue.commits for task in following)
 
 
 async def test_foreign_transactions_do_not_lengthen_snapshots(store: PostgresStorage) -> None:
