@@ -19,7 +19,15 @@ from google.protobuf.descriptor_pb2 import DescriptorProto, FileDescriptorProto,
 from google.rpc import error_details_pb2, status_pb2
 
 from ringward.proto.base.v1 import base_pb2, service_pb2
-from ringward.proto.ringward.v1 import changes_pb2, erasure_pb2, feed_pb2, insight_pb2, lookup_pb2, relationships_pb2
+from ringward.proto.ringward.v1 import (
+    backup_pb2,
+    changes_pb2,
+    erasure_pb2,
+    feed_pb2,
+    insight_pb2,
+    lookup_pb2,
+    relationships_pb2,
+)
 
 TARGET = Path(__file__).resolve().parents[1] / "sdk" / "python" / "ringward_client" / "contract.binpb"
 
@@ -31,6 +39,10 @@ _METHODS: list[tuple[Any, str, str]] = [
     (service_pb2, "Schema", "Read"),
     (service_pb2, "Data", "Write"),
     (service_pb2, "Data", "ReadAttributes"),
+    (service_pb2, "Tenancy", "Create"),
+    (service_pb2, "Tenancy", "Delete"),
+    (service_pb2, "Tenancy", "List"),
+    (backup_pb2, "Backup", "ListSchemas"),
     (relationships_pb2, "Relationships", "Read"),
     (feed_pb2, "Feed", "Watch"),
     (changes_pb2, "Changes", "Apply"),

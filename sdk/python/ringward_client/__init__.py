@@ -17,6 +17,7 @@ from .values import (
     SnapToken,
     Subjects,
     SubjectSet,
+    Tenant,
 )
 
 __all__ = [
@@ -41,6 +42,7 @@ __all__ = [
     "SnapToken",
     "SubjectSet",
     "Subjects",
+    "Tenant",
     "Tls",
     "TooLarge",
     "TooMany",

@@ -10,7 +10,7 @@ from os import PathLike
 from pathlib import Path
 from typing import Any, Concatenate, ParamSpec, Self, TypeVar
 
-from . import operations
+from . import administration, operations
 from .connection import (
     DEFAULT_ADDRESS,
     DEFAULT_TENANT,
@@ -140,13 +140,18 @@ class Client(_Base):
     lookup_filter = _blocking(operations.lookup_filter)
     lookup_subjects = _blocking(operations.lookup_subjects)
     relationships = _iterating(operations.relationships)
+    attributes = _iterating(operations.attributes)
     explain = _blocking(operations.explain)
     write = _blocking(operations.write)
     add = _blocking(operations.add)
     delete = _blocking(operations.delete)
     apply = _blocking(operations.apply)
-    write_schema = _blocking(operations.write_schema)
-    erase = _blocking(operations.erase)
+    write_schema = _blocking(administration.write_schema)
+    read_schema = _blocking(administration.read_schema)
+    create_tenant = _blocking(administration.create_tenant)
+    delete_tenant = _blocking(administration.delete_tenant)
+    tenants = _iterating(administration.tenants)
+    erase = _blocking(administration.erase)
     watch = _iterating(operations.watch)
 
     def close(self) -> None:
@@ -171,13 +176,18 @@ class AsyncClient(_Base):
     lookup_filter = _awaited(operations.lookup_filter)
     lookup_subjects = _awaited(operations.lookup_subjects)
     relationships = _async_iterating(operations.relationships)
+    attributes = _async_iterating(operations.attributes)
     explain = _awaited(operations.explain)
     write = _awaited(operations.write)
     add = _awaited(operations.add)
     delete = _awaited(operations.delete)
     apply = _awaited(operations.apply)
-    write_schema = _awaited(operations.write_schema)
-    erase = _awaited(operations.erase)
+    write_schema = _awaited(administration.write_schema)
+    read_schema = _awaited(administration.read_schema)
+    create_tenant = _awaited(administration.create_tenant)
+    delete_tenant = _awaited(administration.delete_tenant)
+    tenants = _async_iterating(administration.tenants)
+    erase = _awaited(administration.erase)
     watch = _async_iterating(operations.watch)
 
     async def close(self) -> None:

@@ -85,14 +85,18 @@ def listed(items: object) -> list[Any]:
 def fact_of(holder: Any) -> Relationship | Attribute:
     """Return the value in a message that has either ``tuple`` or ``attribute``."""
     if not holder.HasField("tuple"):
-        item = holder.attribute
-        return Attribute(f"{item.entity.type}:{item.entity.id}", item.attribute, value_of(item))
+        return attribute_of(holder.attribute)
     row = holder.tuple
     owner = f"{row.subject.type}:{row.subject.id}"
     subject: Subject = Everyone(row.subject.type) if row.subject.id == "*" else owner
     if row.subject.relation:
         subject = SubjectSet(owner, row.subject.relation)
     return Relationship(f"{row.entity.type}:{row.entity.id}", row.relation, subject)
+
+
+def attribute_of(item: Any) -> Attribute:
+    """Return a ``base.v1.Attribute`` as a plain value."""
+    return Attribute(f"{item.entity.type}:{item.entity.id}", item.attribute, value_of(item))
 
 
 def value_of(attribute: Any) -> Any:

@@ -18,10 +18,9 @@ from .keys import LIMIT
 from .listeners import listeners
 from .steps import Call, Items, Pause, Receive, RetryBudget, Steps, collected, retried, turn_page
 from .values import (
-    Ban,
+    Attribute,
     Commit,
     Condition,
-    ErasureResult,
     Explanation,
     Fact,
     Match,
@@ -36,7 +35,7 @@ log = logging.getLogger("ringward_client")
 
 T = TypeVar("T")
 
-_ALLOWED = 1  # CHECK_RESULT_ALLOWED
+_ALLOWED, _DENIED = 1, 2  # of CheckResult
 _CHANGES_PER_TURN = 500
 _OPERATIONS = (1, 2, 3)  # of FeedChange: create, delete, schedule
 _FEED, _WATCH = "/ringward.v1.Feed/Watch", "/base.v1.Watch/Watch"  # the messages of the first extend the second's
@@ -89,6 +88,7 @@ def check_many(
         items = questions[start : start + _BULK_ITEMS]
         call = new_call(scope, "/base.v1.Permission/BulkCheck", "base.v1.PermissionBulkCheck", items=items, **shared)
         response = yield from retried(call, read_policy, scope.read_budget)
+        _ensure_complete(scope, len(response.results) == len(items), "a result for each check")
         for question, result in zip(items, response.results, strict=True):
             # BulkCheck reports an item's error as a denial with a count of 1. Check tells the two apart.
             is_doubtful = result.can != _ALLOWED and result.metadata.check_count == 1
@@ -161,6 +161,7 @@ def lookup_filter(
         scope, "/ringward.v1.Lookup/Filter", "ringward.v1.Filter", columns=encoding.listed(columns), **fields
     )
     response = yield from retried(call, read_policy, scope.read_budget)
+    _ensure_complete(scope, response.HasField("condition"), "a condition")
     _reported(scope, fields)
     return replace(encoding.condition_of(response.condition), snap_token=response.snap_token)
 
@@ -223,13 +224,16 @@ def relationships(
 ) -> Items[Relationship]:
     """Yield the stored relationships that match as in ``Match``, with their times; those that start later come last."""
     where = encoding.filters_of(Match(entity, relation, subject))[0]["tuple_filter"]
-    fields = {"tenant_id": scope.tenant, "filter": where, "page_size": _PAGE_SIZE}
+    fields = {"tenant_id": scope.tenant, "filter": where}
     call = new_call(scope, "/ringward.v1.Relationships/Read", "ringward.v1.ReadRelationships", **fields)
-    while True:
-        page = yield from retried(call, read_policy, scope.read_budget)
-        yield [*map(encoding.changed_fact_of, page.relationships)]
-        if not turn_page(call, page, address=scope.address):
-            return
+    yield from paged(scope, call, lambda page: map(encoding.changed_fact_of, page.relationships))
+
+
+def attributes(scope: Scope, entity: str) -> Items[Attribute]:
+    """Yield the stored attributes of an entity, or of all entities of a type."""
+    fields = {"tenant_id": scope.tenant, "filter": encoding.filters_of(Match(entity))[1]["attribute_filter"]}
+    call = new_call(scope, "/base.v1.Data/ReadAttributes", "base.v1.AttributeRead", metadata={}, **fields)
+    yield from paged(scope, call, lambda page: map(encoding.attribute_of, page.attributes))
 
 
 def explain(
@@ -239,6 +243,7 @@ def explain(
     fields = _shared(scope, **options) | encoding.question_fields(subject, permission, entity)
     call = new_call(scope, "/ringward.v1.Insight/Explain", "ringward.v1.Explain", **fields)
     answer = yield from retried(call, read_policy, scope.read_budget)
+    _ensure_complete(scope, answer.can in (_ALLOWED, _DENIED), "a verdict")
     evidence = tuple(map(encoding.fact_of, answer.evidence))
     return Explanation(answer.can == _ALLOWED, answer.sentence, answer.text, evidence)
 
@@ -257,6 +262,7 @@ def add(scope: Scope, *facts: Fact, reason: str = "") -> Steps[SnapToken]:
     request = message("ringward.v1.AddRequest")(tenant_id=scope.tenant, relationships=written, attributes=attributes)
     call = Call("/ringward.v1.Changes/Add", request, message("ringward.v1.ApplyResponse"), scope.timeout_s, reason)
     token = SnapToken((yield from retried(call, write_policy, scope.write_budget)).snap_token)
+    _ensure_complete(scope, bool(token), "a snap token")
     token.deleted = 0
     return token
 
@@ -299,57 +305,10 @@ def apply(
     )
     response = yield from retried(call._replace(reason=reason), write_policy, scope.write_budget)
     token = SnapToken(response.snap_token)
+    _ensure_complete(scope, bool(token), "a snap token")
     if response.HasField("deleted") or not call.request.deletes:
         token.deleted = response.deleted
     return token
-
-
-def write_schema(scope: Scope, schema: str, *, reason: str = "") -> Steps[str]:
-    """Store the text of a schema as the tenant's newest; return its version."""
-    call = new_call(scope, "/base.v1.Schema/Write", "base.v1.SchemaWrite", tenant_id=scope.tenant, schema=schema)
-    return str((yield from retried(call._replace(reason=reason), write_policy, scope.write_budget)).schema_version)
-
-
-def erase(
-    scope: Scope,
-    subject: str,
-    *,
-    dry_run: bool = False,
-    keep_bans: bool = False,
-    node_count: int = 0,
-    erased_at: Iterable[str] = (),
-    reason: str = "",
-) -> Steps[ErasureResult]:
-    """Erase a subject with its history and decisions, for good. Takes two seconds or more, and the role ``admin``.
-
-    node_count, erased_at: where nodes write decision files, how many there are, and that field of the last result.
-    """
-    call = new_call(
-        scope,
-        "/ringward.v1.Erasure/Erase",
-        "ringward.v1.EraseSubject",
-        tenant_id=scope.tenant,
-        subject=encoding.entity_fields(subject),
-        dry_run=dry_run,
-        keep_bans=keep_bans,
-        node_count=node_count,
-        erased_at=encoding.listed(erased_at),
-    )
-    answer = yield from retried(call._replace(reason=reason), write_policy, scope.write_budget)
-    return ErasureResult(
-        found=answer.found,
-        snap_token=answer.snap_token,
-        deleted=answer.deleted,
-        rows=answer.rows,
-        history_entries=answer.history_entries,
-        decisions=answer.decisions,
-        redacted=answer.redacted,
-        bans=tuple(Ban(ban.fact, ban.permission, ban.pending) for ban in answer.bans),
-        similar=tuple(answer.similar),
-        remaining=tuple(answer.remaining),
-        out_of_reach=tuple(answer.out_of_reach),
-        erased_at=tuple(answer.erased_at),
-    )
 
 
 def watch(scope: Scope, snap_token: str = "") -> Items[Commit]:
@@ -440,6 +399,7 @@ def _check(scope: Scope, shared: Fields, question: Fields) -> Steps[bool]:
 
 def _reported(scope: Scope, question: Fields, result: int = _ALLOWED) -> bool:
     """Report a check or a lookup to the request's guards; return whether it allows."""
+    _ensure_complete(scope, result in (_ALLOWED, _DENIED), "a verdict")
     for listener in listeners():
         subject = ":".join(question["subject"].values())
         entity = question.get("entity_type") or ":".join(question["entity"].values())
@@ -447,9 +407,24 @@ def _reported(scope: Scope, question: Fields, result: int = _ALLOWED) -> bool:
     return result == _ALLOWED
 
 
+def _ensure_complete(scope: Scope, is_complete: bool, part: str) -> None:
+    if not is_complete:
+        raise CallFailed(f"the response of {scope.address} lacks {part}", grpc.StatusCode.DATA_LOSS)
+
+
 def new_call(scope: Scope, method: str, stem: str, /, **fields: Any) -> Call:
     """Return the call of a method whose messages are named ``stem`` with Request and Response."""
     return Call(method, message(stem + "Request")(**fields), message(stem + "Response"), scope.timeout_s)
+
+
+def paged(scope: Scope, call: Call, items_of: Callable[[Any], Iterable[T]]) -> Items[T]:
+    """Yield the items of each page of a list."""
+    call.request.page_size = _PAGE_SIZE
+    while True:
+        page = yield from retried(call, read_policy, scope.read_budget)
+        yield list(items_of(page))
+        if not turn_page(call, page, address=scope.address):
+            return
 
 
 def _shared(

@@ -195,6 +195,15 @@ class ErasureResult:
     erased_at: tuple[str, ...]
 
 
+@dataclass(frozen=True, slots=True)
+class Tenant:
+    """A registered tenant."""
+
+    id: str
+    name: str
+    created_at: datetime
+
+
 class SnapToken(str):
     """The snap token of a change. deleted: how many rows its deletions removed; None if the node does not tell."""
 

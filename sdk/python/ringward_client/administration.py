@@ -1,0 +1,96 @@
+"""Implements the methods for tenants, schemas and erasure, as generators of steps."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from datetime import UTC, datetime
+
+import grpc
+
+from . import encoding
+from .errors import CallFailed
+from .operations import Scope, new_call, paged, read_policy, write_policy
+from .steps import Items, Steps, retried
+from .values import Ban, ErasureResult, Tenant
+
+
+def create_tenant(scope: Scope, tenant: str, name: str = "", *, reason: str = "") -> Steps[None]:
+    """Register a tenant. The key needs the role ``admin``."""
+    call = new_call(scope, "/base.v1.Tenancy/Create", "base.v1.TenantCreate", id=tenant, name=name)
+    yield from retried(call._replace(reason=reason), write_policy, scope.write_budget)
+
+
+def delete_tenant(scope: Scope, tenant: str, *, reason: str = "") -> Steps[None]:
+    """Delete a tenant with all its schemas and data. The key needs the role ``admin``."""
+    call = new_call(scope, "/base.v1.Tenancy/Delete", "base.v1.TenantDelete", id=tenant)
+    yield from retried(call._replace(reason=reason), write_policy, scope.write_budget)
+
+
+def tenants(scope: Scope) -> Items[Tenant]:
+    """Yield the registered tenants that the key may use."""
+    return paged(
+        scope,
+        new_call(scope, "/base.v1.Tenancy/List", "base.v1.TenantList"),
+        lambda page: (
+            Tenant(each.id, each.name, datetime.fromtimestamp(each.created_at.seconds, UTC)) for each in page.tenants
+        ),
+    )
+
+
+def read_schema(scope: Scope, version: str = "") -> Steps[str]:
+    """Return the text of a version, by default of the newest. Raises CallFailed (NOT_FOUND) if there is none."""
+    fields = {"tenant_id": scope.tenant, "version": version, "page_size": 1}
+    call = new_call(scope, "/ringward.v1.Backup/ListSchemas", "ringward.v1.BackupListSchemas", **fields)
+    for found in (yield from retried(call, read_policy, scope.read_budget)).versions:
+        if version in ("", found.version):
+            return str(found.schema)
+    text = f"tenant {scope.tenant!r} has no schema" + (version and f" of the version {version!r}")
+    raise CallFailed(text, grpc.StatusCode.NOT_FOUND, "ERROR_CODE_SCHEMA_NOT_FOUND")
+
+
+def write_schema(scope: Scope, schema: str, *, reason: str = "") -> Steps[str]:
+    """Store the text of a schema as the tenant's newest; return its version."""
+    call = new_call(scope, "/base.v1.Schema/Write", "base.v1.SchemaWrite", tenant_id=scope.tenant, schema=schema)
+    return str((yield from retried(call._replace(reason=reason), write_policy, scope.write_budget)).schema_version)
+
+
+def erase(
+    scope: Scope,
+    subject: str,
+    *,
+    dry_run: bool = False,
+    keep_bans: bool = False,
+    node_count: int = 0,
+    erased_at: Iterable[str] = (),
+    reason: str = "",
+) -> Steps[ErasureResult]:
+    """Erase a subject with its history and decisions, for good. Takes two seconds or more, and the role ``admin``.
+
+    node_count, erased_at: where nodes write decision files, how many there are, and that field of the last result.
+    """
+    call = new_call(
+        scope,
+        "/ringward.v1.Erasure/Erase",
+        "ringward.v1.EraseSubject",
+        tenant_id=scope.tenant,
+        subject=encoding.entity_fields(subject),
+        dry_run=dry_run,
+        keep_bans=keep_bans,
+        node_count=node_count,
+        erased_at=encoding.listed(erased_at),
+    )
+    answer = yield from retried(call._replace(reason=reason), write_policy, scope.write_budget)
+    return ErasureResult(
+        found=answer.found,
+        snap_token=answer.snap_token,
+        deleted=answer.deleted,
+        rows=answer.rows,
+        history_entries=answer.history_entries,
+        decisions=answer.decisions,
+        redacted=answer.redacted,
+        bans=tuple(Ban(ban.fact, ban.permission, ban.pending) for ban in answer.bans),
+        similar=tuple(answer.similar),
+        remaining=tuple(answer.remaining),
+        out_of_reach=tuple(answer.out_of_reach),
+        erased_at=tuple(answer.erased_at),
+    )
