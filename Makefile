@@ -20,7 +20,7 @@ INSTALL = { $(UV) pip install --quiet --python $(BIN)/python --no-deps --require
 	|| $(BIN)/python -m pip install --quiet --disable-pip-version-check --no-deps --require-hashes -r $(1); }
 PACKAGE = $(BIN)/python -m pip install --quiet --disable-pip-version-check --no-deps --no-build-isolation -e .
 
-.PHONY: help setup run cluster servers extended-programs rust-tests ready ready-all test test-all bench check fmt proto console lock clean always
+.PHONY: clients check-clients help setup run cluster servers extended-programs rust-tests ready ready-all test test-all bench check fmt proto console lock clean always
 
 help: ## list the tasks
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "  make %-8s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
@@ -72,16 +72,33 @@ extended-programs:
 rust-tests:
 	@if command -v cargo >/dev/null; then cd native && cargo test --locked --quiet --lib --no-run; fi
 
-ready-all: setup extended-programs rust-tests
+ready-all: setup extended-programs rust-tests clients
+	@:
+
+# The clients in TypeScript and Go, each with the program through which the tests call it.
+SOURCES = $(shell find $(1) \( -name node_modules -o -name build -o -name dist \) -prune -o -type f -print)
+
+%/node_modules/.package-lock.json: %/package-lock.json
+	@cd $* && npm ci --silent --ignore-scripts --no-audit --no-fund
+
+sdk/typescript/build/test/driver.js: sdk/typescript/node_modules/.package-lock.json $(call SOURCES,sdk/typescript)
+	@cd sdk/typescript && npm run --silent build:test
+	@touch $@
+
+build/go-driver: $(call SOURCES,sdk/go)
+	@go build -C sdk/go/integration -o "$(CURDIR)/$@" ./driver
+	@touch $@
+
+clients: sdk/typescript/build/test/driver.js build/go-driver
 	@:
 
 # Tests wait for servers much of their time, so two cores carry four at once. Only an extended test needs the
 # plugin of schemathesis, which is slow to import.
 PYTEST = $(BIN)/python -m pytest -n 4 --dist worksteal
 
-test: ## run the tests, on real PostgreSQL and real clusters; ARGS="tests/cli -k config" runs some
-	@$(MAKE) --no-print-directory -j 2 ready
-	@$(PYTEST) --quick -p no:schemathesis $(ARGS)
+test: ## run the tests, on real PostgreSQL and real clusters; ARGS="tests/cli -k config" runs some; CLIENTS=1 adds Node.js and Go
+	@$(MAKE) --no-print-directory -j 2 ready $(if $(CLIENTS),clients)
+	@$(PYTEST) --quick $(if $(CLIENTS),--clients) -p no:schemathesis $(ARGS)
 
 test-all: ## the same and the extended tests: third-party servers, Kubernetes, long histories; takes ARGS too
 	@$(MAKE) --no-print-directory -j 2 ready-all
@@ -104,6 +121,12 @@ check: setup ## format, lint, types, layers, generated code: all without changin
 	$(BIN)/python -m helm.generate --check
 	@if command -v cargo >/dev/null; then cd native && cargo fmt --check && cargo clippy --quiet --locked --all-targets -- -D warnings; \
 		else echo "native/ is not checked: there is no Rust here." >&2; fi
+
+check-clients: setup clients ## format, lint and types of the clients in TypeScript and Go; needs Node.js and Go
+	cd sdk/typescript && npm run --silent check
+	! gofmt -l sdk/go | grep .
+	go vet -C sdk/go ./...
+	go vet -C sdk/go/integration ./...
 
 fmt: setup ## format the code and mend what ruff can mend
 	$(BIN)/ruff format .

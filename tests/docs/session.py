@@ -100,6 +100,24 @@ class Session(ExitStack):
         return _PORT.sub(lambda found: f"{found[1]}{self._ports[found[2]]}", text)
 
 
+def toolchain_session(folder: Path, variables: dict[str, str]) -> Session:
+    """A session with the user's package caches, proxies and certificates, and the clients as a new clone has them."""
+    go_names = ["GOPATH", "GOCACHE", "GOENV"]
+    checkout = folder.with_name(f"{folder.name}-checkout")
+    shutil.copytree(ROOT / "sdk", checkout / "sdk", ignore=shutil.ignore_patterns("node_modules", "build", "dist"))
+    (folder / "node_modules").mkdir()  # or npm would install into a project further up
+    own = {
+        "RINGWARD_CHECKOUT": str(checkout),
+        "npm_config_cache": str(Path.home() / ".npm"),
+        "npm_config_userconfig": str(Path.home() / ".npmrc"),
+        "npm_config_audit": "false",
+        "npm_config_update_notifier": "false",
+        **dict(zip(go_names, subprocess.check_output(["go", "env", *go_names], text=True).splitlines(), strict=True)),
+        **{name: text for name, text in os.environ.items() if re.search(r"(?i)^(go|npm|java|maven)|cert|proxy", name)},
+    }
+    return Session(folder, own | variables, timeout_s=None)
+
+
 def _kill(process: subprocess.Popen[str]) -> None:
     """Kill a shell and everything that it started."""
     with suppress(ProcessLookupError):

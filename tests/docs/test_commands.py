@@ -6,18 +6,19 @@ from pathlib import Path
 
 import pytest
 
-from tests.docs.session import Session
+from tests.docs.session import Session, toolchain_session
 from tests.docs.steps import Command, File, matches, steps_of
 from tests.support.programs import ROOT
 
 DOCS = ROOT / "docs"
 PAGES = [*sorted(DOCS.glob("tutorial*.md")), *sorted(DOCS.glob("guides/*.md")), DOCS / "reference/validation-files.md"]
+MARKS = {"tutorial": (), "tutorial-go": pytest.mark.clients, "tutorial-typescript": pytest.mark.clients}
 
 
 @pytest.mark.parametrize(
     "page",
     [
-        pytest.param(page, id=page.stem, marks=[] if page.stem == "tutorial" else [pytest.mark.extended])
+        pytest.param(page, id=page.stem, marks=MARKS.get(page.stem, pytest.mark.extended))
         for page in PAGES
         if "```" in page.read_text("utf-8") and page.stem != "languages"  # see test_languages.py
     ],
@@ -25,7 +26,9 @@ PAGES = [*sorted(DOCS.glob("tutorial*.md")), *sorted(DOCS.glob("guides/*.md")), 
 def test_commands_do_what_the_page_says(page: Path, tmp_path: Path, request: pytest.FixtureRequest) -> None:
     steps = steps_of(page.read_text("utf-8"))
     needs_database = any("$DATABASE" in step.script for step in steps if isinstance(step, Command))
-    with Session(tmp_path, {"DATABASE": request.getfixturevalue("database")} if needs_database else {}) as session:
+    variables = {"DATABASE": request.getfixturevalue("database")} if needs_database else {}
+    start = toolchain_session if request.node.get_closest_marker("clients") else Session
+    with start(tmp_path, variables) as session:
         for step in steps:
             session.do(step)
 

@@ -2,10 +2,8 @@
 
 from __future__ import annotations
 
-import os
 import re
 import shutil
-import subprocess
 from collections.abc import Iterator
 from contextlib import contextmanager
 from http.server import BaseHTTPRequestHandler, HTTPServer
@@ -14,7 +12,7 @@ from threading import Thread
 
 import pytest
 
-from tests.docs.session import Session
+from tests.docs.session import Session, toolchain_session
 from tests.docs.steps import Command, File, steps_of
 from tests.support.client_environments import node_client
 from tests.support.programs import ROOT
@@ -52,21 +50,10 @@ AFTER: dict[str, list[Command | File]] = {
 
 @pytest.fixture
 def session(tmp_path: Path) -> Iterator[Session]:
-    """A shell after the page's first section. It keeps the user's package caches, proxies and certificates."""
-    go_names = ["GOPATH", "GOCACHE", "GOENV"]
-    go = shutil.which("go") or "/usr/local/go/bin/go"
-    variables = {
-        "npm_config_cache": str(Path.home() / ".npm"),
-        "npm_config_userconfig": str(Path.home() / ".npmrc"),
-        "npm_config_ignore_scripts": "true",
-        "npm_config_audit": "false",
-        **dict(zip(go_names, subprocess.check_output([go, "env", *go_names], text=True).splitlines(), strict=True)),
-        **{name: text for name, text in os.environ.items() if re.search(r"(?i)^(go|npm|java|maven)|cert|proxy", name)},
-    }
+    """A shell after the page's first section."""
     shutil.copytree(ROOT / "proto", tmp_path / "proto")
-    (tmp_path / "node_modules").mkdir()  # or npm would install into a project further up
-    with Session(tmp_path, variables, timeout_s=None) as started:
-        for step in [Command(f'PATH="{node_client()[0].parent}:$PATH:{Path(go).parent}"'), *START]:
+    with toolchain_session(tmp_path, {"npm_config_ignore_scripts": "true"}) as started:
+        for step in [Command(f'PATH="{node_client()[0].parent}:$PATH"'), *START]:
             started.do(step)
         yield started
 

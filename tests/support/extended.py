@@ -2,7 +2,7 @@
 
 ``--quick`` leaves out the tests marked ``extended`` and gives property tests a twentieth of their examples;
 ``--examples`` sets another factor. A test that lacks the marker fails when it starts a program that only
-``make test-all`` installs.
+``make test-all`` installs. Tests marked ``clients`` count as extended, but ``--clients`` adds them to a quick run.
 """
 
 from __future__ import annotations
@@ -28,7 +28,11 @@ PROGRAMS = frozenset(
 _QUICK_FACTOR = 0.05
 _MIN_EXAMPLES = 2
 _SETTINGS = "_hypothesis_internal_use_settings"  # profiles do not override @settings, and there is no public way
-_LEFT_OUT = pytest.StashKey[int]()
+_LEFT_OUT = pytest.StashKey[dict[str, int]]()
+_NOTES = {
+    "extended": "Extended tests left out: {} or more. make test-all runs them.",
+    "clients": "Tests that need Node.js or Go left out: {}. make test CLIENTS=1 runs them.",
+}
 
 _unmarked: list[pytest.Item] = []  # the running test, if it is not extended
 _factor = [1.0]
@@ -47,6 +51,7 @@ def if_extended(*values: object) -> list[Any]:
 
 def pytest_addoption(parser: pytest.Parser) -> None:
     parser.addoption("--quick", action="store_true", help="leave out extended tests; run fewer examples of properties")
+    parser.addoption("--clients", action="store_true", help="with --quick, keep the tests that need Node.js or Go")
     parser.addoption("--examples", type=float, metavar="FACTOR", help="multiply the examples of properties by this")
 
 
@@ -57,10 +62,12 @@ def pytest_configure(config: pytest.Config) -> None:
 @pytest.hookimpl(trylast=True)  # after -k and -m, so that only tests that were asked for count as left out
 def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]) -> None:
     if config.getoption("quick"):
-        left_out = [item for item in items if _is_extended(item)]
-        items[:] = [item for item in items if not _is_extended(item)]
-        config.hook.pytest_deselected(items=left_out)
-        config.stash[_LEFT_OUT] = getattr(config, "workeroutput", {})["left_out"] = len(left_out)
+        counts = config.stash[_LEFT_OUT] = getattr(config, "workeroutput", {})["left_out"] = {}
+        for marker in ["extended"] if config.getoption("clients") else _NOTES:
+            if left_out := [item for item in items if item.get_closest_marker(marker)]:
+                items[:] = [item for item in items if not item.get_closest_marker(marker)]
+                config.hook.pytest_deselected(items=left_out)
+                counts[marker] = len(left_out)
     for holder, name in {place for item in items if (place := _place_of_settings(item))}:
         setattr(holder, name, scaled(getattr(holder, name)))
 
@@ -79,12 +86,12 @@ def rounds() -> Callable[[int], range]:
 @pytest.hookimpl(optionalhook=True)
 def pytest_testnodedown(node: Any) -> None:
     """With xdist, only the workers collect."""
-    node.config.stash[_LEFT_OUT] = getattr(node, "workeroutput", {}).get("left_out", 0)
+    node.config.stash[_LEFT_OUT] = getattr(node, "workeroutput", {}).get("left_out", {})
 
 
 def pytest_terminal_summary(terminalreporter: pytest.TerminalReporter, config: pytest.Config) -> None:
-    if count := config.stash.get(_LEFT_OUT, 0):
-        terminalreporter.write_line(f"Extended tests left out: {count} or more. make test-all runs them.")
+    for marker, count in config.stash.get(_LEFT_OUT, {}).items():
+        terminalreporter.write_line(_NOTES[marker].format(count))
 
 
 @pytest.hookimpl(wrapper=True)
@@ -131,7 +138,7 @@ def _scaled_count(full: int) -> int:
 
 
 def _is_extended(item: pytest.Item) -> bool:
-    return item.get_closest_marker("extended") is not None
+    return any(map(item.get_closest_marker, _NOTES))
 
 
 def _place_of_settings(item: pytest.Item) -> tuple[object, str] | None:

@@ -1,0 +1,1 @@
+"""The clients of all languages against a real node."""

@@ -1,0 +1,190 @@
+"""Calls the Python client for the scenarios. The drivers of the other languages speak the same protocol.
+
+Each line of the input is a JSON request with ``op`` and the arguments of the method of ``Driver`` of that name. The
+reply is one line: ``{"result": …}``, or ``{"error": …}`` as in ``error_of``. An absent argument is left out of the
+client's call; an empty one is passed on. Lines may have megabytes. The runner treats null and ``[]`` as equal.
+
+    subject     "user:ann" (always one entity) | {"set": "team:a", "relation": "member"} | {"everyone": "user"}
+    fact        {"entity", "relation", "subject", "starts_at"?, "ends_at"?}, with times in Unix seconds
+                | {"entity", "attribute", "value", "kind"}; kind is that of the value or its elements: boolean, string,
+                integer or double. Results have no kind.
+    selection   a relationship | {"match": {"entity"?, "relation"?, "subject"?, "attribute"?}}; there, an entity or
+                subject without a colon is a type
+    options     context, contextual (facts), snap_token, schema_version
+"""
+
+import json
+import sys
+from datetime import UTC, datetime
+
+import ringward_client as rw
+from ringward_client.errors import is_outside_schema
+
+KINDS = {"boolean": bool, "string": str, "integer": int, "double": float}
+TIMES = ("starts_at", "ends_at")
+ERRORS = (rw.Denied, rw.TooMany, rw.InvalidReference, rw.PreconditionFailed, rw.TooLarge, rw.Unavailable, rw.CallFailed)
+
+
+class Driver:
+    client = commits = None
+
+    def connect(self, address, tenant, timeout, token="", tokens=None):
+        """End any watch, and replace the client. address: a URL for a client on REST. timeout: in seconds.
+
+        tokens: what a token function returns call by call; it repeats the last.
+        """
+        for each in filter(None, (self.commits, self.client)):
+            each.close()
+        function = tokens and (lambda: tokens.pop(0) if len(tokens) > 1 else tokens[0])
+        self.client = rw.Client(address, tenant=tenant, timeout=timeout, token=function or token)
+
+    def using(self, tenant=None, timeout=None):
+        self.client = self.client.using(tenant=tenant, timeout=timeout)
+
+    def check(self, subject, permission, entity, **options):
+        return self.client.check(subject_of(subject), permission, entity, **options_of(options))
+
+    def require(self, subject, permission, entity, **options):
+        self.client.require(subject_of(subject), permission, entity, **options_of(options))
+
+    def check_many(self, checks, **options):
+        """checks: lists of subject, permission and entity."""
+        return self.client.check_many([(subject_of(first), *rest) for first, *rest in checks], **options_of(options))
+
+    def filter(self, subject, permission, entities, **options):
+        return self.client.filter(subject_of(subject), permission, entities, **options_of(options))
+
+    def lookup_entities(self, subject, permission, entity_type, limit=None, **options):
+        found = self.client.lookup_entities(
+            subject_of(subject), permission, entity_type, limit=limit, **options_of(options)
+        )
+        return list(found)
+
+    def lookup_subjects(self, subject_type, permission, entity, relation="", among=(), **options):
+        """among: ids for the membership test; ``members`` has those that pass it."""
+        found = self.client.lookup_subjects(subject_type, permission, entity, relation=relation, **options_of(options))
+        members = [each for each in among if each in found]
+        return {
+            "ids": sorted(found.ids),
+            "everyone": found.everyone,
+            "excluded": sorted(found.excluded),
+            "members": members,
+        }
+
+    def lookup_filter(self, subject, permission, entity_type, columns=(), **options):
+        found = self.client.lookup_filter(
+            subject_of(subject), permission, entity_type, columns=columns, **options_of(options)
+        )
+        return plain_condition(found)
+
+    def explain(self, subject, permission, entity, **options):
+        found = self.client.explain(subject_of(subject), permission, entity, **options_of(options))
+        return {"allowed": found.allowed, "sentence": found.sentence, "evidence": plain_facts(found.evidence)}
+
+    def relationships(self, entity=None, relation=None, subject=None):
+        return plain_facts(self.client.relationships(entity, relation, subject_of(subject)))
+
+    def attributes(self, entity):
+        return plain_facts(self.client.attributes(entity))
+
+    def write(self, facts, reason=""):
+        return plain_change(self.client.write(*map(value_of, facts), reason=reason))
+
+    def add(self, facts, reason=""):
+        return plain_change(self.client.add(*map(value_of, facts), reason=reason))
+
+    def delete(self, selections, reason=""):
+        return plain_change(self.client.delete(*map(value_of, selections), reason=reason))
+
+    def apply(self, reason="", **parts):
+        """parts: must_exist, must_not_exist, delete and write."""
+        values = {name: [*map(value_of, items)] for name, items in parts.items()}
+        return plain_change(self.client.apply(**values, reason=reason))
+
+    def watch(self, snap_token=""):
+        """Make the iterator; it need not connect before ``next_commit``."""
+        self.commits = self.client.watch(snap_token)
+
+    def next_commit(self):
+        commit = next(self.commits)
+        facts = {name: plain_facts(getattr(commit, name)) for name in ("written", "deleted", "pending")}
+        return {"snap_token": commit.snap_token, **facts}
+
+    def write_schema(self, schema, reason=""):
+        return self.client.write_schema(schema, reason=reason)
+
+    def read_schema(self, version=""):
+        return self.client.read_schema(version)
+
+    def create_tenant(self, tenant, name):
+        self.client.create_tenant(tenant, name)
+
+    def delete_tenant(self, tenant):
+        self.client.delete_tenant(tenant)
+
+    def tenants(self):
+        return [{"id": each.id, "name": each.name} for each in self.client.tenants()]
+
+
+def subject_of(given):
+    if not isinstance(given, dict):
+        return given
+    return rw.Everyone(given["everyone"]) if "everyone" in given else rw.SubjectSet(given["set"], given["relation"])
+
+
+def value_of(given):
+    """A fact or a selection."""
+    if "match" in given:
+        return rw.Match(**given["match"] | {"subject": subject_of(given["match"].get("subject"))})
+    if "attribute" in given:
+        return rw.Attribute(given["entity"], given["attribute"], given["value"], KINDS[given["kind"]])
+    times = {name: datetime.fromtimestamp(given[name], UTC) for name in TIMES if name in given}
+    return rw.Relationship(given["entity"], given["relation"], subject_of(given["subject"]), **times)
+
+
+def options_of(given):
+    return given | {"contextual": [*map(value_of, given.get("contextual", ()))]}
+
+
+def plain_facts(facts):
+    return [plain_fact(each) for each in facts]
+
+
+def plain_fact(fact):
+    if isinstance(fact, rw.Attribute):
+        return {"entity": fact.entity, "attribute": fact.name, "value": fact.value}
+    match subject := fact.subject:
+        case rw.Everyone(kind):
+            subject = {"everyone": kind}
+        case rw.SubjectSet(entity, relation):
+            subject = {"set": entity, "relation": relation}
+    times = {name: int(time.timestamp()) for name in TIMES if (time := getattr(fact, name))}
+    return {"entity": fact.entity, "relation": fact.relation, "subject": subject, **times}
+
+
+def plain_condition(found):
+    """The fields that an operator does not use may be left out."""
+    operands = [*map(plain_condition, found.operands)]
+    return {"operator": found.operator, "operands": operands, "column": found.column, "values": found.values}
+
+
+def plain_change(token):
+    return {"snap_token": token, "deleted": token.deleted}
+
+
+def error_of(error):
+    """kind: the first of ``ERRORS`` that fits, or ``Other`` for a value that cannot be sent. code: gRPC's number."""
+    reply = {"kind": next((each.__name__ for each in ERRORS if isinstance(error, each)), "Other"), "text": str(error)}
+    if isinstance(error, rw.CallFailed):
+        reply |= {"code": error.code.value[0], "reason": error.reason, "outside_schema": is_outside_schema(error)}
+    return reply
+
+
+if __name__ == "__main__":
+    driver = Driver()
+    for request in map(json.loads, sys.stdin):
+        try:
+            answer = {"result": getattr(driver, request.pop("op"))(**request)}
+        except (*ERRORS, ValueError, TypeError) as failure:
+            answer = {"error": error_of(failure)}
+        print(json.dumps(answer), flush=True)  # noqa: T201 - the protocol

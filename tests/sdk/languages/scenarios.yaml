@@ -1,0 +1,267 @@
+# What the clients in Python, TypeScript and Go all do. Each scenario has a new tenant with this schema.
+#
+# A step is one call as in driver.py, with these further keys:
+#   gives   the result; fields that it leaves out are not compared
+#   fails   the kind of error, or its fields; says: a part of its text
+#   faults  what the proxy does to the calls (proxies.py); calls: how many reach it
+#   save    a variable for the snap token or version of the result
+#   each    the step runs once for each of these values of $each
+# {repeat: N, of: …} is a list in which $n counts from 00000. $long has 1000 letters, and $any matches any value.
+
+keys:
+  - {name: admin, key: the-key-of-the-admin, roles: [admin], tenants: ["*"]}
+  - {name: checker, key: a-key-for-checks-only, roles: [check], tenants: ["t-*"]}
+  - {name: reader, key: a-key-for-reads-only, roles: [read], tenants: ["t-*"]}
+
+schema: |
+  entity user {}
+  entity team { relation member @user }
+  entity document {
+    relation owner @user
+    relation viewer @user @user:* @team#member
+    relation blocked @user
+    attribute public boolean
+    attribute level integer
+    attribute price double
+    attribute title string
+    attribute flags boolean[]
+    attribute levels integer[]
+    attribute prices double[]
+    attribute tags string[]
+    permission edit = owner
+    permission view = (owner or viewer or public) not blocked
+    permission print = cleared(level)
+  }
+  rule cleared(level integer) { context.data.person.clearance >= level }
+
+values:
+  - &ann_owns {entity: "document:plan", relation: owner, subject: "user:ann"}
+  - &bob_owns {entity: "document:plan", relation: owner, subject: "user:bob"}
+  - &team_views {entity: "document:plan", relation: viewer, subject: {set: "team:sales", relation: member}}
+  - &all_view {entity: "document:plan", relation: viewer, subject: {everyone: user}}
+  - &level {entity: "document:plan", attribute: level, value: 3, kind: integer}
+  - &ann {subject: "user:ann", permission: view, entity: "document:plan"}
+  - &bob {subject: "user:bob", permission: view, entity: "document:plan"}
+  - &documents {subject: "user:ann", permission: view, entity_type: document}
+  - &viewers {subject_type: user, permission: view, entity: "document:plan"}
+  - &plan {entity: "document:plan"}
+
+scenarios:
+  checks:
+    - write: {facts: [*ann_owns, *team_views]}
+    - {check: *ann, gives: true, calls: 1}
+    - {check: *bob, gives: false, calls: 1}
+    - {check: {<<: *ann, subject: {set: "team:sales", relation: member}}, gives: true}
+    - require: *ann
+    - {require: *bob, fails: Denied, says: "user:bob"}
+    - {explain: *ann, gives: {allowed: true, evidence: [*ann_owns]}}
+    - {explain: *bob, gives: {allowed: false}}
+
+  context:
+    - write: {facts: [*level]}
+    - {check: {<<: *ann, permission: print, context: {person: {clearance: 3, more: [null, true, 1.5, é]}}}, gives: true}
+    - {check: {<<: *ann, permission: print, context: {person: {clearance: 2}}}, gives: false}
+    - {check: {<<: *ann, permission: print}, fails: CallFailed, says: person}
+    - {check: {<<: *ann, permission: print, context: {person: {clearance: 9007199254740995}}}, fails: Other, calls: 0}
+    - {check: {<<: *bob, contextual: [*bob_owns]}, gives: true}
+    - {check: {<<: *bob, contextual: [{<<: *plan, attribute: public, value: true, kind: boolean}]}, gives: true}
+    - {check: {<<: *bob, contextual: [{<<: *bob_owns, ends_at: 1000}]}, fails: Other, calls: 0}
+    - {check: *bob, gives: false}
+
+  snap tokens:
+    - {write: {facts: [*ann_owns]}, save: $granted}
+    - {delete: {selections: [*ann_owns]}, gives: {deleted: 1}}
+    - {check: *ann, gives: false}
+    - {check: {<<: *ann, snap_token: $granted}, gives: true}
+    - {lookup_entities: {<<: *documents, snap_token: $granted}, gives: [plan]}
+    - {check: {<<: *ann, snap_token: nonsense}, fails: {kind: CallFailed, code: INVALID_ARGUMENT}}
+
+  a mistyped permission is not a wrong tenant:
+    - check: {<<: *ann, permission: veiw}
+      fails: {kind: CallFailed, code: NOT_FOUND, reason: ERROR_CODE_SCHEMA_NOT_FOUND, outside_schema: true}
+      says: has no permission 'veiw'
+      calls: 1
+    - {require: {<<: *ann, permission: veiw}, fails: CallFailed}
+    - using: {tenant: $tenant-other}
+    - {check: *ann, fails: {reason: ERROR_CODE_SCHEMA_NOT_FOUND, outside_schema: false}, says: $tenant-other}
+
+  bulk checks:
+    - write: {facts: {repeat: 130, of: {<<: *ann_owns, entity: "document:$n"}}}
+    - {check_many: {checks: []}, gives: [], calls: 0}
+    - check_many: {checks: [["user:bob", owner, "document:00001"], ["user:ann", view, "document:00001"]]}
+      gives: [false, true]
+    - filter: {subject: "user:ann", permission: view, entities: {repeat: 250, of: "document:$n"}}
+      gives: {repeat: 130, of: "document:$n"}
+    - each: [veiw, print]
+      check_many: {checks: [["user:ann", view, "document:00001"], ["user:ann", $each, "document:00001"]]}
+      fails: CallFailed
+
+  paging:
+    - each: [a, b, c]
+      write: {facts: {repeat: 1000, of: {<<: *ann_owns, entity: "document:$each$n"}}}
+    - {lookup_entities: *documents, faults: [pass, unavailable, busy], gives: {including: c00999}}
+    - {lookup_entities: {<<: *documents, limit: 3000}, gives: {repeat: 3000, of: $any}}
+    - {lookup_entities: {<<: *documents, limit: 2999}, fails: TooMany}
+    - {relationships: {subject: "user:ann"}, gives: {repeat: 3000, of: {relation: owner}}}
+    - lookup_entities: *documents
+      faults: [pass, unavailable, unavailable, unavailable, unavailable, unavailable]
+      fails: Unavailable
+    - each: [a, b]
+      write: {facts: {repeat: 600, of: {<<: *level, entity: "document:$each$n"}}}
+    - {attributes: {entity: document}, gives: {repeat: 1200, of: {value: 3}}}
+    - each: [a, b]
+      write: {facts: {repeat: 600, of: {<<: *ann_owns, subject: "user:$each$n"}}}
+    - {lookup_subjects: {<<: *viewers, among: [b00599, c]}, gives: {ids: {repeat: 1200, of: $any}, members: [b00599]}}
+
+  everyone with exceptions:
+    - write: {facts: [*team_views]}
+    - {lookup_subjects: {<<: *viewers, subject_type: team, relation: member}, gives: {ids: [sales], everyone: false}}
+    - write: {facts: [*all_view, {<<: *bob_owns, relation: blocked}]}
+    - lookup_subjects: {<<: *viewers, among: [ann, bob, "user:bob"]}
+      gives: {ids: [], everyone: true, excluded: [bob], members: [ann]}
+    - {relationships: {<<: *plan, relation: viewer}, gives: [*team_views, *all_view]}
+
+  list filters:
+    - write: {facts: [*ann_owns]}
+    - {lookup_filter: {<<: *documents, permission: edit, columns: [owner]}, gives: {operator: in, column: owner, values: [ann]}}
+    - {lookup_filter: {<<: *documents, permission: edit}, gives: {operator: in, values: [plan]}}
+    - {lookup_filter: {<<: *documents, subject: "user:bob"}, gives: {operator: any, operands: []}}
+    - {lookup_filter: {<<: *documents, columns: [onwer]}, fails: CallFailed, says: onwer}
+
+  odd ids:
+    - each: &odd ["007", "o'brien@example.com", "josé", "auth0|5f7c", "/todos/{id}", "a:b:c", "%2F", "..", "__proto__", "😀", $long]
+      write: {facts: [{entity: "document:$each", relation: owner, subject: "user:$each"}]}
+    - {each: *odd, check: {subject: "user:$each", permission: view, entity: "document:$each"}, gives: true}
+    - {each: *odd, lookup_entities: {<<: *documents, subject: "user:$each"}, gives: [$each]}
+    - {each: *odd, lookup_subjects: {<<: *viewers, entity: "document:$each", among: [$each, "7"]}, gives: {members: [$each]}}
+    - {each: *odd, relationships: {entity: "document:$each"}, gives: [{subject: "user:$each"}]}
+    - {each: *odd, delete: {selections: [{match: {subject: "user:$each"}}]}, gives: {deleted: 1}}
+
+  an id never widens a call:
+    - write: {facts: [*ann_owns]}
+    - each: &malformed ["user:*", "team:sales#member", "user:", ":ann", "user:a b", "user:ann\n", "user:a\0", "user:a;b", "user:$long$long"]
+      write: {facts: [{<<: *all_view, subject: $each}]}
+      fails: InvalidReference
+    - {each: *malformed, check: {<<: *ann, subject: $each}, fails: InvalidReference}
+    - each: [{<<: *plan, subject: "user:"}, {<<: *plan, subject: ""}, {<<: *plan, relation: ""}, {entity: "", subject: "user:ann"}]
+      delete: {selections: [{match: $each}]}
+      fails: InvalidReference
+    - {each: [{}, {entity: document}], delete: {selections: [{match: $each}]}, fails: {text: $any}}
+    - {relationships: {}, gives: [*ann_owns]}
+
+  attributes:
+    - write:
+        facts:
+          - {entity: "document:a", attribute: public, value: false, kind: boolean}
+          - {entity: "document:b", attribute: level, value: -2147483648, kind: integer}
+          - {entity: "document:c", attribute: price, value: 3, kind: double}
+          - {entity: "document:d", attribute: title, value: "", kind: string}
+          - {entity: "document:e", attribute: flags, value: [true, false], kind: boolean}
+          - {entity: "document:f", attribute: levels, value: [], kind: integer}
+          - {entity: "document:g", attribute: prices, value: [0.1, 2], kind: double}
+          - {entity: "document:h", attribute: tags, value: ["a,b", "é\n\""], kind: string}
+    - attributes: {entity: document}
+      gives: [value: false, value: -2147483648, value: 3, value: "", value: [true, false], value: [], value: [0.1, 2], value: ["a,b", "é\n\""]]
+    - {write: {facts: [{<<: *level, value: 2147483648}]}, fails: Other, calls: 0}
+    - {write: {facts: [{<<: *level, value: high, kind: string}]}, fails: {reason: ERROR_CODE_ATTRIBUTE_TYPE_MISMATCH}}
+    - write: {facts: [*ann_owns, *level]}
+    - {delete: {selections: [{match: {<<: *plan, attribute: level}}]}, gives: {deleted: 1}}
+    - write: {facts: [*level]}
+    - {delete: {selections: [{match: *plan}]}, gives: {deleted: 2}}
+    - {attributes: *plan, gives: []}
+
+  starts and ends:
+    - write: {facts: [&ending {<<: *ann_owns, ends_at: 4000000000}, &later {<<: *bob_owns, starts_at: 3900000000}]}
+    - {check: *ann, gives: true}
+    - {check: *bob, gives: false}
+    - add: {facts: [{<<: *ann_owns, ends_at: 3950000000}]}
+    - {relationships: *plan, gives: [*ending, {<<: *later, ends_at: null}]}
+    - {add: {facts: [{<<: *ann_owns, starts_at: 4100000000}]}, fails: PreconditionFailed}
+    - write: {facts: [{<<: *bob_owns, ends_at: 0}]}
+    - {check: *bob, gives: false}
+
+  atomic changes:
+    - apply: {must_not_exist: [{match: *plan}], write: [*ann_owns]}
+    - {apply: {must_not_exist: [{match: *plan}], write: [*bob_owns]}, fails: PreconditionFailed, calls: 1}
+    - apply: &transfer {must_exist: [*ann_owns], delete: [*ann_owns], write: [*bob_owns], reason: "Übergabe: 100% + a/b"}
+      gives: {deleted: 1}
+    - {last_reason: {}, gives: "Übergabe: 100% + a/b"}
+    - {apply: *transfer, fails: {kind: PreconditionFailed, code: FAILED_PRECONDITION}}
+    - {write: {facts: [*ann_owns, {<<: *ann_owns, relation: onwer}]}, fails: CallFailed, says: onwer}
+    - {relationships: *plan, gives: [*bob_owns]}
+
+  schemas and tenants:
+    - create_tenant: {tenant: "$tenant.a+b@c", name: Café}
+    - {create_tenant: {tenant: "$tenant.a+b@c", name: again}, fails: CallFailed}
+    - {tenants: {}, gives: {including: {id: "$tenant.a+b@c", name: Café}}}
+    - using: {tenant: "$tenant.a+b@c"}
+    - {read_schema: {}, fails: {code: NOT_FOUND}}
+    - {write_schema: {schema: &first "// é\nentity user {}\nentity document { relation view @user }\n"}, save: $version}
+    - write_schema: {schema: "entity user {}"}
+    - {write_schema: {schema: "entity user { relation a @nobody }"}, fails: CallFailed, says: nobody}
+    - {read_schema: {}, gives: "entity user {}"}
+    - {read_schema: {version: $version}, gives: *first}
+    - {read_schema: {version: unknown}, fails: {code: NOT_FOUND}}
+    - {check: {<<: *ann, schema_version: $version}, gives: false}
+    - delete_tenant: {tenant: "$tenant.a+b@c"}
+    - {read_schema: {}, fails: {code: NOT_FOUND}}
+
+  keys:
+    - connect: {token: ""}
+    - {check: *ann, fails: {kind: CallFailed, code: UNAUTHENTICATED}, calls: 1}
+    - connect: {token: a-key-for-checks-only}
+    - {check: *ann, gives: false}
+    - {write: {facts: [*ann_owns]}, fails: {kind: CallFailed, code: PERMISSION_DENIED}, says: write-data, calls: 1}
+    - using: {tenant: t1}
+    - {check: *ann, fails: {code: PERMISSION_DENIED}}
+    - connect: {tokens: [expired, a-key-for-checks-only]}
+    - {check: *ann, faults: [unavailable], gives: false, calls: 2}
+
+  outages:
+    - write: {facts: [*ann_owns]}
+    - {check: *ann, faults: [unavailable, lose-reply], gives: true, calls: 3}
+    - {require: *bob, faults: {repeat: 9, of: unavailable}, fails: {kind: Unavailable, code: UNAVAILABLE}, calls: 5}
+    - {write: {facts: [*bob_owns]}, faults: [unavailable], fails: Unavailable, calls: 1}
+    - {delete: {selections: [*ann_owns]}, faults: [lose-reply], fails: Unavailable, calls: 1}
+    - {relationships: *plan, gives: []}
+    - using: {timeout: 0.2}
+    - {check: *ann, faults: [hang], fails: {kind: Unavailable, code: DEADLINE_EXCEEDED}}
+
+  refusals:
+    - {write: {facts: [*ann_owns]}, faults: [busy, busy], calls: 3}
+    - {check: *ann, faults: {repeat: 9, of: busy}, fails: {kind: Unavailable, code: RESOURCE_EXHAUSTED}, says: too many, calls: 5}
+    - {check: {<<: *ann, context: {text: {repeat: 5000, of: $long}}}, fails: TooLarge, calls: 1}
+
+  an empty reply is no answer:
+    - {check: *ann, faults: [empty], fails: &failed {code: $any}}
+    - {check_many: {checks: [["user:ann", view, "document:plan"]]}, faults: [empty], fails: *failed}
+    - {explain: *ann, faults: [empty], fails: *failed}
+    - {lookup_filter: *documents, faults: [empty], fails: *failed}
+    - {delete: {selections: [*ann_owns]}, faults: [empty], fails: *failed}
+
+  watch resumes:
+    - {write: {facts: [*all_view]}, save: $start}
+    - write: {facts: [*ending]}
+    - write: {facts: [*later]}
+    - write: {facts: [*level]}
+    - delete: {selections: [*all_view]}
+    - connect: {token: a-key-for-reads-only}
+    - watch: {snap_token: $start}
+    - {next_commit: {}, faults: [unavailable, cut], gives: {written: [*ending], deleted: [], pending: []}}
+    - {next_commit: {}, faults: [lose-reply, busy, cut], gives: {written: [], pending: [*later]}, save: $middle}
+    - {next_commit: {}, gives: {written: [{attribute: level, value: 3}]}}
+    - {next_commit: {}, gives: {written: [], deleted: [*all_view]}}
+    - connect: {}
+    - watch: {snap_token: $middle}
+    - {next_commit: {}, gives: {written: [attribute: level]}}
+    - connect: {token: a-key-for-checks-only}
+    - watch: {snap_token: $start}
+    - {next_commit: {}, fails: {code: PERMISSION_DENIED}, calls: 1}
+
+  watch joins the parts of a large commit:
+    - each: [a, b, c]
+      write: {facts: {repeat: 800, of: {entity: "document:$long", relation: owner, subject: "user:$long$each$n"}}}
+      save: $start
+    - delete: {selections: [{match: {entity: "document:$long"}}]}
+    - watch: {snap_token: $start}
+    - {next_commit: {}, faults: [cut], gives: {deleted: {repeat: 2400, of: {relation: owner}}}, calls: 2}
