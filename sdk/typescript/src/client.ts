@@ -1,0 +1,314 @@
+// Implements the methods of the client.
+
+import { atLeast, show, wellFormed, withKeys } from "./arguments.js";
+import { type Call, Connection } from "./connection.js";
+import * as decode from "./decode.js";
+import * as encode from "./encode.js";
+import { CallFailed, Denied, TooMany, Unavailable } from "./errors.js";
+import type {
+  CallOptions,
+  ChangeOptions,
+  CheckOptions,
+  ClientOptions,
+  LookupOptions,
+  Scope,
+  WatchOptions,
+} from "./options.js";
+import type { ColumnName, Entity, EntityType, Permission, Schema, TypeOf } from "./schema.js";
+import type {
+  Attribute,
+  Change,
+  ChangeResult,
+  Check,
+  Commit,
+  Condition,
+  Explanation,
+  Fact,
+  Match,
+  OneOrMany,
+  Relationship,
+  Selection,
+  Subject,
+  Tenant,
+} from "./values.js";
+import { Subjects } from "./values.js";
+import { commits } from "./watch.js";
+
+const BULK_ITEMS = 100; // the API's limit
+const LIST_ATTEMPTS = 5;
+const CHECK_OPTIONS = ["context", "contextual", "snapToken", "schemaVersion"];
+
+/** A client of one tenant. Make one for the application and share it. */
+export class Client<S extends Schema = Schema> {
+  readonly #options: ClientOptions<S>;
+  readonly #tenant: string;
+  readonly #timeoutMs: number;
+  #connection: Connection;
+
+  constructor(options: ClientOptions<S> = {}) {
+    withKeys(options, ["address", "schema", "tenant", "token", "timeoutMs", "depth", "fetch"]);
+    this.#options = { tenant: "t1", ...options, depth: atLeast(0, options.depth ?? 100, "depth") };
+    this.#tenant = encode.tenantSegment(this.#options.tenant);
+    this.#timeoutMs = atLeast(1, options.timeoutMs ?? 5000, "timeoutMs");
+    this.#connection = new Connection(options);
+  }
+
+  /** Returns a client with another tenant or timeout, which shares the retry budgets. */
+  using(scope: Scope): Client<S> {
+    withKeys(scope, ["tenant", "timeoutMs"]);
+    const client = new Client({ ...this.#options, ...scope, timeoutMs: scope.timeoutMs ?? this.#timeoutMs });
+    client.#connection = this.#connection;
+    return client;
+  }
+
+  /** Returns whether the subject has the permission. Always `await` it: a promise is truthy. */
+  async check<E extends Entity<S>>(
+    subject: Subject<S>,
+    permission: Permission<S, TypeOf<S, E>>,
+    entity: E,
+    options: CheckOptions<S> = {},
+  ): Promise<boolean> {
+    const call = this.#questions(options)("check", encode.question([subject, permission, entity]));
+    return decode.verdict(await this.#connection.send("read", call));
+  }
+
+  /** Throws Denied unless `check` allows. */
+  async require<E extends Entity<S>>(
+    subject: Subject<S>,
+    permission: Permission<S, TypeOf<S, E>>,
+    entity: E,
+    options: CheckOptions<S> = {},
+  ): Promise<void> {
+    if (await this.check(subject, permission, entity, options)) return;
+    throw new Denied(`${subject} does not have ${permission} on ${entity}`);
+  }
+
+  /** Answers any number of checks, in order. Throws CallFailed if one cannot be decided. */
+  async checkMany(checks: Iterable<Check<S>>, options: CheckOptions<S> = {}): Promise<boolean[]> {
+    const call = this.#questions(options);
+    const questions = [...checks].map(encode.question);
+    const verdicts = [];
+    for (let start = 0; start < questions.length; start += BULK_ITEMS) {
+      const items = questions.slice(start, start + BULK_ITEMS);
+      const results = (await this.#connection.send("read", call("bulk-check", { items }))).get("results").list();
+      if (results.length !== items.length) {
+        throw new CallFailed(`invalid response: ${results.length} results for ${items.length} checks`, "DATA_LOSS");
+      }
+      for (const [index, result] of results.entries()) {
+        // BulkCheck reports an item's error as a denial with a count of 1. Check tells the two apart.
+        const isDoubtful = !decode.verdict(result) && result.get("metadata").get("check_count").integer() === 1;
+        const reply = isDoubtful ? await this.#connection.send("read", call("check", { ...items[index] })) : result;
+        verdicts.push(decode.verdict(reply));
+      }
+    }
+    return verdicts;
+  }
+
+  /** Returns the permitted items, in order. `key` returns an item's `type:id`. */
+  filter<Item, E extends Entity<S>, P extends Permission<S, TypeOf<S, E>>>(
+    subject: Subject<S>,
+    permission: P,
+    items: Iterable<Item>,
+    options: CheckOptions<S> & { key: (item: Item) => E },
+  ): Promise<Item[]>;
+  /** Returns the permitted entities, in order. */
+  filter<E extends Entity<S>>(
+    subject: Subject<S>,
+    permission: Permission<S, TypeOf<S, E>>,
+    entities: Iterable<E>,
+    options?: CheckOptions<S>,
+  ): Promise<E[]>;
+  async filter(
+    subject: unknown,
+    permission: string,
+    items: Iterable<unknown>,
+    { key = (item) => item, ...options }: CheckOptions<S> & { key?: (item: unknown) => unknown } = {},
+  ): Promise<unknown[]> {
+    const candidates = [...items];
+    const checks = candidates.map((item) => [subject, permission, key(item)] as const);
+    const verdicts = await this.checkMany(checks as Check<S>[], options);
+    return candidates.filter((_, index) => verdicts[index]);
+  }
+
+  /** Yields the ids of the entities on which the subject has the permission. */
+  async *lookupEntities<T extends EntityType<S>>(
+    subject: Subject<S>,
+    permission: Permission<S, T>,
+    type: T,
+    options: LookupOptions<S> = {},
+  ): AsyncGenerator<string, void> {
+    const body = { subject: encode.subject(subject), permission, entity_type: type };
+    const limit = atLeast(0, options.limit ?? Infinity, "limit");
+    let count = 0;
+    for await (const page of this.#connection.pages(this.#questions(options, "limit")("lookup-entity", body))) {
+      const ids = page.get("entity_ids").strings();
+      count += ids.length;
+      if (count > limit) {
+        const remedy = "raise the limit, or select candidates first and pass them to filter()";
+        throw new TooMany(`${subject} has ${permission} on more than ${limit} entities of type ${type}; ${remedy}`);
+      }
+      yield* ids;
+    }
+  }
+
+  /** Returns the condition for the permitted rows of a table that has the given columns. */
+  async lookupFilter<T extends EntityType<S>>(
+    subject: Subject<S>,
+    permission: Permission<S, T>,
+    type: T,
+    options: CheckOptions<S> & { columns?: readonly NoInfer<ColumnName<S, T>>[] } = {},
+  ): Promise<Condition & { snapToken: string }> {
+    const body = { subject: encode.subject(subject), permission, entity_type: type, columns: options.columns };
+    const reply = await this.#connection.send("read", this.#questions(options, "columns")("filter", body));
+    return { ...decode.condition(reply.get("condition")), snapToken: reply.get("snap_token").string() };
+  }
+
+  /** Returns all subjects of a type that have the permission; with `relation`, the ids of the subject sets. */
+  async lookupSubjects<T extends EntityType<S>, E extends Entity<S>>(
+    type: T,
+    permission: Permission<S, TypeOf<S, E>>,
+    entity: E,
+    options: CheckOptions<S> & { relation?: Permission<S, T> } = {},
+  ): Promise<Subjects> {
+    const body = { entity: encode.entity(entity), permission, subject_reference: { type, relation: options.relation } };
+    const call = this.#questions(options, "relation")("subjects", body);
+    for (let attempt = 0; attempt < LIST_ATTEMPTS; attempt++) {
+      const pages: decode.Reply[] = [];
+      try {
+        for await (const page of this.#connection.pages(call)) pages.push(page);
+      } catch (error) {
+        if (pages[0] && error instanceof CallFailed && error.reason === "ERROR_CODE_INVALID_CONTINUOUS_TOKEN") continue;
+        throw error;
+      }
+      const everyone = new Set(pages.map((page) => page.get("everyone").boolean()));
+      const ids = (field: string) => new Set(pages.flatMap((page) => page.get(field).strings()));
+      if (everyone.size === 1) return new Subjects(type, ids("subject_ids"), everyone.has(true), ids("excluded_ids"));
+    }
+    const message = `the subjects with ${permission} on ${entity} changed during each of ${LIST_ATTEMPTS} attempts`;
+    throw new Unavailable(message, "ABORTED");
+  }
+
+  /** Returns why a check is allowed or denied. Needs the role `insight`. */
+  async explain<E extends Entity<S>>(
+    subject: Subject<S>,
+    permission: Permission<S, TypeOf<S, E>>,
+    entity: E,
+    options: CheckOptions<S> = {},
+  ): Promise<Explanation<S>> {
+    const call = this.#questions(options)("explain", encode.question([subject, permission, entity]));
+    const reply = await this.#connection.send("read", call);
+    return {
+      allowed: decode.verdict(reply),
+      sentence: reply.get("sentence").string(),
+      text: reply.get("text").string(),
+      evidence: reply.get("evidence").list().map(decode.fact) as Explanation<S>["evidence"],
+    };
+  }
+
+  /** Yields the stored relationships with their times; those that have not started come last. */
+  async *relationships(match: Match<S> = {}, options: CallOptions = {}): AsyncGenerator<Relationship<S>, void> {
+    const call = this.#calls(options)("relationships/list", { filter: encode.tupleFilter(match) });
+    for await (const page of this.#connection.pages(call)) {
+      yield* page.get("relationships").list().map(decode.relationship) as Relationship<S>[];
+    }
+  }
+
+  /** Yields the stored attributes of an entity, or of all entities of a type. */
+  async *attributes(entity: Entity<S> | EntityType<S>, options: CallOptions = {}): AsyncGenerator<Attribute<S>, void> {
+    const body = { metadata: {}, filter: { entity: encode.tupleFilter({ entity }).entity } };
+    for await (const page of this.#connection.pages(this.#calls(options)("data/attributes/read", body))) {
+      yield* page.get("attributes").list().map(decode.attribute) as Attribute<S>[];
+    }
+  }
+
+  /** Writes relationships and attributes in one transaction. */
+  write(facts: OneOrMany<Fact<S>>, options: ChangeOptions = {}): Promise<ChangeResult> {
+    return this.apply({ write: facts }, options);
+  }
+
+  /** As `write`, but never shortens access. Throws PreconditionFailed for a gap between the old and new periods. */
+  async add(facts: OneOrMany<Fact<S>>, options: ChangeOptions = {}): Promise<ChangeResult> {
+    const reply = await this.#change(`${this.#tenant}/changes/add`, encode.facts(facts, this.#options.schema), options);
+    return { snapToken: reply.get("snap_token").string(), deleted: 0 };
+  }
+
+  /** Deletes relationships, and everything that a `{ match }` selects, in one transaction. */
+  delete(selections: OneOrMany<Selection<S>>, options: ChangeOptions = {}): Promise<ChangeResult> {
+    return this.apply({ delete: selections }, options);
+  }
+
+  /** Tests the preconditions, deletes, then writes, in one transaction. Throws PreconditionFailed. */
+  async apply(change: Change<S>, options: ChangeOptions = {}): Promise<ChangeResult> {
+    const body = encode.change(change, this.#options.schema);
+    const reply = await this.#change(`${this.#tenant}/changes/apply`, body, options);
+    const deleted = body.deletes.length > 0 ? reply.get("deleted").integer() : 0;
+    return { snapToken: reply.get("snap_token").string(), deleted };
+  }
+
+  /** Yields each commit once and in order. Reconnects without end once it has a snap token to resume from. */
+  async *watch(options: WatchOptions = {}): AsyncGenerator<Commit<S>, void> {
+    yield* commits(this.#connection, {
+      call: this.#calls(options, "snapToken", "idleTimeoutMs"),
+      snapToken: wellFormed(options.snapToken ?? "", "snapToken"),
+      idleTimeoutMs: atLeast(1, options.idleTimeoutMs ?? 45_000, "idleTimeoutMs"),
+    }) as AsyncGenerator<Commit<S>, void>;
+  }
+
+  /** Stores a schema as the tenant's newest, and returns its version. */
+  async writeSchema(text: string, options: ChangeOptions = {}): Promise<string> {
+    const reply = await this.#change(`${this.#tenant}/schemas/write`, { schema: wellFormed(text, "schema") }, options);
+    return reply.get("schema_version").string();
+  }
+
+  /** Returns the text of a schema version, by default the newest. Throws CallFailed with NOT_FOUND if there is none. */
+  async readSchema(version = "", options: CallOptions = {}): Promise<string> {
+    const call = this.#calls(options)("backup/list-schemas", { version, page_size: 1, readable: true });
+    const [found] = (await this.#connection.send("read", call)).get("versions").list();
+    if (found) return found.get("schema").string();
+    const message = `tenant ${show(this.#options.tenant)} has no schema${version && ` version ${show(version)}`}`;
+    throw new CallFailed(message, "NOT_FOUND", { reason: "ERROR_CODE_SCHEMA_NOT_FOUND" });
+  }
+
+  async createTenant(id: string, name = "", options: ChangeOptions = {}): Promise<Tenant> {
+    encode.tenantSegment(id); // Refuses a tenant that no later call could address.
+    return decode.tenant((await this.#change("create", { id, name }, options)).get("tenant"));
+  }
+
+  /** Removes a tenant with all its data. */
+  async deleteTenant(id: string, options: ChangeOptions = {}): Promise<void> {
+    (await this.#change(encode.tenantSegment(id), undefined, options)).get("tenant_id").string();
+  }
+
+  async *tenants(options: CallOptions = {}): AsyncGenerator<Tenant, void> {
+    withKeys(options, ["signal"]);
+    const call = { path: "list", body: {}, timeoutMs: this.#timeoutMs, signal: options.signal };
+    for await (const page of this.#connection.pages(call)) yield* page.get("tenants").list().map(decode.tenant);
+  }
+
+  #change(path: string, body: object | undefined, options: ChangeOptions): Promise<decode.Reply> {
+    withKeys(options, ["signal", "reason"]);
+    const { signal, reason } = options;
+    return this.#connection.send("change", { path, body, timeoutMs: this.#timeoutMs, signal, reason });
+  }
+
+  /** Validates the options, and returns a function that makes calls below the tenant's path. */
+  #calls(options: CallOptions, ...otherKeys: string[]): (path: string, body: object) => Call {
+    withKeys(options, ["signal", ...otherKeys]);
+    return (path, body) => ({
+      path: `${this.#tenant}/${path}`,
+      body,
+      timeoutMs: this.#timeoutMs,
+      signal: options.signal,
+    });
+  }
+
+  /** As `#calls`, for checks and lookups, which share their metadata and context. */
+  #questions(options: CheckOptions<S>, ...otherKeys: string[]): (path: string, body: object) => Call {
+    const call = this.#calls(options, ...CHECK_OPTIONS, ...otherKeys);
+    const { depth, schema } = this.#options;
+    const metadata = { depth, snap_token: options.snapToken, schema_version: options.schemaVersion };
+    const hasContext = options.context !== undefined || options.contextual !== undefined;
+    const context = hasContext ? encode.context(options.context ?? {}, options.contextual ?? [], schema) : undefined;
+    return (path, body) => call(`permissions/${path}`, { metadata, context, ...body });
+  }
+}

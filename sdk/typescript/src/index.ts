@@ -1,0 +1,15 @@
+export { Client } from "./client.js";
+export {
+  CallFailed,
+  type Code,
+  Denied,
+  InvalidReference,
+  isOutsideSchema,
+  PreconditionFailed,
+  TooLarge,
+  TooMany,
+  Unavailable,
+} from "./errors.js";
+export type * from "./options.js";
+export type { AttributeKind, ColumnName, Entity, EntityType, Permission, Relation, Schema } from "./schema.js";
+export * from "./values.js";

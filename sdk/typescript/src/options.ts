@@ -1,0 +1,64 @@
+// Declares the options of the client and its methods.
+
+import type { Schema } from "./schema.js";
+import type { Fact, OneOrMany } from "./values.js";
+
+export interface Scope {
+  /** Default `t1`. An explicit undefined is an error, so that a missing id cannot select another tenant. */
+  tenant?: string;
+  /** For each request, including its retries. Default 5000; may be Infinity. */
+  timeoutMs?: number | undefined;
+}
+
+/** The part of `RequestInit` that the client sets. */
+export interface FetchInit {
+  method: string;
+  headers: Record<string, string>;
+  body?: string;
+  signal: AbortSignal;
+  redirect: "manual";
+}
+
+export interface ClientOptions<S extends Schema = Schema> extends Scope {
+  /** The URL of the REST API. Default `http://localhost:3476`. */
+  address?: string | undefined;
+  /** The constant from `ringward schema types`. */
+  schema?: S;
+  /** A key or an OIDC token. A function is called before each attempt, so it should cache its token. */
+  token?: string | (() => string | Promise<string>) | undefined;
+  /** How many levels a check may go down. Default 100. */
+  depth?: number | undefined;
+  /** Replaces the global fetch, for a private CA or a client certificate. It must pass on all of `init`. */
+  fetch?: ((url: string, init: FetchInit) => Promise<Response>) | undefined;
+}
+
+export interface CallOptions {
+  /** Cancels the call, which then throws the signal's reason. A change may still be applied. */
+  signal?: AbortSignal | undefined;
+}
+
+export interface ChangeOptions extends CallOptions {
+  /** Recorded in the history. */
+  reason?: string | undefined;
+}
+
+export interface CheckOptions<S extends Schema = Schema> extends CallOptions {
+  /** What rules read as `context.data`: JSON values, Dates and Sets. */
+  context?: object | undefined;
+  /** Relationships and attributes that apply to this request only. */
+  contextual?: OneOrMany<Fact<S>> | undefined;
+  snapToken?: string | undefined;
+  schemaVersion?: string | undefined;
+}
+
+export interface LookupOptions<S extends Schema = Schema> extends CheckOptions<S> {
+  /** TooMany is thrown beyond this number of values. A result is never truncated. */
+  limit?: number | undefined;
+}
+
+export interface WatchOptions extends CallOptions {
+  /** The commit to continue after. Without it, the watch starts when the iteration begins. */
+  snapToken?: string | undefined;
+  /** Reconnects after this much silence. Default 45 000; keep it above the node's heartbeat interval. */
+  idleTimeoutMs?: number | undefined;
+}

@@ -1,0 +1,64 @@
+// Follows the change feed across broken connections.
+
+import type { Call, Connection } from "./connection.js";
+import * as decode from "./decode.js";
+import { CallFailed, resumeToken, Unavailable } from "./errors.js";
+import { backoffMs, pause } from "./retries.js";
+import type { Commit } from "./values.js";
+
+interface Feed {
+  snapToken: string;
+  idleTimeoutMs: number;
+  /** Returns a call below the tenant's path. */
+  call(path: string, body: object): Call;
+}
+
+export async function* commits(connection: Connection, feed: Feed): AsyncGenerator<Commit, void> {
+  let snapToken = feed.snapToken || (await presentToken(connection, feed));
+  let failures = 0;
+  while (true) {
+    const call = feed.call("feed/watch", { snap_token: snapToken });
+    let changes: decode.Reply[] = [];
+    try {
+      for await (const message of connection.stream(call, feed.idleTimeoutMs)) {
+        const part = message.get("changes");
+        // An incomplete message has the token from before its transaction, so a new stream repeats all parts.
+        snapToken = part.get("snap_token").string();
+        changes = changes.concat(part.get("data_changes").list());
+        if (part.get("incomplete").boolean()) continue;
+        if (changes.length > 0) yield commitOf(snapToken, changes);
+        changes = [];
+        failures = 0;
+      }
+    } catch (error) {
+      if (!(error instanceof CallFailed)) throw error;
+      const resumeAt = resumeToken(error.message);
+      const canRenew = error.code === "UNAUTHENTICATED" && resumeAt && connection.renewsToken;
+      snapToken ||= resumeAt;
+      if (!snapToken || !(error instanceof Unavailable || canRenew)) throw error;
+    }
+    await pause(backoffMs(failures++), call.signal);
+  }
+}
+
+/** Returns the token of the present state, from an empty write; empty if the key may not write. */
+async function presentToken(connection: Connection, feed: Feed): Promise<string> {
+  try {
+    return (await connection.send("watch", feed.call("data/write", { metadata: {} }))).get("snap_token").string();
+  } catch (error) {
+    if (!(error instanceof CallFailed) || error instanceof Unavailable || error.code === "DATA_LOSS") throw error;
+    return "";
+  }
+}
+
+function commitOf(snapToken: string, changes: decode.Reply[]): Commit {
+  const commit: Commit = { snapToken, written: [], deleted: [], pending: [] };
+  for (const change of changes) {
+    const operation = change.get("operation");
+    if (operation.value === "OPERATION_CREATE") commit.written.push(decode.fact(change));
+    else if (operation.value === "OPERATION_DELETE") commit.deleted.push(decode.fact(change));
+    else if (operation.value === "OPERATION_SCHEDULE") commit.pending.push(decode.relationship(change));
+    else operation.refuse("a known operation");
+  }
+  return commit;
+}

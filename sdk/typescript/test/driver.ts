@@ -1,0 +1,147 @@
+// Calls the client for the shared scenarios. tests/sdk/languages/driver.py defines the protocol.
+
+import { createInterface } from "node:readline";
+import { CODES } from "../src/errors.js";
+import * as rw from "../src/index.js";
+import { all } from "./support.js";
+
+// biome-ignore lint/suspicious/noExplicitAny: the scenarios also pass invalid arguments
+type Json = any;
+
+const ERRORS = [
+  rw.Denied,
+  rw.TooMany,
+  rw.InvalidReference,
+  rw.PreconditionFailed,
+  rw.TooLarge,
+  rw.Unavailable,
+  rw.CallFailed,
+];
+
+let client: rw.Client;
+let commits: AsyncGenerator<rw.Commit, void> | undefined;
+
+const operations: Record<string, (request: Json) => unknown> = {
+  async connect({ address, tenant, timeout, token, tokens }) {
+    await commits?.return();
+    const next = () => (tokens.length > 1 ? tokens.shift() : tokens[0]);
+    client = new rw.Client({ address, tenant, timeoutMs: timeout * 1000, token: tokens ? next : token });
+  },
+  using({ timeout, ...scope }) {
+    client = client.using({ ...scope, timeoutMs: timeout && timeout * 1000 });
+  },
+  check: (r) => client.check(subject(r.subject), r.permission, r.entity, options(r)),
+  require: (r) => client.require(subject(r.subject), r.permission, r.entity, options(r)),
+  check_many: (r) =>
+    client.checkMany(
+      r.checks.map(([first, ...rest]: Json) => [subject(first), ...rest]),
+      options(r),
+    ),
+  filter: (r) => client.filter(subject(r.subject), r.permission, r.entities, options(r)),
+  lookup_entities: (r) =>
+    all(client.lookupEntities(subject(r.subject), r.permission, r.entity_type, { ...options(r), limit: r.limit })),
+  async lookup_subjects({ relation, ...r }) {
+    const found = await client.lookupSubjects(r.subject_type, r.permission, r.entity, { ...options(r), relation });
+    const members = r.among?.filter((id: string) => found.has(id));
+    return { ids: [...found.ids].sort(), everyone: found.everyone, excluded: [...found.excluded].sort(), members };
+  },
+  lookup_filter: (r) =>
+    client.lookupFilter(subject(r.subject), r.permission, r.entity_type, { ...options(r), columns: r.columns }),
+  async explain(r) {
+    const found = await client.explain(subject(r.subject), r.permission, r.entity, options(r));
+    return { ...found, evidence: found.evidence.map(plainFact) };
+  },
+  relationships: async (r) => (await all(client.relationships(withSubject(r)))).map(plainFact),
+  attributes: async (r) => (await all(client.attributes(r.entity))).map(plainFact),
+  write: ({ facts, reason }) => client.write(facts.map(value), { reason }).then(plainChange),
+  add: ({ facts, reason }) => client.add(facts.map(value), { reason }).then(plainChange),
+  delete: ({ selections, reason }) => client.delete(selections.map(value), { reason }).then(plainChange),
+  apply(r) {
+    const part = (name: string) => r[name]?.map(value) ?? [];
+    const preconditions = { mustExist: part("must_exist"), mustNotExist: part("must_not_exist") };
+    const change = { ...preconditions, delete: part("delete"), write: part("write") };
+    return client.apply(change, { reason: r.reason }).then(plainChange);
+  },
+  async watch(r) {
+    await commits?.return();
+    commits = client.watch({ snapToken: r.snap_token });
+  },
+  async next_commit() {
+    const commit = (await commits?.next())?.value;
+    if (!commit) throw new Error("no watch is running");
+    return {
+      snap_token: commit.snapToken,
+      written: commit.written.map(plainFact),
+      deleted: commit.deleted.map(plainFact),
+      pending: commit.pending.map(plainFact),
+    };
+  },
+  write_schema: ({ schema, reason }) => client.writeSchema(schema, { reason }),
+  read_schema: (r) => client.readSchema(r.version),
+  create_tenant: (r) => client.createTenant(r.tenant, r.name).then(() => null),
+  delete_tenant: (r) => client.deleteTenant(r.tenant),
+  tenants: () => all(client.tenants()),
+};
+
+function subject(given: Json): rw.Subject {
+  if (typeof given !== "object") return given;
+  return "everyone" in given ? new rw.Everyone(given.everyone) : new rw.SubjectSet(given.set, given.relation);
+}
+
+function withSubject(given: Json): Json {
+  return "subject" in given ? { ...given, subject: subject(given.subject) } : given;
+}
+
+function value({ starts_at, ends_at, ...given }: Json): Json {
+  if ("match" in given) return { match: withSubject(given.match) };
+  if ("attribute" in given) {
+    const kind = given.kind + (Array.isArray(given.value) ? "[]" : "");
+    return { entity: given.entity, name: given.attribute, value: given.value, kind };
+  }
+  const date = (seconds?: number) => (seconds === undefined ? undefined : new Date(seconds * 1000));
+  return { ...withSubject(given), startsAt: date(starts_at), endsAt: date(ends_at) };
+}
+
+function options({ context, contextual, snap_token, schema_version }: Json): rw.CheckOptions {
+  return { context, contextual: contextual?.map(value), snapToken: snap_token, schemaVersion: schema_version };
+}
+
+function plainFact(fact: rw.Relationship | rw.Attribute): object {
+  if ("name" in fact) return { entity: fact.entity, attribute: fact.name, value: fact.value };
+  const seconds = (date?: Date) => date && date.getTime() / 1000;
+  const times = { starts_at: seconds(fact.startsAt), ends_at: seconds(fact.endsAt) };
+  return { entity: fact.entity, relation: fact.relation, subject: plainSubject(fact.subject), ...times };
+}
+
+function plainSubject(found: rw.Subject): unknown {
+  if (found instanceof rw.Everyone) return { everyone: found.type };
+  return found instanceof rw.SubjectSet ? { set: found.entity, relation: found.relation } : found;
+}
+
+function plainChange({ snapToken, deleted }: rw.ChangeResult): object {
+  return { snap_token: snapToken, deleted };
+}
+
+function plainError(error: Error): object {
+  const reply = { kind: ERRORS.find((kind) => error instanceof kind)?.name ?? "Other", text: error.message };
+  const failure = error instanceof rw.InvalidReference ? error.cause : error;
+  if (!(failure instanceof rw.CallFailed)) return reply;
+  return {
+    ...reply,
+    code: CODES.indexOf(failure.code),
+    reason: failure.reason,
+    outside_schema: rw.isOutsideSchema(error),
+  };
+}
+
+for await (const line of createInterface({ input: process.stdin })) {
+  const { op, ...request } = JSON.parse(line);
+  const operation = operations[op];
+  if (!operation) throw new Error(`unknown operation ${op}`);
+  try {
+    console.log(JSON.stringify({ result: (await operation(request)) ?? null }));
+  } catch (error) {
+    console.log(JSON.stringify({ error: plainError(error as Error) }));
+  }
+}
+await commits?.return();

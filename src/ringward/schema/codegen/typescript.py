@@ -1,0 +1,43 @@
+"""Generates the constant from which the TypeScript client derives its types.
+
+Names appear only as keys and strings, so no name can collide with a keyword or with another name.
+"""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Mapping
+
+from ringward.schema.codegen import NOTICE
+from ringward.schema.compiled import CompiledSchema, EntityDefinition
+
+
+def render(schema: CompiledSchema) -> str:
+    """Return a module that exports ``schema``, with names in order of declaration."""
+    entities = _object({name: _entity(entity) for name, entity in schema.entities.items()})
+    return (
+        f"// {NOTICE}\n\n"
+        "// biome-ignore format: generated\n"
+        "// prettier-ignore\n"
+        f"export const schema = {entities} as const;\n"
+    )
+
+
+def _entity(entity: EntityDefinition) -> str:
+    relations = {
+        name: json.dumps([f"{kind}#{relation}".rstrip("#") for kind, relation in entity.targets_with_wildcards(name)])
+        for name in entity.relations
+    }
+    kinds = {name: json.dumps(kind.name.lower().replace("_array", "[]")) for name, kind in entity.attributes.items()}
+    permissions = json.dumps([*entity.permissions])
+    return _object({"relations": _object(relations), "permissions": permissions, "attributes": _object(kinds)})
+
+
+def _object(members: Mapping[str, str]) -> str:
+    lines = "".join(f"\n{_key(name)}: {value}," for name, value in members.items())
+    return "{" + lines.replace("\n", "\n  ") + "\n}" if members else "{}"
+
+
+def _key(name: str) -> str:
+    """Unless it is computed, the key ``__proto__`` sets the prototype."""
+    return '["__proto__"]' if name == "__proto__" else name
